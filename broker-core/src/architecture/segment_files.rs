@@ -5,7 +5,7 @@ use crate::base::backlog_policy::BacklogPolicy;
 use crate::base::ids::{Incarnation, Lsn, Offset, ShardId, Term};
 use crate::base::time::{Duration, Instant};
 use crate::event::Event;
-use crate::gateway::Gateway;
+use crate::gateway::Turn;
 use crate::shard::backlog::BacklogOp;
 use crate::shard::backlog::segment::Segment;
 use crate::shard::backlog::segments::Segments;
@@ -116,7 +116,7 @@ impl SegmentFiles {
     }
 
     /// Handles the driver's completions. Returns the outcomes of reading whole files.
-    pub(super) fn complete(&mut self, gateway: &mut Gateway) -> Vec<(SegmentId, Option<Bytes>)> {
+    pub(super) fn complete(&mut self, turn: &mut Turn) -> Vec<(SegmentId, Option<Bytes>)> {
         self.pages.clear();
         let mut whole_files = Vec::new();
         for completion in std::mem::take(&mut self.port.completions) {
@@ -124,7 +124,7 @@ impl SegmentFiles {
                 SegmentCompletion::Written(id) => {
                     self.writing.remove(&id);
                     self.files.insert(id, FileState::default());
-                    self.on_intact(id, gateway);
+                    self.on_intact(id, turn);
                 }
                 SegmentCompletion::Refused(id) => {
                     self.writing.remove(&id);
@@ -132,13 +132,13 @@ impl SegmentFiles {
                 }
                 SegmentCompletion::Read(extent, result) => {
                     self.reading.remove(&extent);
-                    let bytes = result.map_err(|reason| self.on_damage(extent, reason, gateway)).ok();
+                    let bytes = result.map_err(|reason| self.on_damage(extent, reason, turn)).ok();
                     if extent != extent.segment.whole() {
                         self.pages.extend(bytes.map(|bytes| (extent, bytes)));
                         continue;
                     }
                     if bytes.is_some() {
-                        self.on_intact(extent.segment, gateway);
+                        self.on_intact(extent.segment, turn);
                     }
                     whole_files.push((extent.segment, bytes));
                 }
@@ -154,7 +154,7 @@ impl SegmentFiles {
         shard: ShardId,
         segments: &mut Segments,
         free_bytes: u64,
-        gateway: &mut Gateway,
+        turn: &mut Turn,
     ) -> Option<Vec<Incarnation>> {
         self.store(segments, free_bytes);
         segments.trim_cache();
@@ -162,7 +162,7 @@ impl SegmentFiles {
         for (extent, bytes) in
             self.pages.extract_if(.., |(extent, _)| extent.segment.shard == shard).collect::<Vec<_>>()
         {
-            has_progress |= self.load(segments, extent, &bytes, &mut woken, gateway);
+            has_progress |= self.load(segments, extent, &bytes, &mut woken, turn);
         }
         let mut from = Offset(0);
         while self.reading.len() < READS_MAX
@@ -176,7 +176,7 @@ impl SegmentFiles {
             from = page.last.next();
             match segments.read_unwritten(page.extent) {
                 _ if self.unreadable.contains(&page.extent) => {}
-                Some(bytes) => has_progress |= self.load(segments, page.extent, &bytes, &mut woken, gateway),
+                Some(bytes) => has_progress |= self.load(segments, page.extent, &bytes, &mut woken, turn),
                 None => self.read(page.extent),
             }
         }
@@ -313,7 +313,8 @@ impl SegmentFiles {
         }
     }
 
-    /// Frees the memory of the segments that are on disk, and writes others as far as they fit into `free_bytes`.
+    /// Frees the memory of the segments that are on disk, and writes others as far as they fit into
+    /// `free_bytes`.
     pub(super) fn store(&mut self, segments: &mut Segments, free_bytes: u64) {
         if segments.take_unchecked() {
             for id in segments.ids().filter(|id| segments.read_unwritten(id.whole()).is_none()) {
@@ -340,12 +341,12 @@ impl SegmentFiles {
         extent: Extent,
         bytes: &[u8],
         woken: &mut Vec<Incarnation>,
-        gateway: &mut Gateway,
+        turn: &mut Turn,
     ) -> bool {
         marker!(MessagePageLoaded);
         let is_valid = segments.load(extent, bytes, woken);
         if !is_valid {
-            self.on_damage(extent, "a page cannot be decoded".to_owned(), gateway);
+            self.on_damage(extent, "a page cannot be decoded".to_owned(), turn);
         }
         is_valid
     }
@@ -378,18 +379,18 @@ impl SegmentFiles {
         }
     }
 
-    fn on_damage(&mut self, extent: Extent, reason: String, gateway: &mut Gateway) {
+    fn on_damage(&mut self, extent: Extent, reason: String, turn: &mut Turn) {
         let id = extent.segment;
         self.unreadable.insert(extent);
         if self.files.contains_key(&id) && self.damaged.insert(id, true) != Some(true) {
-            gateway.event(Event::SegmentDamaged { file: id.file_name(), reason });
+            turn.event(Event::SegmentDamaged { file: id.file_name(), reason });
         }
     }
 
-    fn on_intact(&mut self, id: SegmentId, gateway: &mut Gateway) {
+    fn on_intact(&mut self, id: SegmentId, turn: &mut Turn) {
         if self.damaged.remove(&id).is_some() {
             self.unreadable.retain(|extent| extent.segment != id);
-            gateway.event(Event::SegmentRepaired { file: id.file_name() });
+            turn.event(Event::SegmentRepaired { file: id.file_name() });
         }
     }
 }

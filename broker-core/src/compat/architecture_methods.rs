@@ -4,6 +4,7 @@ use crate::architecture::centralized::Centralized;
 use crate::architecture::ownership::Ownership;
 use crate::base::time::Instant;
 use crate::gateway::{Gateway, LeaderTotals};
+use crate::membership::Change;
 use crate::shard::ShardState;
 use crate::wal::DiskSpace;
 
@@ -52,7 +53,12 @@ impl Ownership {
 
     #[doc(hidden)]
     pub fn set_room(&mut self, now: Instant, space: DiskSpace, gateway: &mut Gateway) {
-        self.set_disk_space(now, space, gateway);
+        self.set_disk_space(now, space, gateway.turn());
+    }
+
+    #[doc(hidden)]
+    pub fn on_change(&mut self, request: u64, change: Change, gateway: &mut Gateway) {
+        self.request_change(request, change, gateway.turn());
     }
 
     #[doc(hidden)]

@@ -40,12 +40,12 @@ impl Client<'_> {
 
     /// Returns the counters for this kind of connection: client or peer node.
     pub(crate) fn traffic(&mut self) -> &mut TrafficCounters {
-        self.shared.stats.traffic(self.conn.is_peer)
+        self.shared.turn.stats.traffic(self.conn.is_peer)
     }
 
     /// Records an event.
     pub(crate) fn event(&mut self, event: Event) {
-        self.shared.event(event, self.conn.is_peer);
+        self.shared.turn.count_event(event, self.conn.is_peer);
     }
 
     /// Records that the client has reached a limit.
@@ -108,9 +108,9 @@ impl Client<'_> {
     /// Schedules the connection's delivery progress to be proposed within [`PROGRESS_DELAY`].
     pub(crate) fn schedule_progress(&mut self) {
         self.shared.progressed.push(self.id);
-        if self.shared.timers.get(TimerKind::Progress).is_none() {
+        if self.shared.turn.timers.get(TimerKind::Progress).is_none() {
             let delay = if buggify!(EarlyProgress) { Duration::from_micros(100) } else { PROGRESS_DELAY };
-            self.shared.timers.set(TimerKind::Progress, self.shared.now + delay);
+            self.shared.turn.timers.set(TimerKind::Progress, self.shared.turn.now + delay);
         }
     }
 

@@ -28,7 +28,7 @@ impl Gateway {
     /// Whether the gateway has passed on all its requests, deliveries and outputs.
     pub(crate) fn is_drained(&self) -> bool {
         let shared = &self.shared;
-        !self.has_intents() && shared.ready.is_empty() && shared.out.is_empty()
+        !self.has_intents() && shared.ready.is_empty() && shared.turn.out.is_empty()
     }
 
     /// The open connections of clients.
@@ -96,7 +96,9 @@ impl Gateway {
             )
         };
         let mut handshaking = self.conns.iter().filter(|(_, conn)| !conn.is_peer && is_handshaking(conn));
-        match handshaking.find(|(id, _)| self.shared.timers.get(TimerKind::ConnectTimeout(*id)).is_none()) {
+        match handshaking
+            .find(|(id, _)| self.shared.turn.timers.get(TimerKind::ConnectTimeout(*id)).is_none())
+        {
             Some((id, _)) => Err(format!("has not armed the connect timer of a connection; its ID is {id}")),
             None => Ok(()),
         }
@@ -104,7 +106,7 @@ impl Gateway {
 
     /// The name of a timer on which the connection depends, and which is not armed.
     fn missing_timer(&self, id: ConnId, conn: &Conn, connected: &ConnectedClient) -> Option<&'static str> {
-        let is_armed = |kind| self.shared.timers.get(kind).is_some();
+        let is_armed = |kind| self.shared.turn.timers.get(kind).is_some();
         let has_progress = connected.cursors.iter().any(|cursor| !cursor.progress.is_empty());
         let has_keep_alive = connected.keep_alive.timeout().is_some();
         if has_progress && !(is_armed(TimerKind::Progress) && self.shared.progressed.contains(&id)) {

@@ -10,6 +10,7 @@
 //!
 //! | Concern | For the node | For one connection |
 //! |---|---|---|
+//! | clock, timers, outputs | `Turn` | |
 //! | connections | `ConnectionTable` | `Conn`, `ConnectedClient`, `KeepAlive` |
 //! | `connect/` | `Admission`, `Successors` | `AuthState` |
 //! | `inbound/` | | `InboundOrder`, `UnconfirmedRefusals` |
@@ -33,10 +34,12 @@ mod permissions;
 mod shared;
 mod stats;
 pub mod topic_alias;
+mod turn;
 
 pub use intent::Intent;
 pub use outbound::delivery_cursor::PacketIdRanges;
 pub use stats::counters::LeaderTotals;
+pub(crate) use turn::Turn;
 
 use self::client::Client;
 use self::connection::{Conn, ConnState};
@@ -100,40 +103,39 @@ impl Gateway {
     /// Sets the time of the current event-loop turn: `now` is monotonic, and `wall` is the clock
     /// that expires sessions and messages.
     pub fn set_time(&mut self, now: Instant, wall: WallTime) {
-        (self.shared.now, self.shared.wall) = (now, wall);
+        (self.shared.turn.now, self.shared.turn.wall) = (now, wall);
+    }
+
+    /// The part of the gateway that code without access to clients needs.
+    pub(crate) fn turn(&mut self) -> &mut Turn {
+        &mut self.shared.turn
     }
 
     /// Returns the monotonic time of the current event-loop turn.
     pub fn now(&self) -> Instant {
-        self.shared.now
+        self.shared.turn.now
     }
 
     /// Returns the time of the current event-loop turn on the clock that expires sessions and
     /// messages.
     pub fn wall(&self) -> WallTime {
-        self.shared.wall
-    }
-
-    /// When the current input arrived. `None` just after a suspension, because the input may have
-    /// waited in its socket for any part of that time.
-    pub(crate) fn arrival_time(&self) -> Option<Instant> {
-        self.shared.arrival_time()
+        self.shared.turn.wall
     }
 
     /// Returns the timers of all connections and of the routing layer.
     pub fn timers(&mut self) -> &mut Timers<TimerKind> {
-        &mut self.shared.timers
+        &mut self.shared.turn.timers
     }
 
     /// The next deadline.
     pub fn deadline(&self) -> Option<(Instant, TimerKind)> {
-        self.shared.timers.next()
+        self.shared.turn.timers.next()
     }
 
     /// Handles all expired timers. Returns true if the routing layer's timer has expired too.
     pub fn wake(&mut self) -> bool {
         let mut expiry = false;
-        while let Some(kind) = self.shared.timers.pop_due(self.shared.now) {
+        while let Some(kind) = self.shared.turn.timers.pop_due(self.shared.turn.now) {
             match kind {
                 TimerKind::ConnectTimeout(id) => self.on_connect_timeout(id),
                 TimerKind::KeepAlive(id) => self.check_keep_alive(id),
@@ -151,30 +153,30 @@ impl Gateway {
     /// Extends keep-alive and connect timeouts after the process was suspended for `time`, so that
     /// the suspension does not count as client inactivity.
     pub fn on_suspended(&mut self, time: Duration) {
-        self.shared.on_resumed();
+        self.shared.turn.on_resumed();
         for (id, conn) in self.conns.iter_mut() {
             if let ConnState::Open(connected) = &mut conn.state {
                 connected.keep_alive.extend(time);
-            } else if let Some(end) = self.shared.timers.get(TimerKind::ConnectTimeout(id)) {
-                self.shared.timers.set(TimerKind::ConnectTimeout(id), end + time);
+            } else if let Some(end) = self.shared.turn.timers.get(TimerKind::ConnectTimeout(id)) {
+                self.shared.turn.timers.set(TimerKind::ConnectTimeout(id), end + time);
             }
         }
     }
 
     /// Records an event of this node, and counts it.
     pub fn event(&mut self, event: Event) {
-        self.shared.event(event, false);
+        self.turn().event(event);
     }
 
     /// Emits an event without adding it to the metrics, because another node, or this node before a
     /// restart, has already counted it.
     pub fn record(&mut self, event: Event) {
-        self.shared.out.push(Output::Event(event));
+        self.turn().record(event);
     }
 
     /// Queues an output for the driver.
     pub fn output(&mut self, output: Output) {
-        self.shared.out.push(output);
+        self.turn().output(output);
     }
 
     /// Records that a client has reached a limit.
@@ -191,7 +193,7 @@ impl Gateway {
             self.flush_send_buffer(id);
         }
         self.shared.dirty = dirty;
-        out.append(&mut self.shared.out);
+        out.append(&mut self.shared.turn.out);
     }
 
     /// Returns the number of connections, including those still in their handshake.
@@ -244,7 +246,7 @@ impl Gateway {
 
     /// Records an event of a connection, and counts it for a client or for a peer node.
     fn event_of(&mut self, id: ConnId, event: Event) {
-        self.shared.event(event, self.conns.is_peer(id));
+        self.shared.turn.count_event(event, self.conns.is_peer(id));
     }
 
     /// Closes a connection whose keep-alive timeout has passed; otherwise re-arms the timer.
@@ -253,9 +255,9 @@ impl Gateway {
         // A client sends nothing after DISCONNECT. A timeout while its earlier packets are pending
         // would discard them and publish its will. [MQTT-3.14.4-3]
         let is_suspended = pauses.suspend_keep_alive() || connected.order.has_disconnect();
-        match connected.keep_alive.check(self.shared.now, is_suspended) {
+        match connected.keep_alive.check(self.shared.turn.now, is_suspended) {
             Liveness::Disabled => {}
-            Liveness::AliveUntil(deadline) => self.shared.timers.set(TimerKind::KeepAlive(id), deadline),
+            Liveness::AliveUntil(deadline) => self.shared.turn.timers.set(TimerKind::KeepAlive(id), deadline),
             Liveness::TimedOut => {
                 self.close(
                     id,

@@ -16,7 +16,7 @@ impl Centralized {
     pub(super) fn advance_segments(&mut self, gateway: &mut Gateway) -> bool {
         let proposed = self.group.proposed();
         let free_bytes = self.disk_quota.space().unreserved();
-        self.segment_files.complete(gateway);
+        self.segment_files.complete(gateway.turn());
         self.sweep_segments(free_bytes, gateway);
         if self.state.segments().is_idle() {
             return self.group.proposed() > proposed;
@@ -26,7 +26,7 @@ impl Centralized {
         {
             self.propose_backlog_op(op, gateway);
         }
-        let woken = self.segment_files.serve(SHARD, self.state.segments_mut(), free_bytes, gateway);
+        let woken = self.segment_files.serve(SHARD, self.state.segments_mut(), free_bytes, gateway.turn());
         woken.iter().flatten().for_each(|session| gateway.set_ready(*session, SHARD));
         woken.is_some() || self.group.proposed() > proposed
     }

@@ -312,9 +312,9 @@ impl Centralized {
         }
         let stall_ends = self.stall_ends().filter(|end| *end > now);
         if self.snapshots.is_due(self.new_log_bytes(), || self.state.size(), &self.disk_quota, now) {
-            self.begin_snapshot(now, gateway);
+            self.begin_snapshot(now, gateway.turn());
         }
-        self.continue_snapshot(now, gateway);
+        self.continue_snapshot(now, gateway.turn());
         let next_check = self.snapshots.next_check_at(&self.disk_quota, now);
         let piece = self.encoding.as_ref().map(SnapshotEncoder::next_at);
         let sweep = self.sweep_deadline(gateway);

@@ -1,20 +1,159 @@
-//! Implements [`Architecture`] for a cluster member.
+//! The entry points of a cluster member. They pass the gateway to the shard client, and only the turn
+//! context to everything else.
 
-use super::Ownership;
-use crate::api::DiskSpace;
+use super::cluster::cluster_id::FENCED;
+use super::leader::LeaderContext;
+use super::{LEASE_RENEWAL_INTERVAL, Ownership};
+use crate::api::{DiskSpace, Output};
 use crate::architecture::Architecture;
 use crate::architecture::admin::AdminBackend;
 use crate::architecture::inspect::Inspect;
+use crate::base::collect::CollectBTree as _;
 use crate::base::ids::{NodeId, WriteId};
 use crate::base::time::{Instant, WallTime};
 use crate::gateway::{Gateway, Intent, LeaderTotals};
-use crate::membership::{Change, Directory};
+use crate::membership::{Change, Directory, MemberState};
 use crate::message::Message;
 use crate::shard::ShardState;
 use crate::view::health::Health;
 use crate::view::{ShardStats, ShardView};
 use crate::wal::message_files::SegmentPort;
 use bytes::Bytes;
+
+/// Maximum number of clients that a drained node disconnects per tick.
+const DISCONNECTS_PER_TICK: usize = 64;
+
+impl Ownership {
+    /// Handles a client's request.
+    pub fn on_intent(&mut self, intent: Intent, gateway: &mut Gateway) {
+        if self.fenced_by.is_some()
+            && let Intent::Attach { receipt, .. } = &intent
+        {
+            return gateway.close_unavailable(receipt.conn(), FENCED);
+        }
+        let mut out = self.peers.take_frame_buffer();
+        self.shard_client.on_intent(intent, gateway, &mut out);
+        self.send(out, gateway.turn());
+    }
+
+    /// Sends new requests and handles loopback frames until none are left. The replicas advance
+    /// only at the end of the event-loop turn, so that each batches its work into one write and one
+    /// message per peer.
+    fn flush_requests(&mut self, gateway: &mut Gateway) {
+        while self.shard_client.has_requests() || self.peers.has_loopback() {
+            let mut out = self.peers.take_frame_buffer();
+            self.shard_client.send_all_requests(gateway.wall(), &mut out);
+            self.send(out, gateway.turn());
+            while let Some(frame) = self.peers.next_loopback() {
+                self.on_frame(self.node, frame, gateway);
+            }
+        }
+    }
+
+    /// Applies committed entries and sends the resulting frames, until no work is left.
+    pub fn advance(&mut self, gateway: &mut Gateway) {
+        // The boot epoch is part of the gateway ID. If a crash lost it, the next start would reuse the ID,
+        // and
+        // the shards would take its requests for duplicates.
+        self.shard_client.is_boot_epoch_durable = self.log.durable() >= self.boot_epoch_record;
+        while !self.is_idle() {
+            let mut out = self.peers.take_frame_buffer();
+            if self.recovery.is_some() {
+                self.replay(gateway.turn(), &mut out);
+            }
+            let context = LeaderContext { leaders: &self.leaders, linked: self.peers.linked() };
+            let mut needs_advance = self.replicas.advance(&mut self.log, gateway.turn(), &context, &mut out);
+            self.emit_recovered(gateway.turn());
+            let version = self.directory.version();
+            needs_advance |= self.advance_meta(gateway.turn(), &mut out);
+            self.report_directory_since(version, gateway);
+            self.introduce(gateway.turn());
+            self.shard_client.send_all_requests(gateway.wall(), &mut out);
+            self.shard_client.send_unlogged_publishes(gateway.wall(), &mut out);
+            self.shard_client.send_yielded(gateway, &mut out);
+            let idle = out.is_empty() && !self.peers.has_loopback() && !needs_advance;
+            self.send(out, gateway.turn());
+            while let Some(frame) = self.peers.next_loopback() {
+                self.on_frame(self.node, frame, gateway);
+            }
+            if idle {
+                return;
+            }
+        }
+    }
+
+    /// Whether [`Ownership::advance`] would find nothing to do.
+    fn is_idle(&self) -> bool {
+        !self.peers.has_loopback()
+            && !self.replicas.any_dirty()
+            && !self.is_meta_dirty
+            && self.recovery.is_none()
+            && self.shard_client.is_idle()
+            && !self.has_pending_introductions()
+    }
+
+    /// Ends the event-loop turn.
+    pub fn drain(&mut self, now: Instant, gateway: &mut Gateway) {
+        self.shed_leadership(now);
+        self.advance(gateway);
+        self.finish_turn(now, gateway.turn());
+    }
+
+    /// Drives elections, heartbeats, leases and other periodic work.
+    pub fn on_timer(&mut self, now: Instant, gateway: &mut Gateway) {
+        let mut out = Vec::new();
+        if let Some(elapsed) = self.ticks.poll(now).filter(|_| !self.suspends_elections(now)) {
+            let is_idle = self.tick_groups(now, elapsed, gateway.turn(), &mut out);
+            gateway.redirect_clients(DISCONNECTS_PER_TICK);
+            self.shard_client.expire_leases(gateway);
+            self.shard_client.retry_timed_out_unlogged(now);
+            // Send deferred and periodic frames together with the heartbeats.
+            if elapsed.beats {
+                self.peers.send_deferred(gateway.turn());
+                self.unlogged.flush_confirmations(&mut out);
+                self.share_status(&mut out);
+                if self.next_renewal <= now {
+                    self.next_renewal = now + LEASE_RENEWAL_INTERVAL;
+                    self.shard_client.renew(gateway, &mut out);
+                    self.shard_client.evict_idle_publishers(gateway.wall());
+                }
+            }
+            if is_idle && !self.is_transferring_leadership() && !gateway.is_draining() {
+                self.ticks.skip_idle_tick();
+            }
+        }
+        self.send(out, gateway.turn());
+    }
+
+    /// Calls [`Ownership::report_membership`] if a directory after `version` has been adopted.
+    pub(super) fn report_directory_since(&mut self, version: u64, gateway: &mut Gateway) {
+        if self.directory.version() != version {
+            self.report_membership(gateway);
+        }
+    }
+
+    /// Reports the member list to the driver, and configures the gateway: its feature level, and
+    /// whether it accepts clients.
+    pub fn report_membership(&mut self, gateway: &mut Gateway) {
+        self.owes_level_event &= !self.shard_client.set_level(self.directory.level(), gateway);
+        let members = self.directory.members();
+        let standing = members.get(&self.node).map(|member| member.standing);
+        // A node that is not in the directory yet is about to join, so it accepts clients.
+        let serves =
+            standing.map_or(!self.directory.is_former(self.node), |state| state == MemberState::Serving);
+        gateway.set_draining(!serves);
+        let members = members.iter().map(|(node, member)| (*node, member.address.clone())).collect_btree();
+        gateway.output(Output::Members { version: self.directory.version(), members });
+    }
+
+    /// Publishes the node's `$SYS` statistics.
+    pub fn report(&mut self, messages: Vec<Message>, gateway: &Gateway) {
+        // A joining node cannot map topics to shards yet.
+        if self.known_key_levels().is_some() {
+            self.shard_client.report(messages, gateway.now());
+        }
+    }
+}
 
 impl Architecture for Ownership {
     fn machines(&self) -> Vec<&ShardState> {
@@ -30,11 +169,11 @@ impl Architecture for Ownership {
     }
 
     fn segment_port(&mut self) -> Option<&mut SegmentPort> {
-        Some(&mut self.segment_files.port)
+        Some(&mut self.backlog.files.port)
     }
 
     fn advance_backlog(&mut self, gateway: &mut Gateway) -> bool {
-        self.advance_segments(gateway)
+        self.advance_segments(gateway.turn())
     }
 
     fn admin(&self) -> Option<&dyn AdminBackend> {
@@ -81,7 +220,7 @@ impl Architecture for Ownership {
     }
 
     fn on_change(&mut self, request: u64, change: Change, gateway: &mut Gateway) {
-        Ownership::on_change(self, request, change, gateway);
+        self.request_change(request, change, gateway.turn());
     }
 
     fn set_wall(&mut self, now: Instant, wall: WallTime, _: &Gateway) {
@@ -89,7 +228,7 @@ impl Architecture for Ownership {
     }
 
     fn set_room(&mut self, now: Instant, space: DiskSpace, gateway: &mut Gateway) {
-        Ownership::set_disk_space(self, now, space, gateway);
+        self.set_disk_space(now, space, gateway.turn());
     }
 
     fn advance(&mut self, gateway: &mut Gateway) {

@@ -1,8 +1,8 @@
 //! Moves leadership away from the ends of a broken link.
 //!
-//! Both ends keep their quorum, so no election replaces them, but the clients of each cannot use the shards that
-//! the other leads. A leader therefore yields to a voter that reaches all its peers and more. That is a partial
-//! order, so leadership cannot circle.
+//! Both ends keep their quorum, so no election replaces them, but the clients of each cannot use the shards
+//! that the other leads. A leader therefore yields to a voter that reaches all its peers and more. That is a
+//! partial order, so leadership cannot circle.
 
 use super::Ownership;
 use crate::base::feature_level::FeatureLevel;
@@ -28,19 +28,20 @@ impl Ownership {
     /// Whether `peer` lacks a link that this node has, so that it is the worse leader.
     pub(super) fn is_worse_connected(&self, peer: NodeId) -> bool {
         let theirs = self.statuses.links_of(peer).filter(|_| self.avoids_broken_links());
-        theirs.is_some_and(|theirs| self.linked.iter().any(|node| !theirs.contains(node)))
+        theirs.is_some_and(|theirs| self.peers.linked().iter().any(|node| !theirs.contains(node)))
     }
 
     /// Called each tick. Transfers all groups at once, because the lease of a cut-off gateway is running out.
     pub(super) fn yield_to_better_connected(&mut self, ticks: u32) {
         let before = std::mem::take(&mut self.broken_links.better_connected);
         let is_better = |peer: &&NodeId| {
-            self.statuses.links_of(**peer).is_some_and(|theirs| theirs.len() > self.linked.len())
+            self.statuses.links_of(**peer).is_some_and(|theirs| theirs.len() > self.peers.linked().len())
                 && !self.is_worse_connected(**peer)
                 && self.avoids_broken_links()
         };
         let ages = self
-            .up
+            .peers
+            .up()
             .iter()
             .filter(is_better)
             .map(|peer| (*peer, before.get(peer).map_or(0, |age| age + ticks)));
@@ -51,7 +52,7 @@ impl Ownership {
             *left > 0
         });
         for (to, _) in ages.into_iter().filter(|(_, age)| *age >= STABLE_TICKS) {
-            if self.disk_stalls.is_peer_stalled(to) || self.slow_members.is_peer_slow(to) {
+            if self.disk_stalls.is_peer_stalled(to) || self.peers.slow_members().is_peer_slow(to) {
                 continue;
             }
             for group in self.groups() {

@@ -18,7 +18,7 @@ use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::NodeId;
 use crate::base::time::{Duration, Instant};
 use crate::event::Event;
-use crate::gateway::Gateway;
+use crate::gateway::Turn;
 use crate::view::health::Problem;
 use std::collections::BTreeMap;
 
@@ -118,7 +118,7 @@ impl Ownership {
         &mut self,
         ticks: u32,
         now: Instant,
-        gateway: &mut Gateway,
+        turn: &mut Turn,
         out: &mut Vec<OutgoingFrame>,
     ) {
         // Writes also wait on a full disk, which has its own handling.
@@ -126,13 +126,9 @@ impl Ownership {
         let age = self.log.unsynced_age(now);
         let latency = if is_full { Duration::ZERO } else { age.max(self.disk_stalls.last_write) };
         let has_reports = self.directory.level() >= FeatureLevel::DISK_LATENCY;
-        let reference = self.disk_stalls.reference(if has_reports { self.up.len() } else { 0 });
+        let reference = self.disk_stalls.reference(if has_reports { self.peers.up().len() } else { 0 });
         if self.disk_stalls.observe(ticks, latency, reference) {
-            gateway.event(if self.disk_stalls.is_stalled {
-                Event::DiskStalled
-            } else {
-                Event::DiskRecovered
-            });
+            turn.event(if self.disk_stalls.is_stalled { Event::DiskStalled } else { Event::DiskRecovered });
             self.update_leadership_avoidance(now);
         }
         if self.disk_stalls.is_stalled && age >= STEP_DOWN_AGE {
@@ -144,7 +140,7 @@ impl Ownership {
             self.log.append_noop();
         }
         let report = self.disk_stalls.report(latency);
-        for &to in self.up.iter().filter(|_| has_reports) {
+        for &to in self.peers.up().iter().filter(|_| has_reports) {
             if self.disk_stalls.sent.get(&to).copied().unwrap_or_default() != report {
                 self.disk_stalls.sent.insert(to, report);
                 out.push(OutgoingFrame { to, frame: Frame::DiskLatency(report) });

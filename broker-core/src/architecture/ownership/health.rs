@@ -67,13 +67,15 @@ impl Ownership {
         }
         let led =
             self.all_groups().filter_map(|group| Some((group, self.led_group(group)?.members().clone())));
-        let status = Status { linked: self.linked.clone(), led: led.collect_btree() };
-        let terms =
-            self.all_groups().fold(0_u64, |sum, group| sum.wrapping_add(self.announced_leader(group).1));
+        let status = Status { linked: self.peers.linked().to_vec(), led: led.collect_btree() };
+        let terms = self.all_groups().fold(0_u64, |sum, group| sum.wrapping_add(self.leaders.term(group)));
         let current = (status, terms);
         if self.statuses.sent.as_ref() != Some(&current) {
             out.extend(
-                self.up.iter().map(|to| OutgoingFrame { to: *to, frame: Frame::Status(current.0.clone()) }),
+                self.peers
+                    .up()
+                    .iter()
+                    .map(|to| OutgoingFrame { to: *to, frame: Frame::Status(current.0.clone()) }),
             );
             self.statuses.sent = Some(current);
         }
@@ -89,7 +91,7 @@ impl Ownership {
     /// as a group's leader and its status no longer lists the group, it has stepped down.
     pub(super) fn on_status(&mut self, from: NodeId, status: Status) {
         for group in self.all_groups() {
-            let (leader, term) = self.announced_leader(group);
+            let (leader, term) = self.leaders.get(group);
             if leader == Some(from) && !status.led.contains_key(&group) {
                 self.statuses.ended_terms.insert(group, term);
             }
@@ -110,23 +112,23 @@ impl Ownership {
         });
         let is_reachable = |node: &NodeId| *node == self.node || members.contains_key(node);
         let mut problems = self.disk_stalls.problems(self.node);
-        problems.extend(self.slow_members.problems(self.node));
+        problems.extend(self.peers.slow_members().problems(self.node));
         Health {
             node: self.node,
             members: members.keys().copied().collect_btree(),
-            reachable: self.linked.iter().copied().filter(is_reachable).collect_btree(),
+            reachable: self.peers.linked().iter().copied().filter(is_reachable).collect_btree(),
             groups: self.all_groups().map(|group| self.group_health(group)).collect(),
             problems,
             full_disks: self.disks.full_members(self.node).into_iter().filter(is_reachable).collect_btree(),
             closed: closed.map(str::to_owned),
-            backlog: self.backlog_gauge.usage.clone(),
+            backlog: self.backlog.usage(),
             ..Health::default()
         }
     }
 
     /// The health of one group.
     pub(super) fn group_health(&self, group: ShardId) -> GroupHealth {
-        let (announced, term) = self.announced_leader(group);
+        let (announced, term) = self.leaders.get(group);
         let has_ended = self.statuses.ended_terms.get(&group) == Some(&term);
         let leader = match self.led_group(group) {
             Some(_) => Some(self.node),
@@ -137,16 +139,16 @@ impl Ownership {
             Some(configuration) => (&configuration.voters[..], &configuration.outgoing[..]),
             None => self.voters(group),
         };
-        let linked = status.map_or(&self.linked, |status| &status.linked);
+        let linked = status.map_or(self.peers.linked(), |status| &status.linked);
         let mut health = GroupHealth::new(group, voters, outgoing, |voter| linked.contains(&voter));
         // An assignment can list this node before its replica has a snapshot, and therefore a vote.
-        let is_empty = self.raft_group(group).is_some_and(|own| own.members().voters.is_empty());
+        let is_empty = self.group(group).is_some_and(|own| own.members().voters.is_empty());
         let votes = |voter| linked.contains(&voter) && !(is_empty && status.is_none() && voter == self.node);
         // A leader without a quorum cannot commit, even before it steps down.
         let has_quorum = health.spare_voters(votes).is_some();
         // Only a voter notices that its leader is gone: a learner never starts an election.
         let is_voter = |own: &&RaftGroup| own.members().voting().any(|voter| voter == self.node);
-        let voter = self.raft_group(group).filter(is_voter);
+        let voter = self.group(group).filter(is_voter);
         let serves = match voter.filter(|_| status.is_none()).map(RaftGroup::role) {
             Some(Role::Follower { leader: Some(followed), .. }) if Some(followed) == leader => true,
             Some(Role::Candidate { .. }) => false,
@@ -162,7 +164,7 @@ impl Ownership {
     /// previous voters, because the reconfiguration cannot begin without a majority of them.
     fn voters(&self, group: ShardId) -> (&[NodeId], &[NodeId]) {
         let assignment = self.directory.assignments().get(&group);
-        let own = self.raft_group(group).map(RaftGroup::members).filter(|own| !own.voters.is_empty());
+        let own = self.group(group).map(RaftGroup::members).filter(|own| !own.voters.is_empty());
         let is_current = |own: &&Configuration| {
             assignment.is_none_or(|assignment| !assignment.settled || own.epoch >= assignment.epoch)
         };
@@ -183,20 +185,6 @@ impl Ownership {
         (0..self.placement.shards()).map(ShardId).chain([META])
     }
 
-    /// The connected node that last announced itself as the group's leader, and the latest
-    /// announced term.
-    fn announced_leader(&self, group: ShardId) -> (Option<NodeId>, u64) {
-        if group == META { self.meta_leader } else { self.leaders[usize::from(group.0)] }
-    }
-
-    /// This node's replica of a group.
-    fn raft_group(&self, group: ShardId) -> Option<&RaftGroup> {
-        match group {
-            META => self.meta.as_ref().map(|meta| &meta.group),
-            shard => self.replicas.get(shard).map(|replica| replica.group()),
-        }
-    }
-
     /// This node's replica of `group`, if the replica is the leader and has applied the first entry
     /// of its term.
     fn led_group(&self, group: ShardId) -> Option<&RaftGroup> {
@@ -204,6 +192,6 @@ impl Ownership {
             META => self.meta.as_ref()?.serving_since(),
             shard => self.replicas.get(shard)?.serving_since(),
         };
-        serving_since.and(self.raft_group(group))
+        serving_since.and(self.group(group))
     }
 }

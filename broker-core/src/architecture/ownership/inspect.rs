@@ -50,7 +50,7 @@ impl Inspect for Ownership {
             work.extend(group.outstanding_work());
             if group.avoids_leadership()
                 && !self.disk_quota.is_short()
-                && !self.slow_members.is_blamed(gateway.now())
+                && !self.peers.slow_members().is_blamed(gateway.now())
             {
                 work.push(format!("avoiding the leadership of group {id}, although its disk has space"));
             }
@@ -73,8 +73,8 @@ impl Inspect for Ownership {
     fn is_drained_towards(&self, node: NodeId, gateway: &Gateway) -> bool {
         let is_member = self.fenced_by.is_none() && self.shard_client.is_boot_epoch_durable;
         is_member
-            && (node == self.node || self.up.contains(&node))
-            && self.loopback.is_empty()
+            && (node == self.node || self.peers.is_up(node))
+            && !self.peers.has_loopback()
             && gateway.is_drained()
     }
 
@@ -84,14 +84,13 @@ impl Inspect for Ownership {
 
     fn leader_view(&self, shard: ShardId, node: NodeId) -> Option<LeaderView<'_>> {
         // Paced frames are in transit, although the simulator has not seen them.
-        self.replicas.get(shard)?.leader_view(node).filter(|_| !self.piggyback.pacer.holds_frames())
+        self.replicas.get(shard)?.leader_view(node).filter(|_| !self.peers.holds_frames())
     }
 
     fn stream_view(&self, shard: ShardId, gateway: &Gateway) -> Option<StreamView> {
-        let (_, announced_term) = *self.leaders.get(usize::from(shard.0))?;
         self.shard_client
-            .stream_view(shard, announced_term, gateway)
-            .filter(|_| !self.piggyback.pacer.holds_frames())
+            .stream_view(shard, self.leaders.term(shard), gateway)
+            .filter(|_| !self.peers.holds_frames())
     }
 }
 

@@ -129,8 +129,9 @@ impl Ownership {
     /// Makes this node give up and avoid the leadership of every group that another member can
     /// lead, if its disk is full or stalled or its links are too slow. Otherwise restores normal behaviour.
     pub(super) fn update_leadership_avoidance(&mut self, now: Instant) {
-        let is_degraded =
-            self.disk_quota.is_short() || self.disk_stalls.is_stalled() || self.slow_members.is_slow();
+        let is_degraded = self.disk_quota.is_short()
+            || self.disk_stalls.is_stalled()
+            || self.peers.slow_members().is_slow();
         let since = is_degraded.then_some(now);
         for group in self.groups() {
             self.group_mut(group)
@@ -140,9 +141,9 @@ impl Ownership {
         self.transfers.disk_fault = since.map(LeadershipHandoff::new);
     }
 
-    /// Leaves the groups that this node still leads to an election. A transfer is impossible while a hung disk
-    /// keeps the leader from applying a configuration change, or the entries of earlier terms.
-    /// A group with a transfer in progress is skipped, unless the caller `aborts_transfers`.
+    /// Leaves the groups that this node still leads to an election. A transfer is impossible while a hung
+    /// disk keeps the leader from applying a configuration change, or the entries of earlier terms. A group
+    /// with a transfer in progress is skipped, unless the caller `aborts_transfers`.
     pub(super) fn step_down(&mut self, aborts_transfers: bool) {
         let stalled: Vec<NodeId> = self.disk_stalls.stalled_peers().collect();
         for group in self.groups() {
@@ -201,7 +202,7 @@ impl Ownership {
         let Role::Leader { term } = replica.role() else {
             // Wait for the new leader's announcement. Until then it may not have applied the
             // requests that this node accepted.
-            return stop.transferred.get(&group).is_some_and(|term| self.latest_term(group) <= term.0);
+            return stop.transferred.get(&group).is_some_and(|term| self.leaders.term(group) <= term.0);
         };
         if replica.transfer_target().is_some() {
             return true;
@@ -226,7 +227,7 @@ impl Ownership {
         let asked = stop.asked.get(&group).map_or(&[][..], |asked| asked);
         let voters =
             replica.members().voters.iter().copied().filter(|node| !self.disk_stalls.is_peer_stalled(*node));
-        let mut left = voters.filter(|node| self.up.contains(node) && !asked.contains(node)).peekable();
+        let mut left = voters.filter(|node| self.peers.is_up(*node) && !asked.contains(node)).peekable();
         if left.peek().is_none() {
             return Successor::Nobody;
         }
@@ -242,12 +243,11 @@ impl Ownership {
 
     /// The number of shards that a member is known to lead, or has been asked to lead.
     fn load(&self, node: NodeId, stop: &LeadershipHandoff) -> usize {
-        let leaders = (0..).map(ShardId).zip(&self.leaders);
-        let leads = |(shard, (leader, _)): &(ShardId, &(Option<NodeId>, u64))| match stop.asked.get(shard) {
+        let leads = |shard: &ShardId| match stop.asked.get(shard) {
             Some(asked) => asked.last() == Some(&node),
-            None => *leader == Some(node),
+            None => self.leaders.leader(*shard) == Some(node),
         };
-        leaders.filter(leads).count()
+        self.placement.all().filter(leads).count()
     }
 
     /// Advances the tick counter. Records the current tick for each leadership that this node has
@@ -278,7 +278,7 @@ impl Ownership {
             // This node still leads in the same term, so the transfer has failed. Restart the wait
             // before the next attempt.
             *steady = ticks;
-        } else if self.latest_term(group) <= term.0 && ticks - since < ANNOUNCEMENT_TIMEOUT_TICKS {
+        } else if self.leaders.term(group) <= term.0 && ticks - since < ANNOUNCEMENT_TIMEOUT_TICKS {
             return true;
         }
         self.transfers.current = None;
@@ -300,7 +300,8 @@ impl Ownership {
             let settled =
                 self.directory.assignments().get(group).is_some_and(|assignment| assignment.settled);
             // Behind a backlog the transfer would time out, and the group refuses proposals meanwhile.
-            let is_prompt = !self.links.has_backlog(to) && !self.slow_members.is_peer_slow(to);
+            let is_prompt =
+                !self.peers.links().has_backlog(to) && !self.peers.slow_members().is_peer_slow(to);
             let eligible = linked && settled && is_prompt && self.group(*group)?.can_transfer_to(to);
             (eligible && known.is_stable(*since) && !self.awaits_lease(*group)).then_some((*group, *term, to))
         })
@@ -310,7 +311,7 @@ impl Ownership {
     /// gateway's lease again, and double the delay of its wills.
     fn awaits_lease(&self, group: ShardId) -> bool {
         let mut gateways = self.replicas.get(group).into_iter().flat_map(|replica| replica.state.gateways());
-        gateways.any(|gateway| !self.linked.contains(&gateway.node))
+        gateways.any(|gateway| !self.peers.linked().contains(&gateway.node))
     }
 
     /// A transfer that the simulator asks for. Always `None` in production.
@@ -321,7 +322,7 @@ impl Ownership {
         let possible = self.served().flat_map(|(group, term)| {
             let is_eligible =
                 move |to: &&NodeId| self.group(group).is_some_and(|replica| replica.can_transfer_to(**to));
-            self.up.iter().filter(is_eligible).map(move |to| (group, term, *to))
+            self.peers.up().iter().filter(is_eligible).map(move |to| (group, term, *to))
         });
         possible.min_by_key(|(group, _, to)| {
             mix(self.transfers.ticks ^ mix(u64::from(group.0) << 32 | u64::from(to.0)))
@@ -335,7 +336,7 @@ impl Ownership {
 
     /// The groups in which this node is the leader and has applied the first entry of its term,
     /// each with that term.
-    fn served(&self) -> impl Iterator<Item = (ShardId, Term)> {
+    pub(super) fn served(&self) -> impl Iterator<Item = (ShardId, Term)> {
         let meta = self.meta.iter().filter_map(|meta| Some((META, meta.serving_since()?)));
         self.replicas
             .iter()
@@ -343,12 +344,7 @@ impl Ownership {
             .chain(meta)
     }
 
-    /// The highest term that a leader of the group has announced to this node.
-    fn latest_term(&self, group: ShardId) -> u64 {
-        let shard = self.leaders.get(usize::from(group.0));
-        shard.map_or(self.meta_leader.1, |(_, term)| *term)
-    }
-
+    /// This node's replica of `group`.
     pub(super) fn group(&self, group: ShardId) -> Option<&RaftGroup> {
         if group == META {
             return self.meta.as_ref().map(|meta| &meta.group);

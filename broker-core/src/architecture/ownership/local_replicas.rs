@@ -8,7 +8,7 @@ use super::replica::ShardReplica;
 use super::ticks::Elapsed;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{NodeId, ShardId};
-use crate::gateway::Gateway;
+use crate::gateway::Turn;
 use crate::replication::node_log::NodeLog;
 use crate::shard::ShardSet;
 use std::collections::BTreeMap;
@@ -79,20 +79,19 @@ impl Replicas {
     /// tick.
     pub(super) fn on_tick(
         &mut self,
-        (log, contacts): (&NodeLog, &Contacts),
+        log: &NodeLog,
+        contacts: &Contacts,
         elapsed: Elapsed,
         level: FeatureLevel,
         heartbeats: &mut Heartbeats<'_>,
-        gateway: &Gateway,
+        turn: &Turn,
     ) -> bool {
         let mut is_idle = true;
         for (shard, replica) in &mut self.all {
-            if replica.on_tick((log, contacts), elapsed, level, heartbeats, gateway)
-                || !replica.is_settled(log)
-            {
+            if replica.on_tick(log, contacts, elapsed, level, heartbeats, turn) || !replica.is_settled(log) {
                 self.dirty.insert(*shard);
             }
-            is_idle &= replica.is_idle(gateway);
+            is_idle &= replica.is_idle(turn);
         }
         is_idle
     }
@@ -111,14 +110,14 @@ impl Replicas {
     pub(super) fn advance(
         &mut self,
         log: &mut NodeLog,
-        gateway: &mut Gateway,
+        turn: &mut Turn,
         context: &LeaderContext<'_>,
         out: &mut Vec<OutgoingFrame>,
     ) -> bool {
         let mut needs_advance = false;
         for shard in std::mem::take(&mut self.dirty).iter() {
             let Some(replica) = self.all.get_mut(&shard) else { continue };
-            replica.advance(log, gateway, context, out);
+            replica.advance(log, turn, context, out);
             needs_advance |= replica.needs_advance();
             if replica.is_settled(log) {
                 replica.clear_dirty();

@@ -6,12 +6,9 @@
 //! that shard's replicas has it on disk. It then survives the loss of any minority, and a crash of
 //! all nodes at once. `docs/internals` describes the protocol and its rationale.
 //!
-//! A PUBLISH passes through these modules in order: `shard_client/publish` and
-//! `shard_client/requests` on the publisher's gateway (the node that the client is connected to),
-//! `leader/request` on the shard's leader, `replica` on every node that applies the entry,
-//! `leader/answer` on the leader again, and `shard_client/answers` back on the gateway.
+//! Only the entry points (`architecture_impl`, `dispatch`, `inspect`, `cluster/admin`) and `shard_client`
+//! see the gateway. `docs/internals/overview.md` follows a PUBLISH through the modules.
 
-mod advance;
 mod architecture_impl;
 mod arrivals;
 mod backlog;
@@ -21,9 +18,11 @@ mod cluster;
 mod dirty;
 mod disk_space;
 mod disk_stall;
+mod dispatch;
 mod health;
 pub(crate) mod inspect;
 mod leader;
+mod leader_table;
 mod leadership_transfer;
 mod local_replicas;
 mod open;
@@ -37,35 +36,35 @@ mod ticks;
 mod unlogged_publish;
 mod validate;
 
-use super::segment_files::SegmentFiles;
+use crate::api::Output;
 use crate::architecture::disk_quota::DiskQuota;
 use crate::architecture::snapshot_policy::SnapshotPolicy;
 use crate::base::feature_level::FeatureLevel;
-use crate::base::ids::{Lsn, NodeId, ShardId, WriteId};
+use crate::base::ids::{Lsn, NodeId, WriteId};
 use crate::base::time::{Duration, Instant};
-use crate::gateway::{Gateway, Intent};
+use crate::gateway::Turn;
 use crate::limits::GroupLimits;
-use crate::membership::{Change, Directory, Introduction, META, Placement};
+use crate::membership::{Change, Directory, META, Placement};
 use crate::replication::node_log::NodeLog;
 use crate::shard::{QueueLimits, ShardState};
+use backlog::Backlog;
 use cluster::cluster_id::FoundingGrace;
 use cluster::meta_group::MetaReplica;
 pub use cluster::shard_key::FoundingKey;
 use health::Statuses;
+use leader_table::LeaderTable;
 use leadership_transfer::LeadershipTransfers;
 use local_replicas::Replicas;
 pub use open::{MemberOpenError, MemberSetup};
-use peer::contacts::Contacts;
+use peer::Peers;
 pub use peer::frame::describe_frame;
 use peer::frame::{Frame, OutgoingFrame};
-use peer::handshake::PeerHandshake;
 use peer::heartbeats::Heartbeats;
-use peer::link::{Links, SlowMembers};
-use peer::piggyback::PiggybackQueue;
 use shard_client::ShardClient;
-use snapshot_encoding::SnapshotEncoders;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use ticks::Ticks;
+use snapshot_encoding::{SnapshotEncoders, size_of};
+use std::collections::BTreeMap;
+use ticks::{Elapsed, Ticks};
+use unlogged_publish::UnloggedReceiver;
 
 /// Interval at which a gateway renews its lease with each shard.
 const LEASE_RENEWAL_INTERVAL: Duration = Duration::from_millis(1_500);
@@ -74,22 +73,20 @@ const LEASE_RENEWAL_INTERVAL: Duration = Duration::from_millis(1_500);
 /// requested a different change by then.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Maximum number of clients that a drained node disconnects per tick.
-const DISCONNECTS_PER_TICK: usize = 64;
-
 /// One node of an `ownership` cluster: its gateway's shard client, its replicas and its peer state.
 pub struct Ownership {
     node: NodeId,
     /// The highest feature level that this binary supports.
     max_level: FeatureLevel,
-    /// The highest feature level that each connected peer supports.
-    peer_levels: BTreeMap<NodeId, FeatureLevel>,
     placement: Placement,
     seed: u64,
     limits: QueueLimits,
     group_limits: GroupLimits,
     log: NodeLog,
+    peers: Peers,
+    leaders: LeaderTable,
     shard_client: ShardClient,
+    unlogged: UnloggedReceiver,
     /// This node's copy of the cluster directory: the members and the replica assignments.
     directory: Directory,
     replicas: Replicas,
@@ -97,28 +94,13 @@ pub struct Ownership {
     meta: Option<MetaReplica>,
     /// Dirty flag: whether the meta replica may need to be advanced.
     is_meta_dirty: bool,
-    /// The last known leader of the meta group, and the highest term that a leader has announced.
-    meta_leader: (Option<NodeId>, u64),
     /// Unanswered membership changes by request ID, each with the time it was requested.
     changes: BTreeMap<u64, (Instant, Change)>,
     admin: cluster::admin::AdminRequests,
-    /// For each shard, the last known leader and the highest term that a leader has announced.
-    leaders: Vec<(Option<NodeId>, u64)>,
     /// The health status (links and led groups) that this node last sent, and those received from
     /// peers.
     statuses: Statuses,
-    /// Pending replies to [`Frame::DelegateAnswer`], which confirm that this node still follows a shard's
-    /// leader. They are sent with the next heartbeats. Key: (leader, shard). Value: (term, sequence
-    /// number of the last unlogged publish received from that leader).
-    vouched: BTreeMap<(NodeId, ShardId), (u64, u64)>,
-    /// The frames that wait for each link's window, and the chunks that have arrived.
-    links: Links,
-    slow_members: SlowMembers,
     broken_links: broken_links::BrokenLinks,
-    /// Low-priority frames that wait to be piggybacked on other frames.
-    piggyback: PiggybackQueue,
-    /// The identity that this node sends in the peer handshake.
-    introduction: Introduction,
     /// The random cluster ID that this node proposes as leader of the meta group.
     identity_candidate: u64,
     founding: FoundingGrace,
@@ -127,18 +109,7 @@ pub struct Ownership {
     /// The peer that reported that this node has lost its data. While set, the node refuses clients
     /// and takes no part in the cluster. See [`Ownership::fence_if_empty`].
     fenced_by: Option<NodeId>,
-    /// Links whose handshake is not complete.
-    handshakes: BTreeMap<NodeId, PeerHandshake>,
-    /// Connected peers that have completed the handshake.
-    up: BTreeSet<NodeId>,
-    /// The reachable nodes: this node, and the connected peers that have completed the handshake.
-    linked: Vec<NodeId>,
-    contacts: Contacts,
     transfers: LeadershipTransfers,
-    /// A reusable buffer for outgoing frames.
-    frame_buffer: Vec<OutgoingFrame>,
-    /// Frames from this node to itself.
-    loopback: VecDeque<Frame>,
     /// The WAL record of the current boot epoch. No request is sent to a shard before it is
     /// durable.
     boot_epoch_record: Lsn,
@@ -149,13 +120,10 @@ pub struct Ownership {
     next_clock_check: Instant,
     snapshots: SnapshotPolicy,
     encoders: SnapshotEncoders,
+    backlog: Backlog,
     disk_quota: DiskQuota,
     disks: disk_space::Disks,
     disk_stalls: disk_stall::DiskStalls,
-    segment_files: SegmentFiles,
-    expiry_search: super::expiry_search::ExpirySearch,
-    backlog_gauge: super::backlog_budget::BacklogGauge,
-    segment_transfers: backlog::SegmentTransfers,
     /// The number of WAL records recovered after the snapshot, and the last LSN. `None` once the
     /// recovery event has been emitted.
     recovery: Option<(u64, Lsn)>,
@@ -177,45 +145,9 @@ impl Ownership {
         self.replicas.iter().map(|(_, replica)| &replica.state)
     }
 
-    /// Handles a client's request.
-    pub fn on_intent(&mut self, intent: Intent, gateway: &mut Gateway) {
-        if self.fenced_by.is_some()
-            && let Intent::Attach { receipt, .. } = &intent
-        {
-            return gateway.close_unavailable(receipt.conn(), cluster::cluster_id::FENCED);
-        }
-        let mut out = self.take_frame_buffer();
-        self.shard_client.on_intent(intent, gateway, &mut out);
-        self.send(out, gateway);
-    }
-
     /// Starts the handshake on a new link to a node that claims to be the member `peer`.
     pub fn on_peer_up(&mut self, peer: NodeId) {
-        self.handshakes.insert(peer, PeerHandshake::default());
-    }
-
-    /// Puts a link into service after its handshake. Sends the peer the cluster identity, the
-    /// directory, and an announcement for each group that this node leads.
-    fn on_handshake_complete(&mut self, peer: NodeId, gateway: &mut Gateway) {
-        self.up.insert(peer);
-        self.update_linked();
-        self.transfers.on_peer_up(peer);
-        self.replicas.iter_mut_untracked().for_each(|(_, replica)| replica.on_peer_up(peer));
-        let mut frames = Vec::new();
-        if let Some(id) = self.cluster_id().filter(|_| self.exchanges_identity_with(peer)) {
-            frames.push(Frame::Identity(Some(id)));
-        }
-        if self.directory.version() > 0 {
-            frames.push(Frame::for_directory(&self.directory));
-        }
-        let meta = self.meta.as_ref().and_then(|meta| Some((META, meta.serving_since()?)));
-        let leading =
-            self.replicas.iter().filter_map(|(shard, replica)| Some((shard, replica.serving_since()?)));
-        frames.extend(
-            leading.chain(meta).map(|(shard, term)| Frame::LeaderAnnouncement { shard, term: term.0 }),
-        );
-        let frames = frames.into_iter().map(|frame| OutgoingFrame { to: peer, frame }).collect();
-        self.send(frames, gateway);
+        self.peers.on_link_up(peer);
     }
 
     /// Returns the meta replica for modification, and marks it dirty.
@@ -224,32 +156,15 @@ impl Ownership {
         self.meta.as_mut()
     }
 
-    fn update_linked(&mut self) {
-        self.is_meta_dirty = true;
-        self.linked = self.up.iter().copied().chain([self.node]).collect();
-    }
-
     /// Handles the loss of the link to `peer`.
     pub fn on_peer_down(&mut self, peer: NodeId) {
-        self.handshakes.remove(&peer);
-        self.peer_levels.remove(&peer);
-        self.up.remove(&peer);
-        self.update_linked();
-        self.contacts.on_peer_down(peer);
-        self.links.on_peer_down(peer);
-        self.slow_members.on_peer_down(peer);
-        self.piggyback.on_peer_down(peer);
+        self.peers.on_link_down(peer);
         self.statuses.on_peer_down(peer);
         self.transfers.on_peer_down(peer);
         self.shard_client.on_peer_down(peer);
         self.disks.on_peer_down(peer);
         self.disk_stalls.on_peer_down(peer);
-        for (leader, _) in self.leaders.iter_mut().filter(|(leader, _)| *leader == Some(peer)) {
-            *leader = None;
-        }
-        if self.meta_leader.0 == Some(peer) {
-            self.meta_leader.0 = None;
-        }
+        self.leaders.on_peer_down(peer);
         if let Some(meta) = self.meta_mut() {
             meta.group.unreachable(peer);
         }
@@ -273,54 +188,95 @@ impl Ownership {
         self.snapshots.end(true);
     }
 
-    /// Drives elections, heartbeats, leases and other periodic work.
-    pub fn on_timer(&mut self, now: Instant, gateway: &mut Gateway) {
-        let mut out = Vec::new();
-        if let Some(elapsed) = self.ticks.poll(now).filter(|_| !self.suspends_elections(now)) {
-            self.discard_stale_appends();
-            self.extend_snapshot_deadlines(now);
-            let level = self.directory.level();
-            let coalesces = elapsed.beats && level >= FeatureLevel::COALESCED_HEARTBEATS;
-            let mut heartbeats = Heartbeats::new(coalesces.then_some(&self.linked));
-            let mut is_idle =
-                self.replicas.on_tick((&self.log, &self.contacts), elapsed, level, &mut heartbeats, gateway);
-            self.is_meta_dirty = true;
-            if let Some(meta) = &mut self.meta {
-                if !heartbeats.coalesce(META, &mut meta.group) {
-                    meta.group.tick_in_step(elapsed.ticks, elapsed.beats);
-                }
-                is_idle &= meta.group.is_idle();
+    /// Ticks the Raft groups, and moves replicas and leaderships. Returns whether all groups are idle.
+    fn tick_groups(
+        &mut self,
+        now: Instant,
+        elapsed: Elapsed,
+        turn: &mut Turn,
+        out: &mut Vec<OutgoingFrame>,
+    ) -> bool {
+        self.discard_stale_appends();
+        self.extend_snapshot_deadlines(now);
+        // Leaders raise their shards to the cluster's level. Other members may not support this binary's.
+        let level = self.directory.level();
+        let coalesces = elapsed.beats && level >= FeatureLevel::COALESCED_HEARTBEATS;
+        let mut heartbeats = Heartbeats::new(coalesces.then_some(self.peers.linked()));
+        let mut is_idle =
+            self.replicas.on_tick(&self.log, self.peers.contacts(), elapsed, level, &mut heartbeats, turn);
+        self.is_meta_dirty = true;
+        if let Some(meta) = &mut self.meta {
+            if !heartbeats.coalesce(META, &mut meta.group) {
+                meta.group.tick_in_step(elapsed.ticks, elapsed.beats);
             }
-            out.extend(heartbeats.into_frames());
-            self.changes.retain(|_, (since, _)| now.saturating_since(*since) < CHANGE_TIMEOUT);
-            self.poll_admin(now, &mut out);
-            if !self.is_stopping() {
-                self.reconfigure_groups(&mut out);
-            }
-            self.report_founding_level(gateway);
-            self.help_stalled_followers();
-            self.check_link_lag(elapsed.ticks, now, &mut out);
-            self.check_disk_latency(elapsed.ticks, now, gateway, &mut out);
-            self.yield_to_better_connected(elapsed.ticks);
-            self.balance(elapsed.ticks);
-            gateway.redirect_clients(DISCONNECTS_PER_TICK);
-            self.shard_client.expire_leases(gateway);
-            self.shard_client.retry_timed_out_unlogged(now);
-            // Send deferred and periodic frames together with the heartbeats.
-            if elapsed.beats {
-                self.piggyback.send_all(gateway);
-                self.flush_vouch_confirmations(&mut out);
-                self.share_status(&mut out);
-                if self.next_renewal <= now {
-                    self.next_renewal = now + LEASE_RENEWAL_INTERVAL;
-                    self.shard_client.renew(gateway, &mut out);
-                    self.shard_client.evict_idle_publishers(gateway.wall());
-                }
-            }
-            if is_idle && !self.is_transferring_leadership() && !gateway.is_draining() {
-                self.ticks.skip_idle_tick();
+            is_idle &= meta.group.is_idle();
+        }
+        out.extend(heartbeats.into_frames());
+        self.changes.retain(|_, (since, _)| now.saturating_since(*since) < CHANGE_TIMEOUT);
+        self.poll_admin(now, out);
+        if !self.is_stopping() {
+            self.reconfigure_groups(out);
+        }
+        self.report_founding_level(turn);
+        self.help_stalled_followers();
+        self.check_link_lag(elapsed.ticks, now, out);
+        self.check_disk_latency(elapsed.ticks, now, turn, out);
+        self.yield_to_better_connected(elapsed.ticks);
+        self.balance(elapsed.ticks);
+        is_idle
+    }
+
+    /// Advances the meta group, as [`Ownership::advance`] does for shards. Returns true if it needs
+    /// another pass in this event-loop turn.
+    fn advance_meta(&mut self, turn: &mut Turn, out: &mut Vec<OutgoingFrame>) -> bool {
+        let dirty = std::mem::take(&mut self.is_meta_dirty);
+        let Some(meta) = self.meta.as_mut().filter(|_| dirty) else { return false };
+        let mut messages = Vec::new();
+        meta.group.advance(&mut self.log, &mut messages);
+        out.extend(messages.into_iter().map(|(to, message)| {
+            let frame = Frame::Raft { shard: META, message };
+            OutgoingFrame { to, frame }
+        }));
+        let common_level = |directory: &Directory| self.peers.common_level(directory);
+        meta.identity.candidate =
+            (self.max_level >= FeatureLevel::CLUSTER_IDENTITY).then_some(self.identity_candidate);
+        let directory =
+            meta.advance(common_level, self.peers.linked(), &self.disks.full_members(self.node), turn, out);
+        let needs_advance = meta.group.needs_advance();
+        self.is_meta_dirty = !meta.group.is_settled(&self.log) || directory.is_some();
+        if let Some(id) = meta.identity.decided.take() {
+            self.adopt_identity(id, out);
+        }
+        if let Some(directory) = directory {
+            self.on_directory(directory, turn, out);
+        }
+        needs_advance
+    }
+
+    /// Emits the pending WAL write, starts or continues a snapshot, and sets the next timer deadline.
+    fn finish_turn(&mut self, now: Instant, turn: &mut Turn) {
+        self.share_disk_status(turn);
+        if self.snapshots.needs_record(self.log.log_bytes(), &self.disk_quota, now) {
+            self.log.append_noop();
+        }
+        if let Some(write) = self.log.take_write(now) {
+            turn.output(Output::Persist { write: write.id, records: write.records, urgent: write.urgent });
+            if buggify!(SnapshotDuringChange) {
+                self.snapshot_if_changing(now, turn);
             }
         }
-        self.send(out, gateway);
+        let state_bytes = || size_of(&self.replicas);
+        if self.snapshots.is_due(self.log.log_bytes(), state_bytes, &self.disk_quota, now) {
+            self.begin_snapshot(now, turn);
+        }
+        let next_slice = self.encode(now, turn).into_iter().chain(self.decode(now, turn)).min();
+        let next_batch = self.peers.send_paced(turn);
+        let next = next_slice.into_iter().chain(next_batch).fold(self.ticks.next(), Instant::min);
+        turn.wake_at(next);
+    }
+
+    #[inline]
+    fn send(&mut self, frames: Vec<OutgoingFrame>, turn: &mut Turn) {
+        self.peers.send(frames, self.directory.level(), self.placement, turn);
     }
 }

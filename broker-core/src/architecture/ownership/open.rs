@@ -1,34 +1,35 @@
 //! Opens a cluster member from the data recovered from its disk.
 
-use super::FoundingKey;
-use super::backlog::SegmentTransfers;
+use super::backlog::Backlog;
 use super::cluster::cluster_id::FoundingGrace;
 use super::cluster::{feature_levels, members};
 use super::health::Statuses;
+use super::leader::LeaderContext;
+use super::leader_table::LeaderTable;
 use super::leadership_transfer::LeadershipTransfers;
 use super::local_replicas::Replicas;
-use super::peer::link::{Links, SlowMembers};
-use super::peer::piggyback::PiggybackQueue;
+use super::peer::Peers;
+use super::peer::frame::OutgoingFrame;
 use super::shard_client::ShardClient;
 use super::snapshot_encoding::SnapshotEncoders;
 use super::ticks::Ticks;
-use super::{LEASE_RENEWAL_INTERVAL, Ownership, validate};
+use super::unlogged_publish::UnloggedReceiver;
+use super::{FoundingKey, LEASE_RENEWAL_INTERVAL, Ownership, validate};
 use crate::api::{ClusterSetup, Recovered};
-use crate::architecture::backlog_budget::BacklogGauge;
 use crate::architecture::disk_quota::DiskQuota;
-use crate::architecture::expiry_search::ExpirySearch;
-use crate::architecture::segment_files::SegmentFiles;
 use crate::architecture::snapshot_policy::SnapshotPolicy;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::format::FormatError;
 use crate::base::ids::{Lsn, NodeId, ShardId};
 use crate::base::rng::Rng;
 use crate::base::time::Instant;
+use crate::event::Event;
+use crate::gateway::Turn;
 use crate::membership::Introduction;
 use crate::membership::identity::Affiliation;
 use crate::replication::node_log::{NodeLog, NodeLogError, Opened};
-use crate::shard::QueueLimits;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use crate::shard::{QueueLimits, ShardState};
+use std::collections::BTreeMap;
 use std::fmt;
 
 /// Why a member cannot open its data.
@@ -165,64 +166,77 @@ impl Ownership {
         let mut ownership = Ownership {
             node,
             max_level,
-            peer_levels: BTreeMap::new(),
             placement,
             seed,
             limits,
             group_limits: cluster.groups,
             log,
+            peers: Peers::new(node, max_level),
+            leaders: LeaderTable::new(cluster.shards),
             shard_client,
+            unlogged: UnloggedReceiver::default(),
             directory,
             replicas: Replicas::default(),
             meta: None,
             is_meta_dirty: true,
-            meta_leader: (None, 0),
             changes: BTreeMap::new(),
             admin: super::cluster::admin::AdminRequests::default(),
             statuses: Statuses::default(),
-            vouched: BTreeMap::new(),
-            links: Links::default(),
-            slow_members: SlowMembers::default(),
             broken_links: super::broken_links::BrokenLinks::default(),
-            piggyback: PiggybackQueue::default(),
-            leaders: vec![(None, 0); usize::from(cluster.shards)],
-            introduction: Introduction { folder: 0, life: 0, start: 0 },
             identity_candidate: Rng::from_seed(seed).fork("cluster identity").next_u64(),
             founding: FoundingGrace::new(now),
             owes_level_event,
             fenced_by,
-            handshakes: BTreeMap::new(),
-            up: BTreeSet::new(),
-            linked: vec![node],
             transfers: LeadershipTransfers::default(),
-            frame_buffer: Vec::new(),
-            loopback: VecDeque::new(),
             boot_epoch_record: Lsn(0),
             ticks: Ticks::new(now),
             next_renewal: now + LEASE_RENEWAL_INTERVAL,
             next_clock_check: now,
             snapshots: SnapshotPolicy::new(snapshot_log_bytes, 0),
             encoders: SnapshotEncoders::default(),
+            backlog: Backlog::default(),
             disk_quota: DiskQuota::default(),
-            contacts: super::Contacts::default(),
             disk_stalls: super::disk_stall::DiskStalls::default(),
             disks: super::disk_space::Disks::default(),
-            segment_files: SegmentFiles::default(),
-            expiry_search: ExpirySearch::default(),
-            backlog_gauge: BacklogGauge::default(),
-            segment_transfers: SegmentTransfers::default(),
             recovery: Some((recovered.records.len() as u64, last)),
         };
         ownership.open_replicas(found);
         for (shard, state) in states {
             ownership.replicas.get_mut(shard).expect("the replica was just opened").preload(state);
         }
-        ownership.reconcile_replicas(None);
+        ownership.reconcile_replicas();
         let mut numbers = Rng::from_seed(seed).fork("introduction");
         let folder = ownership.log.data_dir_id(numbers.next_u64());
         ownership.boot_epoch_record = ownership.log.increment_boot_epoch();
         let (life, start) = (ownership.log.boot_epoch(), numbers.next_u64());
-        ownership.introduction = Introduction { folder, life, start };
+        ownership.peers.set_introduction(Introduction { folder, life, start });
         Ok(ownership)
+    }
+
+    /// Applies the recovered entries one shard at a time, and frees each shard's temporary memory before
+    /// the next. Replay seals segments again, although most of them are on disk.
+    pub(super) fn replay(&mut self, turn: &mut Turn, out: &mut Vec<OutgoingFrame>) {
+        self.backlog.files.complete(turn);
+        let context = LeaderContext { leaders: &self.leaders, linked: self.peers.linked() };
+        for (_, replica) in self.replicas.iter_mut() {
+            replica.advance(&mut self.log, turn, &context, out);
+            self.backlog.files.store(replica.state.segments_mut(), 0);
+            let state_bytes = replica.state.size();
+            replica.group_mut().compact_log(state_bytes);
+            replica.group_mut().release_recovery_buffers();
+        }
+        self.meta.iter_mut().for_each(|meta| meta.group.release_recovery_buffers());
+    }
+
+    /// Emits the recovery event once. Its session and message counts reflect the snapshot: the
+    /// entries after the snapshot are not applied until they are known to be committed.
+    pub(super) fn emit_recovered(&mut self, turn: &mut Turn) {
+        let Some((entries, last)) = self.recovery.take() else { return };
+        let counts = self.shard_states().map(ShardState::counts);
+        let (sessions, messages) = counts.fold((0, 0), |sum, each| (sum.0 + each.0, sum.1 + each.1));
+        turn.event(Event::Recovered { entries, last, sessions: sessions as u64, messages: messages as u64 });
+        if let Some(by) = self.fenced_by {
+            turn.event(Event::EmptyMemberFenced { by });
+        }
     }
 }

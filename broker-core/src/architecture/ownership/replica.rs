@@ -17,7 +17,7 @@ use crate::base::format::FormatError;
 use crate::base::ids::{Index, NodeId, ShardId, Term};
 use crate::base::time::{ClockOffset, Instant, WallTime};
 use crate::event::Event;
-use crate::gateway::Gateway;
+use crate::gateway::Turn;
 use crate::gateway::outbound::deliver::drop_event;
 use crate::membership::{Assignment, Placement};
 use crate::probe::Probe;
@@ -226,26 +226,26 @@ impl ShardReplica {
     pub(super) fn advance(
         &mut self,
         log: &mut NodeLog,
-        gateway: &mut Gateway,
+        turn: &mut Turn,
         context: &LeaderContext<'_>,
         out: &mut Vec<OutgoingFrame>,
     ) {
         let is_dirty = self.group.is_dirty();
         if is_dirty {
-            self.advance_group(log, gateway, context, out);
+            self.advance_group(log, turn, context, out);
         }
         // Send pending publishes that bypass the Raft log before applying entries, so that they are
         // not delivered after the answer to a later SUBSCRIBE.
         if let Some(leader) = self.leader.as_mut().filter(|leader| leader.serves()) {
-            let time = self.clock.time(self.state.time(), gateway.now(), gateway.wall());
+            let time = self.clock.time(self.state.time(), turn.now(), turn.wall());
             leader.flush_unlogged_publishes(&self.group, time, out);
         }
         if is_dirty {
-            self.apply_committed(gateway, context, out);
+            self.apply_committed(turn, context, out);
         }
         if let Some(leader) = self.leader.as_mut().filter(|leader| leader.serves() && leader.has_work()) {
-            let time = self.clock.time(self.state.time(), gateway.now(), gateway.wall());
-            leader.push_all(&self.state, (time, gateway.now()), context, out);
+            let time = self.clock.time(self.state.time(), turn.now(), turn.wall());
+            leader.push_all(&self.state, (time, turn.now()), context, out);
         }
     }
 
@@ -254,7 +254,7 @@ impl ShardReplica {
     fn advance_group(
         &mut self,
         log: &mut NodeLog,
-        gateway: &mut Gateway,
+        turn: &mut Turn,
         context: &LeaderContext<'_>,
         out: &mut Vec<OutgoingFrame>,
     ) {
@@ -267,20 +267,20 @@ impl ShardReplica {
                 .map(|(to, message)| OutgoingFrame { to, frame: Frame::Raft { shard, message } }),
         );
         for run in self.group.take_appended() {
-            self.arrivals.record(run, gateway.arrival_time());
+            self.arrivals.record(run, turn.arrival_time());
             // Entries that arrive already committed may be old, and must not set a good clock back.
             let commit = RaftView(&self.group).commit();
             if self.clock.is_synchronized() && run.0 <= commit {
                 self.arrivals.invalidate_through(commit.min(run.1));
             }
         }
-        self.sync_leader_state(gateway);
-        self.track_leadership_transfer(gateway, context, out);
+        self.sync_leader_state(turn);
+        self.track_leadership_transfer(turn, context, out);
     }
 
     fn apply_committed(
         &mut self,
-        gateway: &mut Gateway,
+        turn: &mut Turn,
         context: &LeaderContext<'_>,
         out: &mut Vec<OutgoingFrame>,
     ) {
@@ -288,26 +288,26 @@ impl ShardReplica {
             match commit {
                 Commit::Machine { index, chunks } => {
                     self.restore(index, &chunks);
-                    self.clock.restored(self.state.time(), gateway.now());
+                    self.clock.restored(self.state.time(), turn.now());
                     if let Some(from) = self.group.take_sender() {
                         marker!(SnapshotInstalled);
-                        gateway.event(Event::StateTaken { shard: self.shard, from });
+                        turn.event(Event::StateTaken { shard: self.shard, from });
                     }
                 }
                 Commit::Entry { index, term, data } => {
                     let arrived_at = self.arrivals.take(index);
                     if let Some(proposed_at) = arrived_at.filter(|_| self.led_term == Some(term)) {
-                        gateway.note_replicated(proposed_at);
+                        turn.note_replicated(proposed_at);
                     }
                     probe!(Probe::Applied { shard: self.shard, index, term, data: data.clone() });
-                    self.apply(term, &data, gateway, context, out);
-                    self.clock.entry(arrived_at, self.state.time(), gateway.now());
+                    self.apply(term, &data, turn, context, out);
+                    self.clock.entry(arrived_at, self.state.time(), turn.now());
                 }
             }
         }
     }
 
-    fn sync_leader_state(&mut self, gateway: &Gateway) {
+    fn sync_leader_state(&mut self, turn: &Turn) {
         let Role::Leader { term } = self.group.role() else {
             marker!(LeaderSteppedDown, if self.leader.is_some());
             self.leader = None;
@@ -315,13 +315,13 @@ impl ShardReplica {
             return;
         };
         if self.leader.as_ref().is_none_or(|leader| leader.term() != term) {
-            self.leader = Some(ShardLeader::new(self.shard, term, gateway.now()));
+            self.leader = Some(ShardLeader::new(self.shard, term, turn.now()));
             marker!(LeaderElected);
             self.led_term = Some(term);
-            self.clock.on_elected(self.state.time(), gateway.now(), gateway.wall());
+            self.clock.on_elected(self.state.time(), turn.now(), turn.wall());
         }
         if self.leader.as_ref().is_some_and(ShardLeader::needs_first_entry) {
-            let at = self.time(gateway.now(), gateway.wall());
+            let at = self.time(turn.now(), turn.wall());
             let entry = Entry { at, stamp: None, op: Op::Lead(self.limits) };
             let proposed = propose(&mut self.group, &entry);
             probe!(Probe::Proposed {
@@ -337,7 +337,7 @@ impl ShardReplica {
     /// resend the refused requests.
     fn track_leadership_transfer(
         &mut self,
-        gateway: &mut Gateway,
+        turn: &mut Turn,
         context: &LeaderContext<'_>,
         out: &mut Vec<OutgoingFrame>,
     ) {
@@ -345,7 +345,7 @@ impl ShardReplica {
         let before = std::mem::replace(&mut self.transfer_target, to);
         match to {
             Some(to) if before != Some(to) => {
-                gateway.event(Event::HandingOver { shard: self.shard, to });
+                turn.event(Event::HandingOver { shard: self.shard, to });
             }
             None if before.is_some() => {
                 self.leader.iter_mut().for_each(|leader| leader.resume_requests(context, out));
@@ -366,7 +366,7 @@ impl ShardReplica {
         &mut self,
         term: Term,
         data: &[u8],
-        gateway: &mut Gateway,
+        turn: &mut Turn,
         context: &LeaderContext<'_>,
         out: &mut Vec<OutgoingFrame>,
     ) {
@@ -391,10 +391,10 @@ impl ShardReplica {
                 },
                 _ => continue,
             };
-            if counts { gateway.event(dropped) } else { gateway.record(dropped) }
+            if counts { turn.event(dropped) } else { turn.record(dropped) }
         }
         if let Some(leader) = &mut self.leader {
-            leader.on_applied(term, &entry, verdict, &mut effects, &self.state, gateway, context, out);
+            leader.on_applied(term, &entry, verdict, &mut effects, &self.state, turn, context, out);
         }
         effects.clear();
         self.effects = effects;
@@ -404,11 +404,12 @@ impl ShardReplica {
     /// apart from Raft messages.
     pub(super) fn on_tick(
         &mut self,
-        peers: (&NodeLog, &Contacts),
+        log: &NodeLog,
+        contacts: &Contacts,
         elapsed: Elapsed,
         level: FeatureLevel,
         heartbeats: &mut Heartbeats<'_>,
-        gateway: &Gateway,
+        turn: &Turn,
     ) -> bool {
         self.incoming.discard_stale(&self.group);
         let group = self.group.get_mut_untracked();
@@ -421,10 +422,10 @@ impl ShardReplica {
             self.group.get_mut_untracked().retain_for_catch_up(!self.state.segments().is_empty());
             self.group.get_mut_untracked().compact_log(self.state.size());
         }
-        let time = self.time(gateway.now(), gateway.wall());
+        let time = self.time(turn.now(), turn.wall());
         if let Some(leader) = self.leader.as_mut().filter(|leader| leader.serves()) {
             audit!(leader.audit(&self.state, &self.group));
-            leader.on_timer(&self.state, &mut self.group, level, peers, time, gateway.now());
+            leader.on_timer(&self.state, &mut self.group, level, (log, contacts), time, turn.now());
         }
         self.leader.as_ref().is_some_and(ShardLeader::has_work)
     }
@@ -435,8 +436,8 @@ impl ShardReplica {
     }
 
     /// Whether the replica is idle enough to skip the next tick.
-    pub(super) fn is_idle(&self, gateway: &Gateway) -> bool {
-        let soon = self.time(gateway.now(), gateway.wall()) + 2 * TICK;
+    pub(super) fn is_idle(&self, turn: &Turn) -> bool {
+        let soon = self.time(turn.now(), turn.wall()) + 2 * TICK;
         self.group.is_idle() && self.leader.as_ref().is_none_or(|leader| leader.is_idle(&self.state, soon))
     }
 

@@ -4,8 +4,7 @@
 use super::Ownership;
 use crate::base::collect::CollectBTree as _;
 use crate::base::ids::{NodeId, ShardId};
-use crate::gateway::{Gateway, LeaderTotals};
-use crate::message::Message;
+use crate::gateway::LeaderTotals;
 use crate::shard::ShardState;
 use crate::view::health::GroupHealth;
 use crate::view::{ShardStats, ShardView};
@@ -31,7 +30,7 @@ impl Ownership {
     fn shard_view(&self, shard: ShardId, summarize: fn(&ShardState) -> ShardStats) -> ShardView {
         let led = self.replicas.get(shard).filter(|replica| replica.serving_since().is_some());
         let held = led.map(|replica| {
-            let connected = |node: &NodeId| *node == self.node || self.up.contains(node);
+            let connected = |node: &NodeId| *node == self.node || self.peers.is_up(*node);
             let behind = replica.group().replication_lag().into_iter();
             let behind = behind.map(|(node, entries)| (node, connected(&node).then_some(entries)));
             ShardStats { behind: behind.collect_btree(), ..summarize(&replica.state) }
@@ -43,13 +42,5 @@ impl Ownership {
     /// Whether part of an earlier `$SYS` report is still unanswered.
     pub fn is_reporting(&self) -> bool {
         self.shard_client.is_reporting()
-    }
-
-    /// Publishes the node's `$SYS` statistics.
-    pub fn report(&mut self, messages: Vec<Message>, gateway: &Gateway) {
-        // A joining node cannot map topics to shards yet.
-        if self.known_key_levels().is_some() {
-            self.shard_client.report(messages, gateway.now());
-        }
     }
 }

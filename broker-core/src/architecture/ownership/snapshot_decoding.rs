@@ -9,7 +9,7 @@ use crate::base::ids::{Index, NodeId, ShardId};
 use crate::base::stepwise::Stepwise;
 use crate::base::time::{Duration, Instant};
 use crate::event::Event;
-use crate::gateway::Gateway;
+use crate::gateway::Turn;
 use crate::membership::Placement;
 use crate::raft::{RaftGroup, StepError};
 use crate::shard::{ShardState, SnapshotError};
@@ -121,13 +121,13 @@ impl IncomingStates {
 
 impl Ownership {
     /// Decodes the slices that are due, and returns the deadline of the next.
-    pub(super) fn decode(&mut self, now: Instant, gateway: &mut Gateway) -> Option<Instant> {
+    pub(super) fn decode(&mut self, now: Instant, turn: &mut Turn) -> Option<Instant> {
         let shards = self.replicas.take_decoding();
         let deadlines = shards.iter().filter_map(|shard| {
             // This marks the replica dirty, so the next turn adds it to the set again.
             let replica = self.replicas.get_mut(shard)?;
             if let Err(peer) = replica.resume_decoding(now) {
-                gateway.event(Event::PeerFrameRefused { peer });
+                turn.event(Event::PeerFrameRefused { peer });
             }
             replica.incoming.next_at()
         });

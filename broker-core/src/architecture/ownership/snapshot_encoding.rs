@@ -7,7 +7,7 @@ use crate::api::Output;
 use crate::architecture::snapshot_encoder::{PAUSE, SnapshotEncoder};
 use crate::base::time::Instant;
 use crate::event::Event;
-use crate::gateway::Gateway;
+use crate::gateway::Turn;
 use crate::membership::META;
 use crate::replication::node_log::NodeSnapshot;
 use crate::replication::replica::SnapshotMeta;
@@ -22,7 +22,7 @@ pub(super) struct SnapshotEncoders {
 }
 
 impl Ownership {
-    pub(super) fn begin_snapshot(&mut self, now: Instant, gateway: &mut Gateway) {
+    pub(super) fn begin_snapshot(&mut self, now: Instant, turn: &mut Turn) {
         let (mut replicas, mut states) = (BTreeMap::new(), Vec::new());
         for (shard, replica) in self.replicas.iter() {
             let (recorded, state) = replica.freeze();
@@ -32,25 +32,25 @@ impl Ownership {
         replicas.extend(self.meta.iter().map(|meta| (META, meta.group.replica(|| meta.snapshot()))));
         let (snapshot, bytes) = (self.log.begin_snapshot(replicas), size_of(&self.replicas));
         self.snapshots.begin(bytes);
-        gateway.event(Event::Snapshot { upto: snapshot.upto() });
+        turn.event(Event::Snapshot { upto: snapshot.upto() });
         self.encoders.snapshot = Some((snapshot, SnapshotEncoder::new(states, bytes, now)));
     }
 
     /// Begins a snapshot that the simulator asks for, if a replica is between two states.
-    pub(super) fn snapshot_if_changing(&mut self, now: Instant, gateway: &mut Gateway) {
+    pub(super) fn snapshot_if_changing(&mut self, now: Instant, turn: &mut Turn) {
         let shards = self.replicas.iter().map(|(_, replica)| replica.group());
         let is_changing = shards
             .chain(self.meta.iter().map(|meta| &meta.group))
             .any(|group| group.has_unsynced_change(self.log.durable()));
         if is_changing && self.snapshots.may_start_early(&self.disk_quota) {
-            self.begin_snapshot(now, gateway);
+            self.begin_snapshot(now, turn);
         }
     }
 
     /// Encodes the next chunk if it is due, and returns the deadline for the following one. A
     /// follower's snapshot has priority, because the follower provides no redundancy until it has
     /// caught up.
-    pub(super) fn encode(&mut self, now: Instant, gateway: &mut Gateway) -> Option<Instant> {
+    pub(super) fn encode(&mut self, now: Instant, turn: &mut Turn) -> Option<Instant> {
         if self.encoders.follower_snapshot.is_none() {
             self.encoders.follower_snapshot =
                 self.replicas.next_needing_snapshot().map(|(shard, replica)| {
@@ -74,7 +74,7 @@ impl Ownership {
         let (snapshot, encoding) = self.encoders.snapshot.take()?;
         let snapshot = snapshot.complete(encoding.into_encoded());
         self.snapshots.note_size(snapshot.chunks.iter().map(|chunk| chunk.len() as u64).sum());
-        gateway.output(Output::Snapshot(snapshot));
+        turn.output(Output::Snapshot(snapshot));
         next_follower_at
     }
 

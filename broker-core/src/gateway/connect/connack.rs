@@ -72,7 +72,7 @@ impl Attaching {
             version: connect.version,
             permissions: self.permissions.clone(),
             will: self.will_topic.clone().map(Box::new),
-            keep_alive: KeepAlive::new(self.keep_alive_s, shared.now),
+            keep_alive: KeepAlive::new(self.keep_alive_s, shared.turn.now),
             limits,
             awaiting_pubrel: LazyBox::default(),
             unacknowledged: 0,

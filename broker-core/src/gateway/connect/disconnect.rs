@@ -33,7 +33,9 @@ impl Gateway {
                 client_id.into_iter().for_each(|client_id| self.successors.on_hung_up(id, client_id));
             }
             // The buffered packets are processed when the rate limit allows.
-            ConnState::Open(_) if conn.is_rate_limited(self.shared.now) && conn.framer.held_bytes() > 0 => {
+            ConnState::Open(_)
+                if conn.is_rate_limited(self.shared.turn.now) && conn.framer.held_bytes() > 0 =>
+            {
                 conn.has_hung_up = true;
             }
             ConnState::Open(_) => self.close_after_pending(id, CloseCause::Lost),
@@ -49,7 +51,7 @@ impl Gateway {
 
     pub(crate) fn remove_lost(&mut self, id: ConnId) {
         self.remove_connection(id, ReasonCode::UnspecifiedError, "the connection was lost");
-        self.shared.out.push(Output::CloseClient { conn: id });
+        self.shared.turn.out.push(Output::CloseClient { conn: id });
     }
 
     /// Handles DISCONNECT, which `Client::take_packets` has checked.
@@ -76,9 +78,9 @@ impl Gateway {
     pub(crate) fn close_after_disconnect(&mut self, id: ConnId) {
         self.flush_send_buffer(id);
         if self.conns.remove(id).is_some() {
-            self.shared.timers.clear(TimerKind::KeepAlive(id));
-            self.shared.timers.clear(TimerKind::Rate(id));
-            self.shared.out.push(Output::CloseClient { conn: id });
+            self.shared.turn.timers.clear(TimerKind::KeepAlive(id));
+            self.shared.turn.timers.clear(TimerKind::Rate(id));
+            self.shared.turn.out.push(Output::CloseClient { conn: id });
         }
     }
 
@@ -208,16 +210,16 @@ impl Gateway {
         self.send_disconnect(id, reason, client_text);
         self.flush_send_buffer(id);
         self.remove_connection(id, reason, why);
-        self.shared.out.push(Output::CloseClient { conn: id });
+        self.shared.turn.out.push(Output::CloseClient { conn: id });
     }
 
     /// Removes a connection, and proposes the log entry that marks its session as disconnected.
     pub(super) fn remove_connection(&mut self, id: ConnId, reason: ReasonCode, why: &str) {
         let Some(conn) = self.conns.remove(id) else { return };
         self.successors.on_changed(id);
-        self.shared.timers.clear(TimerKind::ConnectTimeout(id));
-        self.shared.timers.clear(TimerKind::KeepAlive(id));
-        self.shared.timers.clear(TimerKind::Rate(id));
+        self.shared.turn.timers.clear(TimerKind::ConnectTimeout(id));
+        self.shared.turn.timers.clear(TimerKind::KeepAlive(id));
+        self.shared.turn.timers.clear(TimerKind::Rate(id));
         let client_id = match conn.state {
             // Mark the session as disconnected even if a new connection is taking it over, because
             // that takeover may never commit.

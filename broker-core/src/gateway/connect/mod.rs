@@ -84,7 +84,7 @@ impl Gateway {
             self.event(Event::LimitReached { limit: "connections_max", client_id: None });
         }
         if full || self.is_stopping {
-            self.shared.out.push(Output::CloseClient { conn: id });
+            self.shared.turn.out.push(Output::CloseClient { conn: id });
             return;
         }
         self.add(id, peer, false);
@@ -107,9 +107,9 @@ impl Gateway {
 
     /// Adds a connection that awaits CONNECT, and starts its connect timeout.
     fn add(&mut self, id: ConnId, peer: String, is_peer: bool) {
-        self.conns.insert(id, Conn::new(peer, is_peer, &self.limits, self.shared.now));
+        self.conns.insert(id, Conn::new(peer, is_peer, &self.limits, self.shared.turn.now));
         let timeout = Duration::from_millis(u64::from(self.limits.connect_timeout_ms));
-        self.shared.timers.set(TimerKind::ConnectTimeout(id), self.shared.now + timeout);
+        self.shared.turn.timers.set(TimerKind::ConnectTimeout(id), self.shared.turn.now + timeout);
     }
 
     /// Records that the client has authenticated as `user` before CONNECT, with a certificate.
@@ -290,7 +290,7 @@ impl Gateway {
             peer: conn.peer.to_string(),
         };
         conn.state = ConnState::Authenticating(connect);
-        self.shared.out.push(Output::Authenticate { conn: id, credentials });
+        self.shared.turn.out.push(Output::Authenticate { conn: id, credentials });
         Ok(())
     }
 
@@ -378,7 +378,7 @@ impl Gateway {
             return;
         };
         self.conns.unindex_attaching(id, &attaching.connect);
-        self.shared.timers.clear(TimerKind::ConnectTimeout(id));
+        self.shared.turn.timers.clear(TimerKind::ConnectTimeout(id));
         if !self.send_connack(id, &attaching, present) {
             self.detach_unsent(attached);
             let (code, why) = (
@@ -407,7 +407,7 @@ impl Gateway {
         self.event_of(id, event);
         self.conns.index(id, &connected);
         if let Some(timeout) = connected.keep_alive.timeout() {
-            self.shared.timers.set(TimerKind::KeepAlive(id), self.shared.now + timeout);
+            self.shared.turn.timers.set(TimerKind::KeepAlive(id), self.shared.turn.now + timeout);
         }
         if let Some(mut client) = self.client(id) {
             client.conn.state = ConnState::Open(Box::new(connected));

@@ -54,6 +54,6 @@ impl Gateway {
         }
         self.flush_send_buffer(id);
         self.remove_connection(id, reason, WHY);
-        self.shared.out.push(Output::CloseClient { conn: id });
+        self.shared.turn.out.push(Output::CloseClient { conn: id });
     }
 }

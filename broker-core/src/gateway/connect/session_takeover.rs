@@ -120,15 +120,15 @@ impl Gateway {
         self.log_close_reason(id, ReasonCode::SessionTakenOver, why);
         self.send_disconnect(id, ReasonCode::SessionTakenOver, why);
         self.flush_send_buffer(id);
-        self.shared.timers.clear(TimerKind::KeepAlive(id));
-        self.shared.timers.clear(TimerKind::Rate(id));
+        self.shared.turn.timers.clear(TimerKind::KeepAlive(id));
+        self.shared.turn.timers.clear(TimerKind::Rate(id));
         let Some(Conn { state: ConnState::Open(connected) | ConnState::Frozen(connected), .. }) =
             self.conns.remove(id)
         else {
             return;
         };
         self.unindex(id, &connected);
-        self.shared.out.push(Output::CloseClient { conn: id });
+        self.shared.turn.out.push(Output::CloseClient { conn: id });
         self.event(Event::Disconnected {
             conn: id,
             client_id: Some(connected.client_id),

@@ -21,7 +21,7 @@ impl Gateway {
         let before = conn.pauses;
         conn.pauses.set(why, on);
         if before.any() != conn.pauses.any() {
-            self.shared.out.push(Output::ReadClient { conn: id, on: before.any() });
+            self.shared.turn.out.push(Output::ReadClient { conn: id, on: before.any() });
         }
         // Restart the keep-alive interval when reading resumes: no packets arrived because the
         // broker had paused reading, not because the client was idle.
@@ -30,7 +30,7 @@ impl Gateway {
             && !on
             && let ConnState::Open(connected) = &mut conn.state
         {
-            connected.keep_alive.restart(self.shared.now);
+            connected.keep_alive.restart(self.shared.turn.now);
         }
     }
 
@@ -97,7 +97,7 @@ impl Gateway {
         if std::mem::replace(&mut self.shared.rates, rates) == rates {
             return;
         }
-        let now = self.shared.now;
+        let now = self.shared.turn.now;
         for (id, conn) in self.conns.iter_mut() {
             let is_paused = conn.pauses.has(Pause::Rate);
             let Some(connected) = conn.connected_mut() else { continue };
@@ -106,7 +106,7 @@ impl Gateway {
                 connected.cold.rate_limiter.refill();
             }
             if is_paused {
-                self.shared.timers.set(TimerKind::Rate(id), now);
+                self.shared.turn.timers.set(TimerKind::Rate(id), now);
             }
         }
     }
@@ -114,7 +114,7 @@ impl Gateway {
     /// Pauses reading from a client that exceeds its rate limits, and resumes once it is within
     /// them.
     pub(crate) fn apply_rate_limit(&mut self, id: ConnId) {
-        let now = self.shared.now;
+        let now = self.shared.turn.now;
         let Some(conn) = self.conns.get_mut(id) else { return };
         let (is_paused, is_exceeded) = (conn.pauses.has(Pause::Rate), conn.is_rate_limited(now));
         let Some(connected) = conn.connected_mut().filter(|_| is_paused || is_exceeded) else { return };
@@ -124,7 +124,7 @@ impl Gateway {
                 let client_id = Some(connected.client_id.clone());
                 self.event(Event::LimitReached { limit, client_id });
             }
-            self.shared.timers.set(TimerKind::Rate(id), at);
+            self.shared.turn.timers.set(TimerKind::Rate(id), at);
         }
         if is_paused != is_exceeded {
             self.pause(id, Pause::Rate, is_exceeded);

@@ -46,7 +46,7 @@ impl Client<'_> {
             if !matches!(self.conn.state, ConnState::AwaitingConnect | ConnState::Open(_)) {
                 return Ok(StopReason::NoMorePackets);
             }
-            if self.conn.is_rate_limited(self.shared.now) {
+            if self.conn.is_rate_limited(self.shared.turn.now) {
                 return Ok(StopReason::NoMorePackets);
             }
             let Some(frame) = self.next_frame()? else { return Ok(StopReason::NoMorePackets) };
@@ -54,7 +54,7 @@ impl Client<'_> {
                 return Ok(StopReason::FirstPacket(frame));
             };
             // A closing connection discards the packet, but its client is not silent.
-            connected.keep_alive.restart(self.shared.now);
+            connected.keep_alive.restart(self.shared.turn.now);
             if connected.order.is_closing() {
                 return Ok(StopReason::NoMorePackets);
             }
@@ -62,10 +62,10 @@ impl Client<'_> {
                 connected.cold.rate_limiter.charge_bytes(
                     frame.packet_bytes() as u64,
                     self.shared.rates,
-                    self.shared.now,
+                    self.shared.turn.now,
                 );
             }
-            self.shared.stats.traffic(self.conn.is_peer).packets_received += 1;
+            self.shared.turn.stats.traffic(self.conn.is_peer).packets_received += 1;
             let packet = codec::decode(connected.version, frame)?;
             if !(self.conn.supports_audience && matches!(packet, Packet::Publish(_))) {
                 codec::check_from_client(&packet)?;

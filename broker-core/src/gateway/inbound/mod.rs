@@ -60,7 +60,7 @@ impl Gateway {
             | ConnState::AwaitingConnect
             | ConnState::Open(_) => {}
         }
-        let traffic = self.shared.stats.traffic(conn.is_peer);
+        let traffic = self.shared.turn.stats.traffic(conn.is_peer);
         traffic.bytes_received += bytes.len() as u64;
         conn.counters.bytes_received += bytes.len() as u64;
         if matches!(conn.state, ConnState::AwaitingConnect)
@@ -74,7 +74,7 @@ impl Gateway {
         if conn.bridge.is_some()
             && let Some(connected) = conn.connected_mut()
         {
-            connected.keep_alive.restart(self.shared.now);
+            connected.keep_alive.restart(self.shared.turn.now);
         }
         conn.framer.push(bytes);
         self.process(id);
@@ -169,7 +169,7 @@ impl Gateway {
     pub fn confirm(&mut self, receipt: Receipt, committed: Committed, answer: Answer) {
         let id = receipt.conn();
         if let Some(since) = receipt.since() {
-            self.shared.stats.on_acknowledged(self.shared.now.saturating_since(since));
+            self.shared.turn.stats.on_acknowledged(self.shared.turn.now.saturating_since(since));
         }
         let result = match (receipt.spend(committed), answer) {
             (ResponseKind::Close, _) => return self.close_after_disconnect(id),

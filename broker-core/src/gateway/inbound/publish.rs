@@ -58,12 +58,12 @@ impl Client<'_> {
         self.traffic().publishes_received += 1;
         self.conn.counters.messages_received += 1;
         self.conn.note_qos(publish.qos);
-        let (rates, now) = (self.shared.rates, self.shared.now);
+        let (rates, now) = (self.shared.rates, self.shared.turn.now);
         if rates.publishes_per_s > 0 {
             self.connected().cold.rate_limiter.charge_publish(rates, now);
         }
         let topic = self.resolve_topic(&publish)?;
-        let (id, wall, limits) = (self.id, self.shared.wall, self.limits);
+        let (id, wall, limits) = (self.id, self.shared.turn.wall, self.limits);
         // An MQTT 3 broker behind a bridge knows no Receive Maximum. Backpressure limits it instead.
         let receive_max = if self.conn.is_local_bridge() { u32::MAX } else { u32::from(limits.receive_max) };
         let acknowledged = publish.id.map(|packet| (packet, publish.qos));
@@ -121,7 +121,7 @@ impl Client<'_> {
             false => Receipt::asked_at(id, response_kind(packet, qos), now),
         });
         if !is_peer {
-            self.shared.stats.on_publish_received(&message, now);
+            self.shared.turn.stats.on_publish_received(&message, now);
         }
         let packet_id = acknowledged.map(|(packet, _)| packet);
         self.shared.tracer.on_publish(

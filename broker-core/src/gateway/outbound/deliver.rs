@@ -101,7 +101,7 @@ impl Client<'_> {
             }
             return;
         }
-        let (now, limits) = (self.shared.now, self.limits);
+        let (now, limits) = (self.shared.turn.now, self.limits);
         let can_queue = connected.can_queue(live.message(), limits);
         let qos0_backlog = &mut self.connected().cold.qos0_backlog;
         if qos0_backlog.is_empty() {
@@ -283,7 +283,7 @@ impl Client<'_> {
         let id = self.connected().cursors.get_mut(shard).map(|cursor| cursor.window.next_id());
         while let Some(pending) = queue.pending(next) {
             if let Pending::Message { queued, message, maybe_sent } = pending {
-                let head = head(message, queued_options(queued), id, maybe_sent, self.shared.wall);
+                let head = head(message, queued_options(queued), id, maybe_sent, self.shared.turn.wall);
                 let Err(reason) = self.sendable_as(message, &head, maybe_sent) else { break };
                 self.record_drop(message, reason);
                 dropped.push((next, DeliveryStep::of_unsendable(queued, reason, maybe_sent)));
@@ -360,7 +360,7 @@ impl Client<'_> {
         let ConnState::Open(connected) = &self.conn.state else { return Err(DropReason::SessionEnded) };
         // A message that may have been sent is retransmitted even if it has expired. [MQTT-4.3.3-7,
         // -13]
-        if !maybe_sent && message.is_expired(self.shared.wall) {
+        if !maybe_sent && message.is_expired(self.shared.turn.wall) {
             return Err(DropReason::Expired);
         }
         if !connected.permissions.allows(Action::Subscribe, &message.topic) {
@@ -412,7 +412,7 @@ impl Client<'_> {
         {
             return self.write(&message, options, id, maybe_sent);
         }
-        let mut head = head(message, options, id, maybe_sent, self.shared.wall);
+        let mut head = head(message, options, id, maybe_sent, self.shared.turn.wall);
         if self.conn.is_peer {
             head.subscription_ids = audience::for_link(options.ids, self.conn.supports_audience);
         }
@@ -428,7 +428,7 @@ impl Client<'_> {
             message: message.clone().into(),
             id,
             is_resend: maybe_sent,
-            wall: self.shared.wall
+            wall: self.shared.turn.wall
         });
         self.traffic().publishes_sent += 1;
         self.conn.counters.messages_sent += 1;
@@ -438,7 +438,7 @@ impl Client<'_> {
         // which they were stored before the subscriber subscribed or reconnected.
         let is_sampled = !options.retain && !maybe_sent && !self.conn.is_peer;
         if is_sampled {
-            self.shared.stats.on_publish_sent(message, self.conn.counters.since, self.shared.now);
+            self.shared.turn.stats.on_publish_sent(message, self.conn.counters.since, self.shared.turn.now);
         }
         Ok(())
     }

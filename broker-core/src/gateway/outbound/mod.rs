@@ -143,7 +143,7 @@ impl Gateway {
 
     /// Ends the SUBACK barriers and response barriers that have timed out.
     pub(crate) fn expire_barriers(&mut self) {
-        let now = self.shared.now;
+        let now = self.shared.turn.now;
         while let Some((_, id)) = self.shared.barrier_deadlines.pop_front_if(|(at, _)| *at <= now) {
             if let Some(mut client) = self.client(id) {
                 client.expire_suback_barrier();
@@ -371,7 +371,7 @@ impl Gateway {
     pub fn on_sent(&mut self, id: ConnId, bytes: usize) {
         let Some(mut client) = self.client(id) else { return };
         client.conn.send_buffer.sent(bytes);
-        let now = client.shared.now;
+        let now = client.shared.turn.now;
         if let Some(connected) =
             client.conn.connected_mut().filter(|connected| !connected.cold.qos0_backlog.is_empty())
         {
@@ -387,11 +387,11 @@ impl Gateway {
     /// Passes a connection's buffered bytes to the driver.
     pub(super) fn flush_send_buffer(&mut self, id: ConnId) {
         let Some(conn) = self.conns.get_mut(id) else { return };
-        self.shared.stats.traffic(conn.is_peer).packets_sent += conn.send_buffer.take_packets();
+        self.shared.turn.stats.traffic(conn.is_peer).packets_sent += conn.send_buffer.take_packets();
         for bytes in conn.send_buffer.take() {
             conn.counters.bytes_sent += bytes.len() as u64;
-            self.shared.stats.traffic(conn.is_peer).bytes_sent += bytes.len() as u64;
-            self.shared.out.push(Output::SendClient { conn: id, bytes });
+            self.shared.turn.stats.traffic(conn.is_peer).bytes_sent += bytes.len() as u64;
+            self.shared.turn.out.push(Output::SendClient { conn: id, bytes });
         }
         self.pause_if_send_buffer_full(id);
     }

@@ -56,7 +56,7 @@ impl Gateway {
 impl Client<'_> {
     /// Raises the barrier, unless it is up. The caller must make sure that a delivery pass follows.
     pub(super) fn raise_response_barrier(&mut self) -> &mut ResponseBarrier {
-        let deadline = self.shared.now + BARRIER_TIMEOUT;
+        let deadline = self.shared.turn.now + BARRIER_TIMEOUT;
         if self.response_barrier().is_none() {
             self.shared.barrier_deadlines.push_back((deadline, self.id));
         }
@@ -91,7 +91,7 @@ impl Client<'_> {
     }
 
     pub(super) fn expire_response_barrier(&mut self) {
-        let now = self.shared.now;
+        let now = self.shared.turn.now;
         if self.response_barrier().is_some_and(|barrier| barrier.deadline <= now) {
             self.abandon_response_barrier();
         }

@@ -78,7 +78,7 @@ impl Client<'_> {
     /// Limits the wait for a message that may be owed to an older subscription, which a shard without a
     /// quorum must not block.
     pub(super) fn start_suback_timeout(&mut self) {
-        let deadline = self.shared.now + BARRIER_TIMEOUT;
+        let deadline = self.shared.turn.now + BARRIER_TIMEOUT;
         let barrier = self.connected().cold.suback_barrier.as_mut().expect("the barrier is up");
         if barrier.has_older_subscriptions && barrier.deadline.is_none() {
             barrier.deadline = Some(deadline);
@@ -97,7 +97,7 @@ impl Client<'_> {
 
     pub(super) fn expire_suback_barrier(&mut self) {
         let barrier = self.conn.connected().and_then(|connected| connected.cold.suback_barrier.as_ref());
-        if barrier.and_then(|barrier| barrier.deadline).is_some_and(|at| at <= self.shared.now) {
+        if barrier.and_then(|barrier| barrier.deadline).is_some_and(|at| at <= self.shared.turn.now) {
             self.lower_suback_barrier();
         }
     }

@@ -58,7 +58,7 @@ impl Stats {
     }
 
     /// Records the time from a proposal to its commit.
-    pub(super) fn on_replicated(&mut self, latency: Duration) {
+    pub(crate) fn on_replicated(&mut self, latency: Duration) {
         self.latency.replicated.add(latency);
     }
 

@@ -26,7 +26,7 @@ use crate::view::{
 impl Gateway {
     /// Returns the counters since the process started.
     pub fn counters(&self) -> Counters {
-        self.shared.stats.counters()
+        self.shared.turn.stats.counters()
     }
 
     /// Returns the gateway's part of the node view; the shard list is left empty.
@@ -37,7 +37,7 @@ impl Gateway {
             connections_max: u64::from(self.limits.connections_max),
             clean_subscriptions: clean.sum(),
             counters: self.counters(),
-            latency: self.shared.stats.latency().clone(),
+            latency: self.shared.turn.stats.latency().clone(),
             shards: Vec::new(),
         }
     }
@@ -45,7 +45,7 @@ impl Gateway {
     /// Returns the health report `observed`, which comes from the routing layer, extended by the
     /// problems and message drops that the gateway has logged.
     pub(crate) fn health(&self, observed: Health) -> Health {
-        let mut health = self.shared.stats.health(observed);
+        let mut health = self.shared.turn.stats.health(observed);
         if self.is_stopping {
             health.closed = Some("the node is shutting down".to_owned());
         }
@@ -54,13 +54,13 @@ impl Gateway {
 
     /// Clears the health problems recorded for the link to `peer`, which has closed.
     pub(crate) fn clear_peer_problems(&mut self, peer: NodeId) {
-        self.shared.stats.on_peer_down(peer);
+        self.shared.turn.stats.on_peer_down(peer);
     }
 
     /// Records the replication latency of an entry that was proposed at `proposed_at` and is now
     /// committed.
     pub fn note_replicated(&mut self, proposed_at: Instant) {
-        self.shared.stats.on_replicated(self.shared.now.saturating_since(proposed_at));
+        self.turn().note_replicated(proposed_at);
     }
 
     /// Iterates over the topic filters of the connected clean sessions, one for each subscription.
@@ -70,13 +70,14 @@ impl Gateway {
 
     /// Lists the connected clients that match `query`, sorted by `order`.
     pub fn clients_view(&self, query: &ListQuery, order: ClientOrder) -> ListPage<ClientView> {
-        list_clients(&self.conns, self.shared.now, query, order)
+        list_clients(&self.conns, self.shared.turn.now, query, order)
     }
 
     /// Iterates over the connected clients, excluding peer nodes.
     pub(crate) fn client_views(&self) -> impl Iterator<Item = (ConnId, ClientView)> {
         let clients = self.conns.iter().filter(|(_, conn)| !conn.is_peer);
-        clients.filter_map(|(id, conn)| Some((id, client_view(conn, conn.connected()?, self.shared.now))))
+        clients
+            .filter_map(|(id, conn)| Some((id, client_view(conn, conn.connected()?, self.shared.turn.now))))
     }
 
     /// Returns the details of the connected client with the identifier `client`.
@@ -85,7 +86,7 @@ impl Gateway {
         let connected = conn.connected()?;
         let subscriptions = connected.subscriptions.iter();
         Some(ClientEntry {
-            view: client_view(conn, connected, self.shared.now),
+            view: client_view(conn, connected, self.shared.turn.now),
             keep_alive_s: connected.keep_alive.interval_s(),
             will_topic: connected.will.as_deref(),
             subscriptions: subscriptions.map(|(filter, one)| (filter, one.subscription.options)).collect(),

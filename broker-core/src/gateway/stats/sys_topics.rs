@@ -48,8 +48,8 @@ struct Schedule {
 impl SysPublisher {
     /// Schedules the `$SYS` statistics to be published now, and then once every `period`.
     pub(super) fn start(&mut self, node: NodeId, period: Duration, shared: &mut Shared) {
-        self.schedule = Some(Schedule { node, period, started_at: shared.now, is_due: false });
-        shared.timers.set(TimerKind::Report, shared.now);
+        self.schedule = Some(Schedule { node, period, started_at: shared.turn.now, is_due: false });
+        shared.turn.timers.set(TimerKind::Report, shared.turn.now);
     }
 
     /// Marks the `$SYS` statistics as due to be published, and re-arms the timer for the next
@@ -57,7 +57,7 @@ impl SysPublisher {
     pub(crate) fn on_timer(&mut self, shared: &mut Shared) {
         let Some(schedule) = &mut self.schedule else { return };
         schedule.is_due = true;
-        shared.timers.set(TimerKind::Report, shared.now + schedule.period);
+        shared.turn.timers.set(TimerKind::Report, shared.turn.now + schedule.period);
     }
 
     /// Whether the `$SYS` statistics are due to be published. Returns true once in each period.
@@ -73,32 +73,32 @@ impl SysPublisher {
         totals: LeaderTotals,
     ) -> Vec<Message> {
         let Some(schedule) = &self.schedule else { return Vec::new() };
-        let uptime_s = self.uptime_s(shared.now);
-        let traffic = shared.stats.clients();
+        let uptime_s = self.uptime_s(shared.turn.now);
+        let traffic = shared.turn.stats.clients();
         let values = [
             ("version", concat!("quorate ", env!("CARGO_PKG_VERSION")).to_owned()),
             ("uptime", uptime_s.to_string()),
             ("clients/connected", conns.client_count().to_string()),
             ("publish/messages/received", traffic.publishes_received.to_string()),
             ("publish/messages/sent", traffic.publishes_sent.to_string()),
-            ("publish/messages/dropped", shared.stats.publishes_dropped().to_string()),
+            ("publish/messages/dropped", shared.turn.stats.publishes_dropped().to_string()),
             ("bytes/received", traffic.bytes_received.to_string()),
             ("bytes/sent", traffic.bytes_sent.to_string()),
             ("shards/led", totals.shards.to_string()),
             ("sessions", totals.sessions.to_string()),
             ("store/messages", totals.messages.to_string()),
         ];
-        let expires_at = Some(shared.wall + schedule.period * EXPIRY_PERIODS);
+        let expires_at = Some(shared.turn.wall + schedule.period * EXPIRY_PERIODS);
         let topic = |name| format!("{RESERVED}/brokers/{}/{name}", schedule.node);
         values.into_iter().map(|(name, value)| sys_message(topic(name), value, expires_at)).collect()
     }
 
     /// Updates the `$SYS/broker` statistics.
     pub(super) fn update_latest(&mut self, conns: &ConnectionTable, shared: &Shared, totals: LeaderTotals) {
-        let traffic = shared.stats.clients();
+        let traffic = shared.turn.stats.clients();
         let connected = conns.client_count();
         let local: usize = conns.clients().map(|(_, client)| client.subscriptions.len()).sum();
-        let uptime_s = self.uptime_s(shared.now);
+        let uptime_s = self.uptime_s(shared.turn.now);
         let values = [
             ("version", concat!("quorate ", env!("CARGO_PKG_VERSION")).to_owned()),
             ("uptime", format!("{uptime_s} seconds")),
@@ -115,7 +115,7 @@ impl SysPublisher {
             ("subscriptions/count", (local + totals.subscriptions).to_string()),
             ("publish/messages/received", traffic.publishes_received.to_string()),
             ("publish/messages/sent", traffic.publishes_sent.to_string()),
-            ("publish/messages/dropped", shared.stats.publishes_dropped().to_string()),
+            ("publish/messages/dropped", shared.turn.stats.publishes_dropped().to_string()),
             ("bytes/received", traffic.bytes_received.to_string()),
             ("bytes/sent", traffic.bytes_sent.to_string()),
         ];

@@ -1,50 +1,66 @@
 //! The message segments of a cluster member.
 
-mod budget;
 mod transfer;
-
-pub(super) use transfer::SegmentTransfers;
 
 use super::Ownership;
 use super::replica::ShardReplica;
-use crate::architecture::segment_files::Usage;
+use crate::architecture::backlog_budget::{BacklogGauge, NodeBacklog};
+use crate::architecture::expiry_search::ExpirySearch;
+use crate::architecture::segment_files::{SegmentFiles, Usage};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::ShardId;
-use crate::gateway::Gateway;
-
+use crate::gateway::Turn;
+use crate::raft::Role;
 use crate::shard::backlog::BacklogOp;
+use crate::view::health::BacklogUsage;
 use crate::wal::message_files::SegmentId;
+use transfer::SegmentTransfers;
+
+/// The segment files of all replicas on this node, their transfers, and their disk usage.
+#[derive(Default)]
+pub(super) struct Backlog {
+    pub(super) files: SegmentFiles,
+    transfers: SegmentTransfers,
+    expiry_search: ExpirySearch,
+    gauge: BacklogGauge,
+}
+
+impl Backlog {
+    pub(super) fn usage(&self) -> Option<BacklogUsage> {
+        self.gauge.usage.clone()
+    }
+}
 
 impl Ownership {
     /// Returns true if the turn has more work.
-    pub(super) fn advance_segments(&mut self, gateway: &mut Gateway) -> bool {
+    pub(super) fn advance_segments(&mut self, turn: &mut Turn) -> bool {
         // The replicas have not been restored yet, so all files would look like garbage.
         if self.recovery.is_some() {
             return false;
         }
         let active = self.replicas.with_segments();
         if active.is_empty()
-            && self.segment_files.is_idle(gateway.now())
-            && !self.segment_transfers.has_downloads()
+            && self.backlog.files.is_idle(turn.now())
+            && !self.backlog.transfers.has_downloads()
         {
             return false;
         }
-        let mut out = self.take_frame_buffer();
-        for (id, bytes) in self.segment_files.complete(gateway) {
-            self.segment_transfers.on_file_read(id, bytes.as_ref(), &mut out);
+        let mut out = self.peers.take_frame_buffer();
+        for (id, bytes) in self.backlog.files.complete(turn) {
+            self.backlog.transfers.on_file_read(id, bytes.as_ref(), &mut out);
         }
-        let is_sweep = self.sweep_segments(gateway);
-        let mut has_work = is_sweep
-            && (self.propose_policies(gateway) | self.apply_budget(gateway) | self.propose_expiry(gateway));
+        let is_sweep = self.sweep_segments(turn);
+        let mut has_work =
+            is_sweep && (self.propose_policies(turn) | self.apply_budget(turn) | self.propose_expiry(turn));
         for shard in active.iter() {
-            has_work |= self.serve_segments(shard, gateway);
+            has_work |= self.serve_segments(shard, turn);
         }
-        has_work |= self.advance_transfers(is_sweep, gateway.now(), &mut out);
-        self.send(out, gateway);
+        has_work |= self.advance_transfers(is_sweep, turn.now(), &mut out);
+        self.send(out, turn);
         has_work
     }
 
-    fn sweep_segments(&mut self, gateway: &Gateway) -> bool {
+    fn sweep_segments(&mut self, turn: &Turn) -> bool {
         let usage = |id: SegmentId| {
             let Some(replica) = self.replicas.get(id.shard) else { return Usage::Garbage };
             match replica.state.segments().get(id) {
@@ -56,20 +72,20 @@ impl Ownership {
             }
         };
         let log = (self.log.last(), self.log.durable());
-        self.segment_files.sweep(usage, log, self.disk_quota.is_short(), gateway.now())
+        self.backlog.files.sweep(usage, log, self.disk_quota.is_short(), turn.now())
     }
 
-    fn serve_segments(&mut self, shard: ShardId, gateway: &mut Gateway) -> bool {
+    fn serve_segments(&mut self, shard: ShardId, turn: &mut Turn) -> bool {
         let replica = self.replicas.get(shard).filter(|replica| replica.serving_since().is_some());
         let compaction =
-            replica.and_then(|replica| self.segment_files.next_compaction(replica.state.segments()));
+            replica.and_then(|replica| self.backlog.files.next_compaction(replica.state.segments()));
         let has_proposed = compaction.is_some_and(|(op, bytes)| {
             self.disk_quota.for_clients(self.log.unwritten_bytes()) >= bytes
-                && self.propose_backlog_op(shard, op, gateway)
+                && self.propose_backlog_op(shard, op, turn)
         });
         let Some(replica) = self.replicas.get_mut_untracked(shard) else { return false };
         let free_bytes = self.disk_quota.space().unreserved();
-        let Some(woken) = self.segment_files.serve(shard, replica.state.segments_mut(), free_bytes, gateway)
+        let Some(woken) = self.backlog.files.serve(shard, replica.state.segments_mut(), free_bytes, turn)
         else {
             return has_proposed;
         };
@@ -81,7 +97,7 @@ impl Ownership {
 
     /// Lifts the queue limits of a shard while a majority of its replicas has space. The leader's own disk
     /// has no special weight: if it fills up, another member takes over.
-    fn propose_policies(&mut self, gateway: &Gateway) -> bool {
+    fn propose_policies(&mut self, turn: &Turn) -> bool {
         if self.directory.level() < FeatureLevel::MESSAGE_SEGMENTS {
             return false;
         }
@@ -90,37 +106,69 @@ impl Ownership {
             let free_bytes = self.majority_free_bytes(shard);
             Some((
                 leadership,
-                self.segment_files.next_policy(leadership, replica.state.segments(), free_bytes)?,
+                self.backlog.files.next_policy(leadership, replica.state.segments(), free_bytes)?,
             ))
         });
         let mut has_proposed = false;
         for ((shard, term), policy) in changes.collect::<Vec<_>>() {
-            if self.propose_backlog_op(shard, BacklogOp::SetPolicy(policy), gateway) {
-                self.segment_files.on_policy_proposed((shard, term), policy);
+            if self.propose_backlog_op(shard, BacklogOp::SetPolicy(policy), turn) {
+                self.backlog.files.on_policy_proposed((shard, term), policy);
                 has_proposed = true;
             }
         }
         has_proposed
     }
 
+    /// Measures the backlog, and updates the full sessions of each shard that this node leads. Returns
+    /// whether it proposed an entry.
+    fn apply_budget(&mut self, turn: &Turn) -> bool {
+        let options = self.backlog.files.port.options;
+        let all = NodeBacklog::new(
+            self.replicas.iter().map(|(_, replica)| &replica.state).collect(),
+            self.limits,
+            options,
+        );
+        self.backlog.gauge.refresh(&all, self.disk_quota.space().unreserved(), turn.now());
+        // A replica that receives no entries would keep a session full after its client has caught up.
+        let current = self.replicas.iter().filter(|(shard, replica)| {
+            let has_leader = matches!(
+                replica.group().role(),
+                Role::Leader { .. } | Role::Follower { leader: Some(_), .. }
+            );
+            has_leader && !self.disks.is_stalled(*shard) && !replica.group().is_receiving_snapshot()
+        });
+        let current =
+            NodeBacklog::new(current.map(|(_, replica)| &replica.state).collect(), self.limits, options);
+        let ops = self.led_shard_states().filter_map(|state| {
+            Some((state.shard(), current.update(state, self.majority_free_bytes(state.shard()))?))
+        });
+        let ops = ops.collect();
+        self.propose_backlog_ops(ops, turn)
+    }
+
+    /// The space for new messages that a majority of the shard's replicas has.
+    fn majority_free_bytes(&self, shard: ShardId) -> u64 {
+        self.shard_client.admission.limits.get(&shard).map_or(u64::MAX, |(_, bytes)| *bytes)
+    }
+
     /// Drops expired messages in the shards that this node leads. Returns whether it proposed an entry.
-    fn propose_expiry(&mut self, gateway: &Gateway) -> bool {
+    fn propose_expiry(&mut self, turn: &Turn) -> bool {
         let led = self.replicas.iter().filter(|(_, replica)| replica.serving_since().is_some());
-        let led = led.map(|(_, replica)| (&replica.state, replica.time(gateway.now(), gateway.wall())));
-        let ops = self.expiry_search.sweep(led);
-        self.propose_backlog_ops(ops, gateway)
+        let led = led.map(|(_, replica)| (&replica.state, replica.time(turn.now(), turn.wall())));
+        let ops = self.backlog.expiry_search.sweep(led);
+        self.propose_backlog_ops(ops, turn)
     }
 
     /// Returns whether any entry was proposed.
-    fn propose_backlog_ops(&mut self, ops: Vec<(ShardId, BacklogOp)>, gateway: &Gateway) -> bool {
-        ops.into_iter().fold(false, |any, (shard, op)| self.propose_backlog_op(shard, op, gateway) | any)
+    fn propose_backlog_ops(&mut self, ops: Vec<(ShardId, BacklogOp)>, turn: &Turn) -> bool {
+        ops.into_iter().fold(false, |any, (shard, op)| self.propose_backlog_op(shard, op, turn) | any)
     }
 
-    fn propose_backlog_op(&mut self, shard: ShardId, op: BacklogOp, gateway: &Gateway) -> bool {
+    fn propose_backlog_op(&mut self, shard: ShardId, op: BacklogOp, turn: &Turn) -> bool {
         let Some(replica) = self.replicas.get_mut(shard) else { return false };
-        let time = replica.time(gateway.now(), gateway.wall());
+        let time = replica.time(turn.now(), turn.wall());
         replica
             .leading_to_propose()
-            .is_some_and(|(leader, _, group)| leader.propose_backlog_op(group, op, time, gateway.now()))
+            .is_some_and(|(leader, _, group)| leader.propose_backlog_op(group, op, time, turn.now()))
     }
 }

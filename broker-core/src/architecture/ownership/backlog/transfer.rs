@@ -2,6 +2,7 @@
 //!
 //! Each shard has one request in flight, so a transfer delays neither the link nor the disk for long.
 
+use super::Backlog;
 use crate::architecture::ownership::Ownership;
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
 use crate::architecture::ownership::peer::segment_frame::SegmentFrame;
@@ -53,12 +54,6 @@ impl SegmentTransfers {
         !self.downloads.is_empty()
     }
 
-    /// Keeps waiting for `from`, because a part of a file has arrived. Its responses share one lane.
-    pub(crate) fn extend_deadlines(&mut self, from: NodeId, now: Instant) {
-        let sources = self.downloads.values_mut().filter_map(|download| download.source.as_mut());
-        sources.filter(|(peer, _)| *peer == from).for_each(|(_, until)| *until = now + FETCH_TIMEOUT);
-    }
-
     pub(super) fn on_file_read(
         &mut self,
         id: SegmentId,
@@ -75,6 +70,14 @@ impl SegmentTransfers {
     }
 }
 
+impl Backlog {
+    /// Keeps waiting for `from`, because a part of a file has arrived. Its responses share one lane.
+    pub(crate) fn extend_deadlines(&mut self, from: NodeId, now: Instant) {
+        let sources = self.transfers.downloads.values_mut().filter_map(|download| download.source.as_mut());
+        sources.filter(|(peer, _)| *peer == from).for_each(|(_, until)| *until = now + FETCH_TIMEOUT);
+    }
+}
+
 impl Ownership {
     pub(in crate::architecture::ownership) fn on_segment_frame(
         &mut self,
@@ -88,7 +91,7 @@ impl Ownership {
             SegmentFrame::File(id, _) | SegmentFrame::Obsolete(id) | SegmentFrame::Unavailable(id) => id,
         };
         let fits = self.has_space_for_segment(id);
-        let Some(download) = self.segment_transfers.downloads.get_mut(&id.shard) else { return };
+        let Some(download) = self.backlog.transfers.downloads.get_mut(&id.shard) else { return };
         let is_awaited =
             download.source.is_some_and(|(peer, _)| peer == from) && download.in_flight.remove(&id);
         if is_awaited {
@@ -104,7 +107,7 @@ impl Ownership {
             }
             SegmentFrame::File(_, bytes) if id.whole().matches(&bytes) => {
                 marker!(MessageSegmentFetched);
-                self.segment_files.write(id, bytes);
+                self.backlog.files.write(id, bytes);
             }
             SegmentFrame::Obsolete(_) => {
                 download.wanted.remove(&id);
@@ -113,7 +116,7 @@ impl Ownership {
             _ if is_awaited => {
                 download.in_flight.clear();
                 download.failures += 1;
-                if download.failures.is_multiple_of(self.up.len()) {
+                if download.failures.is_multiple_of(self.peers.up().len()) {
                     download.next_at = now + RETRY_INTERVAL;
                 }
             }
@@ -121,16 +124,16 @@ impl Ownership {
         }
     }
 
-    /// Whether this leader has verified its files of `shard` for the assignment `epoch`, and has repaired those
-    /// that a linked member can supply. Until then, a former replica may hold the only intact copy.
+    /// Whether this leader has verified its files of `shard` for the assignment `epoch`, and has repaired
+    /// those that a linked member can supply. Until then, a former replica may hold the only intact copy.
     pub(in crate::architecture::ownership) fn has_verified_segments(
         &mut self,
         shard: ShardId,
         epoch: u64,
     ) -> bool {
-        let is_read = self.segment_files.verify(shard, epoch);
-        let damaged = self.segment_files.damaged().filter(|id| id.shard == shard).count();
-        let Some(download) = self.segment_transfers.downloads.get_mut(&shard) else {
+        let is_read = self.backlog.files.verify(shard, epoch);
+        let damaged = self.backlog.files.damaged().filter(|id| id.shard == shard).count();
+        let Some(download) = self.backlog.transfers.downloads.get_mut(&shard) else {
             return is_read && damaged == 0;
         };
         // Only the failures since the last change in the damage show that a repair is hopeless.
@@ -138,17 +141,18 @@ impl Ownership {
             download.unrepaired = ((epoch, damaged), download.failures);
         }
         is_read
-            && (damaged == 0 || download.failures - download.unrepaired.1 >= self.up.len() * (damaged + 1))
+            && (damaged == 0
+                || download.failures - download.unrepaired.1 >= self.peers.up().len() * (damaged + 1))
     }
 
     /// A repair, and a replica without which the shard has no quorum, may use half of the disk's reserve.
     fn has_space_for_segment(&self, id: SegmentId) -> bool {
         let is_urgent =
-            self.segment_files.damaged().any(|damaged| damaged == id) || self.is_needed_for_quorum(id.shard);
+            self.backlog.files.damaged().any(|damaged| damaged == id) || self.is_needed_for_quorum(id.shard);
         let space = self.disk_quota.space();
         let free_bytes =
             if is_urgent { space.bytes.saturating_sub(space.reserve / 2) } else { space.unreserved() };
-        self.segment_files.can_write(id, free_bytes)
+        self.backlog.files.can_write(id, free_bytes)
     }
 
     fn on_fetch(&mut self, from: NodeId, id: SegmentId, index: Index, out: &mut Vec<OutgoingFrame>) {
@@ -159,9 +163,9 @@ impl Ownership {
             send(from, SegmentFrame::Obsolete(id), out);
         } else if let Some(bytes) = segments.read_unwritten(id.whole()) {
             send(from, SegmentFrame::File(id, bytes), out);
-        } else if self.segment_files.has(id) {
-            self.segment_transfers.uploads.entry(id).or_default().insert(from);
-            self.segment_files.read(id.whole());
+        } else if self.backlog.files.has(id) {
+            self.backlog.transfers.uploads.entry(id).or_default().insert(from);
+            self.backlog.files.read(id.whole());
         } else {
             send(from, SegmentFrame::Unavailable(id), out);
         }
@@ -174,11 +178,11 @@ impl Ownership {
         now: Instant,
         out: &mut Vec<OutgoingFrame>,
     ) -> bool {
-        let downloads = &mut self.segment_transfers.downloads;
+        let downloads = &mut self.backlog.transfers.downloads;
         if is_sweep {
             let deferred =
                 self.replicas.iter().filter(|(_, replica)| replica.group().deferred_snapshot().is_some());
-            let damaged = self.segment_files.damaged().map(|id| id.shard);
+            let damaged = self.backlog.files.damaged().map(|id| id.shard);
             for shard in deferred.map(|(shard, _)| shard).chain(damaged) {
                 downloads.entry(shard).or_default();
             }
@@ -200,12 +204,12 @@ impl Ownership {
         now: Instant,
         out: &mut Vec<OutgoingFrame>,
     ) -> bool {
-        let Some(mut download) = self.segment_transfers.downloads.remove(&shard) else { return false };
+        let Some(mut download) = self.backlog.transfers.downloads.remove(&shard) else { return false };
         self.update_wanted(shard, &mut download, is_sweep);
         self.request_segments(shard, &mut download, now, out);
         let (has_snapshot, is_complete) = (download.snapshot.is_some(), download.wanted.is_empty());
-        if has_snapshot || self.segment_files.damaged().any(|id| id.shard == shard) {
-            self.segment_transfers.downloads.insert(shard, download);
+        if has_snapshot || self.backlog.files.damaged().any(|id| id.shard == shard) {
+            self.backlog.transfers.downloads.insert(shard, download);
         }
         if has_snapshot && is_complete && !self.deferred_snapshot_fits(shard) {
             // The leader sends a new snapshot when the transfer times out.
@@ -228,7 +232,7 @@ impl Ownership {
 
     fn update_wanted(&self, shard: ShardId, download: &mut Download, is_sweep: bool) {
         let Some(replica) = self.replicas.get(shard) else { return };
-        let (files, deferred) = (&self.segment_files, replica.group().deferred_snapshot());
+        let (files, deferred) = (&self.backlog.files, replica.group().deferred_snapshot());
         let Download { snapshot, wanted, obsolete, .. } = download;
         while wanted.first().is_some_and(|id| files.has(*id)) {
             wanted.pop_first();
@@ -253,15 +257,14 @@ impl Ownership {
         now: Instant,
         out: &mut Vec<OutgoingFrame>,
     ) {
-        let has_failed =
-            download.source.is_some_and(|(peer, until)| now >= until || !self.up.contains(&peer));
+        let has_failed = download.source.is_some_and(|(peer, until)| now >= until || !self.peers.is_up(peer));
         if has_failed && !std::mem::take(&mut download.in_flight).is_empty() {
             download.failures += 1;
         }
         let Some(replica) = self.replicas.get(shard).filter(|_| now >= download.next_at) else { return };
-        let (files, group) = (&self.segment_files, replica.group());
+        let (files, group) = (&self.backlog.files, replica.group());
         let leader = if let Role::Follower { leader, .. } = group.role() { leader } else { None };
-        let mut peers: Vec<NodeId> = self.up.iter().copied().collect();
+        let mut peers: Vec<NodeId> = self.peers.up().iter().copied().collect();
         peers.sort_by_key(|peer| Some(*peer) != leader);
         let Some(round) = download.failures.checked_div(peers.len()) else { return };
         // Each round skips one more segment, so a segment without any intact copy does not block the others.

@@ -12,8 +12,8 @@ use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{NodeId, ShardId};
 use crate::base::time::{Duration, Instant, WallTime};
 use crate::gateway::Gateway;
-use crate::membership::Placement;
 use crate::membership::settings::ChangeId;
+use crate::membership::{META, Placement};
 use std::collections::BTreeMap;
 
 /// The interval at which an unanswered change of the settings is resent.
@@ -50,8 +50,7 @@ impl AdminBackend for Ownership {
     }
 
     fn is_level_raise_pending(&self) -> bool {
-        Ownership::common_level(self.max_level, self.node, &self.peer_levels, &self.directory)
-            .is_some_and(|common| common > self.directory.level())
+        self.peers.common_level(&self.directory).is_some_and(|common| common > self.directory.level())
     }
 
     fn shard_time(&self, shard: ShardId, gateway: &Gateway) -> WallTime {
@@ -75,13 +74,12 @@ impl AdminBackend for Ownership {
             Request::Shard(shard, op) => self.shard_client.submit_admin(number, shard, op, now)?,
             Request::Export(request) => {
                 let holder = match request {
-                    ExportRequest::Open { shard, .. } => {
-                        self.leaders.get(usize::from(shard.0)).and_then(|(leader, _)| *leader)
-                    }
+                    ExportRequest::Open { shard, .. } => self.leaders.leader(shard).filter(|_| shard != META),
                     ExportRequest::Next { holder, .. } => Some(holder),
                 };
-                let to =
-                    holder.filter(|holder| self.linked.contains(holder)).ok_or(AdminError::Unavailable)?;
+                let to = holder
+                    .filter(|holder| self.peers.linked().contains(holder))
+                    .ok_or(AdminError::Unavailable)?;
                 self.admin.reads.insert(number, now);
                 let frame = AdminFrame::Export { id: (self.log.boot_epoch(), number), request };
                 out.push(OutgoingFrame { to, frame: Frame::Admin(Box::new(frame)) });
@@ -91,7 +89,7 @@ impl AdminBackend for Ownership {
                 self.poll_admin(now, &mut out);
             }
         }
-        self.send(out, gateway);
+        self.send(out, gateway.turn());
         Ok(())
     }
 
@@ -117,7 +115,9 @@ impl Ownership {
             changes.extract_if(.., |_, pending| now.saturating_since(pending.since) >= CHANGE_TIMEOUT);
         responses.extend(expired.map(|(number, _)| (number, Err(AdminError::Undecided))));
         // The boot epoch is part of a change's ID, so it must survive a crash.
-        let Some(to) = self.meta_leader.0.filter(|_| self.shard_client.is_boot_epoch_durable) else { return };
+        let Some(to) = self.leaders.leader(META).filter(|_| self.shard_client.is_boot_epoch_durable) else {
+            return;
+        };
         for (request, pending) in changes.iter_mut().filter(|(_, pending)| pending.resend_at <= now) {
             pending.resend_at = now + RESEND_INTERVAL;
             let id = ChangeId { node: self.node, boot_epoch: self.log.boot_epoch(), request: *request };

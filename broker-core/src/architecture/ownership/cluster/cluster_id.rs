@@ -7,7 +7,7 @@ use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{Index, NodeId};
 use crate::base::time::{Duration, Instant};
 use crate::event::Event;
-use crate::gateway::Gateway;
+use crate::gateway::Turn;
 use crate::membership::directory::MetaOp;
 use crate::membership::identity::{Affiliation, ClusterId, IDENTITY_SLOT};
 use std::collections::BTreeSet;
@@ -100,7 +100,7 @@ impl Ownership {
     /// Whether both this node and `peer` understand [`Frame::Identity`].
     pub(in crate::architecture::ownership) fn exchanges_identity_with(&self, peer: NodeId) -> bool {
         self.max_level >= FeatureLevel::CLUSTER_IDENTITY
-            && self.peer_levels.get(&peer).is_some_and(|level| *level >= FeatureLevel::CLUSTER_IDENTITY)
+            && self.peers.level_of(peer).is_some_and(|level| level >= FeatureLevel::CLUSTER_IDENTITY)
     }
 
     /// Stores the cluster's identity if this node has none yet, and sends it to all linked members.
@@ -113,7 +113,7 @@ impl Ownership {
             return;
         }
         self.log.set_affiliation(Affiliation::Member(id));
-        let peers = self.up.iter().filter(|peer| self.exchanges_identity_with(**peer));
+        let peers = self.peers.up().iter().filter(|peer| self.exchanges_identity_with(**peer));
         out.extend(peers.map(|to| OutgoingFrame { to: *to, frame: Frame::Identity(Some(id)) }));
     }
 
@@ -123,33 +123,33 @@ impl Ownership {
         &mut self,
         peer: NodeId,
         theirs: Option<ClusterId>,
-        gateway: &mut Gateway,
+        turn: &mut Turn,
     ) {
         if let (Some(own), Some(theirs)) = (self.cluster_id(), theirs)
             && own.conflicts_with(theirs)
         {
-            gateway.event(Event::ForeignCluster { peer, own: own.number(), theirs: theirs.number() });
+            turn.event(Event::ForeignCluster { peer, own: own.number(), theirs: theirs.number() });
             self.exclude(peer);
-        } else if !self.up.contains(&peer) {
-            self.on_identity_checked(peer, gateway);
+        } else if !self.peers.is_up(peer) {
+            self.on_identity_checked(peer, turn);
         } else if let Some(id) = theirs {
             let mut out = Vec::new();
             self.adopt_identity(id, &mut out);
-            self.send(out, gateway);
+            self.send(out, turn);
         }
     }
 
     /// Permanently fences this node if it has no replicated data. Called when the peer `by` has
     /// reported that this node once had other data. Without fencing, this node and other empty
     /// members could found a second cluster.
-    pub(in crate::architecture::ownership) fn fence_if_empty(&mut self, by: NodeId, gateway: &mut Gateway) {
+    pub(in crate::architecture::ownership) fn fence_if_empty(&mut self, by: NodeId, turn: &mut Turn) {
         if self.max_level < FeatureLevel::CLUSTER_IDENTITY || self.fenced_by.is_some() || !self.is_empty() {
             return;
         }
         self.fenced_by = Some(by);
         self.log.set_affiliation(Affiliation::Fenced { by });
-        gateway.event(Event::EmptyMemberFenced { by });
-        for peer in self.up.clone() {
+        turn.event(Event::EmptyMemberFenced { by });
+        for peer in self.peers.up().clone() {
             self.exclude(peer);
         }
     }

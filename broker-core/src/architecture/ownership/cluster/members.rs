@@ -7,11 +7,10 @@ use crate::api::{ClusterSetup, Output};
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
 use crate::architecture::ownership::replica::ShardReplica;
 use crate::architecture::ownership::{MemberOpenError, Ownership};
-use crate::base::collect::CollectBTree as _;
 use crate::base::ids::{NodeId, ShardId};
 use crate::event::Event;
-use crate::gateway::Gateway;
-use crate::membership::{Change, Directory, META, MemberState, Refusal};
+use crate::gateway::Turn;
+use crate::membership::{Change, Directory, META, Refusal};
 use crate::raft::{GroupSetup, RaftGroup};
 use crate::replication::replica::Replica as StoredReplica;
 use std::collections::BTreeMap;
@@ -28,8 +27,8 @@ impl Ownership {
         }
     }
 
-    /// Creates and removes local replicas to match the assignments in the directory.
-    pub(in crate::architecture::ownership) fn reconcile_replicas(&mut self, gateway: Option<&mut Gateway>) {
+    /// Creates and removes local replicas to match the assignments in the directory. Returns the events.
+    pub(in crate::architecture::ownership) fn reconcile_replicas(&mut self) -> Vec<Event> {
         let mut changed = Vec::new();
         for (group, assignment) in self.directory.assignments().clone() {
             let (is_assigned, exists) = (assignment.replicas.contains(&self.node), self.has_replica(group));
@@ -57,31 +56,16 @@ impl Ownership {
                 changed.push(Event::ReplicaGivenUp { shard: group });
             }
         }
-        let Some(gateway) = gateway else { return };
-        changed.into_iter().for_each(|event| gateway.event(event));
-        self.report_membership(gateway);
-    }
-
-    /// Reports the member list to the driver, and configures the gateway: its feature level, and
-    /// whether it accepts clients.
-    pub fn report_membership(&mut self, gateway: &mut Gateway) {
-        self.apply_feature_level(gateway);
-        let members = self.directory.members();
-        let standing = members.get(&self.node).map(|member| member.standing);
-        // A node that is not in the directory yet is about to join, so it accepts clients.
-        let serves =
-            standing.map_or(!self.directory.is_former(self.node), |state| state == MemberState::Serving);
-        gateway.set_draining(!serves);
-        let members = members.iter().map(|(node, member)| (*node, member.address.clone())).collect_btree();
-        gateway.output(Output::Members { version: self.directory.version(), members });
+        changed
     }
 
     /// Adopts a directory from a peer or from the local meta replica, if it is newer and
-    /// compatible, and forwards it to all peers.
+    /// compatible, and forwards it to all peers. The caller must then call
+    /// [`Ownership::report_directory_since`].
     pub(in crate::architecture::ownership) fn on_directory(
         &mut self,
         directory: Directory,
-        gateway: &mut Gateway,
+        turn: &mut Turn,
         out: &mut Vec<OutgoingFrame>,
     ) {
         if directory.version() <= self.directory.version() {
@@ -89,7 +73,7 @@ impl Ownership {
         }
         if !self.directory.is_compatible_with(&directory) {
             let founded = |directory: &Directory| (directory.shape().0, directory.founding_replicas());
-            gateway.event(Event::OtherShape { cluster: founded(&directory), own: founded(&self.directory) });
+            turn.event(Event::OtherShape { cluster: founded(&directory), own: founded(&self.directory) });
             return;
         }
         marker!(DirectoryAdopted);
@@ -98,26 +82,26 @@ impl Ownership {
         self.log.directory(&directory);
         self.statuses.on_directory(&self.directory, &directory);
         self.directory = directory;
-        self.reconcile_replicas(Some(gateway));
+        self.reconcile_replicas().into_iter().for_each(|event| turn.event(event));
         let frame = Frame::for_directory(&self.directory);
-        out.extend(self.up.iter().map(|to| OutgoingFrame { to: *to, frame: frame.clone() }));
+        out.extend(self.peers.up().iter().map(|to| OutgoingFrame { to: *to, frame: frame.clone() }));
     }
 
     /// Handles an operator's request for a membership change.
-    pub fn on_change(&mut self, request: u64, change: Change, gateway: &mut Gateway) {
+    pub(crate) fn request_change(&mut self, request: u64, change: Change, turn: &mut Turn) {
         if let Err(refusal) = self.directory.check_level(&change) {
-            gateway.output(Output::MembersChanged { request, result: Err(refusal) });
+            turn.output(Output::MembersChanged { request, result: Err(refusal) });
             return;
         }
-        self.changes.insert(request, (gateway.now(), change));
+        self.changes.insert(request, (turn.now(), change));
         let mut out = Vec::new();
         self.send_pending_changes(&mut out);
-        self.send(out, gateway);
+        self.send(out, turn);
     }
 
     /// Sends the unanswered membership changes to the meta group's leader, if it is known.
     pub(in crate::architecture::ownership) fn send_pending_changes(&mut self, out: &mut Vec<OutgoingFrame>) {
-        let Some(to) = self.meta_leader.0 else { return };
+        let Some(to) = self.leaders.leader(META) else { return };
         out.extend(self.changes.iter().map(|(request, (_, change))| OutgoingFrame {
             to,
             frame: Frame::Change { request: *request, change: change.clone() },
@@ -129,10 +113,10 @@ impl Ownership {
         &mut self,
         request: u64,
         result: Result<u64, Refusal>,
-        gateway: &mut Gateway,
+        turn: &mut Turn,
     ) {
         if self.changes.remove(&request).is_some() {
-            gateway.output(Output::MembersChanged { request, result });
+            turn.output(Output::MembersChanged { request, result });
         }
     }
 
@@ -163,7 +147,7 @@ impl Ownership {
         {
             settled.push((META, wanted.epoch));
         }
-        let Some(to) = self.meta_leader.0 else { return };
+        let Some(to) = self.leaders.leader(META) else { return };
         out.extend(
             settled
                 .into_iter()

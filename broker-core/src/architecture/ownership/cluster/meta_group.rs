@@ -10,7 +10,7 @@ use crate::base::format;
 use crate::base::format::{FormatError, UNMARKED, Versions};
 use crate::base::ids::{NodeId, ShardId, Term};
 use crate::event::Event;
-use crate::gateway::Gateway;
+use crate::gateway::Turn;
 use crate::membership::directory::MetaOp;
 use crate::membership::identity::IDENTITY_SLOT;
 use crate::membership::settings::{ChangeId, SettingsChange};
@@ -162,14 +162,14 @@ impl MetaReplica {
         common_level: impl FnOnce(&Directory) -> Option<FeatureLevel>,
         linked: &[NodeId],
         full: &[NodeId],
-        gateway: &mut Gateway,
+        turn: &mut Turn,
         out: &mut Vec<OutgoingFrame>,
     ) -> Option<Directory> {
         // Drain the list of appended index ranges. Shards use it to record when entries arrived,
         // but the meta group does not need it.
         self.group.take_appended();
         self.follow_role();
-        self.track_leadership_transfer(linked, gateway, out);
+        self.track_leadership_transfer(linked, turn, out);
         let before = self.directory.version();
         while let Some(commit) = self.group.next_committed() {
             match commit {
@@ -177,7 +177,7 @@ impl MetaReplica {
                     self.identity.on_snapshot(index);
                     self.restore(&chunks);
                 }
-                Commit::Entry { term, data, .. } => self.apply(term, &data, linked, gateway, out),
+                Commit::Entry { term, data, .. } => self.apply(term, &data, linked, turn, out),
             }
         }
         if self.group.needs_snapshot() {
@@ -208,13 +208,13 @@ impl MetaReplica {
     fn track_leadership_transfer(
         &mut self,
         linked: &[NodeId],
-        gateway: &mut Gateway,
+        turn: &mut Turn,
         out: &mut Vec<OutgoingFrame>,
     ) {
         let to = self.group.transfer_target();
         let before = std::mem::replace(&mut self.transfer_target, to);
         match (to, self.serving_since()) {
-            (Some(to), _) if before != Some(to) => gateway.event(Event::HandingOver { shard: META, to }),
+            (Some(to), _) if before != Some(to) => turn.event(Event::HandingOver { shard: META, to }),
             (None, Some(term)) if before.is_some() => announce(term, linked, out),
             _ => {}
         }
@@ -233,7 +233,7 @@ impl MetaReplica {
         term: Term,
         data: &[u8],
         linked: &[NodeId],
-        gateway: &mut Gateway,
+        turn: &mut Turn,
         out: &mut Vec<OutgoingFrame>,
     ) {
         let MetaEntry { op, asked } = MetaEntry::decode(FeatureLevel::NEWEST, data)
@@ -249,7 +249,7 @@ impl MetaReplica {
         let Some(leader) = self.leader.as_mut() else { return };
         if op == MetaOp::Lead && leader.term == term {
             leader.serves = true;
-            gateway.event(Event::Leading { shard: META, term: term.0 });
+            turn.event(Event::Leading { shard: META, term: term.0 });
             announce(term, linked, out);
         }
         if let Some((to, request)) = asked.filter(|(to, _)| *to != IDENTITY_SLOT) {

@@ -6,7 +6,7 @@ use super::meta_group::MetaReplica;
 use crate::architecture::ownership::Ownership;
 use crate::base::ids::{NodeId, ShardId};
 use crate::event::Event;
-use crate::gateway::Gateway;
+use crate::gateway::Turn;
 use crate::membership::{Directory, META};
 use crate::replication::node_log::NodeLog;
 use crate::replication::replica::Replica;
@@ -65,10 +65,10 @@ impl Ownership {
         &mut self,
         peer: NodeId,
         theirs: u8,
-        gateway: &mut Gateway,
+        turn: &mut Turn,
     ) {
         if let Some(own) = self.known_key_levels().filter(|own| *own != theirs) {
-            gateway.event(Event::ShardKeyMismatch { peer, own, theirs });
+            turn.event(Event::ShardKeyMismatch { peer, own, theirs });
             self.exclude(peer);
         }
     }
@@ -78,12 +78,12 @@ impl Ownership {
     pub(in crate::architecture::ownership) fn is_founded_differently(
         &self,
         theirs: &Directory,
-        gateway: &mut Gateway,
+        turn: &mut Turn,
     ) -> bool {
         let (cluster, own) = (theirs.shape(), self.directory.shape());
         let differs = (theirs.version(), self.directory.version()) == (1, 1) && cluster != own;
         if differs {
-            gateway.event(Event::OtherShape { cluster, own });
+            turn.event(Event::OtherShape { cluster, own });
         }
         differs
     }

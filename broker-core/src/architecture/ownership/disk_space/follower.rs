@@ -129,7 +129,7 @@ impl Ownership {
     pub(in crate::architecture::ownership) fn is_needed_for_quorum(&self, shard: ShardId) -> bool {
         let Some(assigned) = self.directory.assignments().get(&shard) else { return true };
         let stores =
-            |node: NodeId| self.up.contains(&node) && !self.disks.of_peer(node).stalled.contains_key(&shard);
+            |node: NodeId| self.peers.is_up(node) && !self.disks.of_peer(node).stalled.contains_key(&shard);
         let has_quorum = match self.reported_configuration(shard).filter(|_| !assigned.settled) {
             Some(configuration) => configuration.is_majority(stores),
             None => {

@@ -18,7 +18,7 @@ use crate::base::collect::CollectBTree as _;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{NodeId, ShardId};
 use crate::base::time::{Duration, Instant};
-use crate::gateway::Gateway;
+use crate::gateway::Turn;
 use crate::membership::META;
 use crate::shard::Op;
 use crate::wal::DiskSpace;
@@ -95,8 +95,8 @@ impl Disks {
 
 impl Ownership {
     /// Handles the driver's report of the free disk space for the WAL.
-    pub fn set_disk_space(&mut self, now: Instant, space: DiskSpace, gateway: &mut Gateway) {
-        self.disk_quota.set(space).into_iter().for_each(|event| gateway.event(event));
+    pub(crate) fn set_disk_space(&mut self, now: Instant, space: DiskSpace, turn: &mut Turn) {
+        self.disk_quota.set(space).into_iter().for_each(|event| turn.event(event));
         let is_full = self.disk_quota.is_short();
         let credit_bytes =
             credit(space.unreserved().saturating_add(self.disk_quota.for_clients(0) / OVERSHOOT_SHARE));
@@ -136,12 +136,12 @@ impl Ownership {
 
     /// Sends this node's disk status to the peers that do not have it yet. Called at the end of
     /// each event-loop turn.
-    pub(super) fn share_disk_status(&mut self, gateway: &mut Gateway) {
+    pub(super) fn share_disk_status(&mut self, turn: &mut Turn) {
         self.disks.accepted_bytes = 0;
         let basis = self.disks.limits_basis.as_ref();
-        if basis
-            .is_none_or(|(linked, version)| *linked != self.linked || *version != self.directory.version())
-        {
+        if basis.is_none_or(|(linked, version)| {
+            *linked != self.peers.linked() || *version != self.directory.version()
+        }) {
             self.update_limits();
         }
         let Disks { own, sent, .. } = &mut self.disks;
@@ -152,24 +152,24 @@ impl Ownership {
             return;
         }
         let mut out = Vec::new();
-        for &to in &self.up {
+        for &to in self.peers.up() {
             if sent.get(&to).unwrap_or(&AMPLE) != own {
                 out.push(OutgoingFrame { to, frame: Frame::Disk(own.clone()) });
                 sent.insert(to, own.clone());
             }
         }
         sent.retain(|_, status| *status != AMPLE);
-        self.send(out, gateway);
+        self.send(out, turn);
     }
 
     /// Recomputes, from the disk status of each shard's replicas, whether the gateway refuses
     /// publishes to the shard and how many bytes of publishes it may have in flight.
     fn update_limits(&mut self) {
-        self.disks.limits_basis = Some((self.linked.clone(), self.directory.version()));
+        self.disks.limits_basis = Some((self.peers.linked().to_vec(), self.directory.version()));
         let status = |node| if node == self.node { &self.disks.own } else { self.disks.of_peer(node) };
         let shards = self.directory.assignments().iter().filter(|(shard, _)| **shard != META);
         let limits = shards.filter_map(|(shard, assigned)| {
-            let linked = assigned.replicas.iter().filter(|node| self.linked.contains(node));
+            let linked = assigned.replicas.iter().filter(|node| self.peers.linked().contains(node));
             let limit = shard_limit(assigned.replicas.len(), linked.map(|node| status(*node)).collect())?;
             Some((*shard, limit))
         });

@@ -10,7 +10,7 @@ use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
 use crate::base::ids::Term;
 use crate::base::time::Instant;
 use crate::event::Event;
-use crate::gateway::Gateway;
+use crate::gateway::Turn;
 use crate::shard::deadlines::TOMBSTONE_TTL;
 use crate::shard::{Attachment, Effect, Entry, GatewayId, Op, Producer, ShardState, Stamp, Verdict};
 
@@ -25,19 +25,19 @@ impl ShardLeader {
         verdict: Verdict,
         effects: &mut Vec<Effect>,
         state: &ShardState,
-        gateway: &mut Gateway,
+        turn: &mut Turn,
         context: &LeaderContext<'_>,
         out: &mut Vec<OutgoingFrame>,
     ) {
         let first_frame = out.len();
         if matches!(entry.op, Op::Lead(_)) && term == self.term {
-            self.begin(state, gateway.now(), context, out);
-            gateway.event(Event::Leading { shard: self.shard, term: self.term.0 });
+            self.begin(state, turn.now(), context, out);
+            turn.event(Event::Leading { shard: self.shard, term: self.term.0 });
         }
         match &entry.op {
             Op::Tick => self.tick_proposed = false,
             Op::GatewayLost(lost) => {
-                gateway.event(Event::GatewayDropped { shard: self.shard, node: lost.node });
+                turn.event(Event::GatewayDropped { shard: self.shard, node: lost.node });
             }
             // The client's delivery progress advances the send window, so more of its queue can be
             // sent.
@@ -52,7 +52,7 @@ impl ShardLeader {
         }
         // Evict the old connection before answering the new one.
         for effect in effects.extract_if(.., |effect| matches!(effect, Effect::Evicted { .. })) {
-            self.dispatch_effect(effect, state, gateway, out);
+            self.dispatch_effect(effect, state, turn, out);
         }
         let is_outdated = self.is_stale_publish(entry) || term != self.term;
         if is_outdated {
@@ -63,7 +63,7 @@ impl ShardLeader {
         // Send QoS 0 messages before the answer. Otherwise a subscriber that this entry adds would
         // receive them both live and as retained messages.
         for effect in effects.extract_if(.., |effect| matches!(effect, Effect::Live { .. })) {
-            self.dispatch_effect(effect, state, gateway, out);
+            self.dispatch_effect(effect, state, turn, out);
         }
         match entry.stamp {
             Some(Stamp { producer: Producer::Gateway(from), sequence, .. }) => {
@@ -82,7 +82,7 @@ impl ShardLeader {
         }
         self.push_retained_qos0(&entry.op, effects, state, out);
         for effect in effects.drain(..) {
-            self.dispatch_effect(effect, state, gateway, out);
+            self.dispatch_effect(effect, state, turn, out);
         }
         if let Some(publish) = entry.op.publish() {
             name_publisher(publish, state, out, first_frame);
@@ -185,7 +185,7 @@ impl ShardLeader {
         &mut self,
         effect: Effect,
         state: &ShardState,
-        gateway: &mut Gateway,
+        turn: &mut Turn,
         out: &mut Vec<OutgoingFrame>,
     ) {
         match effect {
@@ -196,7 +196,7 @@ impl ShardLeader {
             Effect::Ready(session) => drop(self.ready.insert(session)),
             Effect::Bound(session) => drop(self.ready.insert(session.incarnation)),
             Effect::Unbound { session, gateway: left } => {
-                self.reconnect_buffer.on_connection_left(session, left, gateway.now());
+                self.reconnect_buffer.on_connection_left(session, left, turn.now());
                 if self.feeds.get(&session.incarnation).is_some_and(|feed| feed.session <= session) {
                     self.feeds.remove(&session.incarnation);
                 }
@@ -205,13 +205,13 @@ impl ShardLeader {
             Effect::Forward { to } => drop(self.outbox_ready.insert(to)),
             Effect::Volatile { session, message, retain, subscription_ids } => {
                 let target = (session, retain, subscription_ids);
-                self.push_volatile(target, message, state, gateway.now(), out);
+                self.push_volatile(target, message, state, turn.now(), out);
             }
             Effect::Evicted { session, gateway } => {
                 out.push(OutgoingFrame { to: gateway.node, frame: Frame::Evicted { session } });
             }
-            Effect::Ended { client_id, why, .. } => gateway.event(Event::SessionEnded { client_id, why }),
-            Effect::WillSent { client_id } => gateway.event(Event::WillSent { client_id }),
+            Effect::Ended { client_id, why, .. } => turn.event(Event::SessionEnded { client_id, why }),
+            Effect::WillSent { client_id } => turn.event(Event::WillSent { client_id }),
             // Nothing to do: every replica, including this one, logs dropped messages when it
             // applies the entry.
             Effect::Dropped { .. } | Effect::BacklogDropped { .. } | Effect::WillSuperseded(_) => {}

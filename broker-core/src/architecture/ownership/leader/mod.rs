@@ -17,7 +17,8 @@ mod throttle;
 mod timers;
 mod unlogged_publish;
 
-use crate::architecture::ownership::unlogged_publish::UnloggedTracker;
+use super::leader_table::LeaderTable;
+use super::unlogged_publish::UnloggedTracker;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{Incarnation, NodeId, ShardId, Term};
 use crate::base::time::{Instant, WallTime};
@@ -35,8 +36,7 @@ use throttle::ThrottledAnswer;
 
 /// A leader's view of the rest of the cluster.
 pub(super) struct LeaderContext<'a> {
-    /// The last known leader of each shard, and its term.
-    pub(super) leaders: &'a [(Option<NodeId>, u64)],
+    pub(super) leaders: &'a LeaderTable,
     /// This node and all connected peers.
     pub(super) linked: &'a [NodeId],
 }

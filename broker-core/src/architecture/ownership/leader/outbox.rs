@@ -113,7 +113,7 @@ impl ShardLeader {
         context: &LeaderContext<'_>,
         out: &mut Vec<OutgoingFrame>,
     ) {
-        let Some(leader) = context.leaders[usize::from(to.0)].0 else { return };
+        let Some(leader) = context.leaders.leader(to) else { return };
         let confirmed = self.confirmed.get(&to).copied().unwrap_or(0);
         let Some((first, _)) = state.outbox(to, confirmed + 1).next() else { return };
         let next = self.outbox_next.entry(to).or_insert(0);

@@ -4,6 +4,7 @@
 use super::ShardLeader;
 use crate::architecture::ownership::clock::convert_expiry;
 use crate::architecture::ownership::peer::frame::{OutgoingFrame, UnloggedCandidate};
+use crate::architecture::ownership::unlogged_publish::Confirmation;
 use crate::base::ids::NodeId;
 use crate::base::time::{Instant, WallTime};
 use crate::message::Message;
@@ -77,11 +78,12 @@ impl ShardLeader {
     pub(crate) fn on_leader_check_response(
         &mut self,
         from: NodeId,
-        (term, upto): (u64, u64),
-        (accepts_leader, votes): (bool, bool),
+        term: u64,
+        upto: u64,
+        confirmation: Confirmation,
     ) {
         if term == self.term.0 {
-            self.unlogged.on_leader_check_response(from, upto, (accepts_leader, votes));
+            self.unlogged.on_leader_check_response(from, upto, confirmation);
         }
     }
 

@@ -12,21 +12,21 @@ use crate::shard::UnloggedPublishId;
 use std::rc::Rc;
 
 /// The probe for a Raft message that a replica of `group` has rejected.
-pub(super) fn rejected_raft_message(from: NodeId, group: ShardId, message: &[u8], error: StepError) -> Probe {
+pub(crate) fn rejected_raft_message(from: NodeId, group: ShardId, message: &[u8], error: StepError) -> Probe {
     let kind = raft::describe_message(message).map(|kind| format!(" ({kind})")).unwrap_or_default();
     let frame = format!("a Raft message of group {group}{kind}");
     Probe::FrameRejected { from, frame, reason: error.to_string() }
 }
 
 /// The probe for a frame that has failed validation.
-pub(super) fn invalid_frame(from: NodeId, frame: &Frame) -> Probe {
+pub(crate) fn invalid_frame(from: NodeId, frame: &Frame) -> Probe {
     let reason = "a shard, a counter, a gateway ID or the directory in it is invalid".to_owned();
     Probe::FrameRejected { from, frame: format!("a {} frame", kind(frame)), reason }
 }
 
 /// The probe for bytes that this node cannot decode. `receiver` and `sender` are the highest feature
 /// levels of the two binaries.
-pub(super) fn undecodable_frame(
+pub(crate) fn undecodable_frame(
     from: NodeId,
     bytes: &[u8],
     receiver: FeatureLevel,
@@ -71,7 +71,7 @@ fn kind(frame: &Frame) -> String {
 
 impl Frame {
     /// `None` for frames that concern no client, such as Raft messages.
-    pub(super) fn view(&self, placement: Placement) -> Option<Box<FrameView>> {
+    pub(crate) fn view(&self, placement: Placement) -> Option<Box<FrameView>> {
         let of = |kind, shard: &ShardId| FrameView { kind, shard: Some(*shard), ..FrameView::default() };
         let item = |message: &Rc<Message>, position, unlogged_id| ItemView {
             message: message.clone(),

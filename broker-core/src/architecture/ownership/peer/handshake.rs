@@ -6,13 +6,14 @@
 //! that depends on the member's messages. So a crash that loses the introduction also loses that
 //! state.
 
-use super::frame::Frame;
+use super::frame::{Frame, OutgoingFrame};
 use crate::api::Output;
 use crate::architecture::ownership::Ownership;
+use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::NodeId;
 use crate::base::time::Instant;
 use crate::event::Event;
-use crate::gateway::Gateway;
+use crate::gateway::Turn;
 use crate::membership::{FeatureLevels, IdentityMismatch, Introduction};
 
 /// The state of a handshake in progress.
@@ -36,23 +37,24 @@ impl Ownership {
     /// Whether an introduction is ready to be sent on a new link.
     pub(in crate::architecture::ownership) fn has_pending_introductions(&self) -> bool {
         self.shard_client.is_boot_epoch_durable
-            && self.handshakes.values().any(|handshake| !handshake.is_sent)
+            && self.peers.handshakes.values().any(|handshake| !handshake.is_sent)
     }
 
     /// Sends this node's handshake introduction on new links, once the boot epoch in it is durable.
     /// If it were sent earlier, a restart after a crash could announce the same epoch again.
-    pub(in crate::architecture::ownership) fn introduce(&mut self, gateway: &mut Gateway) {
+    pub(in crate::architecture::ownership) fn introduce(&mut self, turn: &mut Turn) {
         if !self.has_pending_introductions() {
             return;
         }
         let pending =
-            self.handshakes.iter().filter(|(_, handshake)| !handshake.is_sent).map(|(peer, _)| *peer);
+            self.peers.handshakes.iter().filter(|(_, handshake)| !handshake.is_sent).map(|(peer, _)| *peer);
         for peer in pending.collect::<Vec<_>>() {
-            let frame = Frame::Introduction(self.introduction, self.levels()).encode();
-            gateway.output(Output::SendPeer { peer, frame });
-            let handshake = self.handshakes.entry(peer).or_default();
-            (handshake.is_sent, handshake.sent_at) = (true, Some(gateway.now()));
-            self.try_complete_handshake(peer, gateway);
+            let levels = FeatureLevels::of(self.max_level, self.directory.level());
+            let frame = Frame::Introduction(self.peers.introduction, levels).encode();
+            turn.output(Output::SendPeer { peer, frame });
+            let handshake = self.peers.handshakes.entry(peer).or_default();
+            (handshake.is_sent, handshake.sent_at) = (true, Some(turn.now()));
+            self.try_complete_handshake(peer, turn);
         }
     }
 
@@ -60,24 +62,26 @@ impl Ownership {
     pub(in crate::architecture::ownership) fn on_introduction(
         &mut self,
         peer: NodeId,
-        (introduction, levels): (Introduction, FeatureLevels),
-        gateway: &mut Gateway,
+        introduction: Introduction,
+        levels: FeatureLevels,
+        turn: &mut Turn,
     ) {
-        if !self.handshakes.contains_key(&peer) {
-            gateway.event(Event::PeerFrameRefused { peer });
+        if !self.peers.handshakes.contains_key(&peer) {
+            turn.event(Event::PeerFrameRefused { peer });
             return;
         }
-        if !self.check_peer_levels(peer, levels, gateway) {
-            self.handshakes.entry(peer).or_default().is_outdated = levels.newest < self.directory.level();
+        if !self.check_peer_levels(peer, levels, turn) {
+            self.peers.handshakes.entry(peer).or_default().is_outdated =
+                levels.newest < self.directory.level();
             return;
         }
         self.founding.on_introduction(peer);
         let has_restarted = self.log.introduction_of(peer).is_some_and(|known| known != introduction);
         match self.log.record_introduction(peer, introduction) {
-            Ok(()) => self.handshakes.entry(peer).or_default().is_accepted = true,
+            Ok(()) => self.peers.handshakes.entry(peer).or_default().is_accepted = true,
             Err(why) => {
-                gateway.event(Event::StrangerRefused { peer, why });
-                gateway.output(Output::SendPeer { peer, frame: Frame::HandshakeRejected(why).encode() });
+                turn.event(Event::StrangerRefused { peer, why });
+                turn.output(Output::SendPeer { peer, frame: Frame::HandshakeRejected(why).encode() });
             }
         }
         if has_restarted {
@@ -87,25 +91,42 @@ impl Ownership {
         // handshake.
         if self.exchanges_identity_with(peer) && self.fenced_by.is_none() {
             if let Some(levels) = self.known_key_levels() {
-                gateway.output(Output::SendPeer { peer, frame: Frame::ShardKey(levels).encode() });
+                turn.output(Output::SendPeer { peer, frame: Frame::ShardKey(levels).encode() });
             }
-            gateway.output(Output::SendPeer { peer, frame: Frame::Identity(self.cluster_id()).encode() });
+            turn.output(Output::SendPeer { peer, frame: Frame::Identity(self.cluster_id()).encode() });
         }
-        self.try_complete_handshake(peer, gateway);
+        self.try_complete_handshake(peer, turn);
+    }
+
+    /// Checks that this node and `peer` have compatible feature levels. If not, emits an event that
+    /// names the outdated side. An outdated peer is also sent `UnsupportedLevel`.
+    fn check_peer_levels(&mut self, peer: NodeId, theirs: FeatureLevels, turn: &mut Turn) -> bool {
+        // Binaries of feature level 1 do not perform this check.
+        if self.max_level == FeatureLevel::FIRST {
+            return true;
+        }
+        let used = self.directory.level();
+        if theirs.used > self.max_level {
+            turn.event(Event::ProgramTooOld { level: theirs.used, newest: self.max_level });
+            return false;
+        }
+        if !theirs.include(used) {
+            turn.event(Event::PeerProgramTooOld { peer, level: used, newest: theirs.newest });
+            turn.output(Output::SendPeer { peer, frame: Frame::UnsupportedLevel(used).encode() });
+            return false;
+        }
+        self.peers.levels.insert(peer, theirs.newest);
+        true
     }
 
     /// Continues the handshake after the cluster identity of `peer` was found to be compatible.
-    pub(in crate::architecture::ownership) fn on_identity_checked(
-        &mut self,
-        peer: NodeId,
-        gateway: &mut Gateway,
-    ) {
-        if let Some(handshake) = self.handshakes.get_mut(&peer) {
+    pub(in crate::architecture::ownership) fn on_identity_checked(&mut self, peer: NodeId, turn: &mut Turn) {
+        if let Some(handshake) = self.peers.handshakes.get_mut(&peer) {
             handshake.is_identified = true;
             if let Some(sent_at) = handshake.sent_at {
-                self.piggyback.pacer.on_round_trip(peer, gateway.now().saturating_since(sent_at));
+                self.peers.piggyback.pacer.on_round_trip(peer, turn.now().saturating_since(sent_at));
             }
-            self.try_complete_handshake(peer, gateway);
+            self.try_complete_handshake(peer, turn);
         }
     }
 
@@ -115,18 +136,18 @@ impl Ownership {
         &mut self,
         peer: NodeId,
         why: IdentityMismatch,
-        gateway: &mut Gateway,
+        turn: &mut Turn,
     ) {
-        gateway.event(Event::TakenForStranger { peer, why });
+        turn.event(Event::TakenForStranger { peer, why });
         self.exclude(peer);
-        self.fence_if_empty(peer, gateway);
+        self.fence_if_empty(peer, turn);
     }
 
     /// Treats `peer` as unreachable for as long as its current link lasts.
     pub(in crate::architecture::ownership) fn exclude(&mut self, peer: NodeId) {
-        if let Some(handshake) = self.handshakes.get_mut(&peer) {
+        if let Some(handshake) = self.peers.handshakes.get_mut(&peer) {
             handshake.is_excluded = true;
-        } else if self.up.contains(&peer) {
+        } else if self.peers.is_up(peer) {
             self.on_peer_down(peer);
         }
     }
@@ -140,20 +161,40 @@ impl Ownership {
         }
     }
 
-    fn try_complete_handshake(&mut self, peer: NodeId, gateway: &mut Gateway) {
+    fn try_complete_handshake(&mut self, peer: NodeId, turn: &mut Turn) {
         let Some(&PeerHandshake { is_sent, is_accepted, is_identified, is_excluded, .. }) =
-            self.handshakes.get(&peer)
+            self.peers.handshakes.get(&peer)
         else {
             return;
         };
         let is_same_cluster = is_identified || !self.exchanges_identity_with(peer);
         if is_sent && is_accepted && is_same_cluster && !is_excluded && self.fenced_by.is_none() {
-            self.handshakes.remove(&peer);
-            self.on_handshake_complete(peer, gateway);
+            self.on_handshake_complete(peer, turn);
         }
     }
 
+    /// Puts a link into service after its handshake. Sends the peer the cluster identity, the
+    /// directory, and an announcement for each group that this node leads.
+    fn on_handshake_complete(&mut self, peer: NodeId, turn: &mut Turn) {
+        self.peers.handshakes.remove(&peer);
+        self.peers.up.insert(peer);
+        self.peers.update_linked();
+        self.is_meta_dirty = true;
+        self.transfers.on_peer_up(peer);
+        self.replicas.iter_mut_untracked().for_each(|(_, replica)| replica.on_peer_up(peer));
+        let mut frames = Vec::new();
+        if let Some(id) = self.cluster_id().filter(|_| self.exchanges_identity_with(peer)) {
+            frames.push(Frame::Identity(Some(id)));
+        }
+        if self.directory.version() > 0 {
+            frames.push(Frame::for_directory(&self.directory));
+        }
+        frames.extend(self.served().map(|(shard, term)| Frame::LeaderAnnouncement { shard, term: term.0 }));
+        let frames = frames.into_iter().map(|frame| OutgoingFrame { to: peer, frame }).collect();
+        self.send(frames, turn);
+    }
+
     pub(in crate::architecture::ownership) fn has_outdated_peer(&self) -> bool {
-        self.handshakes.values().any(|handshake| handshake.is_outdated)
+        self.peers.handshakes.values().any(|handshake| handshake.is_outdated)
     }
 }

@@ -2,7 +2,6 @@
 //! groups that it still leads.
 
 use super::frame::{Frame, OutgoingFrame};
-use crate::architecture::ownership::Ownership;
 use crate::base::ids::{NodeId, ShardId};
 use crate::membership::META;
 use crate::raft::RaftGroup;
@@ -46,21 +45,5 @@ impl<'a> Heartbeats<'a> {
             to,
             frame: Frame::CoalescedHeartbeat { shards, meta },
         })
-    }
-}
-
-impl Ownership {
-    /// Handles a coalesced heartbeat: `from` still leads `shards` and, if `meta` is set, the meta
-    /// group.
-    pub(in crate::architecture::ownership) fn on_coalesced_heartbeat_frame(
-        &mut self,
-        from: NodeId,
-        shards: ShardSet,
-        meta: bool,
-    ) {
-        self.replicas.on_coalesced_heartbeat(from, shards);
-        if let Some(replica) = self.meta.as_mut().filter(|_| meta) {
-            replica.group.on_coalesced_heartbeat(from);
-        }
     }
 }

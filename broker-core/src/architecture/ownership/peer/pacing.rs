@@ -8,7 +8,7 @@ use super::frame::{Frame, PUSH_BYTES};
 use crate::api::Output;
 use crate::base::ids::NodeId;
 use crate::base::time::{Duration, Instant};
-use crate::gateway::Gateway;
+use crate::gateway::Turn;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
@@ -73,14 +73,14 @@ impl Pacer {
         }
     }
 
-    pub(super) fn send(&mut self, peer: NodeId, frame: Bytes, gateway: &mut Gateway) {
-        let is_paced = gateway.now() < self.storm_end
+    pub(super) fn send(&mut self, peer: NodeId, frame: Bytes, turn: &mut Turn) {
+        let is_paced = turn.now() < self.storm_end
             && self.links.get(&peer).is_some_and(|link| link.round_trip >= ROUND_TRIP_MIN);
         if !is_paced && !self.held.contains_key(&peer) {
-            return gateway.output(Output::SendPeer { peer, frame });
+            return turn.output(Output::SendPeer { peer, frame });
         }
         if self.held.get(&peer).is_some_and(|(_, bytes)| bytes + frame.len() as u64 > PUSH_BYTES) {
-            self.send_held(peer, gateway);
+            self.send_held(peer, turn);
         }
         let (frames, bytes) = self.held.entry(peer).or_default();
         *bytes += frame.len() as u64;
@@ -88,13 +88,13 @@ impl Pacer {
     }
 
     /// Sends the batches that are due at the end of a turn, and returns when the next one is.
-    pub(crate) fn flush(&mut self, gateway: &mut Gateway) -> Option<Instant> {
+    pub(crate) fn flush(&mut self, turn: &mut Turn) -> Option<Instant> {
         loop {
             let (at, peer) = self.held.keys().map(|peer| (self.links[peer].next_at, *peer)).min()?;
-            if at > gateway.now() {
+            if at > turn.now() {
                 return Some(at);
             }
-            self.send_held(peer, gateway);
+            self.send_held(peer, turn);
         }
     }
 
@@ -102,17 +102,17 @@ impl Pacer {
         !self.held.is_empty()
     }
 
-    fn send_held(&mut self, peer: NodeId, gateway: &mut Gateway) {
+    fn send_held(&mut self, peer: NodeId, turn: &mut Turn) {
         let Some(((frames, _), link)) = self.held.remove(&peer).zip(self.links.get_mut(&peer)) else {
             return;
         };
-        link.next_at = gateway.now() + (link.round_trip / 2).min(INTERVAL_MAX);
+        link.next_at = turn.now() + (link.round_trip / 2).min(INTERVAL_MAX);
         let frame = if let [only] = &frames[..] {
             only.clone()
         } else {
             marker!(FramesBatched);
             Frame::Batch(frames).encode()
         };
-        gateway.output(Output::SendPeer { peer, frame });
+        turn.output(Output::SendPeer { peer, frame });
     }
 }

@@ -4,7 +4,7 @@
 use super::frame::Frame;
 use super::pacing::Pacer;
 use crate::base::ids::NodeId;
-use crate::gateway::Gateway;
+use crate::gateway::Turn;
 use crate::raft;
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -20,33 +20,33 @@ pub(crate) struct PiggybackQueue {
 impl PiggybackQueue {
     /// Defers `frame` if it has low priority. Otherwise sends the peer's deferred frames, then
     /// `frame`.
-    pub(crate) fn send(&mut self, to: NodeId, frame: &Frame, gateway: &mut Gateway) {
+    pub(crate) fn send(&mut self, to: NodeId, frame: &Frame, turn: &mut Turn) {
         let bytes = frame.encode();
         if matches!(frame, Frame::Raft { message, .. } if raft::is_heartbeat_response(message)) {
             self.deferred.entry(to).or_default().push(bytes);
         } else {
-            self.send_encoded(to, bytes, gateway);
+            self.send_encoded(to, bytes, turn);
         }
     }
 
     /// Sends the peer's deferred frames, then the encoded frame `bytes`.
-    pub(super) fn send_encoded(&mut self, to: NodeId, bytes: Bytes, gateway: &mut Gateway) {
+    pub(super) fn send_encoded(&mut self, to: NodeId, bytes: Bytes, turn: &mut Turn) {
         if !self.deferred.is_empty() {
-            self.send_to(to, gateway);
+            self.send_to(to, turn);
         }
-        self.pacer.send(to, bytes, gateway);
+        self.pacer.send(to, bytes, turn);
     }
 
     /// Sends all deferred frames.
-    pub(crate) fn send_all(&mut self, gateway: &mut Gateway) {
+    pub(crate) fn send_all(&mut self, turn: &mut Turn) {
         while let Some((&to, _)) = self.deferred.first_key_value() {
-            self.send_to(to, gateway);
+            self.send_to(to, turn);
         }
     }
 
-    fn send_to(&mut self, to: NodeId, gateway: &mut Gateway) {
+    fn send_to(&mut self, to: NodeId, turn: &mut Turn) {
         for frame in self.deferred.remove(&to).into_iter().flatten() {
-            self.pacer.send(to, frame, gateway);
+            self.pacer.send(to, frame, turn);
         }
     }
 

@@ -24,7 +24,8 @@ impl ShardClient {
         &mut self,
         shard: ShardId,
         from: GatewayId,
-        (at, now): (Instant, Instant),
+        at: Instant,
+        now: Instant,
         last: u64,
         has_overtaken: bool,
     ) {

@@ -23,11 +23,11 @@ mod takeover;
 mod unlogged_publish;
 
 use super::peer::frame::{OutgoingFrame, VolatileTarget};
-use super::unlogged_publish::UnloggedDedup;
 use crate::architecture::admin::Responses;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{ConnId, Incarnation, NodeId, ShardId};
 use crate::base::time::{Instant, WallTime};
+use crate::event::Event;
 use crate::gateway::hub::DeliveryPath;
 use crate::gateway::{Gateway, Intent};
 use crate::membership::Placement;
@@ -62,8 +62,6 @@ pub(super) struct ShardClient {
     conns: BTreeMap<Incarnation, ConnId>,
     gathers: Gathers,
     next_tag: u64,
-    /// The unlogged publishes that were delivered to clients of this gateway.
-    pub(super) unlogged_dedup: UnloggedDedup,
     /// For each shard, the latest connection of each publisher whose QoS 0 messages have arrived here.
     qos0_publishers: BTreeMap<ShardId, PublisherFencing>,
     /// New connections that wait for the shard to report their session's most recent attachment,
@@ -76,7 +74,7 @@ pub(super) struct ShardClient {
     /// gateway sends no requests before that.
     pub(super) is_boot_epoch_durable: bool,
     /// The cluster's feature level.
-    pub(super) level: FeatureLevel,
+    level: FeatureLevel,
     /// Admission control that refuses publishes when disk space is low.
     pub(super) admission: Admission,
     /// The answers to an administrator's operations that the node has not collected yet.
@@ -98,7 +96,6 @@ impl ShardClient {
             conns: BTreeMap::new(),
             gathers: Gathers::default(),
             next_tag: 0,
-            unlogged_dedup: UnloggedDedup::default(),
             qos0_publishers: BTreeMap::new(),
             arriving: BTreeMap::new(),
             yields: Yields::default(),
@@ -107,6 +104,30 @@ impl ShardClient {
             admission: Admission::default(),
             admin_responses: Vec::new(),
         }
+    }
+
+    /// Enables the features of the cluster's feature level. Returns whether the level has risen.
+    pub(super) fn set_level(&mut self, level: FeatureLevel, gateway: &mut Gateway) -> bool {
+        let has_risen = level > self.level;
+        if has_risen {
+            let began = std::mem::replace(&mut self.level, level);
+            marker!(FeatureLevelRaised);
+            gateway.event(Event::LevelRisen { level });
+            if began < FeatureLevel::OWNED_SESSIONS && level >= FeatureLevel::OWNED_SESSIONS {
+                // Record each connected user as the owner of its session. Otherwise the next user
+                // to connect with the same client identifier would become the owner.
+                for (session, user) in gateway.users() {
+                    self.record_owner(session, user, gateway.now());
+                }
+            }
+            if began < FeatureLevel::READ_RULES && level >= FeatureLevel::READ_RULES {
+                gateway.report_all_read_rules();
+            }
+        }
+        if level >= FeatureLevel::OWNED_SESSIONS {
+            gateway.enable_session_ownership();
+        }
+        has_risen
     }
 
     fn stream(&mut self, shard: ShardId) -> &mut RequestStream {

@@ -1,8 +1,8 @@
 //! The leader's tracking of unlogged publishes, until all subscriber gateways and a quorum have
 //! confirmed them.
 
-use super::batch::batches;
 use super::retry_barrier::RetryBarrier;
+use super::{Confirmation, batches};
 use crate::architecture::ownership::peer::frame::{AnswerCondition, Frame, OutgoingFrame, UnloggedMessage};
 use crate::base::ids::{NodeId, ShardId};
 use crate::base::time::{Duration, Instant, WallTime};
@@ -276,7 +276,7 @@ impl UnloggedTracker {
         &mut self,
         from: NodeId,
         upto: u64,
-        (accepts_leader, votes): (bool, bool),
+        Confirmation { accepts_leader, votes }: Confirmation,
     ) {
         if upto > self.last {
             return;

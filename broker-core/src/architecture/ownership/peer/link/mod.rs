@@ -18,13 +18,15 @@ mod window;
 
 pub(crate) use slow_member::SlowMembers;
 
+use super::Peers;
 use super::frame::{BadFrame, Frame};
 use super::link_frame::{Lane, LinkFrame};
 use crate::architecture::ownership::Ownership;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{NodeId, ShardId};
 use crate::base::time::{Duration, Instant};
-use crate::gateway::Gateway;
+use crate::gateway::Turn;
+use crate::membership::Placement;
 use crate::raft;
 use bytes::Bytes;
 use reassembly::Reassembly;
@@ -60,6 +62,11 @@ impl Links {
         self.0.get(&peer).is_some_and(|link| link.sender.has_backlog())
     }
 
+    /// Whether a lease renewal that was sent to `leader` at `at` may have overtaken requests for `shard`.
+    pub(crate) fn may_have_overtaken(&self, leader: NodeId, shard: ShardId, at: Instant) -> bool {
+        self.was_in_transit(leader, Lane::ToLeader(shard), at)
+    }
+
     /// Whether a control frame that was sent to `peer` at `since` or later may have overtaken a frame of
     /// `lane`.
     pub(super) fn was_in_transit(&self, peer: NodeId, lane: Lane, since: Instant) -> bool {
@@ -67,44 +74,53 @@ impl Links {
     }
 }
 
-impl Ownership {
+impl Peers {
     /// Sends a frame to a linked peer.
-    pub(super) fn transmit(&mut self, to: NodeId, frame: &Frame, gateway: &mut Gateway) {
-        let has_lanes = self.directory.level() >= FeatureLevel::LINK_LANES;
-        let Some(lane) = frame.lane(self.placement).filter(|_| has_lanes) else {
-            return self.piggyback.send(to, frame, gateway);
+    pub(super) fn transmit(
+        &mut self,
+        to: NodeId,
+        frame: &Frame,
+        level: FeatureLevel,
+        placement: Placement,
+        turn: &mut Turn,
+    ) {
+        let has_lanes = level >= FeatureLevel::LINK_LANES;
+        let Some(lane) = frame.lane(placement).filter(|_| has_lanes) else {
+            return self.piggyback.send(to, frame, turn);
         };
-        let (sender, now) = (&mut self.links.0.entry(to).or_default().sender, gateway.now());
+        let (sender, now) = (&mut self.links.0.entry(to).or_default().sender, turn.now());
         // Lease renewals overtake the lane, so no expiry would fence the connection in time. The copy in the
         // lane is still needed, in case the answer to the connection's attach is queued too.
         if matches!(frame, Frame::Evicted { .. }) && sender.is_queueing(lane) {
-            self.piggyback.send(to, frame, gateway);
+            self.piggyback.send(to, frame, turn);
         }
-        let out = &mut |bytes| self.piggyback.send_encoded(to, bytes, gateway);
+        let out = &mut |bytes| self.piggyback.send_encoded(to, bytes, turn);
         sender.send(lane, frame.encode(), frame.is_repeated_verbatim(), now, out);
     }
+}
 
+impl Ownership {
     /// Handles a valid `Frame::Link`, and returns the encoded frame that it completes.
     ///
     /// # Errors
     /// If the frame contradicts the state of the link.
-    pub(super) fn on_link_frame(
+    pub(in crate::architecture::ownership) fn on_link_frame(
         &mut self,
         from: NodeId,
         frame: LinkFrame,
-        gateway: &mut Gateway,
+        turn: &mut Turn,
     ) -> Result<Option<Bytes>, BadFrame> {
-        let (link, now) = (self.links.0.entry(from).or_default(), gateway.now());
-        let out = &mut |bytes| self.piggyback.send_encoded(from, bytes, gateway);
+        let (link, now) = (self.peers.links.0.entry(from).or_default(), turn.now());
+        let out = &mut |bytes| self.peers.piggyback.send_encoded(from, bytes, turn);
         match frame {
             LinkFrame::Chunk { lane, is_last, bytes } => {
                 if lane == Lane::Files {
-                    self.segment_transfers.extend_deadlines(from, now);
+                    self.backlog.extend_deadlines(from, now);
                 }
                 return link.reassembly.add(lane, bytes, is_last);
             }
-            LinkFrame::Lagging => self.slow_members.on_lagging(now),
-            LinkFrame::Slow(is_slow) => self.slow_members.on_report(from, is_slow),
+            LinkFrame::Lagging => self.peers.slow_members.on_lagging(now),
+            LinkFrame::Slow(is_slow) => self.peers.slow_members.on_report(from, is_slow),
             LinkFrame::AckRequest(offset) => out(LinkFrame::Ack(offset).encode()),
             LinkFrame::Ack(offset) => {
                 // The last status may have overtaken a `LeaderAnnouncement` frame that leaves the queue now.
@@ -121,7 +137,7 @@ impl Ownership {
 
     /// Handles a Raft message if it is a heartbeat response from a follower whose entries are still in
     /// transit. raft-rs would take those entries for lost, and send them again with each heartbeat.
-    pub(super) fn absorb_heartbeat_response(
+    pub(in crate::architecture::ownership) fn absorb_heartbeat_response(
         &mut self,
         from: NodeId,
         group: ShardId,
@@ -129,25 +145,29 @@ impl Ownership {
         now: Instant,
     ) -> bool {
         raft::is_heartbeat_response(message)
-            && self.links.was_in_transit(from, Lane::Log(group), grace_start(now))
+            && self.peers.links.was_in_transit(from, Lane::Log(group), grace_start(now))
             && self.group_mut(group).is_some_and(|group| group.note_responsive(from, message))
     }
 
     /// Called each tick. Drops the queued appends of the groups that this node no longer leads. Each would
     /// restart its receiver's election timeout, and so keep the group without a leader.
     pub(in crate::architecture::ownership) fn discard_stale_appends(&mut self) {
-        let queued =
-            self.links.0.iter().flat_map(|(peer, link)| link.sender.queued_logs().map(|id| (*peer, id)));
+        let queued = self
+            .peers
+            .links
+            .0
+            .iter()
+            .flat_map(|(peer, link)| link.sender.queued_logs().map(|id| (*peer, id)));
         let leads =
             |id| self.group(id).is_some_and(|group| matches!(group.role(), raft::Role::Leader { .. }));
         for (peer, group) in queued.filter(|(_, id)| !leads(*id)).collect::<Vec<_>>() {
-            self.links.0.entry(peer).or_default().sender.discard_log(group);
+            self.peers.links.0.entry(peer).or_default().sender.discard_log(group);
         }
     }
 
     /// Called each tick. Keeps the snapshot transfers whose pieces are still in transit from timing out.
     pub(in crate::architecture::ownership) fn extend_snapshot_deadlines(&mut self, now: Instant) {
-        let in_transit = self.links.0.iter().flat_map(|(peer, link)| {
+        let in_transit = self.peers.links.0.iter().flat_map(|(peer, link)| {
             link.sender.lanes_in_transit(grace_start(now)).map(move |lane| (*peer, lane))
         });
         for (peer, lane) in in_transit.collect::<Vec<_>>() {

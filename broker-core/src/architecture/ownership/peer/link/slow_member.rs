@@ -91,9 +91,9 @@ impl Ownership {
         out: &mut Vec<OutgoingFrame>,
     ) {
         self.blame_lagging_followers(ticks, now, out);
-        let members = &mut self.slow_members;
+        let members = &mut self.peers.slow_members;
         let is_slow = members.is_blamed(now) && now >= members.blaming_until;
-        for &to in &self.up {
+        for &to in &self.peers.up {
             if set(&mut members.sent, to, is_slow) {
                 out.push(OutgoingFrame { to, frame: Frame::Link(LinkFrame::Slow(is_slow)) });
             }
@@ -102,17 +102,18 @@ impl Ownership {
             members.slow_since = is_slow.then_some(now);
             self.update_leadership_avoidance(now);
         }
-        if self.slow_members.slow_since.is_some_and(|since| now >= since + STEP_DOWN_AFTER) {
+        if self.peers.slow_members.slow_since.is_some_and(|since| now >= since + STEP_DOWN_AFTER) {
             self.step_down(true);
         }
     }
 
     fn blame_lagging_followers(&mut self, ticks: u32, now: Instant, out: &mut Vec<OutgoingFrame>) {
-        let mut before = std::mem::take(&mut self.slow_members.lags);
-        for (&to, link) in &self.links.0 {
+        let mut before = std::mem::take(&mut self.peers.slow_members.lags);
+        for (&to, link) in &self.peers.links.0 {
             let groups = link.sender.lagging_logs().filter_map(|group| self.group(group));
-            let keeps_up =
-                |voter| voter == self.node || (self.up.contains(&voter) && !self.links.has_backlog(voter));
+            let keeps_up = |voter| {
+                voter == self.node || (self.peers.is_up(voter) && !self.peers.links.has_backlog(voter))
+            };
             let led = groups.filter(|group| matches!(group.role(), Role::Leader { .. }));
             let Some(is_alone) = led.map(|group| group.members().is_majority(keeps_up)).max() else {
                 continue;
@@ -121,12 +122,14 @@ impl Ownership {
             if link.sender.is_slow(now) {
                 lag.ticks += ticks;
                 lag.shared_ticks += if is_alone { 0 } else { ticks };
-                if lag.ticks >= LAG_TICKS.max(LAG_FACTOR * lag.shared_ticks) && !self.slow_members.is_slow() {
-                    self.slow_members.blaming_until = now + HOLD;
+                if lag.ticks >= LAG_TICKS.max(LAG_FACTOR * lag.shared_ticks)
+                    && !self.peers.slow_members.is_slow()
+                {
+                    self.peers.slow_members.blaming_until = now + HOLD;
                     out.push(OutgoingFrame { to, frame: Frame::Link(LinkFrame::Lagging) });
                 }
             }
-            self.slow_members.lags.insert(to, lag);
+            self.peers.slow_members.lags.insert(to, lag);
         }
     }
 }

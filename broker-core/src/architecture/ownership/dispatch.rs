@@ -1,0 +1,455 @@
+//! Decodes and validates the frames of other members, and passes each to its receiver on this node: the
+//! gateway, a Raft group, a shard's leader, or the node itself.
+
+use super::clock::{convert_expiry, convert_item_expiry};
+use super::leader::SessionQuery;
+use super::peer::frame::{AnswerCondition, BadFrame, Frame, HubItem, OutgoingFrame};
+use super::peer::frame_view::{invalid_frame, rejected_raft_message, undecodable_frame};
+use super::replica::ShardReplica;
+use super::unlogged_publish::Confirmation;
+use super::validate::is_valid_directory;
+use super::{Ownership, disk_space};
+use crate::base::ids::{NodeId, ShardId, Term};
+use crate::event::Event;
+use crate::gateway::hub::DeliveryPath;
+use crate::gateway::{Gateway, Turn};
+use crate::membership::{Directory, META};
+use crate::probe::Probe;
+use crate::raft::{RaftGroup, StepError};
+use bytes::Bytes;
+
+impl Ownership {
+    /// Handles a frame from a peer. An undecodable or invalid frame is logged and changes nothing.
+    /// Before the handshake is complete, all frames except those of the handshake are ignored.
+    pub fn on_peer_frame(&mut self, peer: NodeId, bytes: &Bytes, gateway: &mut Gateway) {
+        self.peers.on_received(peer, gateway.now());
+        match Frame::decode(self.max_level, bytes) {
+            Ok(Frame::Batch(frames)) => {
+                for bytes in &frames {
+                    self.on_decoded(peer, Frame::decode(self.max_level, bytes), bytes, gateway);
+                    // As between inputs, the effects of one frame must precede those of the next.
+                    crate::architecture::settle(self, gateway);
+                }
+            }
+            frame => self.on_decoded(peer, frame, bytes, gateway),
+        }
+    }
+
+    fn on_reassembled(&mut self, peer: NodeId, bytes: &Bytes, gateway: &mut Gateway) {
+        match Frame::decode(self.max_level, bytes) {
+            // Nested chunks would recurse without a bound.
+            Ok(Frame::Link(_)) => gateway.event(Event::PeerFrameRefused { peer }),
+            frame => self.on_decoded(peer, frame, bytes, gateway),
+        }
+    }
+
+    fn on_decoded(
+        &mut self,
+        peer: NodeId,
+        frame: Result<Frame, BadFrame>,
+        bytes: &Bytes,
+        gateway: &mut Gateway,
+    ) {
+        match frame {
+            Ok(Frame::Introduction(introduction, levels)) => {
+                self.on_introduction(peer, introduction, levels, gateway.turn());
+            }
+            Ok(Frame::UnsupportedLevel(level)) => {
+                gateway.event(Event::ProgramTooOld { level, newest: self.max_level });
+            }
+            Ok(Frame::HandshakeRejected(why)) => self.on_refused(peer, why, gateway.turn()),
+            Ok(Frame::ShardKey(theirs)) => self.on_shard_key(peer, theirs, gateway.turn()),
+            Ok(Frame::Identity(theirs)) => self.on_identity(peer, theirs, gateway.turn()),
+            Ok(_) if !self.peers.is_up(peer) => {}
+            Ok(Frame::PushBatch(batch)) => {
+                match batch
+                    .split()
+                    .filter(|frames| frames.iter().all(|frame| frame.is_valid(peer, self.placement)))
+                {
+                    Some(frames) => frames.into_iter().for_each(|frame| self.on_frame(peer, frame, gateway)),
+                    None => gateway.event(Event::PeerFrameRefused { peer }),
+                }
+            }
+            Ok(frame) if frame.is_valid(peer, self.placement) => match frame {
+                Frame::Link(frame) => match self.on_link_frame(peer, frame, gateway.turn()) {
+                    Ok(Some(whole)) => self.on_reassembled(peer, &whole, gateway),
+                    Ok(None) => {}
+                    Err(BadFrame) => gateway.event(Event::PeerFrameRefused { peer }),
+                },
+                frame => self.on_frame(peer, frame, gateway),
+            },
+            frame => {
+                probe!(match &frame {
+                    Ok(frame) => invalid_frame(peer, frame),
+                    Err(_) => undecodable_frame(peer, bytes, self.max_level, self.peers.level_of(peer)),
+                });
+                gateway.event(Event::PeerFrameRefused { peer });
+            }
+        }
+    }
+
+    /// Handles a valid frame from a linked peer or from this node.
+    pub(super) fn on_frame(&mut self, from: NodeId, frame: Frame, gateway: &mut Gateway) {
+        probe!(frame.view(self.placement).map(|frame| Probe::FrameReceived { from, frame }));
+        let mut out = self.peers.take_frame_buffer();
+        match frame {
+            Frame::Raft { shard, message } => self.on_raft_message(from, shard, &message, gateway.turn()),
+            Frame::LeaderAnnouncement { shard, term } => {
+                let before = self.leaders.get(shard);
+                self.on_leader_announced(from, shard, term, gateway, &mut out);
+                probe!(Probe::LeaderAnnounced {
+                    group: shard,
+                    from,
+                    term,
+                    before,
+                    after: self.leaders.get(shard)
+                });
+            }
+            Frame::Admin(frame) => self.on_admin_frame(from, *frame, gateway, &mut out),
+            Frame::Answer { .. }
+            | Frame::FeedStart { .. }
+            | Frame::FeedFlushed { .. }
+            | Frame::Push { .. }
+            | Frame::HubPush { .. }
+            | Frame::VolatilePush { .. }
+            | Frame::VolatilePushFrom { .. }
+            | Frame::Recall { .. }
+            | Frame::SessionResponse { .. }
+            | Frame::UserSessionResponse { .. }
+            | Frame::Evicted { .. }
+            | Frame::Yield { .. }
+            | Frame::Renewed { .. } => self.on_gateway_frame(from, frame, gateway, &mut out),
+            Frame::UnloggedPush { .. }
+            | Frame::HubPushRetry { .. }
+            | Frame::LeaderCheck { .. }
+            | Frame::DelegateAnswer { .. }
+            | Frame::UnloggedAnswer { .. } => self.on_unlogged_frame(from, frame, gateway, &mut out),
+            Frame::SessionQueryInTerm { term, client_id, claim } => {
+                let shard = self.placement.session_shard(&client_id);
+                let serving = self.replicas.get(shard).and_then(ShardReplica::serving_since);
+                // A query of an earlier term could close the connection that sent it. The gateway repeats a
+                // pending query when it learns of the new term.
+                let is_stale = serving.is_some_and(|serving| serving != Term(term));
+                if !is_stale {
+                    let query = Frame::UserSessionQuery { shard, client_id, claim };
+                    self.on_leader_frame(from, query, gateway.turn(), &mut out);
+                }
+            }
+            _ if frame.shard().is_some() => self.on_leader_frame(from, frame, gateway.turn(), &mut out),
+            _ => {
+                let version = self.directory.version();
+                self.on_node_frame(from, frame, gateway.turn(), &mut out);
+                self.report_directory_since(version, gateway);
+            }
+        }
+        self.send(out, gateway.turn());
+    }
+
+    fn on_raft_message(&mut self, from: NodeId, shard: ShardId, message: &Bytes, turn: &mut Turn) {
+        if !self.admit_raft_message(shard, message)
+            || self.absorb_heartbeat_response(from, shard, message, turn.now())
+        {
+            return;
+        }
+        let taken = match shard {
+            META => self.meta_mut().map_or(Ok(()), |meta| meta.group.step(from, message)),
+            _ => self.replicas.get_mut(shard).map_or(Ok(()), |replica| replica.step(from, message)),
+        };
+        match taken {
+            Ok(()) => {
+                audit!(self.group(shard).map_or(Ok(()), |group| group.audit_vote(from, message)));
+            }
+            // This replica may hold the only copy of acknowledged entries, so it must not be overwritten.
+            Err(StepError::Diverged { index }) => {
+                self.group_mut(shard).into_iter().for_each(RaftGroup::quarantine);
+                turn.event(Event::ReplicaDiverged { shard, leader: from, index: index.0 });
+            }
+            Err(error) => {
+                probe!(rejected_raft_message(from, shard, message, error));
+                turn.event(Event::PeerFrameRefused { peer: from });
+            }
+        }
+    }
+
+    fn on_leader_announced(
+        &mut self,
+        from: NodeId,
+        shard: ShardId,
+        term: u64,
+        gateway: &mut Gateway,
+        out: &mut Vec<OutgoingFrame>,
+    ) {
+        if !self.leaders.on_announced(shard, from, term) {
+            return;
+        }
+        if shard == META {
+            return self.send_pending_changes(out);
+        }
+        self.shard_client.on_leader_announced(from, shard, term, gateway, out);
+        for (_, replica) in self.replicas.iter_mut() {
+            if let Some((leader, ..)) = replica.leading() {
+                leader.on_leader_announced(shard);
+            }
+        }
+    }
+
+    /// Handles the answers and pushes of a shard's leader.
+    fn on_gateway_frame(
+        &mut self,
+        from: NodeId,
+        frame: Frame,
+        gateway: &mut Gateway,
+        out: &mut Vec<OutgoingFrame>,
+    ) {
+        let (now, wall) = (gateway.now(), gateway.wall());
+        match frame {
+            Frame::Answer { shard, gateway: addressee, sequence, verdict } => {
+                self.shard_client.on_answer(shard, addressee, sequence, verdict, gateway, out);
+            }
+            Frame::FeedStart { shard, session, base, sent } => {
+                gateway.open_shard_queue(session, shard, base, sent);
+            }
+            Frame::FeedFlushed { shard, session } => gateway.on_feed_flushed(session, shard),
+            Frame::Push { shard, session, wall: theirs, first, end, items } => {
+                let items = items.into_iter().map(|item| convert_item_expiry(item, theirs, wall)).collect();
+                gateway.cache_queue_items(session, shard, first, end, items);
+            }
+            Frame::HubPush { shard, gateway: addressee, wall: theirs, first, mut items } => {
+                for item in &mut items {
+                    item.message = item.message.take().map(|message| convert_expiry(message, theirs, wall));
+                }
+                self.shard_client.on_hub_push(shard, addressee, first, items, gateway);
+            }
+            // QoS 0 has no queue position to order it by, so a previous leader's late frames are dropped.
+            Frame::VolatilePush { shard, .. } | Frame::VolatilePushFrom { shard, .. }
+                if self.leaders.leader(shard) != Some(from) => {}
+            Frame::VolatilePush { shard, place, wall: theirs, message, live, targets } => {
+                let message = convert_expiry(message, theirs, wall);
+                let targets = self.shard_client.on_volatile(shard, &message, live, targets, gateway);
+                if !targets.is_empty() {
+                    marker!(Qos0Returned);
+                    let frame = Frame::Returned { shard, place, wall, message, targets };
+                    out.push(OutgoingFrame { to: from, frame });
+                }
+            }
+            Frame::VolatilePushFrom { publisher, shard, place, wall: theirs, message, live, targets } => {
+                // A new leader does not know which connections have published through its predecessors.
+                let is_current = self.shard_client.admit_qos0(shard, &message.publisher, publisher, wall);
+                if is_current {
+                    let frame = Frame::VolatilePush { shard, place, wall: theirs, message, live, targets };
+                    self.on_frame(from, frame, gateway);
+                }
+            }
+            // Confirm at once: lanes are ordered, so the gateway has already handled the leader's
+            // earlier QoS 0 messages and sent the undeliverable ones back.
+            Frame::Recall { shard, session } => {
+                out.push(OutgoingFrame { to: from, frame: Frame::Recalled { shard, session } });
+            }
+            Frame::SessionResponse { client_id, last, .. } => {
+                self.shard_client.on_session_response(&client_id, None, last, gateway);
+            }
+            Frame::UserSessionResponse { client_id, user, last, .. } => {
+                self.shard_client.on_session_response(&client_id, Some(&user), last, gateway);
+            }
+            Frame::Evicted { session } => self.shard_client.evict(session, gateway),
+            Frame::Yield { session } => self.shard_client.on_yield(session, from, gateway),
+            Frame::Renewed { shard, gateway: addressee, at, last } => {
+                let has_overtaken = self.peers.links().may_have_overtaken(from, shard, at);
+                self.shard_client.on_renewed(shard, addressee, at, now, last, has_overtaken);
+                if addressee.life == self.log.boot_epoch() {
+                    self.peers.on_round_trip(from, now.saturating_since(at));
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Handles the frames of [unlogged publishes](super::unlogged_publish) for a gateway.
+    fn on_unlogged_frame(
+        &mut self,
+        from: NodeId,
+        frame: Frame,
+        gateway: &mut Gateway,
+        out: &mut Vec<OutgoingFrame>,
+    ) {
+        let wall = gateway.wall();
+        match frame {
+            // Drop frames from a previous leader, which could arrive after those of the current one.
+            Frame::UnloggedPush { shard, term, wall: theirs, from: publishers, messages }
+                if self.leaders.get(shard) == (Some(from), term) =>
+            {
+                self.unlogged.on_push(shard, &publishers, messages, |message| {
+                    let message = convert_expiry(message, theirs, wall);
+                    gateway.deliver_from_shard(shard, DeliveryPath::Passing, &message, true);
+                });
+            }
+            Frame::HubPushRetry {
+                shard,
+                gateway: addressee,
+                wall: theirs,
+                position,
+                message,
+                unlogged_id,
+            } => {
+                // A duplicate is not delivered, but still consumes its position in the hub queue.
+                let is_new = !self.unlogged.has_delivered(shard, unlogged_id);
+                marker!(UnloggedRetryDeduplicated, if !is_new);
+                let item =
+                    HubItem { message: is_new.then(|| convert_expiry(message, theirs, wall)), tag: None };
+                self.shard_client.on_hub_push(shard, addressee, position, vec![item], gateway);
+            }
+            Frame::LeaderCheck { shard, term, upto } => {
+                let Confirmation { accepts_leader, votes } = self.confirm_leader(shard, from, term);
+                if accepts_leader || votes {
+                    let frame = Frame::LeaderCheckResponse { shard, term, upto, accepts_leader, votes };
+                    out.push(OutgoingFrame { to: from, frame });
+                }
+            }
+            Frame::DelegateAnswer { shard, term, upto, gateway: addressee, numbers } => {
+                // This node is the only subscriber gateway, and completes the leader's quorum. So it may
+                // answer only if it has delivered the messages and has not seen a later term.
+                let Confirmation { accepts_leader, votes } = self.confirm_leader(shard, from, term);
+                let may_answer = accepts_leader && votes && self.peers.is_up(addressee.node);
+                let (to, frame) = if may_answer && !buggify!(DeclineDelegation) {
+                    self.unlogged.defer_confirmation(from, shard, term, upto);
+                    let answers = numbers.into_iter().map(|number| (number, Some(true))).collect();
+                    let frame = Frame::UnloggedAnswer { shard, gateway: addressee, answers, provided: None };
+                    (addressee.node, frame)
+                } else {
+                    (from, Frame::DelegationDeclined { shard, term, gateway: addressee, numbers })
+                };
+                out.push(OutgoingFrame { to, frame });
+            }
+            Frame::UnloggedAnswer { shard, gateway: addressee, mut answers, provided } => {
+                // The leader has counted this node's confirmation without asking for it.
+                if let Some(AnswerCondition { term, votes: must_vote }) = provided {
+                    let Confirmation { accepts_leader, votes } = self.confirm_leader(shard, from, term);
+                    // If the leader has changed, the publishes are retried with the new leader.
+                    if !accepts_leader {
+                        return;
+                    }
+                    if must_vote && !votes {
+                        answers.iter_mut().for_each(|(_, answer)| *answer = None);
+                    }
+                }
+                self.shard_client.on_unlogged_answers(shard, addressee, answers, gateway);
+            }
+            _ => {}
+        }
+    }
+
+    fn confirm_leader(&self, shard: ShardId, leader: NodeId, term: u64) -> Confirmation {
+        let votes = self.replicas.get(shard).is_some_and(|replica| replica.group().term() <= Term(term));
+        Confirmation { accepts_leader: self.leaders.get(shard) == (Some(leader), term), votes }
+    }
+
+    /// Handles the frames that concern the node as a whole, or the meta group.
+    fn on_node_frame(&mut self, from: NodeId, frame: Frame, turn: &mut Turn, out: &mut Vec<OutgoingFrame>) {
+        match frame {
+            Frame::CoalescedHeartbeat { shards, meta } => {
+                self.replicas.on_coalesced_heartbeat(from, shards);
+                if let Some(replica) = self.meta.as_mut().filter(|_| meta) {
+                    replica.group.on_coalesced_heartbeat(from);
+                }
+            }
+            Frame::Directory(directory) => self.on_directory(*directory, turn, out),
+            Frame::EncodedDirectory(directory) => match Directory::decode(&directory) {
+                Ok(directory) if self.is_founded_differently(&directory, turn) => self.exclude(from),
+                Ok(directory) if is_valid_directory(&directory) => self.on_directory(directory, turn, out),
+                _ => turn.event(Event::PeerFrameRefused { peer: from }),
+            },
+            Frame::Change { request, change } => {
+                self.meta_mut().into_iter().for_each(|meta| meta.on_change(from, request, change.clone()));
+            }
+            Frame::Changed { request, result } => self.on_changed(request, result, turn),
+            Frame::Settled { group, epoch } => {
+                self.meta_mut().into_iter().for_each(|meta| meta.on_settled(group, epoch));
+            }
+            Frame::Segment(frame) => self.on_segment_frame(from, *frame, turn.now(), out),
+            Frame::Disk(status) => self.on_disk_status(from, status, turn.now()),
+            Frame::DiskLatency(report) => self.disk_stalls.on_report(from, report),
+            Frame::Status(status) => self.on_status(from, status),
+            _ => {}
+        }
+    }
+
+    /// Handles frames for the leader of a shard.
+    fn on_leader_frame(&mut self, from: NodeId, frame: Frame, turn: &Turn, out: &mut Vec<OutgoingFrame>) {
+        let has_space = match &frame {
+            Frame::Request { op, .. } => self.take_disk_space(disk_space::bytes_of(op)),
+            // Drop the session query for lack of disk space. The gateway retries it.
+            Frame::SessionQuery { shard, client_id } | Frame::UserSessionQuery { shard, client_id, .. }
+                if !self.may_connect(*shard, client_id) =>
+            {
+                return;
+            }
+            _ => true,
+        };
+        let Some(replica) = frame.shard().and_then(|shard| self.replicas.get_mut(shard)) else { return };
+        let (time, now) = (replica.time(turn.now(), turn.wall()), turn.now());
+        let frame = match frame {
+            Frame::Request { gateway, sequence, answered, wall: theirs, op, .. } => {
+                let Some((leader, state, group)) = replica.leading_to_propose() else { return };
+                group.set_full(!has_space);
+                // The first request under a new gateway ID drops the node's earlier ID.
+                if sequence == 1 {
+                    leader.log_liveness(state, group, self.peers.contacts(), (time, now));
+                }
+                return leader.on_request(group, state, gateway, (sequence, answered), theirs, op, time, now);
+            }
+            Frame::Forward { from: shard, sequence, op, .. } => {
+                let Some((leader, state, group)) = replica.leading_to_propose() else { return };
+                return leader.on_forward(group, state, from, shard, sequence, op, (time, now), out);
+            }
+            frame => frame,
+        };
+        let Some((leader, state, group)) = replica.leading() else { return };
+        match frame {
+            Frame::Feed { session, next, .. } => leader.on_feed(from, session, next),
+            Frame::FlushFeed { session, .. } => leader.on_flush_feed(session),
+            Frame::HubFeed { gateway, next, .. } => leader.on_hub_feed(from, gateway, next),
+            Frame::Volatile { session, wall: theirs, message, .. } => {
+                leader.on_volatile(session, message, theirs, (time, now), state, out);
+            }
+            Frame::VolatileInTerm { term, session, wall: theirs, message, .. }
+                if Term(term) == group.term() =>
+            {
+                leader.on_volatile(session, message, theirs, (time, now), state, out);
+            }
+            Frame::UnloggedPublish { gateway, wall: theirs, answered, first, publishes, .. } => {
+                leader.on_unlogged_publishes(
+                    group,
+                    state,
+                    gateway,
+                    (answered, first, publishes),
+                    theirs,
+                    (time, now),
+                );
+            }
+            Frame::LeaderCheckResponse { term, upto, accepts_leader, votes, .. } => {
+                leader.on_leader_check_response(from, term, upto, Confirmation { accepts_leader, votes });
+            }
+            Frame::DelegationDeclined { term, gateway, numbers, .. } => {
+                leader.on_delegation_declined(term, gateway, &numbers);
+            }
+            Frame::OpenConnections { sessions, .. } => leader.on_open_connections(from, sessions, state, out),
+            Frame::Renew { gateway, at, .. } => leader.on_renew(gateway, at, state, group, now, out),
+            Frame::SessionQuery { client_id, .. } => {
+                let query = SessionQuery { client_id, claim: None };
+                leader.on_session_query(from, query, state, self.peers.linked(), now, out);
+            }
+            Frame::UserSessionQuery { client_id, claim, .. } => {
+                let query = SessionQuery { client_id, claim: Some(claim) };
+                leader.on_session_query(from, query, state, self.peers.linked(), now, out);
+            }
+            Frame::Confirmed { to, upto, .. } => leader.on_confirmed(to, upto, state, now, out),
+            Frame::Returned { place, wall: theirs, message, targets, .. } => {
+                let message = convert_expiry(message, theirs, time);
+                leader.on_returned(place, &message, targets, state, (time, now));
+            }
+            Frame::Recalled { session, .. } => leader.on_recalled(from, session),
+            Frame::Yielded { session } => leader.on_yielded(from, session),
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! The context of an event-loop turn.
+
+use super::stats::counters::Stats;
+use crate::api::{Output, TimerKind};
+use crate::base::time::{Duration, Instant, WallTime};
+use crate::base::timers::Timers;
+use crate::event::Event;
+
+/// Upper bound on the time that the process needs, after a suspension, to read the input that
+/// accumulated in its sockets.
+const SOCKET_DRAIN_TIME: Duration = Duration::from_secs(1);
+
+/// The clock, timers, counters and output queue of a node. Replicas, leaders, links and the WAL side get
+/// this instead of the [`Gateway`](super::Gateway), so they cannot reach a client.
+#[derive(Debug)]
+pub(crate) struct Turn {
+    pub(super) now: Instant,
+    pub(super) wall: WallTime,
+    /// When the process last resumed from a suspension.
+    resumed_at: Option<Instant>,
+    pub(super) timers: Timers<TimerKind>,
+    pub(super) out: Vec<Output>,
+    pub(super) stats: Stats,
+}
+
+impl Turn {
+    pub(super) fn new() -> Self {
+        let (timers, stats) = (Timers::new(), Stats::default());
+        Turn {
+            now: Instant::ZERO,
+            wall: WallTime::default(),
+            resumed_at: None,
+            timers,
+            out: Vec::new(),
+            stats,
+        }
+    }
+
+    /// The monotonic time.
+    pub(crate) fn now(&self) -> Instant {
+        self.now
+    }
+
+    /// The time on the clock that expires sessions and messages.
+    pub(crate) fn wall(&self) -> WallTime {
+        self.wall
+    }
+
+    /// When the current input arrived. `None` just after a suspension, because the input may have
+    /// waited in its socket for any part of that time.
+    pub(crate) fn arrival_time(&self) -> Option<Instant> {
+        let now = self.now;
+        let is_buffered = |resumed_at| now.saturating_since(resumed_at) < SOCKET_DRAIN_TIME;
+        (!self.resumed_at.is_some_and(is_buffered)).then_some(now)
+    }
+
+    /// Records that the process has just resumed from a suspension.
+    pub(super) fn on_resumed(&mut self) {
+        self.resumed_at = Some(self.now);
+    }
+
+    /// Sets the deadline of the architecture's timer.
+    pub(crate) fn wake_at(&mut self, deadline: Instant) {
+        self.timers.set(TimerKind::Expiry, deadline);
+    }
+
+    /// Queues an output for the driver.
+    pub(crate) fn output(&mut self, output: Output) {
+        self.out.push(output);
+    }
+
+    /// Emits an event of this node, and counts it.
+    pub(crate) fn event(&mut self, event: Event) {
+        self.count_event(event, false);
+    }
+
+    /// Emits an event that another node, or this node before a restart, has already counted.
+    pub(crate) fn record(&mut self, event: Event) {
+        self.out.push(Output::Event(event));
+    }
+
+    /// Emits an event, and counts it for a client or for another node.
+    pub(super) fn count_event(&mut self, event: Event, is_peer: bool) {
+        self.stats.traffic(is_peer).record(&event);
+        self.record(event);
+    }
+
+    /// Records the replication latency of an entry that was proposed at `proposed_at` and is now committed.
+    pub(crate) fn note_replicated(&mut self, proposed_at: Instant) {
+        self.stats.on_replicated(self.now.saturating_since(proposed_at));
+    }
+}
