@@ -237,7 +237,7 @@ impl RaftGroup {
         }
         match wire {
             Wire::Piece { term, base, number, count, piece } => {
-                return self.on_piece(from, term, base, (number, count), piece);
+                return self.on_piece(from, term, base, number, count, piece);
             }
             Wire::PieceAck { term, index, taken } => {
                 if self.sending.on_piece_ack(from, term, index, taken, &mut self.outbox)

@@ -23,7 +23,8 @@ impl RaftGroup {
         from: NodeId,
         term: Term,
         base: SnapshotMeta,
-        (number, count): (u32, u32),
+        number: u32,
+        count: u32,
         piece: Bytes,
     ) -> Result<(), StepError> {
         if term.0 < self.raw.raft.term {

@@ -9,27 +9,24 @@ pub(super) mod admission;
 mod architecture_impl;
 mod attach;
 mod backlog;
-mod lazy_commit;
 mod member_changes;
 mod migration;
 mod snapshot;
-mod subscribe;
 
-use super::SHARD;
-use super::backlog_budget::BacklogGauge;
-use super::disk_quota::DiskQuota;
-use super::effects;
-use super::expiry_search::ExpirySearch;
-use super::segment_files::SegmentFiles;
-use super::snapshot_encoder::SnapshotEncoder;
-use super::snapshot_policy::SnapshotPolicy;
-use super::ticket::{SubscribeTarget, Ticket};
 use crate::api::{Durability, Output, TimerKind};
+use crate::architecture::backlog_budget::BacklogGauge;
+use crate::architecture::disk_quota::DiskQuota;
+use crate::architecture::expiry_search::ExpirySearch;
+use crate::architecture::segment_files::SegmentFiles;
+use crate::architecture::snapshot_encoder::SnapshotEncoder;
+use crate::architecture::snapshot_policy::SnapshotPolicy;
+use crate::architecture::ticket::{SubscribeTarget, Ticket, UnsubscribeTarget};
+use crate::architecture::{SHARD, effects};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{ConnId, Lsn, PacketId, WriteId};
 use crate::base::time::{ClockOffset, Duration, Instant, WallTime};
 use crate::codec::ReasonCode;
-use crate::codec::packet::QoS;
+use crate::codec::packet::{QoS, SubscriptionOptions};
 use crate::gateway::inbound::acknowledge::Answer;
 use crate::gateway::{Gateway, Intent, LeaderTotals};
 use crate::message::Message;
@@ -40,6 +37,7 @@ use crate::shard::deadlines::ALIVE_INTERVAL;
 use crate::shard::{
     Attachment, DeliveryStep, Effect, Entry, Op, Publish, QueueLimits, ReadRules, ShardState, Verdict,
 };
+use crate::topic::TopicFilter;
 use admission::DISK_FULL;
 use attach::PendingWills;
 use std::rc::Rc;
@@ -457,5 +455,65 @@ impl Centralized {
             (Ticket::Publish { .. } | Ticket::Release { .. } | Ticket::Unsubscribe { .. }, _) => {}
         }
         effects::dispatch_effects(effects, gateway);
+    }
+
+    fn on_subscribe(
+        &mut self,
+        session: Attachment,
+        durable: bool,
+        receipt: Receipt,
+        subscription_id: Option<u32>,
+        filters: Vec<Result<(TopicFilter, SubscriptionOptions), ReasonCode>>,
+        gateway: &mut Gateway,
+    ) {
+        let mut for_shard = Vec::new();
+        let targets = filters.into_iter().map(|filter| match filter {
+            Err(reason) => SubscribeTarget::Refused(reason),
+            Ok((filter, options)) if durable || filter.share().is_some() => {
+                for_shard.push((filter, options));
+                SubscribeTarget::Shard
+            }
+            Ok((filter, options)) => SubscribeTarget::Hub(filter, options),
+        });
+        let mut targets: Vec<SubscribeTarget> = targets.collect();
+        self.refuse_filters(session, &mut for_shard, &mut targets, gateway);
+        if for_shard.is_empty() {
+            let committed = self.group.at_once();
+            let targets = effects::SubscribeRequest { subscription_id, filters: targets };
+            effects::confirm_subscribe(&self.state, receipt, committed, targets, Vec::new(), gateway);
+        } else {
+            let op = Op::Subscribe { session, subscription_id, filters: for_shard };
+            gateway.add_uncommitted(receipt.conn());
+            self.pending_subscribes += 1;
+            let ticket = Ticket::Subscribe { receipt, subscription_id, filters: targets };
+            self.propose(gateway, op, ticket, true);
+        }
+    }
+
+    fn on_unsubscribe(
+        &mut self,
+        session: Attachment,
+        durable: bool,
+        receipt: Receipt,
+        filters: Vec<Result<TopicFilter, ReasonCode>>,
+        gateway: &mut Gateway,
+    ) {
+        let mut for_shard = Vec::new();
+        let targets = filters.into_iter().map(|filter| match filter {
+            Err(reason) => UnsubscribeTarget::Refused(reason),
+            Ok(filter) if durable || filter.share().is_some() => {
+                for_shard.push(filter);
+                UnsubscribeTarget::Shard
+            }
+            Ok(filter) => UnsubscribeTarget::Hub(filter),
+        });
+        let targets: Vec<UnsubscribeTarget> = targets.collect();
+        if for_shard.is_empty() {
+            effects::confirm_unsubscribe(receipt, self.group.at_once(), targets, Vec::new(), gateway);
+        } else {
+            let op = Op::Unsubscribe { session, filters: for_shard };
+            gateway.add_uncommitted(receipt.conn());
+            self.propose(gateway, op, Ticket::Unsubscribe { receipt, filters: targets }, true);
+        }
     }
 }

@@ -35,6 +35,15 @@ impl Ownership {
     }
 }
 
+/// One moment on a replica's two clocks.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ClockReading {
+    /// Shard time, for entries and message expiry.
+    pub(super) time: WallTime,
+    /// The node's monotonic time, for timeouts.
+    pub(super) now: Instant,
+}
+
 /// A replica's estimate of the current shard time.
 ///
 /// A leader measures time from the start of its term, not from its last entry. Entry timestamps are

@@ -2,7 +2,7 @@
 //! gateway, a Raft group, a shard's leader, or the node itself.
 
 use super::clock::{convert_expiry, convert_item_expiry};
-use super::leader::SessionQuery;
+use super::leader::{GatewayRequest, SessionQuery, UnloggedBatch};
 use super::peer::frame::{AnswerCondition, BadFrame, Frame, HubItem, OutgoingFrame};
 use super::peer::frame_view::{invalid_frame, rejected_raft_message, undecodable_frame};
 use super::replica::ShardReplica;
@@ -386,20 +386,21 @@ impl Ownership {
             _ => true,
         };
         let Some(replica) = frame.shard().and_then(|shard| self.replicas.get_mut(shard)) else { return };
-        let (time, now) = (replica.time(turn.now(), turn.wall()), turn.now());
+        let clock = replica.read_clock(turn);
         let frame = match frame {
-            Frame::Request { gateway, sequence, answered, wall: theirs, op, .. } => {
+            Frame::Request { gateway, sequence, answered, wall, op, .. } => {
                 let Some((leader, state, group)) = replica.leading_to_propose() else { return };
                 group.set_full(!has_space);
                 // The first request under a new gateway ID drops the node's earlier ID.
                 if sequence == 1 {
-                    leader.log_liveness(state, group, self.peers.contacts(), (time, now));
+                    leader.log_liveness(state, group, self.peers.contacts(), clock);
                 }
-                return leader.on_request(group, state, gateway, (sequence, answered), theirs, op, time, now);
+                let request = GatewayRequest { from: gateway, sequence, answered, wall, op };
+                return leader.on_request(group, state, request, clock);
             }
             Frame::Forward { from: shard, sequence, op, .. } => {
                 let Some((leader, state, group)) = replica.leading_to_propose() else { return };
-                return leader.on_forward(group, state, from, shard, sequence, op, (time, now), out);
+                return leader.on_forward(group, state, from, shard, sequence, op, clock, out);
             }
             frame => frame,
         };
@@ -409,22 +410,16 @@ impl Ownership {
             Frame::FlushFeed { session, .. } => leader.on_flush_feed(session),
             Frame::HubFeed { gateway, next, .. } => leader.on_hub_feed(from, gateway, next),
             Frame::Volatile { session, wall: theirs, message, .. } => {
-                leader.on_volatile(session, message, theirs, (time, now), state, out);
+                leader.on_volatile(session, message, theirs, clock, state, out);
             }
             Frame::VolatileInTerm { term, session, wall: theirs, message, .. }
                 if Term(term) == group.term() =>
             {
-                leader.on_volatile(session, message, theirs, (time, now), state, out);
+                leader.on_volatile(session, message, theirs, clock, state, out);
             }
-            Frame::UnloggedPublish { gateway, wall: theirs, answered, first, publishes, .. } => {
-                leader.on_unlogged_publishes(
-                    group,
-                    state,
-                    gateway,
-                    (answered, first, publishes),
-                    theirs,
-                    (time, now),
-                );
+            Frame::UnloggedPublish { gateway, wall, answered, first, publishes, .. } => {
+                let batch = UnloggedBatch { from: gateway, wall, answered, first, publishes };
+                leader.on_unlogged_publishes(group, state, batch, clock);
             }
             Frame::LeaderCheckResponse { term, upto, accepts_leader, votes, .. } => {
                 leader.on_leader_check_response(from, term, upto, Confirmation { accepts_leader, votes });
@@ -433,19 +428,19 @@ impl Ownership {
                 leader.on_delegation_declined(term, gateway, &numbers);
             }
             Frame::OpenConnections { sessions, .. } => leader.on_open_connections(from, sessions, state, out),
-            Frame::Renew { gateway, at, .. } => leader.on_renew(gateway, at, state, group, now, out),
+            Frame::Renew { gateway, at, .. } => leader.on_renew(gateway, at, state, group, clock.now, out),
             Frame::SessionQuery { client_id, .. } => {
                 let query = SessionQuery { client_id, claim: None };
-                leader.on_session_query(from, query, state, self.peers.linked(), now, out);
+                leader.on_session_query(from, query, state, self.peers.linked(), clock.now, out);
             }
             Frame::UserSessionQuery { client_id, claim, .. } => {
                 let query = SessionQuery { client_id, claim: Some(claim) };
-                leader.on_session_query(from, query, state, self.peers.linked(), now, out);
+                leader.on_session_query(from, query, state, self.peers.linked(), clock.now, out);
             }
-            Frame::Confirmed { to, upto, .. } => leader.on_confirmed(to, upto, state, now, out),
+            Frame::Confirmed { to, upto, .. } => leader.on_confirmed(to, upto, state, clock.now, out),
             Frame::Returned { place, wall: theirs, message, targets, .. } => {
-                let message = convert_expiry(message, theirs, time);
-                leader.on_returned(place, &message, targets, state, (time, now));
+                let message = convert_expiry(message, theirs, clock.time);
+                leader.on_returned(place, &message, targets, state, clock);
             }
             Frame::Recalled { session, .. } => leader.on_recalled(from, session),
             Frame::Yielded { session } => leader.on_yielded(from, session),

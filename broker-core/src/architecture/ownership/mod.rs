@@ -28,7 +28,6 @@ mod local_replicas;
 mod open;
 mod peer;
 mod replica;
-mod report;
 mod shard_client;
 mod snapshot_decoding;
 mod snapshot_encoding;

@@ -2,7 +2,7 @@
 //! it leads.
 
 use super::arrivals::Arrivals;
-use super::clock::ShardClock;
+use super::clock::{ClockReading, ShardClock};
 use super::dirty::Dirty;
 use super::leader::{LeaderContext, ShardLeader, propose};
 use super::peer::contacts::Contacts;
@@ -21,8 +21,7 @@ use crate::gateway::Turn;
 use crate::gateway::outbound::deliver::drop_event;
 use crate::membership::{Assignment, Placement};
 use crate::probe::Probe;
-use crate::raft::Reader;
-use crate::raft::{Commit, RaftGroup, RaftView, Role, StepError, TICK};
+use crate::raft::{Commit, RaftGroup, RaftView, Reader, Role, StepError, TICK};
 use crate::replication::local;
 use crate::replication::node_log::NodeLog;
 use crate::replication::replica::{Replica as StoredReplica, SnapshotMeta};
@@ -121,6 +120,10 @@ impl ShardReplica {
     /// The current shard time, as a leader would stamp it on an entry.
     pub(super) fn time(&self, now: Instant, wall: WallTime) -> WallTime {
         self.clock.time(self.state.time(), now, wall)
+    }
+
+    pub(super) fn read_clock(&self, turn: &Turn) -> ClockReading {
+        ClockReading { time: self.time(turn.now(), turn.wall()), now: turn.now() }
     }
 
     /// Returns the current offset of the wall clock `wall` from shard time. `recorded` is the
@@ -245,7 +248,7 @@ impl ShardReplica {
         }
         if let Some(leader) = self.leader.as_mut().filter(|leader| leader.serves() && leader.has_work()) {
             let time = self.clock.time(self.state.time(), turn.now(), turn.wall());
-            leader.push_all(&self.state, (time, turn.now()), context, out);
+            leader.push_all(&self.state, ClockReading { time, now: turn.now() }, context, out);
         }
     }
 
@@ -422,10 +425,10 @@ impl ShardReplica {
             self.group.get_mut_untracked().retain_for_catch_up(!self.state.segments().is_empty());
             self.group.get_mut_untracked().compact_log(self.state.size());
         }
-        let time = self.time(turn.now(), turn.wall());
+        let clock = self.read_clock(turn);
         if let Some(leader) = self.leader.as_mut().filter(|leader| leader.serves()) {
             audit!(leader.audit(&self.state, &self.group));
-            leader.on_timer(&self.state, &mut self.group, level, (log, contacts), time, turn.now());
+            leader.on_timer(&self.state, &mut self.group, level, log, contacts, clock);
         }
         self.leader.as_ref().is_some_and(ShardLeader::has_work)
     }

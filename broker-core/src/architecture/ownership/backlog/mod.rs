@@ -166,9 +166,9 @@ impl Ownership {
 
     fn propose_backlog_op(&mut self, shard: ShardId, op: BacklogOp, turn: &Turn) -> bool {
         let Some(replica) = self.replicas.get_mut(shard) else { return false };
-        let time = replica.time(turn.now(), turn.wall());
+        let clock = replica.read_clock(turn);
         replica
             .leading_to_propose()
-            .is_some_and(|(leader, _, group)| leader.propose_backlog_op(group, op, time, turn.now()))
+            .is_some_and(|(leader, _, group)| leader.propose_backlog_op(group, op, clock))
     }
 }

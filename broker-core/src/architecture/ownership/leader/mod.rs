@@ -1,10 +1,8 @@
 //! The leader-only work of a shard: answering requests, pushing queues to gateways, forwarding the
 //! outbox to other shards, and tracking gateway leases.
 
-mod answer;
 mod audit;
 mod backpressure;
-mod liveness;
 mod outbox;
 mod pending_answers;
 mod pending_requests;
@@ -28,11 +26,12 @@ use pending_answers::WaitingAnswers;
 use pending_requests::PendingRequests;
 use push::{HubFeed, QueuePush};
 use reconnect_buffer::ReconnectBuffer;
-pub(super) use request::propose;
+pub(super) use request::{GatewayRequest, propose};
 use std::collections::{BTreeMap, BTreeSet};
 pub(super) use takeover::SessionQuery;
 use takeover::Takeovers;
 use throttle::ThrottledAnswer;
+pub(super) use unlogged_publish::UnloggedBatch;
 
 /// A leader's view of the rest of the cluster.
 pub(super) struct LeaderContext<'a> {

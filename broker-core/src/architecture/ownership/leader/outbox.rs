@@ -2,6 +2,7 @@
 
 use super::pending_answers::Condition;
 use super::{LeaderContext, ShardLeader};
+use crate::architecture::ownership::clock::ClockReading;
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
 use crate::base::ids::{NodeId, ShardId};
 use crate::base::time::{Instant, WallTime};
@@ -50,7 +51,7 @@ impl ShardLeader {
         from: ShardId,
         sequence: u64,
         op: PeerOp,
-        (time, now): (WallTime, Instant),
+        clock: ClockReading,
         out: &mut Vec<OutgoingFrame>,
     ) {
         probe!(Probe::ForwardHandled {
@@ -72,8 +73,8 @@ impl ShardLeader {
             return;
         }
         let stamp = Stamp { producer, sequence, answered: sequence };
-        let entry = Entry { at: time, stamp: Some(stamp), op: Op::Peer(op) };
-        if self.refused.is_all() || !self.propose(group, &entry, now) {
+        let entry = Entry { at: clock.time, stamp: Some(stamp), op: Op::Peer(op) };
+        if self.refused.is_all() || !self.propose(group, &entry, clock.now) {
             self.refused.note_forward();
         }
     }

@@ -1,9 +1,10 @@
 //! Pushes session queues and hub queues (one per gateway, for all its clean sessions) to gateways.
 
 use super::{LeaderContext, ShardLeader};
+use crate::architecture::ownership::clock::ClockReading;
 use crate::architecture::ownership::peer::frame::{Frame, HubItem, OutgoingFrame, PUSH_BYTES};
 use crate::base::ids::{Incarnation, NodeId, Position};
-use crate::base::time::{Instant, WallTime};
+use crate::base::time::WallTime;
 use crate::gateway::outbound::queue_cache::Pushed;
 use crate::shard::state::read::Pending;
 use crate::shard::{Attachment, GatewayId, ShardState};
@@ -66,7 +67,7 @@ impl ShardLeader {
     pub(crate) fn push_all(
         &mut self,
         state: &ShardState,
-        (time, now): (WallTime, Instant),
+        clock: ClockReading,
         context: &LeaderContext<'_>,
         out: &mut Vec<OutgoingFrame>,
     ) {
@@ -75,14 +76,14 @@ impl ShardLeader {
         }
         self.answer_session_queries(state, out);
         for session in std::mem::take(&mut self.ready) {
-            self.push_feed(session, state, (time, now), context.linked, out);
+            self.push_feed(session, state, clock, context.linked, out);
         }
         for gateway in std::mem::take(&mut self.hubs_ready) {
-            self.push_hub(gateway, state, time, out);
+            self.push_hub(gateway, state, clock.time, out);
             self.release_throttled(gateway, state, out);
         }
         for to in std::mem::take(&mut self.outbox_ready) {
-            self.push_outbox(to, state, time, context, out);
+            self.push_outbox(to, state, clock.time, context, out);
         }
     }
 
@@ -90,7 +91,7 @@ impl ShardLeader {
         &mut self,
         session: Incarnation,
         state: &ShardState,
-        (time, now): (WallTime, Instant),
+        clock: ClockReading,
         linked: &[NodeId],
         out: &mut Vec<OutgoingFrame>,
     ) {
@@ -134,7 +135,7 @@ impl ShardLeader {
             feed.end = end;
             out.push(OutgoingFrame {
                 to,
-                frame: Frame::Push { shard, session, wall: time, first, end, items },
+                frame: Frame::Push { shard, session, wall: clock.time, first, end, items },
             });
         }
         if next < end {
@@ -143,7 +144,7 @@ impl ShardLeader {
         feed.next = Some(next);
         // The push may have stopped early, at a message that must first be read from disk.
         let is_flushed = next >= end.min(participant.queue.tail()) && std::mem::take(&mut feed.owes_flush);
-        self.flush_reconnect_buffer(session, to, linked, now, out);
+        self.flush_reconnect_buffer(session, to, linked, clock.now, out);
         if is_flushed {
             out.push(OutgoingFrame { to, frame: Frame::FeedFlushed { shard, session } });
         }

@@ -1,8 +1,8 @@
 //! Delivers QoS 0 messages to connected subscribers, without storing them in a queue.
 
-use super::super::clock::convert_expiry;
 use super::ShardLeader;
 use super::push::QueuePush;
+use crate::architecture::ownership::clock::{ClockReading, convert_expiry};
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame, Qos0Sequence, VolatileTarget};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{Incarnation, NodeId};
@@ -43,12 +43,12 @@ impl ShardLeader {
     /// Sends or buffers a QoS 0 message that an applied entry has produced for one session.
     pub(super) fn push_volatile(
         &mut self,
-        (session, retain, subscription_ids): (Incarnation, bool, Vec<u32>),
-        message: Rc<Message>,
+        effect: Effect,
         state: &ShardState,
         now: Instant,
         out: &mut Vec<OutgoingFrame>,
     ) {
+        let Effect::Volatile { session, message, retain, subscription_ids } = effect else { return };
         let Some((session, to)) = locate_session(session, state, &self.feeds) else { return };
         let place = self.next_qos0_sequence();
         let target = VolatileTarget { session, retain, subscription_ids };
@@ -58,7 +58,9 @@ impl ShardLeader {
                 let frame = Frame::VolatilePush { shard, place, wall, message, live: false, targets };
                 out.push(OutgoingFrame { to, frame });
             }
-            None => self.reconnect_buffer.keep(place, message, target, (state.time(), now)),
+            None => {
+                self.reconnect_buffer.keep(place, message, target, ClockReading { time: state.time(), now });
+            }
         }
     }
 
@@ -98,16 +100,16 @@ impl ShardLeader {
         session: Attachment,
         message: Rc<Message>,
         wall: WallTime,
-        (time, now): (WallTime, Instant),
+        clock: ClockReading,
         state: &ShardState,
         out: &mut Vec<OutgoingFrame>,
     ) {
         // Drop a delayed message from an earlier connection of the publisher.
-        if !self.publisher_fencing.admit(&message.publisher, session, time, TOMBSTONE_TTL) {
+        if !self.publisher_fencing.admit(&message.publisher, session, clock.time, TOMBSTONE_TTL) {
             return;
         }
         self.rotation = self.rotation.wrapping_add(1);
-        let message = convert_expiry(message, wall, time);
+        let message = convert_expiry(message, wall, clock.time);
         let place = self.next_qos0_sequence();
         let mut nodes: BTreeMap<NodeId, (bool, Vec<VolatileTarget>)> = BTreeMap::new();
         let (buffer, feeds) = (&mut self.reconnect_buffer, &self.feeds);
@@ -117,7 +119,7 @@ impl ShardLeader {
             let target = VolatileTarget { session, retain, subscription_ids };
             match to.filter(|_| !buffer.must_buffer(session.incarnation)) {
                 Some(to) => nodes.entry(to).or_default().1.push(target),
-                None => buffer.keep(place, message.clone(), target, (time, now)),
+                None => buffer.keep(place, message.clone(), target, clock),
             }
         });
         for gateway in state.subscriber_gateways(&message.topic) {
@@ -125,7 +127,7 @@ impl ShardLeader {
         }
         for (to, (live, targets)) in nodes {
             let (shard, message) = (self.shard, message.clone());
-            let frame = Frame::VolatilePush { shard, place, wall: time, message, live, targets };
+            let frame = Frame::VolatilePush { shard, place, wall: clock.time, message, live, targets };
             out.push(OutgoingFrame { to, frame: with_publisher(frame, session, state) });
         }
     }

@@ -7,6 +7,7 @@
 //! connection is to ask its gateway to confirm that it has returned them all.
 
 use super::ShardLeader;
+use crate::architecture::ownership::clock::ClockReading;
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame, Qos0Sequence, VolatileTarget};
 use crate::base::ids::{Incarnation, NodeId};
 use crate::base::time::{Duration, Instant, WallTime};
@@ -75,7 +76,7 @@ impl ReconnectBuffer {
         place: Qos0Sequence,
         message: Rc<Message>,
         target: VolatileTarget,
-        (at, now): (WallTime, Instant),
+        clock: ClockReading,
     ) {
         let session = target.session.incarnation;
         let waiting = self.waiting.entry(session).or_default();
@@ -87,9 +88,9 @@ impl ReconnectBuffer {
             self.count -= 1;
         }
         let before = waiting.partition_point(|other| other.place < place);
-        waiting.insert(before, BufferedMessage { place, since: now, at, message, target });
+        waiting.insert(before, BufferedMessage { place, since: clock.now, at: clock.time, message, target });
         self.count += 1;
-        self.order.push_back((now, session));
+        self.order.push_back((clock.now, session));
         while self.count > MESSAGES_TOTAL_MAX {
             self.drop_oldest();
         }
@@ -234,7 +235,7 @@ impl ShardLeader {
         message: &Rc<Message>,
         targets: Vec<VolatileTarget>,
         state: &ShardState,
-        (time, now): (WallTime, Instant),
+        clock: ClockReading,
     ) {
         if place.term != self.term.0 {
             return;
@@ -244,7 +245,7 @@ impl ShardLeader {
             let Some(participant) = state.participant(session.incarnation) else { continue };
             let bound = participant.bound.map(|bound| Attachment { epoch: bound.epoch, ..session });
             if self.reconnect_buffer.accepts_returned(session, bound) {
-                self.reconnect_buffer.keep(place, message.clone(), target, (time, now));
+                self.reconnect_buffer.keep(place, message.clone(), target, clock);
             }
         }
     }

@@ -1,30 +1,45 @@
-//! Proposes a gateway's request as an entry of the shard's Raft log.
+//! A gateway's request at the leader: proposes it as an entry of the shard's Raft log and, once the entry is
+//! applied, answers it and sends its effects to other nodes.
 
-use super::super::clock::convert_expiry;
-use super::ShardLeader;
+use super::outbox::is_confirmed;
+use super::qos0::name_publisher;
+use super::throttle::ThrottledAnswer;
+use super::{LeaderContext, ShardLeader};
+use crate::architecture::ownership::clock::{ClockReading, convert_expiry};
+use crate::architecture::ownership::peer::admin_frame::AdminFrame;
+use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
+use crate::base::ids::Term;
 use crate::base::time::{Instant, WallTime};
+use crate::event::Event;
+use crate::gateway::Turn;
 use crate::probe::Probe;
 use crate::raft::RaftGroup;
 use crate::replication::local;
 use crate::shard::backlog::BacklogOp;
+use crate::shard::deadlines::TOMBSTONE_TTL;
 use crate::shard::late_wills::WillOp;
-use crate::shard::{Entry, GatewayId, Op, Producer, ShardState, Stamp};
+use crate::shard::{Attachment, Effect, Entry, GatewayId, Op, Producer, ShardState, Stamp, Verdict};
+
+/// The content of a [`Frame::Request`].
+pub(crate) struct GatewayRequest {
+    pub(crate) from: GatewayId,
+    pub(crate) sequence: u64,
+    pub(crate) answered: u64,
+    pub(crate) wall: WallTime,
+    pub(crate) op: Op,
+}
 
 impl ShardLeader {
     /// Handles a gateway's request.
-    #[expect(clippy::too_many_arguments, reason = "the fields of one frame, and the group")]
     pub(crate) fn on_request(
         &mut self,
         group: &mut RaftGroup,
         state: &ShardState,
-        from: GatewayId,
-        (sequence, answered): (u64, u64),
-        wall: WallTime,
-        op: Op,
-        time: WallTime,
-        now: Instant,
+        request: GatewayRequest,
+        clock: ClockReading,
     ) {
-        self.last_seen.insert(from, now);
+        let GatewayRequest { from, sequence, answered, wall, op } = request;
+        self.last_seen.insert(from, clock.now);
         if self.refused.is_before(from, sequence, state.last_sequence(Producer::Gateway(from))) {
             return;
         }
@@ -34,22 +49,22 @@ impl ShardLeader {
         let stamp = Stamp { producer: Producer::Gateway(from), sequence, answered };
         let op = match op {
             Op::Publish(mut publish) => {
-                publish.message = convert_expiry(publish.message, wall, time);
+                publish.message = convert_expiry(publish.message, wall, clock.time);
                 Op::Publish(publish)
             }
             Op::PublishAgain { mut publish, passage: unlogged_id } => {
-                publish.message = convert_expiry(publish.message, wall, time);
+                publish.message = convert_expiry(publish.message, wall, clock.time);
                 Op::PublishAgain { publish, passage: unlogged_id }
             }
-            Op::Report(message) => Op::Report(convert_expiry(message, wall, time)),
+            Op::Report(message) => Op::Report(convert_expiry(message, wall, clock.time)),
             Op::Will(WillOp::Closed { session, at, is_gateway_lost }) => {
-                let at = time.saturating_sub(wall.saturating_since(at));
+                let at = clock.time.saturating_sub(wall.saturating_since(at));
                 Op::Will(WillOp::Closed { session, at, is_gateway_lost })
             }
             op => op,
         };
-        let entry = Entry { at: time, stamp: Some(stamp), op };
-        if !self.refused.is_all() && !group.is_full() && self.propose(group, &entry, now) {
+        let entry = Entry { at: clock.time, stamp: Some(stamp), op };
+        if !self.refused.is_all() && !group.is_full() && self.propose(group, &entry, clock.now) {
             self.pending.on_proposed(from, sequence);
             self.refused.forget(from, sequence);
         } else {
@@ -71,11 +86,217 @@ impl ShardLeader {
         &mut self,
         group: &mut RaftGroup,
         op: BacklogOp,
-        time: WallTime,
-        now: Instant,
+        clock: ClockReading,
     ) -> bool {
-        self.propose(group, &Entry { at: time, stamp: None, op: Op::Backlog(Box::new(op)) }, now)
+        self.propose(group, &Entry { at: clock.time, stamp: None, op: Op::Backlog(Box::new(op)) }, clock.now)
     }
+
+    /// Handles an applied entry: answers the gateway or shard that requested it, and sends its
+    /// effects.
+    #[expect(clippy::too_many_arguments, reason = "the entry, its results, and the context for sending them")]
+    pub(crate) fn on_applied(
+        &mut self,
+        term: Term,
+        entry: &Entry,
+        verdict: Verdict,
+        effects: &mut Vec<Effect>,
+        state: &ShardState,
+        turn: &mut Turn,
+        context: &LeaderContext<'_>,
+        out: &mut Vec<OutgoingFrame>,
+    ) {
+        let first_frame = out.len();
+        if matches!(entry.op, Op::Lead(_)) && term == self.term {
+            self.begin(state, turn.now(), context, out);
+            turn.event(Event::Leading { shard: self.shard, term: self.term.0 });
+        }
+        match &entry.op {
+            Op::Tick => self.tick_proposed = false,
+            Op::GatewayLost(lost) => {
+                turn.event(Event::GatewayDropped { shard: self.shard, node: lost.node });
+            }
+            // The client's delivery progress advances the send window, so more of its queue can be
+            // sent.
+            op @ (Op::Progress { .. } | Op::ProgressBatch(_)) => {
+                self.ready.extend(op.progress().map(|(session, _)| session.incarnation));
+            }
+            Op::Hear { .. } => self.unlogged.note_subscription(),
+            Op::Heard { .. } => {
+                self.hubs_ready.extend(entry.stamp.and_then(|stamp| stamp.producer.gateway()));
+            }
+            _ => {}
+        }
+        // Evict the old connection before answering the new one.
+        for effect in effects.extract_if(.., |effect| matches!(effect, Effect::Evicted { .. })) {
+            self.dispatch_effect(effect, state, turn, out);
+        }
+        let is_outdated = self.is_stale_publish(entry) || term != self.term;
+        if is_outdated {
+            // Drop QoS 0 messages that an earlier leader may have delivered, or that would arrive
+            // after newer messages of the same publisher.
+            effects.retain(|effect| !matches!(effect, Effect::Live { .. } | Effect::Volatile { .. }));
+        }
+        // Send QoS 0 messages before the answer. Otherwise a subscriber that this entry adds would
+        // receive them both live and as retained messages.
+        for effect in effects.extract_if(.., |effect| matches!(effect, Effect::Live { .. })) {
+            self.dispatch_effect(effect, state, turn, out);
+        }
+        match entry.stamp {
+            Some(Stamp { producer: Producer::Gateway(from), sequence, .. }) => {
+                self.pending.on_applied(from);
+                match entry.op.publish().and_then(|_| self.congested_hub(effects, state)) {
+                    Some(hub) => self.throttled.entry(hub).or_default().push(ThrottledAnswer {
+                        to: from,
+                        sequence,
+                        verdict,
+                    }),
+                    None => self.answer(from, sequence, verdict, state, out),
+                }
+            }
+            Some(Stamp { producer: Producer::Shard(from), .. }) => self.confirm(from, state, out),
+            None => {}
+        }
+        self.push_retained_qos0(&entry.op, effects, state, out);
+        for effect in effects.drain(..) {
+            self.dispatch_effect(effect, state, turn, out);
+        }
+        if let Some(publish) = entry.op.publish() {
+            name_publisher(publish, state, out, first_frame);
+        }
+    }
+
+    /// Whether the entry is a stale publish: a later connection of the same client has already
+    /// published to this shard. The leader must check this itself, because that later publish may
+    /// have been a QoS 0 message without a log entry.
+    fn is_stale_publish(&mut self, entry: &Entry) -> bool {
+        let Some(publish) = entry.op.publish() else { return false };
+        let is_stale = !self.publisher_fencing.admit(
+            &publish.message.publisher,
+            publish.session,
+            entry.at,
+            TOMBSTONE_TTL,
+        );
+        if !is_stale {
+            self.unlogged.admit_publisher(publish.session);
+        }
+        is_stale
+    }
+
+    /// Marks this leader as ready for requests and announces it to the other nodes. Called when the
+    /// first entry of its term is applied.
+    fn begin(
+        &mut self,
+        state: &ShardState,
+        now: Instant,
+        context: &LeaderContext<'_>,
+        out: &mut Vec<OutgoingFrame>,
+    ) {
+        marker!(LeaderServing);
+        self.serves = true;
+        self.since = now;
+        self.outbox_ready.extend(state.outbox_shards());
+        self.announce(context, out);
+    }
+
+    /// Announces this leader to all connected nodes, itself included.
+    pub(super) fn announce(&self, context: &LeaderContext<'_>, out: &mut Vec<OutgoingFrame>) {
+        for member in context.linked {
+            out.push(OutgoingFrame {
+                to: *member,
+                frame: Frame::LeaderAnnouncement { shard: self.shard, term: self.term.0 },
+            });
+        }
+    }
+
+    fn answer(
+        &mut self,
+        gateway: GatewayId,
+        sequence: u64,
+        verdict: Verdict,
+        state: &ShardState,
+        out: &mut Vec<OutgoingFrame>,
+    ) {
+        let awaits =
+            state.cached_response(Producer::Gateway(gateway), sequence).map_or(&[][..], |kept| &kept.awaits);
+        let is_met = |condition| is_confirmed(&self.confirmed, condition, state);
+        if !self.waiting.hold((gateway, sequence), awaits.to_vec(), &is_met) {
+            self.push_answer(gateway, sequence, verdict, state, out);
+        }
+    }
+
+    /// Sends the answer to a gateway's request. If the answer confirms an attach, but the
+    /// connection lost its session while the answer was delayed, an `Evicted` frame follows. The
+    /// gateway ignored any earlier `Evicted`, because it did not know the attachment yet.
+    pub(super) fn push_answer(
+        &self,
+        gateway: GatewayId,
+        sequence: u64,
+        verdict: Verdict,
+        state: &ShardState,
+        out: &mut Vec<OutgoingFrame>,
+    ) {
+        let attached = match &verdict {
+            Verdict::Attached { session, .. } => Some(*session),
+            _ => None,
+        };
+        let to = gateway.node;
+        if let Some(session) = attached
+            && let Some(exchanges) = state.restored_exchanges(session.incarnation).cloned()
+        {
+            out.push(OutgoingFrame {
+                to,
+                frame: Frame::Admin(Box::new(AdminFrame::Exchanges { session, exchanges })),
+            });
+        }
+        out.push(OutgoingFrame {
+            to,
+            frame: Frame::Answer { shard: self.shard, gateway, sequence, verdict },
+        });
+        if let Some(session) = attached.filter(|session| !is_current_attachment(gateway, *session, state)) {
+            out.push(OutgoingFrame { to, frame: Frame::Evicted { session } });
+        }
+    }
+
+    fn dispatch_effect(
+        &mut self,
+        effect: Effect,
+        state: &ShardState,
+        turn: &mut Turn,
+        out: &mut Vec<OutgoingFrame>,
+    ) {
+        match effect {
+            // `subscribers` is empty for QoS 1 and 2, which are delivered through the queues.
+            Effect::Live { message, hearers: subscribers } => {
+                self.push_live(&message, &subscribers, state.time(), out);
+            }
+            Effect::Ready(session) => drop(self.ready.insert(session)),
+            Effect::Bound(session) => drop(self.ready.insert(session.incarnation)),
+            Effect::Unbound { session, gateway: left } => {
+                self.reconnect_buffer.on_connection_left(session, left, turn.now());
+                if self.feeds.get(&session.incarnation).is_some_and(|feed| feed.session <= session) {
+                    self.feeds.remove(&session.incarnation);
+                }
+            }
+            Effect::HubReady(hub) => drop(self.hubs_ready.insert(hub)),
+            Effect::Forward { to } => drop(self.outbox_ready.insert(to)),
+            Effect::Volatile { .. } => self.push_volatile(effect, state, turn.now(), out),
+            Effect::Evicted { session, gateway } => {
+                out.push(OutgoingFrame { to: gateway.node, frame: Frame::Evicted { session } });
+            }
+            Effect::Ended { client_id, why, .. } => turn.event(Event::SessionEnded { client_id, why }),
+            Effect::WillSent { client_id } => turn.event(Event::WillSent { client_id }),
+            // Nothing to do: every replica, including this one, logs dropped messages when it
+            // applies the entry.
+            Effect::Dropped { .. } | Effect::BacklogDropped { .. } | Effect::WillSuperseded(_) => {}
+        }
+    }
+}
+
+/// Whether `session` identifies the current connection of its session, and that connection is on
+/// `gateway`.
+fn is_current_attachment(gateway: GatewayId, session: Attachment, state: &ShardState) -> bool {
+    let record = state.session(session.incarnation);
+    record.is_some_and(|record| record.attachment() == session && record.gateway == Some(gateway))
 }
 
 /// Proposes an entry. Returns false if the Raft group refuses it.

@@ -2,14 +2,16 @@
 //! retransmission.
 
 use super::ShardLeader;
+use crate::architecture::ownership::clock::ClockReading;
 use crate::architecture::ownership::peer::contacts::Contacts;
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::NodeId;
-use crate::base::time::{Duration, Instant, WallTime};
+use crate::base::time::{Duration, Instant};
 use crate::raft::RaftGroup;
 use crate::replication::node_log::NodeLog;
 use crate::shard::deadlines::{ALIVE_INTERVAL, TOMBSTONE_TTL};
+use crate::shard::late_wills::WillOp;
 use crate::shard::{Attachment, Entry, GatewayId, Op, Producer, ShardState};
 
 /// The lease duration. A gateway that has sent nothing for this long is dropped.
@@ -29,6 +31,10 @@ const OUTBOX_RETRANSMIT_TIMEOUT: Duration = Duration::from_secs(2);
 const CHEAP_RESEND_BYTES_MAX: usize = 16 << 10;
 
 const _: () = assert!(ALIVE_PERIOD.as_nanos() < ALIVE_INTERVAL.as_nanos());
+
+/// How long after a sign of life a gateway has surely kept its lease, and with it its clients: the lease
+/// less one renewal interval. It exceeds the age of the logged times, at most 4 s and one renewal interval.
+const LEASE_KEPT: Duration = Duration::from_millis(6_500);
 
 impl ShardLeader {
     /// Handles a gateway's lease renewal.
@@ -85,45 +91,46 @@ impl ShardLeader {
         state: &ShardState,
         group: &mut RaftGroup,
         level: FeatureLevel,
-        (log, contacts): (&NodeLog, &Contacts),
-        time: WallTime,
-        now: Instant,
+        log: &NodeLog,
+        contacts: &Contacts,
+        clock: ClockReading,
     ) {
         self.refused.on_timer(group);
-        self.ready.extend(self.reconnect_buffer.on_timer(now));
-        self.takeovers.on_timer(now);
+        self.ready.extend(self.reconnect_buffer.on_timer(clock.now));
+        self.takeovers.on_timer(clock.now);
         self.hubs_ready.extend(self.throttled.keys());
-        self.unlogged.on_timer(now);
-        self.publisher_fencing.evict_expired(time, TOMBSTONE_TTL);
-        let due = state.next_deadline().is_some_and(|at| at <= time);
+        self.unlogged.on_timer(clock.now);
+        self.publisher_fencing.evict_expired(clock.time, TOMBSTONE_TTL);
+        let due = state.next_deadline().is_some_and(|at| at <= clock.time);
         for to in state.outbox_shards() {
-            let progress_at = *self.outbox_progress_at.entry(to).or_insert(now);
+            let progress_at = *self.outbox_progress_at.entry(to).or_insert(clock.now);
             let confirmed = self.confirmed.get(&to).copied().unwrap_or(0);
             if state.outbox(to, confirmed + 1).next().is_none() {
-                self.outbox_progress_at.insert(to, now);
-            } else if now.saturating_since(progress_at) >= OUTBOX_RETRANSMIT_TIMEOUT
+                self.outbox_progress_at.insert(to, clock.now);
+            } else if clock.now.saturating_since(progress_at) >= OUTBOX_RETRANSMIT_TIMEOUT
                 || buggify!(EarlyOutboxRetransmit)
             {
-                self.outbox_progress_at.insert(to, now);
+                self.outbox_progress_at.insert(to, clock.now);
                 marker!(OutboxRetransmitted);
                 self.outbox_next.insert(to, confirmed + 1);
                 self.outbox_ready.insert(to);
             }
         }
         if state.level().max(self.raised) < level {
-            let entry = Entry { at: time, stamp: None, op: Op::Level(level) };
-            if self.propose(group, &entry, now) {
+            let entry = Entry { at: clock.time, stamp: None, op: Op::Level(level) };
+            if self.propose(group, &entry, clock.now) {
                 marker!(ShardLevelProposed);
                 self.raised = level;
             }
         }
-        if now.saturating_since(self.liveness_logged_at) >= ALIVE_PERIOD {
-            self.log_liveness(state, group, contacts, (time, now));
+        if clock.now.saturating_since(self.liveness_logged_at) >= ALIVE_PERIOD {
+            self.log_liveness(state, group, contacts, clock);
         }
-        let silent = now.saturating_since(self.last_entry_at) >= ALIVE_PERIOD;
+        let silent = clock.now.saturating_since(self.last_entry_at) >= ALIVE_PERIOD;
         let timed = state.timed_sessions().len() > 0;
         if !self.tick_proposed && (due || (silent && timed) || self.follower_needs_time) {
-            self.tick_proposed = self.propose(group, &Entry { at: time, stamp: None, op: Op::Tick }, now);
+            self.tick_proposed =
+                self.propose(group, &Entry { at: clock.time, stamp: None, op: Op::Tick }, clock.now);
             self.follower_needs_time &= !self.tick_proposed;
         }
         for gateway in state.gateways() {
@@ -134,11 +141,11 @@ impl ShardLeader {
                 .unwrap_or(self.since + TRANSFER_LEASE_GRACE)
                 .max(self.since);
             let has_ended =
-                now.saturating_since(last_seen) > LEASE || has_restarted(gateway, group.node(), log);
+                clock.now.saturating_since(last_seen) > LEASE || has_restarted(gateway, group.node(), log);
             if has_ended && !self.lost.contains(&gateway) {
-                self.log_liveness(state, group, contacts, (time, now));
-                let entry = Entry { at: time, stamp: None, op: Op::GatewayLost(gateway) };
-                if self.propose(group, &entry, now) {
+                self.log_liveness(state, group, contacts, clock);
+                let entry = Entry { at: clock.time, stamp: None, op: Op::GatewayLost(gateway) };
+                if self.propose(group, &entry, clock.now) {
                     marker!(GatewayDropProposed);
                     self.lost.insert(gateway);
                 }
@@ -146,11 +153,40 @@ impl ShardLeader {
         }
         for (shard, upto) in self.confirmed.clone() {
             if self.trimmed.get(&shard).is_none_or(|trimmed| *trimmed < upto) {
-                let entry = Entry { at: time, stamp: None, op: Op::StreamConfirmed { shard, upto } };
-                if self.propose(group, &entry, now) {
+                let entry = Entry { at: clock.time, stamp: None, op: Op::StreamConfirmed { shard, upto } };
+                if self.propose(group, &entry, clock.now) {
                     self.trimmed.insert(shard, upto);
                 }
             }
+        }
+    }
+
+    /// Proposes the latest time at which each gateway was alive, if a connection has a retained will. The
+    /// shard dates the wills of a lost gateway by it. A refused proposal is safe: the shard keeps the earlier
+    /// times.
+    pub(crate) fn log_liveness(
+        &mut self,
+        state: &ShardState,
+        group: &mut RaftGroup,
+        contacts: &Contacts,
+        clock: ClockReading,
+    ) {
+        if !state.dates_wills() {
+            return;
+        }
+        let alive = |gateway: GatewayId| {
+            let logged =
+                state.alive_at(gateway).map(|at| clock.now.saturating_sub(clock.time.saturating_since(at)));
+            let known = self.last_seen.get(&gateway).copied().max(logged)?;
+            // Frames of an unbroken link prove nothing: the node may have closed its clients, and continued
+            // under a new gateway ID.
+            let lost =
+                contacts.first_loss(gateway.node, known, clock.now).filter(|at| *at <= known + LEASE_KEPT);
+            Some((gateway, clock.time.saturating_sub(clock.now.saturating_since(lost.unwrap_or(known)))))
+        };
+        let op = Op::Will(WillOp::GatewaysAlive(state.gateways().filter_map(alive).collect()));
+        if self.propose(group, &Entry { at: clock.time, stamp: None, op }, clock.now) {
+            self.liveness_logged_at = clock.now;
         }
     }
 }

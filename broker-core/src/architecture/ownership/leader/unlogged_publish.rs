@@ -2,15 +2,24 @@
 //! [`unlogged_publish`](crate::architecture::ownership::unlogged_publish) for the protocol.
 
 use super::ShardLeader;
-use crate::architecture::ownership::clock::convert_expiry;
+use crate::architecture::ownership::clock::{ClockReading, convert_expiry};
 use crate::architecture::ownership::peer::frame::{OutgoingFrame, UnloggedCandidate};
 use crate::architecture::ownership::unlogged_publish::Confirmation;
 use crate::base::ids::NodeId;
-use crate::base::time::{Instant, WallTime};
+use crate::base::time::WallTime;
 use crate::message::Message;
 use crate::raft::RaftGroup;
 use crate::shard::deadlines::TOMBSTONE_TTL;
 use crate::shard::{Attachment, GatewayId, ShardState, UnloggedPublishId};
+
+/// The content of a `Frame::UnloggedPublish`.
+pub(crate) struct UnloggedBatch {
+    pub(crate) from: GatewayId,
+    pub(crate) wall: WallTime,
+    pub(crate) answered: u64,
+    pub(crate) first: u64,
+    pub(crate) publishes: Vec<UnloggedCandidate>,
+}
 
 impl ShardLeader {
     /// Handles a gateway's unlogged publishes: queues each for its subscriber gateways, or refuses
@@ -19,15 +28,15 @@ impl ShardLeader {
         &mut self,
         group: &RaftGroup,
         state: &ShardState,
-        from: GatewayId,
-        (answered, first, publishes): (u64, u64, Vec<UnloggedCandidate>),
-        wall: WallTime,
-        (time, now): (WallTime, Instant),
+        batch: UnloggedBatch,
+        clock: ClockReading,
     ) {
-        self.last_seen.insert(from, now);
+        let UnloggedBatch { from, wall, answered, first, publishes } = batch;
+        self.last_seen.insert(from, clock.now);
         self.unlogged.forget_answered(from, answered);
         for (number, UnloggedCandidate { session, message }) in (first..).zip(publishes) {
-            let Some(subscribers) = self.unlogged_recipients(group, state, (from, session), &message, time)
+            let Some(subscribers) =
+                self.unlogged_recipients(group, state, from, session, &message, clock.time)
             else {
                 self.unlogged.refuse(from, number, session);
                 continue;
@@ -36,9 +45,9 @@ impl ShardLeader {
             self.unlogged.accept(
                 unlogged_id,
                 session,
-                &convert_expiry(message, wall, time),
+                &convert_expiry(message, wall, clock.time),
                 subscribers,
-                now,
+                clock.now,
             );
         }
     }
@@ -55,7 +64,8 @@ impl ShardLeader {
         &mut self,
         group: &RaftGroup,
         state: &ShardState,
-        (from, session): (GatewayId, Attachment),
+        from: GatewayId,
+        session: Attachment,
         message: &Message,
         time: WallTime,
     ) -> Option<Vec<GatewayId>> {
@@ -104,6 +114,6 @@ impl ShardLeader {
         time: WallTime,
         out: &mut Vec<OutgoingFrame>,
     ) {
-        self.unlogged.flush((self.shard, self.term.0), group, time, out);
+        self.unlogged.flush(self.shard, self.term.0, group, time, out);
     }
 }

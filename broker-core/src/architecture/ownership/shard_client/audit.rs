@@ -54,7 +54,8 @@ impl ShardClient {
         }
         for (shard, path) in &client.paths {
             let stream = &self.streams[usize::from(shard.0)];
-            let is_own = |ticket: &&OnAnswer| matches!(ticket, OnAnswer::Publish { conn, .. } if *conn == id);
+            let is_own =
+                |ticket: &&OnAnswer| matches!(ticket, OnAnswer::Publish(publish) if publish.conn == id);
             let sent = (stream.requests.tickets().filter(is_own).count(), stream.unlogged.count_of(id));
             let counted = (path.logged as usize, path.unlogged as usize);
             if counted != sent {
@@ -124,7 +125,7 @@ impl ShardClient {
         }
         stream.audit_tags(shard)?;
         let sent = stream.requests.tickets().filter_map(|ticket| match ticket {
-            OnAnswer::Publish { unlogged_id, .. } => *unlogged_id,
+            OnAnswer::Publish(publish) => publish.unlogged_id,
             _ => None,
         });
         let held = self.clients.values().flat_map(|client| &client.held).filter(|held| held.shard == shard);

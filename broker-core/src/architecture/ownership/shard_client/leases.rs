@@ -1,7 +1,7 @@
 //! Gateway leases. A shard keeps a gateway's state only while the gateway renews its lease there.
 
 use super::ShardClient;
-use super::stream::OnAnswer;
+use super::stream::{OnAnswer, PublishTicket};
 use crate::admin::AdminError;
 use crate::architecture::ownership::LEASE_RENEWAL_INTERVAL;
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
@@ -108,7 +108,7 @@ impl ShardClient {
                 OnAnswer::Attach { receipt, .. } | OnAnswer::Detach { receipt: Some(receipt), .. } => {
                     lost.insert(receipt.conn());
                 }
-                OnAnswer::Publish { conn, .. }
+                OnAnswer::Publish(PublishTicket { conn, .. })
                 | OnAnswer::Refusal { conn, .. }
                 | OnAnswer::Touch { conn, .. } => {
                     lost.insert(conn);

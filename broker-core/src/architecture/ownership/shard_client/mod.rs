@@ -1,11 +1,9 @@
 //! The gateway's client of the shards. It turns client intents into shard requests (`publish`,
-//! `subscribe`, `attach`), sends them to the leaders (`requests`), and turns the answers into MQTT
-//! packets (`answers`).
+//! `subscribe`, `attach`), exchanges them with the leaders (`requests`), and turns the answers into MQTT
+//! packets.
 
 mod ack_order;
-mod admin;
 mod admission;
-mod answers;
 mod attach;
 mod audit;
 mod client;
@@ -14,7 +12,6 @@ mod hot_shards;
 mod hub_subscriptions;
 mod inspect;
 mod leases;
-mod progress;
 mod publish;
 mod requests;
 mod stream;
@@ -22,18 +19,17 @@ mod subscribe;
 mod takeover;
 mod unlogged_publish;
 
-use super::peer::frame::{OutgoingFrame, VolatileTarget};
+use super::peer::frame::VolatileTarget;
 use crate::architecture::admin::Responses;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{ConnId, Incarnation, NodeId, ShardId};
 use crate::base::time::{Instant, WallTime};
 use crate::event::Event;
+use crate::gateway::Gateway;
 use crate::gateway::hub::DeliveryPath;
-use crate::gateway::{Gateway, Intent};
 use crate::membership::Placement;
 use crate::message::Message;
 use crate::replication::{Committed, Receipt};
-use crate::shard::admin::AdminOp;
 use crate::shard::deadlines::TOMBSTONE_TTL;
 use crate::shard::late_wills::WillOp;
 use crate::shard::{Attachment, Detach, GatewayId, Op, PublisherFencing, ShardSet};
@@ -165,52 +161,6 @@ impl ShardClient {
     /// does not depend on a log entry.
     fn at_once(&self) -> Committed {
         self.streams[0].requests.at_once()
-    }
-
-    fn request(&mut self, shard: ShardId, op: Op, ticket: OnAnswer, now: Instant) {
-        self.yields.on_request(ticket.sessions());
-        let bytes = op.publish().map(|publish| admission::bytes_of(&publish.message));
-        let sequence = self.stream(shard).request(op, ticket, now);
-        if let Some(bytes) = bytes {
-            self.admission.on_queued(shard, sequence, bytes);
-        }
-    }
-
-    /// Handles a client's request.
-    pub(super) fn on_intent(&mut self, intent: Intent, gateway: &mut Gateway, out: &mut Vec<OutgoingFrame>) {
-        let now = gateway.now();
-        match intent {
-            Intent::Attach { receipt, claim, attach } => self.on_connect(receipt, claim, attach, now, out),
-            Intent::Publish { conn, session, durable, receipt, inbound, message } => {
-                if let Some(report) = self.hot_shards.record(self.placement, &message.topic, now) {
-                    gateway.event(report);
-                }
-                let inbound = inbound.filter(|_| durable);
-                self.on_publish(conn, session, receipt, inbound, message, gateway, out);
-            }
-            Intent::Answer { receipt, reason, unless_taken } => match unless_taken {
-                Some((_, id)) => self.refuse_unless_taken(receipt, reason, id, gateway),
-                None => self.answer_in_order(receipt, reason, gateway),
-            },
-            Intent::Release { session, receipt, id } => self.on_release(session, receipt, id, gateway),
-            Intent::Subscribe { session, durable, receipt, subscription_id, filters } => {
-                self.on_subscribe(session, durable, receipt, subscription_id, filters, gateway);
-            }
-            Intent::Unsubscribe { session, durable, receipt, filters } => {
-                self.on_unsubscribe(session, durable, receipt, filters, gateway);
-            }
-            Intent::Progress { session, shard, receipt, steps } => {
-                self.on_progress(session, shard, receipt, steps, now);
-            }
-            Intent::Detach { receipt, detach } => self.on_detach(receipt, detach, gateway),
-            Intent::ForgetExchanges { session, releases_too } => {
-                let op = AdminOp::ForgetExchanges { session: session.incarnation, releases_too };
-                self.request(session.incarnation.shard(), Op::Admin(Box::new(op)), OnAnswer::Silent, now);
-            }
-            Intent::ReadRules { conn, session, permissions, is_joining } => {
-                self.on_read_rules(conn, session, &permissions, is_joining, gateway);
-            }
-        }
     }
 
     fn on_detach(&mut self, receipt: Option<Receipt>, detach: Detach, gateway: &Gateway) {

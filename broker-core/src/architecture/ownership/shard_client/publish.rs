@@ -1,10 +1,13 @@
-//! Turns PUBLISH and PUBREL into shard requests.
+//! Turns PUBLISH and PUBREL into shard requests, and the answers into acknowledgements.
 
 use super::ShardClient;
+use super::ack_order::PublishSequence;
 use super::client::{HeldPublish, RefusedPublish};
 use super::gather::{Gather, GatherPart};
-use super::stream::OnAnswer;
+use super::stream::{OnAnswer, PublishTicket};
+use crate::architecture::effects;
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
+use crate::architecture::ownership::unlogged_publish::PendingUnlogged;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{ConnId, PacketId, ShardId};
 use crate::base::time::Instant;
@@ -16,9 +19,12 @@ use crate::gateway::inbound::acknowledge::Answer;
 use crate::gateway::outbound::deliver::drop_event;
 use crate::message::Message;
 use crate::probe::Probe;
-use crate::replication::Receipt;
-use crate::shard::{Attachment, Op, Publish};
+use crate::replication::{Committed, Receipt};
+use crate::shard::{Attachment, Op, Publish, Verdict};
 use std::rc::Rc;
+
+/// Larger messages are logged. On a slow link they would time out, and then travel a second time.
+const UNLOGGED_BYTES_MAX: u64 = 512 << 10;
 
 impl ShardClient {
     /// Handles PUBLISH.
@@ -104,6 +110,99 @@ impl ShardClient {
         }
     }
 
+    /// Sends a connection's oldest queued publish, which must be for `shard`. Returns false if the
+    /// publish must wait: to preserve order, a connection switches between the logged and the
+    /// unlogged path only after its earlier publishes are answered.
+    fn send_next(&mut self, conn: ConnId, shard: ShardId, now: Instant) -> bool {
+        let leadership = self.stream(shard).requests.leadership();
+        let supports_unlogged = self.level >= FeatureLevel::UNLOGGED_PUBLISHES;
+        let Some(client) = self.clients.get_mut(&conn) else { return false };
+        let path = client.path(shard);
+        let may_skip_log = supports_unlogged && path.may_skip_log(leadership, now);
+        let (logged, unlogged) = (path.logged, path.unlogged);
+        let skips_log = |held: &HeldPublish| {
+            let message = &held.publish.message;
+            let is_first = held.unlogged_id.is_none() && held.publish.inbound.is_none();
+            let is_small = message.size() <= UNLOGGED_BYTES_MAX;
+            may_skip_log && is_first && is_small && message.qos > QoS::AtMostOnce && !message.retain
+        };
+        let is_next = |held: &mut HeldPublish| if skips_log(held) { logged == 0 } else { unlogged == 0 };
+        let Some(held) = client.held.pop_front_if(is_next) else { return false };
+        let skips_log = skips_log(&held);
+        let HeldPublish { publish, ack_slot, unlogged_id, .. } = held;
+        if skips_log {
+            marker!(UnloggedPublishSent);
+            client.path(shard).unlogged += 1;
+            self.stream(shard).unlogged.push(PendingUnlogged { conn, ack_slot, publish, since: now });
+        } else {
+            client.path(shard).logged += 1;
+            client.inbound.extend(publish.inbound.map(|id| (id, shard)));
+            let (session, id) = (publish.session, publish.inbound);
+            let op = match unlogged_id {
+                None => Op::Publish(publish),
+                Some(unlogged_id) => Op::PublishAgain { publish, passage: unlogged_id },
+            };
+            let ticket = PublishTicket { conn, session, ack_slot, id, unlogged_id };
+            self.request(shard, op, OnAnswer::Publish(ticket), now);
+        }
+        true
+    }
+
+    /// Records a shard's verdict on a publish. The acknowledgement is sent after those of the
+    /// connection's earlier publishes.
+    pub(super) fn on_published(
+        &mut self,
+        ticket: &PublishTicket,
+        committed: Committed,
+        verdict: &Verdict,
+        shard: ShardId,
+        gateway: &mut Gateway,
+    ) {
+        let &PublishTicket { conn, session, ack_slot, id, unlogged_id } = ticket;
+        self.stream(shard).settled(unlogged_id);
+        let reason = match verdict {
+            Verdict::Accepted { matched } => effects::accepted(*matched),
+            Verdict::Duplicate => ReasonCode::Success,
+            Verdict::RetainedFull => ReasonCode::QuotaExceeded,
+            Verdict::QueueFull => {
+                gateway.on_queue_full(conn);
+                ReasonCode::QuotaExceeded
+            }
+            // Another connection has taken the session over.
+            _ => return self.evict(session, gateway),
+        };
+        let (_, term) = self.stream(shard).requests.leadership();
+        let Some(client) = self.clients.get_mut(&conn) else { return };
+        client.path(shard).on_logged_answer(term);
+        if let Some(id) = id.filter(|_| reason.is_error()) {
+            client.inbound.remove(&id);
+        }
+        match ack_slot {
+            Some(ack_slot) => {
+                client.acks.finish(ack_slot, Some((committed, Answer::Reason(reason))));
+                self.flush_publish_acks(conn, gateway);
+            }
+            // QoS 0 is not acknowledged.
+            None => {
+                client.answered_qos0(shard);
+                gateway.remove_uncommitted(conn);
+            }
+        }
+        self.send_held_publishes(conn, gateway.now());
+    }
+
+    /// Sends a connection's publish acknowledgements in order, up to the first unanswered publish.
+    pub(super) fn flush_publish_acks(&mut self, conn: ConnId, gateway: &mut Gateway) {
+        while let Some((receipt, answer)) = self.clients.get_mut(&conn).and_then(|client| client.acks.next())
+        {
+            gateway.remove_uncommitted(conn);
+            self.admission.on_answered(&receipt);
+            if let Some((committed, answer)) = answer {
+                gateway.confirm(receipt, committed, answer);
+            }
+        }
+    }
+
     /// Whether an unreleased QoS 2 publish with this packet identifier was sent to a shard.
     pub(super) fn is_unreleased(&self, conn: ConnId, id: PacketId) -> bool {
         self.clients.get(&conn).is_some_and(|client| client.inbound.contains_key(&id))
@@ -153,6 +252,32 @@ impl ShardClient {
         for shard in shards {
             let op = if asks { Op::AskTaken { session, id } } else { Op::Release { session, id } };
             self.request(shard, op, OnAnswer::Refusal { conn, session, ack_slot }, gateway.now());
+        }
+    }
+
+    /// Handles a shard's answer to the query whether it already holds a QoS 2 publish that the
+    /// gateway is about to refuse. `was_taken` means that the shard accepted the publish on an
+    /// earlier connection.
+    pub(super) fn on_refused(
+        &mut self,
+        conn: ConnId,
+        ack_slot: PublishSequence,
+        was_taken: bool,
+        committed: Committed,
+        gateway: &mut Gateway,
+    ) {
+        let Some(client) = self.clients.get_mut(&conn) else { return };
+        let Some(refused) = client.refusals.get_mut(&ack_slot) else { return };
+        refused.remaining -= 1;
+        if was_taken {
+            refused.reason = ReasonCode::Success;
+        }
+        if refused.remaining > 0 {
+            return;
+        }
+        if let Some(RefusedPublish { reason, .. }) = client.refusals.remove(&ack_slot) {
+            client.acks.finish(ack_slot, Some((committed, Answer::Reason(reason))));
+            self.flush_publish_acks(conn, gateway);
         }
     }
 

@@ -28,13 +28,7 @@ pub(super) enum OnAnswer {
     /// A disconnect. `receipt` is set if the client waits for it to be committed.
     Detach { session: Attachment, receipt: Option<Receipt> },
     /// PUBLISH.
-    Publish {
-        conn: ConnId,
-        session: Attachment,
-        ack_slot: Option<PublishSequence>,
-        id: Option<PacketId>,
-        unlogged_id: Option<UnloggedPublishId>,
-    },
+    Publish(PublishTicket),
     /// A query whether a shard holds the packet identifier of a refused QoS 2 publish.
     Refusal { conn: ConnId, session: Attachment, ack_slot: PublishSequence },
     /// A request to add `shard` to the session's list of shards that may store its QoS 2 packet
@@ -47,6 +41,16 @@ pub(super) enum OnAnswer {
     Progress { session: Attachment, receipt: Option<Receipt> },
     /// The progress of several connections, none of which waits for the answer.
     ProgressBatch(Vec<Attachment>),
+}
+
+/// The context of a logged publish.
+#[derive(Debug)]
+pub(super) struct PublishTicket {
+    pub(super) conn: ConnId,
+    pub(super) session: Attachment,
+    pub(super) ack_slot: Option<PublishSequence>,
+    pub(super) id: Option<PacketId>,
+    pub(super) unlogged_id: Option<UnloggedPublishId>,
 }
 
 impl OnAnswer {

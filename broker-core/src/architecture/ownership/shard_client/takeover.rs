@@ -152,7 +152,7 @@ impl OnAnswer {
             | OnAnswer::Report
             | OnAnswer::Admin { .. }
             | OnAnswer::Attach { .. }
-            | OnAnswer::Publish { .. }
+            | OnAnswer::Publish(_)
             | OnAnswer::Refusal { .. }
             | OnAnswer::Touch { .. }
             | OnAnswer::Part { .. } => &[],

@@ -5,17 +5,14 @@
 use super::ShardClient;
 use super::ack_order::PublishSequence;
 use super::client::HeldPublish;
-use super::stream::OnAnswer;
 use crate::architecture::effects;
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame, UnloggedCandidate};
 use crate::architecture::ownership::unlogged_publish::{PendingUnlogged, batches};
-use crate::base::feature_level::FeatureLevel;
-use crate::base::ids::{ConnId, ShardId};
+use crate::base::ids::ShardId;
 use crate::base::time::{Duration, Instant, WallTime};
-use crate::codec::packet::QoS;
 use crate::gateway::Gateway;
 use crate::gateway::inbound::acknowledge::Answer;
-use crate::shard::{GatewayId, Op, UnloggedPublishId};
+use crate::shard::{GatewayId, UnloggedPublishId};
 
 /// Backoff after an unlogged publish falls back to the log. For this long, the connection's
 /// publishes to that shard are logged directly.
@@ -24,47 +21,8 @@ const UNLOGGED_BACKOFF: Duration = Duration::from_secs(10);
 /// leader's shorter timeout triggers the retry. This one is needed when a subscriber gateway
 /// answers on the leader's behalf and that answer is lost.
 const UNLOGGED_TIMEOUT: Duration = Duration::from_secs(2);
-/// Larger messages are logged. On a slow link they would time out, and then travel a second time.
-const UNLOGGED_BYTES_MAX: u64 = 512 << 10;
 
 impl ShardClient {
-    /// Sends a connection's oldest queued publish, which must be for `shard`. Returns false if the
-    /// publish must wait: to preserve order, a connection switches between the logged and the
-    /// unlogged path only after its earlier publishes are answered.
-    pub(super) fn send_next(&mut self, conn: ConnId, shard: ShardId, now: Instant) -> bool {
-        let leadership = self.stream(shard).requests.leadership();
-        let supports_unlogged = self.level >= FeatureLevel::UNLOGGED_PUBLISHES;
-        let Some(client) = self.clients.get_mut(&conn) else { return false };
-        let path = client.path(shard);
-        let may_skip_log = supports_unlogged && path.may_skip_log(leadership, now);
-        let (logged, unlogged) = (path.logged, path.unlogged);
-        let skips_log = |held: &HeldPublish| {
-            let message = &held.publish.message;
-            let is_first = held.unlogged_id.is_none() && held.publish.inbound.is_none();
-            let is_small = message.size() <= UNLOGGED_BYTES_MAX;
-            may_skip_log && is_first && is_small && message.qos > QoS::AtMostOnce && !message.retain
-        };
-        let is_next = |held: &mut HeldPublish| if skips_log(held) { logged == 0 } else { unlogged == 0 };
-        let Some(held) = client.held.pop_front_if(is_next) else { return false };
-        let skips_log = skips_log(&held);
-        let HeldPublish { publish, ack_slot, unlogged_id, .. } = held;
-        if skips_log {
-            marker!(UnloggedPublishSent);
-            client.path(shard).unlogged += 1;
-            self.stream(shard).unlogged.push(PendingUnlogged { conn, ack_slot, publish, since: now });
-        } else {
-            client.path(shard).logged += 1;
-            client.inbound.extend(publish.inbound.map(|id| (id, shard)));
-            let (session, id) = (publish.session, publish.inbound);
-            let op = match unlogged_id {
-                None => Op::Publish(publish),
-                Some(unlogged_id) => Op::PublishAgain { publish, passage: unlogged_id },
-            };
-            self.request(shard, op, OnAnswer::Publish { conn, session, ack_slot, id, unlogged_id }, now);
-        }
-        true
-    }
-
     /// Sends the queued unlogged publishes to their leaders, batched per event-loop turn.
     pub(crate) fn send_unlogged_publishes(&mut self, wall: WallTime, out: &mut Vec<OutgoingFrame>) {
         for shard in std::mem::take(&mut self.unlogged_pending).iter() {
@@ -106,7 +64,7 @@ impl ShardClient {
             let Some(pending) = self.stream(shard).unlogged.take(number) else { continue };
             let Some(matched) = answer else {
                 let conn = pending.conn;
-                self.requeue_for_log(shard, (Some(number), pending), Some(gateway.now() + UNLOGGED_BACKOFF));
+                self.requeue_for_log(shard, Some(number), pending, Some(gateway.now() + UNLOGGED_BACKOFF));
                 self.send_held_publishes(conn, gateway.now());
                 continue;
             };
@@ -143,7 +101,7 @@ impl ShardClient {
     pub(super) fn retry_unlogged_through_log(&mut self, shard: ShardId, from: Option<Instant>, now: Instant) {
         for (number, pending) in self.stream(shard).unlogged.take_all() {
             let conn = pending.conn;
-            self.requeue_for_log(shard, (number, pending), from);
+            self.requeue_for_log(shard, number, pending, from);
             self.send_held_publishes(conn, now);
         }
     }
@@ -154,7 +112,8 @@ impl ShardClient {
     fn requeue_for_log(
         &mut self,
         shard: ShardId,
-        (number, pending): (Option<u64>, PendingUnlogged<Option<PublishSequence>>),
+        number: Option<u64>,
+        pending: PendingUnlogged<Option<PublishSequence>>,
         from: Option<Instant>,
     ) {
         let PendingUnlogged { conn, ack_slot, publish, .. } = pending;

@@ -307,7 +307,8 @@ impl UnloggedTracker {
     /// and the completed answers to the publishers' gateways.
     pub(crate) fn flush(
         &mut self,
-        (shard, term): (ShardId, u64),
+        shard: ShardId,
+        term: u64,
         group: &RaftGroup,
         time: WallTime,
         out: &mut Vec<OutgoingFrame>,

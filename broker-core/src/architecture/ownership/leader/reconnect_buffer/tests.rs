@@ -1,4 +1,5 @@
 use super::{MESSAGES_PER_SESSION_MAX, MESSAGES_TOTAL_MAX, Qos0Sequence, ReconnectBuffer, VolatileTarget};
+use crate::architecture::ownership::clock::ClockReading;
 use crate::base::ids::{Epoch, Incarnation, NodeId};
 use crate::base::time::{Instant, WallTime};
 use crate::codec::packet::{PublishProperties, QoS};
@@ -42,7 +43,8 @@ impl ReconnectBuffer {
             expires_at: None,
         };
         let target = VolatileTarget { session, retain: false, subscription_ids: Vec::new() };
-        self.keep(Qos0Sequence { term: 2, number }, Rc::new(message), target, (WallTime::default(), now));
+        let clock = ClockReading { time: WallTime::default(), now };
+        self.keep(Qos0Sequence { term: 2, number }, Rc::new(message), target, clock);
     }
 
     fn take_numbers(&mut self, now: Instant) -> Vec<u64> {
