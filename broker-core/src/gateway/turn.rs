@@ -24,7 +24,7 @@ pub(crate) struct Turn {
 }
 
 impl Turn {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let (timers, stats) = (Timers::new(), Stats::default());
         Turn {
             now: Instant::ZERO,

@@ -2,7 +2,7 @@
 //! context to everything else.
 
 use super::cluster::cluster_id::FENCED;
-use super::leader::LeaderContext;
+use super::leader::NodeContext;
 use super::{LEASE_RENEWAL_INTERVAL, Ownership};
 use crate::api::{DiskSpace, Output};
 use crate::architecture::Architecture;
@@ -61,8 +61,9 @@ impl Ownership {
             if self.recovery.is_some() {
                 self.replay(gateway.turn(), &mut out);
             }
-            let context = LeaderContext { leaders: &self.leaders, linked: self.peers.linked() };
-            let mut needs_advance = self.replicas.advance(&mut self.log, gateway.turn(), &context, &mut out);
+            let (leaders, linked) = (&self.leaders, self.peers.linked());
+            let cx = &mut NodeContext { turn: gateway.turn(), leaders, linked, out: &mut out };
+            let mut needs_advance = self.replicas.advance(&mut self.log, cx);
             self.emit_recovered(gateway.turn());
             let version = self.directory.version();
             needs_advance |= self.advance_meta(gateway.turn(), &mut out);

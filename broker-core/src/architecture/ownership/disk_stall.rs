@@ -12,7 +12,7 @@
 //! The periods count ticks, so a suspended process does not mistake its pause for a stall.
 
 use super::Ownership;
-use super::peer::frame::{Frame, OutgoingFrame};
+use super::peer::frame::{Frame, Frames, OutgoingFrame};
 use super::peer::status::DiskLatency;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::NodeId;
@@ -114,13 +114,7 @@ impl DiskStalls {
 
 impl Ownership {
     /// Called each tick. Judges this node's disk, and reports changes to the peers.
-    pub(super) fn check_disk_latency(
-        &mut self,
-        ticks: u32,
-        now: Instant,
-        turn: &mut Turn,
-        out: &mut Vec<OutgoingFrame>,
-    ) {
+    pub(super) fn check_disk_latency(&mut self, ticks: u32, now: Instant, turn: &mut Turn, out: &mut Frames) {
         // Writes also wait on a full disk, which has its own handling.
         let is_full = self.disk_quota.is_short();
         let age = self.log.unsynced_age(now);

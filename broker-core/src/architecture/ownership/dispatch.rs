@@ -2,8 +2,8 @@
 //! gateway, a Raft group, a shard's leader, or the node itself.
 
 use super::clock::{convert_expiry, convert_item_expiry};
-use super::leader::{GatewayRequest, SessionQuery, UnloggedBatch};
-use super::peer::frame::{AnswerCondition, BadFrame, Frame, HubItem, OutgoingFrame};
+use super::leader::{GatewayRequest, NodeContext, SessionQuery, UnloggedBatch};
+use super::peer::frame::{AnswerCondition, BadFrame, Frame, Frames, HubItem, OutgoingFrame};
 use super::peer::frame_view::{invalid_frame, rejected_raft_message, undecodable_frame};
 use super::replica::ShardReplica;
 use super::unlogged_publish::Confirmation;
@@ -177,7 +177,7 @@ impl Ownership {
         shard: ShardId,
         term: u64,
         gateway: &mut Gateway,
-        out: &mut Vec<OutgoingFrame>,
+        out: &mut Frames,
     ) {
         if !self.leaders.on_announced(shard, from, term) {
             return;
@@ -194,13 +194,7 @@ impl Ownership {
     }
 
     /// Handles the answers and pushes of a shard's leader.
-    fn on_gateway_frame(
-        &mut self,
-        from: NodeId,
-        frame: Frame,
-        gateway: &mut Gateway,
-        out: &mut Vec<OutgoingFrame>,
-    ) {
+    fn on_gateway_frame(&mut self, from: NodeId, frame: Frame, gateway: &mut Gateway, out: &mut Frames) {
         let (now, wall) = (gateway.now(), gateway.wall());
         match frame {
             Frame::Answer { shard, gateway: addressee, sequence, verdict } => {
@@ -265,13 +259,7 @@ impl Ownership {
     }
 
     /// Handles the frames of [unlogged publishes](super::unlogged_publish) for a gateway.
-    fn on_unlogged_frame(
-        &mut self,
-        from: NodeId,
-        frame: Frame,
-        gateway: &mut Gateway,
-        out: &mut Vec<OutgoingFrame>,
-    ) {
+    fn on_unlogged_frame(&mut self, from: NodeId, frame: Frame, gateway: &mut Gateway, out: &mut Frames) {
         let wall = gateway.wall();
         match frame {
             // Drop frames from a previous leader, which could arrive after those of the current one.
@@ -344,7 +332,7 @@ impl Ownership {
     }
 
     /// Handles the frames that concern the node as a whole, or the meta group.
-    fn on_node_frame(&mut self, from: NodeId, frame: Frame, turn: &mut Turn, out: &mut Vec<OutgoingFrame>) {
+    fn on_node_frame(&mut self, from: NodeId, frame: Frame, turn: &mut Turn, out: &mut Frames) {
         match frame {
             Frame::CoalescedHeartbeat { shards, meta } => {
                 self.replicas.on_coalesced_heartbeat(from, shards);
@@ -374,7 +362,7 @@ impl Ownership {
     }
 
     /// Handles frames for the leader of a shard.
-    fn on_leader_frame(&mut self, from: NodeId, frame: Frame, turn: &Turn, out: &mut Vec<OutgoingFrame>) {
+    fn on_leader_frame(&mut self, from: NodeId, frame: Frame, turn: &mut Turn, out: &mut Frames) {
         let has_space = match &frame {
             Frame::Request { op, .. } => self.take_disk_space(disk_space::bytes_of(op)),
             // Drop the session query for lack of disk space. The gateway retries it.
@@ -387,6 +375,7 @@ impl Ownership {
         };
         let Some(replica) = frame.shard().and_then(|shard| self.replicas.get_mut(shard)) else { return };
         let clock = replica.read_clock(turn);
+        let mut node = NodeContext { turn, leaders: &self.leaders, linked: self.peers.linked(), out };
         let frame = match frame {
             Frame::Request { gateway, sequence, answered, wall, op, .. } => {
                 let Some((leader, state, group)) = replica.leading_to_propose() else { return };
@@ -400,44 +389,46 @@ impl Ownership {
             }
             Frame::Forward { from: shard, sequence, op, .. } => {
                 let Some((leader, state, group)) = replica.leading_to_propose() else { return };
-                return leader.on_forward(group, state, from, shard, sequence, op, clock, out);
+                let cx = &mut node.for_leader(state, clock.time);
+                return leader.on_forward(group, from, shard, sequence, op, cx);
             }
             frame => frame,
         };
         let Some((leader, state, group)) = replica.leading() else { return };
+        let cx = &mut node.for_leader(state, clock.time);
         match frame {
             Frame::Feed { session, next, .. } => leader.on_feed(from, session, next),
             Frame::FlushFeed { session, .. } => leader.on_flush_feed(session),
             Frame::HubFeed { gateway, next, .. } => leader.on_hub_feed(from, gateway, next),
             Frame::Volatile { session, wall: theirs, message, .. } => {
-                leader.on_volatile(session, message, theirs, clock, state, out);
+                leader.on_volatile(session, message, theirs, cx);
             }
             Frame::VolatileInTerm { term, session, wall: theirs, message, .. }
                 if Term(term) == group.term() =>
             {
-                leader.on_volatile(session, message, theirs, clock, state, out);
+                leader.on_volatile(session, message, theirs, cx);
             }
             Frame::UnloggedPublish { gateway, wall, answered, first, publishes, .. } => {
                 let batch = UnloggedBatch { from: gateway, wall, answered, first, publishes };
                 leader.on_unlogged_publishes(group, state, batch, clock);
             }
             Frame::LeaderCheckResponse { term, upto, accepts_leader, votes, .. } => {
-                leader.on_leader_check_response(from, term, upto, Confirmation { accepts_leader, votes });
+                let Some(tracker) = leader.unlogged_in(term) else { return };
+                tracker.on_leader_check_response(from, upto, Confirmation { accepts_leader, votes });
             }
             Frame::DelegationDeclined { term, gateway, numbers, .. } => {
-                leader.on_delegation_declined(term, gateway, &numbers);
+                let Some(tracker) = leader.unlogged_in(term) else { return };
+                tracker.on_delegation_declined(gateway, &numbers);
             }
-            Frame::OpenConnections { sessions, .. } => leader.on_open_connections(from, sessions, state, out),
-            Frame::Renew { gateway, at, .. } => leader.on_renew(gateway, at, state, group, clock.now, out),
+            Frame::OpenConnections { sessions, .. } => leader.on_open_connections(from, sessions, cx),
+            Frame::Renew { gateway, at, .. } => leader.on_renew(gateway, at, group, cx),
             Frame::SessionQuery { client_id, .. } => {
-                let query = SessionQuery { client_id, claim: None };
-                leader.on_session_query(from, query, state, self.peers.linked(), clock.now, out);
+                leader.on_session_query(from, SessionQuery { client_id, claim: None }, cx);
             }
             Frame::UserSessionQuery { client_id, claim, .. } => {
-                let query = SessionQuery { client_id, claim: Some(claim) };
-                leader.on_session_query(from, query, state, self.peers.linked(), clock.now, out);
+                leader.on_session_query(from, SessionQuery { client_id, claim: Some(claim) }, cx);
             }
-            Frame::Confirmed { to, upto, .. } => leader.on_confirmed(to, upto, state, clock.now, out),
+            Frame::Confirmed { to, upto, .. } => leader.on_confirmed(to, upto, cx),
             Frame::Returned { place, wall: theirs, message, targets, .. } => {
                 let message = convert_expiry(message, theirs, clock.time);
                 leader.on_returned(place, &message, targets, state, clock);

@@ -7,7 +7,7 @@
 //! facts from its own links and replicas.
 
 use super::Ownership;
-use super::peer::frame::{Frame, OutgoingFrame};
+use super::peer::frame::{Frame, Frames, OutgoingFrame};
 use super::peer::status::Status;
 use crate::base::collect::CollectBTree as _;
 use crate::base::feature_level::FeatureLevel;
@@ -65,7 +65,7 @@ impl Statuses {
 
 impl Ownership {
     /// Sends this node's status to all peers, if it has changed. Called with each heartbeat.
-    pub(super) fn share_status(&mut self, out: &mut Vec<OutgoingFrame>) {
+    pub(super) fn share_status(&mut self, out: &mut Frames) {
         if self.directory.level() < FeatureLevel::MEMBER_STATUS {
             return;
         }

@@ -45,8 +45,7 @@ impl Inspect for Ownership {
                 }));
             }
         }
-        let shards = self.replicas.iter().map(|(shard, replica)| (shard, replica.group()));
-        for (id, group) in shards.chain(self.meta.iter().map(|meta| (META, &meta.group))) {
+        for (id, group) in self.raft_groups() {
             work.extend(group.outstanding_work());
             if group.avoids_leadership()
                 && !self.disk_quota.is_short()

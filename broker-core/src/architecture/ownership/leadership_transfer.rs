@@ -329,9 +329,14 @@ impl Ownership {
         })
     }
 
-    /// The groups of which this node has a replica.
+    /// The Raft groups of which this node has a replica: the shards in order, then the meta group.
+    pub(super) fn raft_groups(&self) -> impl Iterator<Item = (ShardId, &RaftGroup)> {
+        let shards = self.replicas.iter().map(|(shard, replica)| (shard, replica.group()));
+        shards.chain(self.meta.iter().map(|meta| (META, &meta.group)))
+    }
+
     pub(super) fn groups(&self) -> Vec<ShardId> {
-        self.replicas.iter().map(|(shard, _)| shard).chain(self.meta.iter().map(|_| META)).collect()
+        self.raft_groups().map(|(id, _)| id).collect()
     }
 
     /// The groups in which this node is the leader and has applied the first entry of its term,

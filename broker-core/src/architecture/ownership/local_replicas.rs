@@ -1,8 +1,7 @@
 //! The shard replicas on this node, with dirty tracking: most event-loop turns affect only a few.
 
-use super::leader::LeaderContext;
+use super::leader::NodeContext;
 use super::peer::contacts::Contacts;
-use super::peer::frame::OutgoingFrame;
 use super::peer::heartbeats::Heartbeats;
 use super::replica::ShardReplica;
 use super::ticks::Elapsed;
@@ -107,17 +106,11 @@ impl Replicas {
 
     /// Advances the dirty replicas: appends to the WAL, sends messages, and applies committed
     /// entries. Returns true if another pass is needed in this event-loop turn.
-    pub(super) fn advance(
-        &mut self,
-        log: &mut NodeLog,
-        turn: &mut Turn,
-        context: &LeaderContext<'_>,
-        out: &mut Vec<OutgoingFrame>,
-    ) -> bool {
+    pub(super) fn advance(&mut self, log: &mut NodeLog, cx: &mut NodeContext<'_>) -> bool {
         let mut needs_advance = false;
         for shard in std::mem::take(&mut self.dirty).iter() {
             let Some(replica) = self.all.get_mut(&shard) else { continue };
-            replica.advance(log, turn, context, out);
+            replica.advance(log, cx);
             needs_advance |= replica.needs_advance();
             if replica.is_settled(log) {
                 replica.clear_dirty();

@@ -51,13 +51,14 @@ use cluster::cluster_id::FoundingGrace;
 use cluster::meta_group::MetaReplica;
 pub use cluster::shard_key::FoundingKey;
 use health::Statuses;
+use leader::NodeContext;
 use leader_table::LeaderTable;
 use leadership_transfer::LeadershipTransfers;
 use local_replicas::Replicas;
 pub use open::{MemberOpenError, MemberSetup};
 use peer::Peers;
 pub use peer::frame::describe_frame;
-use peer::frame::{Frame, OutgoingFrame};
+use peer::frame::{Frame, Frames, OutgoingFrame};
 use peer::heartbeats::Heartbeats;
 use shard_client::ShardClient;
 use snapshot_encoding::{SnapshotEncoders, size_of};
@@ -188,13 +189,7 @@ impl Ownership {
     }
 
     /// Ticks the Raft groups, and moves replicas and leaderships. Returns whether all groups are idle.
-    fn tick_groups(
-        &mut self,
-        now: Instant,
-        elapsed: Elapsed,
-        turn: &mut Turn,
-        out: &mut Vec<OutgoingFrame>,
-    ) -> bool {
+    fn tick_groups(&mut self, now: Instant, elapsed: Elapsed, turn: &mut Turn, out: &mut Frames) -> bool {
         self.discard_stale_appends();
         self.extend_snapshot_deadlines(now);
         // Leaders raise their shards to the cluster's level. Other members may not support this binary's.
@@ -227,7 +222,7 @@ impl Ownership {
 
     /// Advances the meta group, as [`Ownership::advance`] does for shards. Returns true if it needs
     /// another pass in this event-loop turn.
-    fn advance_meta(&mut self, turn: &mut Turn, out: &mut Vec<OutgoingFrame>) -> bool {
+    fn advance_meta(&mut self, turn: &mut Turn, out: &mut Frames) -> bool {
         let dirty = std::mem::take(&mut self.is_meta_dirty);
         let Some(meta) = self.meta.as_mut().filter(|_| dirty) else { return false };
         let mut messages = Vec::new();
@@ -239,8 +234,8 @@ impl Ownership {
         let common_level = |directory: &Directory| self.peers.common_level(directory);
         meta.identity.candidate =
             (self.max_level >= FeatureLevel::CLUSTER_IDENTITY).then_some(self.identity_candidate);
-        let directory =
-            meta.advance(common_level, self.peers.linked(), &self.disks.full_members(self.node), turn, out);
+        let cx = &mut NodeContext { turn, leaders: &self.leaders, linked: self.peers.linked(), out };
+        let directory = meta.advance(common_level, &self.disks.full_members(self.node), cx);
         let needs_advance = meta.group.needs_advance();
         self.is_meta_dirty = !meta.group.is_settled(&self.log) || directory.is_some();
         if let Some(id) = meta.identity.decided.take() {
@@ -275,7 +270,7 @@ impl Ownership {
     }
 
     #[inline]
-    fn send(&mut self, frames: Vec<OutgoingFrame>, turn: &mut Turn) {
+    fn send(&mut self, frames: Frames, turn: &mut Turn) {
         self.peers.send(frames, self.directory.level(), self.placement, turn);
     }
 }

@@ -4,12 +4,12 @@ use super::backlog::Backlog;
 use super::cluster::cluster_id::FoundingGrace;
 use super::cluster::{feature_levels, members};
 use super::health::Statuses;
-use super::leader::LeaderContext;
+use super::leader::NodeContext;
 use super::leader_table::LeaderTable;
 use super::leadership_transfer::LeadershipTransfers;
 use super::local_replicas::Replicas;
 use super::peer::Peers;
-use super::peer::frame::OutgoingFrame;
+use super::peer::frame::Frames;
 use super::shard_client::ShardClient;
 use super::snapshot_encoding::SnapshotEncoders;
 use super::ticks::Ticks;
@@ -215,11 +215,11 @@ impl Ownership {
 
     /// Applies the recovered entries one shard at a time, and frees each shard's temporary memory before
     /// the next. Replay seals segments again, although most of them are on disk.
-    pub(super) fn replay(&mut self, turn: &mut Turn, out: &mut Vec<OutgoingFrame>) {
+    pub(super) fn replay(&mut self, turn: &mut Turn, out: &mut Frames) {
         self.backlog.files.complete(turn);
-        let context = LeaderContext { leaders: &self.leaders, linked: self.peers.linked() };
+        let cx = &mut NodeContext { turn, leaders: &self.leaders, linked: self.peers.linked(), out };
         for (_, replica) in self.replicas.iter_mut() {
-            replica.advance(&mut self.log, turn, &context, out);
+            replica.advance(&mut self.log, cx);
             self.backlog.files.store(replica.state.segments_mut(), 0);
             let state_bytes = replica.state.size();
             replica.group_mut().compact_log(state_bytes);

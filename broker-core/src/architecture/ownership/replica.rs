@@ -4,7 +4,7 @@
 use super::arrivals::Arrivals;
 use super::clock::{ClockReading, ShardClock};
 use super::dirty::Dirty;
-use super::leader::{LeaderContext, ShardLeader, propose};
+use super::leader::{NodeContext, ShardLeader, propose};
 use super::peer::contacts::Contacts;
 use super::peer::frame::{Frame, OutgoingFrame};
 use super::peer::heartbeats::Heartbeats;
@@ -226,85 +226,68 @@ impl ShardReplica {
 
     /// Appends new Raft state to the WAL, sends the messages that are ready, and applies committed
     /// entries.
-    pub(super) fn advance(
-        &mut self,
-        log: &mut NodeLog,
-        turn: &mut Turn,
-        context: &LeaderContext<'_>,
-        out: &mut Vec<OutgoingFrame>,
-    ) {
+    pub(super) fn advance(&mut self, log: &mut NodeLog, cx: &mut NodeContext<'_>) {
         let is_dirty = self.group.is_dirty();
         if is_dirty {
-            self.advance_group(log, turn, context, out);
+            self.advance_group(log, cx);
         }
         // Send pending publishes that bypass the Raft log before applying entries, so that they are
         // not delivered after the answer to a later SUBSCRIBE.
         if let Some(leader) = self.leader.as_mut().filter(|leader| leader.serves()) {
-            let time = self.clock.time(self.state.time(), turn.now(), turn.wall());
-            leader.flush_unlogged_publishes(&self.group, time, out);
+            let time = self.clock.time(self.state.time(), cx.turn.now(), cx.turn.wall());
+            leader.flush_unlogged_publishes(&self.group, time, cx.out);
         }
         if is_dirty {
-            self.apply_committed(turn, context, out);
+            self.apply_committed(cx);
         }
         if let Some(leader) = self.leader.as_mut().filter(|leader| leader.serves() && leader.has_work()) {
-            let time = self.clock.time(self.state.time(), turn.now(), turn.wall());
-            leader.push_all(&self.state, ClockReading { time, now: turn.now() }, context, out);
+            let time = self.clock.time(self.state.time(), cx.turn.now(), cx.turn.wall());
+            leader.push_all(&mut cx.for_leader(&self.state, time));
         }
     }
 
     /// Processes the Raft group's pending writes and messages, and creates or drops the leader
     /// state.
-    fn advance_group(
-        &mut self,
-        log: &mut NodeLog,
-        turn: &mut Turn,
-        context: &LeaderContext<'_>,
-        out: &mut Vec<OutgoingFrame>,
-    ) {
+    fn advance_group(&mut self, log: &mut NodeLog, cx: &mut NodeContext<'_>) {
         let mut messages = Vec::new();
         self.group.advance(log, &mut messages);
         let shard = self.shard;
-        out.extend(
+        cx.out.extend(
             messages
                 .into_iter()
                 .map(|(to, message)| OutgoingFrame { to, frame: Frame::Raft { shard, message } }),
         );
         for run in self.group.take_appended() {
-            self.arrivals.record(run, turn.arrival_time());
+            self.arrivals.record(run, cx.turn.arrival_time());
             // Entries that arrive already committed may be old, and must not set a good clock back.
             let commit = RaftView(&self.group).commit();
             if self.clock.is_synchronized() && run.0 <= commit {
                 self.arrivals.invalidate_through(commit.min(run.1));
             }
         }
-        self.sync_leader_state(turn);
-        self.track_leadership_transfer(turn, context, out);
+        self.sync_leader_state(cx.turn);
+        self.track_leadership_transfer(cx);
     }
 
-    fn apply_committed(
-        &mut self,
-        turn: &mut Turn,
-        context: &LeaderContext<'_>,
-        out: &mut Vec<OutgoingFrame>,
-    ) {
+    fn apply_committed(&mut self, cx: &mut NodeContext<'_>) {
         while let Some(commit) = self.group.next_committed() {
             match commit {
                 Commit::Machine { index, chunks } => {
                     self.restore(index, &chunks);
-                    self.clock.restored(self.state.time(), turn.now());
+                    self.clock.restored(self.state.time(), cx.turn.now());
                     if let Some(from) = self.group.take_sender() {
                         marker!(SnapshotInstalled);
-                        turn.event(Event::StateTaken { shard: self.shard, from });
+                        cx.turn.event(Event::StateTaken { shard: self.shard, from });
                     }
                 }
                 Commit::Entry { index, term, data } => {
                     let arrived_at = self.arrivals.take(index);
                     if let Some(proposed_at) = arrived_at.filter(|_| self.led_term == Some(term)) {
-                        turn.note_replicated(proposed_at);
+                        cx.turn.note_replicated(proposed_at);
                     }
                     probe!(Probe::Applied { shard: self.shard, index, term, data: data.clone() });
-                    self.apply(term, &data, turn, context, out);
-                    self.clock.entry(arrived_at, self.state.time(), turn.now());
+                    self.apply(term, &data, cx);
+                    self.clock.entry(arrived_at, self.state.time(), cx.turn.now());
                 }
             }
         }
@@ -338,20 +321,17 @@ impl ShardReplica {
 
     /// Detects the start or the failure of a leadership transfer. After a failure, gateways must
     /// resend the refused requests.
-    fn track_leadership_transfer(
-        &mut self,
-        turn: &mut Turn,
-        context: &LeaderContext<'_>,
-        out: &mut Vec<OutgoingFrame>,
-    ) {
+    fn track_leadership_transfer(&mut self, cx: &mut NodeContext<'_>) {
         let to = self.group.transfer_target();
         let before = std::mem::replace(&mut self.transfer_target, to);
         match to {
             Some(to) if before != Some(to) => {
-                turn.event(Event::HandingOver { shard: self.shard, to });
+                cx.turn.event(Event::HandingOver { shard: self.shard, to });
             }
             None if before.is_some() => {
-                self.leader.iter_mut().for_each(|leader| leader.resume_requests(context, out));
+                let time = self.time(cx.turn.now(), cx.turn.wall());
+                let cx = &mut cx.for_leader(&self.state, time);
+                self.leader.iter_mut().for_each(|leader| leader.resume_requests(cx));
             }
             _ => {}
         }
@@ -365,14 +345,7 @@ impl ShardReplica {
         };
     }
 
-    fn apply(
-        &mut self,
-        term: Term,
-        data: &[u8],
-        turn: &mut Turn,
-        context: &LeaderContext<'_>,
-        out: &mut Vec<OutgoingFrame>,
-    ) {
+    fn apply(&mut self, term: Term, data: &[u8], cx: &mut NodeContext<'_>) {
         let entry = local::decode_entry(data).expect("the entry was validated before it was stored");
         let mut effects = std::mem::take(&mut self.effects);
         let verdict = self.state.apply(&entry, &mut effects);
@@ -394,10 +367,11 @@ impl ShardReplica {
                 },
                 _ => continue,
             };
-            if counts { turn.event(dropped) } else { turn.record(dropped) }
+            if counts { cx.turn.event(dropped) } else { cx.turn.record(dropped) }
         }
         if let Some(leader) = &mut self.leader {
-            leader.on_applied(term, &entry, verdict, &mut effects, &self.state, turn, context, out);
+            let time = self.clock.time(self.state.time(), cx.turn.now(), cx.turn.wall());
+            leader.on_applied(term, &entry, verdict, &mut effects, &mut cx.for_leader(&self.state, time));
         }
         effects.clear();
         self.effects = effects;

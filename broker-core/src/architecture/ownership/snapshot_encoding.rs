@@ -38,10 +38,7 @@ impl Ownership {
 
     /// Begins a snapshot that the simulator asks for, if a replica is between two states.
     pub(super) fn snapshot_if_changing(&mut self, now: Instant, turn: &mut Turn) {
-        let shards = self.replicas.iter().map(|(_, replica)| replica.group());
-        let is_changing = shards
-            .chain(self.meta.iter().map(|meta| &meta.group))
-            .any(|group| group.has_unsynced_change(self.log.durable()));
+        let is_changing = self.raft_groups().any(|(_, group)| group.has_unsynced_change(self.log.durable()));
         if is_changing && self.snapshots.may_start_early(&self.disk_quota) {
             self.begin_snapshot(now, turn);
         }

@@ -5,7 +5,6 @@
 //! ```
 
 pub mod acknowledge;
-mod admin_publish;
 mod dispatch;
 pub(super) mod order;
 pub(crate) mod publish;

@@ -4,7 +4,7 @@
 
 use super::Backlog;
 use crate::architecture::ownership::Ownership;
-use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
+use crate::architecture::ownership::peer::frame::{Frame, Frames, OutgoingFrame};
 use crate::architecture::ownership::peer::segment_frame::SegmentFrame;
 use crate::base::collect::CollectBTree as _;
 use crate::base::ids::{Index, NodeId, ShardId};
@@ -54,12 +54,7 @@ impl SegmentTransfers {
         !self.downloads.is_empty()
     }
 
-    pub(super) fn on_file_read(
-        &mut self,
-        id: SegmentId,
-        bytes: Option<&Bytes>,
-        out: &mut Vec<OutgoingFrame>,
-    ) {
+    pub(super) fn on_file_read(&mut self, id: SegmentId, bytes: Option<&Bytes>, out: &mut Frames) {
         for to in self.uploads.remove(&id).into_iter().flatten() {
             send(
                 to,
@@ -79,12 +74,12 @@ impl Backlog {
 }
 
 impl Ownership {
-    pub(in crate::architecture::ownership) fn on_segment_frame(
+    pub(crate) fn on_segment_frame(
         &mut self,
         from: NodeId,
         frame: SegmentFrame,
         now: Instant,
-        out: &mut Vec<OutgoingFrame>,
+        out: &mut Frames,
     ) {
         let id = match frame {
             SegmentFrame::Fetch(id, index) => return self.on_fetch(from, id, index, out),
@@ -126,11 +121,7 @@ impl Ownership {
 
     /// Whether this leader has verified its files of `shard` for the assignment `epoch`, and has repaired
     /// those that a linked member can supply. Until then, a former replica may hold the only intact copy.
-    pub(in crate::architecture::ownership) fn has_verified_segments(
-        &mut self,
-        shard: ShardId,
-        epoch: u64,
-    ) -> bool {
+    pub(crate) fn has_verified_segments(&mut self, shard: ShardId, epoch: u64) -> bool {
         let is_read = self.backlog.files.verify(shard, epoch);
         let damaged = self.backlog.files.damaged().filter(|id| id.shard == shard).count();
         let Some(download) = self.backlog.transfers.downloads.get_mut(&shard) else {
@@ -155,7 +146,7 @@ impl Ownership {
         self.backlog.files.can_write(id, free_bytes)
     }
 
-    fn on_fetch(&mut self, from: NodeId, id: SegmentId, index: Index, out: &mut Vec<OutgoingFrame>) {
+    fn on_fetch(&mut self, from: NodeId, id: SegmentId, index: Index, out: &mut Frames) {
         let replica = self.replicas.get(id.shard).filter(|_| self.recovery.is_none());
         let Some(replica) = replica else { return send(from, SegmentFrame::Unavailable(id), out) };
         let segments = replica.state.segments();
@@ -172,12 +163,7 @@ impl Ownership {
     }
 
     /// Starts, continues and finishes downloads. Returns true if a Raft group has work.
-    pub(super) fn advance_transfers(
-        &mut self,
-        is_sweep: bool,
-        now: Instant,
-        out: &mut Vec<OutgoingFrame>,
-    ) -> bool {
+    pub(super) fn advance_transfers(&mut self, is_sweep: bool, now: Instant, out: &mut Frames) -> bool {
         let downloads = &mut self.backlog.transfers.downloads;
         if is_sweep {
             let deferred =
@@ -197,13 +183,7 @@ impl Ownership {
             .fold(false, |has_work, shard| self.advance_download(shard, is_sweep, now, out) | has_work)
     }
 
-    fn advance_download(
-        &mut self,
-        shard: ShardId,
-        is_sweep: bool,
-        now: Instant,
-        out: &mut Vec<OutgoingFrame>,
-    ) -> bool {
+    fn advance_download(&mut self, shard: ShardId, is_sweep: bool, now: Instant, out: &mut Frames) -> bool {
         let Some(mut download) = self.backlog.transfers.downloads.remove(&shard) else { return false };
         self.update_wanted(shard, &mut download, is_sweep);
         self.request_segments(shard, &mut download, now, out);
@@ -250,13 +230,7 @@ impl Ownership {
         }
     }
 
-    fn request_segments(
-        &self,
-        shard: ShardId,
-        download: &mut Download,
-        now: Instant,
-        out: &mut Vec<OutgoingFrame>,
-    ) {
+    fn request_segments(&self, shard: ShardId, download: &mut Download, now: Instant, out: &mut Frames) {
         let has_failed = download.source.is_some_and(|(peer, until)| now >= until || !self.peers.is_up(peer));
         if has_failed && !std::mem::take(&mut download.in_flight).is_empty() {
             download.failures += 1;
@@ -287,6 +261,6 @@ impl Ownership {
     }
 }
 
-fn send(to: NodeId, frame: SegmentFrame, out: &mut Vec<OutgoingFrame>) {
+fn send(to: NodeId, frame: SegmentFrame, out: &mut Frames) {
     out.push(OutgoingFrame { to, frame: Frame::Segment(Box::new(frame)) });
 }

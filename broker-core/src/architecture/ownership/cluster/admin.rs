@@ -6,7 +6,7 @@ use crate::admin::{AdminError, Settings, SettingsChange};
 use crate::architecture::admin::{AdminBackend, Request, Response, Responses};
 use crate::architecture::exports::Exports;
 use crate::architecture::ownership::peer::admin_frame::AdminFrame;
-use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
+use crate::architecture::ownership::peer::frame::{Frame, Frames, OutgoingFrame};
 use crate::architecture::ownership::{CHANGE_TIMEOUT, Ownership};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{NodeId, ShardId};
@@ -102,11 +102,7 @@ impl AdminBackend for Ownership {
 
 impl Ownership {
     /// Sends the changes of the settings that are due, and fails the requests that have timed out.
-    pub(in crate::architecture::ownership) fn poll_admin(
-        &mut self,
-        now: Instant,
-        out: &mut Vec<OutgoingFrame>,
-    ) {
+    pub(crate) fn poll_admin(&mut self, now: Instant, out: &mut Frames) {
         let AdminRequests { changes, reads, exports, responses } = &mut self.admin;
         exports.drop_idle(now);
         let unanswered = reads.extract_if(.., |_, since| now.saturating_since(*since) >= CHANGE_TIMEOUT);
@@ -127,12 +123,12 @@ impl Ownership {
     }
 
     /// Handles an administrative frame from the member `from`, which may be this node.
-    pub(in crate::architecture::ownership) fn on_admin_frame(
+    pub(crate) fn on_admin_frame(
         &mut self,
         from: NodeId,
         frame: AdminFrame,
         gateway: &mut Gateway,
-        out: &mut Vec<OutgoingFrame>,
+        out: &mut Frames,
     ) {
         match frame {
             AdminFrame::ChangeSettings { id, change } => {

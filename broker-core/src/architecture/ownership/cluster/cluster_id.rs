@@ -2,7 +2,7 @@
 //! new cluster beside the old one. The protocol: `docs/internals/links.md`, "Cluster identity".
 
 use crate::architecture::ownership::Ownership;
-use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
+use crate::architecture::ownership::peer::frame::{Frame, Frames, OutgoingFrame};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{Index, NodeId};
 use crate::base::time::{Duration, Instant};
@@ -90,7 +90,7 @@ impl IdentityLog {
 
 impl Ownership {
     /// The identity of this node's cluster, once it is known.
-    pub(in crate::architecture::ownership) fn cluster_id(&self) -> Option<ClusterId> {
+    pub(crate) fn cluster_id(&self) -> Option<ClusterId> {
         match self.log.affiliation()? {
             Affiliation::Member(id) => Some(id),
             Affiliation::Fenced { .. } => None,
@@ -98,17 +98,13 @@ impl Ownership {
     }
 
     /// Whether both this node and `peer` understand [`Frame::Identity`].
-    pub(in crate::architecture::ownership) fn exchanges_identity_with(&self, peer: NodeId) -> bool {
+    pub(crate) fn exchanges_identity_with(&self, peer: NodeId) -> bool {
         self.max_level >= FeatureLevel::CLUSTER_IDENTITY
             && self.peers.level_of(peer).is_some_and(|level| level >= FeatureLevel::CLUSTER_IDENTITY)
     }
 
     /// Stores the cluster's identity if this node has none yet, and sends it to all linked members.
-    pub(in crate::architecture::ownership) fn adopt_identity(
-        &mut self,
-        id: ClusterId,
-        out: &mut Vec<OutgoingFrame>,
-    ) {
+    pub(crate) fn adopt_identity(&mut self, id: ClusterId, out: &mut Frames) {
         if self.max_level < FeatureLevel::CLUSTER_IDENTITY || self.log.affiliation().is_some() {
             return;
         }
@@ -119,12 +115,7 @@ impl Ownership {
 
     /// Handles a peer's cluster identity. The peer sends it during the handshake, and again once it
     /// has accepted this node and knows the identity.
-    pub(in crate::architecture::ownership) fn on_identity(
-        &mut self,
-        peer: NodeId,
-        theirs: Option<ClusterId>,
-        turn: &mut Turn,
-    ) {
+    pub(crate) fn on_identity(&mut self, peer: NodeId, theirs: Option<ClusterId>, turn: &mut Turn) {
         if let (Some(own), Some(theirs)) = (self.cluster_id(), theirs)
             && own.conflicts_with(theirs)
         {
@@ -142,7 +133,7 @@ impl Ownership {
     /// Permanently fences this node if it has no replicated data. Called when the peer `by` has
     /// reported that this node once had other data. Without fencing, this node and other empty
     /// members could found a second cluster.
-    pub(in crate::architecture::ownership) fn fence_if_empty(&mut self, by: NodeId, turn: &mut Turn) {
+    pub(crate) fn fence_if_empty(&mut self, by: NodeId, turn: &mut Turn) {
         if self.max_level < FeatureLevel::CLUSTER_IDENTITY || self.fenced_by.is_some() || !self.is_empty() {
             return;
         }
@@ -157,7 +148,7 @@ impl Ownership {
     /// Whether this node's Raft timers are suspended: briefly after a start without data, while
     /// other members have yet to connect, or permanently once the node is fenced for having lost
     /// its data.
-    pub(in crate::architecture::ownership) fn suspends_elections(&self, now: Instant) -> bool {
+    pub(crate) fn suspends_elections(&self, now: Instant) -> bool {
         let is_missing = |node: &NodeId| *node != self.node && !self.founding.introduced.contains(node);
         let is_in_grace = self.max_level >= FeatureLevel::CLUSTER_IDENTITY
             && now < self.founding.until
@@ -171,7 +162,6 @@ impl Ownership {
 
     /// Whether no replica on this node has an entry beyond its initial state.
     fn is_empty(&self) -> bool {
-        let shards = self.replicas.iter().map(|(_, replica)| replica.group());
-        shards.chain(self.meta.iter().map(|meta| &meta.group)).all(|group| group.last() <= INITIAL_INDEX)
+        self.raft_groups().all(|(_, group)| group.last() <= INITIAL_INDEX)
     }
 }

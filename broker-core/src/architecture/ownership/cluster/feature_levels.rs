@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 impl Ownership {
     /// Reports the level at which the cluster was founded, at the time when a cluster founded at level 1
     /// would raise it, unless the level is about to rise. Scripts wait for that event.
-    pub(in crate::architecture::ownership) fn report_founding_level(&mut self, turn: &mut Turn) {
+    pub(crate) fn report_founding_level(&mut self, turn: &mut Turn) {
         if self.owes_level_event
             && self.leaders.leader(META).is_some()
             && self.directory.members().keys().all(|member| self.peers.linked().contains(member))

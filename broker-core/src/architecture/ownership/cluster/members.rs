@@ -4,7 +4,7 @@
 use super::feature_levels;
 use super::meta_group::MetaReplica;
 use crate::api::{ClusterSetup, Output};
-use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
+use crate::architecture::ownership::peer::frame::{Frame, Frames, OutgoingFrame};
 use crate::architecture::ownership::replica::ShardReplica;
 use crate::architecture::ownership::{MemberOpenError, Ownership};
 use crate::base::ids::{NodeId, ShardId};
@@ -17,10 +17,7 @@ use std::collections::BTreeMap;
 
 impl Ownership {
     /// Opens the replicas that were found on disk.
-    pub(in crate::architecture::ownership) fn open_replicas(
-        &mut self,
-        recovered: BTreeMap<ShardId, StoredReplica>,
-    ) {
+    pub(crate) fn open_replicas(&mut self, recovered: BTreeMap<ShardId, StoredReplica>) {
         for (group, replica) in recovered {
             let opened = RaftGroup::open(self.group_setup(group), replica, &self.log);
             self.add_replica(group, opened);
@@ -28,7 +25,7 @@ impl Ownership {
     }
 
     /// Creates and removes local replicas to match the assignments in the directory. Returns the events.
-    pub(in crate::architecture::ownership) fn reconcile_replicas(&mut self) -> Vec<Event> {
+    pub(crate) fn reconcile_replicas(&mut self) -> Vec<Event> {
         let mut changed = Vec::new();
         for (group, assignment) in self.directory.assignments().clone() {
             let (is_assigned, exists) = (assignment.replicas.contains(&self.node), self.has_replica(group));
@@ -62,12 +59,7 @@ impl Ownership {
     /// Adopts a directory from a peer or from the local meta replica, if it is newer and
     /// compatible, and forwards it to all peers. The caller must then call
     /// [`Ownership::report_directory_since`].
-    pub(in crate::architecture::ownership) fn on_directory(
-        &mut self,
-        directory: Directory,
-        turn: &mut Turn,
-        out: &mut Vec<OutgoingFrame>,
-    ) {
+    pub(crate) fn on_directory(&mut self, directory: Directory, turn: &mut Turn, out: &mut Frames) {
         if directory.version() <= self.directory.version() {
             return;
         }
@@ -100,7 +92,7 @@ impl Ownership {
     }
 
     /// Sends the unanswered membership changes to the meta group's leader, if it is known.
-    pub(in crate::architecture::ownership) fn send_pending_changes(&mut self, out: &mut Vec<OutgoingFrame>) {
+    pub(crate) fn send_pending_changes(&mut self, out: &mut Frames) {
         let Some(to) = self.leaders.leader(META) else { return };
         out.extend(self.changes.iter().map(|(request, (_, change))| OutgoingFrame {
             to,
@@ -109,12 +101,7 @@ impl Ownership {
     }
 
     /// Reports the result of a membership change to the driver.
-    pub(in crate::architecture::ownership) fn on_changed(
-        &mut self,
-        request: u64,
-        result: Result<u64, Refusal>,
-        turn: &mut Turn,
-    ) {
+    pub(crate) fn on_changed(&mut self, request: u64, result: Result<u64, Refusal>, turn: &mut Turn) {
         if self.changes.remove(&request).is_some() {
             turn.output(Output::MembersChanged { request, result });
         }
@@ -123,7 +110,7 @@ impl Ownership {
     /// Called each tick. Moves each Raft group that this node leads towards its assigned replicas.
     /// Reports to the meta group's leader the groups whose committed configuration now matches the
     /// assignment.
-    pub(in crate::architecture::ownership) fn reconfigure_groups(&mut self, out: &mut Vec<OutgoingFrame>) {
+    pub(crate) fn reconfigure_groups(&mut self, out: &mut Frames) {
         let mut settled = Vec::new();
         for (&shard, wanted) in self.directory.assignments() {
             let Some(replica) = self.replicas.get(shard).filter(|replica| replica.serving_since().is_some())

@@ -2,6 +2,7 @@
 //! replica, if it has one, and the work of its leader.
 
 use super::cluster_id::IdentityLog;
+use crate::architecture::ownership::leader::NodeContext;
 use crate::architecture::ownership::peer::admin_frame::AdminFrame;
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
 use crate::architecture::ownership::validate::is_valid_directory;
@@ -10,7 +11,6 @@ use crate::base::format;
 use crate::base::format::{FormatError, UNMARKED, Versions};
 use crate::base::ids::{NodeId, ShardId, Term};
 use crate::event::Event;
-use crate::gateway::Turn;
 use crate::membership::directory::MetaOp;
 use crate::membership::identity::IDENTITY_SLOT;
 use crate::membership::settings::{ChangeId, SettingsChange};
@@ -160,16 +160,14 @@ impl MetaReplica {
     pub(crate) fn advance(
         &mut self,
         common_level: impl FnOnce(&Directory) -> Option<FeatureLevel>,
-        linked: &[NodeId],
         full: &[NodeId],
-        turn: &mut Turn,
-        out: &mut Vec<OutgoingFrame>,
+        cx: &mut NodeContext<'_>,
     ) -> Option<Directory> {
         // Drain the list of appended index ranges. Shards use it to record when entries arrived,
         // but the meta group does not need it.
         self.group.take_appended();
         self.follow_role();
-        self.track_leadership_transfer(linked, turn, out);
+        self.track_leadership_transfer(cx);
         let before = self.directory.version();
         while let Some(commit) = self.group.next_committed() {
             match commit {
@@ -177,13 +175,13 @@ impl MetaReplica {
                     self.identity.on_snapshot(index);
                     self.restore(&chunks);
                 }
-                Commit::Entry { term, data, .. } => self.apply(term, &data, linked, turn, out),
+                Commit::Entry { term, data, .. } => self.apply(term, &data, cx),
             }
         }
         if self.group.needs_snapshot() {
             self.group.provide_snapshot(&self.snapshot());
         }
-        self.plan(linked, full);
+        self.plan(cx.linked, full);
         self.raise(common_level);
         (self.directory.version() != before).then(|| self.directory.clone())
     }
@@ -205,17 +203,12 @@ impl MetaReplica {
 
     /// Detects the start or the failure of a leadership transfer. After a failure, announces this
     /// leader again so that nodes resend the refused changes.
-    fn track_leadership_transfer(
-        &mut self,
-        linked: &[NodeId],
-        turn: &mut Turn,
-        out: &mut Vec<OutgoingFrame>,
-    ) {
+    fn track_leadership_transfer(&mut self, cx: &mut NodeContext<'_>) {
         let to = self.group.transfer_target();
         let before = std::mem::replace(&mut self.transfer_target, to);
         match (to, self.serving_since()) {
-            (Some(to), _) if before != Some(to) => turn.event(Event::HandingOver { shard: META, to }),
-            (None, Some(term)) if before.is_some() => announce(term, linked, out),
+            (Some(to), _) if before != Some(to) => cx.turn.event(Event::HandingOver { shard: META, to }),
+            (None, Some(term)) if before.is_some() => announce(term, cx),
             _ => {}
         }
     }
@@ -228,20 +221,13 @@ impl MetaReplica {
             Directory::decode(&chunks.concat()).expect("the snapshot was validated before it was stored");
     }
 
-    fn apply(
-        &mut self,
-        term: Term,
-        data: &[u8],
-        linked: &[NodeId],
-        turn: &mut Turn,
-        out: &mut Vec<OutgoingFrame>,
-    ) {
+    fn apply(&mut self, term: Term, data: &[u8], cx: &mut NodeContext<'_>) {
         let MetaEntry { op, asked } = MetaEntry::decode(FeatureLevel::NEWEST, data)
             .expect("the entry was validated before it was stored");
         if let (MetaOp::Settings { id, change }, Some(_)) = (&op, &self.leader) {
             let frame =
                 AdminFrame::SettingsChanged { id: *id, result: self.directory.check_settings(*id, change) };
-            out.push(OutgoingFrame { to: id.node, frame: Frame::Admin(Box::new(frame)) });
+            cx.out.push(OutgoingFrame { to: id.node, frame: Frame::Admin(Box::new(frame)) });
         }
         let level = self.directory.level();
         let result = self.directory.apply(&op).map(|()| self.directory.version());
@@ -249,11 +235,11 @@ impl MetaReplica {
         let Some(leader) = self.leader.as_mut() else { return };
         if op == MetaOp::Lead && leader.term == term {
             leader.serves = true;
-            turn.event(Event::Leading { shard: META, term: term.0 });
-            announce(term, linked, out);
+            cx.turn.event(Event::Leading { shard: META, term: term.0 });
+            announce(term, cx);
         }
         if let Some((to, request)) = asked.filter(|(to, _)| *to != IDENTITY_SLOT) {
-            out.push(OutgoingFrame { to, frame: Frame::Changed { request, result } });
+            cx.out.push(OutgoingFrame { to, frame: Frame::Changed { request, result } });
         }
     }
 
@@ -298,9 +284,9 @@ impl MetaReplica {
 }
 
 /// Announces this node as the meta group's leader.
-fn announce(term: Term, linked: &[NodeId], out: &mut Vec<OutgoingFrame>) {
+fn announce(term: Term, cx: &mut NodeContext<'_>) {
     let frame = Frame::LeaderAnnouncement { shard: META, term: term.0 };
-    out.extend(linked.iter().map(|to| OutgoingFrame { to: *to, frame: frame.clone() }));
+    cx.out.extend(cx.linked.iter().map(|to| OutgoingFrame { to: *to, frame: frame.clone() }));
 }
 
 #[cfg(test)]

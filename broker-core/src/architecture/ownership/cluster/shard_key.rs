@@ -56,17 +56,12 @@ impl FoundingKey {
 
 impl Ownership {
     /// This node's shard key, unless it is joining and has no directory yet.
-    pub(in crate::architecture::ownership) fn known_key_levels(&self) -> Option<u8> {
+    pub(crate) fn known_key_levels(&self) -> Option<u8> {
         (self.directory.version() > 0).then(|| self.placement.key_levels())
     }
 
     /// Refuses a peer that maps topics to other shards.
-    pub(in crate::architecture::ownership) fn on_shard_key(
-        &mut self,
-        peer: NodeId,
-        theirs: u8,
-        turn: &mut Turn,
-    ) {
+    pub(crate) fn on_shard_key(&mut self, peer: NodeId, theirs: u8, turn: &mut Turn) {
         if let Some(own) = self.known_key_levels().filter(|own| *own != theirs) {
             turn.event(Event::ShardKeyMismatch { peer, own, theirs });
             self.exclude(peer);
@@ -75,11 +70,7 @@ impl Ownership {
 
     /// Whether `theirs` is the first directory of a founder with other shard or replica counts. No later
     /// version need follow that would reveal the difference.
-    pub(in crate::architecture::ownership) fn is_founded_differently(
-        &self,
-        theirs: &Directory,
-        turn: &mut Turn,
-    ) -> bool {
+    pub(crate) fn is_founded_differently(&self, theirs: &Directory, turn: &mut Turn) -> bool {
         let (cluster, own) = (theirs.shape(), self.directory.shape());
         let differs = (theirs.version(), self.directory.version()) == (1, 1) && cluster != own;
         if differs {

@@ -25,11 +25,7 @@ const GRACE_SHARE: u64 = 16;
 impl Ownership {
     /// Returns whether there is disk space to store an incoming Raft message, and marks the shard
     /// as stalled if not. A rejected message is treated as lost, and the leader resends it.
-    pub(in crate::architecture::ownership) fn admit_raft_message(
-        &mut self,
-        shard: ShardId,
-        message: &[u8],
-    ) -> bool {
+    pub(crate) fn admit_raft_message(&mut self, shard: ShardId, message: &[u8]) -> bool {
         let demand = DiskDemand::of(message, self.group_limits.piece_bytes_max);
         let bytes = match demand {
             DiskDemand::Nothing => return true,
@@ -58,7 +54,7 @@ impl Ownership {
     /// Called each tick. Makes the leader send a snapshot to each follower that drops appends for
     /// lack of disk space, if the snapshot is smaller than that follower's current state. A
     /// snapshot that the follower has rejected is prepared again once the state has shrunk.
-    pub(in crate::architecture::ownership) fn help_stalled_followers(&mut self) {
+    pub(crate) fn help_stalled_followers(&mut self) {
         if self.disks.peers.values().all(|status| status.stalled.is_empty()) {
             return;
         }
@@ -111,7 +107,7 @@ impl Ownership {
     }
 
     /// Whether the snapshot that waits for its segments fits, given the files that it really frees.
-    pub(in crate::architecture::ownership) fn deferred_snapshot_fits(&self, shard: ShardId) -> bool {
+    pub(crate) fn deferred_snapshot_fits(&self, shard: ShardId) -> bool {
         let Some(replica) = self.replicas.get(shard) else { return false };
         let (group, state_bytes) = (replica.group(), replica.state.size());
         let freed = replica.state.segments().ids().filter(|id| !group.expects_segment(*id));
@@ -126,7 +122,7 @@ impl Ownership {
     ///
     /// During a reconfiguration, the voters that the leader reports count. The assignment is only
     /// the target, and the leader postpones a step that would need a stalled follower.
-    pub(in crate::architecture::ownership) fn is_needed_for_quorum(&self, shard: ShardId) -> bool {
+    pub(crate) fn is_needed_for_quorum(&self, shard: ShardId) -> bool {
         let Some(assigned) = self.directory.assignments().get(&shard) else { return true };
         let stores =
             |node: NodeId| self.peers.is_up(node) && !self.disks.of_peer(node).stalled.contains_key(&shard);
@@ -140,7 +136,7 @@ impl Ownership {
     }
 
     /// Tells the other replicas of `shard` not to count on this one, until it stores entries again.
-    pub(in crate::architecture::ownership) fn report_stalled(&mut self, shard: ShardId) {
+    pub(crate) fn report_stalled(&mut self, shard: ShardId) {
         self.disks
             .own
             .stalled

@@ -137,15 +137,15 @@ impl ShardLeader {
     /// Resumes accepting requests after a failed leadership transfer or backpressure. Makes each
     /// gateway resend from its first refused request, and other shards resend their unconfirmed
     /// outbox entries.
-    pub(crate) fn resume_requests(&mut self, context: &LeaderContext<'_>, out: &mut Vec<OutgoingFrame>) {
+    pub(crate) fn resume_requests(&mut self, cx: &mut LeaderContext<'_>) {
         for (gateway, expected) in self.refused.resume() {
             marker!(RequestsResumed);
             let verdict = Verdict::OutOfTurn { expected };
             let frame = Frame::Answer { shard: self.shard, gateway, sequence: expected, verdict };
-            out.push(OutgoingFrame { to: gateway.node, frame });
+            cx.out.push(OutgoingFrame { to: gateway.node, frame });
         }
         if self.serves {
-            self.announce(context, out);
+            self.announce(cx);
         }
     }
 }

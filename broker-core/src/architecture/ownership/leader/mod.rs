@@ -15,11 +15,14 @@ mod throttle;
 mod timers;
 mod unlogged_publish;
 
+use super::clock::ClockReading;
 use super::leader_table::LeaderTable;
+use super::peer::frame::Frames;
 use super::unlogged_publish::UnloggedTracker;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{Incarnation, NodeId, ShardId, Term};
 use crate::base::time::{Instant, WallTime};
+use crate::gateway::Turn;
 use crate::shard::{GatewayId, PublisherFencing, ShardState};
 use backpressure::Refused;
 use pending_answers::WaitingAnswers;
@@ -33,16 +36,36 @@ use takeover::Takeovers;
 use throttle::ThrottledAnswer;
 pub(super) use unlogged_publish::UnloggedBatch;
 
-/// A leader's view of the rest of the cluster.
-pub(super) struct LeaderContext<'a> {
+/// The parts of its node that a replica may use.
+pub(super) struct NodeContext<'a> {
+    pub(super) turn: &'a mut Turn,
     pub(super) leaders: &'a LeaderTable,
     /// This node and all connected peers.
     pub(super) linked: &'a [NodeId],
+    pub(super) out: &'a mut Frames,
+}
+
+/// A [`NodeContext`] with the applied state and the clock of the shard that the node leads.
+pub(super) struct LeaderContext<'a> {
+    state: &'a ShardState,
+    clock: ClockReading,
+    turn: &'a mut Turn,
+    leaders: &'a LeaderTable,
+    linked: &'a [NodeId],
+    out: &'a mut Frames,
+}
+
+impl NodeContext<'_> {
+    /// `time` is the current shard time.
+    pub(super) fn for_leader<'a>(&'a mut self, state: &'a ShardState, time: WallTime) -> LeaderContext<'a> {
+        let NodeContext { turn, leaders, linked, out } = self;
+        LeaderContext { state, clock: ClockReading { time, now: turn.now() }, turn, leaders, linked, out }
+    }
 }
 
 /// The volatile state of a shard's leader. It starts empty in each term, because everything durable
 /// is in the replicated shard state.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct ShardLeader {
     shard: ShardId,
     term: Term,
@@ -95,40 +118,7 @@ pub(super) struct ShardLeader {
 
 impl ShardLeader {
     pub(super) fn new(shard: ShardId, term: Term, now: Instant) -> Self {
-        ShardLeader {
-            shard,
-            term,
-            since: now,
-            proposed: false,
-            serves: false,
-            feeds: BTreeMap::new(),
-            ready: BTreeSet::new(),
-            hub_feeds: BTreeMap::new(),
-            hubs_ready: BTreeSet::new(),
-            outbox_next: BTreeMap::new(),
-            outbox_ready: BTreeSet::new(),
-            outbox_progress_at: BTreeMap::new(),
-            confirmed: BTreeMap::new(),
-            trimmed: BTreeMap::new(),
-            forwarders: BTreeMap::new(),
-            waiting: WaitingAnswers::default(),
-            throttled: BTreeMap::new(),
-            last_seen: BTreeMap::new(),
-            liveness_logged_at: Instant::ZERO,
-            lost: BTreeSet::new(),
-            last_entry_at: now,
-            tick_proposed: false,
-            follower_needs_time: false,
-            raised: FeatureLevel::FIRST,
-            rotation: 0,
-            publisher_fencing: PublisherFencing::default(),
-            takeovers: Takeovers::default(),
-            qos0_sent: 0,
-            reconnect_buffer: ReconnectBuffer::default(),
-            refused: Refused::default(),
-            pending: PendingRequests::default(),
-            unlogged: UnloggedTracker::default(),
-        }
+        ShardLeader { shard, term, since: now, last_entry_at: now, ..ShardLeader::default() }
     }
 
     pub(super) fn term(&self) -> Term {

@@ -2,10 +2,8 @@
 
 use super::pending_answers::Condition;
 use super::{LeaderContext, ShardLeader};
-use crate::architecture::ownership::clock::ClockReading;
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
 use crate::base::ids::{NodeId, ShardId};
-use crate::base::time::{Instant, WallTime};
 use crate::probe::Probe;
 use crate::raft::RaftGroup;
 use crate::shard::{Entry, Op, PeerOp, Producer, ShardState, Stamp};
@@ -30,11 +28,11 @@ pub(super) fn is_confirmed(
 
 impl ShardLeader {
     /// Reports to the leader of shard `from` how far its outbox has been applied here.
-    pub(super) fn confirm(&mut self, from: ShardId, state: &ShardState, out: &mut Vec<OutgoingFrame>) {
-        let upto = state.last_sequence(Producer::Shard(from));
+    pub(super) fn confirm(&mut self, from: ShardId, cx: &mut LeaderContext<'_>) {
+        let upto = cx.state.last_sequence(Producer::Shard(from));
         let Some(senders) = self.forwarders.get_mut(&from) else { return };
         for (to, _) in &*senders {
-            out.push(OutgoingFrame { to: *to, frame: Frame::Confirmed { from, to: self.shard, upto } });
+            cx.out.push(OutgoingFrame { to: *to, frame: Frame::Confirmed { from, to: self.shard, upto } });
         }
         let latest = senders.pop();
         senders.retain(|(_, sent)| *sent > upto);
@@ -42,88 +40,71 @@ impl ShardLeader {
     }
 
     /// Handles an entry of another shard's outbox.
-    #[expect(clippy::too_many_arguments, reason = "the fields of one frame, and the group")]
     pub(crate) fn on_forward(
         &mut self,
         group: &mut RaftGroup,
-        state: &ShardState,
         sender: NodeId,
         from: ShardId,
         sequence: u64,
         op: PeerOp,
-        clock: ClockReading,
-        out: &mut Vec<OutgoingFrame>,
+        cx: &mut LeaderContext<'_>,
     ) {
         probe!(Probe::ForwardHandled {
             shard: self.shard,
             from,
             sequence,
-            applied: state.last_sequence(Producer::Shard(from))
+            applied: cx.state.last_sequence(Producer::Shard(from))
         });
         let senders = self.forwarders.entry(from).or_default();
         let sent = senders
             .extract_if(.., |(node, _)| *node == sender)
             .map(|(_, sent)| sent)
             .fold(sequence, u64::max);
-        senders.retain(|(_, sent)| *sent > state.last_sequence(Producer::Shard(from)));
+        senders.retain(|(_, sent)| *sent > cx.state.last_sequence(Producer::Shard(from)));
         senders.push((sender, sent));
         let producer = Producer::Shard(from);
-        if state.last_sequence(producer) >= sequence {
-            self.confirm(from, state, out);
+        if cx.state.last_sequence(producer) >= sequence {
+            self.confirm(from, cx);
             return;
         }
         let stamp = Stamp { producer, sequence, answered: sequence };
-        let entry = Entry { at: clock.time, stamp: Some(stamp), op: Op::Peer(op) };
-        if self.refused.is_all() || !self.propose(group, &entry, clock.now) {
+        let entry = Entry { at: cx.clock.time, stamp: Some(stamp), op: Op::Peer(op) };
+        if self.refused.is_all() || !self.propose(group, &entry, cx.clock.now) {
             self.refused.note_forward();
         }
     }
 
     /// Handles the confirmation that shard `by` has applied the outbox up to `upto`, and sends the
     /// answers that were waiting for it.
-    pub(crate) fn on_confirmed(
-        &mut self,
-        by: ShardId,
-        upto: u64,
-        state: &ShardState,
-        now: Instant,
-        out: &mut Vec<OutgoingFrame>,
-    ) {
+    pub(crate) fn on_confirmed(&mut self, by: ShardId, upto: u64, cx: &mut LeaderContext<'_>) {
         let confirmed = self.confirmed.entry(by).or_default();
         if *confirmed < upto {
             *confirmed = upto;
-            self.outbox_progress_at.insert(by, now);
+            self.outbox_progress_at.insert(by, cx.clock.now);
             // The confirmation frees space in the send window, so more outbox entries can be sent.
             self.outbox_ready.insert(by);
         }
-        let is_met = |condition| is_confirmed(&self.confirmed, condition, state);
+        let is_met = |condition| is_confirmed(&self.confirmed, condition, cx.state);
         for (gateway, sequence) in self.waiting.release(by, &is_met) {
-            if let Some(kept) = state.cached_response(Producer::Gateway(gateway), sequence) {
+            if let Some(kept) = cx.state.cached_response(Producer::Gateway(gateway), sequence) {
                 marker!(HeldAnswerReleased);
                 let verdict = kept.verdict.clone();
-                self.push_answer(gateway, sequence, verdict, state, out);
+                self.push_answer(gateway, sequence, verdict, cx);
             }
         }
     }
 
-    pub(super) fn push_outbox(
-        &mut self,
-        to: ShardId,
-        state: &ShardState,
-        time: WallTime,
-        context: &LeaderContext<'_>,
-        out: &mut Vec<OutgoingFrame>,
-    ) {
-        let Some(leader) = context.leaders.leader(to) else { return };
+    pub(super) fn push_outbox(&mut self, to: ShardId, cx: &mut LeaderContext<'_>) {
+        let Some(leader) = cx.leaders.leader(to) else { return };
         let confirmed = self.confirmed.get(&to).copied().unwrap_or(0);
-        let Some((first, _)) = state.outbox(to, confirmed + 1).next() else { return };
+        let Some((first, _)) = cx.state.outbox(to, confirmed + 1).next() else { return };
         let next = self.outbox_next.entry(to).or_insert(0);
-        let unsent = state.outbox(to, first.max(*next));
+        let unsent = cx.state.outbox(to, first.max(*next));
         let window = if buggify!(SmallOutboxWindow) { 1 } else { IN_FLIGHT_MAX };
         for (sequence, op) in unsent.take_while(|(sequence, _)| sequence - first < window) {
             marker!(OutboxForwarded);
-            let frame = Frame::Forward { from: self.shard, to, sequence, op: op.sent_at(time) };
-            out.push(OutgoingFrame { to: leader, frame });
+            let frame = Frame::Forward { from: self.shard, to, sequence, op: op.sent_at(cx.clock.time) };
+            cx.out.push(OutgoingFrame { to: leader, frame });
             *next = sequence + 1;
         }
     }

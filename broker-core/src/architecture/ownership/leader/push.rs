@@ -1,13 +1,11 @@
 //! Pushes session queues and hub queues (one per gateway, for all its clean sessions) to gateways.
 
 use super::{LeaderContext, ShardLeader};
-use crate::architecture::ownership::clock::ClockReading;
 use crate::architecture::ownership::peer::frame::{Frame, HubItem, OutgoingFrame, PUSH_BYTES};
 use crate::base::ids::{Incarnation, NodeId, Position};
-use crate::base::time::WallTime;
 use crate::gateway::outbound::queue_cache::Pushed;
 use crate::shard::state::read::Pending;
-use crate::shard::{Attachment, GatewayId, ShardState};
+use crate::shard::{Attachment, GatewayId};
 
 /// Maximum number of items in one push frame.
 const PUSH_ITEMS: usize = 64;
@@ -64,39 +62,26 @@ impl ShardLeader {
     }
 
     /// Pushes new items of queues and outboxes, and sends the answers that have become ready.
-    pub(crate) fn push_all(
-        &mut self,
-        state: &ShardState,
-        clock: ClockReading,
-        context: &LeaderContext<'_>,
-        out: &mut Vec<OutgoingFrame>,
-    ) {
+    pub(crate) fn push_all(&mut self, cx: &mut LeaderContext<'_>) {
         if self.refused.is_over() {
-            self.resume_requests(context, out);
+            self.resume_requests(cx);
         }
-        self.answer_session_queries(state, out);
+        self.answer_session_queries(cx);
         for session in std::mem::take(&mut self.ready) {
-            self.push_feed(session, state, clock, context.linked, out);
+            self.push_feed(session, cx);
         }
         for gateway in std::mem::take(&mut self.hubs_ready) {
-            self.push_hub(gateway, state, clock.time, out);
-            self.release_throttled(gateway, state, out);
+            self.push_hub(gateway, cx);
+            self.release_throttled(gateway, cx);
         }
         for to in std::mem::take(&mut self.outbox_ready) {
-            self.push_outbox(to, state, clock.time, context, out);
+            self.push_outbox(to, cx);
         }
     }
 
-    pub(super) fn push_feed(
-        &mut self,
-        session: Incarnation,
-        state: &ShardState,
-        clock: ClockReading,
-        linked: &[NodeId],
-        out: &mut Vec<OutgoingFrame>,
-    ) {
+    pub(super) fn push_feed(&mut self, session: Incarnation, cx: &mut LeaderContext<'_>) {
         let Some(feed) = self.feeds.get_mut(&session) else { return };
-        let Some(participant) = state.participant(session) else { return };
+        let Some(participant) = cx.state.participant(session) else { return };
         if participant.epoch > feed.session.epoch {
             self.feeds.remove(&session);
             return;
@@ -109,7 +94,7 @@ impl ShardLeader {
             Some(next) => push_start(next, participant.queue.base()),
             None => {
                 let (base, sent) = (participant.queue.base(), participant.queue.sent());
-                out.push(OutgoingFrame { to, frame: Frame::FeedStart { shard, session, base, sent } });
+                cx.out.push(OutgoingFrame { to, frame: Frame::FeedStart { shard, session, base, sent } });
                 base
             }
         };
@@ -117,7 +102,7 @@ impl ShardLeader {
         loop {
             let (first, mut items, mut bytes) = (next, Vec::new(), 0);
             while next < end && has_capacity(items.len(), bytes) {
-                let Some(pending) = state.pending(participant, next) else { break };
+                let Some(pending) = cx.state.pending(participant, next) else { break };
                 items.push(match pending {
                     Pending::Message { queued, message, .. } => {
                         bytes += message.size();
@@ -133,32 +118,24 @@ impl ShardLeader {
                 break;
             }
             feed.end = end;
-            out.push(OutgoingFrame {
-                to,
-                frame: Frame::Push { shard, session, wall: clock.time, first, end, items },
-            });
+            let frame = Frame::Push { shard, session, wall: cx.clock.time, first, end, items };
+            cx.out.push(OutgoingFrame { to, frame });
         }
         if next < end {
-            state.request_if_uncached(session.incarnation, next);
+            cx.state.request_if_uncached(session.incarnation, next);
         }
         feed.next = Some(next);
         // The push may have stopped early, at a message that must first be read from disk.
         let is_flushed = next >= end.min(participant.queue.tail()) && std::mem::take(&mut feed.owes_flush);
-        self.flush_reconnect_buffer(session, to, linked, clock.now, out);
+        self.flush_reconnect_buffer(session, to, cx);
         if is_flushed {
-            out.push(OutgoingFrame { to, frame: Frame::FeedFlushed { shard, session } });
+            cx.out.push(OutgoingFrame { to, frame: Frame::FeedFlushed { shard, session } });
         }
     }
 
-    pub(super) fn push_hub(
-        &mut self,
-        gateway: GatewayId,
-        state: &ShardState,
-        time: WallTime,
-        out: &mut Vec<OutgoingFrame>,
-    ) {
+    pub(super) fn push_hub(&mut self, gateway: GatewayId, cx: &mut LeaderContext<'_>) {
         let Some(feed) = self.hub_feeds.get_mut(&gateway) else { return };
-        let Some(hub) = state.hub(gateway) else {
+        let Some(hub) = cx.state.hub(gateway) else {
             self.hub_feeds.remove(&gateway);
             return;
         };
@@ -166,30 +143,34 @@ impl ShardLeader {
         let end = Position(hub.base().0 + HUB_WINDOW).min(hub.tail());
         let (shard, to) = (self.shard, feed.to);
         while feed.next < end {
-            let unlogged_id = state.unlogged_publish_id(gateway, feed.next);
+            let unlogged_id = cx.state.unlogged_publish_id(gateway, feed.next);
             if let Some((unlogged_id, entry)) = unlogged_id.zip(hub.get(feed.next)) {
-                let (position, message) = (feed.next, state.message(entry.offset).clone());
-                let frame =
-                    Frame::HubPushRetry { shard, gateway, wall: time, position, message, unlogged_id };
-                out.push(OutgoingFrame { to, frame });
+                let (position, message) = (feed.next, cx.state.message(entry.offset).clone());
+                let frame = Frame::HubPushRetry {
+                    shard,
+                    gateway,
+                    wall: cx.clock.time,
+                    position,
+                    message,
+                    unlogged_id,
+                };
+                cx.out.push(OutgoingFrame { to, frame });
                 feed.next = feed.next.next();
                 continue;
             }
             let (first, mut items, mut bytes) = (feed.next, Vec::new(), 0);
             while feed.next < end && has_capacity(items.len(), bytes) {
-                if state.unlogged_publish_id(gateway, feed.next).is_some() {
+                if cx.state.unlogged_publish_id(gateway, feed.next).is_some() {
                     break;
                 }
                 let entry = hub.get(feed.next);
-                let message = entry.map(|entry| state.message(entry.offset).clone());
+                let message = entry.map(|entry| cx.state.message(entry.offset).clone());
                 bytes += message.as_ref().map_or(0, |message| message.size());
                 items.push(HubItem { message, tag: entry.and_then(|entry| entry.tag) });
                 feed.next = feed.next.next();
             }
-            out.push(OutgoingFrame {
-                to,
-                frame: Frame::HubPush { shard, gateway, wall: time, first, items },
-            });
+            let frame = Frame::HubPush { shard, gateway, wall: cx.clock.time, first, items };
+            cx.out.push(OutgoingFrame { to, frame });
         }
     }
 

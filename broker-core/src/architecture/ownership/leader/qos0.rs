@@ -1,12 +1,14 @@
 //! Delivers QoS 0 messages to connected subscribers, without storing them in a queue.
 
-use super::ShardLeader;
 use super::push::QueuePush;
+use super::{LeaderContext, ShardLeader};
 use crate::architecture::ownership::clock::{ClockReading, convert_expiry};
-use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame, Qos0Sequence, VolatileTarget};
+use crate::architecture::ownership::peer::frame::{
+    Frame, Frames, OutgoingFrame, Qos0Sequence, VolatileTarget,
+};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{Incarnation, NodeId};
-use crate::base::time::{Instant, WallTime};
+use crate::base::time::WallTime;
 use crate::message::Message;
 use crate::shard::deadlines::TOMBSTONE_TTL;
 use crate::shard::{Attachment, Effect, GatewayId, Op, PeerOp, Publish, ShardState};
@@ -24,7 +26,7 @@ impl ShardLeader {
         message: &Rc<Message>,
         subscribers: &[GatewayId],
         time: WallTime,
-        out: &mut Vec<OutgoingFrame>,
+        out: &mut Frames,
     ) {
         let place = self.next_qos0_sequence();
         for gateway in subscribers {
@@ -41,25 +43,20 @@ impl ShardLeader {
     }
 
     /// Sends or buffers a QoS 0 message that an applied entry has produced for one session.
-    pub(super) fn push_volatile(
-        &mut self,
-        effect: Effect,
-        state: &ShardState,
-        now: Instant,
-        out: &mut Vec<OutgoingFrame>,
-    ) {
+    pub(super) fn push_volatile(&mut self, effect: Effect, cx: &mut LeaderContext<'_>) {
         let Effect::Volatile { session, message, retain, subscription_ids } = effect else { return };
-        let Some((session, to)) = locate_session(session, state, &self.feeds) else { return };
+        let Some((session, to)) = locate_session(session, cx.state, &self.feeds) else { return };
         let place = self.next_qos0_sequence();
         let target = VolatileTarget { session, retain, subscription_ids };
         match to.filter(|_| !self.reconnect_buffer.must_buffer(session.incarnation)) {
             Some(to) => {
-                let (shard, wall, targets) = (self.shard, state.time(), vec![target]);
+                let (shard, wall, targets) = (self.shard, cx.state.time(), vec![target]);
                 let frame = Frame::VolatilePush { shard, place, wall, message, live: false, targets };
-                out.push(OutgoingFrame { to, frame });
+                cx.out.push(OutgoingFrame { to, frame });
             }
             None => {
-                self.reconnect_buffer.keep(place, message, target, ClockReading { time: state.time(), now });
+                let clock = ClockReading { time: cx.state.time(), ..cx.clock };
+                self.reconnect_buffer.keep(place, message, target, clock);
             }
         }
     }
@@ -71,15 +68,14 @@ impl ShardLeader {
         &mut self,
         op: &Op,
         effects: &mut Vec<Effect>,
-        state: &ShardState,
-        out: &mut Vec<OutgoingFrame>,
+        cx: &mut LeaderContext<'_>,
     ) {
         let (&Op::Subscribe { session, .. } | &Op::Peer(PeerOp::Route { attachment: session, .. })) = op
         else {
             return;
         };
         // The gateway knows this connection, because it has routed the connection's SUBSCRIBE.
-        let participant = state.participant(session.incarnation).filter(|it| it.is_bound(session));
+        let participant = cx.state.participant(session.incarnation).filter(|it| it.is_bound(session));
         let Some(bound) = participant.and_then(|participant| participant.bound) else { return };
         if self.reconnect_buffer.must_buffer(session.incarnation) {
             return;
@@ -87,10 +83,10 @@ impl ShardLeader {
         let is_own = |effect: &mut Effect| matches!(effect, Effect::Volatile { session: to, .. } if *to == session.incarnation);
         for effect in effects.extract_if(.., is_own) {
             let Effect::Volatile { message, retain, subscription_ids, .. } = effect else { continue };
-            let (shard, place, wall) = (self.shard, self.next_qos0_sequence(), state.time());
+            let (shard, place, wall) = (self.shard, self.next_qos0_sequence(), cx.state.time());
             let targets = vec![VolatileTarget { session, retain, subscription_ids }];
             let frame = Frame::VolatilePush { shard, place, wall, message, live: false, targets };
-            out.push(OutgoingFrame { to: bound.gateway.node, frame });
+            cx.out.push(OutgoingFrame { to: bound.gateway.node, frame });
         }
     }
 
@@ -100,35 +96,33 @@ impl ShardLeader {
         session: Attachment,
         message: Rc<Message>,
         wall: WallTime,
-        clock: ClockReading,
-        state: &ShardState,
-        out: &mut Vec<OutgoingFrame>,
+        cx: &mut LeaderContext<'_>,
     ) {
         // Drop a delayed message from an earlier connection of the publisher.
-        if !self.publisher_fencing.admit(&message.publisher, session, clock.time, TOMBSTONE_TTL) {
+        if !self.publisher_fencing.admit(&message.publisher, session, cx.clock.time, TOMBSTONE_TTL) {
             return;
         }
         self.rotation = self.rotation.wrapping_add(1);
-        let message = convert_expiry(message, wall, clock.time);
+        let message = convert_expiry(message, wall, cx.clock.time);
         let place = self.next_qos0_sequence();
         let mut nodes: BTreeMap<NodeId, (bool, Vec<VolatileTarget>)> = BTreeMap::new();
         let (buffer, feeds) = (&mut self.reconnect_buffer, &self.feeds);
-        state.route_volatile(&message, self.rotation, |effect| {
+        cx.state.route_volatile(&message, self.rotation, |effect| {
             let Effect::Volatile { session, retain, subscription_ids, .. } = effect else { return };
-            let Some((session, to)) = locate_session(session, state, feeds) else { return };
+            let Some((session, to)) = locate_session(session, cx.state, feeds) else { return };
             let target = VolatileTarget { session, retain, subscription_ids };
             match to.filter(|_| !buffer.must_buffer(session.incarnation)) {
                 Some(to) => nodes.entry(to).or_default().1.push(target),
-                None => buffer.keep(place, message.clone(), target, clock),
+                None => buffer.keep(place, message.clone(), target, cx.clock),
             }
         });
-        for gateway in state.subscriber_gateways(&message.topic) {
+        for gateway in cx.state.subscriber_gateways(&message.topic) {
             nodes.entry(gateway.node).or_default().0 = true;
         }
         for (to, (live, targets)) in nodes {
             let (shard, message) = (self.shard, message.clone());
-            let frame = Frame::VolatilePush { shard, place, wall: clock.time, message, live, targets };
-            out.push(OutgoingFrame { to, frame: with_publisher(frame, session, state) });
+            let frame = Frame::VolatilePush { shard, place, wall: cx.clock.time, message, live, targets };
+            cx.out.push(OutgoingFrame { to, frame: with_publisher(frame, session, cx.state) });
         }
     }
 }
@@ -147,12 +141,7 @@ fn with_publisher(frame: Frame, publisher: Attachment, state: &ShardState) -> Fr
 
 /// Adds the connection of `publish` to its QoS 0 frames in `out`, from index `first` on. The same
 /// entry may also have published the wills of other clients.
-pub(super) fn name_publisher(
-    publish: &Publish,
-    state: &ShardState,
-    out: &mut Vec<OutgoingFrame>,
-    first: usize,
-) {
+pub(super) fn name_publisher(publish: &Publish, state: &ShardState, out: &mut Frames, first: usize) {
     let is_own = |frame: &Frame| matches!(frame, Frame::VolatilePush { message, .. } if message.publisher == publish.message.publisher);
     if !out[first..].iter().any(|one| is_own(&one.frame)) {
         return;

@@ -6,7 +6,7 @@
 //! already closed connection are returned by its gateway, and are delivered first. To *recall* a
 //! connection is to ask its gateway to confirm that it has returned them all.
 
-use super::ShardLeader;
+use super::{LeaderContext, ShardLeader};
 use crate::architecture::ownership::clock::ClockReading;
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame, Qos0Sequence, VolatileTarget};
 use crate::base::ids::{Incarnation, NodeId};
@@ -204,27 +204,25 @@ impl ShardLeader {
         &mut self,
         session: Attachment,
         to: NodeId,
-        linked: &[NodeId],
-        now: Instant,
-        out: &mut Vec<OutgoingFrame>,
+        cx: &mut LeaderContext<'_>,
     ) {
         let (shard, incarnation) = (self.shard, session.incarnation);
         if self.reconnect_buffer.is_recalling(incarnation) {
             return;
         }
         if let Some(PreviousConnection { session, node, .. }) =
-            self.reconnect_buffer.recall(incarnation, linked, now)
+            self.reconnect_buffer.recall(incarnation, cx.linked, cx.clock.now)
         {
-            out.push(OutgoingFrame { to: node, frame: Frame::Recall { shard, session } });
+            cx.out.push(OutgoingFrame { to: node, frame: Frame::Recall { shard, session } });
             return;
         }
         for BufferedMessage { place, since, at, message, target } in
-            self.reconnect_buffer.take(incarnation, now)
+            self.reconnect_buffer.take(incarnation, cx.clock.now)
         {
             let targets = vec![VolatileTarget { session, ..target }];
-            let wall = at + now.saturating_since(since);
+            let wall = at + cx.clock.now.saturating_since(since);
             let frame = Frame::VolatilePush { shard, place, wall, message, live: false, targets };
-            out.push(OutgoingFrame { to, frame });
+            cx.out.push(OutgoingFrame { to, frame });
         }
     }
 

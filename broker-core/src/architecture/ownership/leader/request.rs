@@ -11,7 +11,6 @@ use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
 use crate::base::ids::Term;
 use crate::base::time::{Instant, WallTime};
 use crate::event::Event;
-use crate::gateway::Turn;
 use crate::probe::Probe;
 use crate::raft::RaftGroup;
 use crate::replication::local;
@@ -93,27 +92,23 @@ impl ShardLeader {
 
     /// Handles an applied entry: answers the gateway or shard that requested it, and sends its
     /// effects.
-    #[expect(clippy::too_many_arguments, reason = "the entry, its results, and the context for sending them")]
     pub(crate) fn on_applied(
         &mut self,
         term: Term,
         entry: &Entry,
         verdict: Verdict,
         effects: &mut Vec<Effect>,
-        state: &ShardState,
-        turn: &mut Turn,
-        context: &LeaderContext<'_>,
-        out: &mut Vec<OutgoingFrame>,
+        cx: &mut LeaderContext<'_>,
     ) {
-        let first_frame = out.len();
+        let first_frame = cx.out.len();
         if matches!(entry.op, Op::Lead(_)) && term == self.term {
-            self.begin(state, turn.now(), context, out);
-            turn.event(Event::Leading { shard: self.shard, term: self.term.0 });
+            self.begin(cx);
+            cx.turn.event(Event::Leading { shard: self.shard, term: self.term.0 });
         }
         match &entry.op {
             Op::Tick => self.tick_proposed = false,
             Op::GatewayLost(lost) => {
-                turn.event(Event::GatewayDropped { shard: self.shard, node: lost.node });
+                cx.turn.event(Event::GatewayDropped { shard: self.shard, node: lost.node });
             }
             // The client's delivery progress advances the send window, so more of its queue can be
             // sent.
@@ -128,7 +123,7 @@ impl ShardLeader {
         }
         // Evict the old connection before answering the new one.
         for effect in effects.extract_if(.., |effect| matches!(effect, Effect::Evicted { .. })) {
-            self.dispatch_effect(effect, state, turn, out);
+            self.dispatch_effect(effect, cx);
         }
         let is_outdated = self.is_stale_publish(entry) || term != self.term;
         if is_outdated {
@@ -139,29 +134,29 @@ impl ShardLeader {
         // Send QoS 0 messages before the answer. Otherwise a subscriber that this entry adds would
         // receive them both live and as retained messages.
         for effect in effects.extract_if(.., |effect| matches!(effect, Effect::Live { .. })) {
-            self.dispatch_effect(effect, state, turn, out);
+            self.dispatch_effect(effect, cx);
         }
         match entry.stamp {
             Some(Stamp { producer: Producer::Gateway(from), sequence, .. }) => {
                 self.pending.on_applied(from);
-                match entry.op.publish().and_then(|_| self.congested_hub(effects, state)) {
+                match entry.op.publish().and_then(|_| self.congested_hub(effects, cx.state)) {
                     Some(hub) => self.throttled.entry(hub).or_default().push(ThrottledAnswer {
                         to: from,
                         sequence,
                         verdict,
                     }),
-                    None => self.answer(from, sequence, verdict, state, out),
+                    None => self.answer(from, sequence, verdict, cx),
                 }
             }
-            Some(Stamp { producer: Producer::Shard(from), .. }) => self.confirm(from, state, out),
+            Some(Stamp { producer: Producer::Shard(from), .. }) => self.confirm(from, cx),
             None => {}
         }
-        self.push_retained_qos0(&entry.op, effects, state, out);
+        self.push_retained_qos0(&entry.op, effects, cx);
         for effect in effects.drain(..) {
-            self.dispatch_effect(effect, state, turn, out);
+            self.dispatch_effect(effect, cx);
         }
         if let Some(publish) = entry.op.publish() {
-            name_publisher(publish, state, out, first_frame);
+            name_publisher(publish, cx.state, cx.out, first_frame);
         }
     }
 
@@ -184,43 +179,30 @@ impl ShardLeader {
 
     /// Marks this leader as ready for requests and announces it to the other nodes. Called when the
     /// first entry of its term is applied.
-    fn begin(
-        &mut self,
-        state: &ShardState,
-        now: Instant,
-        context: &LeaderContext<'_>,
-        out: &mut Vec<OutgoingFrame>,
-    ) {
+    fn begin(&mut self, cx: &mut LeaderContext<'_>) {
         marker!(LeaderServing);
         self.serves = true;
-        self.since = now;
-        self.outbox_ready.extend(state.outbox_shards());
-        self.announce(context, out);
+        self.since = cx.clock.now;
+        self.outbox_ready.extend(cx.state.outbox_shards());
+        self.announce(cx);
     }
 
     /// Announces this leader to all connected nodes, itself included.
-    pub(super) fn announce(&self, context: &LeaderContext<'_>, out: &mut Vec<OutgoingFrame>) {
-        for member in context.linked {
-            out.push(OutgoingFrame {
-                to: *member,
-                frame: Frame::LeaderAnnouncement { shard: self.shard, term: self.term.0 },
-            });
+    pub(super) fn announce(&self, cx: &mut LeaderContext<'_>) {
+        for member in cx.linked {
+            let frame = Frame::LeaderAnnouncement { shard: self.shard, term: self.term.0 };
+            cx.out.push(OutgoingFrame { to: *member, frame });
         }
     }
 
-    fn answer(
-        &mut self,
-        gateway: GatewayId,
-        sequence: u64,
-        verdict: Verdict,
-        state: &ShardState,
-        out: &mut Vec<OutgoingFrame>,
-    ) {
-        let awaits =
-            state.cached_response(Producer::Gateway(gateway), sequence).map_or(&[][..], |kept| &kept.awaits);
-        let is_met = |condition| is_confirmed(&self.confirmed, condition, state);
+    fn answer(&mut self, gateway: GatewayId, sequence: u64, verdict: Verdict, cx: &mut LeaderContext<'_>) {
+        let awaits = cx
+            .state
+            .cached_response(Producer::Gateway(gateway), sequence)
+            .map_or(&[][..], |kept| &kept.awaits);
+        let is_met = |condition| is_confirmed(&self.confirmed, condition, cx.state);
         if !self.waiting.hold((gateway, sequence), awaits.to_vec(), &is_met) {
-            self.push_answer(gateway, sequence, verdict, state, out);
+            self.push_answer(gateway, sequence, verdict, cx);
         }
     }
 
@@ -232,8 +214,7 @@ impl ShardLeader {
         gateway: GatewayId,
         sequence: u64,
         verdict: Verdict,
-        state: &ShardState,
-        out: &mut Vec<OutgoingFrame>,
+        cx: &mut LeaderContext<'_>,
     ) {
         let attached = match &verdict {
             Verdict::Attached { session, .. } => Some(*session),
@@ -241,50 +222,41 @@ impl ShardLeader {
         };
         let to = gateway.node;
         if let Some(session) = attached
-            && let Some(exchanges) = state.restored_exchanges(session.incarnation).cloned()
+            && let Some(exchanges) = cx.state.restored_exchanges(session.incarnation).cloned()
         {
-            out.push(OutgoingFrame {
-                to,
-                frame: Frame::Admin(Box::new(AdminFrame::Exchanges { session, exchanges })),
-            });
+            let frame = Frame::Admin(Box::new(AdminFrame::Exchanges { session, exchanges }));
+            cx.out.push(OutgoingFrame { to, frame });
         }
-        out.push(OutgoingFrame {
-            to,
-            frame: Frame::Answer { shard: self.shard, gateway, sequence, verdict },
-        });
-        if let Some(session) = attached.filter(|session| !is_current_attachment(gateway, *session, state)) {
-            out.push(OutgoingFrame { to, frame: Frame::Evicted { session } });
+        let frame = Frame::Answer { shard: self.shard, gateway, sequence, verdict };
+        cx.out.push(OutgoingFrame { to, frame });
+        if let Some(session) = attached.filter(|session| !is_current_attachment(gateway, *session, cx.state))
+        {
+            cx.out.push(OutgoingFrame { to, frame: Frame::Evicted { session } });
         }
     }
 
-    fn dispatch_effect(
-        &mut self,
-        effect: Effect,
-        state: &ShardState,
-        turn: &mut Turn,
-        out: &mut Vec<OutgoingFrame>,
-    ) {
+    fn dispatch_effect(&mut self, effect: Effect, cx: &mut LeaderContext<'_>) {
         match effect {
             // `subscribers` is empty for QoS 1 and 2, which are delivered through the queues.
             Effect::Live { message, hearers: subscribers } => {
-                self.push_live(&message, &subscribers, state.time(), out);
+                self.push_live(&message, &subscribers, cx.state.time(), cx.out);
             }
             Effect::Ready(session) => drop(self.ready.insert(session)),
             Effect::Bound(session) => drop(self.ready.insert(session.incarnation)),
             Effect::Unbound { session, gateway: left } => {
-                self.reconnect_buffer.on_connection_left(session, left, turn.now());
+                self.reconnect_buffer.on_connection_left(session, left, cx.turn.now());
                 if self.feeds.get(&session.incarnation).is_some_and(|feed| feed.session <= session) {
                     self.feeds.remove(&session.incarnation);
                 }
             }
             Effect::HubReady(hub) => drop(self.hubs_ready.insert(hub)),
             Effect::Forward { to } => drop(self.outbox_ready.insert(to)),
-            Effect::Volatile { .. } => self.push_volatile(effect, state, turn.now(), out),
+            Effect::Volatile { .. } => self.push_volatile(effect, cx),
             Effect::Evicted { session, gateway } => {
-                out.push(OutgoingFrame { to: gateway.node, frame: Frame::Evicted { session } });
+                cx.out.push(OutgoingFrame { to: gateway.node, frame: Frame::Evicted { session } });
             }
-            Effect::Ended { client_id, why, .. } => turn.event(Event::SessionEnded { client_id, why }),
-            Effect::WillSent { client_id } => turn.event(Event::WillSent { client_id }),
+            Effect::Ended { client_id, why, .. } => cx.turn.event(Event::SessionEnded { client_id, why }),
+            Effect::WillSent { client_id } => cx.turn.event(Event::WillSent { client_id }),
             // Nothing to do: every replica, including this one, logs dropped messages when it
             // applies the entry.
             Effect::Dropped { .. } | Effect::BacklogDropped { .. } | Effect::WillSuperseded(_) => {}

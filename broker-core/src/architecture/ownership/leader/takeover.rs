@@ -1,11 +1,11 @@
 //! The leader's side of a session takeover. The old connection is closed, and its delivery progress
 //! and detach are committed, before the new connection attaches.
 
-use super::ShardLeader;
+use super::{LeaderContext, ShardLeader};
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
 use crate::base::ids::NodeId;
 use crate::base::time::{Duration, Instant};
-use crate::shard::{Attachment, Claim, ShardState};
+use crate::shard::{Attachment, Claim};
 use bytestring::ByteString;
 use std::collections::BTreeMap;
 use std::ops::RangeBounds;
@@ -87,15 +87,12 @@ impl ShardLeader {
         &mut self,
         requester: NodeId,
         query: SessionQuery,
-        state: &ShardState,
-        linked: &[NodeId],
-        now: Instant,
-        out: &mut Vec<OutgoingFrame>,
+        cx: &mut LeaderContext<'_>,
     ) {
         let SessionQuery { client_id, claim } = &query;
         let is_other_user =
-            claim.as_ref().is_some_and(|claim| state.conflicting_owner(client_id, claim).is_some());
-        let record = state.session_of(client_id).filter(|_| !is_other_user);
+            claim.as_ref().is_some_and(|claim| cx.state.conflicting_owner(client_id, claim).is_some());
+        let record = cx.state.session_of(client_id).filter(|_| !is_other_user);
         // A gateway resends its queries. By then the old connection may have detached, while its delivery
         // progress in other shards is not committed yet.
         let blocked = record.and_then(|record| self.takeovers.waiting.get(&(record.attachment(), requester)));
@@ -103,14 +100,14 @@ impl ShardLeader {
             return;
         }
         let attached = record.and_then(|record| Some((record.attachment(), record.gateway?.node)));
-        let Some((earlier, node)) = attached.filter(|(_, node)| linked.contains(node)) else {
-            let observed = state.last_attachment(client_id);
+        let Some((earlier, node)) = attached.filter(|(_, node)| cx.linked.contains(node)) else {
+            let observed = cx.state.last_attachment(client_id);
             self.takeovers.ready.push((requester, query, observed));
             return;
         };
         let blocked = self.takeovers.waiting.entry((earlier, requester)).or_insert_with(|| {
-            out.push(OutgoingFrame { to: node, frame: Frame::Yield { session: earlier } });
-            BlockedQueries { queries: Vec::new(), node, since: now }
+            cx.out.push(OutgoingFrame { to: node, frame: Frame::Yield { session: earlier } });
+            BlockedQueries { queries: Vec::new(), node, since: cx.clock.now }
         });
         marker!(TakeoverWaiting);
         blocked.queries.push(query);
@@ -130,27 +127,28 @@ impl ShardLeader {
     /// observed: the compare-and-set fails, and the gateway queries again if its client still waits.
     /// The leader must not repeat the query itself, because an abandoned query could then close every
     /// new connection of a client that reconnects quickly.
-    pub(super) fn answer_session_queries(&mut self, state: &ShardState, out: &mut Vec<OutgoingFrame>) {
+    pub(super) fn answer_session_queries(&mut self, cx: &mut LeaderContext<'_>) {
         let shard = self.shard;
         for (to, SessionQuery { client_id, claim }, observed) in std::mem::take(&mut self.takeovers.ready) {
-            let is_connected = state.session_of(&client_id).is_some_and(|record| record.gateway.is_some());
-            let last = if is_connected { observed } else { state.last_attachment(&client_id) };
+            let is_connected = cx.state.session_of(&client_id).is_some_and(|record| record.gateway.is_some());
+            let last = if is_connected { observed } else { cx.state.last_attachment(&client_id) };
             let frame = match claim {
                 None => Frame::SessionResponse { shard, client_id, last },
                 Some(Claim { user, .. }) => Frame::UserSessionResponse { shard, client_id, user, last },
             };
-            out.push(OutgoingFrame { to, frame });
+            cx.out.push(OutgoingFrame { to, frame });
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use super::super::{LeaderTable, NodeContext, Turn};
     use super::*;
     use crate::base::ids::{ShardId, Term};
     use crate::base::time::WallTime;
     use crate::shard::tests::attach_as;
-    use crate::shard::{Entry, GatewayId, Op, Producer, Stamp};
+    use crate::shard::{Entry, GatewayId, Op, Producer, ShardState, Stamp};
 
     const CLIENT_ID: &str = "sensor 1";
     const HOLDER: NodeId = NodeId(1);
@@ -168,15 +166,22 @@ mod tests {
         state.last_attachment(CLIENT_ID).expect("the attach creates a session")
     }
 
+    /// The frames that `handler` sends.
+    fn frames(state: &ShardState, handler: impl FnOnce(&mut LeaderContext<'_>)) -> Vec<OutgoingFrame> {
+        let (turn, leaders, mut out) = (&mut Turn::new(), &LeaderTable::new(1), Vec::new());
+        let mut node = NodeContext { turn, leaders, linked: &[HOLDER, REQUESTER], out: &mut out };
+        handler(&mut node.for_leader(state, WallTime::default()));
+        out
+    }
+
     fn ask(leader: &mut ShardLeader, state: &ShardState) -> Vec<Frame> {
-        let (query, mut out) = (SessionQuery { client_id: CLIENT_ID.into(), claim: None }, Vec::new());
-        leader.on_session_query(REQUESTER, query, state, &[HOLDER, REQUESTER], Instant::ZERO, &mut out);
+        let query = SessionQuery { client_id: CLIENT_ID.into(), claim: None };
+        let out = frames(state, |cx| leader.on_session_query(REQUESTER, query, cx));
         out.into_iter().map(|sent| sent.frame).collect()
     }
 
     fn answer(leader: &mut ShardLeader, state: &ShardState) -> Option<Attachment> {
-        let mut out = Vec::new();
-        leader.answer_session_queries(state, &mut out);
+        let out = frames(state, |cx| leader.answer_session_queries(cx));
         let [OutgoingFrame { to: REQUESTER, frame: Frame::SessionResponse { last, .. } }] = out[..] else {
             panic!("expected one answer, got {out:?}");
         };

@@ -1,11 +1,10 @@
 //! Backpressure from hub queues to publishers.
 //!
 //! While a hub queue is congested, the leader delays the answers to the publishes that add to it. Each
-//! connection has a bounded number of unanswered publishes, so the queue is bounded too. Refusing the requests
-//! instead would block the gateway's progress reports, which share their stream.
+//! connection has a bounded number of unanswered publishes, so the queue is bounded too. Refusing the
+//! requests instead would block the gateway's progress reports, which share their stream.
 
-use super::ShardLeader;
-use crate::architecture::ownership::peer::frame::OutgoingFrame;
+use super::{LeaderContext, ShardLeader};
 use crate::shard::hub::HubQueue;
 use crate::shard::{Effect, GatewayId, ShardState, Verdict};
 
@@ -27,17 +26,12 @@ impl ShardLeader {
     }
 
     /// Sends the answers that wait for `hub`, unless it is still congested.
-    pub(super) fn release_throttled(
-        &mut self,
-        hub: GatewayId,
-        state: &ShardState,
-        out: &mut Vec<OutgoingFrame>,
-    ) {
-        if self.throttled.is_empty() || self.throttles(hub, state) {
+    pub(super) fn release_throttled(&mut self, hub: GatewayId, cx: &mut LeaderContext<'_>) {
+        if self.throttled.is_empty() || self.throttles(hub, cx.state) {
             return;
         }
         for ThrottledAnswer { to, sequence, verdict } in self.throttled.remove(&hub).unwrap_or_default() {
-            self.push_answer(to, sequence, verdict, state, out);
+            self.push_answer(to, sequence, verdict, cx);
         }
     }
 

@@ -1,7 +1,7 @@
 //! The leader's periodic work: session expiry and delayed wills, gateway leases, and outbox
 //! retransmission.
 
-use super::ShardLeader;
+use super::{LeaderContext, ShardLeader};
 use crate::architecture::ownership::clock::ClockReading;
 use crate::architecture::ownership::peer::contacts::Contacts;
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
@@ -42,21 +42,19 @@ impl ShardLeader {
         &mut self,
         gateway: GatewayId,
         at: Instant,
-        state: &ShardState,
         group: &RaftGroup,
-        now: Instant,
-        out: &mut Vec<OutgoingFrame>,
+        cx: &mut LeaderContext<'_>,
     ) {
         // `applied` is 0 if the shard has dropped this gateway's state, or if the first request is still on
         // its way. An older gateway cannot tell which, so its lease must expire.
-        let applied = state.last_sequence(Producer::Gateway(gateway));
-        if applied > 0 || state.level() >= FeatureLevel::LINK_LANES {
+        let applied = cx.state.last_sequence(Producer::Gateway(gateway));
+        if applied > 0 || cx.state.level() >= FeatureLevel::LINK_LANES {
             // The gateway resends the requests after `last`.
             let is_bulk = group.uncommitted_bytes() > CHEAP_RESEND_BYTES_MAX;
             let last = if is_bulk { self.pending.last_accepted(gateway, applied) } else { applied };
-            self.last_seen.insert(gateway, now);
+            self.last_seen.insert(gateway, cx.clock.now);
             let frame = Frame::Renewed { shard: self.shard, gateway, at, last };
-            out.push(OutgoingFrame { to: gateway.node, frame });
+            cx.out.push(OutgoingFrame { to: gateway.node, frame });
         }
     }
 
@@ -66,13 +64,12 @@ impl ShardLeader {
         &self,
         from: NodeId,
         sessions: Vec<Attachment>,
-        state: &ShardState,
-        out: &mut Vec<OutgoingFrame>,
+        cx: &mut LeaderContext<'_>,
     ) {
         for session in sessions {
-            let record = state.session(session.incarnation);
+            let record = cx.state.session(session.incarnation);
             if record.is_none_or(|record| record.attachment() != session) {
-                out.push(OutgoingFrame { to: from, frame: Frame::Evicted { session } });
+                cx.out.push(OutgoingFrame { to: from, frame: Frame::Evicted { session } });
             }
         }
     }

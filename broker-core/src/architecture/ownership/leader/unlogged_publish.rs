@@ -3,9 +3,8 @@
 
 use super::ShardLeader;
 use crate::architecture::ownership::clock::{ClockReading, convert_expiry};
-use crate::architecture::ownership::peer::frame::{OutgoingFrame, UnloggedCandidate};
-use crate::architecture::ownership::unlogged_publish::Confirmation;
-use crate::base::ids::NodeId;
+use crate::architecture::ownership::peer::frame::{Frames, UnloggedCandidate};
+use crate::architecture::ownership::unlogged_publish::UnloggedTracker;
 use crate::base::time::WallTime;
 use crate::message::Message;
 use crate::raft::RaftGroup;
@@ -83,37 +82,15 @@ impl ShardLeader {
         (subscribers.iter().all(is_next) && !buggify!(RefuseUnloggedPublish)).then_some(subscribers)
     }
 
-    /// Handles a node's reply to a leadership check. The reply covers the unlogged messages up to
-    /// sequence number `upto`. Replies from other terms are ignored.
-    pub(crate) fn on_leader_check_response(
-        &mut self,
-        from: NodeId,
-        term: u64,
-        upto: u64,
-        confirmation: Confirmation,
-    ) {
-        if term == self.term.0 {
-            self.unlogged.on_leader_check_response(from, upto, confirmation);
-        }
-    }
-
-    /// Handles a subscriber gateway's refusal to acknowledge the publishes `numbers` on the
-    /// leader's behalf. The leader then asks all voters to confirm its leadership, and answers the
-    /// publisher's gateway `from` itself.
-    pub(crate) fn on_delegation_declined(&mut self, term: u64, from: GatewayId, numbers: &[u64]) {
-        if term == self.term.0 {
-            self.unlogged.on_delegation_declined(from, numbers);
-        }
+    /// The tracker, for a response from `term`. Sequence numbers restart in each term, so a response from
+    /// another term would confirm the wrong messages.
+    pub(crate) fn unlogged_in(&mut self, term: u64) -> Option<&mut UnloggedTracker> {
+        (term == self.term.0).then_some(&mut self.unlogged)
     }
 
     /// Sends the queued unlogged messages to subscriber gateways, leadership checks to other nodes,
     /// and the completed answers to the publishers' gateways.
-    pub(crate) fn flush_unlogged_publishes(
-        &mut self,
-        group: &RaftGroup,
-        time: WallTime,
-        out: &mut Vec<OutgoingFrame>,
-    ) {
+    pub(crate) fn flush_unlogged_publishes(&mut self, group: &RaftGroup, time: WallTime, out: &mut Frames) {
         self.unlogged.flush(self.shard, self.term.0, group, time, out);
     }
 }

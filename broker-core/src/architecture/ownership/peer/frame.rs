@@ -329,6 +329,9 @@ pub(crate) struct OutgoingFrame {
     pub(crate) frame: Frame,
 }
 
+/// The frames that a handler has produced, in order.
+pub(crate) type Frames = Vec<OutgoingFrame>;
+
 /// The error for bytes from a peer that do not decode to a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct BadFrame;

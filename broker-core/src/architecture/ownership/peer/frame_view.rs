@@ -78,6 +78,8 @@ impl Frame {
             position,
             unlogged_id,
         };
+        let qos0 =
+            |kind, shard, message| FrameView { items: vec![item(message, None, None)], ..of(kind, shard) };
         let mut view = match self {
             Frame::Request { shard, sequence, op, .. } => FrameView {
                 number: Some(*sequence),
@@ -113,17 +115,11 @@ impl Frame {
                 ..of("HubPushAgain", shard)
             },
             Frame::Volatile { shard, message, .. } | Frame::VolatileInTerm { shard, message, .. } => {
-                FrameView { items: vec![item(message, None, None)], ..of("Volatile", shard) }
+                qos0("Volatile", shard, message)
             }
-            Frame::VolatilePush { shard, message, .. } => {
-                FrameView { items: vec![item(message, None, None)], ..of("VolatilePush", shard) }
-            }
-            Frame::VolatilePushFrom { shard, message, .. } => {
-                FrameView { items: vec![item(message, None, None)], ..of("VolatilePushFrom", shard) }
-            }
-            Frame::Returned { shard, message, .. } => {
-                FrameView { items: vec![item(message, None, None)], ..of("Returned", shard) }
-            }
+            Frame::VolatilePush { shard, message, .. } => qos0("VolatilePush", shard, message),
+            Frame::VolatilePushFrom { shard, message, .. } => qos0("VolatilePushFrom", shard, message),
+            Frame::Returned { shard, message, .. } => qos0("Returned", shard, message),
             Frame::UnloggedPublish { shard, gateway, first, publishes, .. } => {
                 let items = publishes.iter().zip(*first..).map(|(publish, number)| {
                     item(&publish.message, None, Some(UnloggedPublishId { gateway: *gateway, number }))

@@ -35,14 +35,14 @@ pub(crate) struct PeerHandshake {
 
 impl Ownership {
     /// Whether an introduction is ready to be sent on a new link.
-    pub(in crate::architecture::ownership) fn has_pending_introductions(&self) -> bool {
+    pub(crate) fn has_pending_introductions(&self) -> bool {
         self.shard_client.is_boot_epoch_durable
             && self.peers.handshakes.values().any(|handshake| !handshake.is_sent)
     }
 
     /// Sends this node's handshake introduction on new links, once the boot epoch in it is durable.
     /// If it were sent earlier, a restart after a crash could announce the same epoch again.
-    pub(in crate::architecture::ownership) fn introduce(&mut self, turn: &mut Turn) {
+    pub(crate) fn introduce(&mut self, turn: &mut Turn) {
         if !self.has_pending_introductions() {
             return;
         }
@@ -59,7 +59,7 @@ impl Ownership {
     }
 
     /// Handles a peer's introduction.
-    pub(in crate::architecture::ownership) fn on_introduction(
+    pub(crate) fn on_introduction(
         &mut self,
         peer: NodeId,
         introduction: Introduction,
@@ -120,7 +120,7 @@ impl Ownership {
     }
 
     /// Continues the handshake after the cluster identity of `peer` was found to be compatible.
-    pub(in crate::architecture::ownership) fn on_identity_checked(&mut self, peer: NodeId, turn: &mut Turn) {
+    pub(crate) fn on_identity_checked(&mut self, peer: NodeId, turn: &mut Turn) {
         if let Some(handshake) = self.peers.handshakes.get_mut(&peer) {
             handshake.is_identified = true;
             if let Some(sent_at) = handshake.sent_at {
@@ -132,19 +132,14 @@ impl Ownership {
 
     /// Handles the rejection of this node's handshake by `peer`: stops using the link, and fences
     /// this node if it has no replicated data.
-    pub(in crate::architecture::ownership) fn on_refused(
-        &mut self,
-        peer: NodeId,
-        why: IdentityMismatch,
-        turn: &mut Turn,
-    ) {
+    pub(crate) fn on_refused(&mut self, peer: NodeId, why: IdentityMismatch, turn: &mut Turn) {
         turn.event(Event::TakenForStranger { peer, why });
         self.exclude(peer);
         self.fence_if_empty(peer, turn);
     }
 
     /// Treats `peer` as unreachable for as long as its current link lasts.
-    pub(in crate::architecture::ownership) fn exclude(&mut self, peer: NodeId) {
+    pub(crate) fn exclude(&mut self, peer: NodeId) {
         if let Some(handshake) = self.peers.handshakes.get_mut(&peer) {
             handshake.is_excluded = true;
         } else if self.peers.is_up(peer) {
@@ -194,7 +189,7 @@ impl Ownership {
         self.send(frames, turn);
     }
 
-    pub(in crate::architecture::ownership) fn has_outdated_peer(&self) -> bool {
+    pub(crate) fn has_outdated_peer(&self) -> bool {
         self.peers.handshakes.values().any(|handshake| handshake.is_outdated)
     }
 }

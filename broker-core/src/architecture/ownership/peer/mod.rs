@@ -22,7 +22,7 @@ use crate::membership::{Directory, Introduction, Placement};
 use crate::probe::Probe;
 use contacts::Contacts;
 use frame::push_batch::PushBatch;
-use frame::{Frame, OutgoingFrame};
+use frame::{Frame, Frames, OutgoingFrame};
 use frame_view::frame_above_level;
 use handshake::PeerHandshake;
 use link::{Links, SlowMembers};
@@ -49,7 +49,7 @@ pub(super) struct Peers {
     links: Links,
     slow_members: SlowMembers,
     piggyback: PiggybackQueue,
-    frame_buffer: Vec<OutgoingFrame>,
+    frame_buffer: Frames,
     /// Frames from this node to itself.
     loopback: VecDeque<Frame>,
 }
@@ -147,7 +147,7 @@ impl Peers {
     }
 
     /// Takes the reusable buffer for outgoing frames.
-    pub(super) fn take_frame_buffer(&mut self) -> Vec<OutgoingFrame> {
+    pub(super) fn take_frame_buffer(&mut self) -> Frames {
         std::mem::take(&mut self.frame_buffer)
     }
 
@@ -156,7 +156,7 @@ impl Peers {
     #[inline]
     pub(super) fn send(
         &mut self,
-        mut frames: Vec<OutgoingFrame>,
+        mut frames: Frames,
         level: FeatureLevel,
         placement: Placement,
         turn: &mut Turn,
@@ -172,13 +172,7 @@ impl Peers {
 
     /// Sends the frames for peers, and queues the loopback frames. Frames are large, so those for
     /// peers are encoded by reference instead of being moved out of the buffer.
-    fn send_each(
-        &mut self,
-        frames: &mut Vec<OutgoingFrame>,
-        level: FeatureLevel,
-        placement: Placement,
-        turn: &mut Turn,
-    ) {
+    fn send_each(&mut self, frames: &mut Frames, level: FeatureLevel, placement: Placement, turn: &mut Turn) {
         let mut has_loopback = false;
         let supports_batches = level >= FeatureLevel::FRAME_BATCHES;
         let merges_pushes = supports_batches

@@ -13,7 +13,7 @@
 use super::ShardClient;
 use super::client::{ClientState, PendingAttach};
 use super::stream::OnAnswer;
-use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
+use crate::architecture::ownership::peer::frame::{Frame, Frames, OutgoingFrame};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{ConnId, Epoch, Incarnation, ShardId};
 use crate::base::time::Instant;
@@ -37,7 +37,7 @@ impl ShardClient {
         claim: Claim,
         attach: Box<Attach>,
         now: Instant,
-        out: &mut Vec<OutgoingFrame>,
+        out: &mut Frames,
     ) {
         if attach.will.is_none() {
             return self.begin_attach(receipt, claim, attach, out);
@@ -61,14 +61,14 @@ impl ShardClient {
         receipt: Receipt,
         claim: Claim,
         attach: Box<Attach>,
-        out: &mut Vec<OutgoingFrame>,
+        out: &mut Frames,
     ) {
         self.query_session(&attach.client_id, &claim, out);
         self.arriving
             .insert((attach.client_id.clone(), receipt.conn()), PendingAttach { receipt, claim, attach });
     }
 
-    fn query_session(&mut self, client_id: &ByteString, claim: &Claim, out: &mut Vec<OutgoingFrame>) {
+    fn query_session(&mut self, client_id: &ByteString, claim: &Claim, out: &mut Frames) {
         let shard = self.placement.session_shard(client_id);
         if let (Some(to), term) = self.stream(shard).requests.leadership() {
             let client_id = client_id.clone();
@@ -83,24 +83,14 @@ impl ShardClient {
         }
     }
 
-    /// Resends the unanswered session queries to the new leader of `shard`.
-    pub(super) fn resend_queries_to(
-        &mut self,
-        shard: ShardId,
-        gateway: &Gateway,
-        out: &mut Vec<OutgoingFrame>,
-    ) {
-        self.resend_session_queries(Some(shard), gateway, out);
-    }
-
     /// Resends the unanswered session queries to the shard `only`, or to all shards if it is
     /// `None`. Skips closed connections: a query closes the session's current connection, which may
     /// be the client's next one.
-    fn resend_session_queries(
+    pub(super) fn resend_session_queries(
         &mut self,
         only: Option<ShardId>,
         gateway: &Gateway,
-        out: &mut Vec<OutgoingFrame>,
+        out: &mut Frames,
     ) {
         let open = self.arriving.values().filter(|arriving| gateway.is_attaching(arriving.receipt.conn()));
         let all = open.map(|arriving| (&arriving.attach.client_id, &arriving.claim));
@@ -115,7 +105,7 @@ impl ShardClient {
     }
 
     /// Drops the pending attaches of closed connections, and resends the remaining session queries.
-    pub(super) fn retry_pending_attaches(&mut self, gateway: &mut Gateway, out: &mut Vec<OutgoingFrame>) {
+    pub(super) fn retry_pending_attaches(&mut self, gateway: &mut Gateway, out: &mut Frames) {
         let gone = self.arriving.extract_if(.., |(_, conn), _| !gateway.is_attaching(*conn));
         let left: Vec<ByteString> = gone.map(|(_, arriving)| arriving.attach.client_id).collect();
         for client_id in left {
@@ -180,7 +170,7 @@ impl ShardClient {
         attach: &Attach,
         verdict: &Verdict,
         gateway: &mut Gateway,
-        out: &mut Vec<OutgoingFrame>,
+        out: &mut Frames,
     ) {
         let conn = receipt.conn();
         let &Verdict::Attached { session, present, durable, consuming, touched } = verdict else {
@@ -215,7 +205,7 @@ impl ShardClient {
         session: Attachment,
         shards: ShardSet,
         gateway: &mut Gateway,
-        out: &mut Vec<OutgoingFrame>,
+        out: &mut Frames,
     ) {
         for shard in shards.iter() {
             if gateway.expect_shard_queue(session, shard)

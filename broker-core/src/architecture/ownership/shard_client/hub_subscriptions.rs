@@ -6,7 +6,7 @@ use super::ShardClient;
 use super::gather::GatherPart;
 use super::stream::deferred::DeferredSubscription;
 use super::stream::{OnAnswer, RequestStream, Tag};
-use crate::architecture::ownership::peer::frame::{Frame, HubItem, OutgoingFrame};
+use crate::architecture::ownership::peer::frame::{Frame, Frames, HubItem, OutgoingFrame};
 use crate::base::ids::{ConnId, Position, ShardId};
 use crate::base::time::Instant;
 use crate::codec::packet::{RetainHandling, SubscriptionOptions};
@@ -83,7 +83,7 @@ impl ShardClient {
 
     /// Asks the shard's leader to stream the messages for this gateway's clean sessions, starting
     /// at the next undelivered queue position.
-    pub(super) fn request_hub_feed(&mut self, shard: ShardId, out: &mut Vec<OutgoingFrame>) {
+    pub(super) fn request_hub_feed(&mut self, shard: ShardId, out: &mut Frames) {
         let stream = self.stream(shard);
         if let Some((next, to)) = stream.hub_next.zip(stream.requests.leader()) {
             out.push(OutgoingFrame { to, frame: Frame::HubFeed { shard, gateway: stream.gateway, next } });
@@ -94,7 +94,7 @@ impl ShardClient {
     /// message delivery to clean sessions resumes only when all such requests are answered. Each
     /// answer gives the queue position at which a subscription starts, so resuming earlier could
     /// make a subscriber miss a message.
-    pub(super) fn on_hub_subscription_answered(&mut self, shard: ShardId, out: &mut Vec<OutgoingFrame>) {
+    pub(super) fn on_hub_subscription_answered(&mut self, shard: ShardId, out: &mut Frames) {
         let stream = self.stream(shard);
         if stream.unanswered_subscriptions > 0 {
             stream.unanswered_subscriptions -= 1;
@@ -113,7 +113,7 @@ impl ShardClient {
         filter: TopicFilter,
         (from, tag): (Position, u64),
         gateway: &mut Gateway,
-        out: &mut Vec<OutgoingFrame>,
+        out: &mut Frames,
     ) {
         self.consume_hub_queue(shard, (from, tag), out);
         gateway.hub_activate(conn, &filter, shard, DeliveryPath::Passing);
@@ -128,7 +128,7 @@ impl ShardClient {
         &mut self,
         shard: ShardId,
         (from, tag): (Position, u64),
-        out: &mut Vec<OutgoingFrame>,
+        out: &mut Frames,
     ) {
         let stream = self.stream(shard);
         audit!(stream.audit_hub_position(shard, from));

@@ -4,7 +4,7 @@ use super::ShardClient;
 use super::stream::{OnAnswer, PublishTicket};
 use crate::admin::AdminError;
 use crate::architecture::ownership::LEASE_RENEWAL_INTERVAL;
-use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
+use crate::architecture::ownership::peer::frame::{Frame, Frames, OutgoingFrame};
 use crate::base::ids::{ConnId, ShardId};
 use crate::base::time::{Duration, Instant};
 use crate::gateway::Gateway;
@@ -56,7 +56,7 @@ impl ShardClient {
 
     /// Renews the lease with each shard in use. Also reports the delivery progress of clean
     /// sessions, and resends the session queries of pending CONNECTs.
-    pub(crate) fn renew(&mut self, gateway: &mut Gateway, out: &mut Vec<OutgoingFrame>) {
+    pub(crate) fn renew(&mut self, gateway: &mut Gateway, out: &mut Frames) {
         let at = gateway.now();
         self.retry_pending_attaches(gateway, out);
         for shard in self.placement.clone().all() {
@@ -128,7 +128,7 @@ impl ShardClient {
     }
 
     /// Renews a lease at once if renewals have been lost. The new leader may fail before the next is due.
-    pub(super) fn renew_if_overdue(&mut self, shard: ShardId, at: Instant, out: &mut Vec<OutgoingFrame>) {
+    pub(super) fn renew_if_overdue(&mut self, shard: ShardId, at: Instant, out: &mut Frames) {
         let stream = self.stream(shard);
         let is_overdue = stream
             .used_since

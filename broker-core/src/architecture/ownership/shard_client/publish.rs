@@ -6,7 +6,7 @@ use super::client::{HeldPublish, RefusedPublish};
 use super::gather::{Gather, GatherPart};
 use super::stream::{OnAnswer, PublishTicket};
 use crate::architecture::effects;
-use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
+use crate::architecture::ownership::peer::frame::{Frame, Frames, OutgoingFrame};
 use crate::architecture::ownership::unlogged_publish::PendingUnlogged;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{ConnId, PacketId, ShardId};
@@ -37,7 +37,7 @@ impl ShardClient {
         inbound: Option<PacketId>,
         message: Rc<Message>,
         gateway: &mut Gateway,
-        out: &mut Vec<OutgoingFrame>,
+        out: &mut Frames,
     ) {
         let shard = self.placement.topic_shard(&message.topic);
         if self.clients.get(&conn).is_none_or(|client| client.is_cut_off) {

@@ -7,7 +7,7 @@ use super::stream::deferred::DeferredSubscription;
 use super::{ShardClient, admission};
 use crate::admin::AdminError;
 use crate::architecture::admin::Response;
-use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
+use crate::architecture::ownership::peer::frame::{Frame, Frames, OutgoingFrame};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{NodeId, Position, ShardId};
 use crate::base::time::{Instant, WallTime};
@@ -25,7 +25,7 @@ const PROGRESS_BATCH_MAX: usize = 256;
 
 impl ShardClient {
     /// Handles a client's request.
-    pub(crate) fn on_intent(&mut self, intent: Intent, gateway: &mut Gateway, out: &mut Vec<OutgoingFrame>) {
+    pub(crate) fn on_intent(&mut self, intent: Intent, gateway: &mut Gateway, out: &mut Frames) {
         let now = gateway.now();
         match intent {
             Intent::Attach { receipt, claim, attach } => self.on_connect(receipt, claim, attach, now, out),
@@ -77,7 +77,7 @@ impl ShardClient {
     }
 
     /// Sends all new requests to shards whose leader is known.
-    pub(crate) fn send_all_requests(&mut self, wall: WallTime, out: &mut Vec<OutgoingFrame>) {
+    pub(crate) fn send_all_requests(&mut self, wall: WallTime, out: &mut Frames) {
         if self.is_boot_epoch_durable {
             for shard in std::mem::take(&mut self.requesting).iter() {
                 self.send_requests(shard, wall, out);
@@ -85,7 +85,7 @@ impl ShardClient {
         }
     }
 
-    fn send_requests(&mut self, shard: ShardId, wall: WallTime, out: &mut Vec<OutgoingFrame>) {
+    fn send_requests(&mut self, shard: ShardId, wall: WallTime, out: &mut Frames) {
         let stream = &mut self.streams[usize::from(shard.0)];
         if !self.is_boot_epoch_durable || !stream.requests.has_unsent() {
             return;
@@ -110,7 +110,7 @@ impl ShardClient {
         sequence: u64,
         verdict: Verdict,
         gateway: &mut Gateway,
-        out: &mut Vec<OutgoingFrame>,
+        out: &mut Frames,
     ) {
         let stream = self.stream(shard);
         if stream.gateway != from {
@@ -136,7 +136,7 @@ impl ShardClient {
         verdict: Verdict,
         shard: ShardId,
         gateway: &mut Gateway,
-        out: &mut Vec<OutgoingFrame>,
+        out: &mut Frames,
     ) {
         match ticket {
             OnAnswer::Silent | OnAnswer::Report => {}
@@ -223,7 +223,7 @@ impl ShardClient {
         shard: ShardId,
         term: u64,
         gateway: &mut Gateway,
-        out: &mut Vec<OutgoingFrame>,
+        out: &mut Frames,
     ) {
         if usize::from(shard.0) >= self.streams.len() || !self.stream(shard).requests.on_leader(node, term) {
             return;
@@ -237,7 +237,7 @@ impl ShardClient {
         let sessions: Vec<Attachment> = own.filter(|session| session.incarnation.shard() == shard).collect();
         out.push(OutgoingFrame { to: node, frame: Frame::OpenConnections { shard, sessions } });
         self.send_requests(shard, gateway.wall(), out);
-        self.resend_queries_to(shard, gateway, out);
+        self.resend_session_queries(Some(shard), gateway, out);
         for PushRequest { session, next } in gateway.push_requests(shard) {
             out.push(OutgoingFrame { to: node, frame: Frame::Feed { shard, session, next } });
             if gateway.awaits_feed_flush(session, shard) {

@@ -5,7 +5,7 @@ use super::ShardClient;
 use super::gather::{Gather, GatherPart};
 use super::stream::OnAnswer;
 use crate::architecture::effects;
-use crate::architecture::ownership::peer::frame::OutgoingFrame;
+use crate::architecture::ownership::peer::frame::Frames;
 use crate::auth::Permissions;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{ConnId, ShardId};
@@ -142,7 +142,7 @@ impl ShardClient {
         verdict: Verdict,
         shard: ShardId,
         gateway: &mut Gateway,
-        out: &mut Vec<OutgoingFrame>,
+        out: &mut Frames,
     ) {
         let Some(gather) = self.gathers.get_mut(number) else {
             // The acknowledgement was abandoned, but this shard has applied the subscription.

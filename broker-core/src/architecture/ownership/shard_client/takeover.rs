@@ -3,7 +3,7 @@
 
 use super::ShardClient;
 use super::stream::OnAnswer;
-use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
+use crate::architecture::ownership::peer::frame::{Frame, Frames, OutgoingFrame};
 use crate::base::ids::NodeId;
 use crate::gateway::Gateway;
 use crate::shard::Attachment;
@@ -124,7 +124,7 @@ impl ShardClient {
 
     /// Tells the waiting leaders, with a `Yielded` frame, which connections have finished closing
     /// for a session takeover. Call this after the pending shard requests have been sent.
-    pub(crate) fn send_yielded(&mut self, gateway: &Gateway, out: &mut Vec<OutgoingFrame>) {
+    pub(crate) fn send_yielded(&mut self, gateway: &Gateway, out: &mut Frames) {
         if !self.yields.has_changed() || gateway.has_intents() {
             return;
         }

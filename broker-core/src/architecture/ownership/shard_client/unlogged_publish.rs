@@ -6,7 +6,7 @@ use super::ShardClient;
 use super::ack_order::PublishSequence;
 use super::client::HeldPublish;
 use crate::architecture::effects;
-use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame, UnloggedCandidate};
+use crate::architecture::ownership::peer::frame::{Frame, Frames, OutgoingFrame, UnloggedCandidate};
 use crate::architecture::ownership::unlogged_publish::{PendingUnlogged, batches};
 use crate::base::ids::ShardId;
 use crate::base::time::{Duration, Instant, WallTime};
@@ -24,7 +24,7 @@ const UNLOGGED_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl ShardClient {
     /// Sends the queued unlogged publishes to their leaders, batched per event-loop turn.
-    pub(crate) fn send_unlogged_publishes(&mut self, wall: WallTime, out: &mut Vec<OutgoingFrame>) {
+    pub(crate) fn send_unlogged_publishes(&mut self, wall: WallTime, out: &mut Frames) {
         for shard in std::mem::take(&mut self.unlogged_pending).iter() {
             let stream = &mut self.streams[usize::from(shard.0)];
             let Some(to) = stream.requests.leader().filter(|_| stream.unlogged.has_unsent()) else {
@@ -40,10 +40,8 @@ impl ShardClient {
                 batches(publishes.collect(), |publish: &UnloggedCandidate| publish.message.size())
             {
                 let count = publishes.len() as u64;
-                out.push(OutgoingFrame {
-                    to,
-                    frame: Frame::UnloggedPublish { shard, gateway, wall, answered, first, publishes },
-                });
+                let frame = Frame::UnloggedPublish { shard, gateway, wall, answered, first, publishes };
+                out.push(OutgoingFrame { to, frame });
                 first += count;
             }
         }

@@ -18,7 +18,7 @@ mod publisher;
 mod retry_barrier;
 mod tracker;
 
-use super::peer::frame::{Frame, OutgoingFrame, PUSH_BYTES, UnloggedMessage};
+use super::peer::frame::{Frame, Frames, OutgoingFrame, PUSH_BYTES, UnloggedMessage};
 use crate::base::ids::{NodeId, ShardId};
 use crate::message::Message;
 use crate::shard::{GatewayId, UnloggedPublishId};
@@ -76,7 +76,7 @@ impl UnloggedReceiver {
         self.deferred.insert((leader, shard), (term, upto));
     }
 
-    pub(super) fn flush_confirmations(&mut self, out: &mut Vec<OutgoingFrame>) {
+    pub(super) fn flush_confirmations(&mut self, out: &mut Frames) {
         for ((to, shard), (term, upto)) in std::mem::take(&mut self.deferred) {
             let frame = Frame::LeaderCheckResponse { shard, term, upto, accepts_leader: true, votes: true };
             out.push(OutgoingFrame { to, frame });

@@ -3,7 +3,9 @@
 
 use super::retry_barrier::RetryBarrier;
 use super::{Confirmation, batches};
-use crate::architecture::ownership::peer::frame::{AnswerCondition, Frame, OutgoingFrame, UnloggedMessage};
+use crate::architecture::ownership::peer::frame::{
+    AnswerCondition, Frame, Frames, OutgoingFrame, UnloggedMessage,
+};
 use crate::base::ids::{NodeId, ShardId};
 use crate::base::time::{Duration, Instant, WallTime};
 use crate::message::Message;
@@ -272,12 +274,8 @@ impl UnloggedTracker {
     /// Records a node's reply to a leadership check, which covers the unlogged messages up to
     /// sequence number `upto`. The reply counts as a delivery confirmation if `accepts_leader` is
     /// set, and toward the quorum if `votes` is set.
-    pub(crate) fn on_leader_check_response(
-        &mut self,
-        from: NodeId,
-        upto: u64,
-        Confirmation { accepts_leader, votes }: Confirmation,
-    ) {
+    pub(crate) fn on_leader_check_response(&mut self, from: NodeId, upto: u64, response: Confirmation) {
+        let Confirmation { accepts_leader, votes } = response;
         if upto > self.last {
             return;
         }
@@ -311,7 +309,7 @@ impl UnloggedTracker {
         term: u64,
         group: &RaftGroup,
         time: WallTime,
-        out: &mut Vec<OutgoingFrame>,
+        out: &mut Frames,
     ) {
         if self.in_flight.is_empty() && !self.has_work() {
             return;
@@ -335,19 +333,15 @@ impl UnloggedTracker {
         let upto = self.last;
         if upto > self.asked || self.asks_all {
             for ((to, gateway), numbers) in self.delegate(group) {
-                out.push(OutgoingFrame {
-                    to,
-                    frame: Frame::DelegateAnswer { shard, term, upto, gateway, numbers },
-                });
+                let frame = Frame::DelegateAnswer { shard, term, upto, gateway, numbers };
+                out.push(OutgoingFrame { to, frame });
             }
             let asked = self.next_to_ask(group).into_iter();
             out.extend(asked.map(|to| OutgoingFrame { to, frame: Frame::LeaderCheck { shard, term, upto } }));
         }
         while let Some((gateway, Answers { of: answers, provided })) = self.answers.pop_first() {
-            out.push(OutgoingFrame {
-                to: gateway.node,
-                frame: Frame::UnloggedAnswer { shard, gateway, answers, provided },
-            });
+            let frame = Frame::UnloggedAnswer { shard, gateway, answers, provided };
+            out.push(OutgoingFrame { to: gateway.node, frame });
         }
     }
 

@@ -104,7 +104,7 @@ impl Ownership {
     ///
     /// # Errors
     /// If the frame contradicts the state of the link.
-    pub(in crate::architecture::ownership) fn on_link_frame(
+    pub(crate) fn on_link_frame(
         &mut self,
         from: NodeId,
         frame: LinkFrame,
@@ -137,7 +137,7 @@ impl Ownership {
 
     /// Handles a Raft message if it is a heartbeat response from a follower whose entries are still in
     /// transit. raft-rs would take those entries for lost, and send them again with each heartbeat.
-    pub(in crate::architecture::ownership) fn absorb_heartbeat_response(
+    pub(crate) fn absorb_heartbeat_response(
         &mut self,
         from: NodeId,
         group: ShardId,
@@ -151,7 +151,7 @@ impl Ownership {
 
     /// Called each tick. Drops the queued appends of the groups that this node no longer leads. Each would
     /// restart its receiver's election timeout, and so keep the group without a leader.
-    pub(in crate::architecture::ownership) fn discard_stale_appends(&mut self) {
+    pub(crate) fn discard_stale_appends(&mut self) {
         let queued = self
             .peers
             .links
@@ -166,7 +166,7 @@ impl Ownership {
     }
 
     /// Called each tick. Keeps the snapshot transfers whose pieces are still in transit from timing out.
-    pub(in crate::architecture::ownership) fn extend_snapshot_deadlines(&mut self, now: Instant) {
+    pub(crate) fn extend_snapshot_deadlines(&mut self, now: Instant) {
         let in_transit = self.peers.links.0.iter().flat_map(|(peer, link)| {
             link.sender.lanes_in_transit(grace_start(now)).map(move |lane| (*peer, lane))
         });

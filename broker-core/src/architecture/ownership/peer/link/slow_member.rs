@@ -10,7 +10,7 @@
 
 use super::LinkFrame;
 use crate::architecture::ownership::Ownership;
-use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
+use crate::architecture::ownership::peer::frame::{Frame, Frames, OutgoingFrame};
 use crate::base::ids::NodeId;
 use crate::base::time::{Duration, Instant};
 use crate::raft::Role;
@@ -84,12 +84,7 @@ impl SlowMembers {
 
 impl Ownership {
     /// Called each tick. Judges the links to this node's followers, and acts on the verdicts of its leaders.
-    pub(in crate::architecture::ownership) fn check_link_lag(
-        &mut self,
-        ticks: u32,
-        now: Instant,
-        out: &mut Vec<OutgoingFrame>,
-    ) {
+    pub(crate) fn check_link_lag(&mut self, ticks: u32, now: Instant, out: &mut Frames) {
         self.blame_lagging_followers(ticks, now, out);
         let members = &mut self.peers.slow_members;
         let is_slow = members.is_blamed(now) && now >= members.blaming_until;
@@ -107,7 +102,7 @@ impl Ownership {
         }
     }
 
-    fn blame_lagging_followers(&mut self, ticks: u32, now: Instant, out: &mut Vec<OutgoingFrame>) {
+    fn blame_lagging_followers(&mut self, ticks: u32, now: Instant, out: &mut Frames) {
         let mut before = std::mem::take(&mut self.peers.slow_members.lags);
         for (&to, link) in &self.peers.links.0 {
             let groups = link.sender.lagging_logs().filter_map(|group| self.group(group));
