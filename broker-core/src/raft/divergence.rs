@@ -36,6 +36,7 @@ impl RaftGroup {
         if progress.state == ProgressState::Replicate {
             progress.become_probe();
         }
+        // raft-rs never lowers a match index, but the follower may have restarted on an older copy.
         progress.matched = 0;
         self.idle_at = None;
     }

@@ -92,6 +92,7 @@ impl RaftGroup {
     /// Handles a coalesced heartbeat from `leader`: resets the election timer if that is the
     /// current leader.
     pub fn on_coalesced_heartbeat(&mut self, leader: NodeId) {
+        // The frame has no term, so only the leader that raft-rs has accepted may postpone an election.
         if matches!(self.role(), Role::Follower { leader: Some(known), .. } if known == leader) {
             self.raw.raft.election_elapsed = 0;
         }

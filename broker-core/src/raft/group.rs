@@ -107,6 +107,7 @@ impl RaftGroup {
         let voted = log.voted(setup.group);
         let recorded = log.append_snapshot(setup.group, &base, &snapshot);
         let mut replica = Replica::at(base, snapshot);
+        // Keep the vote of a removed replica, or this node could vote twice in that term.
         if voted.term >= replica.hard.term {
             (replica.hard.term, replica.hard.vote) = (voted.term, voted.vote);
         }
@@ -220,6 +221,7 @@ impl RaftGroup {
         let wire = Wire::decode(message)
             .map_err(|version| version.map_or(StepError::Malformed, StepError::Version))?;
         validate::check(&wire, &self.raw)?;
+        // After a rollback of the other replicas, these committed entries may be the only copy.
         if let Some(conflict) = self.find_conflict(&wire) {
             return if conflict.is_committed {
                 Err(StepError::Diverged { index: conflict.index })
@@ -421,7 +423,9 @@ impl RaftGroup {
         let mut ready = self.raw.ready();
         let snapshot = if ready.snapshot().is_empty() { None } else { self.install(log) };
         let reconfigures = commits_configuration(&ready);
+        // Record the commit of a configuration change, or a restart would return to the old quorums.
         self.record(&mut ready, snapshot.is_some() || reconfigures, log);
+        // Votes and append responses wait for the fsync: a crash must not undo what a peer has counted.
         let mut messages = ready.take_persisted_messages();
         // A sole voter leads before its term is synced. If its learners received entries now, a crash
         // could make it lead the same term again, with other entries.
@@ -431,6 +435,7 @@ impl RaftGroup {
             self.send_before_fsync(ready.take_messages(), out);
         }
         self.commits.extend(ready.take_committed_entries().into_iter().map(PendingCommit::Entry));
+        // A `Ready` without records waits for the previous one, on which its messages may depend.
         let step = Unsynced { ready: ready.number(), needs: self.recorded, messages, snapshot, reconfigures };
         step.append_to(&mut self.unsynced);
         self.raw.advance_append_async(ready);
@@ -439,6 +444,7 @@ impl RaftGroup {
     fn record(&mut self, ready: &mut Ready, must_record: bool, log: &mut NodeLog) {
         let hard = hard_state_of(&self.raw.raft.hard_state());
         let entries = ready.take_entries();
+        // A new term or vote is recorded even without entries, or a restarted replica could vote twice.
         let voted = (hard.term, hard.vote) != (self.hard.term, self.hard.vote);
         // A new commit index alone is not worth a write, because the leader sends it again.
         if entries.is_empty() && !voted && !must_record {
@@ -465,6 +471,7 @@ impl RaftGroup {
     fn release(&mut self, log: &NodeLog, out: &mut Vec<(NodeId, Bytes)>) {
         let durable = log.durable();
         while let Some(step) = self.unsynced.pop_front_if(|step| step.needs <= durable) {
+            // Only now may a leader count its own log towards the quorum.
             self.raw.on_persist_ready(step.ready);
             if let Some((index, chunks)) = step.snapshot {
                 self.raw.advance_apply_to(index.0);

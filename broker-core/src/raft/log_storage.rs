@@ -190,6 +190,7 @@ impl GroupLog {
     /// If the term of `index` is no longer available.
     pub(super) fn base_at(&self, index: Index) -> SnapshotMeta {
         let term = self.term(index.0).expect("the term of the applied index is never compacted");
+        // Include the outgoing voters, or a restored replica would need only one of the two majorities.
         SnapshotMeta { index, term: Term(term), members: self.base.members.clone() }
     }
 

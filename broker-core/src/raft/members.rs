@@ -156,6 +156,7 @@ impl RaftGroup {
             (Some(joining), _) if !members.learners.contains(&joining) => {
                 self.reconfigure(&change(vec![MemberStep::Learner(joining)]));
             }
+            // A learner gets its vote only once it has caught up, or commits would wait for it.
             (Some(joining), _) if !self.is_responsive(joining, stalled) => {}
             (Some(joining), Some(_)) if !members.voters.iter().any(|member| wanted.contains(member)) => {
                 self.reconfigure(&change(vec![MemberStep::Voter(joining)]));

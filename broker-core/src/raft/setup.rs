@@ -145,7 +145,9 @@ pub(super) fn config(setup: &GroupSetup, applied: Index) -> Config {
         applied: applied.0,
         max_size_per_msg: setup.limits.append_bytes_max,
         max_inflight_msgs: APPENDS_IN_FLIGHT,
+        // A leader without a quorum must step down, so that it stops confirming the leases of gateways.
         check_quorum: true,
+        // A cut-off replica must not raise its term, or it would depose a healthy leader on its return.
         pre_vote: true,
         read_only_option: ReadOnlyOption::Safe,
         // Piggyback the commit index on the next append or heartbeat, which saves one message in

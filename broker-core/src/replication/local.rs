@@ -254,6 +254,7 @@ impl<T> LocalGroup<T> {
             Durability::Sync => self.durable,
             Durability::Async => self.last,
         };
+        // Only the oldest proposal can commit, so entries are applied and acknowledged in log order.
         let proposal = self.queue.pop_front_if(|proposal| proposal.at_once || proposal.needs <= committed)?;
         self.applied = proposal.needs;
         Some(LocalCommit { entry: proposal.entry, ticket: proposal.ticket, committed: Committed(()) })

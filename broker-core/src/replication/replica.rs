@@ -117,6 +117,7 @@ impl Replica {
             return Err(LogGap { expected: self.last().next(), found: first });
         }
         let kept = usize::try_from(first.0 - self.base.index.0 - 1).expect("the offset is within the log");
+        // A later leader has replaced these entries, so they must not return after a restart.
         self.entries.truncate(kept);
         self.entries.extend(entries);
         Ok(())

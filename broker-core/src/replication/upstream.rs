@@ -90,6 +90,7 @@ impl<O, T> Upstream<O, T> {
         if term < self.term || (term == self.term && self.leader == Some(node)) {
             return false;
         }
+        // The old leader's entries may never commit. Resending is safe, because the shard deduplicates.
         (self.leader, self.term, self.sent) = (Some(node), term, 0);
         true
     }
@@ -97,6 +98,7 @@ impl<O, T> Upstream<O, T> {
     /// Handles the loss of the link to `node`. If `node` is the leader, sending pauses until a
     /// leader is announced again.
     pub fn on_link_down(&mut self, node: NodeId) {
+        // Requests in flight are lost. The next announcement must resend them, even in the same term.
         if self.leader == Some(node) {
             self.leader = None;
         }
@@ -156,6 +158,7 @@ impl<O, T> Upstream<O, T> {
 
     /// The newest request, if no leader can have seen it, so that it may still be changed.
     pub(crate) fn last_never_sent(&mut self) -> Option<(&mut O, &mut T)> {
+        // A request that was sent may be applied already, and the shard would ignore a changed resend.
         let last = self.unanswered.back_mut().filter(|last| last.sequence >= self.never_sent)?;
         Some((&mut last.op, last.ticket.as_mut()?))
     }

@@ -152,6 +152,7 @@ pub(super) fn execute(
 fn write(disk: &mut impl Disk, id: SegmentId, bytes: &[u8]) -> Result<(), DiskError> {
     disk.create(TEMPORARY, 0)?;
     disk.write_at(TEMPORARY, 0, bytes)?;
+    // Sync before the rename, or a crash could leave a torn file under the final name.
     disk.sync(TEMPORARY)?;
     disk.rename(TEMPORARY, &id.file_name())?;
     disk.sync_dir()

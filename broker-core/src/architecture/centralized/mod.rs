@@ -211,6 +211,8 @@ impl Centralized {
             Intent::Attach { receipt, claim, attach } => self.on_attach(receipt, claim, attach, gateway),
             Intent::Release { session, receipt, id } => {
                 gateway.add_uncommitted(receipt.conn());
+                // PUBCOMP waits for the entry. The client may then reuse the identifier, and if a crash lost
+                // the release, its next message would count as a duplicate.
                 self.propose(gateway, Op::Release { session, id }, Ticket::Release { receipt }, true);
             }
             Intent::Subscribe { session, durable, receipt, subscription_id, filters } => {

@@ -26,6 +26,7 @@ impl Centralized {
             let chunks: Vec<Bytes> =
                 encoding.into_encoded().into_iter().flat_map(|(_, chunks)| chunks).collect();
             self.snapshots.note_size(chunks.iter().map(|chunk| chunk.len() as u64).sum());
+            // The state was frozen at `snapshot_upto`. Entries that were applied since must stay in the WAL.
             turn.output(Output::Snapshot(Snapshot { upto: self.snapshot_upto, chunks }));
         }
     }

@@ -281,6 +281,8 @@ impl ShardReplica {
                     }
                 }
                 Commit::Entry { index, term, data } => {
+                    // An entry's timestamp was current when it arrived, which can be long before it is
+                    // applied.
                     let arrived_at = self.arrivals.take(index);
                     if let Some(proposed_at) = arrived_at.filter(|_| self.led_term == Some(term)) {
                         cx.turn.note_replicated(proposed_at);
@@ -306,6 +308,7 @@ impl ShardReplica {
             self.led_term = Some(term);
             self.clock.on_elected(self.state.time(), turn.now(), turn.wall());
         }
+        // The leader serves once this entry is applied. Until then its state may lack committed entries.
         if self.leader.as_ref().is_some_and(ShardLeader::needs_first_entry) {
             let at = self.time(turn.now(), turn.wall());
             let entry = Entry { at, stamp: None, op: Op::Lead(self.limits) };

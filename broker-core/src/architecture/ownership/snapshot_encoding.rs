@@ -80,6 +80,7 @@ impl Ownership {
         for (shard, chunks) in encoding.into_encoded() {
             // The replica may have been removed in the meantime.
             if let Some(replica) = self.replicas.get_mut(shard) {
+                // `base` is where the state was frozen. The replica may have applied more entries since.
                 replica.group_mut().provide_snapshot_at(base.clone(), &chunks);
             }
         }

@@ -112,6 +112,7 @@ impl Gateway {
     /// \[MQTT-3.1.4-3\]
     pub fn evict(&mut self, session: Attachment) {
         let Some(id) = self.conns.of_session(session.incarnation) else { return };
+        // A delayed eviction must not close a later connection of the session.
         if self.conns.get(id).and_then(Conn::established).is_none_or(|connected| connected.session != session)
         {
             return;

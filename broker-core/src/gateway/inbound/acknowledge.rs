@@ -69,6 +69,7 @@ impl Client<'_> {
                     self.conn.connected_mut().and_then(|connected| connected.cursors.get_mut(shard))
                     && let Some(cache) = &mut cursor.cache
                 {
+                    // The drop is committed, so these messages cannot reappear behind later ones.
                     cache.drop_below(cursor.dropped);
                 }
                 self.schedule_delivery();

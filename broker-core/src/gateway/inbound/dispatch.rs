@@ -166,6 +166,8 @@ impl Client<'_> {
                 PubRec::Received(position) => {
                     let (shard, mut steps) = (cursor.shard, std::mem::take(&mut cursor.progress));
                     steps.push((position, DeliveryStep::Received));
+                    // PUBREL waits until PUBREC is committed. After PUBREL the client frees the identifier,
+                    // and would take a PUBLISH that is resent after a crash for a new message.
                     let receipt = Some(Receipt::new(id, ResponseKind::PubRel(shard, position)));
                     self.shared.intents.push_back(Intent::Progress { session, shard, receipt, steps });
                     return Ok(());

@@ -155,6 +155,7 @@ impl NodeLog {
     /// those writes, which the caller must advance.
     pub fn persisted(&mut self, write: WriteId) -> BTreeSet<ShardId> {
         let mut groups = BTreeSet::new();
+        // A later write may have been submitted after this fsync began, so it does not count.
         while let Some(mut writing) = self.writes.pop_front_if(|writing| writing.id <= write) {
             (self.durable, self.durable_since) = (writing.last, writing.at);
             groups.append(&mut writing.groups);
@@ -216,6 +217,7 @@ impl NodeLog {
     pub fn begin_snapshot(&mut self, replicas: BTreeMap<ShardId, Replica>) -> NodeSnapshot {
         assert!(self.unwritten.is_empty(), "take the pending write before starting a snapshot");
         self.log_bytes = 0;
+        // The snapshot replaces the records of removed replicas, whose votes must survive.
         let (directory, removed_replicas) = (self.directory.clone(), self.removed_replicas.clone());
         let (data_dir_id, introductions, clocks) =
             (self.data_dir_id, self.introductions.clone(), self.clocks.clone());
@@ -330,6 +332,7 @@ impl NodeLog {
         if entries.is_empty() {
             return self.push(&Body::GroupUpdate { group, hard, first, entries: Vec::new() });
         }
+        // The hard state goes into the first record, so that no entry survives a crash without its term.
         for piece in pieces(entries) {
             self.push(&Body::GroupUpdate { group, hard: hard.take(), first, entries: piece.to_vec() });
             first = Index(first.0 + piece.len() as u64);
@@ -349,6 +352,7 @@ impl NodeLog {
             self.push(&Body::SnapshotPiece { group, piece: piece.clone() });
         }
         let pieces = u32::try_from(chunks.len()).expect("the piece count fits u32");
+        // `Base` comes last. Recovery ignores pieces without it, so a crash leaves the old replica intact.
         self.push(&Body::Base { group, base: base.clone(), pieces })
     }
 

@@ -52,6 +52,7 @@ impl<D: Disk> Wal<D> {
             self.sync_frames()?;
         }
         self.disk.rename(snapshot::TEMPORARY, &snapshot::name(upto))?;
+        // The new name must be durable before the files that the snapshot replaces are removed.
         self.disk.sync_dir()?;
         self.snapshots.push(upto);
         marker!(SnapshotStored);

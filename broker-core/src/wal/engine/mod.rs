@@ -289,6 +289,7 @@ impl<D: Disk> Wal<D> {
             return Err(error.clone().into());
         }
         call(self).map_err(|error| {
+            // A retry after a failed fsync could report success for pages that the kernel has dropped.
             self.failed = Some(error.clone());
             error.into()
         })
@@ -323,12 +324,14 @@ impl<D: Disk> Wal<D> {
             let frame = frame::frame_bytes(record.body.len());
             if self.segment_bytes_left() < self.frames.len() + frame {
                 self.write_records(&mut written)?;
+                // Sync before the rollover: recovery takes a later segment as proof that this one is durable.
                 self.sync_frames()?;
                 if written.next() != record.lsn || !self.begin_segment(record.lsn, frame)? {
                     break;
                 }
             }
             let salt = self.space.active().salt;
+            // The frame names the durable LSN, by which recovery tells corruption from a torn tail.
             frame::put_record(&mut self.frames, salt, record.lsn, self.durable, &record.body);
             self.last = record.lsn;
         }

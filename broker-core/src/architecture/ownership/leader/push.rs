@@ -86,6 +86,7 @@ impl ShardLeader {
             self.feeds.remove(&session);
             return;
         }
+        // Until this shard has applied the attach, the queue belongs to the previous connection.
         if !participant.is_bound(feed.session) {
             return;
         }
@@ -93,6 +94,8 @@ impl ShardLeader {
         let mut next = match feed.next {
             Some(next) => push_start(next, participant.queue.base()),
             None => {
+                // The previous connection may have received the items below `sent`, so they need the DUP
+                // flag.
                 let (base, sent) = (participant.queue.base(), participant.queue.sent());
                 cx.out.push(OutgoingFrame { to, frame: Frame::FeedStart { shard, session, base, sent } });
                 base

@@ -39,6 +39,7 @@ impl ShardLeader {
     ) {
         let GatewayRequest { from, sequence, answered, wall, op } = request;
         self.last_seen.insert(from, clock.now);
+        // The shard applies a gateway's requests in order, so none can succeed behind a refused one.
         if self.refused.is_before(from, sequence, state.last_sequence(Producer::Gateway(from))) {
             return;
         }
@@ -46,6 +47,7 @@ impl ShardLeader {
             return self.refused.forget(from, sequence);
         }
         let stamp = Stamp { producer: Producer::Gateway(from), sequence, answered };
+        // The request's times are on the gateway's clock, but every replica must read them as shard time.
         let op = match op {
             Op::Publish(mut publish) => {
                 publish.message = convert_expiry(publish.message, wall, clock.time);
@@ -196,6 +198,8 @@ impl ShardLeader {
     }
 
     fn answer(&mut self, gateway: GatewayId, sequence: u64, verdict: Verdict, cx: &mut LeaderContext<'_>) {
+        // A SUBACK, for example, waits until the shards of its filters have applied the routes. Otherwise a
+        // publish after it could miss the subscriber.
         let awaits = cx
             .state
             .cached_response(Producer::Gateway(gateway), sequence)

@@ -100,6 +100,7 @@ impl ShardLeader {
             return;
         }
         let attached = record.and_then(|record| Some((record.attachment(), record.gateway?.node)));
+        // An unreachable gateway cannot confirm. The attach fences its connection, and its lease closes it.
         let Some((earlier, node)) = attached.filter(|(_, node)| cx.linked.contains(node)) else {
             let observed = cx.state.last_attachment(client_id);
             self.takeovers.ready.push((requester, query, observed));

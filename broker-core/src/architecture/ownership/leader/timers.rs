@@ -137,6 +137,7 @@ impl ShardLeader {
                 .copied()
                 .unwrap_or(self.since + TRANSFER_LEASE_GRACE)
                 .max(self.since);
+            // `LEASE` outlasts the gateway's own lease, so its clients are closed before their wills fire.
             let has_ended =
                 clock.now.saturating_since(last_seen) > LEASE || has_restarted(gateway, group.node(), log);
             if has_ended && !self.lost.contains(&gateway) {

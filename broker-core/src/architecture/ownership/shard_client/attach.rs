@@ -142,6 +142,7 @@ impl ShardClient {
         marker!(AttachRequested);
         attach.expected = Expected::Last(last);
         attach.old = gateway.old_connection(last);
+        // From now on the will may commit, so a CONNACK must not tell the client that it was refused.
         gateway.set_will_in_doubt(receipt.conn(), attach.will.is_some());
         self.request_attach(attach.clone(), PendingAttach { receipt, claim, attach }, gateway.now());
     }

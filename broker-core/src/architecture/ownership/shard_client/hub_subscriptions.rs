@@ -116,6 +116,7 @@ impl ShardClient {
         out: &mut Frames,
     ) {
         self.consume_hub_queue(shard, (from, tag), out);
+        // Messages that bypass the hub queue match at once, but queued ones only from position `from` on.
         gateway.hub_activate(conn, &filter, shard, DeliveryPath::Passing);
         self.stream(shard).beginning.insert((from, tag), (conn, filter));
         self.advance_hub_subscriptions(shard, gateway);

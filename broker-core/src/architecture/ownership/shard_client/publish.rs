@@ -303,6 +303,7 @@ impl ShardClient {
         gateway.add_uncommitted(receipt.conn());
         marker!(Qos2ReleaseAcrossShards, if shards.len() > 1);
         *client.releasing.entry(id).or_default() += 1;
+        // PUBCOMP waits for all shards, because the client may then reuse the identifier at any of them.
         let gather = self.gathers.open(Gather::release(receipt, session, id, shards.len()));
         for shard in shards {
             let ticket = OnAnswer::Part { gather, part: GatherPart::Release };
@@ -335,6 +336,7 @@ impl ShardClient {
         if id.is_some_and(|id| self.is_unreleased(conn, id)) {
             self.answer_in_order(receipt, ReasonCode::Success, gateway);
         } else if gateway.can_refuse_in_ack(conn) {
+            // The client may resend this message, so its pipelined publishes must not overtake it.
             gateway.note_refusal(&receipt, &message.topic);
             match id {
                 Some(id) => self.refuse_unless_taken(receipt, ReasonCode::QuotaExceeded, id, gateway),

@@ -113,6 +113,8 @@ impl ShardClient {
         out: &mut Frames,
     ) {
         let stream = self.stream(shard);
+        // Sequence numbers restart with each gateway ID, so an older ID's answer would match the wrong
+        // request.
         if stream.gateway != from {
             return;
         }
@@ -233,6 +235,7 @@ impl ShardClient {
         self.retry_unlogged_through_log(shard, None, gateway.now());
         let paths = self.clients.values_mut().flat_map(|client| &mut client.paths);
         paths.filter(|(to, _)| *to == shard).for_each(|(_, path)| path.on_leader());
+        // Report the connections even to the same leader: an `Evicted` may have been lost with the link.
         let own = self.clients.values().map(|client| client.session);
         let sessions: Vec<Attachment> = own.filter(|session| session.incarnation.shard() == shard).collect();
         out.push(OutgoingFrame { to: node, frame: Frame::OpenConnections { shard, sessions } });

@@ -69,6 +69,7 @@ impl ShardClient {
             }
         }
         gateway.add_uncommitted(conn);
+        // SUBACK waits for every shard of every filter, or a publish after it could miss the subscriber.
         let hub_parts: usize = hub_filters.iter().map(|(filter, ..)| self.shards_of(filter).len()).sum();
         gather.expect(hub_parts + usize::from(!for_shard.is_empty()));
         let gather = self.gathers.open(gather);
@@ -79,6 +80,7 @@ impl ShardClient {
             self.request(session.incarnation.shard(), op, ticket, now);
         }
         for (filter, options, new) in hub_filters {
+            // Live QoS 0 bypasses the hub queue, and must not overtake the retained messages in it.
             self.shards_of(&filter).into_iter().for_each(|shard| gateway.raise_retained_barrier(conn, shard));
             self.subscribe_hub(conn, gather, &filter, options, subscription_id, new, now);
         }

@@ -77,6 +77,7 @@ impl Yields {
     /// Returns the leaders to notify that the connection `session` has closed. The list is empty
     /// while one of its requests is unanswered.
     pub(super) fn finish(&mut self, session: Attachment) -> Vec<NodeId> {
+        // The next connection resumes from the committed progress, and would get acknowledged messages again.
         if self.unanswered.contains_key(&session) {
             return Vec::new();
         }

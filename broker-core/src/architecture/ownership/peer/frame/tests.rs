@@ -27,6 +27,7 @@ fn introduction(levels: FeatureLevels) -> Frame {
 
 #[test]
 fn frame_encodings_are_stable() {
+    let (shard, gateway) = (SHARD, GATEWAY);
     let user = Owner::User("alice".into());
     let answer = Verdict::NotOwner { owner: user.clone() };
     let claim = Claim { user: user.clone(), takes_anonymous: false };
@@ -42,7 +43,7 @@ fn frame_encodings_are_stable() {
         expires_at: None,
     });
     let session = Attachment { incarnation: Incarnation(7), epoch: Epoch(3) };
-    let unlogged_id = UnloggedPublishId { gateway: GATEWAY, number: 300 };
+    let unlogged_id = UnloggedPublishId { gateway, number: 300 };
     let messages = vec![UnloggedMessage { from: 0, number: 300, message: message.clone() }];
     let position = Position(7);
     let provided = Some(AnswerCondition { term: 2, votes: true });
@@ -50,76 +51,37 @@ fn frame_encodings_are_stable() {
     let voters = Configuration::of(&[NodeId(1), NodeId(2), NodeId(3)]);
     let push = Frame::VolatilePushFrom {
         publisher: session,
-        shard: SHARD,
+        shard,
         place: Qos0Sequence { term: 2, number: 300 },
         wall,
         message: message.clone(),
         live: true,
         targets: Vec::new(),
     };
-    let volatile = Frame::VolatileInTerm { shard: SHARD, term: 2, session, wall, message: message.clone() };
+    let volatile = Frame::VolatileInTerm { shard, term: 2, session, wall, message: message.clone() };
     let query = Frame::SessionQueryInTerm { term: 2, client_id: client_id(), claim: claim.clone() };
     let new = [
         ("Request", request(attach_as("alice"))),
-        ("Answer", Frame::Answer { shard: SHARD, gateway: GATEWAY, sequence: 7, verdict: answer }),
+        ("Answer", Frame::Answer { shard, gateway, sequence: 7, verdict: answer }),
         ("Introduction", introduction(FeatureLevels::of(FeatureLevel::OWNED_SESSIONS, FeatureLevel::FIRST))),
         ("Cluster", Frame::EncodedDirectory(Bytes::from_static(b"directory"))),
         ("OutOfLevel", Frame::UnsupportedLevel(FeatureLevel::OWNED_SESSIONS)),
-        ("AskSessionAs", Frame::UserSessionQuery { shard: SHARD, client_id: client_id(), claim }),
-        (
-            "SessionIsTo",
-            Frame::UserSessionResponse { shard: SHARD, client_id: client_id(), user, last: None },
-        ),
-        (
-            "Pass",
-            Frame::UnloggedPublish {
-                shard: SHARD,
-                gateway: GATEWAY,
-                wall,
-                answered: 4,
-                first: 300,
-                publishes,
-            },
-        ),
+        ("AskSessionAs", Frame::UserSessionQuery { shard, client_id: client_id(), claim }),
+        ("SessionIsTo", Frame::UserSessionResponse { shard, client_id: client_id(), user, last: None }),
+        ("Pass", Frame::UnloggedPublish { shard, gateway, wall, answered: 4, first: 300, publishes }),
         (
             "Passed",
-            Frame::UnloggedAnswer {
-                shard: SHARD,
-                gateway: GATEWAY,
-                answers: vec![(4, None), (5, Some(true))],
-                provided,
-            },
+            Frame::UnloggedAnswer { shard, gateway, answers: vec![(4, None), (5, Some(true))], provided },
         ),
-        ("PassPush", Frame::UnloggedPush { shard: SHARD, term: 2, wall, from: vec![(GATEWAY, 4)], messages }),
-        ("Follows", Frame::LeaderCheck { shard: SHARD, term: 2, upto: 300 }),
+        ("PassPush", Frame::UnloggedPush { shard, term: 2, wall, from: vec![(GATEWAY, 4)], messages }),
+        ("Follows", Frame::LeaderCheck { shard, term: 2, upto: 300 }),
         (
             "Following",
-            Frame::LeaderCheckResponse {
-                shard: SHARD,
-                term: 2,
-                upto: 300,
-                accepts_leader: true,
-                votes: false,
-            },
+            Frame::LeaderCheckResponse { shard, term: 2, upto: 300, accepts_leader: true, votes: false },
         ),
-        (
-            "HubPushAgain",
-            Frame::HubPushRetry { shard: SHARD, gateway: GATEWAY, wall, position, message, unlogged_id },
-        ),
-        (
-            "Vouch",
-            Frame::DelegateAnswer {
-                shard: SHARD,
-                term: 2,
-                upto: 300,
-                gateway: GATEWAY,
-                numbers: vec![4, 300],
-            },
-        ),
-        (
-            "NotVouched",
-            Frame::DelegationDeclined { shard: SHARD, term: 2, gateway: GATEWAY, numbers: vec![4, 300] },
-        ),
+        ("HubPushAgain", Frame::HubPushRetry { shard, gateway, wall, position, message, unlogged_id }),
+        ("Vouch", Frame::DelegateAnswer { shard, term: 2, upto: 300, gateway, numbers: vec![4, 300] }),
+        ("NotVouched", Frame::DelegationDeclined { shard, term: 2, gateway, numbers: vec![4, 300] }),
         (
             "StillLeads",
             Frame::CoalescedHeartbeat { shards: [ShardId(0), SHARD].into_iter().collect(), meta: true },
