@@ -148,6 +148,37 @@ fn modules_of_the_core_import_lower_floors_only() {
 }
 
 #[test]
+fn replication_code_cannot_reach_the_clients() {
+    let replication = [
+        "raft/",
+        "replication/",
+        "wal/",
+        "architecture/ownership/",
+        "architecture/segment_",
+        "architecture/snapshot_",
+    ];
+    let entry_points = ["architecture_impl.rs", "dispatch.rs", "inspect.rs", "cluster/admin.rs"];
+    // An import of the type, as opposed to `GatewayId`, `Producer::Gateway` or a comment.
+    let imports_gateway = |statement: &str| {
+        statement.contains("use crate::gateway::")
+            && statement.split([' ', ':', '{', '}', ',']).any(|word| word == "Gateway")
+    };
+    let mut seen = 0;
+    for path in core_files() {
+        let name = relative(&path).replacen("broker-core/src/", "", 1);
+        let own = name.strip_prefix("architecture/ownership/").unwrap_or_default();
+        let code = production_code(&read(&path));
+        let names_gateway = code.contains("gateway::Gateway") || code.split(';').any(imports_gateway);
+        if entry_points.contains(&own) || own.starts_with("shard_client/") {
+            seen += usize::from(names_gateway);
+        } else if replication.iter().any(|prefix| name.starts_with(prefix)) {
+            assert!(!names_gateway, "{name} names the Gateway; pass it the Turn instead");
+        }
+    }
+    assert!(seen > entry_points.len(), "imports of the Gateway are recognised");
+}
+
+#[test]
 fn every_file_says_what_it_is_for() {
     // A test module is for the module beside it.
     for path in sources().into_iter().filter(|path| !is_test_module(path)) {
