@@ -53,8 +53,7 @@ impl Ownership {
     /// Applies committed entries and sends the resulting frames, until no work is left.
     pub fn advance(&mut self, gateway: &mut Gateway) {
         // The boot epoch is part of the gateway ID. If a crash lost it, the next start would reuse the ID,
-        // and
-        // the shards would take its requests for duplicates.
+        // and the shards would take its requests for duplicates.
         self.shard_client.is_boot_epoch_durable = self.log.durable() >= self.boot_epoch_record;
         while !self.is_idle() {
             let mut out = self.peers.take_frame_buffer();

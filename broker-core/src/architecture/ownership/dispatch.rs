@@ -403,8 +403,7 @@ impl Ownership {
             Frame::Volatile { session, wall: theirs, message, .. } => {
                 leader.on_volatile(session, message, theirs, cx);
             }
-            // A node may lead again when a delayed message arrives, after another leader has delivered later
-            // ones.
+            // A node may lead again when a delayed message arrives, after another has delivered later ones.
             Frame::VolatileInTerm { term, session, wall: theirs, message, .. }
                 if Term(term) == group.term() =>
             {

@@ -281,8 +281,7 @@ impl ShardReplica {
                     }
                 }
                 Commit::Entry { index, term, data } => {
-                    // An entry's timestamp was current when it arrived, which can be long before it is
-                    // applied.
+                    // The timestamp was current when the entry arrived, which can be long ago.
                     let arrived_at = self.arrivals.take(index);
                     if let Some(proposed_at) = arrived_at.filter(|_| self.led_term == Some(term)) {
                         cx.turn.note_replicated(proposed_at);

@@ -5,6 +5,7 @@
 //! ```
 
 pub mod acknowledge;
+mod admin_publish;
 mod dispatch;
 pub(super) mod order;
 pub(crate) mod publish;

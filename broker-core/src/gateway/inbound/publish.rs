@@ -7,12 +7,11 @@ use crate::base::time::WallTime;
 use crate::codec::ReasonCode;
 use crate::codec::packet::{PayloadFormat, Publish, QoS, Version};
 use crate::event::{DropReason, Event};
-use crate::gateway::Gateway;
 use crate::gateway::client::Client;
 use crate::gateway::connect::refusal::ConnRefusal;
 use crate::gateway::flow_control::memory_pressure::MEMORY_LIMIT;
 use crate::gateway::intent::Intent;
-use crate::message::{self, Message, is_node};
+use crate::message::{self, Message};
 use crate::probe::Probe;
 use crate::replication::{Receipt, ResponseKind};
 use crate::topic::TopicName;
@@ -50,29 +49,6 @@ pub(crate) fn describe_invalid_message(reason: ReasonCode) -> &'static str {
         ReasonCode::TopicNameInvalid => "the topic is too long or has too many levels",
         ReasonCode::PayloadFormatInvalid => "the payload is declared as UTF-8, but is not valid UTF-8",
         _ => "the client is not authorized to publish to the topic",
-    }
-}
-
-impl Gateway {
-    /// Checks a message that an administrator publishes. The error explains the refusal.
-    pub(crate) fn check_admin_publish(&self, message: &Message) -> Result<(), String> {
-        let bytes_max = self.limits.packet_bytes_max;
-        let deletes_retained = message.retain && message.payload.is_empty();
-        if message.topic.is_reserved() || is_node(&message.publisher) {
-            Err("topics below $SYS are reserved for the broker; choose another topic".to_owned())
-        } else if deletes_retained {
-            // The message may have been retained under higher limits.
-            Ok(())
-        } else if !self.limits.allow_topic(message.topic.as_str()) {
-            Err("the topic exceeds `limits.topic_levels_max` or `limits.topic_bytes_max`".to_owned())
-        } else if message.size() > u64::from(bytes_max) {
-            Err(format!(
-                "the message has {} bytes, but `limits.packet_bytes_max` is {bytes_max}",
-                message.size()
-            ))
-        } else {
-            Ok(())
-        }
     }
 }
 

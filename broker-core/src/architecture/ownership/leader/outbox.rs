@@ -29,6 +29,7 @@ pub(super) fn is_confirmed(
 impl ShardLeader {
     /// Reports to the leader of shard `from` how far its outbox has been applied here.
     pub(super) fn confirm(&mut self, from: ShardId, cx: &mut LeaderContext<'_>) {
+        // Confirm only applied operations: the sender then discards them, and a proposal may never commit.
         let upto = cx.state.last_sequence(Producer::Shard(from));
         let Some(senders) = self.forwarders.get_mut(&from) else { return };
         for (to, _) in &*senders {

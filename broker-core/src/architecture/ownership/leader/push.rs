@@ -94,8 +94,7 @@ impl ShardLeader {
         let mut next = match feed.next {
             Some(next) => push_start(next, participant.queue.base()),
             None => {
-                // The previous connection may have received the items below `sent`, so they need the DUP
-                // flag.
+                // An earlier connection may have received the items below `sent`, so they need DUP.
                 let (base, sent) = (participant.queue.base(), participant.queue.sent());
                 cx.out.push(OutgoingFrame { to, frame: Frame::FeedStart { shard, session, base, sent } });
                 base

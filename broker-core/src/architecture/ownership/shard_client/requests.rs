@@ -113,8 +113,7 @@ impl ShardClient {
         out: &mut Frames,
     ) {
         let stream = self.stream(shard);
-        // Sequence numbers restart with each gateway ID, so an older ID's answer would match the wrong
-        // request.
+        // Sequence numbers restart with each gateway ID, so an old ID's answer would match another request.
         if stream.gateway != from {
             return;
         }

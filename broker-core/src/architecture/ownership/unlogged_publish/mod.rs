@@ -70,8 +70,7 @@ impl UnloggedReceiver {
         self.dedup.has(shard, unlogged_id)
     }
 
-    /// Confirms `leader` with the next heartbeats. No publisher waits for that, because this node has
-    /// answered.
+    /// Confirms `leader` with the next heartbeats. The publishers already have their answers.
     pub(super) fn defer_confirmation(&mut self, leader: NodeId, shard: ShardId, term: u64, upto: u64) {
         self.deferred.insert((leader, shard), (term, upto));
     }
