@@ -12,9 +12,8 @@ const UNCHECKED: [&str; 4] = ["main", "bench", "compat", "internal"];
 
 /// Folders of broker-core that group files by topic and are not layers. Each of their files counts as
 /// a sibling of the folder's own siblings.
-const CORE_GROUPS: [&str; 8] = [
+const CORE_GROUPS: [&str; 7] = [
     "architecture::ownership::cluster",
-    "architecture::ownership::peer",
     "gateway::connect",
     "gateway::flow_control",
     "gateway::inbound",

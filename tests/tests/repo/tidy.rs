@@ -7,8 +7,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use tests::installed::{runs, skip};
 use tests::sources::{
-    core_files, files_in, first_words, is_test_module, production_code, read, relative, root, rust_files,
-    sources,
+    core_files, files_in, first_words, is_test_module, production_code, read, relative, root, sources,
 };
 
 /// Which crates of the workspace a crate may depend on.
