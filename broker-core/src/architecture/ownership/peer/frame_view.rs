@@ -228,7 +228,7 @@ mod tests {
     fn an_undecodable_frame_is_named_with_the_feature_levels() {
         let probe = undecodable_frame(NodeId(2), &query().encode(), FeatureLevel::FIRST, Some(THIRD));
         let Probe::FrameRejected { frame, reason, .. } = probe else { panic!("{probe:?}") };
-        assert_eq!(frame, "a Follows frame");
+        assert_eq!(frame, "a LeaderCheck frame");
         assert_eq!(
             reason,
             "the frame requires feature level 2, and the receiver's binary supports levels up to 1 (the \
