@@ -103,7 +103,9 @@ impl Ownership {
     pub fn on_timer(&mut self, now: Instant, gateway: &mut Gateway) {
         let mut out = Vec::new();
         if let Some(elapsed) = self.ticks.poll(now).filter(|_| !self.suspends_elections(now)) {
+            let version = self.directory.version();
             let is_idle = self.tick_groups(now, elapsed, gateway.turn(), &mut out);
+            self.report_directory_since(version, gateway);
             gateway.redirect_clients(DISCONNECTS_PER_TICK);
             self.shard_client.expire_leases(gateway);
             self.shard_client.retry_timed_out_unlogged(now);

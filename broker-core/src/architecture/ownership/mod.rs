@@ -89,6 +89,7 @@ pub struct Ownership {
     unlogged: UnloggedReceiver,
     /// This node's copy of the cluster directory: the members and the replica assignments.
     directory: Directory,
+    directory_sync: cluster::directory_sync::DirectorySync,
     replicas: Replicas,
     /// This node's replica of the meta group, which replicates the directory.
     meta: Option<MetaReplica>,
@@ -164,6 +165,7 @@ impl Ownership {
         self.shard_client.on_peer_down(peer);
         self.disks.on_peer_down(peer);
         self.disk_stalls.on_peer_down(peer);
+        self.directory_sync.on_peer_down(peer);
         self.leaders.on_peer_down(peer);
         if let Some(meta) = self.meta_mut() {
             meta.group.unreachable(peer);
@@ -208,6 +210,7 @@ impl Ownership {
         out.extend(heartbeats.into_frames());
         self.changes.retain(|_, (since, _)| now.saturating_since(*since) < CHANGE_TIMEOUT);
         self.poll_admin(now, out);
+        self.poll_directory_sync(turn, out);
         if !self.is_stopping() {
             self.reconfigure_groups(out);
         }

@@ -181,6 +181,7 @@ impl Ownership {
             is_meta_dirty: true,
             changes: BTreeMap::new(),
             admin: super::cluster::admin::AdminRequests::default(),
+            directory_sync: super::cluster::directory_sync::DirectorySync::default(),
             statuses: Statuses::default(),
             broken_links: super::broken_links::BrokenLinks::default(),
             identity_candidate: Rng::from_seed(seed).fork("cluster identity").next_u64(),

@@ -60,14 +60,10 @@ impl Ownership {
     /// compatible, and forwards it to all peers. The caller must then call
     /// [`Ownership::report_directory_since`].
     pub(crate) fn on_directory(&mut self, directory: Directory, turn: &mut Turn, out: &mut Frames) {
-        if directory.version() <= self.directory.version() {
+        if !self.is_successor(&directory, turn) || !self.admit_directory(&directory) {
             return;
         }
-        if !self.directory.is_compatible_with(&directory) {
-            let founded = |directory: &Directory| (directory.shape().0, directory.founding_replicas());
-            turn.event(Event::OtherShape { cluster: founded(&directory), own: founded(&self.directory) });
-            return;
-        }
+        let revision = self.directory.settings().revision();
         marker!(DirectoryAdopted);
         self.placement = directory.placement();
         self.shard_client.placement = self.placement;
@@ -75,8 +71,22 @@ impl Ownership {
         self.statuses.on_directory(&self.directory, &directory);
         self.directory = directory;
         self.reconcile_replicas().into_iter().for_each(|event| turn.event(event));
-        let frame = Frame::for_directory(&self.directory);
+        let frame = self.directory_offer(revision);
         out.extend(self.peers.up().iter().map(|to| OutgoingFrame { to: *to, frame: frame.clone() }));
+        self.request_directory(out);
+    }
+
+    /// Whether `directory` is newer than this node's, and compatible. An event reports an incompatible one.
+    pub(super) fn is_successor(&self, directory: &Directory, turn: &mut Turn) -> bool {
+        if directory.version() <= self.directory.version() {
+            return false;
+        }
+        let is_compatible = self.directory.is_compatible_with(directory);
+        if !is_compatible {
+            let founded = |directory: &Directory| (directory.shape().0, directory.founding_replicas());
+            turn.event(Event::OtherShape { cluster: founded(directory), own: founded(&self.directory) });
+        }
+        is_compatible
     }
 
     /// Handles an operator's request for a membership change.

@@ -388,6 +388,7 @@ impl Frame {
                 ..
             } => FeatureLevel::MEMBER_CHANGES,
             Frame::Forward { op, .. } => op.level(),
+            Frame::Admin(frame) => frame.level(),
             Frame::Answer { verdict: Verdict::NotOwner { .. }, .. }
             | Frame::EncodedDirectory(_)
             | Frame::UnsupportedLevel(_)
@@ -403,9 +404,7 @@ impl Frame {
             | Frame::DelegationDeclined { .. } => FeatureLevel::UNLOGGED_PUBLISHES,
             Frame::CoalescedHeartbeat { .. } => FeatureLevel::COALESCED_HEARTBEATS,
             Frame::Identity(_) | Frame::ShardKey(_) => FeatureLevel::CLUSTER_IDENTITY,
-            Frame::Admin(_) | Frame::Answer { verdict: Verdict::Admin(_), .. } => {
-                FeatureLevel::ADMINISTRATION
-            }
+            Frame::Answer { verdict: Verdict::Admin(_), .. } => FeatureLevel::ADMINISTRATION,
             Frame::Segment(_) | Frame::Answer { verdict: Verdict::QueueFull, .. } => {
                 FeatureLevel::MESSAGE_SEGMENTS
             }

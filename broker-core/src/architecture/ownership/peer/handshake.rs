@@ -182,7 +182,7 @@ impl Ownership {
             frames.push(Frame::Identity(Some(id)));
         }
         if self.directory.version() > 0 {
-            frames.push(Frame::for_directory(&self.directory));
+            frames.push(self.directory_offer(self.directory.settings().revision()));
         }
         frames.extend(self.served().map(|(shard, term)| Frame::LeaderAnnouncement { shard, term: term.0 }));
         let frames = frames.into_iter().map(|frame| OutgoingFrame { to: peer, frame }).collect();
