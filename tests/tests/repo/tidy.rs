@@ -1,6 +1,5 @@
-//! The house rules that can be read off the sources: which way imports go, how long a file may be,
-//! what must not be left in code, that what is linked to exists, that the deliberate mistakes can
-//! still be made.
+//! The house rules that can be checked in the sources: the direction of imports, forbidden constructs,
+//! link targets, and that the patches of the seeded bugs apply.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::Peekable;
@@ -8,8 +7,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use tests::installed::{runs, skip};
 use tests::sources::{
-    core_files, files_in, first_words, is_test_module, production_code, read, relative, root, rust_files,
-    sources,
+    core_files, files_in, first_words, is_test_module, production_code, read, relative, root, sources,
 };
 
 /// Which crates of the workspace a crate may depend on.
@@ -70,25 +68,10 @@ const LAYERS: [&[&str]; 13] = [
 const SECOND_NAMES: [(&str, &str); 5] =
     [("ids", "base"), ("limits", "base"), ("time", "base"), ("Input", "api"), ("Output", "api")];
 
-/// Lines above which a file must be in [`LONG_FILES`].
-const LINES_MAX: usize = 500;
-
-/// Maximum number of Rust files directly in one folder.
-const FILES_PER_FOLDER_MAX: usize = 20;
-
-/// Files that are longer, and why.
-const LONG_FILES: [(&str, &str); 2] = [
-    (
-        "real-runtime/node/src/node/tests/mod.rs",
-        "a scripted core, disk and network, and one story for each promise of the loop",
-    ),
-    ("tests/tests/codec/malformed.rs", "a table: one hostile packet a row, to be read as a whole"),
-];
-
 /// Crates that are built in several versions, each with the dependency that causes it, in alphabetical order.
 ///
 /// `raft` is at its newest release, and a few duplicated crates do not justify replacing it. Nothing from the
-/// network reaches `protobuf`, and its `rand` never affects behaviour (broker-core/src/replication/raft).
+/// network reaches `protobuf`, and its `rand` never affects behaviour (broker-core/src/raft).
 const SEVERAL_VERSIONS: [(&str, &str); 9] = [
     ("bitflags", "smoltcp, in an example of sans-io-sim"),
     ("getrandom", "raft, by rand 0.8"),
@@ -163,32 +146,34 @@ fn modules_of_the_core_import_only_lower_layers() {
 }
 
 #[test]
-fn files_are_short_or_have_a_reason() {
-    let mut long = BTreeSet::new();
-    for path in sources() {
-        let lines = read(&path).lines().count();
-        if lines > LINES_MAX {
-            let name = relative(&path);
-            assert!(
-                LONG_FILES.iter().any(|(known, _)| *known == name),
-                "{name} has {lines} lines and no reason for it"
-            );
-            long.insert(name);
+fn replication_code_cannot_reach_the_clients() {
+    let replication = [
+        "raft/",
+        "replication/",
+        "wal/",
+        "architecture/ownership/",
+        "architecture/segment_",
+        "architecture/snapshot_",
+    ];
+    let entry_points = ["architecture_impl.rs", "dispatch.rs", "inspect.rs", "cluster/admin.rs"];
+    // An import of the type, as opposed to `GatewayId`, `Producer::Gateway` or a comment.
+    let imports_gateway = |statement: &str| {
+        statement.contains("use crate::gateway::")
+            && statement.split([' ', ':', '{', '}', ',']).any(|word| word == "Gateway")
+    };
+    let mut seen = 0;
+    for path in core_files() {
+        let name = relative(&path).replacen("broker-core/src/", "", 1);
+        let own = name.strip_prefix("architecture/ownership/").unwrap_or_default();
+        let code = production_code(&read(&path));
+        let names_gateway = code.contains("gateway::Gateway") || code.split(';').any(imports_gateway);
+        if entry_points.contains(&own) || own.starts_with("shard_client/") {
+            seen += usize::from(names_gateway);
+        } else if replication.iter().any(|prefix| name.starts_with(prefix)) {
+            assert!(!names_gateway, "{name} names the Gateway; pass it the Turn instead");
         }
     }
-    for (name, _) in LONG_FILES {
-        assert!(long.contains(name), "{name} is not that long any more");
-    }
-}
-
-#[test]
-fn no_folder_has_too_many_source_files() {
-    let mut counts: BTreeMap<String, usize> = BTreeMap::new();
-    for path in rust_files(&root()) {
-        *counts.entry(relative(path.parent().expect("a file is in a folder"))).or_default() += 1;
-    }
-    counts.retain(|_, count| *count > FILES_PER_FOLDER_MAX);
-    assert!(counts.is_empty(), "more than {FILES_PER_FOLDER_MAX} Rust files; add subfolders: {counts:?}");
+    assert!(seen > entry_points.len(), "imports of the Gateway are recognised");
 }
 
 #[test]

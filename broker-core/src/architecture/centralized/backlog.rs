@@ -16,7 +16,7 @@ impl Centralized {
     pub(super) fn advance_segments(&mut self, gateway: &mut Gateway) -> bool {
         let proposed = self.group.proposed();
         let free_bytes = self.disk_quota.space().unreserved();
-        self.segment_files.complete(gateway);
+        self.segment_files.complete(gateway.turn());
         self.sweep_segments(free_bytes, gateway);
         if self.state.segments().is_idle() {
             return self.group.proposed() > proposed;
@@ -26,7 +26,7 @@ impl Centralized {
         {
             self.propose_backlog_op(op, gateway);
         }
-        let woken = self.segment_files.serve(SHARD, self.state.segments_mut(), free_bytes, gateway);
+        let woken = self.segment_files.serve(SHARD, self.state.segments_mut(), free_bytes, gateway.turn());
         woken.iter().flatten().for_each(|session| gateway.set_ready(*session, SHARD));
         woken.is_some() || self.group.proposed() > proposed
     }
@@ -52,7 +52,7 @@ impl Centralized {
         }
         files.report_missing();
         let leadership = (SHARD, Term::default());
-        if self.max_level >= FeatureLevel::THIRD
+        if self.max_level >= FeatureLevel::MESSAGE_SEGMENTS
             && let Some(policy) = files.next_policy(leadership, segments, free_bytes)
         {
             files.on_policy_proposed(leadership, policy);

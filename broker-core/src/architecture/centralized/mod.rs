@@ -9,27 +9,24 @@ pub(super) mod admission;
 mod architecture_impl;
 mod attach;
 mod backlog;
-mod lazy_commit;
 mod member_changes;
 mod migration;
 mod snapshot;
-mod subscribe;
 
-use super::SHARD;
-use super::backlog_budget::BacklogGauge;
-use super::disk_quota::DiskQuota;
-use super::effects;
-use super::expiry_search::ExpirySearch;
-use super::segment_files::SegmentFiles;
-use super::snapshot_encoder::SnapshotEncoder;
-use super::snapshot_policy::SnapshotPolicy;
-use super::ticket::{SubscribeTarget, Ticket};
 use crate::api::{Durability, Output, TimerKind};
+use crate::architecture::backlog_budget::BacklogGauge;
+use crate::architecture::disk_quota::DiskQuota;
+use crate::architecture::expiry_search::ExpirySearch;
+use crate::architecture::segment_files::SegmentFiles;
+use crate::architecture::snapshot_encoder::SnapshotEncoder;
+use crate::architecture::snapshot_policy::SnapshotPolicy;
+use crate::architecture::ticket::{SubscribeTarget, Ticket, UnsubscribeTarget};
+use crate::architecture::{SHARD, effects};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{ConnId, Lsn, PacketId, WriteId};
 use crate::base::time::{ClockOffset, Duration, Instant, WallTime};
 use crate::codec::ReasonCode;
-use crate::codec::packet::QoS;
+use crate::codec::packet::{QoS, SubscriptionOptions};
 use crate::gateway::inbound::acknowledge::Answer;
 use crate::gateway::{Gateway, Intent, LeaderTotals};
 use crate::message::Message;
@@ -40,6 +37,7 @@ use crate::shard::deadlines::ALIVE_INTERVAL;
 use crate::shard::{
     Attachment, DeliveryStep, Effect, Entry, Op, Publish, QueueLimits, ReadRules, ShardState, Verdict,
 };
+use crate::topic::TopicFilter;
 use admission::DISK_FULL;
 use attach::PendingWills;
 use std::rc::Rc;
@@ -164,7 +162,7 @@ impl Centralized {
     /// with the new offset between them.
     pub fn set_wall(&mut self, wall: WallTime, gateway: &Gateway) {
         let offset = ClockOffset::between(wall, gateway.wall());
-        if self.max_level >= FeatureLevel::OWNED_SESSIONS && offset.is_step_from(self.clock) {
+        if self.max_level >= FeatureLevel::CLOCK_OFFSETS && offset.is_step_from(self.clock) {
             self.clock = offset;
             self.propose(gateway, Op::Clock(offset), Ticket::Silent, true);
         }
@@ -213,6 +211,8 @@ impl Centralized {
             Intent::Attach { receipt, claim, attach } => self.on_attach(receipt, claim, attach, gateway),
             Intent::Release { session, receipt, id } => {
                 gateway.add_uncommitted(receipt.conn());
+                // PUBCOMP waits for the entry. The client may then reuse the identifier, and if a crash lost
+                // the release, its next message would count as a duplicate.
                 self.propose(gateway, Op::Release { session, id }, Ticket::Release { receipt }, true);
             }
             Intent::Subscribe { session, durable, receipt, subscription_id, filters } => {
@@ -235,7 +235,7 @@ impl Centralized {
             }
             Intent::ReadRules { session, permissions, is_joining, .. } => {
                 let is_member = || is_joining || self.state.is_group_member(session.incarnation);
-                if self.max_level >= FeatureLevel::THIRD && is_member() {
+                if self.max_level >= FeatureLevel::READ_RULES && is_member() {
                     let op = Op::SetReadRules { session, rules: ReadRules::of(&permissions), is_joining };
                     self.propose(gateway, op, Ticket::Silent, true);
                 }
@@ -312,9 +312,9 @@ impl Centralized {
         }
         let stall_ends = self.stall_ends().filter(|end| *end > now);
         if self.snapshots.is_due(self.new_log_bytes(), || self.state.size(), &self.disk_quota, now) {
-            self.begin_snapshot(now, gateway);
+            self.begin_snapshot(now, gateway.turn());
         }
-        self.continue_snapshot(now, gateway);
+        self.continue_snapshot(now, gateway.turn());
         let next_check = self.snapshots.next_check_at(&self.disk_quota, now);
         let piece = self.encoding.as_ref().map(SnapshotEncoder::next_at);
         let sweep = self.sweep_deadline(gateway);
@@ -457,5 +457,65 @@ impl Centralized {
             (Ticket::Publish { .. } | Ticket::Release { .. } | Ticket::Unsubscribe { .. }, _) => {}
         }
         effects::dispatch_effects(effects, gateway);
+    }
+
+    fn on_subscribe(
+        &mut self,
+        session: Attachment,
+        durable: bool,
+        receipt: Receipt,
+        subscription_id: Option<u32>,
+        filters: Vec<Result<(TopicFilter, SubscriptionOptions), ReasonCode>>,
+        gateway: &mut Gateway,
+    ) {
+        let mut for_shard = Vec::new();
+        let targets = filters.into_iter().map(|filter| match filter {
+            Err(reason) => SubscribeTarget::Refused(reason),
+            Ok((filter, options)) if durable || filter.share().is_some() => {
+                for_shard.push((filter, options));
+                SubscribeTarget::Shard
+            }
+            Ok((filter, options)) => SubscribeTarget::Hub(filter, options),
+        });
+        let mut targets: Vec<SubscribeTarget> = targets.collect();
+        self.refuse_filters(session, &mut for_shard, &mut targets, gateway);
+        if for_shard.is_empty() {
+            let committed = self.group.at_once();
+            let targets = effects::SubscribeRequest { subscription_id, filters: targets };
+            effects::confirm_subscribe(&self.state, receipt, committed, targets, Vec::new(), gateway);
+        } else {
+            let op = Op::Subscribe { session, subscription_id, filters: for_shard };
+            gateway.add_uncommitted(receipt.conn());
+            self.pending_subscribes += 1;
+            let ticket = Ticket::Subscribe { receipt, subscription_id, filters: targets };
+            self.propose(gateway, op, ticket, true);
+        }
+    }
+
+    fn on_unsubscribe(
+        &mut self,
+        session: Attachment,
+        durable: bool,
+        receipt: Receipt,
+        filters: Vec<Result<TopicFilter, ReasonCode>>,
+        gateway: &mut Gateway,
+    ) {
+        let mut for_shard = Vec::new();
+        let targets = filters.into_iter().map(|filter| match filter {
+            Err(reason) => UnsubscribeTarget::Refused(reason),
+            Ok(filter) if durable || filter.share().is_some() => {
+                for_shard.push(filter);
+                UnsubscribeTarget::Shard
+            }
+            Ok(filter) => UnsubscribeTarget::Hub(filter),
+        });
+        let targets: Vec<UnsubscribeTarget> = targets.collect();
+        if for_shard.is_empty() {
+            effects::confirm_unsubscribe(receipt, self.group.at_once(), targets, Vec::new(), gateway);
+        } else {
+            let op = Op::Unsubscribe { session, filters: for_shard };
+            gateway.add_uncommitted(receipt.conn());
+            self.propose(gateway, op, Ticket::Unsubscribe { receipt, filters: targets }, true);
+        }
     }
 }

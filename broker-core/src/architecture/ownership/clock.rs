@@ -29,10 +29,19 @@ impl Ownership {
         });
         let clocks: Vec<_> = clocks.collect();
         // Feature level 1 has no offset records, and a member must remain able to downgrade.
-        if stepped && self.directory.level() >= FeatureLevel::OWNED_SESSIONS {
+        if stepped && self.directory.level() >= FeatureLevel::CLOCK_OFFSETS {
             self.log.set_clocks(clocks.into_iter().collect_btree());
         }
     }
+}
+
+/// One moment on a replica's two clocks.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ClockReading {
+    /// Shard time, for entries and message expiry.
+    pub(super) time: WallTime,
+    /// The node's monotonic time, for timeouts.
+    pub(super) now: Instant,
 }
 
 /// A replica's estimate of the current shard time.

@@ -1,14 +1,13 @@
 //! The shard replicas on this node, with dirty tracking: most event-loop turns affect only a few.
 
-use super::leader::LeaderContext;
+use super::leader::NodeContext;
 use super::peer::contacts::Contacts;
-use super::peer::frame::OutgoingFrame;
 use super::peer::heartbeats::Heartbeats;
 use super::replica::ShardReplica;
 use super::ticks::Elapsed;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{NodeId, ShardId};
-use crate::gateway::Gateway;
+use crate::gateway::Turn;
 use crate::replication::node_log::NodeLog;
 use crate::shard::ShardSet;
 use std::collections::BTreeMap;
@@ -79,20 +78,19 @@ impl Replicas {
     /// tick.
     pub(super) fn on_tick(
         &mut self,
-        (log, contacts): (&NodeLog, &Contacts),
+        log: &NodeLog,
+        contacts: &Contacts,
         elapsed: Elapsed,
         level: FeatureLevel,
         heartbeats: &mut Heartbeats<'_>,
-        gateway: &Gateway,
+        turn: &Turn,
     ) -> bool {
         let mut is_idle = true;
         for (shard, replica) in &mut self.all {
-            if replica.on_tick((log, contacts), elapsed, level, heartbeats, gateway)
-                || !replica.is_settled(log)
-            {
+            if replica.on_tick(log, contacts, elapsed, level, heartbeats, turn) || !replica.is_settled(log) {
                 self.dirty.insert(*shard);
             }
-            is_idle &= replica.is_idle(gateway);
+            is_idle &= replica.is_idle(turn);
         }
         is_idle
     }
@@ -108,17 +106,11 @@ impl Replicas {
 
     /// Advances the dirty replicas: appends to the WAL, sends messages, and applies committed
     /// entries. Returns true if another pass is needed in this event-loop turn.
-    pub(super) fn advance(
-        &mut self,
-        log: &mut NodeLog,
-        gateway: &mut Gateway,
-        context: &LeaderContext<'_>,
-        out: &mut Vec<OutgoingFrame>,
-    ) -> bool {
+    pub(super) fn advance(&mut self, log: &mut NodeLog, cx: &mut NodeContext<'_>) -> bool {
         let mut needs_advance = false;
         for shard in std::mem::take(&mut self.dirty).iter() {
             let Some(replica) = self.all.get_mut(&shard) else { continue };
-            replica.advance(log, gateway, context, out);
+            replica.advance(log, cx);
             needs_advance |= replica.needs_advance();
             if replica.is_settled(log) {
                 replica.clear_dirty();

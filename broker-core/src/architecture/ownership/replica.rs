@@ -2,9 +2,9 @@
 //! it leads.
 
 use super::arrivals::Arrivals;
-use super::clock::ShardClock;
+use super::clock::{ClockReading, ShardClock};
 use super::dirty::Dirty;
-use super::leader::{LeaderContext, ShardLeader, propose};
+use super::leader::{NodeContext, ShardLeader, propose};
 use super::peer::contacts::Contacts;
 use super::peer::frame::{Frame, OutgoingFrame};
 use super::peer::heartbeats::Heartbeats;
@@ -17,12 +17,11 @@ use crate::base::format::FormatError;
 use crate::base::ids::{Index, NodeId, ShardId, Term};
 use crate::base::time::{ClockOffset, Instant, WallTime};
 use crate::event::Event;
-use crate::gateway::Gateway;
+use crate::gateway::Turn;
 use crate::gateway::outbound::deliver::drop_event;
 use crate::membership::{Assignment, Placement};
 use crate::probe::Probe;
-use crate::raft::Reader;
-use crate::raft::{Commit, RaftGroup, RaftView, Role, StepError, TICK};
+use crate::raft::{Commit, RaftGroup, RaftView, Reader, Role, StepError, TICK};
 use crate::replication::local;
 use crate::replication::node_log::NodeLog;
 use crate::replication::replica::{Replica as StoredReplica, SnapshotMeta};
@@ -121,6 +120,10 @@ impl ShardReplica {
     /// The current shard time, as a leader would stamp it on an entry.
     pub(super) fn time(&self, now: Instant, wall: WallTime) -> WallTime {
         self.clock.time(self.state.time(), now, wall)
+    }
+
+    pub(super) fn read_clock(&self, turn: &Turn) -> ClockReading {
+        ClockReading { time: self.time(turn.now(), turn.wall()), now: turn.now() }
     }
 
     /// Returns the current offset of the wall clock `wall` from shard time. `recorded` is the
@@ -223,91 +226,75 @@ impl ShardReplica {
 
     /// Appends new Raft state to the WAL, sends the messages that are ready, and applies committed
     /// entries.
-    pub(super) fn advance(
-        &mut self,
-        log: &mut NodeLog,
-        gateway: &mut Gateway,
-        context: &LeaderContext<'_>,
-        out: &mut Vec<OutgoingFrame>,
-    ) {
+    pub(super) fn advance(&mut self, log: &mut NodeLog, cx: &mut NodeContext<'_>) {
         let is_dirty = self.group.is_dirty();
         if is_dirty {
-            self.advance_group(log, gateway, context, out);
+            self.advance_group(log, cx);
         }
         // Send pending publishes that bypass the Raft log before applying entries, so that they are
         // not delivered after the answer to a later SUBSCRIBE.
         if let Some(leader) = self.leader.as_mut().filter(|leader| leader.serves()) {
-            let time = self.clock.time(self.state.time(), gateway.now(), gateway.wall());
-            leader.flush_unlogged_publishes(&self.group, time, out);
+            let time = self.clock.time(self.state.time(), cx.turn.now(), cx.turn.wall());
+            leader.flush_unlogged_publishes(&self.group, time, cx.out);
         }
         if is_dirty {
-            self.apply_committed(gateway, context, out);
+            self.apply_committed(cx);
         }
         if let Some(leader) = self.leader.as_mut().filter(|leader| leader.serves() && leader.has_work()) {
-            let time = self.clock.time(self.state.time(), gateway.now(), gateway.wall());
-            leader.push_all(&self.state, (time, gateway.now()), context, out);
+            let time = self.clock.time(self.state.time(), cx.turn.now(), cx.turn.wall());
+            leader.push_all(&mut cx.for_leader(&self.state, time));
         }
     }
 
     /// Processes the Raft group's pending writes and messages, and creates or drops the leader
     /// state.
-    fn advance_group(
-        &mut self,
-        log: &mut NodeLog,
-        gateway: &mut Gateway,
-        context: &LeaderContext<'_>,
-        out: &mut Vec<OutgoingFrame>,
-    ) {
+    fn advance_group(&mut self, log: &mut NodeLog, cx: &mut NodeContext<'_>) {
         let mut messages = Vec::new();
         self.group.advance(log, &mut messages);
         let shard = self.shard;
-        out.extend(
+        cx.out.extend(
             messages
                 .into_iter()
                 .map(|(to, message)| OutgoingFrame { to, frame: Frame::Raft { shard, message } }),
         );
         for run in self.group.take_appended() {
-            self.arrivals.record(run, gateway.arrival_time());
+            self.arrivals.record(run, cx.turn.arrival_time());
             // Entries that arrive already committed may be old, and must not set a good clock back.
             let commit = RaftView(&self.group).commit();
             if self.clock.is_synchronized() && run.0 <= commit {
                 self.arrivals.invalidate_through(commit.min(run.1));
             }
         }
-        self.sync_leader_state(gateway);
-        self.track_leadership_transfer(gateway, context, out);
+        self.sync_leader_state(cx.turn);
+        self.track_leadership_transfer(cx);
     }
 
-    fn apply_committed(
-        &mut self,
-        gateway: &mut Gateway,
-        context: &LeaderContext<'_>,
-        out: &mut Vec<OutgoingFrame>,
-    ) {
+    fn apply_committed(&mut self, cx: &mut NodeContext<'_>) {
         while let Some(commit) = self.group.next_committed() {
             match commit {
                 Commit::Machine { index, chunks } => {
                     self.restore(index, &chunks);
-                    self.clock.restored(self.state.time(), gateway.now());
+                    self.clock.restored(self.state.time(), cx.turn.now());
                     if let Some(from) = self.group.take_sender() {
                         marker!(SnapshotInstalled);
-                        gateway.event(Event::StateTaken { shard: self.shard, from });
+                        cx.turn.event(Event::StateTaken { shard: self.shard, from });
                     }
                 }
                 Commit::Entry { index, term, data } => {
+                    // The timestamp was current when the entry arrived, which can be long ago.
                     let arrived_at = self.arrivals.take(index);
                     if let Some(proposed_at) = arrived_at.filter(|_| self.led_term == Some(term)) {
-                        gateway.note_replicated(proposed_at);
+                        cx.turn.note_replicated(proposed_at);
                     }
                     probe!(Probe::Applied { shard: self.shard, index, term, data: data.clone() });
-                    self.apply(term, &data, gateway, context, out);
-                    self.clock.entry(arrived_at, self.state.time(), gateway.now());
+                    self.apply(term, &data, cx);
+                    self.clock.entry(arrived_at, self.state.time(), cx.turn.now());
                 }
             }
         }
     }
 
-    fn sync_leader_state(&mut self, gateway: &Gateway) {
+    fn sync_leader_state(&mut self, turn: &Turn) {
         let Role::Leader { term } = self.group.role() else {
             marker!(LeaderSteppedDown, if self.leader.is_some());
             self.leader = None;
@@ -315,13 +302,14 @@ impl ShardReplica {
             return;
         };
         if self.leader.as_ref().is_none_or(|leader| leader.term() != term) {
-            self.leader = Some(ShardLeader::new(self.shard, term, gateway.now()));
+            self.leader = Some(ShardLeader::new(self.shard, term, turn.now()));
             marker!(LeaderElected);
             self.led_term = Some(term);
-            self.clock.on_elected(self.state.time(), gateway.now(), gateway.wall());
+            self.clock.on_elected(self.state.time(), turn.now(), turn.wall());
         }
+        // The leader serves once this entry is applied. Until then its state may lack committed entries.
         if self.leader.as_ref().is_some_and(ShardLeader::needs_first_entry) {
-            let at = self.time(gateway.now(), gateway.wall());
+            let at = self.time(turn.now(), turn.wall());
             let entry = Entry { at, stamp: None, op: Op::Lead(self.limits) };
             let proposed = propose(&mut self.group, &entry);
             probe!(Probe::Proposed {
@@ -335,20 +323,17 @@ impl ShardReplica {
 
     /// Detects the start or the failure of a leadership transfer. After a failure, gateways must
     /// resend the refused requests.
-    fn track_leadership_transfer(
-        &mut self,
-        gateway: &mut Gateway,
-        context: &LeaderContext<'_>,
-        out: &mut Vec<OutgoingFrame>,
-    ) {
+    fn track_leadership_transfer(&mut self, cx: &mut NodeContext<'_>) {
         let to = self.group.transfer_target();
         let before = std::mem::replace(&mut self.transfer_target, to);
         match to {
             Some(to) if before != Some(to) => {
-                gateway.event(Event::HandingOver { shard: self.shard, to });
+                cx.turn.event(Event::HandingOver { shard: self.shard, to });
             }
             None if before.is_some() => {
-                self.leader.iter_mut().for_each(|leader| leader.resume_requests(context, out));
+                let time = self.time(cx.turn.now(), cx.turn.wall());
+                let cx = &mut cx.for_leader(&self.state, time);
+                self.leader.iter_mut().for_each(|leader| leader.resume_requests(cx));
             }
             _ => {}
         }
@@ -362,14 +347,7 @@ impl ShardReplica {
         };
     }
 
-    fn apply(
-        &mut self,
-        term: Term,
-        data: &[u8],
-        gateway: &mut Gateway,
-        context: &LeaderContext<'_>,
-        out: &mut Vec<OutgoingFrame>,
-    ) {
+    fn apply(&mut self, term: Term, data: &[u8], cx: &mut NodeContext<'_>) {
         let entry = local::decode_entry(data).expect("the entry was validated before it was stored");
         let mut effects = std::mem::take(&mut self.effects);
         let verdict = self.state.apply(&entry, &mut effects);
@@ -391,10 +369,11 @@ impl ShardReplica {
                 },
                 _ => continue,
             };
-            if counts { gateway.event(dropped) } else { gateway.record(dropped) }
+            if counts { cx.turn.event(dropped) } else { cx.turn.record(dropped) }
         }
         if let Some(leader) = &mut self.leader {
-            leader.on_applied(term, &entry, verdict, &mut effects, &self.state, gateway, context, out);
+            let time = self.clock.time(self.state.time(), cx.turn.now(), cx.turn.wall());
+            leader.on_applied(term, &entry, verdict, &mut effects, &mut cx.for_leader(&self.state, time));
         }
         effects.clear();
         self.effects = effects;
@@ -404,11 +383,12 @@ impl ShardReplica {
     /// apart from Raft messages.
     pub(super) fn on_tick(
         &mut self,
-        peers: (&NodeLog, &Contacts),
+        log: &NodeLog,
+        contacts: &Contacts,
         elapsed: Elapsed,
         level: FeatureLevel,
         heartbeats: &mut Heartbeats<'_>,
-        gateway: &Gateway,
+        turn: &Turn,
     ) -> bool {
         self.incoming.discard_stale(&self.group);
         let group = self.group.get_mut_untracked();
@@ -421,10 +401,10 @@ impl ShardReplica {
             self.group.get_mut_untracked().retain_for_catch_up(!self.state.segments().is_empty());
             self.group.get_mut_untracked().compact_log(self.state.size());
         }
-        let time = self.time(gateway.now(), gateway.wall());
+        let clock = self.read_clock(turn);
         if let Some(leader) = self.leader.as_mut().filter(|leader| leader.serves()) {
             audit!(leader.audit(&self.state, &self.group));
-            leader.on_timer(&self.state, &mut self.group, level, peers, time, gateway.now());
+            leader.on_timer(&self.state, &mut self.group, level, log, contacts, clock);
         }
         self.leader.as_ref().is_some_and(ShardLeader::has_work)
     }
@@ -435,8 +415,8 @@ impl ShardReplica {
     }
 
     /// Whether the replica is idle enough to skip the next tick.
-    pub(super) fn is_idle(&self, gateway: &Gateway) -> bool {
-        let soon = self.time(gateway.now(), gateway.wall()) + 2 * TICK;
+    pub(super) fn is_idle(&self, turn: &Turn) -> bool {
+        let soon = self.time(turn.now(), turn.wall()) + 2 * TICK;
         self.group.is_idle() && self.leader.as_ref().is_none_or(|leader| leader.is_idle(&self.state, soon))
     }
 

@@ -112,6 +112,7 @@ impl Gateway {
     /// \[MQTT-3.1.4-3\]
     pub fn evict(&mut self, session: Attachment) {
         let Some(id) = self.conns.of_session(session.incarnation) else { return };
+        // A delayed eviction must not close a later connection of the session.
         if self.conns.get(id).and_then(Conn::established).is_none_or(|connected| connected.session != session)
         {
             return;
@@ -120,15 +121,15 @@ impl Gateway {
         self.log_close_reason(id, ReasonCode::SessionTakenOver, why);
         self.send_disconnect(id, ReasonCode::SessionTakenOver, why);
         self.flush_send_buffer(id);
-        self.shared.timers.clear(TimerKind::KeepAlive(id));
-        self.shared.timers.clear(TimerKind::Rate(id));
+        self.shared.turn.timers.clear(TimerKind::KeepAlive(id));
+        self.shared.turn.timers.clear(TimerKind::Rate(id));
         let Some(Conn { state: ConnState::Open(connected) | ConnState::Frozen(connected), .. }) =
             self.conns.remove(id)
         else {
             return;
         };
         self.unindex(id, &connected);
-        self.shared.out.push(Output::CloseClient { conn: id });
+        self.shared.turn.out.push(Output::CloseClient { conn: id });
         self.event(Event::Disconnected {
             conn: id,
             client_id: Some(connected.client_id),

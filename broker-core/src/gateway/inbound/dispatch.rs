@@ -47,7 +47,7 @@ impl Client<'_> {
             if !matches!(self.conn.state, ConnState::AwaitingConnect | ConnState::Open(_)) {
                 return Ok(StopReason::NoMorePackets);
             }
-            if self.conn.is_rate_limited(self.shared.now) {
+            if self.conn.is_rate_limited(self.shared.turn.now) {
                 return Ok(StopReason::NoMorePackets);
             }
             let Some(frame) = self.next_frame()? else { return Ok(StopReason::NoMorePackets) };
@@ -55,7 +55,7 @@ impl Client<'_> {
                 return Ok(StopReason::FirstPacket(frame));
             };
             // A closing connection discards the packet, but its client is not silent.
-            connected.keep_alive.restart(self.shared.now);
+            connected.keep_alive.restart(self.shared.turn.now);
             if connected.order.is_closing() {
                 return Ok(StopReason::NoMorePackets);
             }
@@ -63,10 +63,10 @@ impl Client<'_> {
                 connected.cold.rate_limiter.charge_bytes(
                     frame.packet_bytes() as u64,
                     self.shared.rates,
-                    self.shared.now,
+                    self.shared.turn.now,
                 );
             }
-            self.shared.stats.traffic(self.conn.is_peer).packets_received += 1;
+            self.shared.turn.stats.traffic(self.conn.is_peer).packets_received += 1;
             let packet = codec::decode(connected.version, frame)?;
             if !(self.conn.supports_audience && matches!(packet, Packet::Publish(_))) {
                 codec::check_from_client(&packet)?;
@@ -167,6 +167,8 @@ impl Client<'_> {
                 PubRec::Received(position) => {
                     let (shard, mut steps) = (cursor.shard, std::mem::take(&mut cursor.progress));
                     steps.push((position, DeliveryStep::Received));
+                    // PUBREL waits until PUBREC is committed. After PUBREL the client frees the identifier,
+                    // and would take a PUBLISH that is resent after a crash for a new message.
                     let receipt = Some(Receipt::new(id, ResponseKind::PubRel(shard, position)));
                     self.shared.intents.push_back(Intent::Progress { session, shard, receipt, steps });
                     return Ok(());

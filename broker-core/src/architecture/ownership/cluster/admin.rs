@@ -6,14 +6,14 @@ use crate::admin::{AdminError, Settings, SettingsChange};
 use crate::architecture::admin::{AdminBackend, Request, Response, Responses};
 use crate::architecture::exports::Exports;
 use crate::architecture::ownership::peer::admin_frame::AdminFrame;
-use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
+use crate::architecture::ownership::peer::frame::{Frame, Frames, OutgoingFrame};
 use crate::architecture::ownership::{CHANGE_TIMEOUT, Ownership};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{NodeId, ShardId};
 use crate::base::time::{Duration, Instant, WallTime};
 use crate::gateway::Gateway;
-use crate::membership::Placement;
 use crate::membership::settings::ChangeId;
+use crate::membership::{META, Placement};
 use std::collections::BTreeMap;
 
 /// The interval at which an unanswered change of the settings is resent.
@@ -21,7 +21,7 @@ const RESEND_INTERVAL: Duration = Duration::from_millis(300);
 
 /// The administrative work in progress on a member.
 #[derive(Default)]
-pub(in crate::architecture::ownership) struct AdminRequests {
+pub(crate) struct AdminRequests {
     /// The unanswered changes of the settings, by request number.
     changes: BTreeMap<u64, PendingChange>,
     /// The unanswered requests for chunks, by request number, each with the time that it was sent.
@@ -50,8 +50,7 @@ impl AdminBackend for Ownership {
     }
 
     fn is_level_raise_pending(&self) -> bool {
-        Ownership::common_level(self.max_level, self.node, &self.peer_levels, &self.directory)
-            .is_some_and(|common| common > self.directory.level())
+        self.peers.common_level(&self.directory).is_some_and(|common| common > self.directory.level())
     }
 
     fn shard_time(&self, shard: ShardId, gateway: &Gateway) -> WallTime {
@@ -62,7 +61,7 @@ impl AdminBackend for Ownership {
     fn submit(&mut self, number: u64, request: Request, gateway: &mut Gateway) -> Result<(), AdminError> {
         let level = match &request {
             Request::Shard(_, op) => op.level(),
-            Request::Settings(_) | Request::Export(_) => FeatureLevel::THIRD,
+            Request::Settings(_) | Request::Export(_) => FeatureLevel::ADMINISTRATION,
         };
         if self.fenced_by.is_some() {
             return Err(AdminError::Unavailable);
@@ -75,13 +74,12 @@ impl AdminBackend for Ownership {
             Request::Shard(shard, op) => self.shard_client.submit_admin(number, shard, op, now)?,
             Request::Export(request) => {
                 let holder = match request {
-                    ExportRequest::Open { shard, .. } => {
-                        self.leaders.get(usize::from(shard.0)).and_then(|(leader, _)| *leader)
-                    }
+                    ExportRequest::Open { shard, .. } => self.leaders.leader(shard).filter(|_| shard != META),
                     ExportRequest::Next { holder, .. } => Some(holder),
                 };
-                let to =
-                    holder.filter(|holder| self.linked.contains(holder)).ok_or(AdminError::Unavailable)?;
+                let to = holder
+                    .filter(|holder| self.peers.linked().contains(holder))
+                    .ok_or(AdminError::Unavailable)?;
                 self.admin.reads.insert(number, now);
                 let frame = AdminFrame::Export { id: (self.log.boot_epoch(), number), request };
                 out.push(OutgoingFrame { to, frame: Frame::Admin(Box::new(frame)) });
@@ -91,7 +89,7 @@ impl AdminBackend for Ownership {
                 self.poll_admin(now, &mut out);
             }
         }
-        self.send(out, gateway);
+        self.send(out, gateway.turn());
         Ok(())
     }
 
@@ -104,11 +102,7 @@ impl AdminBackend for Ownership {
 
 impl Ownership {
     /// Sends the changes of the settings that are due, and fails the requests that have timed out.
-    pub(in crate::architecture::ownership) fn poll_admin(
-        &mut self,
-        now: Instant,
-        out: &mut Vec<OutgoingFrame>,
-    ) {
+    pub(crate) fn poll_admin(&mut self, now: Instant, out: &mut Frames) {
         let AdminRequests { changes, reads, exports, responses } = &mut self.admin;
         exports.drop_idle(now);
         let unanswered = reads.extract_if(.., |_, since| now.saturating_since(*since) >= CHANGE_TIMEOUT);
@@ -117,7 +111,9 @@ impl Ownership {
             changes.extract_if(.., |_, pending| now.saturating_since(pending.since) >= CHANGE_TIMEOUT);
         responses.extend(expired.map(|(number, _)| (number, Err(AdminError::Undecided))));
         // The boot epoch is part of a change's ID, so it must survive a crash.
-        let Some(to) = self.meta_leader.0.filter(|_| self.shard_client.is_boot_epoch_durable) else { return };
+        let Some(to) = self.leaders.leader(META).filter(|_| self.shard_client.is_boot_epoch_durable) else {
+            return;
+        };
         for (request, pending) in changes.iter_mut().filter(|(_, pending)| pending.resend_at <= now) {
             pending.resend_at = now + RESEND_INTERVAL;
             let id = ChangeId { node: self.node, boot_epoch: self.log.boot_epoch(), request: *request };
@@ -127,12 +123,12 @@ impl Ownership {
     }
 
     /// Handles an administrative frame from the member `from`, which may be this node.
-    pub(in crate::architecture::ownership) fn on_admin_frame(
+    pub(crate) fn on_admin_frame(
         &mut self,
         from: NodeId,
         frame: AdminFrame,
         gateway: &mut Gateway,
-        out: &mut Vec<OutgoingFrame>,
+        out: &mut Frames,
     ) {
         match frame {
             AdminFrame::ChangeSettings { id, change } => {
@@ -156,7 +152,11 @@ impl Ownership {
                 }
             }
             AdminFrame::Exchanges { session, exchanges } => gateway.expect_exchanges(session, exchanges),
-            AdminFrame::DirectoryUpdate(update) => self.on_directory_update(from, &update, gateway, out),
+            AdminFrame::DirectoryUpdate(update) => {
+                let version = self.directory.version();
+                self.on_directory_update(from, &update, gateway.turn(), out);
+                self.report_directory_since(version, gateway);
+            }
             AdminFrame::DirectoryRequest { revision } => {
                 out.push(OutgoingFrame { to: from, frame: self.directory_answer(revision) });
             }

@@ -2,12 +2,12 @@
 //! new cluster beside the old one. The protocol: `docs/internals/links.md`, "Cluster identity".
 
 use crate::architecture::ownership::Ownership;
-use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
+use crate::architecture::ownership::peer::frame::{Frame, Frames, OutgoingFrame};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{Index, NodeId};
 use crate::base::time::{Duration, Instant};
 use crate::event::Event;
-use crate::gateway::Gateway;
+use crate::gateway::Turn;
 use crate::membership::directory::MetaOp;
 use crate::membership::identity::{Affiliation, ClusterId, IDENTITY_SLOT};
 use std::collections::BTreeSet;
@@ -20,24 +20,23 @@ const FOUNDING_GRACE: Duration = Duration::from_secs(2);
 pub(super) const INITIAL_INDEX: Index = Index(1);
 
 /// The reason string in the CONNACK with which a node that has lost its data refuses clients.
-pub(in crate::architecture::ownership) const FENCED: &str =
-    "this node has lost its data and must be replaced";
+pub(crate) const FENCED: &str = "this node has lost its data and must be replaced";
 
 /// The grace period after startup in which a member without data starts no elections, while it
 /// waits for the other members to connect. See [`FOUNDING_GRACE`].
 #[derive(Debug)]
-pub(in crate::architecture::ownership) struct FoundingGrace {
+pub(crate) struct FoundingGrace {
     until: Instant,
     /// The peers that have sent their handshake introduction since this process started.
     introduced: BTreeSet<NodeId>,
 }
 
 impl FoundingGrace {
-    pub(in crate::architecture::ownership) fn new(now: Instant) -> Self {
+    pub(crate) fn new(now: Instant) -> Self {
         FoundingGrace { until: now + FOUNDING_GRACE, introduced: BTreeSet::new() }
     }
 
-    pub(in crate::architecture::ownership) fn on_introduction(&mut self, peer: NodeId) {
+    pub(crate) fn on_introduction(&mut self, peer: NodeId) {
         self.introduced.insert(peer);
     }
 }
@@ -48,46 +47,42 @@ impl FoundingGrace {
 /// raises the feature level to 3. The leader stores a random ID in such an entry, in the field that
 /// otherwise identifies an operator's request. Every replica that applies the entry adopts that ID.
 #[derive(Debug, Default)]
-pub(in crate::architecture::ownership) struct IdentityLog {
+pub(crate) struct IdentityLog {
     /// The random cluster ID that this node proposes as leader. `None` for binaries below feature
     /// level 3.
-    pub(in crate::architecture::ownership) candidate: Option<u64>,
+    pub(crate) candidate: Option<u64>,
     is_past_first_entry: bool,
     /// The cluster ID that an applied entry has just determined, until the node stores it in its
     /// WAL.
-    pub(in crate::architecture::ownership) decided: Option<ClusterId>,
+    pub(crate) decided: Option<ClusterId>,
 }
 
 impl IdentityLog {
     /// The proposed cluster ID to store in the log entry for `op`, or `None` if that entry cannot
     /// determine the cluster ID. The reserved node ID `IDENTITY_SLOT` marks the value as a cluster
     /// ID.
-    pub(in crate::architecture::ownership) fn tag(&self, op: &MetaOp) -> Option<(NodeId, u64)> {
+    pub(crate) fn tag(&self, op: &MetaOp) -> Option<(NodeId, u64)> {
         let may_decide = match op {
             MetaOp::Lead => !self.is_past_first_entry,
-            op => matches!(op, MetaOp::Raise { level, .. } if *level >= FeatureLevel::THIRD),
+            op => matches!(op, MetaOp::Raise { level, .. } if *level >= FeatureLevel::CLUSTER_IDENTITY),
         };
         self.candidate.filter(|_| may_decide).map(|number| (IDENTITY_SLOT, number))
     }
 
     /// Records that the replica has restored a snapshot at `index`.
-    pub(in crate::architecture::ownership) fn on_snapshot(&mut self, index: Index) {
+    pub(crate) fn on_snapshot(&mut self, index: Index) {
         self.is_past_first_entry |= index > INITIAL_INDEX;
     }
 
     /// Sets `decided` if an applied entry determines the cluster ID. `tag` may carry the ID that
     /// the entry's leader proposed. `levels` holds the cluster's feature level before and after the
     /// entry.
-    pub(in crate::architecture::ownership) fn on_entry(
-        &mut self,
-        tag: Option<(NodeId, u64)>,
-        levels: (FeatureLevel, FeatureLevel),
-    ) {
+    pub(crate) fn on_entry(&mut self, tag: Option<(NodeId, u64)>, levels: (FeatureLevel, FeatureLevel)) {
         let is_first = !std::mem::replace(&mut self.is_past_first_entry, true);
         let Some((IDENTITY_SLOT, number)) = tag else { return };
         if is_first {
             self.decided = Some(ClusterId::Founded(number));
-        } else if levels.0 < FeatureLevel::THIRD && levels.1 >= FeatureLevel::THIRD {
+        } else if levels.0 < FeatureLevel::CLUSTER_IDENTITY && levels.1 >= FeatureLevel::CLUSTER_IDENTITY {
             self.decided.get_or_insert(ClusterId::Upgraded(number));
         }
     }
@@ -95,7 +90,7 @@ impl IdentityLog {
 
 impl Ownership {
     /// The identity of this node's cluster, once it is known.
-    pub(in crate::architecture::ownership) fn cluster_id(&self) -> Option<ClusterId> {
+    pub(crate) fn cluster_id(&self) -> Option<ClusterId> {
         match self.log.affiliation()? {
             Affiliation::Member(id) => Some(id),
             Affiliation::Fenced { .. } => None,
@@ -103,58 +98,49 @@ impl Ownership {
     }
 
     /// Whether both this node and `peer` understand [`Frame::Identity`].
-    pub(in crate::architecture::ownership) fn exchanges_identity_with(&self, peer: NodeId) -> bool {
-        self.max_level >= FeatureLevel::THIRD
-            && self.peer_levels.get(&peer).is_some_and(|level| *level >= FeatureLevel::THIRD)
+    pub(crate) fn exchanges_identity_with(&self, peer: NodeId) -> bool {
+        self.max_level >= FeatureLevel::CLUSTER_IDENTITY
+            && self.peers.level_of(peer).is_some_and(|level| level >= FeatureLevel::CLUSTER_IDENTITY)
     }
 
     /// Stores the cluster's identity if this node has none yet, and sends it to all linked members.
-    pub(in crate::architecture::ownership) fn adopt_identity(
-        &mut self,
-        id: ClusterId,
-        out: &mut Vec<OutgoingFrame>,
-    ) {
-        if self.max_level < FeatureLevel::THIRD || self.log.affiliation().is_some() {
+    pub(crate) fn adopt_identity(&mut self, id: ClusterId, out: &mut Frames) {
+        if self.max_level < FeatureLevel::CLUSTER_IDENTITY || self.log.affiliation().is_some() {
             return;
         }
         self.log.set_affiliation(Affiliation::Member(id));
-        let peers = self.up.iter().filter(|peer| self.exchanges_identity_with(**peer));
+        let peers = self.peers.up().iter().filter(|peer| self.exchanges_identity_with(**peer));
         out.extend(peers.map(|to| OutgoingFrame { to: *to, frame: Frame::Identity(Some(id)) }));
     }
 
     /// Handles a peer's cluster identity. The peer sends it during the handshake, and again once it
     /// has accepted this node and knows the identity.
-    pub(in crate::architecture::ownership) fn on_identity(
-        &mut self,
-        peer: NodeId,
-        theirs: Option<ClusterId>,
-        gateway: &mut Gateway,
-    ) {
+    pub(crate) fn on_identity(&mut self, peer: NodeId, theirs: Option<ClusterId>, turn: &mut Turn) {
         if let (Some(own), Some(theirs)) = (self.cluster_id(), theirs)
             && own.conflicts_with(theirs)
         {
-            gateway.event(Event::ForeignCluster { peer, own: own.number(), theirs: theirs.number() });
+            turn.event(Event::ForeignCluster { peer, own: own.number(), theirs: theirs.number() });
             self.exclude(peer);
-        } else if !self.up.contains(&peer) {
-            self.on_identity_checked(peer, gateway);
+        } else if !self.peers.is_up(peer) {
+            self.on_identity_checked(peer, turn);
         } else if let Some(id) = theirs {
             let mut out = Vec::new();
             self.adopt_identity(id, &mut out);
-            self.send(out, gateway);
+            self.send(out, turn);
         }
     }
 
     /// Permanently fences this node if it has no replicated data. Called when the peer `by` has
     /// reported that this node once had other data. Without fencing, this node and other empty
     /// members could found a second cluster.
-    pub(in crate::architecture::ownership) fn fence_if_empty(&mut self, by: NodeId, gateway: &mut Gateway) {
-        if self.max_level < FeatureLevel::THIRD || self.fenced_by.is_some() || !self.is_empty() {
+    pub(crate) fn fence_if_empty(&mut self, by: NodeId, turn: &mut Turn) {
+        if self.max_level < FeatureLevel::CLUSTER_IDENTITY || self.fenced_by.is_some() || !self.is_empty() {
             return;
         }
         self.fenced_by = Some(by);
         self.log.set_affiliation(Affiliation::Fenced { by });
-        gateway.event(Event::EmptyMemberFenced { by });
-        for peer in self.up.clone() {
+        turn.event(Event::EmptyMemberFenced { by });
+        for peer in self.peers.up().clone() {
             self.exclude(peer);
         }
     }
@@ -162,9 +148,9 @@ impl Ownership {
     /// Whether this node's Raft timers are suspended: briefly after a start without data, while
     /// other members have yet to connect, or permanently once the node is fenced for having lost
     /// its data.
-    pub(in crate::architecture::ownership) fn suspends_elections(&self, now: Instant) -> bool {
+    pub(crate) fn suspends_elections(&self, now: Instant) -> bool {
         let is_missing = |node: &NodeId| *node != self.node && !self.founding.introduced.contains(node);
-        let is_in_grace = self.max_level >= FeatureLevel::THIRD
+        let is_in_grace = self.max_level >= FeatureLevel::CLUSTER_IDENTITY
             && now < self.founding.until
             && self.directory.members().keys().any(is_missing)
             && self.is_empty();
@@ -176,7 +162,6 @@ impl Ownership {
 
     /// Whether no replica on this node has an entry beyond its initial state.
     fn is_empty(&self) -> bool {
-        let shards = self.replicas.iter().map(|(_, replica)| replica.group());
-        shards.chain(self.meta.iter().map(|meta| &meta.group)).all(|group| group.last() <= INITIAL_INDEX)
+        self.raft_groups().all(|(_, group)| group.last() <= INITIAL_INDEX)
     }
 }

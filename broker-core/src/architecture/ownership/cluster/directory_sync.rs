@@ -8,11 +8,11 @@
 
 use crate::architecture::ownership::Ownership;
 use crate::architecture::ownership::peer::admin_frame::AdminFrame;
-use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
+use crate::architecture::ownership::peer::frame::{Frame, Frames, OutgoingFrame};
 use crate::architecture::ownership::validate::is_valid_directory;
 use crate::base::ids::NodeId;
 use crate::event::Event;
-use crate::gateway::Gateway;
+use crate::gateway::Turn;
 use crate::membership::Directory;
 use crate::membership::directory::DirectoryUpdate;
 use crate::membership::settings::SETTINGS_BYTES_MAX;
@@ -23,7 +23,7 @@ const UNREQUESTED_BYTES_MAX: usize = 8 << 10;
 
 /// The progress towards the newer directories of peers.
 #[derive(Debug, Default)]
-pub(in crate::architecture::ownership) struct DirectorySync {
+pub(crate) struct DirectorySync {
     /// The peers whose updates could not be applied, each with its directory version.
     ahead: BTreeMap<NodeId, u64>,
     /// The peer with the unanswered request, and the version that its answer will at least have.
@@ -33,7 +33,7 @@ pub(in crate::architecture::ownership) struct DirectorySync {
 }
 
 impl DirectorySync {
-    pub(in crate::architecture::ownership) fn on_peer_down(&mut self, peer: NodeId) {
+    pub(crate) fn on_peer_down(&mut self, peer: NodeId) {
         self.ahead.remove(&peer);
         self.requested.take_if(|(source, _)| *source == peer);
     }
@@ -41,7 +41,7 @@ impl DirectorySync {
 
 impl Ownership {
     /// The frame that offers this node's directory to peers that probably have `revision` of the settings.
-    pub(in crate::architecture::ownership) fn directory_offer(&self, revision: u64) -> Frame {
+    pub(crate) fn directory_offer(&self, revision: u64) -> Frame {
         let small =
             self.directory.update_since(revision).filter(|update| update.bytes() <= UNREQUESTED_BYTES_MAX);
         self.directory_frame(
@@ -66,18 +66,18 @@ impl Ownership {
         &mut self,
         from: NodeId,
         update: &DirectoryUpdate,
-        gateway: &mut Gateway,
-        out: &mut Vec<OutgoingFrame>,
+        turn: &mut Turn,
+        out: &mut Frames,
     ) {
         let Some(theirs) = update.membership().ok().filter(is_valid_directory) else {
-            return gateway.event(Event::PeerFrameRefused { peer: from });
+            return turn.event(Event::PeerFrameRefused { peer: from });
         };
-        if !self.is_successor(&theirs, gateway) {
+        if !self.is_successor(&theirs, turn) {
             return;
         }
         let version = theirs.version();
         match update.complete(theirs, &self.directory) {
-            Some(directory) => self.on_directory(directory, gateway, out),
+            Some(directory) => self.on_directory(directory, turn, out),
             None => drop(self.directory_sync.ahead.insert(from, version)),
         }
         self.request_directory(out);
@@ -103,23 +103,19 @@ impl Ownership {
     }
 
     /// Called each tick. Continues after the loss of a link, and once there is disk space.
-    pub(in crate::architecture::ownership) fn poll_directory_sync(
-        &mut self,
-        gateway: &mut Gateway,
-        out: &mut Vec<OutgoingFrame>,
-    ) {
+    pub(crate) fn poll_directory_sync(&mut self, turn: &mut Turn, out: &mut Frames) {
         let is_due = |(directory, bytes): &mut (Directory, u64)| {
             directory.version() <= self.directory.version()
                 || self.disk_quota.has_space_to_continue(*bytes, 0)
         };
         if let Some((directory, _)) = self.directory_sync.deferred.take_if(is_due) {
-            self.on_directory(directory, gateway, out);
+            self.on_directory(directory, turn, out);
         }
         self.request_directory(out);
     }
 
     /// Sends a request to a peer with a newer directory, unless one is unanswered.
-    pub(super) fn request_directory(&mut self, out: &mut Vec<OutgoingFrame>) {
+    pub(super) fn request_directory(&mut self, out: &mut Frames) {
         let (DirectorySync { ahead, requested, deferred }, own) =
             (&mut self.directory_sync, self.directory.version());
         ahead.retain(|_, version| *version > own);

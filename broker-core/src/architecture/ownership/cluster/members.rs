@@ -4,32 +4,28 @@
 use super::feature_levels;
 use super::meta_group::MetaReplica;
 use crate::api::{ClusterSetup, Output};
-use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
+use crate::architecture::ownership::peer::frame::{Frame, Frames, OutgoingFrame};
 use crate::architecture::ownership::replica::ShardReplica;
 use crate::architecture::ownership::{MemberOpenError, Ownership};
-use crate::base::collect::CollectBTree as _;
 use crate::base::ids::{NodeId, ShardId};
 use crate::event::Event;
-use crate::gateway::Gateway;
-use crate::membership::{Change, Directory, META, MemberState, Refusal};
+use crate::gateway::Turn;
+use crate::membership::{Change, Directory, META, Refusal};
 use crate::raft::{GroupSetup, RaftGroup};
 use crate::replication::replica::Replica as StoredReplica;
 use std::collections::BTreeMap;
 
 impl Ownership {
     /// Opens the replicas that were found on disk.
-    pub(in crate::architecture::ownership) fn open_replicas(
-        &mut self,
-        recovered: BTreeMap<ShardId, StoredReplica>,
-    ) {
+    pub(crate) fn open_replicas(&mut self, recovered: BTreeMap<ShardId, StoredReplica>) {
         for (group, replica) in recovered {
             let opened = RaftGroup::open(self.group_setup(group), replica, &self.log);
             self.add_replica(group, opened);
         }
     }
 
-    /// Creates and removes local replicas to match the assignments in the directory.
-    pub(in crate::architecture::ownership) fn reconcile_replicas(&mut self, gateway: Option<&mut Gateway>) {
+    /// Creates and removes local replicas to match the assignments in the directory. Returns the events.
+    pub(crate) fn reconcile_replicas(&mut self) -> Vec<Event> {
         let mut changed = Vec::new();
         for (group, assignment) in self.directory.assignments().clone() {
             let (is_assigned, exists) = (assignment.replicas.contains(&self.node), self.has_replica(group));
@@ -57,34 +53,14 @@ impl Ownership {
                 changed.push(Event::ReplicaGivenUp { shard: group });
             }
         }
-        let Some(gateway) = gateway else { return };
-        changed.into_iter().for_each(|event| gateway.event(event));
-        self.report_membership(gateway);
-    }
-
-    /// Reports the member list to the driver, and configures the gateway: its feature level, and
-    /// whether it accepts clients.
-    pub fn report_membership(&mut self, gateway: &mut Gateway) {
-        self.apply_feature_level(gateway);
-        let members = self.directory.members();
-        let standing = members.get(&self.node).map(|member| member.standing);
-        // A node that is not in the directory yet is about to join, so it accepts clients.
-        let serves =
-            standing.map_or(!self.directory.is_former(self.node), |state| state == MemberState::Serving);
-        gateway.set_draining(!serves);
-        let members = members.iter().map(|(node, member)| (*node, member.address.clone())).collect_btree();
-        gateway.output(Output::Members { version: self.directory.version(), members });
+        changed
     }
 
     /// Adopts a directory from a peer or from the local meta replica, if it is newer and
-    /// compatible, and forwards it to all peers.
-    pub(in crate::architecture::ownership) fn on_directory(
-        &mut self,
-        directory: Directory,
-        gateway: &mut Gateway,
-        out: &mut Vec<OutgoingFrame>,
-    ) {
-        if !self.is_successor(&directory, gateway) || !self.admit_directory(&directory) {
+    /// compatible, and forwards it to all peers. The caller must then call
+    /// [`Ownership::report_directory_since`].
+    pub(crate) fn on_directory(&mut self, directory: Directory, turn: &mut Turn, out: &mut Frames) {
+        if !self.is_successor(&directory, turn) || !self.admit_directory(&directory) {
             return;
         }
         let revision = self.directory.settings().revision();
@@ -94,40 +70,40 @@ impl Ownership {
         self.log.directory(&directory);
         self.statuses.on_directory(&self.directory, &directory);
         self.directory = directory;
-        self.reconcile_replicas(Some(gateway));
+        self.reconcile_replicas().into_iter().for_each(|event| turn.event(event));
         let frame = self.directory_offer(revision);
-        out.extend(self.up.iter().map(|to| OutgoingFrame { to: *to, frame: frame.clone() }));
+        out.extend(self.peers.up().iter().map(|to| OutgoingFrame { to: *to, frame: frame.clone() }));
         self.request_directory(out);
     }
 
     /// Whether `directory` is newer than this node's, and compatible. An event reports an incompatible one.
-    pub(super) fn is_successor(&self, directory: &Directory, gateway: &mut Gateway) -> bool {
+    pub(super) fn is_successor(&self, directory: &Directory, turn: &mut Turn) -> bool {
         if directory.version() <= self.directory.version() {
             return false;
         }
         let is_compatible = self.directory.is_compatible_with(directory);
         if !is_compatible {
             let founded = |directory: &Directory| (directory.shape().0, directory.founding_replicas());
-            gateway.event(Event::OtherShape { cluster: founded(directory), own: founded(&self.directory) });
+            turn.event(Event::OtherShape { cluster: founded(directory), own: founded(&self.directory) });
         }
         is_compatible
     }
 
     /// Handles an operator's request for a membership change.
-    pub fn on_change(&mut self, request: u64, change: Change, gateway: &mut Gateway) {
+    pub(crate) fn request_change(&mut self, request: u64, change: Change, turn: &mut Turn) {
         if let Err(refusal) = self.directory.check_level(&change) {
-            gateway.output(Output::MembersChanged { request, result: Err(refusal) });
+            turn.output(Output::MembersChanged { request, result: Err(refusal) });
             return;
         }
-        self.changes.insert(request, (gateway.now(), change));
+        self.changes.insert(request, (turn.now(), change));
         let mut out = Vec::new();
         self.send_pending_changes(&mut out);
-        self.send(out, gateway);
+        self.send(out, turn);
     }
 
     /// Sends the unanswered membership changes to the meta group's leader, if it is known.
-    pub(in crate::architecture::ownership) fn send_pending_changes(&mut self, out: &mut Vec<OutgoingFrame>) {
-        let Some(to) = self.meta_leader.0 else { return };
+    pub(crate) fn send_pending_changes(&mut self, out: &mut Frames) {
+        let Some(to) = self.leaders.leader(META) else { return };
         out.extend(self.changes.iter().map(|(request, (_, change))| OutgoingFrame {
             to,
             frame: Frame::Change { request: *request, change: change.clone() },
@@ -135,21 +111,16 @@ impl Ownership {
     }
 
     /// Reports the result of a membership change to the driver.
-    pub(in crate::architecture::ownership) fn on_changed(
-        &mut self,
-        request: u64,
-        result: Result<u64, Refusal>,
-        gateway: &mut Gateway,
-    ) {
+    pub(crate) fn on_changed(&mut self, request: u64, result: Result<u64, Refusal>, turn: &mut Turn) {
         if self.changes.remove(&request).is_some() {
-            gateway.output(Output::MembersChanged { request, result });
+            turn.output(Output::MembersChanged { request, result });
         }
     }
 
     /// Called each tick. Moves each Raft group that this node leads towards its assigned replicas.
     /// Reports to the meta group's leader the groups whose committed configuration now matches the
     /// assignment.
-    pub(in crate::architecture::ownership) fn reconfigure_groups(&mut self, out: &mut Vec<OutgoingFrame>) {
+    pub(crate) fn reconfigure_groups(&mut self, out: &mut Frames) {
         let mut settled = Vec::new();
         for (&shard, wanted) in self.directory.assignments() {
             let Some(replica) = self.replicas.get(shard).filter(|replica| replica.serving_since().is_some())
@@ -173,7 +144,7 @@ impl Ownership {
         {
             settled.push((META, wanted.epoch));
         }
-        let Some(to) = self.meta_leader.0 else { return };
+        let Some(to) = self.leaders.leader(META) else { return };
         out.extend(
             settled
                 .into_iter()
@@ -212,7 +183,7 @@ impl Ownership {
 /// The cluster directory that a node starts with. The configured replica count applies only when
 /// the node founds the cluster. A restarted node uses its stored directory, because an operator may
 /// have changed the count since.
-pub(in crate::architecture::ownership) fn first_directory(
+pub(crate) fn first_directory(
     node: NodeId,
     cluster: &ClusterSetup,
     recorded: Option<Directory>,

@@ -2,6 +2,7 @@
 //! replica, if it has one, and the work of its leader.
 
 use super::cluster_id::IdentityLog;
+use crate::architecture::ownership::leader::NodeContext;
 use crate::architecture::ownership::peer::admin_frame::AdminFrame;
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
 use crate::architecture::ownership::validate::is_valid_directory;
@@ -10,7 +11,6 @@ use crate::base::format;
 use crate::base::format::{FormatError, UNMARKED, Versions};
 use crate::base::ids::{NodeId, ShardId, Term};
 use crate::event::Event;
-use crate::gateway::Gateway;
 use crate::membership::directory::MetaOp;
 use crate::membership::identity::IDENTITY_SLOT;
 use crate::membership::settings::{ChangeId, SettingsChange};
@@ -20,15 +20,15 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 /// A replica of the meta group.
-pub(in crate::architecture::ownership) struct MetaReplica {
-    pub(in crate::architecture::ownership) group: RaftGroup,
+pub(crate) struct MetaReplica {
+    pub(crate) group: RaftGroup,
     /// The directory as of the last applied entry.
     directory: Directory,
     leader: Option<MetaLeader>,
     /// The target of the leadership transfer when the replica was last advanced. Used to detect
     /// that a transfer has started or failed.
     transfer_target: Option<NodeId>,
-    pub(in crate::architecture::ownership) identity: IdentityLog,
+    pub(crate) identity: IdentityLog,
 }
 
 /// The state of the meta group's leader.
@@ -77,7 +77,7 @@ impl MetaEntry {
 
 /// The validator for the meta group's entries and snapshots, for a binary of feature level
 /// `max_level`.
-pub(in crate::architecture::ownership) fn reader(max_level: FeatureLevel) -> Reader {
+pub(crate) fn reader(max_level: FeatureLevel) -> Reader {
     Reader {
         program: max_level,
         entry: |max_level, bytes| MetaEntry::decode(max_level, bytes).map(drop),
@@ -86,7 +86,7 @@ pub(in crate::architecture::ownership) fn reader(max_level: FeatureLevel) -> Rea
 }
 
 /// Decodes the operation in an entry of the meta group.
-pub(in crate::architecture::ownership) fn decode_op(data: &[u8]) -> Result<MetaOp, FormatError> {
+pub(crate) fn decode_op(data: &[u8]) -> Result<MetaOp, FormatError> {
     MetaEntry::decode(FeatureLevel::NEWEST, data).map(|entry| entry.op)
 }
 
@@ -100,7 +100,7 @@ fn check_directory(max_level: FeatureLevel, directory: &Directory) -> Result<(),
 
 impl MetaReplica {
     /// Creates the replica. `unknown` is the empty directory, used until a snapshot is restored.
-    pub(in crate::architecture::ownership) fn new(group: RaftGroup, unknown: Directory) -> Self {
+    pub(crate) fn new(group: RaftGroup, unknown: Directory) -> Self {
         MetaReplica {
             group,
             directory: unknown,
@@ -111,33 +111,28 @@ impl MetaReplica {
     }
 
     /// Encodes `directory` as the chunks of a Raft snapshot.
-    pub(in crate::architecture::ownership) fn chunks(directory: &Directory) -> Vec<Bytes> {
+    pub(crate) fn chunks(directory: &Directory) -> Vec<Bytes> {
         vec![directory.encode()]
     }
 
     /// The directory as of the last applied entry.
-    pub(in crate::architecture::ownership) fn directory(&self) -> &Directory {
+    pub(crate) fn directory(&self) -> &Directory {
         &self.directory
     }
 
     /// This replica's applied state, as the chunks of a Raft snapshot.
-    pub(in crate::architecture::ownership) fn snapshot(&self) -> Vec<Bytes> {
+    pub(crate) fn snapshot(&self) -> Vec<Bytes> {
         MetaReplica::chunks(&self.directory)
     }
 
     /// The current term, if this replica is the leader and has applied the first entry of its term.
-    pub(in crate::architecture::ownership) fn serving_since(&self) -> Option<Term> {
+    pub(crate) fn serving_since(&self) -> Option<Term> {
         self.leader.as_ref().filter(|leader| leader.serves).map(|leader| leader.term)
     }
 
     /// Proposes an operator's membership change, if this replica is the leader and has applied the
     /// first entry of its term.
-    pub(in crate::architecture::ownership) fn on_change(
-        &mut self,
-        from: NodeId,
-        request: u64,
-        change: Change,
-    ) {
+    pub(crate) fn on_change(&mut self, from: NodeId, request: u64, change: Change) {
         // The requesting node already refuses changes above the cluster's feature level. Check
         // again, because no member may store such an entry.
         if self.serving_since().is_some() && self.directory.check_level(&change).is_ok() {
@@ -146,14 +141,10 @@ impl MetaReplica {
     }
 
     /// Proposes a change of the settings, if this replica serves as the leader.
-    pub(in crate::architecture::ownership) fn on_settings_change(
-        &mut self,
-        id: ChangeId,
-        change: SettingsChange,
-    ) {
+    pub(crate) fn on_settings_change(&mut self, id: ChangeId, change: SettingsChange) {
         let is_new = |leader: &MetaLeader| leader.serves && !leader.pending_changes.contains(&id);
         if self.leader.as_ref().is_some_and(is_new)
-            && self.directory.level() >= FeatureLevel::THIRD
+            && self.directory.level() >= FeatureLevel::ADMINISTRATION
             && self.propose(MetaOp::Settings { id, change }, None)
         {
             self.leader.as_mut().expect("a serving replica has leader state").pending_changes.push(id);
@@ -162,7 +153,7 @@ impl MetaReplica {
 
     /// Proposes to record that the reconfiguration of `group` is complete. Called when the group's
     /// leader reports that its Raft configuration matches the replica assignment of `epoch`.
-    pub(in crate::architecture::ownership) fn on_settled(&mut self, group: ShardId, epoch: u64) {
+    pub(crate) fn on_settled(&mut self, group: ShardId, epoch: u64) {
         let assignment = self.directory.assignments().get(&group);
         let open = assignment.is_some_and(|assignment| assignment.epoch == epoch && !assignment.settled);
         if open && self.serving_since().is_some() {
@@ -173,19 +164,17 @@ impl MetaReplica {
     /// Applies committed entries, and returns the directory if it has changed. `common_level`
     /// returns the highest feature level that every member supports, if known. The disks of the
     /// members in `full` are full.
-    pub(in crate::architecture::ownership) fn advance(
+    pub(crate) fn advance(
         &mut self,
         common_level: impl FnOnce(&Directory) -> Option<FeatureLevel>,
-        linked: &[NodeId],
         full: &[NodeId],
-        gateway: &mut Gateway,
-        out: &mut Vec<OutgoingFrame>,
+        cx: &mut NodeContext<'_>,
     ) -> Option<Directory> {
         // Drain the list of appended index ranges. Shards use it to record when entries arrived,
         // but the meta group does not need it.
         self.group.take_appended();
         self.follow_role();
-        self.track_leadership_transfer(linked, gateway, out);
+        self.track_leadership_transfer(cx);
         let before = self.directory.version();
         while let Some(commit) = self.group.next_committed() {
             match commit {
@@ -193,13 +182,13 @@ impl MetaReplica {
                     self.identity.on_snapshot(index);
                     self.restore(&chunks);
                 }
-                Commit::Entry { term, data, .. } => self.apply(term, &data, linked, gateway, out),
+                Commit::Entry { term, data, .. } => self.apply(term, &data, cx),
             }
         }
         if self.group.needs_snapshot() {
             self.group.provide_snapshot(&self.snapshot());
         }
-        self.plan(linked, full);
+        self.plan(cx.linked, full);
         self.raise(common_level);
         (self.directory.version() != before).then(|| self.directory.clone())
     }
@@ -227,17 +216,12 @@ impl MetaReplica {
 
     /// Detects the start or the failure of a leadership transfer. After a failure, announces this
     /// leader again so that nodes resend the refused changes.
-    fn track_leadership_transfer(
-        &mut self,
-        linked: &[NodeId],
-        gateway: &mut Gateway,
-        out: &mut Vec<OutgoingFrame>,
-    ) {
+    fn track_leadership_transfer(&mut self, cx: &mut NodeContext<'_>) {
         let to = self.group.transfer_target();
         let before = std::mem::replace(&mut self.transfer_target, to);
         match (to, self.serving_since()) {
-            (Some(to), _) if before != Some(to) => gateway.event(Event::HandingOver { shard: META, to }),
-            (None, Some(term)) if before.is_some() => announce(term, linked, out),
+            (Some(to), _) if before != Some(to) => cx.turn.event(Event::HandingOver { shard: META, to }),
+            (None, Some(term)) if before.is_some() => announce(term, cx),
             _ => {}
         }
     }
@@ -250,21 +234,14 @@ impl MetaReplica {
             Directory::decode(&chunks.concat()).expect("the snapshot was validated before it was stored");
     }
 
-    fn apply(
-        &mut self,
-        term: Term,
-        data: &[u8],
-        linked: &[NodeId],
-        gateway: &mut Gateway,
-        out: &mut Vec<OutgoingFrame>,
-    ) {
+    fn apply(&mut self, term: Term, data: &[u8], cx: &mut NodeContext<'_>) {
         let MetaEntry { op, asked } = MetaEntry::decode(FeatureLevel::NEWEST, data)
             .expect("the entry was validated before it was stored");
         if let (MetaOp::Settings { id, change }, Some(leader)) = (&op, &mut self.leader) {
             leader.pending_changes.retain(|pending| pending != id);
             let frame =
                 AdminFrame::SettingsChanged { id: *id, result: self.directory.check_settings(*id, change) };
-            out.push(OutgoingFrame { to: id.node, frame: Frame::Admin(Box::new(frame)) });
+            cx.out.push(OutgoingFrame { to: id.node, frame: Frame::Admin(Box::new(frame)) });
         }
         let level = self.directory.level();
         let result = self.directory.apply(&op).map(|()| self.directory.version());
@@ -272,11 +249,11 @@ impl MetaReplica {
         let Some(leader) = self.leader.as_mut() else { return };
         if op == MetaOp::Lead && leader.term == term {
             leader.serves = true;
-            gateway.event(Event::Leading { shard: META, term: term.0 });
-            announce(term, linked, out);
+            cx.turn.event(Event::Leading { shard: META, term: term.0 });
+            announce(term, cx);
         }
         if let Some((to, request)) = asked.filter(|(to, _)| *to != IDENTITY_SLOT) {
-            out.push(OutgoingFrame { to, frame: Frame::Changed { request, result } });
+            cx.out.push(OutgoingFrame { to, frame: Frame::Changed { request, result } });
         }
     }
 
@@ -321,9 +298,9 @@ impl MetaReplica {
 }
 
 /// Announces this node as the meta group's leader.
-fn announce(term: Term, linked: &[NodeId], out: &mut Vec<OutgoingFrame>) {
-    let frame = Frame::Leads { shard: META, term: term.0 };
-    out.extend(linked.iter().map(|to| OutgoingFrame { to: *to, frame: frame.clone() }));
+fn announce(term: Term, cx: &mut NodeContext<'_>) {
+    let frame = Frame::LeaderAnnouncement { shard: META, term: term.0 };
+    cx.out.extend(cx.linked.iter().map(|to| OutgoingFrame { to: *to, frame: frame.clone() }));
 }
 
 #[cfg(test)]

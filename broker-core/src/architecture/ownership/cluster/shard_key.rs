@@ -6,7 +6,7 @@ use super::meta_group::MetaReplica;
 use crate::architecture::ownership::Ownership;
 use crate::base::ids::{NodeId, ShardId};
 use crate::event::Event;
-use crate::gateway::Gateway;
+use crate::gateway::Turn;
 use crate::membership::{Directory, META};
 use crate::replication::node_log::NodeLog;
 use crate::replication::replica::Replica;
@@ -29,7 +29,7 @@ impl FoundingKey {
     pub const WHOLE_TOPIC: FoundingKey = FoundingKey { levels: 0, is_explicit: false };
 
     /// Applies the key to a founder's directory. The caller records the directory of a first start.
-    pub(in crate::architecture::ownership) fn apply(
+    pub(crate) fn apply(
         self,
         directory: Directory,
         is_first_start: bool,
@@ -56,34 +56,25 @@ impl FoundingKey {
 
 impl Ownership {
     /// This node's shard key, unless it is joining and has no directory yet.
-    pub(in crate::architecture::ownership) fn known_key_levels(&self) -> Option<u8> {
+    pub(crate) fn known_key_levels(&self) -> Option<u8> {
         (self.directory.version() > 0).then(|| self.placement.key_levels())
     }
 
     /// Refuses a peer that maps topics to other shards.
-    pub(in crate::architecture::ownership) fn on_shard_key(
-        &mut self,
-        peer: NodeId,
-        theirs: u8,
-        gateway: &mut Gateway,
-    ) {
+    pub(crate) fn on_shard_key(&mut self, peer: NodeId, theirs: u8, turn: &mut Turn) {
         if let Some(own) = self.known_key_levels().filter(|own| *own != theirs) {
-            gateway.event(Event::ShardKeyMismatch { peer, own, theirs });
+            turn.event(Event::ShardKeyMismatch { peer, own, theirs });
             self.exclude(peer);
         }
     }
 
     /// Whether `theirs` is the first directory of a founder with other shard or replica counts. No later
     /// version need follow that would reveal the difference.
-    pub(in crate::architecture::ownership) fn is_founded_differently(
-        &self,
-        theirs: &Directory,
-        gateway: &mut Gateway,
-    ) -> bool {
+    pub(crate) fn is_founded_differently(&self, theirs: &Directory, turn: &mut Turn) -> bool {
         let (cluster, own) = (theirs.shape(), self.directory.shape());
         let differs = (theirs.version(), self.directory.version()) == (1, 1) && cluster != own;
         if differs {
-            gateway.event(Event::OtherShape { cluster, own });
+            turn.event(Event::OtherShape { cluster, own });
         }
         differs
     }

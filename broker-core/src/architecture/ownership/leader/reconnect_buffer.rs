@@ -6,7 +6,8 @@
 //! already closed connection are returned by its gateway, and are delivered first. To *recall* a
 //! connection is to ask its gateway to confirm that it has returned them all.
 
-use super::ShardLeader;
+use super::{LeaderContext, ShardLeader};
+use crate::architecture::ownership::clock::ClockReading;
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame, Qos0Sequence, VolatileTarget};
 use crate::base::ids::{Incarnation, NodeId};
 use crate::base::time::{Duration, Instant, WallTime};
@@ -75,7 +76,7 @@ impl ReconnectBuffer {
         place: Qos0Sequence,
         message: Rc<Message>,
         target: VolatileTarget,
-        (at, now): (WallTime, Instant),
+        clock: ClockReading,
     ) {
         let session = target.session.incarnation;
         let waiting = self.waiting.entry(session).or_default();
@@ -87,9 +88,9 @@ impl ReconnectBuffer {
             self.count -= 1;
         }
         let before = waiting.partition_point(|other| other.place < place);
-        waiting.insert(before, BufferedMessage { place, since: now, at, message, target });
+        waiting.insert(before, BufferedMessage { place, since: clock.now, at: clock.time, message, target });
         self.count += 1;
-        self.order.push_back((now, session));
+        self.order.push_back((clock.now, session));
         while self.count > MESSAGES_TOTAL_MAX {
             self.drop_oldest();
         }
@@ -165,7 +166,7 @@ impl ReconnectBuffer {
 
     /// Stops waiting for the unreachable `peer` to return undelivered messages. Returns the
     /// sessions that this unblocks.
-    pub(in crate::architecture::ownership) fn on_peer_down(&mut self, peer: NodeId) -> Vec<Incarnation> {
+    pub(crate) fn on_peer_down(&mut self, peer: NodeId) -> Vec<Incarnation> {
         self.left.retain(|_, earlier| earlier.node != peer);
         self.cancel_recalls(|earlier| earlier.node == peer)
     }
@@ -203,38 +204,36 @@ impl ShardLeader {
         &mut self,
         session: Attachment,
         to: NodeId,
-        linked: &[NodeId],
-        now: Instant,
-        out: &mut Vec<OutgoingFrame>,
+        cx: &mut LeaderContext<'_>,
     ) {
         let (shard, incarnation) = (self.shard, session.incarnation);
         if self.reconnect_buffer.is_recalling(incarnation) {
             return;
         }
         if let Some(PreviousConnection { session, node, .. }) =
-            self.reconnect_buffer.recall(incarnation, linked, now)
+            self.reconnect_buffer.recall(incarnation, cx.linked, cx.clock.now)
         {
-            out.push(OutgoingFrame { to: node, frame: Frame::Recall { shard, session } });
+            cx.out.push(OutgoingFrame { to: node, frame: Frame::Recall { shard, session } });
             return;
         }
         for BufferedMessage { place, since, at, message, target } in
-            self.reconnect_buffer.take(incarnation, now)
+            self.reconnect_buffer.take(incarnation, cx.clock.now)
         {
             let targets = vec![VolatileTarget { session, ..target }];
-            let wall = at + now.saturating_since(since);
+            let wall = at + cx.clock.now.saturating_since(since);
             let frame = Frame::VolatilePush { shard, place, wall, message, live: false, targets };
-            out.push(OutgoingFrame { to, frame });
+            cx.out.push(OutgoingFrame { to, frame });
         }
     }
 
     /// Buffers a message that a gateway has returned because the target connections are closed.
-    pub(in crate::architecture::ownership) fn on_returned(
+    pub(crate) fn on_returned(
         &mut self,
         place: Qos0Sequence,
         message: &Rc<Message>,
         targets: Vec<VolatileTarget>,
         state: &ShardState,
-        (time, now): (WallTime, Instant),
+        clock: ClockReading,
     ) {
         if place.term != self.term.0 {
             return;
@@ -244,14 +243,14 @@ impl ShardLeader {
             let Some(participant) = state.participant(session.incarnation) else { continue };
             let bound = participant.bound.map(|bound| Attachment { epoch: bound.epoch, ..session });
             if self.reconnect_buffer.accepts_returned(session, bound) {
-                self.reconnect_buffer.keep(place, message.clone(), target, (time, now));
+                self.reconnect_buffer.keep(place, message.clone(), target, clock);
             }
         }
     }
 
     /// Handles `Recalled`: the gateway has returned all messages that this connection did not
     /// receive.
-    pub(in crate::architecture::ownership) fn on_recalled(&mut self, from: NodeId, session: Attachment) {
+    pub(crate) fn on_recalled(&mut self, from: NodeId, session: Attachment) {
         if self.reconnect_buffer.on_recalled(from, session) {
             self.ready.insert(session.incarnation);
         }

@@ -1,11 +1,11 @@
 //! The leader's side of a session takeover. The old connection is closed, and its delivery progress
 //! and detach are committed, before the new connection attaches.
 
-use super::ShardLeader;
+use super::{LeaderContext, ShardLeader};
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
 use crate::base::ids::NodeId;
 use crate::base::time::{Duration, Instant};
-use crate::shard::{Attachment, Claim, ShardState};
+use crate::shard::{Attachment, Claim};
 use bytestring::ByteString;
 use std::collections::BTreeMap;
 use std::ops::RangeBounds;
@@ -16,9 +16,9 @@ const YIELD_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A query for a client's session, with the connecting user if the gateway sent one.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::architecture::ownership) struct SessionQuery {
-    pub(in crate::architecture::ownership) client_id: ByteString,
-    pub(in crate::architecture::ownership) claim: Option<Claim>,
+pub(crate) struct SessionQuery {
+    pub(crate) client_id: ByteString,
+    pub(crate) claim: Option<Claim>,
 }
 
 /// One gateway's session queries, whose answers are delayed until the session's old connection has
@@ -68,7 +68,7 @@ impl Takeovers {
     /// Handles the loss of the link to `peer`: drops its session queries, and unblocks the
     /// takeovers that wait for it to close a connection. The peer closes such a connection when its
     /// lease expires, or is told to close it when the link is restored.
-    pub(in crate::architecture::ownership) fn on_peer_down(&mut self, peer: NodeId) {
+    pub(crate) fn on_peer_down(&mut self, peer: NodeId) {
         self.waiting.retain(|(_, requester), _| *requester != peer);
         self.end(.., |blocked| blocked.node == peer);
     }
@@ -83,19 +83,16 @@ impl ShardLeader {
     /// Handles a query for the most recent attachment of a client's session. If the session is
     /// connected through a reachable gateway, that gateway is asked to close the connection, and
     /// the answer waits. No connection is closed if the session belongs to another user.
-    pub(in crate::architecture::ownership) fn on_ask_session(
+    pub(crate) fn on_session_query(
         &mut self,
         requester: NodeId,
         query: SessionQuery,
-        state: &ShardState,
-        linked: &[NodeId],
-        now: Instant,
-        out: &mut Vec<OutgoingFrame>,
+        cx: &mut LeaderContext<'_>,
     ) {
         let SessionQuery { client_id, claim } = &query;
         let is_other_user =
-            claim.as_ref().is_some_and(|claim| state.conflicting_owner(client_id, claim).is_some());
-        let record = state.session_of(client_id).filter(|_| !is_other_user);
+            claim.as_ref().is_some_and(|claim| cx.state.conflicting_owner(client_id, claim).is_some());
+        let record = cx.state.session_of(client_id).filter(|_| !is_other_user);
         // A gateway resends its queries. By then the old connection may have detached, while its delivery
         // progress in other shards is not committed yet.
         let blocked = record.and_then(|record| self.takeovers.waiting.get(&(record.attachment(), requester)));
@@ -103,14 +100,15 @@ impl ShardLeader {
             return;
         }
         let attached = record.and_then(|record| Some((record.attachment(), record.gateway?.node)));
-        let Some((earlier, node)) = attached.filter(|(_, node)| linked.contains(node)) else {
-            let observed = state.last_attachment(client_id);
+        // An unreachable gateway cannot confirm. The attach fences its connection, and its lease closes it.
+        let Some((earlier, node)) = attached.filter(|(_, node)| cx.linked.contains(node)) else {
+            let observed = cx.state.last_attachment(client_id);
             self.takeovers.ready.push((requester, query, observed));
             return;
         };
         let blocked = self.takeovers.waiting.entry((earlier, requester)).or_insert_with(|| {
-            out.push(OutgoingFrame { to: node, frame: Frame::Yield { session: earlier } });
-            BlockedQueries { queries: Vec::new(), node, since: now }
+            cx.out.push(OutgoingFrame { to: node, frame: Frame::Yield { session: earlier } });
+            BlockedQueries { queries: Vec::new(), node, since: cx.clock.now }
         });
         marker!(TakeoverWaiting);
         blocked.queries.push(query);
@@ -118,7 +116,7 @@ impl ShardLeader {
 
     /// Handles a `Yielded` frame, in which node `from` confirms that the old connection `session`
     /// is closed and its last requests are committed. Unblocks the takeovers that waited for it.
-    pub(in crate::architecture::ownership) fn on_yielded(&mut self, from: NodeId, session: Attachment) {
+    pub(crate) fn on_yielded(&mut self, from: NodeId, session: Attachment) {
         let of_session = (session, NodeId(0))..=(session, NodeId(u32::MAX));
         self.takeovers.end(of_session, |blocked| blocked.node == from);
     }
@@ -130,27 +128,28 @@ impl ShardLeader {
     /// observed: the compare-and-set fails, and the gateway queries again if its client still waits.
     /// The leader must not repeat the query itself, because an abandoned query could then close every
     /// new connection of a client that reconnects quickly.
-    pub(super) fn answer_session_queries(&mut self, state: &ShardState, out: &mut Vec<OutgoingFrame>) {
+    pub(super) fn answer_session_queries(&mut self, cx: &mut LeaderContext<'_>) {
         let shard = self.shard;
         for (to, SessionQuery { client_id, claim }, observed) in std::mem::take(&mut self.takeovers.ready) {
-            let is_connected = state.session_of(&client_id).is_some_and(|record| record.gateway.is_some());
-            let last = if is_connected { observed } else { state.last_attachment(&client_id) };
+            let is_connected = cx.state.session_of(&client_id).is_some_and(|record| record.gateway.is_some());
+            let last = if is_connected { observed } else { cx.state.last_attachment(&client_id) };
             let frame = match claim {
-                None => Frame::SessionIs { shard, client_id, last },
-                Some(Claim { user, .. }) => Frame::SessionIsTo { shard, client_id, user, last },
+                None => Frame::SessionResponse { shard, client_id, last },
+                Some(Claim { user, .. }) => Frame::UserSessionResponse { shard, client_id, user, last },
             };
-            out.push(OutgoingFrame { to, frame });
+            cx.out.push(OutgoingFrame { to, frame });
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use super::super::{LeaderTable, NodeContext, Turn};
     use super::*;
     use crate::base::ids::{ShardId, Term};
     use crate::base::time::WallTime;
     use crate::shard::tests::attach_as;
-    use crate::shard::{Entry, GatewayId, Op, Producer, Stamp};
+    use crate::shard::{Entry, GatewayId, Op, Producer, ShardState, Stamp};
 
     const CLIENT_ID: &str = "sensor 1";
     const HOLDER: NodeId = NodeId(1);
@@ -168,16 +167,23 @@ mod tests {
         state.last_attachment(CLIENT_ID).expect("the attach creates a session")
     }
 
+    /// The frames that `handler` sends.
+    fn frames(state: &ShardState, handler: impl FnOnce(&mut LeaderContext<'_>)) -> Vec<OutgoingFrame> {
+        let (turn, leaders, mut out) = (&mut Turn::new(), &LeaderTable::new(1), Vec::new());
+        let mut node = NodeContext { turn, leaders, linked: &[HOLDER, REQUESTER], out: &mut out };
+        handler(&mut node.for_leader(state, WallTime::default()));
+        out
+    }
+
     fn ask(leader: &mut ShardLeader, state: &ShardState) -> Vec<Frame> {
-        let (query, mut out) = (SessionQuery { client_id: CLIENT_ID.into(), claim: None }, Vec::new());
-        leader.on_ask_session(REQUESTER, query, state, &[HOLDER, REQUESTER], Instant::ZERO, &mut out);
+        let query = SessionQuery { client_id: CLIENT_ID.into(), claim: None };
+        let out = frames(state, |cx| leader.on_session_query(REQUESTER, query, cx));
         out.into_iter().map(|sent| sent.frame).collect()
     }
 
     fn answer(leader: &mut ShardLeader, state: &ShardState) -> Option<Attachment> {
-        let mut out = Vec::new();
-        leader.answer_session_queries(state, &mut out);
-        let [OutgoingFrame { to: REQUESTER, frame: Frame::SessionIs { last, .. } }] = out[..] else {
+        let out = frames(state, |cx| leader.answer_session_queries(cx));
+        let [OutgoingFrame { to: REQUESTER, frame: Frame::SessionResponse { last, .. } }] = out[..] else {
             panic!("expected one answer, got {out:?}");
         };
         last

@@ -2,31 +2,40 @@
 //! [`unlogged_publish`](crate::architecture::ownership::unlogged_publish) for the protocol.
 
 use super::ShardLeader;
-use crate::architecture::ownership::clock::convert_expiry;
-use crate::architecture::ownership::peer::frame::{OutgoingFrame, UnloggedCandidate};
-use crate::base::ids::NodeId;
-use crate::base::time::{Instant, WallTime};
+use crate::architecture::ownership::clock::{ClockReading, convert_expiry};
+use crate::architecture::ownership::peer::frame::{Frames, UnloggedCandidate};
+use crate::architecture::ownership::unlogged_publish::UnloggedTracker;
+use crate::base::time::WallTime;
 use crate::message::Message;
 use crate::raft::RaftGroup;
 use crate::shard::deadlines::TOMBSTONE_TTL;
 use crate::shard::{Attachment, GatewayId, ShardState, UnloggedPublishId};
 
+/// The content of a `Frame::UnloggedPublish`.
+pub(crate) struct UnloggedBatch {
+    pub(crate) from: GatewayId,
+    pub(crate) wall: WallTime,
+    pub(crate) answered: u64,
+    pub(crate) first: u64,
+    pub(crate) publishes: Vec<UnloggedCandidate>,
+}
+
 impl ShardLeader {
     /// Handles a gateway's unlogged publishes: queues each for its subscriber gateways, or refuses
     /// it.
-    pub(in crate::architecture::ownership) fn on_unlogged_publishes(
+    pub(crate) fn on_unlogged_publishes(
         &mut self,
         group: &RaftGroup,
         state: &ShardState,
-        from: GatewayId,
-        (answered, first, publishes): (u64, u64, Vec<UnloggedCandidate>),
-        wall: WallTime,
-        (time, now): (WallTime, Instant),
+        batch: UnloggedBatch,
+        clock: ClockReading,
     ) {
-        self.last_seen.insert(from, now);
+        let UnloggedBatch { from, wall, answered, first, publishes } = batch;
+        self.last_seen.insert(from, clock.now);
         self.unlogged.forget_answered(from, answered);
         for (number, UnloggedCandidate { session, message }) in (first..).zip(publishes) {
-            let Some(subscribers) = self.unlogged_recipients(group, state, (from, session), &message, time)
+            let Some(subscribers) =
+                self.unlogged_recipients(group, state, from, session, &message, clock.time)
             else {
                 self.unlogged.refuse(from, number, session);
                 continue;
@@ -35,9 +44,9 @@ impl ShardLeader {
             self.unlogged.accept(
                 unlogged_id,
                 session,
-                &convert_expiry(message, wall, time),
+                &convert_expiry(message, wall, clock.time),
                 subscribers,
-                now,
+                clock.now,
             );
         }
     }
@@ -45,7 +54,7 @@ impl ShardLeader {
     /// Prepares a leadership transfer by refusing unlogged publishes until the next tick. Returns
     /// whether all earlier unlogged publishes are answered. A transfer would make the gateways
     /// retry the unanswered ones through the log.
-    pub(in crate::architecture::ownership) fn quiesce(&mut self) -> bool {
+    pub(crate) fn quiesce(&mut self) -> bool {
         self.unlogged.close()
     }
 
@@ -54,7 +63,8 @@ impl ShardLeader {
         &mut self,
         group: &RaftGroup,
         state: &ShardState,
-        (from, session): (GatewayId, Attachment),
+        from: GatewayId,
+        session: Attachment,
         message: &Message,
         time: WallTime,
     ) -> Option<Vec<GatewayId>> {
@@ -72,41 +82,15 @@ impl ShardLeader {
         (subscribers.iter().all(is_next) && !buggify!(RefuseUnloggedPublish)).then_some(subscribers)
     }
 
-    /// Handles a node's reply to a leadership check. The reply covers the unlogged messages up to
-    /// sequence number `upto`. Replies from other terms are ignored.
-    pub(in crate::architecture::ownership) fn on_following(
-        &mut self,
-        from: NodeId,
-        (term, upto): (u64, u64),
-        (accepts_leader, votes): (bool, bool),
-    ) {
-        if term == self.term.0 {
-            self.unlogged.on_following(from, upto, (accepts_leader, votes));
-        }
-    }
-
-    /// Handles a subscriber gateway's refusal to acknowledge the publishes `numbers` on the
-    /// leader's behalf. The leader then asks all voters to confirm its leadership, and answers the
-    /// publisher's gateway `from` itself.
-    pub(in crate::architecture::ownership) fn on_not_vouched(
-        &mut self,
-        term: u64,
-        from: GatewayId,
-        numbers: &[u64],
-    ) {
-        if term == self.term.0 {
-            self.unlogged.on_not_vouched(from, numbers);
-        }
+    /// The tracker, for a response from `term`. Sequence numbers restart in each term, so a response from
+    /// another term would confirm the wrong messages.
+    pub(crate) fn unlogged_in(&mut self, term: u64) -> Option<&mut UnloggedTracker> {
+        (term == self.term.0).then_some(&mut self.unlogged)
     }
 
     /// Sends the queued unlogged messages to subscriber gateways, leadership checks to other nodes,
     /// and the completed answers to the publishers' gateways.
-    pub(in crate::architecture::ownership) fn flush_unlogged_publishes(
-        &mut self,
-        group: &RaftGroup,
-        time: WallTime,
-        out: &mut Vec<OutgoingFrame>,
-    ) {
-        self.unlogged.flush((self.shard, self.term.0), group, time, out);
+    pub(crate) fn flush_unlogged_publishes(&mut self, group: &RaftGroup, time: WallTime, out: &mut Frames) {
+        self.unlogged.flush(self.shard, self.term.0, group, time, out);
     }
 }

@@ -12,21 +12,21 @@ use crate::shard::UnloggedPublishId;
 use std::rc::Rc;
 
 /// The probe for a Raft message that a replica of `group` has rejected.
-pub(super) fn rejected_raft_message(from: NodeId, group: ShardId, message: &[u8], error: StepError) -> Probe {
+pub(crate) fn rejected_raft_message(from: NodeId, group: ShardId, message: &[u8], error: StepError) -> Probe {
     let kind = raft::describe_message(message).map(|kind| format!(" ({kind})")).unwrap_or_default();
     let frame = format!("a Raft message of group {group}{kind}");
     Probe::FrameRejected { from, frame, reason: error.to_string() }
 }
 
 /// The probe for a frame that has failed validation.
-pub(super) fn invalid_frame(from: NodeId, frame: &Frame) -> Probe {
+pub(crate) fn invalid_frame(from: NodeId, frame: &Frame) -> Probe {
     let reason = "a shard, a counter, a gateway ID or the directory in it is invalid".to_owned();
     Probe::FrameRejected { from, frame: format!("a {} frame", kind(frame)), reason }
 }
 
 /// The probe for bytes that this node cannot decode. `receiver` and `sender` are the highest feature
 /// levels of the two binaries.
-pub(super) fn undecodable_frame(
+pub(crate) fn undecodable_frame(
     from: NodeId,
     bytes: &[u8],
     receiver: FeatureLevel,
@@ -71,13 +71,15 @@ fn kind(frame: &Frame) -> String {
 
 impl Frame {
     /// `None` for frames that concern no client, such as Raft messages.
-    pub(super) fn view(&self, placement: Placement) -> Option<Box<FrameView>> {
+    pub(crate) fn view(&self, placement: Placement) -> Option<Box<FrameView>> {
         let of = |kind, shard: &ShardId| FrameView { kind, shard: Some(*shard), ..FrameView::default() };
         let item = |message: &Rc<Message>, position, unlogged_id| ItemView {
             message: message.clone(),
             position,
             unlogged_id,
         };
+        let qos0 =
+            |kind, shard, message| FrameView { items: vec![item(message, None, None)], ..of(kind, shard) };
         let mut view = match self {
             Frame::Request { shard, sequence, op, .. } => FrameView {
                 number: Some(*sequence),
@@ -108,32 +110,26 @@ impl Frame {
                 });
                 FrameView { items: items.collect(), ..of("HubPush", shard) }
             }
-            Frame::HubPushAgain { shard, position, message, unlogged_id, .. } => FrameView {
+            Frame::HubPushRetry { shard, position, message, unlogged_id, .. } => FrameView {
                 items: vec![item(message, Some(*position), Some(*unlogged_id))],
                 ..of("HubPushAgain", shard)
             },
             Frame::Volatile { shard, message, .. } | Frame::VolatileInTerm { shard, message, .. } => {
-                FrameView { items: vec![item(message, None, None)], ..of("Volatile", shard) }
+                qos0("Volatile", shard, message)
             }
-            Frame::VolatilePush { shard, message, .. } => {
-                FrameView { items: vec![item(message, None, None)], ..of("VolatilePush", shard) }
-            }
-            Frame::VolatilePushFrom { shard, message, .. } => {
-                FrameView { items: vec![item(message, None, None)], ..of("VolatilePushFrom", shard) }
-            }
-            Frame::Returned { shard, message, .. } => {
-                FrameView { items: vec![item(message, None, None)], ..of("Returned", shard) }
-            }
-            Frame::Pass { shard, gateway, first, publishes, .. } => {
+            Frame::VolatilePush { shard, message, .. } => qos0("VolatilePush", shard, message),
+            Frame::VolatilePushFrom { shard, message, .. } => qos0("VolatilePushFrom", shard, message),
+            Frame::Returned { shard, message, .. } => qos0("Returned", shard, message),
+            Frame::UnloggedPublish { shard, gateway, first, publishes, .. } => {
                 let items = publishes.iter().zip(*first..).map(|(publish, number)| {
                     item(&publish.message, None, Some(UnloggedPublishId { gateway: *gateway, number }))
                 });
                 FrameView { items: items.collect(), ..of("Pass", shard) }
             }
-            Frame::Passed { shard, answers, .. } => {
+            Frame::UnloggedAnswer { shard, answers, .. } => {
                 FrameView { results: answers.clone(), ..of("Passed", shard) }
             }
-            Frame::PassPush { shard, from, messages, .. } => {
+            Frame::UnloggedPush { shard, from, messages, .. } => {
                 let items = messages.iter().map(|pushed| {
                     let publisher = from.get(usize::from(pushed.from));
                     let id = publisher
@@ -142,18 +138,21 @@ impl Frame {
                 });
                 FrameView { items: items.collect(), watermarks: from.clone(), ..of("PassPush", shard) }
             }
-            Frame::AskSession { shard, client_id } | Frame::AskSessionAs { shard, client_id, .. } => {
+            Frame::SessionQuery { shard, client_id } | Frame::UserSessionQuery { shard, client_id, .. } => {
                 FrameView { client_id: Some(client_id.clone()), ..of("AskSession", shard) }
             }
-            Frame::AskSessionInTerm { client_id, .. } => {
+            Frame::SessionQueryInTerm { client_id, .. } => {
                 let shard = placement.session_shard(client_id);
                 FrameView { client_id: Some(client_id.clone()), ..of("AskSession", &shard) }
             }
-            Frame::SessionIs { shard, client_id, .. } | Frame::SessionIsTo { shard, client_id, .. } => {
+            Frame::SessionResponse { shard, client_id, .. }
+            | Frame::UserSessionResponse { shard, client_id, .. } => {
                 FrameView { client_id: Some(client_id.clone()), ..of("SessionIs", shard) }
             }
-            Frame::Leads { shard, term } => FrameView { number: Some(*term), ..of("Leads", shard) },
-            Frame::Holds { shard, sessions } => {
+            Frame::LeaderAnnouncement { shard, term } => {
+                FrameView { number: Some(*term), ..of("Leads", shard) }
+            }
+            Frame::OpenConnections { shard, sessions } => {
                 FrameView { open_connections: sessions.clone(), ..of("Holds", shard) }
             }
             Frame::Forward { from, to, sequence, .. } => {
@@ -178,9 +177,9 @@ impl Frame {
         | Frame::Answer { gateway, .. }
         | Frame::HubFeed { gateway, .. }
         | Frame::HubPush { gateway, .. }
-        | Frame::HubPushAgain { gateway, .. }
-        | Frame::Pass { gateway, .. }
-        | Frame::Passed { gateway, .. }
+        | Frame::HubPushRetry { gateway, .. }
+        | Frame::UnloggedPublish { gateway, .. }
+        | Frame::UnloggedAnswer { gateway, .. }
         | Frame::Renew { gateway, .. }
         | Frame::Renewed { gateway, .. } = self
         {
@@ -200,14 +199,14 @@ impl Frame {
         if let Frame::Request { wall, .. }
         | Frame::Push { wall, .. }
         | Frame::HubPush { wall, .. }
-        | Frame::HubPushAgain { wall, .. }
+        | Frame::HubPushRetry { wall, .. }
         | Frame::Volatile { wall, .. }
         | Frame::VolatileInTerm { wall, .. }
         | Frame::VolatilePush { wall, .. }
         | Frame::VolatilePushFrom { wall, .. }
         | Frame::Returned { wall, .. }
-        | Frame::Pass { wall, .. }
-        | Frame::PassPush { wall, .. } = self
+        | Frame::UnloggedPublish { wall, .. }
+        | Frame::UnloggedPush { wall, .. } = self
         {
             view.wall = Some(*wall);
         }
@@ -222,14 +221,14 @@ mod tests {
     const THIRD: FeatureLevel = FeatureLevel::THIRD;
 
     fn query() -> Frame {
-        Frame::Follows { shard: ShardId(0), term: 1, upto: 1 }
+        Frame::LeaderCheck { shard: ShardId(0), term: 1, upto: 1 }
     }
 
     #[test]
     fn an_undecodable_frame_is_named_with_the_feature_levels() {
         let probe = undecodable_frame(NodeId(2), &query().encode(), FeatureLevel::FIRST, Some(THIRD));
         let Probe::FrameRejected { frame, reason, .. } = probe else { panic!("{probe:?}") };
-        assert_eq!(frame, "a Follows frame");
+        assert_eq!(frame, "a LeaderCheck frame");
         assert_eq!(
             reason,
             "the frame requires feature level 2, and the receiver's binary supports levels up to 1 (the \

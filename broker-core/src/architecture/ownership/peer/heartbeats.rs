@@ -2,7 +2,6 @@
 //! groups that it still leads.
 
 use super::frame::{Frame, OutgoingFrame};
-use crate::architecture::ownership::Ownership;
 use crate::base::ids::{NodeId, ShardId};
 use crate::membership::META;
 use crate::raft::RaftGroup;
@@ -10,7 +9,7 @@ use crate::shard::ShardSet;
 use std::collections::BTreeMap;
 
 /// Collects the coalesced heartbeats during one tick.
-pub(in crate::architecture::ownership) struct Heartbeats<'a> {
+pub(crate) struct Heartbeats<'a> {
     /// This node and its connected peers. `None` disables coalescing: in a tick without heartbeats,
     /// or because the cluster's feature level does not support it.
     linked: Option<&'a [NodeId]>,
@@ -20,17 +19,13 @@ pub(in crate::architecture::ownership) struct Heartbeats<'a> {
 }
 
 impl<'a> Heartbeats<'a> {
-    pub(in crate::architecture::ownership) fn new(linked: Option<&'a [NodeId]>) -> Self {
+    pub(crate) fn new(linked: Option<&'a [NodeId]>) -> Self {
         Heartbeats { linked, led: BTreeMap::new() }
     }
 
     /// Adds a group to the coalesced heartbeats if it is an idle leader. Returns false if the group
     /// must be ticked individually.
-    pub(in crate::architecture::ownership) fn coalesce(
-        &mut self,
-        shard: ShardId,
-        group: &mut RaftGroup,
-    ) -> bool {
+    pub(crate) fn coalesce(&mut self, shard: ShardId, group: &mut RaftGroup) -> bool {
         if !self.linked.is_some_and(|linked| group.try_coalesce_heartbeat(linked)) {
             return false;
         }
@@ -45,25 +40,10 @@ impl<'a> Heartbeats<'a> {
         true
     }
 
-    pub(in crate::architecture::ownership) fn into_frames(self) -> impl Iterator<Item = OutgoingFrame> {
-        self.led
-            .into_iter()
-            .map(|(to, (shards, meta))| OutgoingFrame { to, frame: Frame::StillLeads { shards, meta } })
-    }
-}
-
-impl Ownership {
-    /// Handles a coalesced heartbeat: `from` still leads `shards` and, if `meta` is set, the meta
-    /// group.
-    pub(in crate::architecture::ownership) fn on_coalesced_heartbeat_frame(
-        &mut self,
-        from: NodeId,
-        shards: ShardSet,
-        meta: bool,
-    ) {
-        self.replicas.on_coalesced_heartbeat(from, shards);
-        if let Some(replica) = self.meta.as_mut().filter(|_| meta) {
-            replica.group.on_coalesced_heartbeat(from);
-        }
+    pub(crate) fn into_frames(self) -> impl Iterator<Item = OutgoingFrame> {
+        self.led.into_iter().map(|(to, (shards, meta))| OutgoingFrame {
+            to,
+            frame: Frame::CoalescedHeartbeat { shards, meta },
+        })
     }
 }

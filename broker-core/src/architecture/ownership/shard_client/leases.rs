@@ -1,10 +1,10 @@
 //! Gateway leases. A shard keeps a gateway's state only while the gateway renews its lease there.
 
 use super::ShardClient;
-use super::stream::OnAnswer;
+use super::stream::{OnAnswer, PublishTicket};
 use crate::admin::AdminError;
 use crate::architecture::ownership::LEASE_RENEWAL_INTERVAL;
-use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
+use crate::architecture::ownership::peer::frame::{Frame, Frames, OutgoingFrame};
 use crate::base::ids::{ConnId, ShardId};
 use crate::base::time::{Duration, Instant};
 use crate::gateway::Gateway;
@@ -20,11 +20,12 @@ const GATEWAY_LEASE: Duration = Duration::from_secs(8);
 impl ShardClient {
     /// Handles a leader's confirmation of the lease renewal that was sent at `at`. `has_overtaken` says
     /// whether the renewal may have reached the leader before earlier requests.
-    pub(in crate::architecture::ownership) fn on_renewed(
+    pub(crate) fn on_renewed(
         &mut self,
         shard: ShardId,
         from: GatewayId,
-        (at, now): (Instant, Instant),
+        at: Instant,
+        now: Instant,
         last: u64,
         has_overtaken: bool,
     ) {
@@ -42,7 +43,7 @@ impl ShardClient {
     }
 
     /// Checks all leases, and closes the clients that depend on a shard whose lease has expired.
-    pub(in crate::architecture::ownership) fn expire_leases(&mut self, gateway: &mut Gateway) {
+    pub(crate) fn expire_leases(&mut self, gateway: &mut Gateway) {
         for shard in self.placement.clone().all() {
             let stream = self.stream(shard);
             let Some(used_since) = stream.used_since else { continue };
@@ -55,11 +56,7 @@ impl ShardClient {
 
     /// Renews the lease with each shard in use. Also reports the delivery progress of clean
     /// sessions, and resends the session queries of pending CONNECTs.
-    pub(in crate::architecture::ownership) fn renew(
-        &mut self,
-        gateway: &mut Gateway,
-        out: &mut Vec<OutgoingFrame>,
-    ) {
+    pub(crate) fn renew(&mut self, gateway: &mut Gateway, out: &mut Frames) {
         let at = gateway.now();
         self.retry_pending_attaches(gateway, out);
         for shard in self.placement.clone().all() {
@@ -111,7 +108,7 @@ impl ShardClient {
                 OnAnswer::Attach { receipt, .. } | OnAnswer::Detach { receipt: Some(receipt), .. } => {
                     lost.insert(receipt.conn());
                 }
-                OnAnswer::Publish { conn, .. }
+                OnAnswer::Publish(PublishTicket { conn, .. })
                 | OnAnswer::Refusal { conn, .. }
                 | OnAnswer::Touch { conn, .. } => {
                     lost.insert(conn);
@@ -131,7 +128,7 @@ impl ShardClient {
     }
 
     /// Renews a lease at once if renewals have been lost. The new leader may fail before the next is due.
-    pub(super) fn renew_if_overdue(&mut self, shard: ShardId, at: Instant, out: &mut Vec<OutgoingFrame>) {
+    pub(super) fn renew_if_overdue(&mut self, shard: ShardId, at: Instant, out: &mut Frames) {
         let stream = self.stream(shard);
         let is_overdue = stream
             .used_since

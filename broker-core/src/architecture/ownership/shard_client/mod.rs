@@ -1,11 +1,9 @@
 //! The gateway's client of the shards. It turns client intents into shard requests (`publish`,
-//! `subscribe`, `attach`), sends them to the leaders (`requests`), and turns the answers into MQTT
-//! packets (`answers`).
+//! `subscribe`, `attach`), exchanges them with the leaders (`requests`), and turns the answers into MQTT
+//! packets.
 
 mod ack_order;
-mod admin;
 mod admission;
-mod answers;
 mod attach;
 mod audit;
 mod client;
@@ -14,7 +12,6 @@ mod hot_shards;
 mod hub_subscriptions;
 mod inspect;
 mod leases;
-mod progress;
 mod publish;
 mod requests;
 mod stream;
@@ -22,18 +19,17 @@ mod subscribe;
 mod takeover;
 mod unlogged_publish;
 
-use super::peer::frame::{OutgoingFrame, VolatileTarget};
-use super::unlogged_publish::UnloggedDedup;
+use super::peer::frame::VolatileTarget;
 use crate::architecture::admin::Responses;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{ConnId, Incarnation, NodeId, ShardId};
 use crate::base::time::{Instant, WallTime};
+use crate::event::Event;
+use crate::gateway::Gateway;
 use crate::gateway::hub::DeliveryPath;
-use crate::gateway::{Gateway, Intent};
 use crate::membership::Placement;
 use crate::message::Message;
 use crate::replication::{Committed, Receipt};
-use crate::shard::admin::AdminOp;
 use crate::shard::deadlines::TOMBSTONE_TTL;
 use crate::shard::late_wills::WillOp;
 use crate::shard::{Attachment, Detach, GatewayId, Op, PublisherFencing, ShardSet};
@@ -62,8 +58,6 @@ pub(super) struct ShardClient {
     conns: BTreeMap<Incarnation, ConnId>,
     gathers: Gathers,
     next_tag: u64,
-    /// The unlogged publishes that were delivered to clients of this gateway.
-    pub(super) unlogged_dedup: UnloggedDedup,
     /// For each shard, the latest connection of each publisher whose QoS 0 messages have arrived here.
     qos0_publishers: BTreeMap<ShardId, PublisherFencing>,
     /// New connections that wait for the shard to report their session's most recent attachment,
@@ -76,7 +70,7 @@ pub(super) struct ShardClient {
     /// gateway sends no requests before that.
     pub(super) is_boot_epoch_durable: bool,
     /// The cluster's feature level.
-    pub(super) level: FeatureLevel,
+    level: FeatureLevel,
     /// Admission control that refuses publishes when disk space is low.
     pub(super) admission: Admission,
     /// The answers to an administrator's operations that the node has not collected yet.
@@ -98,7 +92,6 @@ impl ShardClient {
             conns: BTreeMap::new(),
             gathers: Gathers::default(),
             next_tag: 0,
-            unlogged_dedup: UnloggedDedup::default(),
             qos0_publishers: BTreeMap::new(),
             arriving: BTreeMap::new(),
             yields: Yields::default(),
@@ -107,6 +100,30 @@ impl ShardClient {
             admission: Admission::default(),
             admin_responses: Vec::new(),
         }
+    }
+
+    /// Enables the features of the cluster's feature level. Returns whether the level has risen.
+    pub(super) fn set_level(&mut self, level: FeatureLevel, gateway: &mut Gateway) -> bool {
+        let has_risen = level > self.level;
+        if has_risen {
+            let began = std::mem::replace(&mut self.level, level);
+            marker!(FeatureLevelRaised);
+            gateway.event(Event::LevelRisen { level });
+            if began < FeatureLevel::OWNED_SESSIONS && level >= FeatureLevel::OWNED_SESSIONS {
+                // Record each connected user as the owner of its session. Otherwise the next user
+                // to connect with the same client identifier would become the owner.
+                for (session, user) in gateway.users() {
+                    self.record_owner(session, user, gateway.now());
+                }
+            }
+            if began < FeatureLevel::READ_RULES && level >= FeatureLevel::READ_RULES {
+                gateway.report_all_read_rules();
+            }
+        }
+        if level >= FeatureLevel::OWNED_SESSIONS {
+            gateway.enable_session_ownership();
+        }
+        has_risen
     }
 
     fn stream(&mut self, shard: ShardId) -> &mut RequestStream {
@@ -144,52 +161,6 @@ impl ShardClient {
     /// does not depend on a log entry.
     fn at_once(&self) -> Committed {
         self.streams[0].requests.at_once()
-    }
-
-    fn request(&mut self, shard: ShardId, op: Op, ticket: OnAnswer, now: Instant) {
-        self.yields.on_request(ticket.sessions());
-        let bytes = op.publish().map(|publish| admission::bytes_of(&publish.message));
-        let sequence = self.stream(shard).request(op, ticket, now);
-        if let Some(bytes) = bytes {
-            self.admission.on_queued(shard, sequence, bytes);
-        }
-    }
-
-    /// Handles a client's request.
-    pub(super) fn on_intent(&mut self, intent: Intent, gateway: &mut Gateway, out: &mut Vec<OutgoingFrame>) {
-        let now = gateway.now();
-        match intent {
-            Intent::Attach { receipt, claim, attach } => self.on_connect(receipt, claim, attach, now, out),
-            Intent::Publish { conn, session, durable, receipt, inbound, message } => {
-                if let Some(report) = self.hot_shards.record(self.placement, &message.topic, now) {
-                    gateway.event(report);
-                }
-                let inbound = inbound.filter(|_| durable);
-                self.on_publish(conn, session, receipt, inbound, message, gateway, out);
-            }
-            Intent::Answer { receipt, reason, unless_taken } => match unless_taken {
-                Some((_, id)) => self.refuse_unless_taken(receipt, reason, id, gateway),
-                None => self.answer_in_order(receipt, reason, gateway),
-            },
-            Intent::Release { session, receipt, id } => self.on_release(session, receipt, id, gateway),
-            Intent::Subscribe { session, durable, receipt, subscription_id, filters } => {
-                self.on_subscribe(session, durable, receipt, subscription_id, filters, gateway);
-            }
-            Intent::Unsubscribe { session, durable, receipt, filters } => {
-                self.on_unsubscribe(session, durable, receipt, filters, gateway);
-            }
-            Intent::Progress { session, shard, receipt, steps } => {
-                self.on_progress(session, shard, receipt, steps, now);
-            }
-            Intent::Detach { receipt, detach } => self.on_detach(receipt, detach, gateway),
-            Intent::ForgetExchanges { session, releases_too } => {
-                let op = AdminOp::ForgetExchanges { session: session.incarnation, releases_too };
-                self.request(session.incarnation.shard(), Op::Admin(Box::new(op)), OnAnswer::Silent, now);
-            }
-            Intent::ReadRules { conn, session, permissions, is_joining } => {
-                self.on_read_rules(conn, session, &permissions, is_joining, gateway);
-            }
-        }
     }
 
     fn on_detach(&mut self, receipt: Option<Receipt>, detach: Detach, gateway: &Gateway) {

@@ -1,10 +1,13 @@
-//! Turns PUBLISH and PUBREL into shard requests.
+//! Turns PUBLISH and PUBREL into shard requests, and the answers into acknowledgements.
 
 use super::ShardClient;
+use super::ack_order::PublishSequence;
 use super::client::{HeldPublish, RefusedPublish};
 use super::gather::{Gather, GatherPart};
-use super::stream::OnAnswer;
-use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
+use super::stream::{OnAnswer, PublishTicket};
+use crate::architecture::effects;
+use crate::architecture::ownership::peer::frame::{Frame, Frames, OutgoingFrame};
+use crate::architecture::ownership::unlogged_publish::PendingUnlogged;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{ConnId, PacketId, ShardId};
 use crate::base::time::Instant;
@@ -16,9 +19,12 @@ use crate::gateway::inbound::acknowledge::Answer;
 use crate::gateway::outbound::deliver::drop_event;
 use crate::message::Message;
 use crate::probe::Probe;
-use crate::replication::Receipt;
-use crate::shard::{Attachment, Op, Publish};
+use crate::replication::{Committed, Receipt};
+use crate::shard::{Attachment, Op, Publish, Verdict};
 use std::rc::Rc;
+
+/// Larger messages are logged. On a slow link they would time out, and then travel a second time.
+const UNLOGGED_BYTES_MAX: u64 = 512 << 10;
 
 impl ShardClient {
     /// Handles PUBLISH.
@@ -31,7 +37,7 @@ impl ShardClient {
         inbound: Option<PacketId>,
         message: Rc<Message>,
         gateway: &mut Gateway,
-        out: &mut Vec<OutgoingFrame>,
+        out: &mut Frames,
     ) {
         let shard = self.placement.topic_shard(&message.topic);
         if self.clients.get(&conn).is_none_or(|client| client.is_cut_off) {
@@ -57,7 +63,7 @@ impl ShardClient {
             if !message.retain && !client.unanswered_qos0.contains_key(&shard) {
                 let wall = gateway.wall();
                 if let (Some(to), term) = self.stream(shard).requests.leadership() {
-                    let frame = match self.level >= FeatureLevel::THIRD {
+                    let frame = match self.level >= FeatureLevel::QOS0_FENCING {
                         true => Frame::VolatileInTerm { shard, term, session, wall, message },
                         false => Frame::Volatile { shard, session, wall, message },
                     };
@@ -100,6 +106,99 @@ impl ShardClient {
             }
             if !self.send_next(conn, shard, now) {
                 return;
+            }
+        }
+    }
+
+    /// Sends a connection's oldest queued publish, which must be for `shard`. Returns false if the
+    /// publish must wait: to preserve order, a connection switches between the logged and the
+    /// unlogged path only after its earlier publishes are answered.
+    fn send_next(&mut self, conn: ConnId, shard: ShardId, now: Instant) -> bool {
+        let leadership = self.stream(shard).requests.leadership();
+        let supports_unlogged = self.level >= FeatureLevel::UNLOGGED_PUBLISHES;
+        let Some(client) = self.clients.get_mut(&conn) else { return false };
+        let path = client.path(shard);
+        let may_skip_log = supports_unlogged && path.may_skip_log(leadership, now);
+        let (logged, unlogged) = (path.logged, path.unlogged);
+        let skips_log = |held: &HeldPublish| {
+            let message = &held.publish.message;
+            let is_first = held.unlogged_id.is_none() && held.publish.inbound.is_none();
+            let is_small = message.size() <= UNLOGGED_BYTES_MAX;
+            may_skip_log && is_first && is_small && message.qos > QoS::AtMostOnce && !message.retain
+        };
+        let is_next = |held: &mut HeldPublish| if skips_log(held) { logged == 0 } else { unlogged == 0 };
+        let Some(held) = client.held.pop_front_if(is_next) else { return false };
+        let skips_log = skips_log(&held);
+        let HeldPublish { publish, ack_slot, unlogged_id, .. } = held;
+        if skips_log {
+            marker!(UnloggedPublishSent);
+            client.path(shard).unlogged += 1;
+            self.stream(shard).unlogged.push(PendingUnlogged { conn, ack_slot, publish, since: now });
+        } else {
+            client.path(shard).logged += 1;
+            client.inbound.extend(publish.inbound.map(|id| (id, shard)));
+            let (session, id) = (publish.session, publish.inbound);
+            let op = match unlogged_id {
+                None => Op::Publish(publish),
+                Some(unlogged_id) => Op::PublishAgain { publish, passage: unlogged_id },
+            };
+            let ticket = PublishTicket { conn, session, ack_slot, id, unlogged_id };
+            self.request(shard, op, OnAnswer::Publish(ticket), now);
+        }
+        true
+    }
+
+    /// Records a shard's verdict on a publish. The acknowledgement is sent after those of the
+    /// connection's earlier publishes.
+    pub(super) fn on_published(
+        &mut self,
+        ticket: &PublishTicket,
+        committed: Committed,
+        verdict: &Verdict,
+        shard: ShardId,
+        gateway: &mut Gateway,
+    ) {
+        let &PublishTicket { conn, session, ack_slot, id, unlogged_id } = ticket;
+        self.stream(shard).settled(unlogged_id);
+        let reason = match verdict {
+            Verdict::Accepted { matched } => effects::accepted(*matched),
+            Verdict::Duplicate => ReasonCode::Success,
+            Verdict::RetainedFull => ReasonCode::QuotaExceeded,
+            Verdict::QueueFull => {
+                gateway.on_queue_full(conn);
+                ReasonCode::QuotaExceeded
+            }
+            // Another connection has taken the session over.
+            _ => return self.evict(session, gateway),
+        };
+        let (_, term) = self.stream(shard).requests.leadership();
+        let Some(client) = self.clients.get_mut(&conn) else { return };
+        client.path(shard).on_logged_answer(term);
+        if let Some(id) = id.filter(|_| reason.is_error()) {
+            client.inbound.remove(&id);
+        }
+        match ack_slot {
+            Some(ack_slot) => {
+                client.acks.finish(ack_slot, Some((committed, Answer::Reason(reason))));
+                self.flush_publish_acks(conn, gateway);
+            }
+            // QoS 0 is not acknowledged.
+            None => {
+                client.answered_qos0(shard);
+                gateway.remove_uncommitted(conn);
+            }
+        }
+        self.send_held_publishes(conn, gateway.now());
+    }
+
+    /// Sends a connection's publish acknowledgements in order, up to the first unanswered publish.
+    pub(super) fn flush_publish_acks(&mut self, conn: ConnId, gateway: &mut Gateway) {
+        while let Some((receipt, answer)) = self.clients.get_mut(&conn).and_then(|client| client.acks.next())
+        {
+            gateway.remove_uncommitted(conn);
+            self.admission.on_answered(&receipt);
+            if let Some((committed, answer)) = answer {
+                gateway.confirm(receipt, committed, answer);
             }
         }
     }
@@ -149,10 +248,36 @@ impl ShardClient {
         marker!(Qos2RefusalChecking);
         // Feature level 1 has no read-only query for a packet identifier. There, release the
         // identifier instead: the answer also tells whether the shard had stored it.
-        let asks = self.level >= FeatureLevel::OWNED_SESSIONS;
+        let asks = self.level >= FeatureLevel::PACKET_ID_QUERIES;
         for shard in shards {
             let op = if asks { Op::AskTaken { session, id } } else { Op::Release { session, id } };
             self.request(shard, op, OnAnswer::Refusal { conn, session, ack_slot }, gateway.now());
+        }
+    }
+
+    /// Handles a shard's answer to the query whether it already holds a QoS 2 publish that the
+    /// gateway is about to refuse. `was_taken` means that the shard accepted the publish on an
+    /// earlier connection.
+    pub(super) fn on_refused(
+        &mut self,
+        conn: ConnId,
+        ack_slot: PublishSequence,
+        was_taken: bool,
+        committed: Committed,
+        gateway: &mut Gateway,
+    ) {
+        let Some(client) = self.clients.get_mut(&conn) else { return };
+        let Some(refused) = client.refusals.get_mut(&ack_slot) else { return };
+        refused.remaining -= 1;
+        if was_taken {
+            refused.reason = ReasonCode::Success;
+        }
+        if refused.remaining > 0 {
+            return;
+        }
+        if let Some(RefusedPublish { reason, .. }) = client.refusals.remove(&ack_slot) {
+            client.acks.finish(ack_slot, Some((committed, Answer::Reason(reason))));
+            self.flush_publish_acks(conn, gateway);
         }
     }
 
@@ -178,6 +303,7 @@ impl ShardClient {
         gateway.add_uncommitted(receipt.conn());
         marker!(Qos2ReleaseAcrossShards, if shards.len() > 1);
         *client.releasing.entry(id).or_default() += 1;
+        // PUBCOMP waits for all shards, because the client may then reuse the identifier at any of them.
         let gather = self.gathers.open(Gather::release(receipt, session, id, shards.len()));
         for shard in shards {
             let ticket = OnAnswer::Part { gather, part: GatherPart::Release };
@@ -210,6 +336,7 @@ impl ShardClient {
         if id.is_some_and(|id| self.is_unreleased(conn, id)) {
             self.answer_in_order(receipt, ReasonCode::Success, gateway);
         } else if gateway.can_refuse_in_ack(conn) {
+            // The client may resend this message, so its pipelined publishes must not overtake it.
             gateway.note_refusal(&receipt, &message.topic);
             match id {
                 Some(id) => self.refuse_unless_taken(receipt, ReasonCode::QuotaExceeded, id, gateway),
@@ -222,7 +349,7 @@ impl ShardClient {
     }
 
     /// Publishes the node's `$SYS` statistics.
-    pub(in crate::architecture::ownership) fn report(&mut self, messages: Vec<Message>, now: Instant) {
+    pub(crate) fn report(&mut self, messages: Vec<Message>, now: Instant) {
         for message in messages {
             let shard = self.placement.topic_shard(&message.topic);
             if !self.is_refused(shard, &message, now) {
@@ -232,7 +359,7 @@ impl ShardClient {
     }
 
     /// Whether part of an earlier `$SYS` report is still unanswered.
-    pub(in crate::architecture::ownership) fn is_reporting(&self) -> bool {
+    pub(crate) fn is_reporting(&self) -> bool {
         let mut tickets = self.streams.iter().flat_map(|stream| stream.requests.tickets());
         tickets.any(|ticket| matches!(ticket, OnAnswer::Report))
     }

@@ -5,7 +5,7 @@ use super::ShardClient;
 use super::gather::{Gather, GatherPart};
 use super::stream::OnAnswer;
 use crate::architecture::effects;
-use crate::architecture::ownership::peer::frame::OutgoingFrame;
+use crate::architecture::ownership::peer::frame::Frames;
 use crate::auth::Permissions;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{ConnId, ShardId};
@@ -31,7 +31,7 @@ impl ShardClient {
         // now.
         let may_be_member =
             is_joining || self.placement.all().any(|shard| gateway.has_shard_queue(conn, shard));
-        if self.level >= FeatureLevel::THIRD && may_be_member {
+        if self.level >= FeatureLevel::READ_RULES && may_be_member {
             let op = Op::SetReadRules { session, rules: ReadRules::of(permissions), is_joining };
             self.request(session.incarnation.shard(), op, OnAnswer::Silent, gateway.now());
         }
@@ -69,6 +69,7 @@ impl ShardClient {
             }
         }
         gateway.add_uncommitted(conn);
+        // SUBACK waits for every shard of every filter, or a publish after it could miss the subscriber.
         let hub_parts: usize = hub_filters.iter().map(|(filter, ..)| self.shards_of(filter).len()).sum();
         gather.expect(hub_parts + usize::from(!for_shard.is_empty()));
         let gather = self.gathers.open(gather);
@@ -79,6 +80,7 @@ impl ShardClient {
             self.request(session.incarnation.shard(), op, ticket, now);
         }
         for (filter, options, new) in hub_filters {
+            // Live QoS 0 bypasses the hub queue, and must not overtake the retained messages in it.
             self.shards_of(&filter).into_iter().for_each(|shard| gateway.raise_retained_barrier(conn, shard));
             self.subscribe_hub(conn, gather, &filter, options, subscription_id, new, now);
         }
@@ -142,7 +144,7 @@ impl ShardClient {
         verdict: Verdict,
         shard: ShardId,
         gateway: &mut Gateway,
-        out: &mut Vec<OutgoingFrame>,
+        out: &mut Frames,
     ) {
         let Some(gather) = self.gathers.get_mut(number) else {
             // The acknowledgement was abandoned, but this shard has applied the subscription.

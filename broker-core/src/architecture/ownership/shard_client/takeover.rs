@@ -3,7 +3,7 @@
 
 use super::ShardClient;
 use super::stream::OnAnswer;
-use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
+use crate::architecture::ownership::peer::frame::{Frame, Frames, OutgoingFrame};
 use crate::base::ids::NodeId;
 use crate::gateway::Gateway;
 use crate::shard::Attachment;
@@ -77,6 +77,7 @@ impl Yields {
     /// Returns the leaders to notify that the connection `session` has closed. The list is empty
     /// while one of its requests is unanswered.
     pub(super) fn finish(&mut self, session: Attachment) -> Vec<NodeId> {
+        // The next connection resumes from the committed progress, and would get acknowledged messages again.
         if self.unanswered.contains_key(&session) {
             return Vec::new();
         }
@@ -114,12 +115,7 @@ impl Yields {
 
 impl ShardClient {
     /// Handles `Yield`: closes the local connection of a client that is reconnecting.
-    pub(in crate::architecture::ownership) fn on_yield(
-        &mut self,
-        session: Attachment,
-        to: NodeId,
-        gateway: &mut Gateway,
-    ) {
+    pub(crate) fn on_yield(&mut self, session: Attachment, to: NodeId, gateway: &mut Gateway) {
         if self.has(session) {
             gateway.close_for_reconnect(session.incarnation);
         }
@@ -129,11 +125,7 @@ impl ShardClient {
 
     /// Tells the waiting leaders, with a `Yielded` frame, which connections have finished closing
     /// for a session takeover. Call this after the pending shard requests have been sent.
-    pub(in crate::architecture::ownership) fn send_yielded(
-        &mut self,
-        gateway: &Gateway,
-        out: &mut Vec<OutgoingFrame>,
-    ) {
+    pub(crate) fn send_yielded(&mut self, gateway: &Gateway, out: &mut Frames) {
         if !self.yields.has_changed() || gateway.has_intents() {
             return;
         }
@@ -161,7 +153,7 @@ impl OnAnswer {
             | OnAnswer::Report
             | OnAnswer::Admin { .. }
             | OnAnswer::Attach { .. }
-            | OnAnswer::Publish { .. }
+            | OnAnswer::Publish(_)
             | OnAnswer::Refusal { .. }
             | OnAnswer::Touch { .. }
             | OnAnswer::Part { .. } => &[],

@@ -10,7 +10,7 @@
 
 use super::LinkFrame;
 use crate::architecture::ownership::Ownership;
-use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
+use crate::architecture::ownership::peer::frame::{Frame, Frames, OutgoingFrame};
 use crate::base::ids::NodeId;
 use crate::base::time::{Duration, Instant};
 use crate::raft::Role;
@@ -27,7 +27,7 @@ const HOLD: Duration = Duration::from_secs(10);
 const STEP_DOWN_AFTER: Duration = Duration::from_millis(1_500);
 
 #[derive(Debug, Default)]
-pub(in crate::architecture::ownership) struct SlowMembers {
+pub(crate) struct SlowMembers {
     lags: BTreeMap<NodeId, Lag>,
     /// Until when a leader's `Lagging` counts against this node.
     blamed_until: Instant,
@@ -49,25 +49,25 @@ struct Lag {
 }
 
 impl SlowMembers {
-    pub(in crate::architecture::ownership) fn is_slow(&self) -> bool {
+    pub(crate) fn is_slow(&self) -> bool {
         self.slow_since.is_some()
     }
 
     /// Whether a leader's verdict against this node is in force. It ends by itself after [`HOLD`].
-    pub(in crate::architecture::ownership) fn is_blamed(&self, now: Instant) -> bool {
+    pub(crate) fn is_blamed(&self, now: Instant) -> bool {
         now < self.blamed_until
     }
 
-    pub(in crate::architecture::ownership) fn is_peer_slow(&self, peer: NodeId) -> bool {
+    pub(crate) fn is_peer_slow(&self, peer: NodeId) -> bool {
         self.received.contains(&peer)
     }
 
     /// A problem for each slow member. `own` is this node.
-    pub(in crate::architecture::ownership) fn problems(&self, own: NodeId) -> impl Iterator<Item = Problem> {
+    pub(crate) fn problems(&self, own: NodeId) -> impl Iterator<Item = Problem> {
         self.received.iter().copied().chain(self.is_slow().then_some(own)).map(Problem::slow_links)
     }
 
-    pub(in crate::architecture::ownership) fn on_peer_down(&mut self, peer: NodeId) {
+    pub(crate) fn on_peer_down(&mut self, peer: NodeId) {
         self.lags.remove(&peer);
         self.received.remove(&peer);
         self.sent.remove(&peer);
@@ -84,16 +84,11 @@ impl SlowMembers {
 
 impl Ownership {
     /// Called each tick. Judges the links to this node's followers, and acts on the verdicts of its leaders.
-    pub(in crate::architecture::ownership) fn check_link_lag(
-        &mut self,
-        ticks: u32,
-        now: Instant,
-        out: &mut Vec<OutgoingFrame>,
-    ) {
+    pub(crate) fn check_link_lag(&mut self, ticks: u32, now: Instant, out: &mut Frames) {
         self.blame_lagging_followers(ticks, now, out);
-        let members = &mut self.slow_members;
+        let members = &mut self.peers.slow_members;
         let is_slow = members.is_blamed(now) && now >= members.blaming_until;
-        for &to in &self.up {
+        for &to in &self.peers.up {
             if set(&mut members.sent, to, is_slow) {
                 out.push(OutgoingFrame { to, frame: Frame::Link(LinkFrame::Slow(is_slow)) });
             }
@@ -102,17 +97,18 @@ impl Ownership {
             members.slow_since = is_slow.then_some(now);
             self.update_leadership_avoidance(now);
         }
-        if self.slow_members.slow_since.is_some_and(|since| now >= since + STEP_DOWN_AFTER) {
+        if self.peers.slow_members.slow_since.is_some_and(|since| now >= since + STEP_DOWN_AFTER) {
             self.step_down(true);
         }
     }
 
-    fn blame_lagging_followers(&mut self, ticks: u32, now: Instant, out: &mut Vec<OutgoingFrame>) {
-        let mut before = std::mem::take(&mut self.slow_members.lags);
-        for (&to, link) in &self.links.0 {
+    fn blame_lagging_followers(&mut self, ticks: u32, now: Instant, out: &mut Frames) {
+        let mut before = std::mem::take(&mut self.peers.slow_members.lags);
+        for (&to, link) in &self.peers.links.0 {
             let groups = link.sender.lagging_logs().filter_map(|group| self.group(group));
-            let keeps_up =
-                |voter| voter == self.node || (self.up.contains(&voter) && !self.links.has_backlog(voter));
+            let keeps_up = |voter| {
+                voter == self.node || (self.peers.is_up(voter) && !self.peers.links.has_backlog(voter))
+            };
             let led = groups.filter(|group| matches!(group.role(), Role::Leader { .. }));
             let Some(is_alone) = led.map(|group| group.members().is_majority(keeps_up)).max() else {
                 continue;
@@ -121,12 +117,14 @@ impl Ownership {
             if link.sender.is_slow(now) {
                 lag.ticks += ticks;
                 lag.shared_ticks += if is_alone { 0 } else { ticks };
-                if lag.ticks >= LAG_TICKS.max(LAG_FACTOR * lag.shared_ticks) && !self.slow_members.is_slow() {
-                    self.slow_members.blaming_until = now + HOLD;
+                if lag.ticks >= LAG_TICKS.max(LAG_FACTOR * lag.shared_ticks)
+                    && !self.peers.slow_members.is_slow()
+                {
+                    self.peers.slow_members.blaming_until = now + HOLD;
                     out.push(OutgoingFrame { to, frame: Frame::Link(LinkFrame::Lagging) });
                 }
             }
-            self.slow_members.lags.insert(to, lag);
+            self.peers.slow_members.lags.insert(to, lag);
         }
     }
 }
