@@ -43,7 +43,7 @@ pub enum Command {
     /// A step of a backup or a restore. Results in [`Outcome::Backup`].
     Backup(backup::BackupRequest),
     /// Appends a set-aside message to the queue of a bridge, and keeps the stored copy. Results in
-    /// [`Outcome::Published`], which is not `matched` if the bridge has no queue.
+    /// [`Outcome::Published`], which is not `matched` if the bridge's queue is missing or full.
     ResendSetAside {
         /// The name of the bridge.
         bridge: String,

@@ -36,6 +36,8 @@ impl FeatureLevel {
 
     /// Replicated settings, exports and an administrator's operations on shards.
     pub(crate) const ADMINISTRATION: FeatureLevel = FeatureLevel::THIRD;
+    /// Shards verify the epoch of a bridge.
+    pub(crate) const BRIDGES: FeatureLevel = FeatureLevel::THIRD;
     /// Members compare their cluster ID and shard key, and fence a member that has lost its data.
     pub(crate) const CLUSTER_IDENTITY: FeatureLevel = FeatureLevel::THIRD;
     /// Members report their disk space, and a full follower may drop appends.
@@ -63,6 +65,8 @@ impl FeatureLevel {
 
     /// Leadership moves away from the ends of a broken link.
     pub(crate) const BROKEN_LINKS: FeatureLevel = FeatureLevel::FOURTH;
+    /// The topics below `$set-aside` are reserved for the messages that bridges could not forward.
+    pub(crate) const SET_ASIDE: FeatureLevel = FeatureLevel::FOURTH;
     /// Members report their disk latency.
     pub(crate) const DISK_LATENCY: FeatureLevel = FeatureLevel::FOURTH;
     /// Hub queues apply backpressure instead of dropping messages.

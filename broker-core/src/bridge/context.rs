@@ -3,6 +3,7 @@
 use super::members::Members;
 use super::port::{SocketCommand, SocketId};
 use crate::architecture::Architecture;
+use crate::base::feature_level::FeatureLevel;
 use crate::base::time::Instant;
 use crate::gateway::Gateway;
 use crate::ids::NodeId;
@@ -41,6 +42,10 @@ pub(super) struct Context<'a> {
 }
 
 impl Context<'_> {
+    pub(super) fn has_set_aside_store(&self) -> bool {
+        self.routing.directory().is_none_or(|directory| directory.level() >= FeatureLevel::SET_ASIDE)
+    }
+
     /// Borrows the gateway for a change, which makes the turn run another pass.
     pub(super) fn dirty_gateway(&mut self) -> &mut Gateway {
         self.shared.has_local_work = true;

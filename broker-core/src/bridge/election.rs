@@ -50,7 +50,7 @@ impl Election {
         self.poll_at = cx.now + POLL_INTERVAL;
         let detached_since = self.detached_since.take().unwrap_or(cx.now);
         let is_supported =
-            cx.routing.directory().is_none_or(|directory| directory.level() >= FeatureLevel::THIRD);
+            cx.routing.directory().is_none_or(|directory| directory.level() >= FeatureLevel::BRIDGES);
         let home = home_shard(cx.routing, session);
         if !is_supported || !cx.gateway.accepts_bridges() || home.is_some_and(ShardState::is_restoring) {
             return Decision::Wait;

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) struct InFlight {
     exchanges: BTreeMap<PacketId, Exchange>,
     /// The exchanges whose PUBREC the local session has yet to answer.
-    received: BTreeSet<PacketId>,
+    awaiting_pubrel: BTreeSet<PacketId>,
     /// The total size of the unacknowledged payloads.
     bytes: usize,
     packets_sent: u64,
@@ -30,7 +30,7 @@ struct Exchange {
 
 impl InFlight {
     pub(super) fn len(&self) -> usize {
-        self.exchanges.len() + self.received.len()
+        self.exchanges.len() + self.awaiting_pubrel.len()
     }
 
     pub(super) fn bytes(&self) -> usize {
@@ -44,7 +44,7 @@ impl InFlight {
     /// Records a PUBLISH, or a PUBREL if `publish` is `None`.
     pub(super) fn insert(&mut self, id: PacketId, publish: Option<Publish>, pings_before: u64, now: Instant) {
         self.take_publish(id);
-        self.received.remove(&id);
+        self.awaiting_pubrel.remove(&id);
         self.bytes += publish.as_ref().map_or(0, |publish| publish.payload.len());
         self.packets_sent += 1;
         self.exchanges
@@ -61,7 +61,7 @@ impl InFlight {
 
     /// Counts an exchange between the remote broker's PUBREC and the local session's PUBREL.
     pub(super) fn reserve(&mut self, id: PacketId) {
-        self.received.insert(id);
+        self.awaiting_pubrel.insert(id);
     }
 
     /// Removes an exchange that awaits PUBCOMP.

@@ -22,7 +22,7 @@ const RESEND_REQUEST: u16 = u16::MAX;
 #[derive(Debug)]
 pub(super) struct LocalConnection {
     pub(super) conn: ConnId,
-    /// The requests that bring the session's subscriptions up to date, the next one last.
+    /// The requests that bring the session's subscriptions up to date, in reverse order.
     setup: Vec<Packet>,
     /// Whether the session is attached and subscribed.
     pub(super) is_ready: bool,
@@ -165,7 +165,7 @@ impl LocalConnection {
     }
 }
 
-/// The requests that make the subscriptions of `session` match `config`, the first one last. New filters are
+/// The requests that make the subscriptions of `session` match `config`, in reverse order. New filters are
 /// added before old ones are removed, so that a topic that matches both has no gap.
 pub(super) fn setup_requests(session: Option<&SessionRecord>, config: &BridgeConfig) -> Vec<Packet> {
     let id = PacketId::new(1).expect("1 is not 0");

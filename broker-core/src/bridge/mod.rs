@@ -132,8 +132,8 @@ impl Bridges {
         if !self.runners.is_empty() && buggify!(ReconfigureBridge) {
             for runner in &mut self.runners {
                 let rng = Rng::from_seed(self.seed).fork(&runner.config.name);
-                let old = std::mem::replace(runner, Runner::new(runner.index, runner.config.clone(), rng));
-                runner.succeed(old, cx);
+                let old = std::mem::replace(runner, Runner::new(runner.key, runner.config.clone(), rng));
+                runner.continue_from(old, cx);
             }
         }
         for (number, response) in self.responses.drain(..) {
@@ -205,8 +205,8 @@ fn apply(runners: &mut Vec<Runner>, entries: Vec<BridgeEntry>, rng: &Rng, cx: &m
         let mut runner = Runner::new(key, config, rng);
         cx.shared.members.entry(runner.session.clone()).or_default().may_differ = may_differ;
         match old {
-            Some(old) if old.index == key => runner = old,
-            Some(old) => runner.succeed(old, cx),
+            Some(old) if old.key == key => runner = old,
+            Some(old) => runner.continue_from(old, cx),
             None => {}
         }
         runners.push(runner);

@@ -88,14 +88,17 @@ impl Outgoing {
 
     /// Handles a message of the local session.
     pub(super) fn on_publish(&mut self, mut publish: Publish, ends: &mut Endpoints<'_>) {
-        unwrap_resent(&mut publish);
+        if ends.has_set_aside_store && unwrap_resent(&mut publish) {
+            ends.isolation.forget_rejections(&publish.topic);
+        }
         let Some(id) = publish.id else { return self.send(publish, ends) };
+        let Some(publish) = ends.set_aside.take_retransmission(id, publish) else { return };
         if self.refusal.is_some() {
             return;
         }
-        let Some(publish) = ends.set_aside.take_retransmission(id, publish) else { return };
         if ends.isolation.take_rejection(id, &publish, ends.now) {
-            // A remote broker that held the identifier would have answered the retransmissions.
+            // No PUBREL follows: a remote broker that held the identifier would have answered the trials. A
+            // quarantined message was only ever sent behind a rejected one, so it was not processed either.
             let reason = "the remote broker closes the connection on it, or does not acknowledge it";
             return set_aside(id, publish, reason.to_owned(), Certainty::Inferred, ends);
         }
@@ -130,7 +133,7 @@ impl Outgoing {
         let reason = describe(ack.reason, ack.properties.reason_string);
         if is_permanent(ack.reason) {
             let reason = format!("the remote broker refused it: {reason}");
-            return set_aside(ack.id, publish, reason, Certainty::Stated { awaits_pubrel: false }, ends);
+            return set_aside(ack.id, publish, reason, Certainty::Known { awaits_pubrel: false }, ends);
         }
         self.refusal.get_or_insert_with(|| {
             format!("the remote broker refuses a message on {}: {reason}", quote(&publish.topic))
@@ -167,7 +170,8 @@ impl Outgoing {
                     }
                 }
             };
-            let publish = self.waiting.remove(index).expect("the index is that of a waiting message");
+            let mut publish = self.waiting.remove(index).expect("the index is that of a waiting message");
+            publish.retain &= !ends.isolation.is_superseded(&publish);
             self.waiting_bytes -= publish.payload.len();
             self.send(publish, ends);
         }
@@ -191,7 +195,7 @@ impl Outgoing {
         let awaits_pubrel = result.is_err() && publish.dup && publish.qos == QoS::ExactlyOnce;
         match (result, publish.id) {
             (Err(Skip::Undeliverable(reason)), Some(id)) => {
-                return set_aside(id, publish, reason.to_owned(), Certainty::Stated { awaits_pubrel }, ends);
+                return set_aside(id, publish, reason.to_owned(), Certainty::Known { awaits_pubrel }, ends);
             }
             (Err(skip), _) => ends.record_skip(publish.topic, &skip),
             (Ok(()), _) => {}
@@ -225,7 +229,7 @@ impl Outgoing {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Certainty {
     /// From its own settings, or from a reason code.
-    Stated { awaits_pubrel: bool },
+    Known { awaits_pubrel: bool },
     /// From an isolation.
     Inferred,
 }
@@ -233,7 +237,7 @@ enum Certainty {
 fn set_aside(id: PacketId, publish: Publish, reason: String, certainty: Certainty, ends: &mut Endpoints<'_>) {
     ends.counters.dropped += 1;
     ends.stall.take_if(|(stalled, _)| *stalled == id);
-    let awaits_pubrel = certainty == Certainty::Stated { awaits_pubrel: true };
+    let awaits_pubrel = certainty == Certainty::Known { awaits_pubrel: true };
     let acknowledgement = acknowledgement(id, publish.qos, awaits_pubrel);
     let cause = Cause { reason, is_inferred: certainty == Certainty::Inferred, acknowledgement };
     ends.set_aside.push(id, publish, cause);

@@ -29,6 +29,8 @@ pub(super) struct Endpoints<'a> {
     pub(super) counters: &'a mut BridgeCounters,
     pub(super) warnings: &'a mut Warnings,
     pub(super) isolation: &'a mut Isolation,
+    /// Whether all members reserve the topics of set-aside messages. Until then, a wrapper may be forged.
+    pub(super) has_set_aside_store: bool,
     pub(super) set_aside: &'a mut SetAsideWriter,
     /// The exchange whose acknowledgement the remote broker has withheld, and its description.
     pub(super) stall: &'a mut Option<(PacketId, String)>,

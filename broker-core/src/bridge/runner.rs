@@ -53,7 +53,7 @@ const REFUSAL_DELAY_MIN: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(super) struct Runner {
     /// The key of the configuration.
-    pub(super) index: usize,
+    pub(super) key: usize,
     pub(super) config: BridgeConfig,
     /// The client identifier of the local session.
     pub(super) session: ByteString,
@@ -80,10 +80,10 @@ pub(super) struct Runner {
 }
 
 impl Runner {
-    pub(super) fn new(index: usize, config: BridgeConfig, rng: Rng) -> Self {
+    pub(super) fn new(key: usize, config: BridgeConfig, rng: Rng) -> Self {
         assert!(!config.addresses.is_empty(), "a bridge needs an address");
         Runner {
-            index,
+            key,
             session: format!("{BRIDGE_ID_PREFIX}{}", config.name).into(),
             config,
             election: Election::starting_at(Instant::ZERO),
@@ -122,7 +122,7 @@ impl Runner {
     }
 
     /// Continues the work of `old`, which has the same name and an earlier configuration.
-    pub(super) fn succeed(&mut self, mut old: Runner, cx: &mut Context<'_>) {
+    pub(super) fn continue_from(&mut self, mut old: Runner, cx: &mut Context<'_>) {
         if old.stop(cx) {
             self.take_over(old.config.outgoing.iter().map(|rule| rule.filter().clone()).collect(), cx);
         }
@@ -209,7 +209,7 @@ impl Runner {
         self.set_aside.submit(&self.config.name, local, cx);
         if local.is_ready && self.remote.is_none() && cx.now >= self.backoff.retry_at {
             let remote =
-                RemoteConnection::dial(&self.config, self.index, self.backoff.address(&self.config), cx);
+                RemoteConnection::dial(&self.config, self.key, self.backoff.address(&self.config), cx);
             let until = cx.now + remote.timeout().min(HANDSHAKE_TIMEOUT);
             self.remote = Some((remote, Stage::Dialling { until }));
         }
@@ -302,7 +302,7 @@ impl Runner {
             Decision::StandBy(reason) => self.error = Some(reason),
             Decision::RunsElsewhere => {
                 (self.error, self.retained, self.repair, self.subscribed_at) = Default::default();
-                (self.isolation, self.stall) = Default::default();
+                (self.isolation, self.stall, self.set_aside, self.warnings) = Default::default();
             }
         }
     }
@@ -383,7 +383,7 @@ impl Runner {
         }
         let address = self.backoff.address(&self.config);
         let had_session = expects_session && self.connected_to.replace(address) == Some(address);
-        self.warnings = Warnings::new(&self.config, &connack, had_session, cx.now);
+        self.warnings.on_connack(&self.config, &connack, had_session, cx.now);
         self.subscribed_at.take_if(|subscribed| !connack.session_present || *subscribed != address);
         let verification =
             Verification::start(&self.config, connack, local, cx).map_err(|error| Failure::from(&error))?;
@@ -414,6 +414,7 @@ impl Runner {
             counters: &mut self.counters,
             warnings: &mut self.warnings,
             isolation: &mut self.isolation,
+            has_set_aside_store: cx.has_set_aside_store(),
             set_aside: &mut self.set_aside,
             stall: &mut self.stall,
             last_drop: &mut last_drop,

@@ -25,6 +25,9 @@ const BYTES_MAX: u64 = 64 << 20;
 /// How long a count of the stored messages is used.
 const RECOUNT_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The time in which the local session commits an acknowledgement, after which it retransmits nothing.
+const COMMIT_DELAY: Duration = Duration::from_secs(5);
+
 /// The reason why a message is not forwarded.
 #[derive(Clone, Debug)]
 pub(super) struct Cause {
@@ -39,8 +42,10 @@ pub(super) struct Cause {
 struct Entry {
     id: u64,
     topic: ByteString,
-    bytes: usize,
+    checksum: u32,
     cause: Cause,
+    /// When the acknowledgement was sent on the current local connection.
+    acknowledged_at: Option<Instant>,
 }
 
 #[derive(Debug, Default)]
@@ -52,6 +57,8 @@ pub(super) struct SetAsideWriter {
     unsubmitted: Vec<(PacketId, Publish, bool)>,
     /// The uncommitted messages, by the numbers of their requests.
     submitted: BTreeMap<u64, PacketId>,
+    /// When to forget the messages whose acknowledgements are committed.
+    prune_at: Option<Instant>,
     last_id: u64,
     /// The stored messages, their size, and the time of the count.
     usage: Option<(u64, u64, Instant)>,
@@ -60,14 +67,16 @@ pub(super) struct SetAsideWriter {
 impl SetAsideWriter {
     pub(super) fn push(&mut self, packet: PacketId, publish: Publish, cause: Cause) {
         // The copy keeps the payload's buffer from staying allocated.
-        let (topic, bytes) = (ByteString::from(&*publish.topic), publish.payload.len());
-        self.recent.insert(packet, Entry { id: 0, topic, bytes, cause });
+        let (topic, checksum) = (ByteString::from(&*publish.topic), crc32c::crc32c(&publish.payload));
+        self.recent.insert(packet, Entry { id: 0, topic, checksum, cause, acknowledged_at: None });
         self.unsubmitted.push((packet, publish, true));
     }
 
     /// Takes `publish` if it is the retransmission of a message that was set aside, and returns it otherwise.
     pub(super) fn take_retransmission(&mut self, packet: PacketId, publish: Publish) -> Option<Publish> {
-        let is_same = |entry: &Entry| entry.topic == publish.topic && entry.bytes == publish.payload.len();
+        let is_same = |entry: &Entry| {
+            entry.topic == publish.topic && entry.checksum == crc32c::crc32c(&publish.payload)
+        };
         if publish.dup && self.recent.get(&packet).is_some_and(is_same) {
             self.unsubmitted.push((packet, publish, false));
             return None;
@@ -78,8 +87,15 @@ impl SetAsideWriter {
 
     /// Submits the pushed messages to their shards.
     pub(super) fn submit(&mut self, bridge: &str, local: &mut LocalConnection, cx: &mut Context<'_>) {
+        // Packet identifiers are reused, and a new message can equal an old one.
+        if self.prune_at.take_if(|at| *at <= cx.now).is_some() {
+            self.recent.retain(|_, entry| entry.acknowledged_at.is_none_or(|at| cx.now < at + COMMIT_DELAY));
+            let remaining = self.recent.values().any(|entry| entry.acknowledged_at.is_some());
+            self.prune_at = remaining.then_some(cx.now + COMMIT_DELAY);
+        }
         for (packet, publish, is_new) in std::mem::take(&mut self.unsubmitted) {
-            let has_space = self.reserve(bridge, publish.payload.len() as u64, cx);
+            let has_space =
+                cx.has_set_aside_store() && self.reserve(bridge, publish.payload.len() as u64, cx);
             let Some(entry) = self.recent.get_mut(&packet) else { continue };
             if is_new {
                 self.last_id = (self.last_id + 1).max(cx.gateway.wall().as_millis() * 1_000);
@@ -113,7 +129,8 @@ impl SetAsideWriter {
         local: &mut LocalConnection,
         cx: &mut Context<'_>,
     ) {
-        let Some(entry) = self.submitted.remove(&request).and_then(|packet| self.recent.get(&packet)) else {
+        let Some(entry) = self.submitted.remove(&request).and_then(|packet| self.recent.get_mut(&packet))
+        else {
             return;
         };
         let Cause { reason, is_inferred, acknowledgement } = &entry.cause;
@@ -123,7 +140,7 @@ impl SetAsideWriter {
         );
         let outcome = match response {
             Ok(Response::Shard(Verdict::Accepted { .. })) => "it is set aside",
-            // Keeping the message queued could fill the disk for ever.
+            // If the queue has filled the disk, only removing messages from it frees space.
             _ if is_full && !is_inferred => "there is no space to set it aside",
             _ => {
                 let problem = if is_full { "there is no space" } else { "its shard is unavailable" };
@@ -134,6 +151,8 @@ impl SetAsideWriter {
             }
         };
         local.send(acknowledgement);
+        entry.acknowledged_at = Some(cx.now);
+        self.prune_at.get_or_insert(cx.now + COMMIT_DELAY);
         let (topic, reason) = (entry.topic.clone(), format!("{reason}; {outcome}"));
         cx.dirty_gateway().record(Event::BridgeDropped { bridge: bridge.to_owned(), topic, reason });
     }
@@ -146,6 +165,8 @@ impl SetAsideWriter {
             }
         }
         self.submitted.clear();
+        // The last acknowledgements may be lost, so their messages stay known until they are retransmitted.
+        self.recent.values_mut().for_each(|entry| entry.acknowledged_at = None);
     }
 
     /// Counts a further message, unless the store is full. Only this node's replicas can be counted; the

@@ -251,8 +251,9 @@ impl Relaying {
         }
         let is_backlog_sent =
             self.backlog.is_empty() && retained.is_empty() && !repair.has_check_from(self.backlog_seen_at);
-        // After a refusal, the backlog cannot drain on this connection.
-        if is_backlog_sent || self.refusal().is_some() {
+        // After a refusal or behind a suspect, the backlog cannot drain on this connection.
+        let is_blocked = ends.isolation.suspected_topic().is_some() && !ends.isolation.is_in_trial();
+        if is_backlog_sent || is_blocked || self.refusal().is_some() {
             self.subscriptions.request_deferred(&ends.config.incoming, ends.remote);
         }
         Ok(())

@@ -12,7 +12,7 @@ pub enum BridgeState {
     Stopped,
     /// This node runs the bridge, and has no connection to the remote broker.
     Connecting,
-    /// The bridge is connected, but a broker refuses or ignores a subscription or further messages.
+    /// The bridge is connected, but a broker refuses or ignores a subscription or a message.
     Degraded,
     /// The bridge forwards messages.
     Connected,

@@ -94,9 +94,7 @@ impl Subscriptions {
         let Some(number) = self.unanswered.take(&ack.id.get()) else { return };
         self.unanswered_since = None;
         let rule = &rules[usize::from(number) - 1];
-        if let Some(granted) = ack.reasons.iter().find(|granted| granted.code() < rule.qos as u8) {
-            ends.warnings.on_lower_grant(rule, granted.code());
-        }
+        ack.reasons.iter().for_each(|reason| ends.warnings.on_grant(rule, reason.code()));
         self.refused.remove(&number);
         if let Some(reason) = ack.reasons.into_iter().find(|reason| reason.is_error()) {
             let (filter, reason) = (rule.filter(), describe(reason, ack.properties.reason_string));

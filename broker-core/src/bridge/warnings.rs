@@ -4,25 +4,36 @@ use super::config::{BridgeConfig, Rule};
 use crate::base::time::{Duration, Instant};
 use crate::codec::QoS;
 use crate::codec::packet::ConnAck;
+use crate::topic::TopicFilter;
+use std::collections::BTreeMap;
 
 /// How long the loss of the remote session is reported.
 const SESSION_LOSS_PERIOD: Duration = Duration::from_secs(300);
 
-/// The warnings about one connection. They quote no text of the remote broker.
+/// The warnings about the remote broker. They quote no text of the remote broker.
 #[derive(Debug, Default)]
 pub(super) struct Warnings {
+    /// The warnings that last as long as the connection.
     lasting: Vec<String>,
+    /// The lower QoS granted to each filter. A later connection may not repeat the subscription.
+    grants: BTreeMap<TopicFilter, u8>,
     session_lost_until: Option<Instant>,
 }
 
 impl Warnings {
     /// `had_session` tells whether the remote broker should have had the bridge's session.
-    pub(super) fn new(config: &BridgeConfig, connack: &ConnAck, had_session: bool, now: Instant) -> Self {
-        let mut warnings = Warnings::default();
+    pub(super) fn on_connack(
+        &mut self,
+        config: &BridgeConfig,
+        connack: &ConnAck,
+        had_session: bool,
+        now: Instant,
+    ) {
+        self.lasting.clear();
         let highest = |rules: &[Rule]| rules.iter().map(|rule| rule.qos).max().unwrap_or(QoS::AtMostOnce);
         let qos_max = connack.properties.qos_max.unwrap_or(QoS::ExactlyOnce);
         if qos_max < highest(&config.outgoing) {
-            warnings.add(format!(
+            self.lasting.push(format!(
                 "the remote broker supports only QoS {0}; set the bridge's `qos` to {0} to accept that",
                 qos_max as u8
             ));
@@ -34,22 +45,23 @@ impl Warnings {
             && needs_session
             && seconds < config.session_expiry_s
         {
-            warnings.add(format!(
+            self.lasting.push(format!(
                 "the remote broker keeps the session for only {seconds} s, so a longer outage loses messages; \
                  set the bridge's `session_expiry_s` to {seconds} to accept that"
             ));
         }
         if needs_session && had_session && !connack.session_present {
-            warnings.session_lost_until = Some(now + SESSION_LOSS_PERIOD);
+            self.session_lost_until = Some(now + SESSION_LOSS_PERIOD);
         }
-        warnings
     }
 
-    pub(super) fn on_lower_grant(&mut self, rule: &Rule, granted: u8) {
-        self.add(format!(
-            "the remote broker grants only QoS {granted} for {}; set that filter's `qos` to {granted} to accept that",
-            rule.filter()
-        ));
+    /// Records the reason code of a SUBACK.
+    pub(super) fn on_grant(&mut self, rule: &Rule, code: u8) {
+        if code < rule.qos as u8 {
+            self.grants.insert(rule.filter().clone(), code);
+        } else {
+            self.grants.remove(rule.filter());
+        }
     }
 
     pub(super) fn on_retain_cleared(&mut self) {
@@ -68,12 +80,13 @@ impl Warnings {
     pub(super) fn to_vec(&self) -> Vec<String> {
         let session_lost = "the remote broker had lost the session, and with it any messages of the outage; \
                             make it keep sessions, or set the bridge's `clean_start` to accept that";
-        self.lasting.iter().cloned().chain(self.session_lost_until.map(|_| session_lost.to_owned())).collect()
-    }
-
-    fn add(&mut self, warning: String) {
-        if !self.lasting.contains(&warning) {
-            self.lasting.push(warning);
-        }
+        let grants = self.grants.iter().map(|(filter, qos)| {
+            format!(
+                "the remote broker grants only QoS {qos} for {filter}; set that filter's `qos` to {qos} to \
+                 accept that"
+            )
+        });
+        let session_lost = self.session_lost_until.map(|_| session_lost.to_owned());
+        self.lasting.iter().cloned().chain(grants).chain(session_lost).collect()
     }
 }

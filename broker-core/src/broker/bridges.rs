@@ -80,7 +80,7 @@ impl Node {
     pub(super) fn check_remote_bridge(&mut self, conn: ConnId) {
         self.update_site();
         if !self.bridges.is_empty()
-            || self.routing.directory().is_some_and(|directory| directory.level() >= FeatureLevel::THIRD)
+            || self.routing.directory().is_some_and(|directory| directory.level() >= FeatureLevel::BRIDGES)
         {
             self.gateway.refuse_bridge_without_site(conn);
         }

@@ -90,14 +90,16 @@ impl Contents {
     }
 }
 
-/// Replaces a resent wrapper by the message in it. Leaves any other message unchanged.
-pub(crate) fn unwrap_resent(publish: &mut Publish) {
+/// Replaces a resent wrapper by the message in it. Returns false for any other message.
+pub(crate) fn unwrap_resent(publish: &mut Publish) -> bool {
     if publish.topic.strip_prefix(SET_ASIDE_LEVEL).is_some_and(|rest| rest.starts_with('/'))
         && let Some(contents) = Contents::decode(&publish.payload)
     {
         (publish.topic, publish.retain, publish.payload) =
             (contents.topic, contents.retain, contents.payload);
+        return true;
     }
+    false
 }
 
 /// The message that deletes a stored one.

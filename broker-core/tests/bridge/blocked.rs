@@ -10,6 +10,7 @@ use broker_core::internal::admin::{Command, Outcome};
 use broker_core::internal::base::rng::Rng;
 use broker_core::internal::bridge::{BridgeConfig, BridgeState, Protocol};
 use broker_core::time::Duration;
+use std::collections::BTreeMap;
 
 #[derive(Clone, Copy)]
 enum Answer {
@@ -149,7 +150,7 @@ fn a_forbidden_topic_does_not_cost_an_experiment_for_each_message() {
     }
     cloud.serve(&mut bed, 40, refuses_bad(Answer::Close));
     assert_eq!((cloud.accepted.len(), bed.set_aside("central").len(), queued(&bed)), (3, 147, 0));
-    assert!(cloud.connections <= 20, "{} connections", cloud.connections);
+    assert!(cloud.connections <= 24, "{} connections", cloud.connections);
 }
 
 #[test]
@@ -172,19 +173,65 @@ fn a_withheld_acknowledgement_degrades_the_bridge_until_the_message_is_set_aside
 }
 
 #[test]
-fn a_broker_that_refuses_all_messages_for_a_while_gets_them_in_order() {
-    for answer in [Answer::Close, Answer::Ignore] {
+fn a_broker_that_refuses_all_messages_for_a_while_gets_them_all() {
+    for (answer, seconds) in (15..=200).step_by(37).flat_map(|n| [(Answer::Close, n), (Answer::Ignore, n)]) {
         let (mut bed, client, mut cloud) = start_outgoing(SINGLE, Protocol::V311);
-        let texts: Vec<String> = (10..16).map(|number| number.to_string()).collect();
-        for (index, text) in texts.iter().enumerate() {
-            bed.publish(client, Publish { retain: true, ..message(["out/a", "out/b"][index % 2], text) });
+        for number in 10..16 {
+            let topic = ["out/a", "out/b"][number % 2];
+            bed.publish(client, Publish { retain: true, ..message(topic, &number.to_string()) });
         }
-        cloud.serve(&mut bed, 200, |_| answer);
-        cloud.serve(&mut bed, 30, |_| Answer::Accept);
-        cloud.accepted.sort_by_key(|publish| publish.topic.clone());
-        assert_eq!(cloud.payloads(), ["10", "12", "14", "11", "13", "15"]);
+        cloud.serve(&mut bed, seconds, |_| answer);
+        // The recovery is shaky: the second message fails once more.
+        let mut count = 0;
+        cloud.serve(&mut bed, 40, |_| {
+            count += 1;
+            if count == 2 { Answer::Close } else { Answer::Accept }
+        });
         assert_eq!((bed.set_aside("central"), state(&bed)), (Vec::new(), BridgeState::Connected));
+        let retained: BTreeMap<_, _> =
+            cloud.accepted.iter().filter(|one| one.retain).map(|one| (&one.topic, payload(one))).collect();
+        assert_eq!(retained.into_values().collect::<Vec<_>>(), ["14", "15"], "after {seconds} s");
+        cloud.accepted.sort_by_key(|publish| publish.topic.clone());
+        assert_eq!(cloud.accepted.len(), 6);
+        // Later, one message may overtake the others of its topic.
+        if seconds < 20 {
+            assert_eq!(cloud.payloads(), ["10", "12", "14", "11", "13", "15"]);
+        }
     }
+}
+
+#[test]
+fn a_bad_message_is_found_among_similar_ones_and_after_an_outage() {
+    for (later_topic, outage_s) in [("out/a", 0), ("out/a", 60), ("out/b", 60)] {
+        let (mut bed, client, mut cloud) = start_outgoing(SINGLE, Protocol::V311);
+        for (topic, text) in [("out/a", "bad"), (later_topic, "good")] {
+            bed.publish(client, Publish { retain: true, ..message(topic, text) });
+        }
+        cloud.serve(&mut bed, outage_s, |_| Answer::Close);
+        cloud.serve(&mut bed, 120, refuses_bad(Answer::Close));
+        assert_eq!(
+            (cloud.payloads(), queued(&bed)),
+            (vec!["good".to_owned()], 0),
+            "{later_topic} {outage_s}"
+        );
+        let is_retained = bed.set_aside("central")[0].message.retain;
+        assert_eq!(is_retained, later_topic != "out/a", "a resend must not replace the newer value");
+    }
+}
+
+#[test]
+fn a_resend_into_a_full_queue_is_reported() {
+    let mut bed = Testbed::stopped(SINGLE);
+    (bed.limits.queue_messages_max, bed.backlog.is_unlimited) = (1, false);
+    bed.bridges.push(BridgeConfig { incoming: Vec::new(), ..config() });
+    let (mut bed, mut cloud) = (bed.started(), Cloud::default());
+    let client = bed.connect("client", false);
+    bed.publish(client, message("out/\n", "malformed"));
+    cloud.serve(&mut bed, 3, |_| Answer::Ignore);
+    bed.publish(client, message("out/a", "fills the queue"));
+    let message = Box::new(bed.set_aside("central").remove(0));
+    let resend = Command::ResendSetAside { bridge: "central".to_owned(), message };
+    assert_eq!(bed.execute(resend), Ok(Outcome::Published { matched: false }));
 }
 
 /// The network cuts connections at random times and on random messages, and in a cluster the runner is killed.

@@ -61,9 +61,14 @@ fn each_weaker_guarantee_is_a_warning() {
     bed.publish(client, Publish { retain: true, ..message("out/a", "x") });
     let warnings = bed.bridge_statuses().remove(0).warnings;
     let expected =
-        ["supports only QoS 1", "for only 60 s", "grants only QoS 0", "retains no", "lost the session"];
+        ["supports only QoS 1", "for only 60 s", "retains no", "grants only QoS 0", "lost the session"];
     assert_eq!(warnings.len(), expected.len(), "{warnings:?}");
     assert!(warnings.iter().zip(expected).all(|(warning, part)| warning.contains(part)), "{warnings:?}");
+
+    bed.remote_close(remote);
+    bed.accept(connack(true));
+    bed.advance(Duration::from_secs(1));
+    assert_eq!(bed.bridge_statuses()[0].warnings, warnings[3..], "these outlast their connection");
 }
 
 #[test]

@@ -363,7 +363,10 @@ impl Client<'_> {
         if !maybe_sent && message.is_expired(self.shared.turn.wall) {
             return Err(DropReason::Expired);
         }
-        if !connected.permissions.allows(Action::Subscribe, &message.topic) {
+        // A subscription below `$set-aside` may be older than the reservation of those topics.
+        if !connected.permissions.allows(Action::Subscribe, &message.topic)
+            || (message.topic.is_set_aside() && !self.conn.is_local_bridge())
+        {
             return Err(DropReason::NotAuthorized);
         }
         Ok(())

@@ -100,7 +100,12 @@ impl Topics {
         if self.drop_if_retained_full(message, &context.limits, effects) {
             return Verdict::RetainedFull;
         }
-        Verdict::Accepted { matched: self.fan_out(message, None, context, effects) }
+        let earlier = effects.len();
+        let matched = self.fan_out(message, None, context, effects);
+        // The stored copy of a resent message is deleted next, so a drop must not count as a match.
+        let is_lost = message.topic.is_set_aside()
+            && effects[earlier..].iter().any(|effect| matches!(effect, Effect::Dropped { .. }));
+        Verdict::Accepted { matched: matched && !is_lost }
     }
 
     /// Delivers an unlogged message to the matching sessions, and returns whether any matched.

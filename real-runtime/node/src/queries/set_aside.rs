@@ -3,9 +3,8 @@
 use super::page::{Pager, PartialPage};
 use super::payload::Reveal;
 use crate::node::Node;
-use crate::node::member_calls::ShardRead;
+use crate::node::member_calls::{MemberCall, ShardRead};
 use crate::production::ProductionNode;
-use broker_core::ids::ShardId;
 use broker_core::internal::admin::browse::Browser;
 use broker_core::internal::admin::{Command, Outcome};
 use broker_core::internal::bridge::SetAside;
@@ -46,34 +45,31 @@ impl ListSetAside {
 pub struct RemoveSetAside {
     pub selection: SetAsideSelection,
     pub resends: bool,
+    /// Messages with greater IDs remain, because another member has an older one.
+    pub until: u64,
 }
 
-impl ShardRead for RemoveSetAside {
+impl MemberCall for RemoveSetAside {
     const NAME: &'static str = "set_aside.remove";
-    type Output = Result<SetAsideRemoved, String>;
+    type Response = SetAsideRemoved;
 }
 
 impl RemoveSetAside {
-    pub async fn run(
-        self,
-        node: ProductionNode,
-    ) -> Result<(Vec<ShardId>, <Self as ShardRead>::Output), String> {
+    pub async fn run(self, node: ProductionNode) -> Result<SetAsideRemoved, String> {
         let SetAsideSelection { bridge, id, id_max } = &self.selection;
-        let (shards, mut selected): (_, Vec<SetAside>) = {
+        let is_selected = |stored: &SetAside| {
+            id.is_none_or(|id| stored.id == id) && id_max.is_none_or(|id_max| stored.id <= id_max)
+        };
+        let mut selected: Vec<SetAside> = {
             let node = node.borrow();
-            let browser = node.browse().map_err(|error| error.to_string())?;
-            let is_selected = |stored: &SetAside| {
-                id.is_none_or(|id| stored.id == id) && id_max.is_none_or(|id_max| stored.id <= id_max)
-            };
-            (browser.led_shards().collect(), browser.set_aside(bridge).filter(is_selected).collect())
+            node.browse().map_err(|error| error.to_string())?.set_aside(bridge).filter(is_selected).collect()
         };
         selected.sort_unstable_by_key(|stored| stored.id);
-        let remaining = selected.len().saturating_sub(REMOVED_MAX) as u64;
-        selected.truncate(REMOVED_MAX);
-        let results = join_all(selected.into_iter().map(|stored| self.remove(&node, stored))).await;
-        let messages = results.len() as u64;
-        let result = results.into_iter().collect::<Result<(), String>>();
-        Ok((shards, result.map(|()| SetAsideRemoved { messages, remaining })))
+        let count = selected.partition_point(|stored| stored.id <= self.until).min(REMOVED_MAX);
+        let removed = SetAsideRemoved { messages: count as u64, remaining: (selected.len() - count) as u64 };
+        let results =
+            join_all(selected.into_iter().take(count).map(|stored| self.remove(&node, stored))).await;
+        results.into_iter().collect::<Result<(), String>>().map(|()| removed)
     }
 
     /// The copy is deleted last, so a failure can repeat the message but cannot lose it.
@@ -85,7 +81,7 @@ impl RemoveSetAside {
             let command = Command::ResendSetAside { bridge: bridge.clone(), message: Box::new(stored) };
             if execute(command).await? != (Outcome::Published { matched: true }) {
                 return Err(
-                    "the bridge has no queue; start it with an `out` filter, and try again".to_owned()
+                    "the bridge's queue is full or missing; see `quorate bridges`, and try again".to_owned()
                 );
             }
         }

@@ -14,6 +14,7 @@ use serde_json::json;
 
 /// The part of each payload that the admin role gets, in bytes.
 const PAYLOAD_BYTES_MAX: usize = 100;
+const NO_SUCH_MESSAGE: &str = "set-aside message of this bridge has this ID";
 
 pub(in crate::admin_api::v1) async fn list(
     call: Call,
@@ -36,7 +37,7 @@ pub(in crate::admin_api::v1) async fn resend(
     (): (),
     Json(selection): Json<SetAsideSelection>,
 ) -> Result<Json<SetAsideRemoved>, ApiError> {
-    remove(&call, RemoveSetAside { selection, resends: true }).await
+    remove(&call, selection, true).await
 }
 
 pub(in crate::admin_api::v1) async fn discard(
@@ -44,28 +45,43 @@ pub(in crate::admin_api::v1) async fn discard(
     selection: SetAsideSelection,
     (): (),
 ) -> Result<Json<SetAsideRemoved>, ApiError> {
-    remove(&call, RemoveSetAside { selection, resends: false }).await
+    remove(&call, selection, false).await
 }
 
-async fn remove(call: &Call, request: RemoveSetAside) -> Result<Json<SetAsideRemoved>, ApiError> {
-    call.audit(json!({ "bridge": request.selection.bridge, "id": request.selection.id }));
-    let members = call.cluster().read_shards(&request).await;
-    let mut total = SetAsideRemoved::default();
-    for result in members.responses.into_values() {
-        let part = result.map_err(ApiError::unavailable)?;
-        total = SetAsideRemoved {
-            messages: total.messages + part.messages,
-            remaining: total.remaining + part.remaining,
-        };
+async fn remove(
+    call: &Call,
+    selection: SetAsideSelection,
+    resends: bool,
+) -> Result<Json<SetAsideRemoved>, ApiError> {
+    call.audit(json!({ "bridge": selection.bridge, "id": selection.id }));
+    let pager = Pager { limit: 1, after: None };
+    let oldest = ListSetAside { bridge: selection.bridge.clone(), reveal: Reveal::Nothing, pager };
+    let members = call.cluster().read_shards(&oldest).await;
+    if !members.has_all_shards {
+        return Err(ApiError::unavailable("a shard has no leader; check `quorate members`, and try again"));
+    }
+    let mut holders: Vec<_> =
+        members.responses.iter().filter_map(|(node, page)| Some((page.items.first()?.id, *node))).collect();
+    holders.sort_unstable();
+    // To keep the order, only the member with the oldest message resends, up to the oldest of the others.
+    let until =
+        holders.get(1).filter(|_| resends && selection.id.is_none()).map_or(u64::MAX, |(id, _)| id - 1);
+    let (is_one, mut total) = (selection.id.is_some(), SetAsideRemoved::default());
+    for (node, response) in call.cluster().call_all(&RemoveSetAside { selection, resends, until }).await {
+        match response {
+            Ok(part) => {
+                total.messages += part.messages;
+                total.remaining += part.remaining;
+            }
+            Err(error) if holders.iter().any(|(_, holder)| *holder == node) => {
+                return Err(ApiError::unavailable(format!("node {node}: {error}")));
+            }
+            Err(_) => {}
+        }
     }
     call.audit(json!({ "messages": total.messages }));
-    match total.messages {
-        0 if request.selection.id.is_some() => {
-            Err(ApiError::missing("set-aside message of this bridge has this ID", members.has_all_shards))
-        }
-        _ if request.selection.id.is_none() && !members.has_all_shards => Err(ApiError::unavailable(
-            "a shard did not respond, so some messages may remain; check `quorate members`, and try again",
-        )),
-        _ => Ok(Json(total)),
+    if is_one && total.messages == 0 {
+        return Err(ApiError::missing(NO_SUCH_MESSAGE, true));
     }
+    Ok(Json(total))
 }
