@@ -56,7 +56,7 @@ impl CallError {
         )
     }
 
-    fn is_transient(&self) -> bool {
+    pub(super) fn is_transient(&self) -> bool {
         use AdminError::{Conflict, NotUpgraded, Unavailable, Undecided};
         // A new cluster raises its feature level shortly after its last member has started.
         matches!(

@@ -36,8 +36,8 @@ enum Pass {
 /// Loads the backup in `input` into `cluster`. After an interruption, a second call continues.
 ///
 /// # Errors
-/// If the backup is unusable or the cluster has data, in which case nothing has changed. If the
-/// cluster stays unavailable, it refuses clients until the restore is repeated.
+/// If the backup is unusable, or the cluster has data or refuses the settings, in which case nothing has
+/// changed. If the cluster stays unavailable, it refuses clients until the restore is repeated.
 pub async fn restore(
     cluster: &mut impl Cluster,
     mut input: impl Read + Seek,
@@ -56,7 +56,18 @@ pub async fn restore(
     plan.first_sessions = progress.iter().map(|shard| shard.first_session).collect();
     // Once a shard accepts clients, the settings may have been changed on purpose.
     if !progress.iter().any(|shard| shard.is_finished) {
-        retry(cluster, async |cluster| cluster.import_settings(plan.summary.settings.clone()).await).await?;
+        let imported =
+            retry(cluster, async |cluster| cluster.import_settings(plan.summary.settings.clone()).await)
+                .await;
+        if let Err(error) = imported {
+            // A repetition would fail too, so shards that are still empty must accept clients again.
+            if !error.is_transient() && progress.iter().all(|shard| shard.items == 0) {
+                for shard in placement.all() {
+                    submit(cluster, shard, RestoreOp::Abort { backup }).await?;
+                }
+            }
+            return Err(error.into());
+        }
         let mut loader = Loader::new(backup, &progress);
         for pass in [Pass::Store, Pass::Activate] {
             input.rewind()?;
