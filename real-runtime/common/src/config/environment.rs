@@ -61,6 +61,20 @@ pub(super) fn is_enabled(file: &DeTable<'_>) -> bool {
     option.is_some_and(|option| option.get_ref().as_bool() == Some(true))
 }
 
+/// A variable that is not set, although a string in `value` refers to it.
+pub(super) fn unset_variable(value: &DeValue<'_>, variables: Variables) -> Option<String> {
+    match value {
+        DeValue::Table(table) => table.iter().find_map(|(_, item)| unset_variable(item.get_ref(), variables)),
+        DeValue::Array(items) => items.iter().find_map(|item| unset_variable(item.get_ref(), variables)),
+        DeValue::String(template) => {
+            let references = template.split("$$").flat_map(|part| part.split("${").skip(1));
+            let mut names = references.filter_map(|reference| reference.split([':', '}']).next());
+            names.find(|&name| variables(name).is_err()).map(str::to_owned)
+        }
+        _ => None,
+    }
+}
+
 impl Expansions {
     /// Expands the strings in `value`, which is the top-level option or section `name`.
     pub(super) fn add(

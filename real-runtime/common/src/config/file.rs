@@ -150,6 +150,22 @@ impl Source {
         Failure::usage(format!("{}{line}: {}", self.path.display(), error.sentence))
     }
 
+    /// A variable that is not set, although the option or table `key` refers to it. A number in `key` selects
+    /// a repeated table, counted from 1.
+    #[doc(hidden)]
+    pub fn unset_variable(&self, key: &str) -> Option<String> {
+        let file = DeTable::parse(&self.text).ok().filter(|file| environment::is_enabled(file.get_ref()))?;
+        let mut parts = key.split('.');
+        let mut value = file.get_ref().get(parts.next()?)?;
+        for part in parts {
+            value = match value.get_ref() {
+                DeValue::Array(items) => items.get(part.parse::<usize>().ok()?.checked_sub(1)?)?,
+                other => other.get(part)?,
+            };
+        }
+        environment::unset_variable(value.get_ref(), self.variables)
+    }
+
     /// Expands the strings of `file`, if it enables that. Removes the optional sections for which it fails.
     fn expand(&self, file: &mut DeTable<'_>) -> Result<Expansions, Failure> {
         let mut expansions = Expansions::default();
@@ -438,6 +454,15 @@ mod tests {
         for path in ["/dev/null", "/dev/env/TOKEN"] {
             assert!(expanding(&format!("admin.token_file = '${{UNSET:-{path}}}'")).parse().is_ok(), "{path}");
         }
+    }
+
+    #[test]
+    fn unset_variable_is_found_despite_its_default() {
+        let text = "webhooks.slack = '${A:-a}'\n[[bridge]]\nname = '$${B}${EMPTY:-b}'\n\
+                    [[bridge]]\nout = [{ filter = '${ONE}${C:-c}' }]";
+        let found = ["webhooks.slack", "bridge.1", "bridge.2"].map(|key| expanding(text).unset_variable(key));
+        assert_eq!(found, [Some("A".to_owned()), None, Some("C".to_owned())]);
+        assert_eq!(source(text).unset_variable("bridge.2"), None);
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! `quorate bridges set`, `show` and `remove`.
 
-use super::options::{apply_flags, apply_list, from_file_arg, read_source, source_path};
+use super::options::{apply_flags, apply_list, from_file_arg, require_variables, source_path};
 use crate::commands::admin::access::shared::{name_of, option, positional, print_change};
 use crate::commands::admin::api::{Api, with_query};
 use crate::commands::admin::confirm::{confirm, yes_arg};
@@ -11,8 +11,8 @@ use hyper::{Method, StatusCode};
 use quorate_common::admin_types::v1::access::SettingsChanged;
 use quorate_common::admin_types::v1::bridges::Bridge;
 use quorate_common::admin_types::v1::definitions::{BridgeDetails, BridgeRemoval};
-use quorate_common::config::BridgeOptions;
 use quorate_common::config::definitions::{BridgeDefinition, OptionMap, option_map};
+use quorate_common::config::{BridgeOptions, Source};
 use quorate_common::error::Failure;
 use quorate_node::transport::bridge_dialer::Credentials;
 
@@ -62,14 +62,16 @@ pub(in crate::commands::admin) fn set(matches: &ArgMatches) -> Result<(), Failur
     let name: String = value(matches, "name");
     let mut options = OptionMap::new();
     if let Some(path) = source_path(matches, matches.contains_id("address")) {
-        let table =
-            read_source(path)?.1.bridge.into_iter().find(|table| table.name == name).ok_or_else(|| {
-                Failure::usage(format!(
-                    "{} has no [[bridge]] named {name:?}; pass all options as flags, starting with --address",
-                    path.display()
-                ))
-            })?;
-        options = option_map(&table).map_err(Failure::usage)?;
+        let source = Source::read(path)?;
+        let tables = source.parse_all()?.1.bridge;
+        let index = tables.iter().position(|table| table.name == name).ok_or_else(|| {
+            Failure::usage(format!(
+                "{} has no [[bridge]] named {name:?}; pass all options as flags, starting with --address",
+                path.display()
+            ))
+        })?;
+        require_variables(&source, &format!("bridge.{}", index + 1))?;
+        options = option_map(&tables[index]).map_err(Failure::usage)?;
     }
     apply_flags(&mut options, matches, &TEXT_FLAGS.map(|(flag, ..)| flag));
     for (flag, option) in [("out", "out"), ("in", "in"), ("fallback-address", "fallback_addresses")] {

@@ -1,6 +1,6 @@
 //! `quorate alerts destinations`: lists, sets, removes and tests the destinations of a running cluster.
 
-use super::options::{apply_flags, apply_list, from_file_arg, read_source, source_path};
+use super::options::{apply_flags, apply_list, from_file_arg, require_variables, source_path};
 use crate::commands::admin::access::shared::{group, name_of, option, positional, print_change};
 use crate::commands::admin::api::{Api, with_query};
 use crate::commands::admin::render::{print_result, table};
@@ -8,6 +8,7 @@ use crate::commands::args::value;
 use clap::{ArgAction, ArgMatches, Command};
 use quorate_admin::alerts::AlertTestReport;
 use quorate_common::admin_types::v1::definitions::AlertDestination;
+use quorate_common::config::Source;
 use quorate_common::config::definitions::{
     DestinationDefinition, DestinationKind, DestinationOptions, OptionMap, extract_files, option_map,
 };
@@ -151,14 +152,17 @@ fn definition(matches: &ArgMatches, name: &str) -> Result<DestinationDefinition,
 
 /// The destination `name` in the file at `path`.
 fn find(path: &Path, name: &str) -> Result<DestinationOptions, Failure> {
-    let (config, extra) = read_source(path)?;
+    let source = Source::read(path)?;
+    let (config, extra) = source.parse_all()?;
     let all = DestinationOptions::in_file(&config, &extra);
     let names: Vec<&str> = all.iter().map(|options| options.kind().option()).collect();
-    all.into_iter().find(|options| options.kind().option() == name).ok_or_else(|| {
+    let found = all.into_iter().find(|options| options.kind().option() == name).ok_or_else(|| {
         let others = if names.is_empty() { String::new() } else { format!(", only {}", names.join(", ")) };
         Failure::usage(format!(
             "{} has no destination named {name:?}{others}; pass --webhook, --webhook-file or --server",
             path.display()
         ))
-    })
+    })?;
+    require_variables(&source, name)?;
+    Ok(found)
 }

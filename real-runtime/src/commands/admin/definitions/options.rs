@@ -1,8 +1,8 @@
 //! Builds the options of a table from a file and from flags.
 
 use clap::{Arg, ArgMatches};
+use quorate_common::config::Source;
 use quorate_common::config::definitions::OptionMap;
-use quorate_common::config::{Config, ExtraOptions, Source};
 use quorate_common::error::Failure;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
@@ -23,8 +23,15 @@ pub(super) fn source_path(matches: &ArgMatches, are_complete: bool) -> Option<&P
     matches.get_one::<PathBuf>("from-file").or(config).map(PathBuf::as_path)
 }
 
-pub(super) fn read_source(path: &Path) -> Result<(Config, ExtraOptions), Failure> {
-    Source::read(path)?.parse_all()
+/// Refuses the table `key` if it refers to an unset variable. The nodes may have that variable, and the
+/// default would override its value on all of them.
+pub(super) fn require_variables(source: &Source, key: &str) -> Result<(), Failure> {
+    source.unset_variable(key).map_or(Ok(()), |name| {
+        Err(Failure::usage(format!(
+            "`{key}` refers to the environment variable {name}, which is not set here; set it to the nodes' \
+             value, or to an empty value to store the default"
+        )))
+    })
 }
 
 /// Sets the options of those `flags` that are given. A flag is named like its option, with hyphens.
