@@ -84,10 +84,23 @@ pub(in crate::commands::admin) fn set(matches: &ArgMatches) -> Result<(), Failur
     let definition = BridgeDefinition::read(&table).map_err(Failure::usage)?;
     // The node checks this too, but cannot name the files.
     if table.ca.is_some() {
-        Credentials::read(&table).map_err(Failure::usage)?;
+        check_credentials(&table, &definition).map_err(Failure::usage)?;
     }
     let changed = Api::connect(matches)?.put(&with_query("/bridge", &[("name", &name)]), &definition)?;
     print_change(matches, &changed, &format!("set the bridge {name}"))
+}
+
+/// Checks the contents in `definition`, because a pipe can be read only once. Errors name the real files.
+fn check_credentials(table: &BridgeOptions, definition: &BridgeDefinition) -> Result<(), String> {
+    let stored = definition.to_options(&table.name)?;
+    let paths = |table: &BridgeOptions| {
+        let files = [&table.password_file, &table.ca, &table.certificate, &table.key];
+        files.into_iter().flatten().map(|path| path.display().to_string()).collect::<Vec<_>>()
+    };
+    Credentials::read(&stored).map(drop).map_err(|why| {
+        let names = paths(&stored).into_iter().zip(paths(table));
+        names.fold(why, |why, (placeholder, path)| why.replace(&placeholder, &path))
+    })
 }
 
 pub(in crate::commands::admin) fn show(matches: &ArgMatches) -> Result<(), Failure> {
