@@ -104,8 +104,11 @@ impl<S: Stream> Node<S> {
         bridges.replicated =
             settings.with_prefix(BRIDGE_PREFIX).map(|(key, value)| (key.to_owned(), value.clone())).collect();
         let (former, mut entries) = (std::mem::take(&mut bridges.options), Vec::new());
-        for Effective { name, options, .. } in definitions::bridges(&bridges.file, &settings) {
+        let effective = definitions::bridges(&bridges.file, &settings);
+        let all: Vec<_> = effective.iter().filter_map(|bridge| bridge.options.clone().ok()).collect();
+        for Effective { name, options, .. } in effective {
             let converted = options.and_then(|table| {
+                let table = table.with_distinct_status_topic(&all, &limits);
                 let configs = bridge_configs(std::slice::from_ref(&table), &limits);
                 Ok((configs.map_err(|error| error.sentence)?.remove(0), table))
             });

@@ -103,7 +103,8 @@ section! {
         #[example = "\"north-lab/online\""]
         pub(crate) status_topic: Option<String> = None,
         /// The same as a topic of this broker, where "1" means that messages flow. The default is
-        /// `$SYS/broker/connection/ID/state`, with `client_id` or else `name` as the ID. "" turns it off.
+        /// `$SYS/broker/connection/ID/state`, with a unique `client_id` or else `name` as the ID. "" turns
+        /// it off.
         #[serde(skip_serializing_if = "Option::is_none")]
         #[example = "\"uplink/online\""]
         pub(crate) local_status_topic: Option<String> = None,
@@ -161,11 +162,17 @@ pub fn bridge_configs(tables: &[BridgeOptions], limits: &Limits) -> Result<Vec<B
         ));
     }
     let convert = |(index, table): (usize, &BridgeOptions)| {
-        table.check(&tables[..index]).and_then(|()| table.to_config(limits)).map_err(|(key, problem)| {
+        let resolved = table.with_distinct_status_topic(tables, limits);
+        table.check(&tables[..index]).and_then(|()| resolved.to_config(limits)).map_err(|(key, problem)| {
             invalid(&format!("bridge.{}.{key}", index + 1), format!("`bridge.{key}` {problem}"))
         })
     };
     tables.iter().enumerate().map(convert).collect()
+}
+
+/// The default local status topic for `id`, if it is valid and within the `limits`.
+fn default_status_topic(id: &str, limits: &Limits) -> Option<TopicName> {
+    BridgeConfig::parse_local_status_topic(&format!("$SYS/broker/connection/{id}/state"), limits).ok()
 }
 
 impl BridgeOptions {
@@ -180,6 +187,21 @@ impl BridgeOptions {
                 || self.server_name.is_some()
                 || self.alpn.is_some(),
         )
+    }
+
+    /// A copy whose default `local_status_topic` has the name as its ID, if another of `all` bridges has the
+    /// same `client_id`.
+    #[must_use]
+    pub fn with_distinct_status_topic(&self, all: &[BridgeOptions], limits: &Limits) -> Self {
+        let mut table = self.clone();
+        let is_shared = self.client_id.is_some()
+            && all.iter().any(|other| other.name != self.name && other.client_id == self.client_id);
+        if is_shared && self.local_status_topic.is_none() {
+            let topic = default_status_topic(&self.name, limits);
+            table.local_status_topic =
+                Some(topic.map_or_else(String::new, |topic| topic.as_str().to_owned()));
+        }
+        table
     }
 
     pub(in crate::config) fn input_files(&mut self) -> [(&'static str, Option<&mut PathBuf>); 4] {
@@ -300,15 +322,12 @@ impl BridgeOptions {
     }
 
     fn local_status_topic(&self, limits: &Limits) -> Result<Option<TopicName>, Problem> {
-        let parse = |topic: &str| BridgeConfig::parse_local_status_topic(topic, limits);
         match self.local_status_topic.as_deref() {
-            None => Ok(self
-                .client_id
-                .iter()
-                .chain([&self.name])
-                .find_map(|id| parse(&format!("$SYS/broker/connection/{id}/state")).ok())),
+            None => {
+                Ok(self.client_id.iter().chain([&self.name]).find_map(|id| default_status_topic(id, limits)))
+            }
             Some("") => Ok(None),
-            Some(topic) => parse(topic)
+            Some(topic) => BridgeConfig::parse_local_status_topic(topic, limits)
                 .map(Some)
                 .map_err(|why| ("local_status_topic", format!("is invalid: {why}; correct it"))),
         }
@@ -355,6 +374,20 @@ impl BridgeOptions {
 mod tests {
     use crate::config::Source;
     use std::path::Path;
+
+    #[test]
+    fn bridges_with_one_client_id_have_distinct_status_topics() {
+        let text = [("a", "x"), ("b", "x"), ("c", "y")].map(|(name, id)| {
+            format!("[[bridge]]\nname = '{name}'\naddress = '{name}:1'\nclient_id = '{id}'\nout = ['#']\n")
+        });
+        let (config, extra) =
+            Source::from_text(Path::new("q.toml"), text.concat()).parse_all().expect("valid");
+        let bridges = super::bridge_configs(&extra.bridge, &config.limits).expect("valid");
+        for (bridge, id) in bridges.into_iter().zip(["a", "b", "y"]) {
+            let topic = bridge.local_status_topic.expect("a default");
+            assert_eq!(topic.as_str(), format!("$SYS/broker/connection/{id}/state"));
+        }
+    }
 
     #[test]
     fn errors_name_the_line_and_the_option() {
