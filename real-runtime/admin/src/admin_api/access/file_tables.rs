@@ -53,10 +53,9 @@ fn list(server: &Server) -> FileTables {
     // Addresses, credentials and paths may depend on the host.
     let bridges = node.file_bridges().iter().map(|table| {
         let prefixes = (&table.local_prefix, &table.remote_prefix);
-        (
-            table.name.clone(),
-            digest(to_json(&(&table.out, &table.r#in, table.qos, prefixes, &table.client_id))),
-        )
+        let compared =
+            (&table.out, &table.r#in, table.qos, prefixes, &table.client_id, &table.local_status_topic);
+        (table.name.clone(), digest(to_json(&compared)))
     });
     let bridges = bridges.collect_btree();
     let reported = node.alert_tracker().reported_by(server.cluster.own_id()).collect();

@@ -107,7 +107,7 @@ section! {
         /// it off.
         #[serde(skip_serializing_if = "Option::is_none")]
         #[example = "\"uplink/online\""]
-        pub(crate) local_status_topic: Option<String> = None,
+        pub local_status_topic: Option<String> = None,
         /// How long the remote broker should keep the bridge's session, with MQTT 5.0. The default is for ever.
         #[serde(skip_serializing_if = "Option::is_none")]
         #[example = "3600"]
