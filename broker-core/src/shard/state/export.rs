@@ -8,7 +8,7 @@ use crate::base::ids::{Incarnation, Offset, Position, ShardId};
 use crate::base::lazy_box::LazyBox;
 use crate::base::shared_map::{SharedMap, Walk};
 use crate::base::time::WallTime;
-use crate::message::{Message, is_node};
+use crate::message::{BRIDGE_ID_PREFIX, Message, is_node};
 use crate::shard::admin::record::{Delivery, Exchanges, ITEM_BYTES, Record, SessionBackup, WillBackup};
 use crate::shard::backlog::Lookup;
 use crate::shard::message_store::MessageStore;
@@ -33,6 +33,13 @@ const CURSOR_SLOTS: usize = 32;
 
 /// The prefix of the statistics that nodes publish about themselves, which describe only the source.
 const NODE_STATISTICS: &str = "$SYS/brokers/";
+
+/// Whether a retained `message` is a node's statistic or the state of one of the source's own bridges.
+fn describes_source(message: &Message) -> bool {
+    let topic = message.topic.as_str();
+    let is_state = topic.strip_prefix("$SYS/broker/connection/").is_some_and(|rest| rest.ends_with("/state"));
+    topic.starts_with(NODE_STATISTICS) || (is_state && message.publisher.starts_with(BRIDGE_ID_PREFIX))
+}
 
 /// A part of a shard's state. A backup takes the sessions of all shards before any messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -247,7 +254,7 @@ impl MessageExporter {
             None => {}
         }
         match self.retained.next(|_, offset| self.messages.get(*offset).clone()) {
-            Some(message) if message.topic.as_str().starts_with(NODE_STATISTICS) => Step::Skipped,
+            Some(message) if describes_source(&message) => Step::Skipped,
             Some(message) => Step::Record(Record::Retained(self.with_unix_expiry(message))),
             None => Step::End,
         }
