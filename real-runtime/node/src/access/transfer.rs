@@ -132,8 +132,8 @@ pub fn import(
     ));
     changed.retain(|(key, value)| settings.get(key) != value.as_ref());
     for (prefix, note) in [
-        (definitions::BRIDGE_PREFIX, "these bridges of the backup now connect to their remote brokers"),
-        (definitions::DESTINATION_PREFIX, "alerts now go to these destinations of the backup"),
+        (definitions::BRIDGE_PREFIX, "the target starts these bridges of the backup, if it can run them"),
+        (definitions::DESTINATION_PREFIX, "the target now has these alert destinations of the backup"),
     ] {
         let names: Vec<String> =
             changed.iter().filter_map(|(key, _)| key.strip_prefix(prefix)).map(str::to_owned).collect();

@@ -189,7 +189,7 @@ fn invalid_definition(message: String) -> ApiError {
 }
 
 /// Refuses a definition while a member may run a version that would ignore it.
-async fn check_level(call: &Call) -> Result<(), ApiError> {
+pub(super) async fn check_level(call: &Call) -> Result<(), ApiError> {
     Node::await_level_raise(call.node()).await;
     match call.node().borrow().directory() {
         Some(directory) if directory.level() < FeatureLevel::REPLICATED_BRIDGES => Err(ApiError::new(

@@ -2,6 +2,7 @@
 //! binary bodies are [`SettingsEntries`] in postcard's encoding, and contain password hashes.
 
 use super::commit::commit;
+use super::definitions::check_level;
 use super::revocations::member_keys;
 use crate::admin_api::v1::body::Json;
 use crate::admin_api::v1::call::Call;
@@ -10,6 +11,8 @@ use broker_core::internal::backup::SettingsEntries;
 use bytes::Bytes;
 use hyper::StatusCode;
 use quorate_common::admin_types::v1::access::SettingsChanged;
+use quorate_common::config::bridge_configs;
+use quorate_node::access::definitions::{self, BRIDGE_PREFIX, DESTINATION_PREFIX};
 use quorate_node::access::{revocations, transfer};
 use serde_json::json;
 use std::cell::Cell;
@@ -58,5 +61,35 @@ pub(in crate::admin_api::v1) async fn import(
         changed.warnings = [notes, skipped.clone()].concat();
         Ok(change)
     });
-    changed.await.map(Json)
+    let mut changed = changed.await?;
+    changed.warnings.extend(definition_notes(&call, &entries).await);
+    Ok(Json(changed))
+}
+
+/// The reasons why bridges and alert destinations among the imported `entries` may have no effect.
+async fn definition_notes(call: &Call, entries: &[(String, Bytes)]) -> Vec<String> {
+    let names = |prefix: &str| -> Vec<String> {
+        entries.iter().filter_map(|(key, _)| key.strip_prefix(prefix)).map(str::to_owned).collect()
+    };
+    let (bridges, mut notes) = (names(BRIDGE_PREFIX), Vec::new());
+    if bridges.is_empty() && names(DESTINATION_PREFIX).is_empty() {
+        return notes;
+    }
+    if check_level(call).await.is_err() {
+        notes.push(
+            "an older member would ignore the backup's bridges and alert destinations; upgrade and start all \
+             members"
+                .to_owned(),
+        );
+    }
+    let stored = definitions::bridges(&[], &call.node().borrow().settings());
+    for bridge in stored.into_iter().filter(|bridge| bridges.contains(&bridge.name)) {
+        let checked = bridge.options.and_then(|table| {
+            bridge_configs(&[table], &call.config().limits).map_err(|error| error.sentence)
+        });
+        if let Err(why) = checked {
+            notes.push(format!("this node cannot run the bridge {} of the backup: {why}", bridge.name));
+        }
+    }
+    notes
 }
