@@ -17,7 +17,7 @@ use quorate_common::error::Failure;
 use quorate_node::transport::bridge_dialer::Credentials;
 
 /// The flags that take one text, with their value names and help.
-const TEXT_FLAGS: [(&str, &str, &str); 11] = [
+const TEXT_FLAGS: [(&str, &str, &str); 12] = [
     ("address", "HOST:PORT", "The remote broker"),
     ("local-prefix", "TEXT", "The text that precedes each filter and topic on this broker"),
     ("remote-prefix", "TEXT", "The text that replaces the local prefix on the remote broker"),
@@ -29,6 +29,7 @@ const TEXT_FLAGS: [(&str, &str, &str); 11] = [
     ("certificate", "FILE", "The client certificate, in PEM"),
     ("key", "FILE", "The private key of the client certificate, in PEM"),
     ("server-name", "NAME", "The name that the remote broker's certificate must have"),
+    ("local-status-topic", "TOPIC", "The local topic that retains the bridge's state; empty for none"),
 ];
 
 /// Defines the subcommands.
@@ -49,6 +50,14 @@ pub(in crate::commands::admin) fn commands() -> [Command; 3] {
         .args(lists.map(|list| list.action(ArgAction::Append)))
         .arg(
             option("qos", "QOS", "The highest QoS [default: 1]").value_parser(value_parser!(u8).range(0..=2)),
+        )
+        .arg(
+            option(
+                "session-expiry-s",
+                "SECONDS",
+                "How long the remote broker keeps the session [default: for ever]",
+            )
+            .value_parser(value_parser!(u32)),
         )
         .arg(flag("tls", "Use TLS, also without --ca or --certificate"));
     [
@@ -78,6 +87,8 @@ pub(in crate::commands::admin) fn set(matches: &ArgMatches) -> Result<(), Failur
         apply_list(&mut options, matches, flag, option);
     }
     options.extend(matches.get_one::<u8>("qos").map(|qos| ("qos".to_owned(), (*qos).into())));
+    let expiry = matches.get_one::<u32>("session-expiry-s");
+    options.extend(expiry.map(|seconds| ("session_expiry_s".to_owned(), (*seconds).into())));
     options.extend(matches.get_flag("tls").then(|| ("tls".to_owned(), true.into())));
     let table: BridgeOptions = serde_json::from_value(options.into())
         .map_err(|error| Failure::usage(format!("a flag is invalid: {error}")))?;
