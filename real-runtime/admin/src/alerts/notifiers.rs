@@ -12,6 +12,7 @@ use quorate_common::escape::plain;
 use quorate_node::access::definitions::Effective;
 use quorate_node::observability::alert_routing::MemberAlerts;
 use std::rc::Rc;
+use tokio::task::spawn_blocking;
 
 pub(super) struct Notifiers {
     origin: Origin,
@@ -32,7 +33,11 @@ impl Notifiers {
 
     /// Applies the current `destinations`. A new or changed one is notified of the `active` alerts, and a
     /// former one gets no further attempts. An unusable one is set up again in each call.
-    pub(super) fn update(&mut self, destinations: Vec<Effective<DestinationOptions>>, active: &[Alert]) {
+    pub(super) async fn update(
+        &mut self,
+        destinations: Vec<Effective<DestinationOptions>>,
+        active: &[Alert],
+    ) {
         let mut former = std::mem::take(&mut self.entries);
         for destination in destinations {
             let Effective { name, options, .. } = &destination;
@@ -41,7 +46,7 @@ impl Notifiers {
             let (notifier, relay) = match former.extract_if(.., is_same).next() {
                 Some(Entry { notifier: Some(notifier), relay, .. }) => (Some(notifier), relay),
                 old => {
-                    let notifier = self.open(&destination);
+                    let notifier = self.open(&destination).await;
                     match &notifier {
                         Ok(notifier) => active.iter().for_each(|alert| notifier.notify(alert)),
                         Err(why) if old.is_none() => tracing::error!(
@@ -58,11 +63,14 @@ impl Notifiers {
         former.iter().filter_map(|old| old.notifier.as_ref()).for_each(|notifier| notifier.discard_queue());
     }
 
-    fn open(
+    /// Uses the blocking pool, because a destination may load files and the system's root certificates.
+    async fn open(
         &self,
         Effective { name, options, .. }: &Effective<DestinationOptions>,
     ) -> Result<Rc<Notifier>, String> {
-        let destination = Destination::new(name, options.as_ref()?, &self.origin);
+        let (name, options, origin) = (name.clone(), options.clone()?, self.origin.clone());
+        let opened = spawn_blocking(move || Destination::new(&name, &options, &origin)).await;
+        let destination = opened.map_err(|error| error.to_string())?;
         destination.map(Notifier::new).map_err(|error| error.to_string())
     }
 

@@ -50,9 +50,10 @@ pub fn watch<H: AlertHost>(
             (RecentCount::new(), RecentCount::new(), RecentCount::new());
         loop {
             sleep(EVALUATION_INTERVAL).await;
+            let active: Vec<Alert> = node.borrow_mut().alert_tracker().reported_by(own).collect();
+            let destinations = node.borrow().alert_destinations();
+            notifiers.update(destinations, &active).await;
             let mut node = node.borrow_mut();
-            let active: Vec<Alert> = node.alert_tracker().reported_by(own).collect();
-            notifiers.update(node.alert_destinations(), &active);
             let routing = node.alert_routing();
             routing.in_use = notifiers.names().collect_btree();
             notifiers.relay(own, &routing.members);

@@ -29,6 +29,7 @@ use quorate_node::queries::page::Pager;
 use quorate_node::queries::sessions::deleted_sessions;
 use quorate_node::transport::bridge_dialer::Credentials;
 use serde_json::json;
+use tokio::task::spawn_blocking;
 
 pub(in crate::admin_api::v1) async fn show_bridge(
     call: Call,
@@ -60,7 +61,8 @@ pub(in crate::admin_api::v1) async fn set_bridge(
     let limits = &call.config().limits;
     bridge_configs(std::slice::from_ref(&table), limits)
         .map_err(|error| invalid_definition(error.sentence))?;
-    Credentials::read(&table).map_err(invalid_definition)?;
+    let checked = table.clone();
+    check_blocking(move || Credentials::read(&checked).map(drop)).await?;
     check_level(&call).await?;
     let file = call.node().borrow().file_bridges().to_vec();
     let mut changed = commit(&call, |_, settings, _| {
@@ -143,7 +145,9 @@ pub(in crate::admin_api::v1) async fn set_destination(
     check_name(&call, "destination", &name)?;
     call.audit(json!({ "kind": definition.kind }));
     let options = definition.to_options().map_err(invalid_definition)?;
-    check_destinations(call.config(), &[options]).map_err(|error| invalid_definition(error.to_string()))?;
+    let config = call.config().clone();
+    check_blocking(move || check_destinations(&config, &[options]).map_err(|error| error.to_string()))
+        .await?;
     check_level(&call).await?;
     let entry = definitions::set_destination(&name, Some(&definition));
     let mut changed = commit(&call, |_, _, _| Ok(vec![entry.clone()])).await?;
@@ -186,6 +190,14 @@ fn check_name(call: &Call, field: &str, name: &str) -> Result<(), ApiError> {
 /// The error may quote a secret that was put into the wrong option, so it is not logged.
 fn invalid_definition(message: String) -> ApiError {
     ApiError { quotes_body: true, ..ApiError::bad_request(message) }
+}
+
+/// Runs the `check` of a definition on the blocking pool, because it may load the system's root certificates.
+async fn check_blocking(check: impl FnOnce() -> Result<(), String> + Send + 'static) -> Result<(), ApiError> {
+    let checked = spawn_blocking(check).await;
+    checked
+        .map_err(|error| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?
+        .map_err(invalid_definition)
 }
 
 /// Refuses a definition while a member may run a version that would ignore it.
