@@ -92,8 +92,9 @@ pub(in crate::config) const SECTION: Section = external_section! {
         /// Maximum messages queued for one session in one shard; further messages are dropped with a
         /// recorded reason. For durable sessions, see `[backlog]`.
         queue_messages_max,
-        /// Maximum topic and payload bytes queued for one session; a message that would exceed the
-        /// limit is dropped with a recorded reason. At least `packet_bytes_max`.
+        /// Maximum topic and payload bytes queued for one session in one shard; a message that would
+        /// exceed the limit is dropped with a recorded reason. At least `packet_bytes_max`. For durable
+        /// sessions, see `[backlog]`.
         queue_bytes_max,
         /// Maximum bytes buffered for one client's socket. Above this limit, messages wait in the
         /// session's queue, and reading pauses for a client that does not read its responses. QoS 0
