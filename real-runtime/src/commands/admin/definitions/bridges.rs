@@ -1,6 +1,6 @@
 //! `quorate bridges set`, `show` and `remove`.
 
-use super::options::{apply_flags, apply_list, from_file_arg, read_source, source_path};
+use super::options::{apply_flags, apply_list, from_file_arg, require_variables, source_path};
 use crate::commands::admin::access::shared::{name_of, option, positional, print_change};
 use crate::commands::admin::api::{Api, with_query};
 use crate::commands::admin::confirm::{confirm, yes_arg};
@@ -11,13 +11,13 @@ use hyper::{Method, StatusCode};
 use quorate_common::admin_types::v1::access::SettingsChanged;
 use quorate_common::admin_types::v1::bridges::Bridge;
 use quorate_common::admin_types::v1::definitions::{BridgeDetails, BridgeRemoval};
-use quorate_common::config::BridgeOptions;
 use quorate_common::config::definitions::{BridgeDefinition, OptionMap, option_map};
+use quorate_common::config::{BridgeOptions, Source};
 use quorate_common::error::Failure;
 use quorate_node::transport::bridge_dialer::Credentials;
 
 /// The flags that take one text, with their value names and help.
-const TEXT_FLAGS: [(&str, &str, &str); 11] = [
+const TEXT_FLAGS: [(&str, &str, &str); 12] = [
     ("address", "HOST:PORT", "The remote broker"),
     ("local-prefix", "TEXT", "The text that precedes each filter and topic on this broker"),
     ("remote-prefix", "TEXT", "The text that replaces the local prefix on the remote broker"),
@@ -29,6 +29,7 @@ const TEXT_FLAGS: [(&str, &str, &str); 11] = [
     ("certificate", "FILE", "The client certificate, in PEM"),
     ("key", "FILE", "The private key of the client certificate, in PEM"),
     ("server-name", "NAME", "The name that the remote broker's certificate must have"),
+    ("local-status-topic", "TOPIC", "The local topic that retains the bridge's state; empty for none"),
 ];
 
 /// Defines the subcommands.
@@ -50,6 +51,14 @@ pub(in crate::commands::admin) fn commands() -> [Command; 3] {
         .arg(
             option("qos", "QOS", "The highest QoS [default: 1]").value_parser(value_parser!(u8).range(0..=2)),
         )
+        .arg(
+            option(
+                "session-expiry-s",
+                "SECONDS",
+                "How long the remote broker keeps the session [default: for ever]",
+            )
+            .value_parser(value_parser!(u32)),
+        )
         .arg(flag("tls", "Use TLS, also without --ca or --certificate"));
     [
         set,
@@ -62,30 +71,47 @@ pub(in crate::commands::admin) fn set(matches: &ArgMatches) -> Result<(), Failur
     let name: String = value(matches, "name");
     let mut options = OptionMap::new();
     if let Some(path) = source_path(matches, matches.contains_id("address")) {
-        let table =
-            read_source(path)?.1.bridge.into_iter().find(|table| table.name == name).ok_or_else(|| {
-                Failure::usage(format!(
-                    "{} has no [[bridge]] named {name:?}; pass all options as flags, starting with --address",
-                    path.display()
-                ))
-            })?;
-        options = option_map(&table).map_err(Failure::usage)?;
+        let source = Source::read(path)?;
+        let tables = source.parse_all()?.1.bridge;
+        let index = tables.iter().position(|table| table.name == name).ok_or_else(|| {
+            Failure::usage(format!(
+                "{} has no [[bridge]] named {name:?}; pass all options as flags, starting with --address",
+                path.display()
+            ))
+        })?;
+        require_variables(&source, &format!("bridge.{}", index + 1))?;
+        options = option_map(&tables[index]).map_err(Failure::usage)?;
     }
     apply_flags(&mut options, matches, &TEXT_FLAGS.map(|(flag, ..)| flag));
     for (flag, option) in [("out", "out"), ("in", "in"), ("fallback-address", "fallback_addresses")] {
         apply_list(&mut options, matches, flag, option);
     }
     options.extend(matches.get_one::<u8>("qos").map(|qos| ("qos".to_owned(), (*qos).into())));
+    let expiry = matches.get_one::<u32>("session-expiry-s");
+    options.extend(expiry.map(|seconds| ("session_expiry_s".to_owned(), (*seconds).into())));
     options.extend(matches.get_flag("tls").then(|| ("tls".to_owned(), true.into())));
     let table: BridgeOptions = serde_json::from_value(options.into())
         .map_err(|error| Failure::usage(format!("a flag is invalid: {error}")))?;
     let definition = BridgeDefinition::read(&table).map_err(Failure::usage)?;
     // The node checks this too, but cannot name the files.
     if table.ca.is_some() {
-        Credentials::read(&table).map_err(Failure::usage)?;
+        check_credentials(&table, &definition).map_err(Failure::usage)?;
     }
     let changed = Api::connect(matches)?.put(&with_query("/bridge", &[("name", &name)]), &definition)?;
     print_change(matches, &changed, &format!("set the bridge {name}"))
+}
+
+/// Checks the contents in `definition`, because a pipe can be read only once. Errors name the real files.
+fn check_credentials(table: &BridgeOptions, definition: &BridgeDefinition) -> Result<(), String> {
+    let stored = definition.to_options(&table.name)?;
+    let paths = |table: &BridgeOptions| {
+        let files = [&table.password_file, &table.ca, &table.certificate, &table.key];
+        files.into_iter().flatten().map(|path| path.display().to_string()).collect::<Vec<_>>()
+    };
+    Credentials::read(&stored).map(drop).map_err(|why| {
+        let names = paths(&stored).into_iter().zip(paths(table));
+        names.fold(why, |why, (placeholder, path)| why.replace(&placeholder, &path))
+    })
 }
 
 pub(in crate::commands::admin) fn show(matches: &ArgMatches) -> Result<(), Failure> {
