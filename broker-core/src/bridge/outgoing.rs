@@ -96,7 +96,9 @@ impl Outgoing {
         if self.refusal.is_some() {
             return;
         }
+        let is_superseded = ends.isolation.is_superseded(&publish);
         if ends.isolation.take_rejection(id, &publish, ends.now) {
+            let publish = Publish { retain: publish.retain && !is_superseded, ..publish };
             // No PUBREL follows: a remote broker that held the identifier would have answered the trials. A
             // quarantined message was only ever sent behind a rejected one, so it was not processed either.
             let reason = "the remote broker closes the connection on it, or does not acknowledge it";

@@ -9,8 +9,8 @@ fn an_operator_sees_and_resends_a_message_that_blocked_the_bridge() {
     let files = Nodes::start(0);
     let start = |name: &str, text: String| {
         files.write(&format!("{name}.toml"), format!("data = '{name}'\n{text}"));
-        let config = files.folder.path().join(format!("{name}.toml"));
-        let mut process = Running::start(quorate().args(["serve", "--config"]).arg(config));
+        let arguments = ["serve", "--config", &format!("{name}.toml")];
+        let mut process = Running::start(quorate().args(arguments).current_dir(files.folder.path()));
         (process.address(), process)
     };
     let far = free_address();

@@ -80,10 +80,7 @@ fn definitions_need_no_files_survive_a_restore_and_show_no_credentials() {
     for (node, before) in [(1, None), (2, Some("restore backup --config 2.toml"))] {
         let _node = lab.serve(node);
         if let Some(output) = before.map(|restore| lab.succeed(restore)) {
-            assert!(
-                output.contains("remote brokers: central") && output.contains(": chat, mail"),
-                "{output}"
-            );
+            assert!(output.contains("can run them: central") && output.contains(": chat, mail"), "{output}");
         }
         central.expect_forwarding(&lab, &format!("{node}.toml"), &format!("from-{node}"));
     }
