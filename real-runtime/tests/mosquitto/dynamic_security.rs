@@ -66,7 +66,9 @@ fn generated_files_give_the_same_decisions() {
         let mosquitto = lab.start_mosquitto();
         let expected = decisions(lab.address);
         stop(mosquitto);
-        lab.import_with(if is_2_1 { "--mosquitto-version 2.1" } else { "--mosquitto-version 2.0" });
+        // A `subscribeLiteral` denial with wildcards has no counterpart.
+        let flag = if denies_subscriptions { " --accept-wider-access" } else { "" };
+        lab.import_with(&format!("--mosquitto-version {}{flag}", if is_2_1 { "2.1" } else { "2.0" }));
         let _node = lab.start_quorate("mqtt");
         for ((user, request), actual) in decisions(lab.address) {
             let (context, before) =
@@ -145,6 +147,15 @@ fn restrictions_without_a_counterpart_need_the_flag() {
     offline_lab(&file).assert_widens("forbids wildcard subscriptions");
     offline_lab(&with_acls(&[acl("subscribePattern", "$share/#", false)])).assert_widens("\"$share/#\"");
     offline_lab(&with_acls(&[acl("publishClientSend", "dev-%c", false)])).assert_widens("literal text");
+    offline_lab(&with_acls(&[acl("subscribePattern", "$share/g/a", true)])).assert_widens("in any group");
+    offline_lab(&with_acls(&[acl("subscribeLiteral", "#", false)])).assert_widens("no rule covers it");
+}
+
+#[test]
+fn a_small_file_with_huge_rules_is_refused() {
+    let mut file = with_acls(&[acl("publishClientSend", &"x".repeat(60_000), true)]);
+    file["clients"] = (0..1_000).map(|n| user(&format!("u{n}"), &json!([{ "rolename": "r" }]))).collect();
+    assert_has(&offline_lab(&file).refusal(), &["would exceed 16 MiB"]);
 }
 
 #[test]

@@ -40,7 +40,8 @@ impl Directive {
             name,
             value: value.to_owned(),
             spelling: word.to_owned(),
-            origin: format!("{}:{line}: {word}", file.display()),
+            // In a mistyped `plugin_opt_NAME=VALUE`, a secret could follow the separator.
+            origin: format!("{}:{line}: {}", file.display(), word.split([':', '=']).next().unwrap_or(word)),
             accepts_wider_access,
             is_used: Cell::new(false),
             notes: RefCell::default(),

@@ -10,7 +10,7 @@ mod rules;
 
 use super::conf::Version;
 use super::directive::Directive;
-use super::locator::Locator;
+use super::locator::{FILE_BYTES_MAX, Locator};
 use super::unsupported::WILL_DIFFERENCE;
 use crate::commands::import_acl::{AclFile, has_placeholder};
 use broker_core::internal::base::collect::CollectBTree as _;
@@ -84,6 +84,9 @@ pub(super) fn convert(
     }
 
     let (mut rules, mut needs_wide_subscriptions, mut budget) = (Vec::new(), false, COST_MAX);
+    // A comparison can copy a filter, so long filters allow fewer.
+    let longest = file.roles.iter().flat_map(|role| &role.acls).map(|acl| acl.topic.len()).max();
+    let (user_cost_max, mut bytes) = (USER_COST_MAX / (1 + longest.unwrap_or(0) / 256), 0);
     for (client, references) in subjects {
         let cost = references.iter().map(|roles| roles.len()).sum();
         let subject = Subject {
@@ -92,13 +95,22 @@ pub(super) fn convert(
             roles: references.into_iter().flat_map(|roles| in_order(roles, &lists)).collect(),
         };
         budget = budget.saturating_sub(cost);
-        let own = subject.rules(&file.defaults, budget.min(USER_COST_MAX));
+        let own = subject.rules(&file.defaults, budget.min(user_cost_max));
         let Some(own) = own.filter(|own| budget > 0 && rules.len() + own.list.len() <= RULES_MAX) else {
             return Err(line.error(format!(
                 "every user gets their own copy of a role's ACLs, and the import is limited to {RULES_MAX} \
-                 rules and {COST_MAX} comparisons, {USER_COST_MAX} for one user; use fewer ACLs"
+                 rules and {COST_MAX} comparisons, {user_cost_max} for one user; use fewer ACLs"
             )));
         };
+        let size = |rule: &AclRule| rule.filter.len() + rule.user.as_ref().map_or(0, String::len);
+        bytes += own.list.iter().map(size).sum::<usize>() as u64;
+        if bytes > FILE_BYTES_MAX {
+            return Err(line.error(format!(
+                "every user gets their own copy of a role's ACLs, and the rules would exceed {} MiB; use fewer \
+                 or shorter ACLs",
+                FILE_BYTES_MAX >> 20
+            )));
+        }
         budget -= own.cost;
         needs_wide_subscriptions |= own.needs_wide_subscriptions;
         rules.extend(own.list);

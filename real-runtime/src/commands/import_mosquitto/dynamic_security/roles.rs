@@ -124,16 +124,20 @@ impl<'a> RoleConverter<'a> {
                     "{place}: Quorate lets a client share every subscription that it may make; remove the ACL"
                 ));
             }
-            note("Quorate's rules name no groups, so it allows these topics in any group, and in none");
+            self.line.widens_access(format!(
+                "{place}: Quorate's rules name no groups, so a client that may read these topics can do so in \
+                 any group, and in none; grant the topics without `$share`"
+            ))?;
             lists.shared.push(entry(topics)?);
             return Ok(());
         }
         list.push(entry(&acl.topic)?);
         match (kind, acl.allow, acl.topic.contains(['+', '#'])) {
             ("subscribeliteral", true, true) => note("Quorate also allows narrower filters"),
-            ("subscribeliteral", false, true) => {
-                note("Quorate's rules concern topics, so it refuses this filter only if no rule covers it");
-            }
+            ("subscribeliteral", false, true) => self.line.widens_access(format!(
+                "{place}: Quorate's rules concern topics, so it refuses this filter only if no rule covers it; \
+                 deny the topics with `subscribePattern`, or remove the ACL"
+            ))?,
             ("subscribeliteral" | "subscribepattern", false, _) => {
                 note("Quorate also withholds these topics from a wider subscription");
             }
