@@ -209,11 +209,13 @@ fn a_bad_message_is_found_among_similar_ones_and_after_an_outage() {
         }
         cloud.serve(&mut bed, outage_s, |_| Answer::Close);
         cloud.serve(&mut bed, 120, refuses_bad(Answer::Close));
-        assert_eq!(
-            (cloud.payloads(), queued(&bed)),
-            (vec!["good".to_owned()], 0),
-            "{later_topic} {outage_s}"
-        );
+        assert_eq!(cloud.payloads(), ["good"], "{later_topic} after {outage_s} s");
+        if outage_s > 0 {
+            // An innocent suspect raises the required strikes, so the bad message may need another control.
+            bed.publish(client, message("out/c", "next"));
+            cloud.serve(&mut bed, 60, refuses_bad(Answer::Close));
+        }
+        assert_eq!(queued(&bed), 0, "{later_topic} after {outage_s} s");
         let is_retained = bed.set_aside("central")[0].message.retain;
         assert_eq!(is_retained, later_topic != "out/a", "a resend must not replace the newer value");
     }
