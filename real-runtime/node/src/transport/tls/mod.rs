@@ -9,8 +9,6 @@ pub(crate) mod bridge;
 pub mod certificate;
 mod connect;
 pub(crate) mod crl;
-#[cfg(test)]
-mod differential;
 mod ecdsa;
 mod error;
 mod handshake_errors;
@@ -20,6 +18,8 @@ mod path;
 mod peer_certificates;
 mod pem;
 mod server_verifier;
+#[cfg(test)]
+mod tests;
 pub mod trust;
 mod verifier;
 mod version_1;

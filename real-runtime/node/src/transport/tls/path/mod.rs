@@ -3,7 +3,7 @@
 //! webpki finds a path from the peer's certificate to a CA in the file, and verifies its signatures. It knows
 //! only that CA's name and key, and ignores key usages. So each path that it finds is extended through the
 //! file, and must then pass the [`checks`] too. The goal is to admit no chain that OpenSSL refuses, which
-//! the test in `differential` checks.
+//! a differential test checks.
 
 mod checks;
 mod name_constraints;
