@@ -45,6 +45,8 @@ pub(super) struct Disks {
     own: DiskStatus,
     /// The disk status of each peer, except for peers with unlimited space ([`AMPLE`]).
     peers: BTreeMap<NodeId, DiskStatus>,
+    /// The shards that this node had stalled when the publish limits were last computed.
+    limits_stalled: Vec<ShardId>,
     /// The disk status last sent to each peer. No entry means unlimited space ([`AMPLE`]).
     sent: BTreeMap<NodeId, DiskStatus>,
     /// The reachable nodes and the directory version for which the per-shard publish limits were
@@ -58,7 +60,14 @@ pub(super) struct Disks {
 impl Default for Disks {
     fn default() -> Self {
         let (peers, sent) = (BTreeMap::new(), BTreeMap::new());
-        Disks { own: AMPLE.clone(), peers, sent, limits_basis: None, accepted_bytes: 0 }
+        Disks {
+            own: AMPLE.clone(),
+            peers,
+            sent,
+            limits_basis: None,
+            limits_stalled: Vec::new(),
+            accepted_bytes: 0,
+        }
     }
 }
 
@@ -141,7 +150,8 @@ impl Ownership {
         let basis = self.disks.limits_basis.as_ref();
         if basis.is_none_or(|(linked, version)| {
             *linked != self.peers.linked() || *version != self.directory.version()
-        }) {
+        }) || !self.disks.own.stalled.keys().eq(&self.disks.limits_stalled)
+        {
             self.update_limits();
         }
         let Disks { own, sent, .. } = &mut self.disks;
@@ -166,11 +176,13 @@ impl Ownership {
     /// publishes to the shard and how many bytes of publishes it may have in flight.
     fn update_limits(&mut self) {
         self.disks.limits_basis = Some((self.peers.linked().to_vec(), self.directory.version()));
+        self.disks.limits_stalled = self.disks.own.stalled.keys().copied().collect();
         let status = |node| if node == self.node { &self.disks.own } else { self.disks.of_peer(node) };
         let shards = self.directory.assignments().iter().filter(|(shard, _)| **shard != META);
         let limits = shards.filter_map(|(shard, assigned)| {
             let linked = assigned.replicas.iter().filter(|node| self.peers.linked().contains(node));
-            let limit = shard_limit(assigned.replicas.len(), linked.map(|node| status(*node)).collect())?;
+            let limit =
+                shard_limit(*shard, assigned.replicas.len(), linked.map(|node| status(*node)).collect())?;
             Some((*shard, limit))
         });
         self.shard_client.admission.limits = limits.collect_btree();
@@ -205,8 +217,12 @@ impl Ownership {
 /// majority of replicas with the most space counts: the shard is full if one of them is, and has
 /// the smallest of their credits. `None` if there is no limit, or if no majority is reachable, in
 /// which case publishes wait for a quorum as usual.
-fn shard_limit(replicas: usize, mut reachable: Vec<&DiskStatus>) -> Option<(bool, u64)> {
-    reachable.sort_by_key(|status| (status.is_full, std::cmp::Reverse(status.credit_bytes)));
+fn shard_limit(shard: ShardId, replicas: usize, mut reachable: Vec<&DiskStatus>) -> Option<(bool, u64)> {
+    // A replica that drops the shard's appends comes last, whatever its space. The others form the quorum
+    // meanwhile, and a full one among them would use up its reserve, after which nothing could be consumed.
+    reachable.sort_by_key(|status| {
+        (status.stalled.contains_key(&shard), status.is_full, std::cmp::Reverse(status.credit_bytes))
+    });
     let majority = reachable.get(..=replicas / 2)?;
     let is_full = majority.iter().any(|status| status.is_full);
     let credit_bytes = majority.iter().map(|status| status.credit_bytes).min()?;
@@ -239,16 +255,21 @@ pub(super) fn bytes_of(op: &Op) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use super::{AMPLE, DiskStatus, shard_limit};
+    use super::{AMPLE, DiskStatus, ShardId, shard_limit};
+
+    const SHARD: ShardId = ShardId(0);
 
     #[test]
     fn a_shard_is_limited_by_the_majority_with_the_most_space() {
         let full = DiskStatus { is_full: true, credit_bytes: 10, ..AMPLE.clone() };
         let small = DiskStatus { credit_bytes: 500, ..AMPLE.clone() };
-        assert_eq!(shard_limit(3, vec![&full, &AMPLE, &AMPLE]), None);
-        assert_eq!(shard_limit(3, vec![&full, &AMPLE, &small]), Some((false, 500)));
-        assert_eq!(shard_limit(3, vec![&full, &AMPLE, &full]), Some((true, 10)));
-        assert_eq!(shard_limit(3, vec![&AMPLE, &full]), Some((true, 10)), "the third replica is down");
-        assert_eq!(shard_limit(3, vec![&full]), None, "without a quorum publishes wait");
+        assert_eq!(shard_limit(SHARD, 3, vec![&full, &AMPLE, &AMPLE]), None);
+        assert_eq!(shard_limit(SHARD, 3, vec![&full, &AMPLE, &small]), Some((false, 500)));
+        assert_eq!(shard_limit(SHARD, 3, vec![&full, &AMPLE, &full]), Some((true, 10)));
+        assert_eq!(shard_limit(SHARD, 3, vec![&AMPLE, &full]), Some((true, 10)), "the third replica is down");
+        assert_eq!(shard_limit(SHARD, 3, vec![&full]), None, "without a quorum publishes wait");
+        let stalled = DiskStatus { stalled: [(SHARD, 0)].into(), ..AMPLE.clone() };
+        assert_eq!(shard_limit(SHARD, 3, vec![&stalled, &AMPLE, &full]), Some((true, 10)));
+        assert_eq!(shard_limit(ShardId(1), 3, vec![&stalled, &AMPLE, &full]), None);
     }
 }
