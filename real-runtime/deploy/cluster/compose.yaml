@@ -30,7 +30,7 @@ services:
     ports: ["8885:8883"]
     volumes: [".:/etc/quorate:ro", "./secrets:/secrets:ro", "node-3:/data"]
 
-  # One port for all nodes: docs/guide/balancing.md.
+  # One port for all nodes: docs/guide/proxies.md.
   haproxy:
     profiles: [load-balancer]
     image: docker.io/library/haproxy:3.2

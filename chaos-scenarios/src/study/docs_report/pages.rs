@@ -15,9 +15,10 @@ use crate::study::experiment::Table;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-const PAGES: [&str; 5] = ["README.md", "method.md", "architectures.md", "example-sites.md", "slides.html"];
-/// The page of example sites shows the tables of loss and latency, which come first.
-const EXAMPLE_TABLES: usize = 6;
+const PAGES: [&str; 5] =
+    ["README.md", "method.md", "architectures.md", "slides.html", "../guide/site-model.md"];
+/// The report shows the tables of frames, latency, loss and unaccepted readings. `chaos compare` prints all.
+const SHOWN_TABLES: [usize; 4] = [0, 2, 6, 11];
 
 /// Returns the contents of each generated or filled file, and the claims that the data does not support.
 ///
@@ -52,12 +53,8 @@ fn tables(root: &Path) -> Result<Vec<(String, String)>, String> {
     let examples: Comparison = read_json(&data::path(root, "deployments"))?;
     let verdicts =
         examples.verdicts().into_iter().map(|(heading, text)| format!("**{heading}.**\n{text}\n\n"));
-    let examples: Vec<Table> = examples.tables().into_iter().take(EXAMPLE_TABLES).collect();
-    let sections = [
-        ("comparison", Table::markdown(&comparison)),
-        ("deployments", Table::markdown(&examples)),
-        ("verdicts", verdicts.collect()),
-    ];
+    let shown: Vec<Table> = SHOWN_TABLES.iter().filter_map(|index| comparison.get(*index).cloned()).collect();
+    let sections = [("comparison", Table::markdown(&shown)), ("verdicts", verdicts.collect())];
     Ok(sections.map(|(name, text)| (name.to_owned(), text)).into())
 }
 

@@ -58,7 +58,6 @@ pages! {
     database: "database.md",
     deployment: "deployment.md",
     install: "install.md",
-    listeners: "listeners.md",
     monitoring: "monitoring.md",
     mosquitto: "mosquitto.md",
     operations: "operations.md",
