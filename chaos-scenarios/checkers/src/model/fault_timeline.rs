@@ -14,7 +14,7 @@ use sim::scenario::{Architecture, FaultKind, Scenario};
 use std::collections::BTreeMap;
 
 /// After a crash a session may count as detached from up to this much later than it was. The broker
-/// knows the moment of the crash only from the last entry on disk (`docs/internals/time.md`).
+/// knows the moment of the crash only from the last entry on disk (`docs/internals/shards.md`).
 pub const LATE_DETACH: Duration = Duration::from_secs(10);
 
 /// How long the nodes of a cluster must stay undisturbed until each of them knows what any of them
