@@ -1,25 +1,12 @@
 //! Checks the commands that scripts may use and the files that `chaos` must still read. Their lists
 //! are in `tests/fixtures/COMMIT/programs`. Nothing may be removed from these lists.
 
-use std::path::{Path, PathBuf};
-use std::process::Command;
-
-fn data(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/fixtures/9b8caab/programs").join(name)
-}
-
-/// The exit status, and the lines of standard output.
-fn chaos(arguments: &[&str]) -> (Option<i32>, Vec<String>) {
-    let output = Command::new(env!("CARGO_BIN_EXE_chaos")).args(arguments).output().expect("chaos starts");
-    let text = String::from_utf8(output.stdout).expect("the output is UTF-8");
-    (output.status.code(), text.lines().map(str::to_owned).collect())
-}
+use super::{chaos, read, root};
 
 #[test]
 fn every_command_takes_its_flags() {
-    let commands = ["commands.txt", "../../8076adcb/programs/commands.txt"]
-        .map(|list| std::fs::read_to_string(data(list)).expect("the fixture exists"))
-        .concat();
+    let list = |commit| read(root().join(format!("tests/fixtures/{commit}/programs/commands.txt")));
+    let commands = list("9b8caab") + &list("8076adcb");
     for command in commands.lines().filter_map(|line| line.strip_prefix("chaos ")) {
         // With `--help`, `chaos` reads the arguments before it and does nothing else.
         let arguments: Vec<&str> = command.split(' ').chain(["--help"]).collect();
@@ -29,35 +16,34 @@ fn every_command_takes_its_flags() {
 
 #[test]
 fn runs_in_files_still_fail_and_hold() {
-    let (alone, cluster) =
-        (data("alone.json").display().to_string(), data("cluster.json").display().to_string());
+    let [alone, cluster] =
+        ["alone", "cluster"].map(|name| format!("tests/fixtures/9b8caab/programs/{name}.json"));
     for (arguments, status, says) in [
         (&["replay", &alone][..], 1, "story qos2-replay, seed 23: 1 AckOwned is broken"),
         (&["replay", &alone, "--mistake", "none"], 0, "story qos2-replay, seed 23: all promises hold"),
         (&["replay", &cluster], 0, "story qos2-replay, seed 23: all promises hold"),
     ] {
-        let (code, lines) = chaos(arguments);
-        assert_eq!((code, lines[0].as_str()), (Some(status), says), "{arguments:?}: {lines:#?}");
-        assert!(lines.last().is_some_and(|line| line.starts_with("trace ")), "{lines:#?}");
+        let (code, text) = chaos(arguments);
+        assert_eq!((code, text.lines().next()), (Some(status), Some(says)), "{arguments:?}: {text}");
+        assert!(text.lines().last().is_some_and(|line| line.starts_with("trace ")), "{text}");
     }
 }
 
 /// Each run was minimized against a seeded bug, so the unmodified broker must pass it.
 #[test]
 fn gallery_runs_replay_without_violations() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let documented = [1, 3].map(|number| format!("../docs/gallery/{number}/run.json"));
-    let test_data = [2, 4, 5, 6].map(|number| format!("tests/data/gallery/{number}.json"));
+    let documented = [1, 3].map(|number| format!("docs/gallery/{number}/run.json"));
+    let test_data = [2, 4, 5, 6].map(|number| format!("chaos-scenarios/tests/data/gallery/{number}.json"));
     for run in documented.iter().chain(&test_data) {
-        let (code, lines) = chaos(&["replay", &root.join(run).display().to_string()]);
-        assert_eq!(code, Some(0), "{run}: {lines:#?}");
+        let (code, text) = chaos(&["replay", run]);
+        assert_eq!(code, Some(0), "{run}: {text}");
     }
 }
 
 #[test]
 fn a_campaign_ends_with_its_sum_and_wrong_use_has_its_own_status() {
-    let (code, lines) = chaos(&["run", "--scenario", "qos2-replay", "--seeds", "2", "--jobs", "1"]);
-    let last = lines.last().expect("chaos prints a summary");
-    assert_eq!((code, last.as_str()), (Some(0), "2 seeds, 0 violations, 0 liveness failures, 0 crashes"));
+    let (code, text) = chaos(&["run", "--scenario", "qos2-replay", "--seeds", "2", "--jobs", "1"]);
+    let last = text.lines().last().expect("chaos prints a summary");
+    assert_eq!((code, last), (Some(0), "2 seeds, 0 violations, 0 liveness failures, 0 crashes"));
     assert_eq!(chaos(&["replay", "no-such-scenario", "1"]).0, Some(2));
 }

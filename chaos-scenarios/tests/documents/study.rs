@@ -1,21 +1,14 @@
 //! Ties the text of the report to its data, and the data to the product.
 
+use super::{hold_file, root};
 use chaos_scenarios::study::compare::{self, FaultClass, Row};
 use chaos_scenarios::study::docs_report;
-use std::path::Path;
 
 #[test]
 fn pages_show_the_data_and_the_data_supports_each_claim() {
-    let (files, refuted) =
-        docs_report::render(&Path::new(env!("CARGO_MANIFEST_DIR")).join("..")).expect("the data is complete");
+    let (files, refuted) = docs_report::render(root()).expect("the data is complete");
     assert_eq!(refuted, [""; 0]);
-    for (path, expected) in files {
-        if std::env::var_os("UPDATE_DOCS").is_some() {
-            std::fs::write(&path, &expected).expect("the page is writable");
-        }
-        let text = std::fs::read_to_string(&path).expect("the page exists");
-        assert!(text == expected, "{} is out of date; run this test with UPDATE_DOCS=1", path.display());
-    }
+    files.iter().for_each(|(path, expected)| hold_file(path, expected));
 }
 
 /// Any change to the broker changes the run of a seed, so the comparison has a tolerance.

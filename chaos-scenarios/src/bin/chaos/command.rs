@@ -29,7 +29,7 @@ pub(crate) fn command() -> Command {
         )
         .subcommand_required(true)
         .arg_required_else_help(true)
-        .subcommand(Command::new("list").about("Lists the scenarios"))
+        .subcommand(super::list::command())
         .subcommand(run())
         .subcommand(merge())
         .subcommand(replay())

@@ -7,6 +7,7 @@ mod failover;
 mod file;
 mod inspect;
 mod interrupt;
+mod list;
 mod merge;
 mod outline;
 mod part;
@@ -79,7 +80,7 @@ fn main() -> ExitCode {
 
 fn dispatch(matches: &ArgMatches) -> Result<u8, String> {
     match matches.subcommand() {
-        Some(("list", _)) => list(),
+        Some(("list", options)) => list::list(options),
         Some(("run", options)) => run::run(options),
         Some(("merge", options)) => merge::merge(options),
         Some(("replay", options)) => check::replay(options).unwrap_or_else(|| replay::replay(options)),
@@ -127,13 +128,6 @@ fn delegate_to_madsim_build(matches: &ArgMatches) -> Option<Result<u8, String>> 
     let status = command.args(std::env::args_os().skip(1)).status();
     let run = status.map_err(|error| format!("cannot run cargo to build the engine madsim: {error}"));
     Some(run.map(|status| status.code().and_then(|code| u8::try_from(code).ok()).unwrap_or(CRASHED)))
-}
-
-fn list() -> Result<u8, String> {
-    let all_families = families::ALL.iter().chain(families::cluster::all());
-    let lines =
-        all_families.map(|family| format!("{:24} {} ({})\n", family.name, family.about, family.source));
-    print::print(&lines.collect::<String>()).map(|()| 0)
 }
 
 /// The scenario family that the arguments name.

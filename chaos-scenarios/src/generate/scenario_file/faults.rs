@@ -36,7 +36,7 @@ pub(super) struct Targets<'a> {
 }
 
 /// Every kind of fault with its name. The fields are placeholders.
-pub(super) fn kinds() -> Vec<(&'static str, FaultKind)> {
+pub fn kinds() -> Vec<(&'static str, FaultKind)> {
     let (node, client, shard) = (NodeId(1), ClientNo(0), ShardId(0));
     let (from, to, extra_ms) = (node, node, 0);
     vec![

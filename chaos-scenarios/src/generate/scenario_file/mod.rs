@@ -32,6 +32,9 @@ mod tests;
 mod topology;
 mod values;
 
+#[doc(hidden)]
+pub use faults::kinds as fault_kinds;
+
 use crate::generate::families::{ScenarioFamily, Template as _};
 use crate::generate::seeded_bugs::SeededBug;
 use broker_core::Durability;
