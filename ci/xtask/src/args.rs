@@ -3,6 +3,39 @@
 use crate::error::{Error, Result};
 use std::str::FromStr;
 
+/// The arguments that a task has not taken yet. Take the options first, and then call [`Args::rest`].
+pub(crate) struct Args(pub(crate) Vec<String>);
+
+impl Args {
+    pub(crate) fn flag(&mut self, name: &str) -> bool {
+        self.0.extract_if(.., |arg| arg == name).count() > 0
+    }
+
+    /// Takes the value that follows `option`. If the option is repeated, the last value counts.
+    pub(crate) fn value(&mut self, option: &str) -> Result<Option<String>> {
+        let mut value = None;
+        while let Some(at) = self.0.iter().position(|arg| arg == option) {
+            if at + 1 == self.0.len() {
+                return Err(Error::Usage(format!("{option} needs a value; see --help")));
+            }
+            value = self.0.drain(at..at + 2).next_back();
+        }
+        Ok(value)
+    }
+
+    pub(crate) fn number<T: FromStr>(&mut self, option: &str) -> Result<Option<T>> {
+        self.value(option)?.map(|text| number(option, &text)).transpose()
+    }
+
+    /// The positional arguments. Fails if an unknown option remains.
+    pub(crate) fn rest(self) -> Result<Vec<String>> {
+        match self.0.iter().find(|arg| arg.starts_with('-')) {
+            Some(option) => Err(unexpected(option)),
+            None => Ok(self.0),
+        }
+    }
+}
+
 /// Accepts up to `N` positional arguments and no options.
 pub(crate) fn positional<const N: usize>(args: &[String]) -> Result<[Option<&str>; N]> {
     match args.iter().find(|arg| arg.starts_with('-')).or(args.get(N)) {
@@ -11,13 +44,13 @@ pub(crate) fn positional<const N: usize>(args: &[String]) -> Result<[Option<&str
     }
 }
 
-/// Takes the value that follows `option`.
-pub(crate) fn value<'a>(option: &str, rest: &mut impl Iterator<Item = &'a String>) -> Result<&'a str> {
-    rest.next().map(String::as_str).ok_or_else(|| Error::Usage(format!("{option} needs a value; see --help")))
-}
-
 pub(crate) fn number<T: FromStr>(name: &str, text: &str) -> Result<T> {
     text.parse().map_err(|_| Error::Usage(format!("'{text}' is not a valid number for {name}; see --help")))
+}
+
+/// Whether `name` contains one of `parts`. No parts select every name.
+pub(crate) fn selects(parts: &[String], name: &str) -> bool {
+    parts.is_empty() || parts.iter().any(|part| name.contains(part))
 }
 
 pub(crate) fn unexpected(arg: &str) -> Error {

@@ -1,7 +1,7 @@
 //! Runs `chaos run` and parses its summary line.
 
+use crate::cpu_time;
 use crate::error::{Error, Result};
-use crate::files;
 use crate::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
@@ -24,6 +24,11 @@ pub(crate) struct Failure {
 }
 
 impl Failure {
+    /// The scenario and the seed, as `chaos replay` takes them.
+    pub(crate) fn run(&self) -> String {
+        format!("{} {}", self.scenario, self.seed)
+    }
+
     /// Whether the runs together violate a bound on latency. `seed` is then their number, and cannot be replayed.
     pub(crate) fn is_campaign_wide(&self) -> bool {
         self.scenario == "campaign"
@@ -55,28 +60,22 @@ impl Summary {
     }
 }
 
-/// A campaign that stops at the first failing seed.
-pub(crate) fn until_failure(chaos: &Path) -> Command {
-    let mut command = Command::new(chaos);
-    command.args(["run", "--until-failure"]);
-    command
+/// The single-node and cluster families of `chaos list`.
+pub(crate) fn families(chaos: &Path) -> Result<Vec<String>> {
+    let listing = Command::new(chaos).arg("list").read()?;
+    let names: Vec<_> = listing.lines().filter_map(|line| Some(line.split_once(' ')?.0.to_owned())).collect();
+    if names.is_empty() { Err(Error::format("chaos list", "no scenarios")) } else { Ok(names) }
 }
 
-/// Runs a campaign, and stores its output in `LOG.out` and `LOG.err`.
+/// Runs a campaign until a seed fails, and stores its output in `LOG.out` and `LOG.err`.
 ///
 /// Returns [`Error::Format`] if the campaign ends without a summary.
-pub(crate) fn run(campaign: &mut Command, log: &Path) -> Result<Summary> {
-    let output = campaign.capture()?;
-    let stderr_log = log.with_added_extension("err");
-    files::write(log.with_added_extension("out"), &output.stdout)?;
-    files::write(&stderr_log, &output.stderr)?;
-    Summary::parse(output.last_line()).ok_or_else(|| {
-        let problem = format!(
-            "the campaign ended ({}) with '{}' instead of a summary",
-            output.status,
-            output.last_line()
-        );
-        Error::format(stderr_log.display(), problem)
+pub(crate) fn until_failure(chaos: &Path, options: &[&str], log: &Path) -> Result<Summary> {
+    let (run, _) =
+        cpu_time::run(Command::new(chaos).args(["run", "--until-failure"]).args(options), None, log)?;
+    Summary::parse(run.last_line()).ok_or_else(|| {
+        let problem = format!("the campaign ended ({}) without a summary", run.status);
+        Error::format(log.with_added_extension("err").display(), problem)
     })
 }
 

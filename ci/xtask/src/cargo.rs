@@ -49,11 +49,6 @@ impl Build {
         self.command.args(["--message-format", "json"]);
         self.command
     }
-
-    pub(crate) fn without_debug_info(mut self) -> Self {
-        without_debug_info(&mut self.command);
-        self
-    }
 }
 
 /// The repository's own target directory.
@@ -66,11 +61,8 @@ fn cargo(args: &str) -> Command {
     let mut command = Command::new("cargo");
     command.args(args.split_whitespace());
     // `cargo run` sets these for this program. The build script of `ring` runs again if they change.
-    for (name, _) in env::vars_os() {
-        if name
-            .to_str()
-            .is_some_and(|name| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_"))
-        {
+    for name in env::vars_os().filter_map(|(name, _)| name.into_string().ok()) {
+        if name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_") {
             command.env_remove(name);
         }
     }
@@ -79,10 +71,6 @@ fn cargo(args: &str) -> Command {
 
 fn build(args: &str, program: &'static str) -> Build {
     Build { command: cargo(&format!("build --quiet --locked {args}")), program, captures_errors: false }
-}
-
-fn without_debug_info(command: &mut Command) {
-    command.env("CARGO_PROFILE_TEST_DEBUG", "0");
 }
 
 /// `chaos` as `cargo test` builds it. Naming a test target gives the dependencies the same features, so nothing is rebuilt.
@@ -113,10 +101,6 @@ pub(crate) fn chaos_with_unoptimised_runtime(madsim: bool) -> Build {
         }
     }
     build
-}
-
-pub(crate) fn release_chaos() -> Build {
-    build("--release --bin chaos", "release/chaos")
 }
 
 /// With `-p`, dependencies would get other features than in `cargo run --release`, and be built again.
@@ -189,21 +173,12 @@ pub(crate) fn check(package: &str) -> Command {
 }
 
 /// Writes rustdoc's JSON output for the libraries `crates`. The format is unstable, hence `RUSTC_BOOTSTRAP`.
+/// Without hidden items, rustdoc would omit the items that are re-exported from a hidden module.
 pub(crate) fn rustdoc_json(crates: &[&str]) -> Command {
+    let flags = "-Z unstable-options --output-format json --cap-lints allow --document-hidden-items";
     let mut command = cargo("doc --quiet --locked --no-deps --lib");
     command.args(crates.iter().map(|name| format!("--package={}", name.replace('_', "-"))));
-    command.env("RUSTC_BOOTSTRAP", "1");
-    command.env("RUSTDOCFLAGS", "-Z unstable-options --output-format json --cap-lints allow");
-    command
-}
-
-/// Like [`rustdoc_json`], with hidden items. Otherwise rustdoc omits the items that are re-exported from a hidden module.
-pub(crate) fn rustdoc_json_with_hidden_items(crates: &[&str]) -> Command {
-    let mut command = rustdoc_json(crates);
-    command.env(
-        "RUSTDOCFLAGS",
-        "-Z unstable-options --output-format json --cap-lints allow --document-hidden-items",
-    );
+    command.env("RUSTC_BOOTSTRAP", "1").env("RUSTDOCFLAGS", flags);
     command
 }
 
@@ -230,9 +205,9 @@ fn ignored_test(name: &str) -> Command {
     cargo(&format!("test --test {INTEGRATION} -- --ignored --exact --nocapture {name}"))
 }
 
-/// Runs the tests of `package` that `args` selects. The arguments come from the `Judge:` line of a seeded bug.
-pub(crate) fn selected_tests(package: &str, args: &str) -> Command {
-    cargo(&format!("test --locked -p {package} {args}"))
+/// Runs the tests that the `Judge:` line of a seeded bug selects.
+pub(crate) fn selected_tests(judge: &str) -> Command {
+    cargo(&format!("test --locked -p {judge}"))
 }
 
 /// Lists the mutants of the files that match `globs` as JSON.
@@ -242,12 +217,9 @@ pub(crate) fn list_mutants(globs: &[&str], exclude: &str) -> Command {
     command
 }
 
-/// Builds the tests of the core and the simulator without debug information, and prints the artifacts as JSON.
+/// Builds the tests of the core and the simulator, and prints the artifacts as JSON.
 pub(crate) fn build_core_tests_as_json() -> Command {
-    let mut command =
-        cargo("test --locked --no-run -p broker-core -p sim --message-format json-render-diagnostics");
-    without_debug_info(&mut command);
-    command
+    cargo("test --locked --no-run -p broker-core -p sim --message-format json-render-diagnostics")
 }
 
 /// Whether cargo's standard error reports a compile error in the core.

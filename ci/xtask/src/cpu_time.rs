@@ -2,10 +2,10 @@
 
 use crate::error::{Error, Result};
 use crate::files;
-use crate::process::CommandExt;
+use crate::process::{Captured, CommandExt};
 use std::fs::{self, File};
 use std::path::Path;
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -15,28 +15,21 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The unit of the times in `/proc/PID/stat` (`USER_HZ`).
 const TICK: Duration = Duration::from_millis(10);
 
-/// A program that has ended.
-pub(crate) struct Finished {
-    pub(crate) status: ExitStatus,
-    pub(crate) stdout: String,
-    /// User and system time of all threads. On a system without `/proc`, the elapsed time.
-    pub(crate) cpu: Duration,
-}
-
-/// Runs `command`, and stores its output in `LOG.out` and `LOG.err`. Sends SIGINT when `budget` is used up, so that the
-/// program can report its results so far.
-pub(crate) fn run(command: &mut Command, budget: Option<Duration>, log: &Path) -> Result<Finished> {
+/// Runs `chaos`, logs to `LOG.out` and `LOG.err`, and also returns its CPU time (without `/proc`: the elapsed
+/// time). Sends SIGINT when `budget` is used up, so that the program can report its results so far.
+pub(crate) fn run(chaos: &mut Command, budget: Option<Duration>, log: &Path) -> Result<(Captured, Duration)> {
     let [out, err] = ["out", "err"].map(|extension| log.with_added_extension(extension));
     let create = |path: &Path| File::create(path).map_err(Error::file(path));
-    let program = command.get_program().to_string_lossy().into_owned();
+    let program = chaos.get_program().to_string_lossy().into_owned();
     let failed = |source| Error::Spawn { command: program.clone(), source };
     let started = Instant::now();
     let mut child =
-        command.stdin(Stdio::null()).stdout(create(&out)?).stderr(create(&err)?).spawn().map_err(failed)?;
+        chaos.stdin(Stdio::null()).stdout(create(&out)?).stderr(create(&err)?).spawn().map_err(failed)?;
     let mut is_interrupted = false;
     let cpu = loop {
         // The child is not reaped before the last reading, so its process ID stays valid.
-        let (cpu, has_ended) = match read_stat(&child) {
+        let stat = fs::read_to_string(format!("/proc/{}/stat", child.id()));
+        let (cpu, has_ended) = match stat.ok().as_deref().and_then(parse_stat) {
             Some(stat) => stat,
             None => (started.elapsed(), child.try_wait().map_err(failed)?.is_some()),
         };
@@ -51,11 +44,8 @@ pub(crate) fn run(command: &mut Command, budget: Option<Duration>, log: &Path) -
         }
         thread::sleep(POLL_INTERVAL);
     };
-    Ok(Finished { status: child.wait().map_err(failed)?, stdout: files::read(&out)?, cpu })
-}
-
-fn read_stat(child: &Child) -> Option<(Duration, bool)> {
-    parse_stat(&fs::read_to_string(format!("/proc/{}/stat", child.id())).ok()?)
+    let status = child.wait().map_err(failed)?;
+    Ok((Captured { status, stdout: files::read(&out)?, stderr: String::new(), command: program }, cpu))
 }
 
 /// The CPU time of a process, and whether the process has ended. See proc_pid_stat(5).
@@ -82,7 +72,7 @@ mod tests {
         files::create_dir(&dir).unwrap();
         let mut command = Command::new("sh");
         command.args(["-c", "echo out; echo err >&2; exit 3"]);
-        let finished = run(&mut command, None, &dir.join("log")).unwrap();
+        let (finished, _) = run(&mut command, None, &dir.join("log")).unwrap();
         assert_eq!((finished.stdout.as_str(), finished.status.code()), ("out\n", Some(3)));
         assert_eq!(files::read(dir.join("log.err")).unwrap(), "err\n");
         files::remove_dir(&dir).unwrap();

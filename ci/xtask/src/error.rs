@@ -51,15 +51,10 @@ impl fmt::Display for Error {
             Error::Usage(message) | Error::Check(message) => f.write_str(message),
             Error::File { path, source } => write!(f, "{}: {source}", path.display()),
             Error::Spawn { command, source } => write!(f, "cannot start `{command}`: {source}"),
-            Error::Command { command, status, stderr } if stderr.is_empty() => {
-                write!(f, "`{command}` failed ({status})")
-            }
             Error::Command { command, status, stderr } => {
-                write!(f, "`{command}` failed ({status}):\n{}", stderr.trim_end())
+                f.write_str(format!("`{command}` failed ({status})\n{stderr}").trim_end())
             }
             Error::Format { origin, problem } => write!(f, "{origin}: {problem}"),
         }
     }
 }
-
-impl std::error::Error for Error {}

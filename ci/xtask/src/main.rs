@@ -13,6 +13,7 @@ mod markdown;
 mod process;
 mod regression;
 mod released;
+mod results;
 mod sample;
 mod sandbox;
 mod search;

@@ -13,7 +13,7 @@ pub(crate) struct Captured {
     pub(crate) status: ExitStatus,
     pub(crate) stdout: String,
     pub(crate) stderr: String,
-    command: String,
+    pub(crate) command: String,
 }
 
 impl Captured {

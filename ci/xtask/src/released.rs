@@ -40,10 +40,11 @@ pub(crate) fn test_environment(
 
 /// Builds `quorate` once, below `target/released`, and returns its directory.
 pub(crate) fn build_optimised(commit: &str) -> Result<PathBuf> {
-    let dir = tree_of(commit)?.join("target/release");
+    let tree = tree_of(commit)?;
+    let dir = tree.join("target/release");
     if !dir.join("quorate").exists() {
         eprintln!("building the released version {commit}, once");
-        let tree = extract(commit)?;
+        extract(commit, &tree)?;
         cargo::release_quorate().run_in(&tree, &tree.join("target"))?;
     }
     Ok(dir)
@@ -55,7 +56,7 @@ pub(crate) fn build_unoptimised(commit: &str) -> Result<PathBuf> {
     let tree = tree_of(&format!("{commit}-unoptimised"))?;
     let dir = tree.join("target/debug");
     if !dir.join("quorate").exists() {
-        extract_into(commit, &tree)?;
+        extract(commit, &tree)?;
         eprintln!("building the released version {commit} without optimisation, once");
         let (manifest, wrapper) = (tree.join("Cargo.toml"), tree.join(".cargo/rustc-wrapper"));
         files::write(&manifest, with_profiles(&files::read(&manifest)?, &files::read("Cargo.toml")?))?;
@@ -76,14 +77,8 @@ fn with_profiles(manifest: &str, current: &str) -> String {
     others.chain(current.split("\n[").filter(is_profile)).collect::<Vec<_>>().join("\n[")
 }
 
-/// Extracts the sources of `commit` below `target/released`, and returns their directory.
-pub(crate) fn extract(commit: &str) -> Result<PathBuf> {
-    let tree = tree_of(commit)?;
-    extract_into(commit, &tree)?;
-    Ok(tree)
-}
-
-fn extract_into(commit: &str, tree: &Path) -> Result<()> {
+/// Extracts the sources of `commit` into `tree`.
+pub(crate) fn extract(commit: &str, tree: &Path) -> Result<()> {
     if Command::new("git").args(["cat-file", "-e", commit]).capture()?.success().is_err() {
         return Err(Error::Usage(format!(
             "this checkout lacks the released commit {commit}; in a shallow clone, run `git fetch --unshallow`"
@@ -95,7 +90,7 @@ fn extract_into(commit: &str, tree: &Path) -> Result<()> {
     Command::new("tar").arg("-xf").arg(&archive).current_dir(tree).run()
 }
 
-fn tree_of(commit: &str) -> Result<PathBuf> {
+pub(crate) fn tree_of(commit: &str) -> Result<PathBuf> {
     files::absolute(Path::new("target/released").join(commit))
 }
 

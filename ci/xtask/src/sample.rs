@@ -1,7 +1,9 @@
 //! Reproducible random samples, and the confidence interval of a proportion.
 
-use crate::error::Result;
+use crate::args::Args;
+use crate::error::{Error, Result};
 use crate::process::CommandExt;
+use std::num::NonZeroUsize;
 use std::process::Command;
 
 /// The 97.5th percentile of the standard normal distribution.
@@ -12,13 +14,35 @@ pub(crate) fn commit() -> Result<String> {
     Ok(Command::new("git").args(["rev-parse", "HEAD"]).read()?.chars().take(12).collect())
 }
 
-/// Chooses `size` items without replacement, and keeps their order. The choice depends only on `key` and the names.
-pub(crate) fn choose<T>(items: Vec<T>, size: usize, key: &str, name: impl Fn(&T) -> &str) -> Vec<T> {
-    let mut ranked: Vec<(usize, T)> = items.into_iter().enumerate().collect();
-    ranked.sort_by_cached_key(|(_, item)| hash(format!("{key}\0{}", name(item)).as_bytes()));
-    ranked.truncate(size);
-    ranked.sort_by_key(|(index, _)| *index);
-    ranked.into_iter().map(|(_, item)| item).collect()
+/// The options `--sample` and `--sample-key`.
+#[derive(Debug, PartialEq)]
+pub(crate) struct Sample {
+    pub(crate) size: usize,
+    pub(crate) key: String,
+}
+
+impl Sample {
+    pub(crate) fn parse(args: &mut Args) -> Result<Option<Self>> {
+        match (args.number("--sample")?.map(NonZeroUsize::get), args.value("--sample-key")?) {
+            (Some(size), key) => Ok(Some(Sample { size, key: key.map_or_else(commit, Ok)? })),
+            (None, Some(_)) => Err(Error::Usage("--sample-key needs --sample".to_owned())),
+            (None, None) => Ok(None),
+        }
+    }
+
+    /// The options that repeat this sample.
+    pub(crate) fn options(&self) -> String {
+        format!("--sample {} --sample-key {}", self.size, self.key)
+    }
+
+    /// Chooses distinct items, and keeps their order. The choice depends only on the key and the names.
+    pub(crate) fn choose<T>(&self, items: Vec<T>, name: impl Fn(&T) -> &str) -> Vec<T> {
+        let mut ranked: Vec<(usize, T)> = items.into_iter().enumerate().collect();
+        ranked.sort_by_cached_key(|(_, item)| hash(format!("{}\0{}", self.key, name(item)).as_bytes()));
+        ranked.truncate(self.size);
+        ranked.sort_by_key(|(index, _)| *index);
+        ranked.into_iter().map(|(_, item)| item).collect()
+    }
 }
 
 /// FNV-1a with the finalizer of SplitMix64. Unlike the standard library's hash, it is the same in every Rust version.
@@ -45,7 +69,8 @@ mod tests {
     use std::collections::BTreeSet;
 
     fn sample(size: usize, key: &str) -> Vec<String> {
-        choose((10..60).map(|number| format!("bug-{number}")).collect(), size, key, |name| name)
+        let names = (10..60).map(|number| format!("bug-{number}")).collect();
+        Sample { size, key: key.into() }.choose(names, |name| name)
     }
 
     #[test]

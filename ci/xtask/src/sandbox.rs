@@ -176,7 +176,7 @@ impl Sandbox {
     /// number of its switch.
     pub(crate) fn run_judge(&self, bug: &SeededBug, switch: Option<&str>) -> Result<Vec<String>> {
         let Some(judge) = &bug.judge else { return Ok(Vec::new()) };
-        let mut tests = self.enter(cargo::selected_tests(&judge.package, &judge.tests));
+        let mut tests = self.enter(cargo::selected_tests(judge));
         let output = tests.envs(switch.map(|number| (CHANGE_VARIABLE, number))).capture()?;
         let log = self.file(&format!("{}.judge", bug.name));
         files::write(&log, format!("{}{}", output.stderr, output.stdout))?;
@@ -199,12 +199,8 @@ impl Change {
     fn parse(line: &str) -> Option<Self> {
         let (number, rest) = line.split_once('\t')?;
         let (fate, name) = rest.split_once('\t')?;
-        let fate = match fate {
-            "switched" => Fate::Switched,
-            "alone" => Fate::Alone,
-            "refused" => Fate::Refused,
-            _ => return None,
-        };
+        let fates = [Fate::Switched, Fate::Alone, Fate::Refused];
+        let fate = fates.into_iter().find(|known| format!("{known:?}") == fate)?;
         Some(Change { number: number.to_owned(), fate, name: name.to_owned() })
     }
 }
@@ -246,7 +242,7 @@ mod tests {
     fn changes_are_parsed() {
         let change =
             Change { number: "12".into(), fate: Fate::Alone, name: "a.rs:1:2: replace < with >".into() };
-        assert_eq!(Change::parse("12\talone\ta.rs:1:2: replace < with >"), Some(change));
+        assert_eq!(Change::parse("12\tAlone\ta.rs:1:2: replace < with >"), Some(change));
         assert_eq!(Change::parse("12\tlost\tname"), None);
     }
 

@@ -39,6 +39,13 @@ pub(crate) struct SearchResult {
     pub(crate) warnings: Vec<String>,
 }
 
+impl SearchResult {
+    /// The warnings, to be appended to a line of progress.
+    pub(crate) fn warning_lines(&self) -> String {
+        self.warnings.iter().map(|text| format!("\n  warning: {text}")).collect()
+    }
+}
+
 impl Stage {
     pub(crate) fn new(selection: &[&str], seeds: Range<u64>) -> Self {
         Stage { selection: selection.iter().map(|&argument| argument.to_owned()).collect(), seeds }
@@ -89,10 +96,10 @@ impl Subject {
         for mut stage in stages {
             while !stage.seeds.is_empty() && budget.is_none_or(|budget| result.cpu < budget) {
                 let left = budget.map(|budget| budget - result.cpu);
-                let run =
+                let (run, cpu) =
                     cpu_time::run(self.command().args(stage.arguments()).arg("--until-failure"), left, log)?;
-                result.cpu += run.cpu;
-                let Some(summary) = run.stdout.lines().next_back().and_then(Summary::parse) else {
+                result.cpu += cpu;
+                let Some(summary) = Summary::parse(run.last_line()) else {
                     let log = log.with_added_extension("err");
                     result.warnings.push(format!("no summary ({}); see {}", run.status, log.display()));
                     break;
@@ -110,9 +117,7 @@ impl Subject {
                     let report = report_line(&run.stdout, &failure).to_owned();
                     return Ok(SearchResult { failure: Some(failure), report, ..result });
                 }
-                result
-                    .warnings
-                    .push(format!("{} {} also fails without the bug", failure.scenario, failure.seed));
+                result.warnings.push(format!("{} also fails without the bug", failure.run()));
                 // A fault-free check numbers its own seeds. The count alone lacks the skipped regression seeds.
                 let (counted, next) = (stage.seeds.start + summary.seeds.max(1), failure.seed + 1);
                 stage.seeds.start = counted.max(next);
@@ -139,7 +144,7 @@ impl Subject {
 fn report_line<'a>(output: &'a str, failure: &Failure) -> &'a str {
     let prefix = match failure.is_campaign_wide() {
         true => "too slow: ".to_owned(),
-        false => format!("replay {} {}: ", failure.scenario, failure.seed),
+        false => format!("replay {}: ", failure.run()),
     };
     output.lines().find_map(|line| Some(line.split_once(&prefix)?.1)).unwrap_or_default()
 }

@@ -1,11 +1,12 @@
 //! The seeded bugs: patches that each introduce one bug, to show that the simulator detects it.
 
-use crate::args;
+use crate::args::{self, Args};
 use crate::error::{Error, Result};
 use crate::files;
-use crate::markdown::Page;
 use crate::process::CommandExt;
+use crate::results::Results;
 use crate::sample;
+use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -33,16 +34,6 @@ impl Kind {
         }
     }
 
-    /// The section of the results page that has the table of this kind.
-    fn section(self) -> &'static str {
-        match self {
-            Kind::SingleNode => "single-node",
-            Kind::Cluster => "cluster",
-            Kind::Federated(_) => "federated",
-            Kind::Runtime => "runtime",
-        }
-    }
-
     /// The default number of seeds in the campaign.
     pub(crate) fn campaign_seeds(self) -> u64 {
         if self == Kind::Cluster { 5000 } else { 2000 }
@@ -58,14 +49,6 @@ impl Kind {
     }
 }
 
-/// The tests that must fail with a bug if no seed does: the line `Judge: PACKAGE TESTS` of a patch.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Judge {
-    pub(crate) package: String,
-    /// The arguments of `cargo test` that select the tests: `--lib [FILTER]` or `--test TARGET MODULE::`.
-    pub(crate) tests: String,
-}
-
 #[derive(Clone, Debug)]
 pub(crate) struct SeededBug {
     path: PathBuf,
@@ -76,7 +59,8 @@ pub(crate) struct SeededBug {
     pub(crate) kind: Kind,
     /// The first line of the patch.
     pub(crate) description: String,
-    pub(crate) judge: Option<Judge>,
+    /// The tests that must fail if no seed does: the line `Judge: PACKAGE TESTS`, for `cargo test -p`.
+    pub(crate) judge: Option<String>,
     /// The files that the patch changes.
     pub(crate) files: Vec<PathBuf>,
 }
@@ -98,15 +82,13 @@ impl SeededBug {
 
     pub(crate) fn parse(path: &Path, patch: &str) -> Self {
         let name = &*path.file_stem().unwrap_or_default().to_string_lossy();
-        let judge = patch.lines().find_map(|line| line.strip_prefix("Judge: ")?.split_once(' '));
         SeededBug {
             path: path.to_owned(),
             hash: sample::hash(patch.as_bytes()),
             name: name.to_owned(),
             kind: Kind::of(name),
             description: patch.lines().next().unwrap_or_default().to_owned(),
-            judge: judge
-                .map(|(package, tests)| Judge { package: package.to_owned(), tests: tests.to_owned() }),
+            judge: patch.lines().find_map(|line| line.strip_prefix("Judge: ")).map(str::to_owned),
             files: patch
                 .lines()
                 .filter_map(|line| line.strip_prefix("+++ b/")?.split('\t').next())
@@ -141,67 +123,60 @@ pub(crate) struct Options {
 }
 
 impl Options {
-    pub(crate) fn parse<'a>(args: impl IntoIterator<Item = &'a String>) -> Result<Self> {
-        let mut options = Options::default();
-        let mut args = args.into_iter();
-        while let Some(arg) = args.next() {
-            match arg.as_str() {
-                "--seeds" => options.seeds = Some(args::number(arg, args::value(arg, &mut args)?)?),
-                "--table" => options.table = Some(args::value(arg, &mut args)?.into()),
-                option if option.starts_with('-') => return Err(args::unexpected(option)),
-                _ => options.name_parts.push(arg.clone()),
-            }
-        }
-        Ok(options)
+    /// Takes the remaining arguments, so a task takes its own options first.
+    pub(crate) fn parse(mut args: Args) -> Result<Self> {
+        let (seeds, table) = (args.number("--seeds")?, args.value("--table")?.map(PathBuf::from));
+        Ok(Options { seeds, table, patches: None, name_parts: args.rest()? })
     }
 
-    /// Loads the bugs that the command line selects, sorted by name. Checks that the results page has their tables, so that
+    /// Loads the bugs that the command line selects, sorted by name. Checks the file of `--table`, so that
     /// a long run does not fail at its end.
     pub(crate) fn select(&self, has_kind: impl Fn(Kind) -> bool) -> Result<Vec<SeededBug>> {
         let dir = self.patches.as_deref().unwrap_or(Path::new(DIR));
         let mut bugs = SeededBug::load_all(dir)?;
-        bugs.retain(|bug| has_kind(bug.kind) && self.selects(&bug.name));
+        bugs.retain(|bug| has_kind(bug.kind) && args::selects(&self.name_parts, &bug.name));
         if bugs.is_empty() {
             let (dir, name_parts) = (dir.display(), self.name_parts.join(" "));
             return Err(Error::Usage(format!("no seeded bug in {dir} matches '{name_parts}'")));
         }
         if let Some(path) = &self.table {
-            let page = Page::open(path).map_err(|error| Error::Usage(error.to_string()))?;
-            bugs.iter().try_for_each(|bug| page.section(bug.kind.section()).map(drop))?;
+            Results::read(path).map_err(|error| Error::Usage(error.to_string()))?;
         }
         Ok(bugs)
     }
 
-    fn selects(&self, name: &str) -> bool {
-        self.name_parts.is_empty() || self.name_parts.iter().any(|part| name.contains(part))
-    }
-
-    /// Writes the rows into the results page, if there is one. Fails if a bug was not caught.
-    pub(crate) fn report(&self, outcomes: &[Outcome<'_>]) -> Result<()> {
+    /// Records the outcomes at `commit` in the file of `--table`. Fails if a required bug was missed.
+    pub(crate) fn report(&self, outcomes: &[Outcome<'_>], commit: &str) -> Result<()> {
         if let Some(path) = &self.table {
-            let mut page = Page::open(path)?;
-            outcomes.iter().try_for_each(|outcome| page.put_row(outcome.bug.kind.section(), &outcome.row))?;
-            page.save()?;
+            let mut results = Results::read(path)?;
+            for outcome in outcomes.iter().filter(|outcome| !outcome.campaigns.is_empty()) {
+                results.record(outcome.name, &outcome.campaigns, &outcome.detected_by, commit);
+            }
+            results.write(path)?;
         }
-        let missed: Vec<&str> = outcomes
-            .iter()
-            .filter(|outcome| !outcome.caught)
-            .map(|outcome| outcome.bug.name.as_str())
-            .collect();
-        if !missed.is_empty() {
-            return Err(Error::Check(format!("not caught: {}", missed.join(" "))));
+        let missed = outcomes.iter().filter(|outcome| outcome.detected_by.is_empty());
+        let names = |is_required: bool| {
+            let outcomes = missed.clone().filter(|outcome| outcome.is_required == is_required);
+            outcomes.map(|outcome| outcome.name).collect::<Vec<_>>().join(" ")
+        };
+        match (names(true).as_str(), names(false).as_str()) {
+            ("", "") => println!("{} seeded bugs, all caught", outcomes.len()),
+            ("", names) => println!("not caught by a short search; to decide, run `ci/mistakes {names}`"),
+            (names, _) => return Err(Error::Check(format!("not caught: {names}"))),
         }
-        println!("{} seeded bugs, all caught", outcomes.len());
         Ok(())
     }
 }
 
 /// The result of testing one seeded bug.
 pub(crate) struct Outcome<'a> {
-    pub(crate) bug: &'a SeededBug,
-    pub(crate) caught: bool,
-    /// The row for the results page.
-    pub(crate) row: String,
+    pub(crate) name: &'a str,
+    /// One for each engine. Empty if the bug could not be measured, which keeps its earlier measurement.
+    pub(crate) campaigns: Vec<Value>,
+    /// Any of `campaign`, `judge` and `regression`.
+    pub(crate) detected_by: Vec<&'static str>,
+    /// Whether the task fails if the bug is not caught.
+    pub(crate) is_required: bool,
 }
 
 #[cfg(test)]
@@ -209,7 +184,7 @@ mod tests {
     use super::*;
 
     fn options(line: &str) -> Result<Options> {
-        Options::parse(&line.split_whitespace().map(str::to_owned).collect::<Vec<_>>())
+        Options::parse(Args(line.split_whitespace().map(str::to_owned).collect()))
     }
 
     #[test]
@@ -217,7 +192,7 @@ mod tests {
         let patch = "Acks early.\nJudge: real-runtime --lib links\n\n--- a/x.rs\n+++ b/x.rs\n@@\n--- a/y.rs\n+++ b/y.rs\t2020\n";
         let bug = SeededBug::parse(Path::new("bugs/tree-01-acks.patch"), patch);
         assert_eq!((bug.kind, bug.description.as_str()), (Kind::Federated("tree"), "Acks early."));
-        assert_eq!(bug.judge, Some(Judge { package: "real-runtime".into(), tests: "--lib links".into() }));
+        assert_eq!(bug.judge.as_deref(), Some("real-runtime --lib links"));
         assert_eq!(bug.files, ["x.rs", "y.rs"].map(PathBuf::from));
     }
 
@@ -225,8 +200,8 @@ mod tests {
     fn bugs_are_selected_by_any_part_of_their_name() {
         let options = options("--seeds 5 cluster- 02").unwrap();
         assert_eq!(options.seeds, Some(5));
-        assert!(options.selects("cluster-10-x") && options.selects("02-y") && !options.selects("03-z"));
-        assert!(Options::default().selects("03-z"));
+        let selected = ["cluster-10-x", "02-y", "03-z"].map(|name| args::selects(&options.name_parts, name));
+        assert_eq!((selected, args::selects(&[], "03-z")), ([true, true, false], true));
     }
 
     #[test]
@@ -237,10 +212,20 @@ mod tests {
     }
 
     #[test]
-    fn the_results_page_has_a_table_for_each_kind() {
-        let page = Page::open(files::in_repository("docs/reference/seeded-bugs.md")).unwrap();
-        for kind in [Kind::SingleNode, Kind::Cluster, Kind::Federated("tree"), Kind::Runtime] {
-            page.section(kind.section()).unwrap();
-        }
+    fn a_report_replaces_only_measurements_and_fails_only_for_required_bugs() {
+        let path = std::env::temp_dir().join(format!("xtask-results-{}", std::process::id()));
+        let kept = r#"{"bug":"b","measurement":"unmeasured"}"#;
+        files::write(&path, format!("{kept}\n{}\n", r#"{"bug":"a","judge":"j","measurement":1}"#)).unwrap();
+        let options = Options { table: Some(path.clone()), ..Options::default() };
+        let outcome =
+            |name, campaigns, is_required| Outcome { name, campaigns, detected_by: vec![], is_required };
+
+        options.report(&[outcome("a", vec![9.into()], false)], "abc").unwrap();
+        let error = options.report(&[outcome("b", vec![], true)], "def").unwrap_err();
+        assert_eq!(error.to_string(), "not caught: b");
+        let measured = r#"{"campaigns":[9],"commit":"abc","detected_by":[]}"#;
+        let measured = format!(r#"{{"bug":"a","judge":"j","measurement":{measured}}}"#);
+        assert_eq!(files::read(&path).unwrap(), format!("{measured}\n{kept}\n"));
+        std::fs::remove_file(path).unwrap();
     }
 }

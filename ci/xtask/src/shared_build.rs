@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Tracked directories whose files are not compiled into `chaos`.
+/// Tracked directories whose files do not affect the runs of `chaos`.
 const NOT_COMPILED: [&str; 4] = [seeded_bug::DIR, regression::DIR, "ci/xtask/src", "docs"];
 
 pub(crate) struct SharedBuild {
@@ -37,11 +37,6 @@ impl SharedBuild {
         let others = SeededBug::load_all(Path::new(seeded_bug::DIR))?.into_iter();
         bugs.extend(others.filter(|bug| bug.kind != Kind::Runtime && is_other(bug)));
         let rejected = sandbox.prepare_patches(&bugs)?;
-        for bug in selected {
-            if let Some(error) = rejected.get(&bug.name) {
-                eprintln!("{}: {error}", bug.name);
-            }
-        }
 
         // The manifest has a line for each input of the build. `changes` is the output of `switches`.
         let [chaos, manifest, changes] = ["chaos", "manifest", "changes"].map(|name| sandbox.file(name));

@@ -1,15 +1,12 @@
 //! `cargo xtask count`: the cost of a delivered message in the core, counted by valgrind.
 
-use super::Task;
 use crate::error::{Error, Result};
 use crate::process::{self, CommandExt};
 use crate::{args, cargo, files, markdown};
 use std::path::Path;
 use std::process::Command;
 
-pub(super) const TASK: Task = Task { name: "count", help: HELP, run };
-
-const HELP: &str = "\
+pub(super) const HELP: &str = "\
 Counts the instructions, allocations and I/O per delivered message.
 
 Usage: ci/count [--check]
@@ -84,7 +81,7 @@ const LINEAR: [&str; 3] = ["ownership", "centralized", "routes"];
 /// Messages, frames, frame bytes, syncs, written bytes, instructions and allocations.
 type Counters = [f64; 7];
 
-fn run(args: &[String]) -> Result<()> {
+pub(super) fn run(args: &[String]) -> Result<()> {
     if let Some(arg) = args.iter().find(|arg| *arg != "--check") {
         return Err(args::unexpected(arg));
     }
@@ -106,10 +103,8 @@ fn run(args: &[String]) -> Result<()> {
 
 fn check_growth() -> Result<()> {
     let chaos = cargo::chaos_of_cargo_test().run()?;
-    let results = process::parallel_map(&LINEAR, |architecture| {
-        Command::new(&chaos).args(["check", &format!("instructions/{architecture}")]).run()
-    });
-    results.map(drop)
+    let check = |name: &&str| Command::new(&chaos).args(["check", &format!("instructions/{name}")]).run();
+    process::parallel_map(&LINEAR, check).map(drop)
 }
 
 fn measure(load: &Path, case: &Case, rounds: u32, count_allocations: bool) -> Result<Counters> {

@@ -1,6 +1,5 @@
 //! `cargo xtask coverage`: the line coverage of the core under the simulator's campaigns alone.
 
-use super::Task;
 use crate::campaign::Summary;
 use crate::error::{Error, Result};
 use crate::process::{self, CommandExt};
@@ -14,9 +13,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-pub(super) const TASK: Task = Task { name: "coverage", help: HELP, run };
-
-const HELP: &str = "\
+pub(super) const HELP: &str = "\
 Measures the line coverage of broker-core under the campaigns alone.
 
 Usage: ci/coverage [SEEDS]
@@ -51,7 +48,7 @@ struct FileCoverage {
     functions: BTreeMap<usize, u64>,
 }
 
-fn run(args: &[String]) -> Result<()> {
+pub(super) fn run(args: &[String]) -> Result<()> {
     let [seeds] = args::positional(args)?;
     let seeds: u64 = seeds.map_or(Ok(1000), |seeds| args::number("SEEDS", seeds))?;
     let (profdata, cov) = (llvm_tool("llvm-profdata")?, llvm_tool("llvm-cov")?);

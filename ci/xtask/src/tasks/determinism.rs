@@ -1,16 +1,14 @@
 //! `cargo xtask determinism`: compares the simulator traces of two builds.
 
-use super::Task;
+use crate::args::{self, Args};
 use crate::error::{Error, Result};
 use crate::process::{self, CommandExt};
-use crate::{args, cargo, files};
+use crate::{campaign, cargo, files};
 use std::num::NonZeroUsize;
 use std::path::Path;
 use std::process::Command;
 
-pub(super) const TASK: Task = Task { name: "determinism", help: HELP, run };
-
-const HELP: &str = "\
+pub(super) const HELP: &str = "\
 Checks that two builds of the simulator produce the same traces.
 
 Usage: ci/determinism [SEEDS] [--against PATH]
@@ -26,16 +24,11 @@ optimised and has debug assertions. `cargo test` itself compares two runs of one
 const USAGE_ERROR: i32 = 2;
 const NOT_DETERMINISTIC: i32 = 5;
 
-fn run(args: &[String]) -> Result<()> {
-    let (mut seeds, mut against) = (None, None);
-    let mut args = args.iter();
-    while let Some(arg) = args.next() {
-        match arg.as_str() {
-            "--against" => against = Some(files::absolute(args::value(arg, &mut args)?)?),
-            _ if arg.starts_with('-') || seeds.is_some() => return Err(args::unexpected(arg)),
-            _ => seeds = Some(args::number::<NonZeroUsize>("SEEDS", arg)?.get()),
-        }
-    }
+pub(super) fn run(args: &[String]) -> Result<()> {
+    let mut args = Args(args.to_vec());
+    let against = args.value("--against")?.map(files::absolute).transpose()?;
+    let [seeds] = args::positional(&args.0)?;
+    let seeds = seeds.map_or(Ok(20), |text| args::number("SEEDS", text).map(NonZeroUsize::get))?;
     if let Some(path) = against.as_ref().filter(|path| !process::is_installed(path)) {
         return Err(Error::Usage(format!("--against: {} is not an executable file", path.display())));
     }
@@ -45,13 +38,8 @@ fn run(args: &[String]) -> Result<()> {
         Some(path) => (path.display().to_string(), path),
         None => ("madsim build".to_owned(), cargo::chaos_of_cargo_madsim()?),
     };
-    let listing = Command::new(&tested).arg("list").read()?;
-    let scenarios: Vec<&str> = listing.lines().filter_map(|line| line.split_whitespace().next()).collect();
-    if scenarios.is_empty() {
-        return Err(Error::format("chaos list", "no scenarios"));
-    }
-
-    let runs = spread(seeds.unwrap_or(20), &scenarios);
+    let scenarios = campaign::families(&tested)?;
+    let runs = spread(seeds, &scenarios);
     let equal = process::parallel_map(&runs, |&(scenario, seed)| {
         let (ours, theirs) = (trace(&tested, scenario, seed)?, trace(&other, scenario, seed)?);
         if ours != theirs {
@@ -69,10 +57,10 @@ fn run(args: &[String]) -> Result<()> {
 
 /// Assigns a scenario to each seed. Few seeds are spread over the whole list, so that they include single-node and
 /// cluster scenarios.
-fn spread<'a>(seeds: usize, scenarios: &[&'a str]) -> Vec<(&'a str, usize)> {
+fn spread<T>(seeds: usize, scenarios: &[T]) -> Vec<(&T, usize)> {
     let count = scenarios.len();
     (0..seeds)
-        .map(|seed| (scenarios[if seeds < count { seed * count / seeds } else { seed % count }], seed))
+        .map(|seed| (&scenarios[if seeds < count { seed * count / seeds } else { seed % count }], seed))
         .collect()
 }
 
@@ -99,7 +87,7 @@ mod tests {
 
     #[test]
     fn seeds_are_spread_over_all_scenarios() {
-        assert_eq!(spread(2, &["a", "b", "c", "d"]), [("a", 0), ("c", 1)]);
-        assert_eq!(spread(3, &["a", "b"]), [("a", 0), ("b", 1), ("a", 2)]);
+        assert_eq!(spread(2, &["a", "b", "c", "d"]), [(&"a", 0), (&"c", 1)]);
+        assert_eq!(spread(3, &["a", "b"]), [(&"a", 0), (&"b", 1), (&"a", 2)]);
     }
 }

@@ -1,6 +1,5 @@
 //! `cargo xtask dist`: archives and Debian packages of `quorate`, with checksums.
 
-use super::Task;
 use crate::error::{Error, Result};
 use crate::process::{CommandExt, is_installed};
 use crate::{args, cargo, files};
@@ -8,9 +7,7 @@ use std::env;
 use std::path::Path;
 use std::process::Command;
 
-pub(super) const TASK: Task = Task { name: "dist", help: HELP, run };
-
-const HELP: &str = "\
+pub(super) const HELP: &str = "\
 Builds stripped archives and Debian packages of quorate, with checksums.
 
 Usage: ci/dist [ARCH...]
@@ -26,7 +23,7 @@ DEBFULLNAME and DEBEMAIL set the package's maintainer. File times are SOURCE_DAT
 const ARCHITECTURES: [Architecture; 2] =
     [Architecture { debian: "amd64", cpu: "x86_64" }, Architecture { debian: "arm64", cpu: "aarch64" }];
 
-fn run(args: &[String]) -> Result<()> {
+pub(super) fn run(args: &[String]) -> Result<()> {
     let architectures = select(args)?;
     if env::consts::OS != "linux" {
         return Err(Error::Usage("packages can only be built on Linux".to_owned()));

@@ -1,13 +1,10 @@
 //! `cargo xtask fixtures`: stores data directories of a released commit as test fixtures.
 
-use super::Task;
 use crate::error::Result;
 use crate::process::CommandExt;
 use crate::{args, cargo, released};
 
-pub(super) const TASK: Task = Task { name: "fixtures", help: HELP, run };
-
-const HELP: &str = "\
+pub(super) const HELP: &str = "\
 Creates the missing test fixtures of a released commit.
 
 Usage: ci/fixtures [COMMIT]
@@ -17,7 +14,7 @@ tests/fixtures/COMMIT, with transcripts of what clients find in them. Existing f
 kept, because new ones would test other bytes. RELEASED=DIR uses the quorate in DIR instead
 of building it. Needs tar, openssl, faketime and mosquitto's clients.";
 
-fn run(args: &[String]) -> Result<()> {
+pub(super) fn run(args: &[String]) -> Result<()> {
     let [commit] = args::positional(args)?;
     let commit = commit.unwrap_or(released::LAST);
     cargo::make_fixtures_test().envs(released::test_environment(commit, released::build_optimised)?).run()

@@ -1,14 +1,11 @@
 //! `cargo xtask fuzz`: runs the parser fuzz tests for a fixed time.
 
-use super::Task;
 use crate::error::Result;
 use crate::process::CommandExt;
 use crate::{args, cargo};
 use std::process::Command;
 
-pub(super) const TASK: Task = Task { name: "fuzz", help: HELP, run };
-
-const HELP: &str = "\
+pub(super) const HELP: &str = "\
 Fuzzes the parsers for a fixed time.
 
 Usage: ci/fuzz [SECONDS [SEED]]
@@ -16,7 +13,7 @@ Usage: ci/fuzz [SECONDS [SEED]]
 SECONDS defaults to 60. SEED defaults to a hash of the committed files, so each commit
 tries new inputs, and a failure can be reproduced from the same commit.";
 
-fn run(args: &[String]) -> Result<()> {
+pub(super) fn run(args: &[String]) -> Result<()> {
     let [seconds, seed] = args::positional(args)?;
     let seconds: u64 = seconds.map_or(Ok(60), |text| args::number("SECONDS", text))?;
     let seed = seed.map_or_else(|| Ok(seed_of_commit()), |text| args::number("SEED", text))?;

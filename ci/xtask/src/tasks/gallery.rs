@@ -1,19 +1,15 @@
 //! `cargo xtask gallery`: regenerates the minimized example failures in `docs/gallery`.
 
-use super::Task;
 use crate::error::{Error, Result};
-use crate::markdown::{self, Page};
 use crate::process::CommandExt;
 use crate::sandbox::Sandbox;
 use crate::seeded_bug::SeededBug;
-use crate::{args, campaign, cargo, files};
+use crate::{args, campaign, cargo, files, markdown};
 use std::path::Path;
 use std::process::Command;
 use std::time::Instant;
 
-pub(super) const TASK: Task = Task { name: "gallery", help: HELP, run };
-
-const HELP: &str = "\
+pub(super) const HELP: &str = "\
 Regenerates the example failures in docs/gallery.
 
 Usage: ci/gallery
@@ -29,26 +25,21 @@ const SECTION: &str = "gallery";
 const ENTRIES: [(&str, &str); 2] =
     [("1", "02-forget-inbound-ids-on-restart"), ("3", "cluster-10-no-eviction-at-another-node")];
 
-fn run(args: &[String]) -> Result<()> {
+pub(super) fn run(args: &[String]) -> Result<()> {
     let [] = args::positional(args)?;
     let sandbox = Sandbox::open("mistakes")?;
+    let mut table: String = markdown::section(PAGE, SECTION)?.split_inclusive('\n').take(2).collect();
     for (entry, name) in ENTRIES {
-        let row = regenerate(&sandbox, entry, &SeededBug::load(name)?)?;
-        let mut page = Page::open(PAGE)?;
-        page.put_row(SECTION, &row)?;
-        page.save()?;
+        table += &(regenerate(&sandbox, entry, &SeededBug::load(name)?)? + "\n");
     }
-    Ok(())
+    markdown::replace_section(PAGE, SECTION, &table)
 }
 
 /// Rewrites the directory of an entry, and returns its table row.
 fn regenerate(sandbox: &Sandbox, entry: &str, bug: &SeededBug) -> Result<String> {
     sandbox.plant(bug)?;
     let chaos = sandbox.build(cargo::chaos_with_assertions())?;
-    let summary = campaign::run(
-        campaign::until_failure(&chaos).args(bug.kind.campaign_options()),
-        &sandbox.file(&bug.name),
-    )?;
+    let summary = campaign::until_failure(&chaos, &bug.kind.campaign_options(), &sandbox.file(&bug.name))?;
     let failure = summary
         .failure
         .ok_or_else(|| Error::Check(format!("none of {} seeds caught {}", summary.seeds, bug.name)))?;
@@ -87,15 +78,11 @@ mod tests {
 
     #[test]
     fn the_table_agrees_with_the_reports() {
-        let page = Page::open(files::in_repository(PAGE)).unwrap();
+        let table = markdown::section(files::in_repository(PAGE), SECTION).unwrap();
         for (entry, _) in ENTRIES {
             let report = files::read(files::in_repository(&format!("{DIR}/{entry}/report.txt"))).unwrap();
             let (verdict, reduced) = parse_report(&report).unwrap();
-            assert!(
-                page.section(SECTION)
-                    .unwrap()
-                    .contains(&format!("[{entry}]({entry}/report.txt) | {verdict} | {reduced} |"))
-            );
+            assert!(table.contains(&format!("[{entry}]({entry}/report.txt) | {verdict} | {reduced} |")));
         }
     }
 }

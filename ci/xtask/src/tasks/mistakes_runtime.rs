@@ -1,14 +1,13 @@
 //! `cargo xtask mistakes-runtime`: checks that the network simulators catch the seeded bugs of the runtime.
 
-use super::Task;
+use crate::args::Args;
+use crate::campaign::{self, Summary};
 use crate::error::{Error, Result};
 use crate::sandbox::Sandbox;
 use crate::seeded_bug::{Kind, Options, Outcome};
-use crate::{campaign, cargo, markdown};
+use crate::{cargo, results};
 
-pub(super) const TASK: Task = Task { name: "mistakes-runtime", help: HELP, run };
-
-const HELP: &str = "\
+pub(super) const HELP: &str = "\
 Counts the seeds that it takes to catch each seeded bug of the runtime.
 
 Usage: ci/mistakes-runtime [--seeds N] [--table FILE] [NAME...]
@@ -19,48 +18,52 @@ patch has a line `Judge: PACKAGE TESTS` and one of these tests fails.
 
   NAME           a part of a patch's file name (default: all patches)
   --seeds N      the seeds to try with each engine (default: 40)
-  --table FILE   update the rows of these bugs in the table of a Markdown page";
+  --table FILE   record the results in FILE, usually chaos-scenarios/mistakes/results.jsonl";
 
-fn run(args: &[String]) -> Result<()> {
-    let options = Options::parse(args)?;
+pub(super) fn run(args: &[String]) -> Result<()> {
+    let options = Options::parse(Args(args.to_vec()))?;
     let bugs = options.select(|kind| kind == Kind::Runtime)?;
-    let seeds = options.seeds.unwrap_or(40);
-    let sandbox = Sandbox::open("mistakes-runtime")?;
+    let (sandbox, commit) = (Sandbox::open("mistakes-runtime")?, results::commit()?);
 
     let mut outcomes = Vec::new();
     for bug in &bugs {
         sandbox.plant(bug)?;
-        let results = [
-            first_failure(&sandbox, "turmoil", seeds)?,
-            first_failure(&sandbox, "madsim", seeds)?,
-            sandbox.run_judge(bug, None)?.into_iter().next(),
-        ];
-        let [turmoil, madsim, test] = results.each_ref().map(|result| result.as_deref().unwrap_or("-"));
-        println!("{:<50} turmoil {turmoil}, madsim {madsim}, test {test}", bug.name);
-        let row = markdown::row(&[&bug.name, &bug.description, turmoil, madsim, test]);
-        outcomes.push(Outcome { bug, caught: results.iter().any(Option::is_some), row });
+        let (mut campaigns, mut detected_by) = (Vec::new(), Vec::new());
+        for engine in ["turmoil", "madsim"] {
+            let Some(Summary { seeds, failure }) = search(&sandbox, engine, options.seeds.unwrap_or(40))?
+            else {
+                continue;
+            };
+            campaigns.push(results::campaign(engine, seeds, failure.as_ref()));
+            if let Some(failure) = failure {
+                println!("{:<50} {engine}, {seeds} seeds: {}", bug.name, failure.violated);
+                detected_by = vec!["campaign"];
+            }
+        }
+        if let Some(test) = sandbox.run_judge(bug, None)?.first() {
+            println!("{:<50} caught by {test}", bug.name);
+            detected_by.push("judge");
+        }
+        outcomes.push(Outcome { name: &bug.name, campaigns, detected_by, is_required: true });
     }
-    options.report(&outcomes)
+    options.report(&outcomes, &commit)
 }
 
-/// Runs cluster seeds and then single-node seeds under `engine`. Returns the number of seeds until the first failure, with
-/// the violated invariants.
-fn first_failure(sandbox: &Sandbox, engine: &str, seeds: u64) -> Result<Option<String>> {
+/// Runs cluster seeds and then single-node seeds under `engine`, until one fails. Returns the last summary.
+fn search(sandbox: &Sandbox, engine: &str, seeds: u64) -> Result<Option<Summary>> {
     let madsim = engine == "madsim";
     let build = cargo::chaos_with_unoptimised_runtime(madsim);
     let chaos = if madsim { sandbox.build_into(build, "madsim")? } else { sandbox.build(build)? };
-    for (kind, suffix) in [(Kind::Cluster, ""), (Kind::SingleNode, " of one node")] {
-        let mut command = campaign::until_failure(&chaos);
-        command.args(kind.campaign_options()).args(["--engine", engine, "--seeds", &seeds.to_string()]);
-        match campaign::run(&mut command, &sandbox.file(engine)) {
-            Ok(campaign::Summary { seeds, failure: Some(failure) }) => {
-                return Ok(Some(format!("{seeds}{suffix}: {}", failure.violated)));
-            }
-            Ok(_) => {}
+    let (seeds, mut last) = (seeds.to_string(), None);
+    for kind in [Kind::Cluster, Kind::SingleNode] {
+        let options = [kind.campaign_options(), vec!["--engine", engine, "--seeds", &seeds]].concat();
+        match campaign::until_failure(&chaos, &options, &sandbox.file(engine)) {
+            Ok(summary) if summary.failure.is_some() => return Ok(Some(summary)),
+            Ok(summary) => last = Some(summary),
             // A bug may crash the engine. That does not count as caught, and the other engine still gets its turn.
             Err(error @ Error::Format { .. }) => eprintln!("ci/mistakes-runtime: {error}"),
             Err(error) => return Err(error),
         }
     }
-    Ok(None)
+    Ok(last)
 }

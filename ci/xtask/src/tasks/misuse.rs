@@ -1,14 +1,11 @@
 //! `cargo xtask misuse`: builds and runs `bench --misuse`.
 
-use super::Task;
 use crate::error::Result;
 use crate::process::CommandExt;
 use crate::{args, cargo};
 use std::process::Command;
 
-pub(super) const TASK: Task = Task { name: "misuse", help: HELP, run };
-
-const HELP: &str = "\
+pub(super) const HELP: &str = "\
 Measures the effect of misbehaving clients on a broker's latency and memory.
 
 Usage: ci/misuse [NAME]
@@ -16,7 +13,7 @@ Usage: ci/misuse [NAME]
 Starts a broker on loopback for each scenario. With NAME, runs only the scenarios whose name
 contains NAME.";
 
-fn run(args: &[String]) -> Result<()> {
+pub(super) fn run(args: &[String]) -> Result<()> {
     let [name] = args::positional(args)?;
     Command::new(cargo::release_bench().run()?)
         .arg("--misuse")

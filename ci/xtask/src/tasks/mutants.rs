@@ -1,31 +1,28 @@
 //! `cargo xtask mutants`: mutation testing of the core.
 
-use super::Task;
+use crate::args::{self, Args};
 use crate::error::{Error, Result};
-use crate::markdown::{self, Page};
 use crate::process::{self, CommandExt};
+use crate::sample::{self, Sample};
 use crate::sandbox::{CHANGE_VARIABLE, Change, Fate, Sandbox};
-use crate::{args, campaign, cargo, files, sample};
+use crate::{campaign, cargo, files, markdown};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Write;
-use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
-pub(super) const TASK: Task = Task { name: "mutants", help: HELP, run };
-
-const HELP: &str = "\
+pub(super) const HELP: &str = "\
 Runs mutation tests on the core and records the surviving mutants.
 
 Usage: ci/mutants [--sample N [--sample-key KEY]]
 
 Needs cargo-mutants (cargo install cargo-mutants --locked), which lists the mutants. They share
 one build, each behind a run-time switch. Each runs against the tests of the core and the
-simulator, and then against short campaigns. A full run takes hours on two cores. The results
-go to docs/reference/seeded-bugs.md.
+simulator, and then against short campaigns. A full run takes hours on two cores. The result
+replaces the previous one in docs/reference/seeded-bugs.md.
 
 A full run does not test detected mutants again until target/mutants is removed.
 
@@ -34,7 +31,6 @@ A full run does not test detected mutants again until target/mutants is removed.
 
 const PAGE: &str = "docs/reference/seeded-bugs.md";
 const SECTION: &str = "mutants";
-const SAMPLE_SECTION: &str = "mutants-sample";
 
 const MUTATED: &[&str] = &[
     "broker-core/src/gateway/outbound/window.rs",
@@ -51,23 +47,19 @@ const CAMPAIGN_SECONDS_MAX: u64 = 120;
 /// The time limit of a test executable without a mutant.
 const BASELINE_SECONDS_MAX: u64 = 1800;
 
-/// The options `--sample` and `--sample-key`.
-struct Sample {
-    size: usize,
-    key: String,
-}
-
-fn run(args: &[String]) -> Result<()> {
-    let sample = Sample::parse(args)?;
-    Page::open(PAGE)?.section(if sample.is_some() { SAMPLE_SECTION } else { SECTION })?;
+pub(super) fn run(args: &[String]) -> Result<()> {
+    let mut args = Args(args.to_vec());
+    let sample = Sample::parse(&mut args)?;
+    let [] = args::positional(&args.0)?;
+    let previous = markdown::section(PAGE, SECTION)?;
     let (sandbox, commit) = (Sandbox::open("mutants")?, sample::commit()?);
     let listing = cargo::list_mutants(MUTATED, NOT_MUTATED).read()?;
     let mut listed: Vec<Value> =
         serde_json::from_str(&listing).map_err(|error| Error::format("cargo mutants", error.to_string()))?;
     let population = listed.len();
     let mut journals = sandbox.file("");
-    if let Some(Sample { size, key }) = &sample {
-        listed = sample::choose(listed, *size, key, |mutant| mutant["name"].as_str().unwrap_or_default());
+    if let Some(sample) = &sample {
+        listed = sample.choose(listed, |mutant| mutant["name"].as_str().unwrap_or_default());
         // A sample measures the current code, so it uses no earlier results.
         journals.push("sample");
         files::remove_dir(&journals)?;
@@ -124,49 +116,13 @@ fn run(args: &[String]) -> Result<()> {
         .map(|mutant| mutant.name.as_str())
         .collect();
     let survivors: Vec<&str> = viable.iter().copied().filter(|name| !detected.contains(*name)).collect();
-    let mut page = Page::open(PAGE)?;
-    let explanations = format!("{}{}", page.section(SAMPLE_SECTION)?, page.section(SECTION)?);
-    let (section, score) = match &sample {
-        None => (SECTION, score(mutants.len(), viable.len(), survivors.len())),
-        Some(sample) => (SAMPLE_SECTION, sample.score(population, viable.len(), survivors.len())),
+    let score = match &sample {
+        None => score(mutants.len(), viable.len(), survivors.len()),
+        Some(sample) => sample_score(sample, population, viable.len(), survivors.len()),
     };
-    let text = format!("At commit `{commit}`: {score}{}", survivor_table(&survivors, &explanations));
+    let text = format!("At commit `{commit}`: {score}{}", survivor_table(&survivors, &previous));
     print!("{text}");
-    page.replace_section(section, &text)?;
-    page.save()
-}
-
-impl Sample {
-    fn parse(args: &[String]) -> Result<Option<Self>> {
-        let (mut size, mut key) = (None, None);
-        let mut args = args.iter();
-        while let Some(arg) = args.next() {
-            match arg.as_str() {
-                "--sample" => {
-                    size = Some(args::number::<NonZeroUsize>(arg, args::value(arg, &mut args)?)?.get())
-                }
-                "--sample-key" => key = Some(args::value(arg, &mut args)?.to_owned()),
-                _ => return Err(args::unexpected(arg)),
-            }
-        }
-        match (size, key) {
-            (Some(size), key) => Ok(Some(Sample { size, key: key.map_or_else(sample::commit, Ok)? })),
-            (None, Some(_)) => Err(Error::Usage("--sample-key needs --sample".to_owned())),
-            (None, None) => Ok(None),
-        }
-    }
-
-    fn score(&self, population: usize, viable: usize, survivors: usize) -> String {
-        let Sample { size, key } = self;
-        let (low, high) = sample::confidence_interval(viable - survivors, viable);
-        format!(
-            "a sample of the {population} mutants (`--sample {size} --sample-key {key}`).\n{}\
-             The 95 % confidence interval of the score is {:.0} % to {:.0} %.\n",
-            score(population.min(*size), viable, survivors),
-            low.floor(),
-            high.ceil()
-        )
-    }
+    markdown::replace_section(PAGE, SECTION, &text)
 }
 
 /// A file of mutant names, one on each line, that lets a later run continue where this one stopped.
@@ -206,7 +162,7 @@ fn test_executables(cargo_json: &str) -> Vec<PathBuf> {
 }
 
 fn build_chaos(sandbox: &Sandbox) -> Result<PathBuf> {
-    sandbox.build(cargo::chaos_with_assertions().without_debug_info())
+    sandbox.build(cargo::chaos_with_assertions())
 }
 
 fn tests_fail(executables: &[PathBuf], seconds_max: u64, switch: Option<&Change>) -> Result<bool> {
@@ -259,7 +215,17 @@ fn score(all: usize, viable: usize, survivors: usize) -> String {
     )
 }
 
-/// The explanations in the `previous` tables are not generated, and are kept.
+fn sample_score(sample: &Sample, population: usize, viable: usize, survivors: usize) -> String {
+    let (low, high) = sample::confidence_interval(viable - survivors, viable);
+    let (low, high, options) = (low.floor(), high.ceil(), sample.options());
+    let score = score(population.min(sample.size), viable, survivors);
+    format!(
+        "a sample of the {population} mutants (`{options}`).\n{score}\
+         The 95 % confidence interval of the score is {low:.0} % to {high:.0} %.\n"
+    )
+}
+
+/// The explanations in the `previous` table are not generated, and are kept.
 fn survivor_table(survivors: &[&str], previous: &str) -> String {
     if survivors.is_empty() {
         return String::new();
@@ -293,9 +259,7 @@ mod tests {
         for glob in MUTATED.iter().chain([&NOT_MUTATED]) {
             assert!(files::in_repository(glob.trim_end_matches("/**")).exists(), "{glob}");
         }
-        for section in [SECTION, SAMPLE_SECTION] {
-            Page::open(files::in_repository(PAGE)).unwrap().section(section).unwrap();
-        }
+        markdown::section(files::in_repository(PAGE), SECTION).unwrap();
     }
 
     #[test]
@@ -303,7 +267,7 @@ mod tests {
         let expected = "a sample of the 900 mutants (`--sample 120 --sample-key k`).\n\
                         120 mutants, of which 100 compile. 95 of these are detected, or 95 %; 5 survive.\n\
                         The 95 % confidence interval of the score is 88 % to 98 %.\n";
-        assert_eq!(Sample { size: 120, key: "k".into() }.score(900, 100, 5), expected);
+        assert_eq!(sample_score(&Sample { size: 120, key: "k".into() }, 900, 100, 5), expected);
     }
 
     #[test]

@@ -1,21 +1,19 @@
 //! `cargo xtask regressions`: checks that each regression scenario still exposes its seeded bug, and records new ones.
 
-use super::Task;
+use crate::args::{self, Args};
 use crate::campaign::{Failure, Summary};
 use crate::error::{Error, Result};
 use crate::regression::{CHECK_SEEDS, DIR, Regression};
 use crate::search::{Stage, Subject};
 use crate::seeded_bug::SeededBug;
 use crate::shared_build::SharedBuild;
-use crate::{args, cpu_time, files, process};
+use crate::{cpu_time, files, process};
 use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-pub(super) const TASK: Task = Task { name: "regressions", help: HELP, run };
-
-const HELP: &str = "\
+pub(super) const HELP: &str = "\
 Checks that each regression scenario still fails with its seeded bug.
 
 Usage: ci/regressions [--renew] [--cpu-seconds N] [NAME...]
@@ -41,23 +39,11 @@ const LINES_MAX: usize = 500;
 /// The failing runs that are reduced before recording gives up.
 const ATTEMPTS: usize = 5;
 
-fn run(args: &[String]) -> Result<()> {
-    let (mut renew, mut bug, mut family, mut name_parts) = (false, None, None, Vec::new());
-    let mut budget = Duration::from_secs(120);
-    let mut args = args.iter();
-    while let Some(arg) = args.next() {
-        match arg.as_str() {
-            "--renew" => renew = true,
-            "--record" => bug = Some(args::value(arg, &mut args)?.to_owned()),
-            "--scenario" => family = Some(args::value(arg, &mut args)?.to_owned()),
-            "--cpu-seconds" => {
-                budget =
-                    Duration::from_secs(args::number::<NonZeroU64>(arg, args::value(arg, &mut args)?)?.get());
-            }
-            option if option.starts_with('-') => return Err(args::unexpected(option)),
-            part => name_parts.push(part),
-        }
-    }
+pub(super) fn run(args: &[String]) -> Result<()> {
+    let mut args = Args(args.to_vec());
+    let (bug, family) = (args.value("--record")?, args.value("--scenario")?);
+    let budget = Duration::from_secs(args.number("--cpu-seconds")?.map_or(120, NonZeroU64::get));
+    let (renew, name_parts) = (args.flag("--renew"), args.rest()?);
     match bug {
         Some(bug) if !renew && name_parts.is_empty() => {
             let bugs = [SeededBug::load(&bug)?];
@@ -74,11 +60,10 @@ fn run(args: &[String]) -> Result<()> {
 }
 
 /// The files that name a seeded bug. `cargo test` alone checks the others.
-fn select(name_parts: &[&str]) -> Result<Vec<Regression>> {
+fn select(name_parts: &[String]) -> Result<Vec<Regression>> {
     let mut selected = Vec::new();
     for path in files::list(DIR)? {
-        let name = path.file_name().unwrap_or_default().to_string_lossy();
-        if name_parts.is_empty() || name_parts.iter().any(|part| name.contains(part)) {
+        if args::selects(name_parts, &path.file_name().unwrap_or_default().to_string_lossy()) {
             selected.extend(Regression::parse(&path, &files::read(&path)?));
         }
     }
@@ -128,8 +113,7 @@ fn log(regression: &Regression, build: &SharedBuild) -> PathBuf {
 fn exposes(regression: &Regression, build: &SharedBuild, subject: &Subject) -> Result<bool> {
     let result = subject.search(vec![regression.stage()], None, &log(regression, build))?;
     let verdict = result.failure.as_ref().map_or("stale", |failure| &failure.violated);
-    let warnings: String = result.warnings.iter().map(|text| format!("\n  warning: {text}")).collect();
-    println!("{:<55} {} seeds: {verdict}{warnings}", regression.name(), result.seeds);
+    println!("{:<55} {} seeds: {verdict}{}", regression.name(), result.seeds, result.warning_lines());
     Ok(result.failure.is_some())
 }
 
@@ -148,20 +132,14 @@ fn record(
         let stages = family.chain([Stage::new(&bug.kind.campaign_options(), from..from + seeds)]);
         let Some(failure) = subject.search(stages.collect(), Some(budget), &log)?.failure else { break };
         from = failure.seed + 1;
+        let run = failure.run();
         match reduce(subject, &failure, budget, &log)? {
             Ok(scenario) => {
                 files::write(&regression.path, format!("{}{scenario}", Regression::header(bug)))?;
-                println!(
-                    "{}: recorded from {} {}",
-                    regression.path.display(),
-                    failure.scenario,
-                    failure.seed
-                );
+                println!("{}: recorded from {run}", regression.path.display());
                 return Ok(true);
             }
-            Err(reason) => {
-                println!("{}: skipped {} {}: {reason}", regression.name(), failure.scenario, failure.seed)
-            }
+            Err(reason) => println!("{}: skipped {run}: {reason}", regression.name()),
         }
     }
     Ok(false)
@@ -192,8 +170,8 @@ fn reduce(
     let from = failure.seed + CHECK_SEEDS;
     let arguments = Stage::new(&[&path.to_string_lossy()], from..from + RATE_SEEDS).arguments();
     let failures = |mut chaos: Command| -> Result<u64> {
-        let run = cpu_time::run(chaos.args(&arguments), Some(budget), log)?;
-        let failures = run.stdout.lines().next_back().and_then(Summary::count_failures);
+        let (run, _) = cpu_time::run(chaos.args(&arguments), Some(budget), log)?;
+        let failures = Summary::count_failures(run.last_line());
         failures.ok_or_else(|| Error::format(log.with_added_extension("out").display(), "no summary"))
     };
     let with_bug = failures(subject.command())?;

@@ -1,14 +1,11 @@
 //! `cargo xtask study`: measures real nodes, and then runs `chaos study`.
 
-use super::Task;
 use crate::error::Result;
 use crate::process::CommandExt;
 use crate::{args, cargo, files};
 use std::process::Command;
 
-pub(super) const TASK: Task = Task { name: "study", help: HELP, run };
-
-const HELP: &str = "\
+pub(super) const HELP: &str = "\
 Regenerates the data, charts, numbers and slides of the study in docs/report.
 
 Usage: ci/study [--simulated]
@@ -16,7 +13,7 @@ Usage: ci/study [--simulated]
 Measures real nodes under CPU quotas, which needs root on an idle Linux host, and then simulates.
 With --simulated, keeps the stored measurements; the result is then the same on every host.";
 
-fn run(args: &[String]) -> Result<()> {
+pub(super) fn run(args: &[String]) -> Result<()> {
     if let Some(unexpected) = args.iter().find(|arg| *arg != "--simulated") {
         return Err(args::unexpected(unexpected));
     }

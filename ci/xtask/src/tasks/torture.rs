@@ -1,17 +1,14 @@
 //! `cargo xtask torture`: runs `chaos torture` against other brokers and records the results.
 
-use super::Task;
 use crate::error::{Error, Result};
 use crate::process::{self, CommandExt};
-use crate::{args, cargo, files};
+use crate::{args, cargo, files, markdown};
 use std::collections::BTreeMap;
 use std::env;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-pub(super) const TASK: Task = Task { name: "torture", help: HELP, run };
-
-const HELP: &str = "\
+pub(super) const HELP: &str = "\
 Regenerates the results of `chaos torture` for other brokers.
 
 Usage: ci/torture [SEEDS]
@@ -22,8 +19,7 @@ installed, writes the reports to target/torture, and replaces the table at the e
 docs/report/other-brokers.md. --summarize only builds the table from the existing reports.";
 
 const PAGE: &str = "docs/report/other-brokers.md";
-/// Everything below this line of the page is generated.
-const MARKER: &str = "<!-- results -->\n";
+const SECTION: &str = "results";
 const TABLE_HEAD: &str = "\
 | broker | seeds | message lost (1) | QoS 2 duplicate (3) | reordered (15) | session lost (19) | others |
 |---|---:|---:|---:|---:|---:|---|
@@ -31,8 +27,8 @@ const TABLE_HEAD: &str = "\
 /// The invariants that have their own column in [`TABLE_HEAD`].
 const COLUMNS: [u8; 4] = [1, 3, 15, 19];
 
-fn run(args: &[String]) -> Result<()> {
-    introduction(&files::read(PAGE)?)?;
+pub(super) fn run(args: &[String]) -> Result<()> {
+    markdown::section(PAGE, SECTION)?;
     let reports = cargo::target_dir().join("torture");
     if args != ["--summarize"] {
         let [seeds] = args::positional(args)?;
@@ -43,13 +39,13 @@ fn run(args: &[String]) -> Result<()> {
         table += &summary_row(&files::read(&report)?)
             .ok_or_else(|| Error::format(report.display(), "not a report of `chaos torture`"))?;
     }
-    files::write(PAGE, format!("{}{MARKER}\n{table}", introduction(&files::read(PAGE)?)?))
+    markdown::replace_section(PAGE, SECTION, &table)
 }
 
 fn write_reports(reports: &Path, seeds: u64) -> Result<()> {
-    let chaos = cargo::release_chaos().run()?;
+    let chaos = cargo::release_binaries().run()?;
     // The control recipe must start this tree's `quorate`.
-    let mut search_path = cargo::release_quorate().run()?.with_file_name("").into_os_string();
+    let mut search_path = chaos.with_file_name("").into_os_string();
     search_path.push(":");
     search_path.push(env::var_os("PATH").unwrap_or_default());
     files::remove_dir(reports)?;
@@ -109,14 +105,6 @@ fn summary_row(report: &str) -> Option<String> {
     Some(format!("| {name} | {seeds} | {} | {others} |\n", counts.join(" | ")))
 }
 
-/// The part of the page that is not generated.
-fn introduction(page: &str) -> Result<&str> {
-    let (introduction, _) = page
-        .split_once(MARKER)
-        .ok_or_else(|| Error::format(PAGE, format!("no line {}", MARKER.trim_end())))?;
-    Ok(introduction)
-}
-
 /// The first word of a recipe's start command.
 fn broker_program(recipe: &str) -> Option<&str> {
     recipe.lines().find_map(|line| line.strip_prefix("start = \"")?.split([' ', '"']).next())
@@ -149,6 +137,6 @@ mod tests {
 
     #[test]
     fn the_page_has_the_marker() {
-        introduction(&files::read(files::in_repository(PAGE)).unwrap()).unwrap();
+        markdown::section(files::in_repository(PAGE), SECTION).unwrap();
     }
 }

@@ -1,13 +1,12 @@
 //! `cargo xtask upgrade`: rolling upgrades of real clusters from each released commit.
 
-use super::Task;
 use crate::error::{Error, Result};
 use crate::process::CommandExt;
 use crate::{args, cargo, released};
+use std::path::PathBuf;
+use std::process::Command;
 
-pub(super) const TASK: Task = Task { name: "upgrade", help: HELP, run };
-
-const HELP: &str = "\
+pub(super) const HELP: &str = "\
 Upgrades clusters of released commits to this tree under load.
 
 Usage: ci/upgrade [UPGRADES [COMMIT...]]
@@ -22,12 +21,14 @@ building it.
 --short runs one upgrade from the last release to the quorate of `cargo test`. It builds the
 release without optimisation, on the dependencies that `cargo test` has compiled.";
 
-fn run(args: &[String]) -> Result<()> {
+pub(super) fn run(args: &[String]) -> Result<()> {
     if let [option, rest @ ..] = args
         && option == "--short"
     {
         args::positional::<0>(rest)?;
-        return run_short();
+        return upgrade_test(released::LAST, released::build_unoptimised, 1)?
+            .env_remove("BROKER_UNDER_TEST")
+            .run();
     }
     let upgrades: u64 = args.first().map_or(Ok(10), |text| args::number("UPGRADES", text))?;
     let named: Vec<&str> = args.iter().skip(1).map(String::as_str).collect();
@@ -42,23 +43,16 @@ fn run(args: &[String]) -> Result<()> {
 
     let current = cargo::release_quorate().run()?;
     for commit in commits {
-        let released = released::test_environment(commit, released::build_optimised)?;
-        println!("upgrading from {commit}");
-        cargo::rolling_upgrade_test()
-            .envs(released)
+        upgrade_test(commit, released::build_optimised, upgrades)?
             .env("BROKER_UNDER_TEST", &current)
-            .env("QUORATE_UPGRADES", upgrades.to_string())
             .run()?;
     }
     Ok(())
 }
 
-fn run_short() -> Result<()> {
-    let released = released::test_environment(released::LAST, released::build_unoptimised)?;
-    println!("upgrading from {}", released::LAST);
-    cargo::rolling_upgrade_test()
-        .envs(released)
-        .env_remove("BROKER_UNDER_TEST")
-        .env("QUORATE_UPGRADES", "1")
-        .run()
+fn upgrade_test(commit: &str, build: fn(&str) -> Result<PathBuf>, upgrades: u64) -> Result<Command> {
+    let mut test = cargo::rolling_upgrade_test();
+    test.envs(released::test_environment(commit, build)?).env("QUORATE_UPGRADES", upgrades.to_string());
+    println!("upgrading from {commit}");
+    Ok(test)
 }

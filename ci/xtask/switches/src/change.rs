@@ -5,8 +5,8 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// How a change can be built.
-#[derive(Clone, Copy, PartialEq)]
+/// How a change can be built. The output of this program has these names.
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Fate {
     /// In the shared build, behind a switch.
     Switched,
@@ -14,17 +14,6 @@ pub(crate) enum Fate {
     Refused,
     /// Only in a build of its own.
     Alone,
-}
-
-impl Fate {
-    /// The name in the output of this program.
-    pub(crate) fn word(self) -> &'static str {
-        match self {
-            Fate::Switched => "switched",
-            Fate::Refused => "refused",
-            Fate::Alone => "alone",
-        }
-    }
 }
 
 /// A mutant: `replacement` replaces the bytes `range` of `file`.

@@ -8,15 +8,11 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-/// A command that type-checks the core and prints cargo's JSON diagnostics.
-pub(crate) struct Compiler<'a> {
-    pub(crate) program: &'a str,
-    pub(crate) args: &'a [&'a str],
-}
-
 /// Type-checks `tree`, and returns the numbers of the changes that do not compile, with their new fates.
-pub(crate) fn refused(compiler: &Compiler<'_>, tree: &Path) -> Result<Vec<(usize, Fate)>, Box<dyn Error>> {
-    let check = Command::new(compiler.program).args(compiler.args).current_dir(tree).output()?;
+/// `compiler` is a command line that prints cargo's JSON diagnostics.
+pub(crate) fn refused(compiler: &[&str], tree: &Path) -> Result<Vec<(usize, Fate)>, Box<dyn Error>> {
+    let (program, args) = compiler.split_first().ok_or("the command CHECK is missing")?;
+    let check = Command::new(program).args(args).current_dir(tree).output()?;
     let mut refused = Vec::new();
     let mut others = String::new();
     for line in String::from_utf8(check.stdout)?.lines() {

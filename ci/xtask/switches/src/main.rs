@@ -20,7 +20,6 @@ mod places;
 mod render;
 mod seeded_bugs;
 
-use compiler::Compiler;
 use std::env;
 use std::error::Error;
 use std::path::Path;
@@ -28,11 +27,11 @@ use std::path::Path;
 fn main() -> Result<(), Box<dyn Error>> {
     let args: Vec<String> = env::args().skip(1).collect();
     match args.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        ["mutants", tree, list, program, ref args @ ..] => {
-            mutants::add_switched(Path::new(tree), Path::new(list), &Compiler { program, args })
+        ["mutants", tree, list, ref check @ ..] => {
+            mutants::add_switched(Path::new(tree), Path::new(list), check)
         }
-        ["seeded-bugs", tree, dir, program, ref args @ ..] => {
-            seeded_bugs::add_switched(Path::new(tree), Path::new(dir), &Compiler { program, args })
+        ["seeded-bugs", tree, dir, ref check @ ..] => {
+            seeded_bugs::add_switched(Path::new(tree), Path::new(dir), check)
         }
         ["mutant", tree, list, number] => {
             mutants::apply_one(Path::new(tree), Path::new(list), number.parse()?)

@@ -1,7 +1,7 @@
 //! Switches for the mutants that cargo-mutants lists.
 
 use crate::change::{Change, Fate, text};
-use crate::compiler::{self, Compiler};
+use crate::compiler;
 use crate::places::Places;
 use crate::render::{Site, add_switch, render};
 use serde_json::Value;
@@ -18,9 +18,7 @@ fn load(tree: &Path, list: &Path) -> Result<(Vec<Change>, Sources), Box<dyn Erro
     let mut sources = BTreeMap::new();
     for change in &list {
         let file = text(change, "/file")?;
-        if !sources.contains_key(file) {
-            sources.insert(file.to_owned(), fs::read_to_string(tree.join(file))?);
-        }
+        sources.insert(file.to_owned(), fs::read_to_string(tree.join(file))?);
     }
     let changes = list.iter().map(|change| Change::read(change, &sources)).collect::<Result<_, _>>()?;
     Ok((changes, sources))
@@ -36,7 +34,7 @@ pub(crate) fn apply_one(tree: &Path, list: &Path, number: usize) -> Result<(), B
 }
 
 /// Adds the mutants of `list` to `tree`, and prints their fates.
-pub(crate) fn add_switched(tree: &Path, list: &Path, compiler: &Compiler<'_>) -> Result<(), Box<dyn Error>> {
+pub(crate) fn add_switched(tree: &Path, list: &Path, compiler: &[&str]) -> Result<(), Box<dyn Error>> {
     let (mut changes, sources) = load(tree, list)?;
     let mut places = BTreeMap::new();
     for (file, source) in &sources {
@@ -61,7 +59,7 @@ pub(crate) fn add_switched(tree: &Path, list: &Path, compiler: &Compiler<'_>) ->
         }
     }
     for (index, change) in changes.iter().enumerate() {
-        println!("{}\t{}\t{}", index + 1, change.fate.word(), change.name);
+        println!("{}\t{:?}\t{}", index + 1, change.fate, change.name);
     }
     Ok(())
 }

@@ -2,7 +2,7 @@
 //! anything other than function bodies in the core needs a build of its own.
 
 use crate::change::Fate;
-use crate::compiler::{self, Compiler};
+use crate::compiler;
 use crate::render::{Site, add_switch, render};
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -28,11 +28,7 @@ struct Body {
 }
 
 /// Adds the seeded bugs in `folder` to `tree`, and prints their fates.
-pub(crate) fn add_switched(
-    tree: &Path,
-    folder: &Path,
-    compiler: &Compiler<'_>,
-) -> Result<(), Box<dyn Error>> {
+pub(crate) fn add_switched(tree: &Path, folder: &Path, compiler: &[&str]) -> Result<(), Box<dyn Error>> {
     let mut sources = BTreeMap::new();
     let mut bugs = Vec::new();
     for one in entries(folder)? {
@@ -70,7 +66,7 @@ pub(crate) fn add_switched(
     }
     for (number, bug) in (1..).zip(&bugs) {
         let fate = if bug.bodies.is_some() { Fate::Switched } else { Fate::Alone };
-        println!("{number}\t{}\t{}", fate.word(), bug.name);
+        println!("{number}\t{fate:?}\t{}", bug.name);
     }
     Ok(())
 }

@@ -165,7 +165,7 @@ impl Program {
         let (kind, inner) = item.inner();
         let generics = printer.generics(&inner["generics"])?;
         let primary = printer.api.public_path(&item.definition()?)?;
-        let name = printer.name(primary.clone());
+        let name = printer.imports.shorten(primary.clone());
         let ty = format!("{name}{}", generics.arguments());
         let printer = Printer { self_type: &ty, ..printer };
         if kind == "enum" {

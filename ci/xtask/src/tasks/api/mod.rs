@@ -4,7 +4,6 @@ mod checks;
 mod rustdoc;
 mod syntax;
 
-use super::Task;
 use crate::error::{Error, Result};
 use crate::process::CommandExt;
 use crate::{args, cargo, files, released};
@@ -13,9 +12,7 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 use std::path::Path;
 
-pub(super) const TASK: Task = Task { name: "api", help: HELP, run };
-
-const HELP: &str = "\
+pub(super) const HELP: &str = "\
 Checks that every released public item still resolves.
 
 Usage: cargo xtask api [COMMIT]
@@ -31,17 +28,15 @@ const CRATES: [&str; 5] = ["broker_core", "sans_io_sim", "sim", "real_runtime", 
 /// Public modules that are exempt from the promise. Hidden items are exempt too.
 const EXEMPT: [&str; 1] = ["sans_io_sim::parts"];
 
-fn run(args: &[String]) -> Result<()> {
+pub(super) fn run(args: &[String]) -> Result<()> {
     if let [Some(commit)] = args::positional(args)? {
         released::validate(commit)?;
-        let tree = released::extract(commit)?;
+        let tree = released::tree_of(commit)?;
+        released::extract(commit, &tree)?;
         let target_dir = tree.join("target");
         let dependencies = cargo::dependencies(&CRATES).current_dir(&tree).read()?.replace('-', "_");
         let crates = local_crates(&dependencies);
-        cargo::rustdoc_json_with_hidden_items(&crates)
-            .current_dir(&tree)
-            .env("CARGO_TARGET_DIR", &target_dir)
-            .run()?;
+        cargo::rustdoc_json(&crates).current_dir(&tree).env("CARGO_TARGET_DIR", &target_dir).run()?;
         generate(commit, &crates, &target_dir.join("doc"))?;
     }
     cargo::check("tests/released-api").run()

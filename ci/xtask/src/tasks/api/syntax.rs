@@ -13,7 +13,7 @@ pub(crate) struct Imports(RefCell<BTreeMap<String, String>>);
 
 impl Imports {
     /// Imports `path` and returns its last segment, unless another item already has that name.
-    fn shorten(&self, path: String) -> String {
+    pub(crate) fn shorten(&self, path: String) -> String {
         let name = path.rsplit("::").next().unwrap_or(&path).to_owned();
         let mut imports = self.0.borrow_mut();
         if *imports.entry(name.clone()).or_insert_with(|| path.clone()) == path { name } else { path }
@@ -144,11 +144,7 @@ impl Printer<'_> {
 
     pub(crate) fn path(self, path: &Value) -> Option<String> {
         let public = self.api.public_path(&self.scope.definition_of(&path["id"])?)?;
-        Some(format!("{}{}", self.name(public), self.arguments(&path["args"])?))
-    }
-
-    pub(crate) fn name(self, path: String) -> String {
-        self.imports.shorten(path)
+        Some(format!("{}{}", self.imports.shorten(public), self.arguments(&path["args"])?))
     }
 
     fn lifetime<'s>(&'s self, name: &'s str) -> &'s str {

@@ -4,22 +4,21 @@ mod plan;
 mod report;
 mod type_check;
 
-use super::Task;
+use crate::args::Args;
 use crate::error::{Error, Result};
-use crate::markdown::Page;
 use crate::regression::Regression;
+use crate::results::{self, Results};
+use crate::sample::Sample;
 use crate::search::{SearchResult, Subject};
-use crate::seeded_bug::{Judge, Kind, Options, Outcome, SeededBug};
+use crate::seeded_bug::{Kind, Options, Outcome, SeededBug};
 use crate::shared_build::SharedBuild;
-use crate::{args, files, markdown, process, sample};
-use plan::{Plan, Recorded};
-use std::num::{NonZeroU64, NonZeroUsize};
+use crate::{campaign, files, process};
+use plan::Plan;
+use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-pub(super) const TASK: Task = Task { name: "mistakes", help: HELP, run };
-
-const HELP: &str = "\
+pub(super) const HELP: &str = "\
 Counts the seeds that it takes to catch each seeded bug of the core.
 
 Usage: ci/mistakes [OPTIONS] [NAME...]
@@ -35,7 +34,7 @@ are built one at a time. The prefix of a patch's name selects the campaign: `clu
 
   NAME              a part of a patch's file name (default: all patches)
   --seeds N         the seeds to try for each bug (default: 2000, and 5000 for cluster bugs)
-  --table FILE      update the rows of these bugs in the tables of a Markdown page
+  --table FILE      record the results in FILE, usually chaos-scenarios/mistakes/results.jsonl
   --report FILE     write seeds, CPU time and the first line of each report as a Markdown table
   --check           only check that the patches apply and type-check, including the runtime's
 
@@ -47,21 +46,20 @@ These options measure the search alone. They skip the judge tests and exclude --
   --general         run only the general scenario families (`swarm` in their names), and list the
                     named families that catch no further bug; omits the campaign's fault-free
                     checks and latency percentiles
-  --sample N        check N bugs of the shared build that were caught within 500 seeds when last
-                    measured: first with the family that caught them, then with the whole campaign
+  --sample N        check N bugs of the shared build. A bug that was last caught within 500 seeds
+                    must be caught again, by its family or else the whole campaign. Otherwise its
+                    regression scenario must fail. Without either, it gets a search of 20
+                    CPU-seconds, and a miss is only reported
   --sample-key KEY  selects the sample (default: the current commit)";
 
-const PAGE: &str = "docs/reference/seeded-bugs.md";
-
-#[derive(Debug, Default, PartialEq)]
+#[derive(Debug)]
 struct Settings {
     options: Options,
     check: bool,
     cluster: bool,
     general: bool,
     cpu_budget: Option<Duration>,
-    sample: Option<usize>,
-    sample_key: Option<String>,
+    sample: Option<Sample>,
     report: Option<PathBuf>,
 }
 
@@ -70,37 +68,46 @@ struct Measurement<'a> {
     bug: &'a SeededBug,
     /// The error says that the patch does not apply or does not compile.
     search: std::result::Result<(Subject, SearchResult), String>,
-    /// The judge tests or the regression scenario that failed, in words. Empty if none did.
-    judged: String,
+    /// `judge` if a judge test failed, and `regression` if only the regression scenario did.
+    judged: Option<&'static str>,
+    is_required: bool,
 }
 
-fn run(args: &[String]) -> Result<()> {
+pub(super) fn run(args: &[String]) -> Result<()> {
     let settings = Settings::parse(args)?;
     if settings.check {
         return type_check::run(&settings.options.select(|_| true)?);
     }
-    let recorded = Recorded::read(&Page::open(PAGE)?)?;
-    let mut bugs = settings.select(&recorded)?;
+    let (recorded, commit) = (Results::read(Path::new(results::FILE))?, results::commit()?);
+    let mut bugs = settings.options.select(|kind| kind != Kind::Runtime)?;
+    if settings.cluster {
+        bugs.iter_mut().for_each(|bug| bug.kind = Kind::Cluster);
+    }
     let runs_judges = !settings.is_search_only();
     let build = SharedBuild::new(&bugs, runs_judges && bugs.iter().any(|bug| bug.judge.is_some()))?;
-    if let Some(size) = settings.sample {
+    if let Some(sample) = &settings.sample {
         // A bug without a switch needs its own build, which would make the duration depend on the sample.
         // A patch that does not apply stays, and fails the check.
         bugs.retain(|bug| !build.needs_own_build(bug));
-        bugs = settings.draw_sample(bugs, size)?;
+        if bugs.is_empty() {
+            return Err(Error::Usage("none of these bugs has a switch; remove --sample".to_owned()));
+        }
+        println!("sampling from {} seeded bugs; repeat with `ci/mistakes {}`", bugs.len(), sample.options());
+        bugs = sample.choose(bugs, |bug| &bug.name);
     }
-    let plan = Plan::new(&settings, &recorded, &build.chaos)?;
+    let plan = Plan { settings: &settings, recorded: &recorded, families: campaign::families(&build.chaos)? };
 
     let measure = |bug| {
+        let trial = plan.trial(bug, Regression::of(bug)?)?;
         let search = match build.subject(bug)? {
             Ok(subject) => {
                 let result =
-                    subject.search(plan.stages(bug)?, settings.cpu_budget, &build.sandbox.file(&bug.name))?;
+                    subject.search(trial.stages, trial.cpu_budget, &build.sandbox.file(&bug.name))?;
                 Ok((subject, result))
             }
             Err(error) => Err(error),
         };
-        let measurement = Measurement { bug, search, judged: String::new() };
+        let measurement = Measurement { bug, search, judged: None, is_required: trial.is_required };
         println!("{}", report::progress_line(&measurement));
         Ok(measurement)
     };
@@ -125,38 +132,25 @@ fn run(args: &[String]) -> Result<()> {
         None if settings.is_search_only() && settings.sample.is_none() => println!("\n{text}"),
         None => {}
     }
-    settings.options.report(&measurements.iter().map(Measurement::outcome).collect::<Vec<_>>())
+    settings.options.report(&measurements.iter().map(Measurement::outcome).collect::<Vec<_>>(), &commit)
 }
 
 impl Settings {
     fn parse(args: &[String]) -> Result<Self> {
-        let (mut settings, mut patches, mut shared) = (Settings::default(), None, Vec::new());
-        let mut args = args.iter();
-        while let Some(arg) = args.next() {
-            match arg.as_str() {
-                "--check" => settings.check = true,
-                "--cluster" => settings.cluster = true,
-                "--general" => settings.general = true,
-                "--cpu-seconds" => {
-                    let seconds: NonZeroU64 = args::number(arg, args::value(arg, &mut args)?)?;
-                    settings.cpu_budget = Some(Duration::from_secs(seconds.get()));
-                }
-                "--sample" => {
-                    settings.sample =
-                        Some(args::number::<NonZeroUsize>(arg, args::value(arg, &mut args)?)?.get());
-                }
-                "--sample-key" => settings.sample_key = Some(args::value(arg, &mut args)?.to_owned()),
-                "--patches" => patches = Some(args::value(arg, &mut args)?.into()),
-                "--report" => settings.report = Some(args::value(arg, &mut args)?.into()),
-                _ => shared.push(arg),
-            }
-        }
-        settings.options = Options::parse(shared)?;
+        let mut args = Args(args.to_vec());
+        let patches = args.value("--patches")?.map(PathBuf::from);
+        let mut settings = Settings {
+            report: args.value("--report")?.map(PathBuf::from),
+            cpu_budget: args.number("--cpu-seconds")?.map(NonZeroU64::get).map(Duration::from_secs),
+            sample: Sample::parse(&mut args)?,
+            check: args.flag("--check"),
+            cluster: args.flag("--cluster"),
+            general: args.flag("--general"),
+            options: Options::parse(args)?,
+        };
         settings.options.patches = patches;
         let conflict = if settings.options.table.is_some() && settings.is_search_only() {
             "--table records the default campaigns; use --report with these options"
-        } else if settings.sample_key.is_some() && settings.sample.is_none() {
-            "--sample-key needs --sample"
         } else if settings.sample.is_some() && settings.options.patches.is_some() {
             "--sample chooses among the repository's patches; remove --patches"
         } else {
@@ -169,30 +163,6 @@ impl Settings {
         let is_limited = self.cpu_budget.is_some() || self.sample.is_some();
         is_limited || self.general || self.cluster || self.options.patches.is_some()
     }
-
-    fn select(&self, recorded: &Recorded) -> Result<Vec<SeededBug>> {
-        let mut bugs = self.options.select(|kind| kind != Kind::Runtime)?;
-        if self.cluster {
-            bugs.iter_mut().for_each(|bug| bug.kind = Kind::Cluster);
-        }
-        bugs.retain(|bug| self.sample.is_none() || recorded.is_caught_quickly(&bug.name));
-        Ok(bugs)
-    }
-
-    fn draw_sample(&self, bugs: Vec<SeededBug>, size: usize) -> Result<Vec<SeededBug>> {
-        if bugs.is_empty() {
-            return Err(Error::Usage(format!(
-                "none of these bugs has a switch and is caught quickly according to {PAGE}"
-            )));
-        }
-        let key = self.sample_key.clone().map_or_else(sample::commit, Ok)?;
-        println!(
-            "{} of {} seeded bugs; repeat with `ci/mistakes --sample {size} --sample-key {key}`",
-            size.min(bugs.len()),
-            bugs.len()
-        );
-        Ok(sample::choose(bugs, size, &key, |bug| &bug.name))
-    }
 }
 
 impl Measurement<'_> {
@@ -204,36 +174,31 @@ impl Measurement<'_> {
     /// sandbox.
     fn judge(&mut self, build: &SharedBuild) -> Result<()> {
         let Ok((subject, _)) = &self.search else { return Ok(()) };
-        let failed = build.sandbox.run_judge(self.bug, subject.switch.as_deref())?.len();
-        if let Some(judge) = self.bug.judge.as_ref().filter(|_| failed > 0) {
-            self.judged = format!("{failed} tests of {}", location(judge));
+        if !build.sandbox.run_judge(self.bug, subject.switch.as_deref())?.is_empty() {
+            self.judged = Some("judge");
         } else if let Some(regression) = Regression::of(self.bug)?.filter(|_| !self.is_caught_by_a_seed()) {
             let log = build.sandbox.file(&format!("regression-{}", self.bug.name));
             if subject.search(vec![regression.stage()], None, &log)?.failure.is_some() {
-                self.judged = "its regression scenario".to_owned();
+                self.judged = Some("regression");
             }
         }
-        if !self.judged.is_empty() {
-            println!("{:<45} caught by {}", self.bug.name, self.judged);
+        if let Some(test) = self.judged {
+            println!("{:<45} caught by its {test} test", self.bug.name);
         }
         Ok(())
     }
 
     fn outcome(&self) -> Outcome<'_> {
-        let Measurement { bug, judged, .. } = self;
-        let [seeds, family, violated] = report::recorded_cells(self);
-        let row = markdown::row(&[&bug.name, &bug.description, &seeds, &family, &violated, judged]);
-        Outcome { bug, caught: self.is_caught_by_a_seed() || !judged.is_empty(), row }
+        let result = self.search.as_ref().ok().map(|(_, result)| result);
+        let campaign = result.map(|result| results::campaign("des", result.seeds, result.failure.as_ref()));
+        let means = [self.is_caught_by_a_seed().then_some("campaign"), self.judged];
+        Outcome {
+            name: &self.bug.name,
+            campaigns: Vec::from_iter(campaign),
+            detected_by: means.into_iter().flatten().collect(),
+            is_required: self.is_required || result.is_none(),
+        }
     }
-}
-
-/// The source of the judge tests, for the results page.
-fn location(Judge { package, tests }: &Judge) -> String {
-    let Some(module) = tests.strip_prefix("--test ").and_then(|rest| rest.split(' ').next_back()) else {
-        return format!("{package}/src");
-    };
-    let path = format!("{package}/tests/{}", module.trim_end_matches("::").replace("::", "/"));
-    if Path::new(&path).is_dir() { path } else { path + ".rs" }
 }
 
 #[cfg(test)]
@@ -250,7 +215,7 @@ mod tests {
         assert_eq!(trial.options.patches, Some("new".into()));
         assert_eq!((trial.cpu_budget, trial.options.seeds), (Some(Duration::from_secs(120)), Some(9)));
         assert!(trial.general && trial.is_search_only());
-        assert!(!settings("--table page.md --report out.md").unwrap().is_search_only());
+        assert!(!settings("--table results.jsonl --report out.md").unwrap().is_search_only());
     }
 
     #[test]
@@ -258,7 +223,7 @@ mod tests {
         for line in [
             "--general --table a",
             "--sample-key a",
-            "--sample 3 --patches a",
+            "--sample 3 --sample-key a --patches a",
             "--sample 0",
             "--cpu-seconds 0",
         ] {

@@ -2,16 +2,16 @@
 
 use super::Settings;
 use crate::error::{Error, Result};
-use crate::markdown::{self, Page};
-use crate::process::CommandExt;
+use crate::regression::Regression;
+use crate::results::Results;
 use crate::search::Stage;
 use crate::seeded_bug::{Kind, SeededBug};
-use std::collections::BTreeMap;
-use std::path::Path;
-use std::process::Command;
+use std::time::Duration;
 
-/// A bug can be sampled if it was caught within this many seeds: a tenth of the cluster campaign.
+/// A sampled bug is required if it was caught within this many seeds: a tenth of the cluster campaign.
 const SAMPLED_SEEDS_MAX: u64 = 500;
+/// The CPU time for a sampled bug that may be missed.
+const SHORT_SEARCH: Duration = Duration::from_secs(20);
 /// The whole campaign of a sampled bug has at least this multiple of the recorded seeds.
 const SAMPLED_SEEDS_FACTOR: u64 = 10;
 /// The seeds of the recorded family that a sampled bug tries before the whole campaign.
@@ -21,57 +21,45 @@ const SEEDS_PER_SECOND_MAX: u64 = 1_000;
 /// Several general families take turns, with this many seeds each.
 const ROUND_SEEDS: u64 = 10;
 
-/// The seeds and the scenario family that caught each bug, from the tables of the results page.
-pub(super) struct Recorded(BTreeMap<String, (u64, String)>);
-
-impl Recorded {
-    pub(super) fn read(page: &Page) -> Result<Self> {
-        let mut recorded = Recorded(BTreeMap::new());
-        for section in ["single-node", "cluster", "federated"] {
-            recorded.0.extend(Recorded::parse(page.section(section)?).0);
-        }
-        Ok(recorded)
-    }
-
-    pub(super) fn parse(table: &str) -> Self {
-        let caught = table.lines().filter_map(|line| match &markdown::cells(line)[..] {
-            [name, _, seeds, family, ..] => Some((name.clone(), (seeds.parse().ok()?, family.clone()))),
-            _ => None,
-        });
-        Recorded(caught.collect())
-    }
-
-    pub(super) fn is_caught_quickly(&self, bug: &str) -> bool {
-        self.0.get(bug).is_some_and(|(seeds, _)| *seeds <= SAMPLED_SEEDS_MAX)
-    }
-
-    pub(super) fn family(&self, bug: &str) -> Option<&str> {
-        self.0.get(bug).map(|(_, family)| family.as_str())
-    }
-}
-
 /// Whether a family draws its scenarios from the general generator, rather than aiming at one kind of bug.
 pub(super) fn is_general(family: &str) -> bool {
     family.contains("swarm")
 }
 
 pub(super) struct Plan<'a> {
-    settings: &'a Settings,
-    recorded: &'a Recorded,
+    pub(super) settings: &'a Settings,
+    pub(super) recorded: &'a Results,
     /// The single-node and cluster families of `chaos list`.
-    families: Vec<String>,
+    pub(super) families: Vec<String>,
 }
 
-impl<'a> Plan<'a> {
-    pub(super) fn new(settings: &'a Settings, recorded: &'a Recorded, chaos: &Path) -> Result<Self> {
-        let listing = Command::new(chaos).arg("list").read()?;
-        let families = listing.lines().filter_map(|line| line.split_whitespace().next());
-        Ok(Plan { settings, recorded, families: families.map(str::to_owned).collect() })
+/// The search for one bug.
+#[derive(Debug, PartialEq)]
+pub(super) struct Trial {
+    pub(super) stages: Vec<Stage>,
+    pub(super) cpu_budget: Option<Duration>,
+    /// Whether a miss fails the task.
+    pub(super) is_required: bool,
+}
+
+impl Plan<'_> {
+    /// CI draws another sample for each commit, so a sample requires only what is known to be caught quickly.
+    pub(super) fn trial(&self, bug: &SeededBug, regression: Option<Regression>) -> Result<Trial> {
+        let Settings { cpu_budget, general, ref sample, .. } = *self.settings;
+        let is_quick =
+            self.recorded.detection(&bug.name).is_some_and(|(seeds, _)| seeds <= SAMPLED_SEEDS_MAX);
+        let (stages, cpu_budget, is_required) = match regression {
+            _ if sample.is_none() || is_quick => (self.stages(bug)?, cpu_budget, true),
+            Some(regression) if !general => (vec![regression.stage()], cpu_budget, true),
+            // Judge tests would need a build of their own, and a whole campaign would take minutes.
+            _ => (self.stages(bug)?, cpu_budget.or(Some(SHORT_SEARCH)), false),
+        };
+        Ok(Trial { stages, cpu_budget, is_required })
     }
 
-    pub(super) fn stages(&self, bug: &SeededBug) -> Result<Vec<Stage>> {
+    fn stages(&self, bug: &SeededBug) -> Result<Vec<Stage>> {
         let Settings { options, cpu_budget, general, sample, .. } = self.settings;
-        let recorded = self.recorded.0.get(&bug.name).filter(|_| sample.is_some());
+        let recorded = self.recorded.detection(&bug.name).filter(|_| sample.is_some());
         let default = match (cpu_budget, recorded) {
             (Some(budget), _) => budget.as_secs().saturating_mul(SEEDS_PER_SECOND_MAX),
             (None, Some((seeds, _))) => bug.kind.campaign_seeds().max(SAMPLED_SEEDS_FACTOR * seeds),
@@ -110,27 +98,41 @@ impl<'a> Plan<'a> {
 mod tests {
     use super::super::tests::settings;
     use super::*;
+    use crate::results::tests::caught;
+    use std::path::Path;
 
-    const TABLE: &str = "| seeded bug | description | seeds | family |\n|---|---|---|---|\n\
-                         | 01-a | A. | 400 | torn-tail |\n| 02-b | B. | 501 | swarm |\n| 03-c | C. | not in 9 |  |\n";
+    const SAMPLE: &str = "--sample 1 --sample-key k";
+
+    fn trial(line: &str, bug: &str, regression: Option<Regression>) -> Trial {
+        let families = ["swarm", "torn-tail", "cluster-swarm", "cluster-swarm-b"].map(str::to_owned).to_vec();
+        let recorded = caught(&[("01-a", 400, "torn-tail"), ("02-b", 501, "swarm")]);
+        let plan = Plan { settings: &settings(line).unwrap(), recorded: &recorded, families };
+        plan.trial(&SeededBug::parse(Path::new(bug), ""), regression).unwrap()
+    }
 
     fn stages(line: &str, bug: &str) -> Vec<Stage> {
-        let families = ["swarm", "torn-tail", "cluster-swarm", "cluster-swarm-b"].map(str::to_owned).to_vec();
-        let plan = Plan { settings: &settings(line).unwrap(), recorded: &Recorded::parse(TABLE), families };
-        plan.stages(&SeededBug::parse(Path::new(bug), "")).unwrap()
+        trial(line, bug, None).stages
     }
 
     #[test]
-    fn rare_and_uncaught_bugs_are_not_sampled() {
-        let recorded = Recorded::parse(TABLE);
-        let sampled = ["01-a", "02-b", "03-c", "04-d"].map(|bug| recorded.is_caught_quickly(bug));
-        assert_eq!(sampled, [true, false, false, false]);
+    fn a_sample_requires_only_quickly_caught_bugs_and_regression_scenarios() {
+        let terms = |line, bug| {
+            let trial = trial(line, bug, None);
+            (trial.cpu_budget, trial.is_required)
+        };
+        assert_eq!([terms(SAMPLE, "01-a"), terms("", "03-unmeasured")], [(None, true); 2]);
+        assert_eq!([terms(SAMPLE, "02-b"), terms(SAMPLE, "03-unmeasured")], [(Some(SHORT_SEARCH), false); 2]);
+
+        let regression = || Regression::parse(Path::new("b.toml"), "# Seeded bug: 02-b");
+        let expected =
+            Trial { stages: vec![regression().unwrap().stage()], cpu_budget: None, is_required: true };
+        assert_eq!(trial(SAMPLE, "02-b", regression()), expected);
     }
 
     #[test]
     fn a_sampled_bug_tries_its_family_and_then_ten_times_its_recorded_seeds() {
         let expected = [Stage::of_family("torn-tail", 0..500), Stage::new(&[], 0..4_000)];
-        assert_eq!(stages("--sample 1", "01-a"), expected);
+        assert_eq!(stages(SAMPLE, "01-a"), expected);
         assert_eq!(stages("", "01-a"), [Stage::new(&[], 0..2_000)]);
     }
 

@@ -1,29 +1,24 @@
 //! Formats the results of `ci/mistakes`.
 
 use super::Measurement;
-use super::plan::{Recorded, is_general};
+use super::plan::is_general;
+use crate::campaign::Failure;
 use crate::markdown;
+use crate::results::Results;
+use crate::search::SearchResult;
 use std::collections::BTreeMap;
 
-/// The seeds, the scenario family and the violated invariants.
-pub(super) fn recorded_cells(measurement: &Measurement<'_>) -> [String; 3] {
-    match &measurement.search {
-        Err(error) => [error.clone(), String::new(), String::new()],
-        Ok((_, result)) => match &result.failure {
-            Some(failure) => [result.seeds.to_string(), failure.scenario.clone(), failure.violated.clone()],
-            None => [format!("not in {}", result.seeds), String::new(), String::new()],
-        },
-    }
+fn seeds(result: &SearchResult) -> String {
+    format!("{}{}", if result.failure.is_some() { "" } else { "not in " }, result.seeds)
 }
 
 pub(super) fn progress_line(measurement: &Measurement<'_>) -> String {
-    let (name, [seeds, _, violated]) = (&measurement.bug.name, recorded_cells(measurement));
+    let name = &measurement.bug.name;
     match &measurement.search {
         Err(error) => format!("{name:<45} {error}"),
         Ok((_, result)) => {
-            let warnings: String =
-                result.warnings.iter().map(|text| format!("\n  warning: {text}")).collect();
-            format!("{name:<45} {seeds} seeds: {violated}{warnings}")
+            let violated = result.failure.as_ref().map_or("", |failure| &failure.violated);
+            format!("{name:<45} {} seeds: {violated}{}", seeds(result), result.warning_lines())
         }
     }
 }
@@ -35,20 +30,19 @@ pub(super) fn table(measurements: &[Measurement<'_>]) -> String {
         .to_owned();
     let (mut warnings, mut commands) = (String::new(), String::new());
     for measurement in measurements {
-        let (name, [seeds, ..]) = (&measurement.bug.name, recorded_cells(measurement));
+        let name = &measurement.bug.name;
         let row = match &measurement.search {
             Err(error) => markdown::row(&[name, "", "", "", &format!("**{error}**")]),
             Ok((subject, result)) => {
                 warnings.extend(result.warnings.iter().map(|warning| format!("- {name}: {warning}\n")));
-                let run =
-                    result.failure.as_ref().map(|failure| format!("{} {}", failure.scenario, failure.seed));
+                let run = result.failure.as_ref().map(Failure::run);
                 let is_replayable =
                     result.failure.as_ref().is_some_and(|failure| !failure.is_campaign_wide());
                 if let Some(run) = run.as_ref().filter(|_| is_replayable) {
                     commands += &format!("    {} shrink {run}  # {name}\n", subject.command_line());
                 }
                 let cpu = format!("{:.1}", result.cpu.as_secs_f64());
-                markdown::row(&[name, &seeds, &cpu, &run.unwrap_or_default(), &result.report])
+                markdown::row(&[name, &seeds(result), &cpu, &run.unwrap_or_default(), &result.report])
             }
         };
         table += &(row + "\n");
@@ -62,10 +56,12 @@ pub(super) fn table(measurements: &[Measurement<'_>]) -> String {
 }
 
 /// For each named family that is recorded as catching one of these bugs: the bugs that the general families missed.
-pub(super) fn named_families(measurements: &[Measurement<'_>], recorded: &Recorded) -> String {
+pub(super) fn named_families(measurements: &[Measurement<'_>], recorded: &Results) -> String {
     let mut families: BTreeMap<&str, Vec<&Measurement<'_>>> = BTreeMap::new();
     for measurement in measurements {
-        if let Some(family) = recorded.family(&measurement.bug.name).filter(|family| !is_general(family)) {
+        if let Some((_, family)) =
+            recorded.detection(&measurement.bug.name).filter(|(_, name)| !is_general(name))
+        {
             families.entry(family).or_default().push(measurement);
         }
     }
@@ -87,8 +83,8 @@ pub(super) fn named_families(measurements: &[Measurement<'_>], recorded: &Record
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::campaign::Failure;
-    use crate::search::{SearchResult, Subject};
+    use crate::results::tests::caught;
+    use crate::search::Subject;
     use crate::seeded_bug::SeededBug;
     use std::path::Path;
     use std::time::Duration;
@@ -106,7 +102,7 @@ mod tests {
         let failure = Failure { scenario: "swarm".into(), seed: 6, violated: "Order".into() };
         let searches = [searched(Some(failure)), searched(None), Err("does not apply".to_owned())];
         let measurements: Vec<_> = (bugs.iter().zip(searches))
-            .map(|(bug, search)| Measurement { bug, search, judged: String::new() })
+            .map(|(bug, search)| Measurement { bug, search, judged: None, is_required: false })
             .collect();
 
         let expected = "| a | 7 | 1.5 | swarm 6 | Order: 2 before 1 |\n\
@@ -115,8 +111,9 @@ mod tests {
                         1 caught, 1 not caught, 1 do not apply or compile.\n\n    \
                         QUORATE_CHANGE=4 chaos shrink swarm 6  # a\n";
         assert!(table(&measurements).ends_with(expected), "{}", table(&measurements));
+        assert!(measurements[2].outcome().is_required, "a patch that does not apply fails even a sample");
 
-        let recorded = Recorded::parse("| a | | 1 | x |\n| b | | 1 | y |\n| c | | 1 | swarm |\n");
+        let recorded = caught(&[("a", 1, "x"), ("b", 1, "y"), ("c", 1, "swarm")]);
         assert!(named_families(&measurements, &recorded).ends_with("|\n| x | 1 | none |\n| y | 1 | b |\n"));
     }
 }

@@ -12,13 +12,9 @@ pub(super) fn run(bugs: &[SeededBug]) -> Result<()> {
     let rejected = sandbox.prepare_patches(bugs)?;
     rejected.iter().for_each(|(name, error)| eprintln!("{name}: {error}"));
     let changes = Change::parse_all(&sandbox.plant_switched(&cargo::check_core_as_json())?)?;
-    let (switched, alone): (Vec<_>, Vec<_>) =
-        changes.iter().partition(|change| change.fate == Fate::Switched);
-    println!(
-        "{} seeded bugs type-check behind switches; checking {} one at a time",
-        switched.len(),
-        alone.len()
-    );
+    let alone: Vec<_> = changes.iter().filter(|change| change.fate != Fate::Switched).collect();
+    let switched = changes.len() - alone.len();
+    println!("{switched} seeded bugs type-check behind switches; checking {} one at a time", alone.len());
     let mut broken = Vec::new();
     for bug in bugs.iter().filter(|bug| alone.iter().any(|change| change.name == bug.name)) {
         println!("{}: has no switch", bug.name);

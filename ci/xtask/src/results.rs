@@ -1,0 +1,79 @@
+//! The results of the seeded bugs: one line of JSON for each patch. `docs/reference/seeded-bugs.md`
+//! describes the fields. The tasks write only `measurement`; a test of `chaos-scenarios` derives the others.
+
+use crate::campaign::Failure;
+use crate::error::{Error, Result};
+use crate::process::CommandExt;
+use crate::{files, sample};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::process::Command;
+
+pub(crate) const FILE: &str = "chaos-scenarios/mistakes/results.jsonl";
+
+/// The rows by the names of their bugs.
+#[derive(Default)]
+pub(crate) struct Results(BTreeMap<String, Value>);
+
+impl Results {
+    pub(crate) fn read(path: &Path) -> Result<Self> {
+        let row = |(line, number): (&str, usize)| {
+            let row: Option<Value> = serde_json::from_str(line).ok();
+            row.and_then(|row| Some((row["bug"].as_str()?.to_owned(), row))).ok_or_else(|| {
+                Error::Usage(format!("{}:{number}: expected a row of JSON, as in {FILE}", path.display()))
+            })
+        };
+        files::read(path)?.lines().zip(1..).map(row).collect::<Result<_>>().map(Results)
+    }
+
+    pub(crate) fn write(&self, path: &Path) -> Result<()> {
+        files::write(path, self.0.values().map(|row| format!("{row}\n")).collect::<String>())
+    }
+
+    /// The seeds and the scenario family with which the campaign caught `bug`, when it was last measured.
+    pub(crate) fn detection(&self, bug: &str) -> Option<(u64, &str)> {
+        let campaign = &self.0.get(bug)?["measurement"]["campaigns"][0];
+        Some((campaign["seeds"].as_u64()?, campaign["family"].as_str()?))
+    }
+
+    /// Replaces the measurement of `bug`. Each of `campaigns` comes from [`campaign`].
+    pub(crate) fn record(&mut self, bug: &str, campaigns: &[Value], detected_by: &[&str], commit: &str) {
+        let row = self.0.entry(bug.to_owned()).or_insert_with(|| json!({ "bug": bug }));
+        row["measurement"] = json!({ "campaigns": campaigns, "commit": commit, "detected_by": detected_by });
+    }
+}
+
+/// The result of a campaign on one engine, in which `seeds` seeds ran.
+pub(crate) fn campaign(engine: &str, seeds: u64, failure: Option<&Failure>) -> Value {
+    let family = failure.map(|failure| &failure.scenario);
+    let violated: Vec<&str> = failure.iter().flat_map(|failure| failure.violated.split(", ")).collect();
+    json!({ "engine": engine, "family": family, "seeds": seeds, "violated": violated })
+}
+
+/// The measured commit, with `-dirty` if tracked files other than the results differ from it.
+pub(crate) fn commit() -> Result<String> {
+    let changes = Command::new("git").args(["diff", "--name-only", "HEAD"]).read()?;
+    Ok(sample::commit()? + if changes.lines().all(|path| path == FILE) { "" } else { "-dirty" })
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+
+    /// Results in which the campaign caught each bug after so many seeds, with this family.
+    pub(crate) fn caught(bugs: &[(&str, u64, &str)]) -> Results {
+        let mut results = Results::default();
+        for &(bug, seeds, family) in bugs {
+            let failure = Failure { scenario: family.into(), seed: 0, violated: "Order".into() };
+            results.record(bug, &[campaign("des", seeds, Some(&failure))], &["campaign"], "abc");
+        }
+        results
+    }
+
+    #[test]
+    fn a_file_of_another_format_is_a_usage_error() {
+        Results::read(&files::in_repository(FILE)).unwrap();
+        assert_eq!(Results::read(&files::in_repository("README.md")).err().unwrap().exit_code(), 2);
+    }
+}
