@@ -59,13 +59,16 @@ const PACKETS: [&str; 26] = [
 /// The start of the keys in [`Coverage::faults`] that hold latency histograms.
 pub(crate) const HISTOGRAM_PREFIX: &str = "latency: ";
 
+/// The start of the keys in [`Coverage::faults`] that hold the judged and exempt cases of a checker.
+pub(crate) const CASES_PREFIX: &str = "cases: ";
+
 /// The coverage of one run, or of many runs together.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Coverage {
     /// The count of each packet type. Refusals and errors are listed with their reason code.
     pub packets: BTreeMap<String, u64>,
     /// For each fault kind, its count by the protocol phase at its start. A key that starts with `latency: `
-    /// holds a histogram instead.
+    /// holds a histogram instead, and one that starts with `cases: ` the judged and exempt cases of a checker.
     pub faults: BTreeMap<String, BTreeMap<String, u64>>,
 }
 
@@ -114,7 +117,8 @@ impl Coverage {
 
     /// The number of distinct covered items.
     fn breadth(&self) -> usize {
-        let faults = self.faults.iter().filter(|(name, _)| !name.starts_with(HISTOGRAM_PREFIX));
+        let is_fault = |name: &str| !name.starts_with(HISTOGRAM_PREFIX) && !name.starts_with(CASES_PREFIX);
+        let faults = self.faults.iter().filter(|(name, _)| is_fault(name));
         self.packets.len() + faults.map(|(_, phases)| phases.len()).sum::<usize>()
     }
 

@@ -5,6 +5,7 @@
 //! compatibility promise.
 
 pub mod architectures;
+pub mod cases;
 pub mod checkers;
 pub mod coverage;
 pub mod latency;

@@ -8,7 +8,7 @@ pub mod diagnosis;
 pub mod fault_free;
 pub mod trial;
 
-#[doc(hidden)]
-pub use chaos_checkers::latency;
 #[doc(inline)]
 pub use chaos_checkers::{architectures, checkers, coverage, model, situations};
+#[doc(hidden)]
+pub use chaos_checkers::{cases, latency};

@@ -215,17 +215,19 @@ pub fn perform(scenario: &Scenario) -> Outcome {
 /// Judges a run of `scenario`, which is one of `story`.
 pub fn judge(story: &ScenarioFamily, scenario: &Scenario, outcome: &Outcome) -> Trial {
     let model = Model::new(scenario, &outcome.history);
-    let broken = checkers::judge(&model).into_iter().filter_map(|(checker, verdict)| {
-        let because = match verdict {
-            Verdict::Holds => return None,
-            Verdict::Violated(because) => because,
-            Verdict::Unknown(_) if outcome.crash.is_some() || story.leaves_open(checker.number) => {
-                return None;
-            }
-            Verdict::Unknown(why) => unjudged(&model, &why),
-        };
-        Some(ViolatedInvariant { number: checker.number, name: checker.name, because })
-    });
+    let mut coverage = Coverage::of(scenario, &outcome.history);
+    let broken =
+        checkers::judge_and_count(&model, &mut coverage).into_iter().filter_map(|(checker, verdict)| {
+            let because = match verdict {
+                Verdict::Holds => return None,
+                Verdict::Violated(because) => because,
+                Verdict::Unknown(_) if outcome.crash.is_some() || story.leaves_open(checker.number) => {
+                    return None;
+                }
+                Verdict::Unknown(why) => unjudged(&model, &why),
+            };
+            Some(ViolatedInvariant { number: checker.number, name: checker.name, because })
+        });
     let mut situations = situations::reached(&model);
     let broken = broken.filter(|broken| {
         let known =
@@ -242,7 +244,6 @@ pub fn judge(story: &ScenarioFamily, scenario: &Scenario, outcome: &Outcome) -> 
     for window in &model.ground.windows {
         *faults.entry(window.kind.name()).or_default() += 1;
     }
-    let mut coverage = Coverage::of(scenario, &outcome.history);
     if scenario.bridge_count() == 0 {
         chaos_checkers::latency::sample(&model, &mut coverage);
     }

@@ -19,7 +19,7 @@ use crate::generate::families::{self, ScenarioFamily};
 use crate::run::regressions;
 use chaos_checkers::situations;
 use sans_io_sim::search::{Runner, Schedule, Target};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 /// One planned run.
 #[derive(Clone, Copy, Debug)]
@@ -109,24 +109,29 @@ pub fn run_while(
 ) -> Summary {
     let runner =
         Runner::new(jobs).stop_at_failure(until_failure).cancel_when(|| !goes_on()).on_progress(done);
-    summary(tasks, FixedTasks { tasks, perform, is_failure }.trials(runner))
+    let mut summary = empty_summary(tasks);
+    let mut lists_markers = false;
+    let target = FixedTasks { tasks, jobs, perform, is_failure };
+    runner.run(&target, 0..tasks.len() as u64, |index, trial| {
+        let task = tasks[index as usize];
+        // Only the simulator reports markers.
+        let is_marker = |name: &&str| situations::markers::minimum_per_mille(name).is_some();
+        if !lists_markers && trial.situations.keys().any(is_marker) {
+            lists_markers = true;
+            let markers = situations::markers::names(task.story.architecture(trial.seed));
+            summary.situations.extend(markers.map(|name| (name, 0)));
+        }
+        summary.count(trial, task.regression);
+    });
+    summary
 }
 
 /// A list of tasks as a target of the campaign runner, whose seeds are the indexes of the tasks.
 struct FixedTasks<'a, P> {
     tasks: &'a [Task],
+    jobs: usize,
     perform: P,
     is_failure: fn(&Trial) -> bool,
-}
-
-impl<P: Fn(&Task) -> Trial + Sync> FixedTasks<'_, P> {
-    /// The trials by the indexes of their tasks.
-    fn trials(&self, runner: Runner<'_, Self>) -> BTreeMap<usize, Trial> {
-        let mut trials = BTreeMap::new();
-        runner
-            .run(self, 0..self.tasks.len() as u64, |index, trial| drop(trials.insert(index as usize, trial)));
-        trials
-    }
 }
 
 impl<P: Fn(&Task) -> Trial + Sync> Target for FixedTasks<'_, P> {
@@ -142,9 +147,10 @@ impl<P: Fn(&Task) -> Trial + Sync> Target for FixedTasks<'_, P> {
         (self.is_failure)(trial)
     }
 
-    /// A single batch, so that no thread waits for a slow run.
+    /// The results of a batch stay in memory until its slowest run has ended. Batches are large, so that
+    /// threads rarely wait for that run.
     fn schedule(&self) -> Schedule {
-        Schedule::independent(u64::MAX)
+        Schedule::independent(self.jobs.max(1) as u64 * 500)
     }
 }
 
@@ -159,7 +165,8 @@ pub fn unknown(tasks: Vec<Task>) -> Vec<Task> {
     tasks.into_iter().filter(|task| !known.contains(&(task.story.name, task.seed))).collect()
 }
 
-fn summary(tasks: &[Task], trials: BTreeMap<usize, Trial>) -> Summary {
+/// A summary that lists the situations which `tasks` can reach.
+fn empty_summary(tasks: &[Task]) -> Summary {
     let mut summary = Summary::default();
     let together = tasks.iter().any(|task| task.story.is_of_cluster());
     let of_cluster = situations::names_of_cluster().filter(|_| together);
@@ -169,17 +176,6 @@ fn summary(tasks: &[Task], trials: BTreeMap<usize, Trial>) -> Summary {
     for shortcoming in tasks.iter().flat_map(|task| task.story.shortcomings()) {
         summary.situations.insert(shortcoming.what, 0);
     }
-    // Only the simulator reports markers.
-    let reports_markers = |trial: &Trial| {
-        trial.situations.keys().any(|name| situations::markers::minimum_per_mille(name).is_some())
-    };
-    if let Some((&place, trial)) = trials.iter().find(|(_, trial)| reports_markers(trial)) {
-        let architecture = tasks[place].story.architecture(trial.seed);
-        summary.situations.extend(situations::markers::names(architecture).map(|name| (name, 0)));
-    }
-    for (place, trial) in trials {
-        summary.count(trial, tasks[place].regression);
-    }
     summary
 }
 
@@ -188,13 +184,16 @@ mod tests {
     use super::*;
 
     /// The indexes and seeds of the runs that are made if a seed ending in 3 or 8 is the last.
-    fn places_run(jobs: usize) -> Vec<(usize, u64)> {
+    fn places_run(jobs: usize) -> Vec<(u64, u64)> {
         let tasks = tasks(0, 40, None);
         let tasks: Vec<Task> = unknown(tasks).into_iter().take(12).collect();
         let perform = |task: &Task| trial::run(task.story, task.seed);
-        let target = FixedTasks { tasks: &tasks, perform, is_failure: |trial| trial.seed % 5 == 3 };
-        let trials = target.trials(Runner::new(jobs).stop_at_failure(true));
-        trials.into_iter().map(|(place, trial)| (place, trial.seed)).collect()
+        let target = FixedTasks { tasks: &tasks, jobs, perform, is_failure: |trial| trial.seed % 5 == 3 };
+        let mut runs = Vec::new();
+        Runner::new(jobs)
+            .stop_at_failure(true)
+            .run(&target, 0..12, |index, trial| runs.push((index, trial.seed)));
+        runs
     }
 
     #[test]

@@ -1,13 +1,17 @@
 //! Every answer belongs to a request (checkers 12, 14 and 40).
 
 use super::{Checker, Verdict, Violation};
+use crate::cases::{self, is_judged};
 use crate::model::{Conn, Model, RecordIndex, SessionLifetime};
-use sim::history::{Packet, Qos, What};
+use broker_core::event::DropReason;
+use sim::history::{Packet, Publish, Qos, What};
 use std::collections::BTreeMap;
 
 /// Exemptions:
 /// - Only refusals by a client in PUBREC are judged. A later PUBLISH or accepting PUBREC with the
 ///   identifier begins a new exchange.
+/// - A PUBREL on a later connection, for a message that is recorded as forbidden or too large for the
+///   client. The refusal may have been lost, and MQTT treats such a message as sent (MQTT-3.1.2-25).
 pub(super) const NACK_FINAL: Checker = Checker {
     number: 12,
     name: "NackFinal",
@@ -41,12 +45,11 @@ pub(super) const WELL_FORMED: Checker = Checker {
 /// The first PUBREL for an exchange that the client had refused.
 fn nack_final(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
     let mut refused: BTreeMap<u16, RecordIndex> = BTreeMap::new();
-    let mut places: Vec<RecordIndex> =
-        life.conns.iter().flat_map(|conn| model.conns[conn].places.iter().copied()).collect();
-    places.sort_unstable();
-    for place in places {
+    let mut delivered: BTreeMap<u16, &Publish> = BTreeMap::new();
+    for place in model.places_of(life) {
         match &model.record(place).what {
             What::Sent { packet: Packet::PubRec(ack), .. } if ack.is_error() => {
+                cases::judged("refused deliveries");
                 refused.insert(ack.id, place);
             }
             What::Sent { packet: Packet::PubRec(ack), .. } => {
@@ -54,9 +57,21 @@ fn nack_final(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation
             }
             What::Received { packet: Packet::Publish(publish), .. } if publish.qos != Qos::AtMostOnce => {
                 refused.remove(&publish.id);
+                delivered.insert(publish.id, publish);
             }
-            What::Received { packet: Packet::PubRel(ack), .. } => {
-                if let Some(refusal) = refused.get(&ack.id) {
+            What::Received { conn, packet: Packet::PubRel(ack), .. } => {
+                let is_withheld = |tag| {
+                    let mut reasons = model.reasons(life.client_id, tag).filter(|(at, _)| *at < place);
+                    reasons
+                        .any(|(_, why)| matches!(why, DropReason::NotAuthorized | DropReason::PacketTooLarge))
+                };
+                if let Some(refusal) = refused.get(&ack.id)
+                    && is_judged!("refused deliveries",
+                        model.record(*refusal).what.conn() != Some(*conn)
+                            && delivered.get(&ack.id).and_then(|it| it.tag()).is_some_and(is_withheld)
+                            => "the refusal may have been lost, and the message was withheld since",
+                    )
+                {
                     let what = format!("PUBREL {} arrived although PUBREC had refused the message", ack.id);
                     return Some(Violation::at(model, place, what).after([*refusal]));
                 }
@@ -126,6 +141,7 @@ fn ack_id_matches(model: &Model<'_>, conn: &Conn<'_>) -> Option<Violation> {
                         format!("{name} {id} has {} reasons for {filters} filters", reasons.unwrap_or(0));
                     return Some(Violation::at(model, place, what));
                 }
+                cases::judged("acknowledgements");
                 *count -= 1;
             }
             _ => {}
@@ -143,6 +159,10 @@ fn well_formed(model: &Model<'_>) -> Verdict {
             Violation::at(model, place, "a PUBLISH has a topic alias that was never set".to_owned())
                 .about(publish.tag()),
         ),
+        What::Received { .. } => {
+            cases::judged("packets");
+            None
+        }
         _ => None,
     });
     Verdict::first(found)

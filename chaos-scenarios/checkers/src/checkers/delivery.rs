@@ -5,7 +5,8 @@
 
 use super::messages::may_drop_unseen;
 use super::{Checker, Verdict, Violation, if_durable};
-use crate::model::{Conn, LifetimeId, Missing, Model, Owed, Published, Sub};
+use crate::cases::{self, is_judged};
+use crate::model::{Conn, LifetimeId, Missing, Model, Owed, Published, SessionLifetime, Sub};
 use broker_core::auth::Action;
 use broker_core::time::{Duration, Instant};
 use sim::history::{Qos, Tag};
@@ -23,7 +24,7 @@ pub(super) const ACK_OWNED: Checker = Checker {
     name: "AckOwned",
     statement: "an acknowledged QoS 1 or 2 message reaches every session whose subscription was granted before the publish, despite any crash",
     clause: "MQTT-4.3.2-4, MQTT-4.3.3-8, MQTT-4.5.0-1",
-    check: |model| if_durable(model, || lost(model, |_| true)),
+    check: |model| if_durable(model, || first_loss(model, true)),
 };
 
 /// Exemptions:
@@ -190,8 +191,8 @@ fn out_of_turn(model: &Model<'_>) -> Option<Violation> {
                 && sub.matches(&message.topic)
         });
         if let Some(sub) = asked
+            && is_judged!("deliveries", has_reason(model, life, message) => HAS_REASON)
             && !arrived.contains(&(life.no, message.tag))
-            && model.reasons(life.client_id, message.tag).next().is_none()
         {
             let what = format!(
                 "{} on '{}' was not delivered back to '{}', which had sent SUBSCRIBE '{}' before it",
@@ -205,8 +206,34 @@ fn out_of_turn(model: &Model<'_>) -> Option<Violation> {
 
 /// The first owed message that is missing without an excuse, among those that `concerned` picks.
 fn lost(model: &Model<'_>, concerned: impl Fn(&Owed) -> bool) -> Option<Violation> {
-    let missing = model.owed.iter().filter(|owed| owed.missing == Missing::Silently && !owed.excusable);
-    missing.into_iter().find(|owed| concerned(owed)).map(|owed| report(model, owed))
+    first_missing(model, concerned).map(|owed| report(model, owed))
+}
+
+/// Like [`lost`], without the report.
+pub(super) fn first_missing<'m>(model: &'m Model<'_>, concerned: impl Fn(&Owed) -> bool) -> Option<&'m Owed> {
+    model.owed.iter().find(|owed| concerned(owed) && is_lost("owed deliveries", owed, true))
+}
+
+/// Whether an owed message is missing without a recorded reason. With `may_drop`, the broker may drop a
+/// message for a cause that the standard allows. Otherwise each drop needs a record.
+fn is_lost(kind: &'static str, owed: &Owed, may_drop: bool) -> bool {
+    is_judged!(kind,
+        may_drop && owed.excusable => "the message may expire, or be forbidden or too large",
+        may_drop && matches!(owed.missing, Missing::Excused(..)) => HAS_REASON,
+    ) && owed.missing == Missing::Silently
+}
+
+/// The first of all owed messages that [`is_lost`]. Also counts the acknowledged messages that a session had
+/// subscribed to, but is not owed.
+fn first_loss(model: &Model<'_>, may_drop: bool) -> Option<Violation> {
+    let kind = |life: &SessionLifetime<'_>| match model.conns[&life.conns[0]].expiry_s() {
+        (0, _) => "acknowledged messages for clean sessions",
+        _ => "acknowledged messages for durable sessions",
+    };
+    let kinds: Vec<&str> = model.lives.iter().map(kind).collect();
+    model.for_each_unowed(|life, exemption| cases::exempt(kinds[life.0], exemption));
+    let lost = model.owed.iter().find(|owed| is_lost(kinds[owed.life.0], owed, may_drop));
+    lost.map(|owed| report(model, owed))
 }
 
 fn report(model: &Model<'_>, owed: &Owed) -> Violation {
@@ -254,6 +281,9 @@ fn while_resubscribing(model: &Model<'_>, owed: &Owed) -> bool {
         owed.sent < answered && other.requested < owed.acknowledged
     })
 }
+
+/// The exemption of a missing message whose drop is on record. Checker 2 requires that the reason is true.
+pub(super) const HAS_REASON: &str = "the broker recorded a drop reason";
 
 /// The maximum delivery time of a QoS 0 message while no fault is active.
 pub(super) const QOS0_DELAY_MAX: Duration = Duration::from_secs(2);
@@ -305,12 +335,11 @@ fn missed(
             let is_queued = |other: &Sub<'_>| {
                 other.options.qos.min(message.qos) > sub.options.qos && other.matches(&message.topic)
             };
-            if !life.at_rest && subs.iter().any(is_queued) {
-                continue;
-            }
-            if !arrived.contains(&(life.no, message.tag))
-                && model.reasons(life.client_id, message.tag).next().is_none()
-            {
+            let is_judged = is_judged!("deliveries without a fault",
+                !life.at_rest && subs.iter().any(is_queued) => "the message may still be queued",
+                has_reason(model, life, message) => HAS_REASON,
+            );
+            if is_judged && !arrived.contains(&(life.no, message.tag)) {
                 let what = format!(
                     "{} on '{}' did not reach '{}', subscribed to '{}' and connected, although no fault was \
                      active",
@@ -351,10 +380,16 @@ fn is_deliverable(
     sent_at: Instant,
 ) -> bool {
     let started_at = Instant::from_nanos(sent_at.as_nanos().saturating_sub(QOS0_DELAY_MAX.as_nanos() as u64));
-    message.refused.is_none()
-        && !model.may_have_expired(message, model.ground.last_at)
-        && model.ground.calm(started_at, sent_at + QOS0_DELAY_MAX)
-        && model.may(publisher, Action::Publish, &message.topic) == Some(true)
+    is_judged!("publishes",
+        !model.ground.calm(started_at, sent_at + QOS0_DELAY_MAX) => "a fault was active",
+        model.may_have_expired(message, model.ground.last_at) => "the message may expire",
+        message.refused.is_some() || model.may(publisher, Action::Publish, &message.topic) != Some(true)
+            => "the publish was refused, or may be forbidden",
+    )
+}
+
+fn has_reason(model: &Model<'_>, life: &SessionLifetime<'_>, message: &Published<'_>) -> bool {
+    model.reasons(life.client_id, message.tag).next().is_some()
 }
 
 pub(super) fn reachable(model: &Model<'_>, message: &Published<'_>, conn: &Conn<'_>) -> bool {
@@ -384,8 +419,5 @@ fn no_silent_drop(model: &Model<'_>) -> Verdict {
     if let Some(because) = super::causes::first_unjustified_drop(model) {
         return Verdict::Violated(because);
     }
-    if_durable(model, || {
-        let silent = model.owed.iter().find(|owed| owed.missing == Missing::Silently);
-        silent.map(|owed| report(model, owed))
-    })
+    if_durable(model, || first_loss(model, false))
 }

@@ -1,6 +1,7 @@
 //! Messages that expire (checkers 31 and 32).
 
 use super::{Checker, Verdict, Violation, if_durable};
+use crate::cases::is_judged;
 use crate::model::{Conn, Copy, Delivery, Model, Published, SessionLifetime};
 use broker_core::time::{Duration, Instant};
 use sim::history::{Packet, What};
@@ -78,7 +79,9 @@ fn message_expiry(model: &Model<'_>, lifetime: &SessionLifetime<'_>) -> Option<V
                 }
             }
         }
-        let Some(waited) = waited(model, lifetime, message, delivery, conn) else { continue };
+        let waited = waited(model, lifetime, message, delivery, conn);
+        is_judged!("deliveries with an expiry", waited.is_none() => "the waiting time is unknown");
+        let Some(waited) = waited else { continue };
         let (sent_at, delivered_at) = (model.at(message.first().place), model.at(delivery.place));
         let is_exact = model.ground.has_exact_timing() && !model.ground.disturbed(sent_at, delivered_at);
         let margin = if is_exact { model.ground.healthy_delay().min(MARGIN) } else { MARGIN };

@@ -1,6 +1,7 @@
 //! Packet identifiers and quotas of deliveries (checkers 13 and 33).
 
 use super::{Checker, Verdict, Violation, if_durable};
+use crate::cases;
 use crate::model::{Conn, Model, RecordIndex, SessionLifetime};
 use bytestring::ByteString;
 use sim::history::{Packet, Qos, Tag, What};
@@ -31,12 +32,10 @@ pub(super) const RECEIVE_MAXIMUM: Checker = Checker {
 fn id_unique(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
     // The message of each in-flight identifier, or its topic if the message has no tag.
     let mut open: BTreeMap<u16, (Option<Tag>, &ByteString, RecordIndex)> = BTreeMap::new();
-    let mut places: Vec<RecordIndex> =
-        life.conns.iter().flat_map(|conn| model.conns[conn].places.iter().copied()).collect();
-    places.sort_unstable();
-    for place in places {
+    for place in model.places_of(life) {
         match &model.record(place).what {
             What::Received { packet: Packet::Publish(publish), .. } if publish.qos != Qos::AtMostOnce => {
+                cases::judged("QoS 1 and 2 deliveries");
                 if publish.id == 0 {
                     let what = "a PUBLISH with QoS 1 or 2 has identifier 0".to_owned();
                     return Some(Violation::at(model, place, what).about(publish.tag()));
@@ -82,6 +81,11 @@ pub(super) fn beyond(
         match &model.record(place).what {
             What::Received { packet: Packet::Publish(publish), .. } if publish.qos != Qos::AtMostOnce => {
                 in_flight.insert(publish.id);
+                cases::count(
+                    "deliveries that fill the window",
+                    None,
+                    (in_flight.len() >= most.into()).into(),
+                );
                 if in_flight.len() > usize::from(most) {
                     return Some((place, publish.tag(), in_flight.len()));
                 }

@@ -7,6 +7,7 @@
 //! A report may be wrong for [`LAG_MAX`] after each change.
 
 use super::{Checker, Verdict, Violation};
+use crate::cases::{self, is_judged};
 use crate::model::{Model, RecordIndex, Window};
 use broker_core::FeatureLevel;
 use broker_core::event::Event;
@@ -48,6 +49,7 @@ fn lasting_error(model: &Model<'_>) -> Option<Violation> {
             if !is_delayed(model, *since, place) {
                 return Some(Violation::at(model, *since, what.clone()));
             }
+            cases::exempt("comparisons", "a fault delayed frames, disks or timers");
             wrong = None;
         }
         match truth.apply(&record.what) {
@@ -165,7 +167,8 @@ impl<'a> Truth<'a> {
     }
 
     fn first_error(&self) -> Option<String> {
-        if self.reports.values().any(|report| !report.problems.is_empty()) {
+        let has_problem = self.reports.values().any(|report| !report.problems.is_empty());
+        if self.reports.is_empty() || !is_judged!("comparisons", has_problem => "a node reports a problem") {
             return None;
         }
         let is_transitive = self.link_ends.iter().all(|&(one, via)| {

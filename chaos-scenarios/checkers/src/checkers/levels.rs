@@ -1,6 +1,7 @@
 //! Clusters whose members run different versions (checkers 42 and 44).
 
 use super::{CONTEXT_SEPARATOR, Checker, Verdict, Violation};
+use crate::cases;
 use crate::model::{Model, RecordIndex};
 use broker_core::FeatureLevel;
 use broker_core::event::Event;
@@ -53,6 +54,7 @@ fn too_early(model: &Model<'_>) -> Option<Violation> {
     for account in accounts(model) {
         let before = known.insert(account.node, account);
         let Some(before) = before.filter(|before| before.level < account.level) else { continue };
+        cases::judged("raised levels");
         let is_old =
             |member: &&NodeId| model.ground.program(**member, model.at(account.place)) < account.level;
         let mut stay = account.members.iter().filter(|member| before.members.contains(member));
@@ -157,6 +159,10 @@ fn not_understood(model: &Model<'_>) -> Option<Violation> {
     model.history.records.iter().enumerate().find_map(|(place, record)| match &record.what {
         What::Broker { node, event: Event::PeerProgramTooOld { peer, newest: FeatureLevel::FIRST, .. } } => {
             rejections.insert((*node, *peer));
+            None
+        }
+        What::PeerUp { .. } => {
+            cases::judged("links");
             None
         }
         What::Broker { node, event: Event::PeerFrameRefused { peer } } => {

@@ -2,6 +2,7 @@
 
 use super::client::owners;
 use super::{CONVERGES, Checker, Verdict, Violation, levels};
+use crate::cases::{self, is_judged};
 use crate::model::{Conn, Model, RecordIndex, Window};
 use broker_core::auth::Action;
 use broker_core::event::Event;
@@ -78,7 +79,8 @@ fn keep_alive(model: &Model<'_>, conn: &Conn<'_>) -> Option<Violation> {
         let silent = model.at(place).saturating_since(model.at(before));
         let too_soon = keep_alive_s == 0 || silent + slack < limit;
         let disturbed = model.ground.disturbed(model.at(before), model.at(place));
-        if too_soon && delayed.is_none() && !unheard && !disturbed {
+        let is_excused = too_soon && (delayed.is_some() || unheard || disturbed);
+        if is_judged!("keep-alive timeouts", is_excused => "a fault may have delayed packets") && too_soon {
             let what = format!(
                 "{} was closed for a keep-alive timeout after {:.1} s; its keep alive is {keep_alive_s} s \
                  ({})",
@@ -201,8 +203,14 @@ fn converges(model: &Model<'_>) -> Verdict {
         return Verdict::Violated(Violation::at(model, down.place, what));
     }
     let What::End { restless } = &model.record(end).what else { return Verdict::Holds };
-    let excused = |client: ClientNo| is_shut_out(model, client) || is_replaced_unseen(model, client);
-    if let Some(client) = restless.iter().find(|client| !excused(**client)) {
+    cases::count("clients", None, model.scenario.clients.len().saturating_sub(restless.len()));
+    let mut unfinished = restless.iter();
+    if let Some(client) = unfinished.find(|client| {
+        is_judged!("clients",
+            is_shut_out(model, **client) => "the client is rightly refused",
+            is_replaced_unseen(model, **client) => "an unanswered CONNECT replaced the session",
+        )
+    }) {
         if let Some(why) = model.ground.forgetful() {
             return Verdict::Unknown(format!(
                 "{client} waits for the end of an exchange that the broker may have lost: {why}"

@@ -2,6 +2,7 @@
 
 use super::flow::beyond;
 use super::{Checker, Verdict, Violation};
+use crate::cases;
 use crate::model::{Conn, Grant, Model, Published, RecordIndex, SessionLifetime};
 use broker_core::limits::Limits;
 use sim::history::{Packet, What};
@@ -112,6 +113,7 @@ fn queue(model: &Model<'_>, life: &SessionLifetime<'_>, limits: &Limits) -> Opti
             })
         });
         let places: Vec<RecordIndex> = waiting.map(|delivery| delivery.place).collect();
+        cases::judged("queues of absent clients");
         (places.len() > most).then(|| {
             let what = format!("{} messages were queued at once, but the limit is {most}", places.len(),);
             Violation::at(model, places[places.len() - 1], what).after([asked])

@@ -41,6 +41,8 @@ pub use health::LAG_MAX as HEALTH_LAG_MAX;
 #[doc(hidden)]
 pub use messages::add_context;
 
+use crate::cases;
+use crate::coverage::Coverage;
 use crate::model::{Model, RecordIndex};
 use broker_core::ids::ConnId;
 use broker_core::time::Instant;
@@ -94,6 +96,9 @@ pub struct Violation {
 /// The number of the liveness invariant in [`liveness`]. Its violations are counted separately from those of
 /// safety invariants.
 pub const CONVERGES: u8 = 38;
+
+/// The exemption of a session that may still be waiting for a packet when the run ends.
+const NOT_AT_REST: &str = "the session is not connected and idle at the end";
 
 /// Separates the message of a violation from the events of its run that may explain it.
 pub(crate) const CONTEXT_SEPARATOR: &str = "; context: ";
@@ -231,6 +236,12 @@ const ACROSS_BRIDGES: [u8; 14] = [
 
 /// Judges a run by all checkers that apply to it, in the order of their numbers.
 pub fn judge(model: &Model<'_>) -> Vec<(&'static Checker, Verdict)> {
+    judge_and_count(model, &mut Coverage::default())
+}
+
+/// Like [`judge`], and adds the judged and exempt cases of each checker to `coverage`.
+#[doc(hidden)]
+pub fn judge_and_count(model: &Model<'_>, coverage: &mut Coverage) -> Vec<(&'static Checker, Verdict)> {
     let is_bridged = model.scenario.bridge_count() > 0;
     let applies = |number| {
         !is_bridged
@@ -238,10 +249,16 @@ pub fn judge(model: &Model<'_>) -> Vec<(&'static Checker, Verdict)> {
             || state::is_safety(number)
             || state::is_liveness(number)
     };
-    ALL.iter()
-        .filter(|checker| applies(checker.number))
-        .map(|checker| (checker, (checker.check)(model)))
-        .collect()
+    let verdicts = ALL.iter().filter_map(|checker| {
+        cases::record(checker, coverage, || {
+            if !applies(checker.number) {
+                cases::exempt_run("two bridged sites");
+                return None;
+            }
+            Some((checker, (checker.check)(model)))
+        })
+    });
+    verdicts.collect()
 }
 
 impl Violation {
@@ -311,7 +328,10 @@ impl fmt::Display for Violation {
 /// is what `judge` finds.
 fn if_durable(model: &Model<'_>, judge: impl FnOnce() -> Option<Violation>) -> Verdict {
     match model.ground.forgetful() {
-        Some(why) => Verdict::Unknown(why.to_owned()),
+        Some(why) => {
+            cases::exempt_run(why);
+            Verdict::Unknown(why.to_owned())
+        }
         None => Verdict::first(judge()),
     }
 }

@@ -1,6 +1,7 @@
 //! The order of deliveries (checker 15).
 
 use super::{Checker, Violation, if_durable};
+use crate::cases::{self, is_judged};
 use crate::model::{Copy, Delivery, Model, Published, SessionLifetime};
 use sim::history::{ClientNo, Qos};
 use sim::scenario::Architecture;
@@ -30,6 +31,7 @@ pub(super) const ORDER: Checker = Checker {
 };
 
 fn order(model: &Model<'_>) -> Option<Violation> {
+    const DELIVERIES: &str = "first deliveries";
     for (life, subs, deliveries) in model.sessions() {
         let mut last: BTreeMap<Ordered<'_>, (&Delivery<'_>, &Published<'_>)> = BTreeMap::new();
         for delivery in deliveries.iter().filter(|delivery| delivery.copy == Copy::First) {
@@ -37,6 +39,7 @@ fn order(model: &Model<'_>) -> Option<Violation> {
             // A shared message may come late to this member, after another member gave it back.
             let shared = subs.iter().any(|sub| sub.is_shared() && sub.matches(&message.topic));
             if shared || message.will_of.is_some() {
+                cases::exempt(DELIVERIES, if shared { "a shared subscription matches" } else { "a will" });
                 continue;
             }
             let topic = message.topic.as_str();
@@ -52,12 +55,16 @@ fn order(model: &Model<'_>) -> Option<Violation> {
                 (false, false) => (all, &[all][..]),
             };
             match last.get(&key) {
-                Some((other, later))
-                    if message.tag.number < later.tag.number
-                        && (entirely_before(model, message, later)
-                            || first_sending_counts(model, life, delivery, message, later))
-                        && !may_be_stale_qos0(model, message, other, delivery) =>
-                {
+                Some((other, later)) if message.tag.number < later.tag.number => {
+                    let is_ordered = entirely_before(model, message, later)
+                        || first_sending_counts(model, life, delivery, message, later);
+                    let is_judged = is_judged!(DELIVERIES,
+                        !is_ordered => "the publisher resent it after the later message",
+                        may_be_stale_qos0(model, message, other, delivery) => "QoS 0 below feature level 3",
+                    );
+                    if !is_judged {
+                        continue;
+                    }
                     let what = format!(
                         "{} on '{topic}' was delivered after {}, which was sent later",
                         message.tag, later.tag
@@ -65,8 +72,10 @@ fn order(model: &Model<'_>) -> Option<Violation> {
                     let because = Violation::at(model, delivery.place, what).about(message.tag);
                     return Some(because.after([other.place, message.first().place, later.first().place]));
                 }
-                Some((_, later)) if message.tag.number < later.tag.number => {}
-                _ => last.extend(keys.iter().map(|key| (*key, (delivery, message)))),
+                _ => {
+                    cases::judged(DELIVERIES);
+                    last.extend(keys.iter().map(|key| (*key, (delivery, message))));
+                }
             }
         }
     }

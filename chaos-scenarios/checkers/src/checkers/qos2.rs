@@ -1,6 +1,7 @@
 //! Exactly-once delivery (checkers 3, 6 and 7).
 
-use super::{Checker, Violation, if_durable};
+use super::{Checker, NOT_AT_REST, Violation, if_durable};
+use crate::cases::{self, is_judged};
 use crate::model::{Delivery, Model, Published, RecordIndex, SessionLifetime, Sub};
 use broker_core::ids::ConnId;
 use sim::history::{Packet, Qos, Tag, What};
@@ -53,7 +54,10 @@ fn no_duplicate(model: &Model<'_>) -> Option<Violation> {
         }
         for (tag, copies) in live {
             let Some(message) = model.published.get(&tag) else { continue };
-            let exact = message.qos == Qos::ExactlyOnce && model.sent_in_one_life(message);
+            let exact = message.qos == Qos::ExactlyOnce
+                && is_judged!("received QoS 2 messages",
+                    !model.sent_in_one_life(message) => "the publisher may have sent it in several sessions",
+                );
             let (Some(first), Some(last)) = (copies.first(), copies.last()) else { continue };
             if exact && copies.len() > routes(subs, message, last.place) {
                 let what = format!(
@@ -94,6 +98,7 @@ fn no_publish_after_rel(model: &Model<'_>) -> Option<Violation> {
         for (place, packet) in received_in(model, life) {
             match packet {
                 Packet::PubRel(rel) => {
+                    cases::judged("PUBREL packets");
                     released.insert(rel.id, place);
                 }
                 Packet::Publish(publish) if publish.qos == Qos::ExactlyOnce => {
@@ -129,10 +134,7 @@ fn packets<'a>(
     model: &Model<'a>,
     life: &SessionLifetime<'_>,
 ) -> impl Iterator<Item = (RecordIndex, bool, ConnId, &'a Packet)> {
-    let mut places: Vec<RecordIndex> =
-        life.conns.iter().flat_map(|conn| model.conns[conn].places.iter().copied()).collect();
-    places.sort_unstable();
-    places.into_iter().filter_map(|place| match &model.record(place).what {
+    model.places_of(life).into_iter().filter_map(|place| match &model.record(place).what {
         What::Sent { conn, packet, .. } => Some((place, true, *conn, packet)),
         What::Received { conn, packet, .. } => Some((place, false, *conn, packet)),
         _ => None,
@@ -155,13 +157,15 @@ struct Qos2Exchange {
 /// The first QoS 2 exchange that the broker left unfinished with an idle client, among the messages that
 /// `concerned` picks.
 pub(super) fn unfinished(model: &Model<'_>, concerned: impl Fn(Tag) -> bool) -> Option<Violation> {
-    for life in model.lives.iter().filter(|life| life.at_rest) {
+    for life in &model.lives {
         let last = &model.conns[life.conns.last().expect("a session lifetime has a connection")];
         let accepted = last.accepted().expect("each connection of a session lifetime was accepted");
         for (id, exchange) in exchanges(model, life) {
             let silent = exchange.received.is_some() && exchange.released.is_none();
             let again = exchange.released.is_some_and(|(_, conn)| conn != last.id) && !exchange.completed;
-            if (silent || again) && exchange.tag.is_none_or(&concerned) {
+            let is_judged = exchange.tag.is_none_or(&concerned)
+                && is_judged!("QoS 2 exchanges", !life.at_rest => NOT_AT_REST);
+            if is_judged && (silent || again) {
                 let what = match silent {
                     true => format!("PUBREC {id} was sent, but PUBREL never arrived"),
                     false => format!(

@@ -1,7 +1,8 @@
 //! The `$SYS` reports of nodes (checker 41).
 
 use super::{Checker, Verdict, Violation};
-use crate::model::{Model, RecordIndex, SessionLifetime};
+use crate::cases;
+use crate::model::{Model, SessionLifetime};
 use broker_core::ids::NodeId;
 use sim::history::{Packet, Publish, Qos, What};
 use std::collections::BTreeMap;
@@ -19,16 +20,14 @@ pub(super) const NODES_TELL: Checker = Checker {
 };
 
 fn nodes_tell(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
-    let mut places: Vec<RecordIndex> =
-        life.conns.iter().flat_map(|conn| model.conns[conn].places.iter().copied()).collect();
-    places.sort_unstable();
     // For each node: the uptime that it reported last, and how often its uptime fell.
     let mut uptimes: BTreeMap<NodeId, (u64, usize)> = BTreeMap::new();
-    for place in places {
+    for place in model.places_of(life) {
         let What::Received { packet: Packet::Publish(publish), .. } = &model.record(place).what else {
             continue;
         };
         let Some(rest) = publish.topic.strip_prefix("$SYS/") else { continue };
+        cases::judged("$SYS messages");
         let wrong = |what: String| Some(Violation::at(model, place, what));
         if publish.qos != Qos::AtMostOnce {
             return wrong(format!("{} was delivered with a QoS above 0", publish.topic));

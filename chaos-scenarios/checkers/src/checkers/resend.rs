@@ -1,6 +1,8 @@
 //! Required and forbidden retransmissions (checkers 8 to 11).
 
-use super::{Checker, Verdict, Violation, if_durable};
+use super::delivery::HAS_REASON;
+use super::{Checker, NOT_AT_REST, Verdict, Violation, if_durable};
+use crate::cases::{self, is_judged};
 use crate::model::{Conn, Copy, Delivery, Model, Published, RecordIndex, SessionLifetime};
 use broker_core::ids::ConnId;
 use sim::history::{Packet, Publish, Qos, Tag, What};
@@ -163,13 +165,15 @@ fn resends_on(
         }
         again.insert(open.place);
     }
-    if !life.at_rest || life.conns.last() != Some(&conn.id) {
-        return None;
-    }
     let forgotten =
         unanswered.iter().filter(|open| concerned(open.tag) && open.place < accepted).find(|open| {
-            let excused = model.reasons(life.client_id, open.tag).next().is_some();
-            !again.contains(&open.place) && !answered_early.contains(&open.publish.id) && !excused
+            let is_missing = !again.contains(&open.place);
+            is_judged!("unacknowledged deliveries at a reconnect",
+                is_missing && answered_early.contains(&open.publish.id) => "the client answered first",
+                is_missing && life.conns.last() != Some(&conn.id) => "the connection may have ended first",
+                is_missing && !life.at_rest => NOT_AT_REST,
+                is_missing && model.reasons(life.client_id, open.tag).next().is_some() => HAS_REASON,
+            ) && is_missing
         })?;
     let what = format!(
         "{} was unacknowledged, but PUBLISH {} was not resent after the reconnect",
@@ -197,6 +201,7 @@ fn no_other_resend(model: &Model<'_>, conn: &Conn<'_>) -> Option<Violation> {
     for &place in &conn.places {
         match &model.record(place).what {
             What::Received { packet: Packet::Publish(publish), .. } if publish.qos != Qos::AtMostOnce => {
+                cases::judged("QoS 1 and 2 deliveries");
                 let tag = publish.tag();
                 if let Some((before, first, answered)) = sent.get(&publish.id)
                     && *before == tag
@@ -238,7 +243,7 @@ fn no_other_resend(model: &Model<'_>, conn: &Conn<'_>) -> Option<Violation> {
 /// begun. No earlier connection can have carried that message. `concerned` picks the messages.
 fn first_with_dup(model: &Model<'_>, concerned: impl Fn(&Published<'_>) -> bool) -> Option<Violation> {
     let deliveries = model.deliveries.iter().flatten().filter(|delivery| delivery.copy == Copy::First);
-    for delivery in deliveries.filter(|delivery| delivery.publish.dup) {
+    for delivery in deliveries.filter(|it| it.publish.dup || it.publish.qos != Qos::AtMostOnce) {
         let Some(message) = delivery.tag.and_then(|tag| model.published.get(&tag)) else { continue };
         let accepted = accepted(model, delivery.conn);
         // A shard that did not know of the connection yet may have sent the message to the previous
@@ -248,7 +253,11 @@ fn first_with_dup(model: &Model<'_>, concerned: impl Fn(&Published<'_>) -> bool)
             accepted < sent
                 && model.ground.caught_up_at(model.at(accepted)).is_some_and(|at| at <= model.at(sent))
         };
-        if concerned(message) && accepted.is_some_and(known) {
+        let is_judged = concerned(message)
+            && is_judged!("first deliveries",
+                !accepted.is_some_and(known) => "an earlier connection may have been sent the message",
+            );
+        if is_judged && delivery.publish.dup {
             let what = format!("{} had DUP set on its first transmission", message.tag);
             let sent = message.sent.iter().map(|sending| sending.place);
             return Some(

@@ -1,7 +1,9 @@
 //! Retained messages (checkers 27 and 28).
 
+use super::delivery::HAS_REASON;
 use super::messages::{has_ordered_topics, may_drop_unseen, observed_writes};
 use super::{Checker, Verdict, Violation, if_durable};
+use crate::cases::{self, is_judged};
 use crate::model::{Copy, Delivery, Model, Published, RecordIndex, SessionLifetime, Sub, Write};
 use broker_core::TopicName;
 use broker_core::auth::Action;
@@ -82,6 +84,7 @@ type Writes<'a> = BTreeMap<&'a str, Vec<Write>>;
 /// before any subscription asked for it.
 fn stale(model: &Model<'_>, writes: &Writes<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
     reads(model, writes, life).find_map(|Read { topic, tag, write, requested, delivered }| {
+        cases::judged("reads of retained messages");
         let precedes = |other: &Write| {
             write.surely_before(other) || write.acknowledged.is_some_and(|done| done < other.first())
         };
@@ -204,7 +207,7 @@ fn absent(model: &Model<'_>, all: &Writes<'_>, life: &SessionLifetime<'_>) -> Op
         };
         for (topic, writes) in all {
             let Ok(name) = TopicName::parse((*topic).into()) else { continue };
-            if !sub.matches(&name) || !may_receive(model, life, topic) {
+            if !sub.matches(&name) {
                 continue;
             }
             let Some((write, later)) = surely_held(model, writes, sub.requested, answered) else { continue };
@@ -214,10 +217,12 @@ fn absent(model: &Model<'_>, all: &Writes<'_>, life: &SessionLifetime<'_>) -> Op
             // Any of the later writes may have been the one to deliver.
             let qos = later.iter().map(|later| later.qos).fold(write.qos.min(granted), Qos::min);
             let exact = (qos != Qos::AtMostOnce || gets_qos0) && life.at_rest;
-            if !exact && !calm_around(model, life, sub, answered) {
-                continue;
-            }
-            if !was_given(model, life, writes, sub, answered) && !has_reason(model, life, &later) {
+            let is_judged = is_judged!("retained messages at a SUBSCRIBE",
+                !may_receive(model, life, topic) => "the message may be forbidden",
+                !exact && !calm_around(model, life, sub, answered) => "the message may be lost or under way",
+                has_reason(model, life, &later) => HAS_REASON,
+            );
+            if is_judged && !was_given(model, life, writes, sub, answered) {
                 let tag = write.tag;
                 let name = tag.map_or("a retained message".to_owned(), |tag| tag.to_string());
                 let what = format!(
@@ -322,6 +327,7 @@ fn flags_and_counts(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Vio
             continue;
         };
         let Some(message) = model.published.get(&tag) else { continue };
+        cases::judged("deliveries with RETAIN");
         if !message.retain {
             let what = format!("{tag} was delivered with RETAIN, but published without it");
             return Some(
@@ -426,16 +432,15 @@ fn gap(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
                     other.tag == write.tag || other.surely_before(write) || other.first() > answered
                 });
                 let exact = write.qos.min(granted) != Qos::AtMostOnce && write.expiry_s.is_none();
-                if around
-                    && alone
-                    && exact
-                    && !was_given(model, life, std::slice::from_ref(write), sub, usize::MAX)
-                    && !has_reason(model, life, &[write])
-                {
-                    let publisher = &model.conns[&write.sent[0].1];
-                    if model.allowed(publisher, Action::Publish, topic) != Some(true) {
-                        continue;
-                    }
+                let publisher = &model.conns[&write.sent[0].1];
+                let is_judged = around
+                    && is_judged!("writes during a SUBSCRIBE",
+                        !alone => "another write was concurrent",
+                        !exact => "the message has QoS 0 or an expiry",
+                        has_reason(model, life, &[write]) => HAS_REASON,
+                        model.allowed(publisher, Action::Publish, topic) != Some(true) => "it may be forbidden",
+                    );
+                if is_judged && !was_given(model, life, std::slice::from_ref(write), sub, usize::MAX) {
                     let what = format!(
                         "{tag} was retained while '{}' subscribed, and was delivered neither as a retained \
                          nor as a live message",

@@ -1,6 +1,7 @@
 //! Shared subscriptions (checker 34).
 
 use super::{Checker, Violation, if_durable};
+use crate::cases::is_judged;
 use crate::model::{Began, Delivery, LifetimeId, Model, Published, RecordIndex, SessionLifetime, Sub};
 use broker_core::TopicFilter;
 use broker_core::auth::Action;
@@ -56,7 +57,9 @@ fn shared_once(model: &Model<'_>, filter: &TopicFilter, members: &BTreeSet<Lifet
         list.sort_by_key(|(_, delivery)| delivery.place);
         let message = &model.published[&tag];
         // A QoS 1 message that was sent twice may be two messages.
-        if !model.sent_in_one_life(message) || (message.qos == Qos::AtLeastOnce && message.was_resent()) {
+        let is_resent =
+            !model.sent_in_one_life(message) || (message.qos == Qos::AtLeastOnce && message.was_resent());
+        if !is_judged!("messages of groups", is_resent => "the publisher resent it") {
             return None;
         }
         list.windows(2).find_map(|pair| {

@@ -1,6 +1,7 @@
 //! Response times without faults, on every engine (checker 46).
 
 use super::{Checker, Verdict, Violation};
+use crate::cases::is_judged;
 use crate::model::{Conn, Model, RecordIndex};
 use broker_core::time::{Duration, Instant};
 use sim::history::{Closer, Packet, What};
@@ -119,7 +120,9 @@ fn waited(
 ) -> bool {
     let from = model.at(asked).max(answered_at);
     let due_at = from + RESPONSE_MAX;
-    until.min(conn.kept_until) > due_at && is_faultless(model, conn, from, due_at)
+    let is_late = until.min(conn.kept_until) > due_at;
+    is_judged!("requests", is_late && !is_faultless(model, conn, from, due_at) => "a fault was active")
+        && is_late
 }
 
 fn is_faultless(model: &Model<'_>, conn: &Conn<'_>, from: Instant, until: Instant) -> bool {

@@ -159,6 +159,14 @@ impl<'a> Model<'a> {
         &self.lives[no.0]
     }
 
+    /// The records of all connections of a session lifetime, in order.
+    pub(crate) fn places_of(&self, life: &SessionLifetime<'_>) -> Vec<RecordIndex> {
+        let mut places: Vec<RecordIndex> =
+            life.conns.iter().flat_map(|conn| self.conns[conn].places.iter().copied()).collect();
+        places.sort_unstable();
+        places
+    }
+
     /// The last connection of a session lifetime that was accepted before `place`.
     pub fn conn_before(&self, life: &SessionLifetime<'_>, place: RecordIndex) -> Option<&Conn<'a>> {
         let conns = life.conns.iter().rev().map(|conn| &self.conns[conn]);

@@ -71,6 +71,47 @@ pub(super) fn read(model: &Model<'_>) -> Vec<Owed> {
     owed
 }
 
+impl Model<'_> {
+    /// Calls `visit` for each acknowledged message and each subscription that was in force for it with QoS 1
+    /// or 2, but that is not owed the message. The second argument is the reason.
+    pub(crate) fn for_each_unowed(&self, mut visit: impl FnMut(LifetimeId, &'static str)) {
+        let mut subscribers = BTreeMap::new();
+        let mut owed = self.owed.iter().map(|owed| (owed.tag, owed.life, owed.sub)).peekable();
+        for message in self.published.values().filter(|message| message.qos != Qos::AtMostOnce) {
+            let (Some(acknowledged), None) = (message.acknowledged, message.refused) else { continue };
+            let matching = subscribers.entry(&message.topic).or_insert_with(|| {
+                let subs = self
+                    .sessions()
+                    .flat_map(|(life, subs, _)| subs.iter().enumerate().map(move |it| (life, it)));
+                subs.filter(|(_, (_, sub))| !sub.carried && sub.matches(&message.topic)).collect::<Vec<_>>()
+            });
+            for &(life, (index, sub)) in &*matching {
+                // `owed` has the order of these loops.
+                let is_owed = owed.next_if_eq(&(message.tag, life.no, index)).is_some();
+                let is_in_force = || {
+                    let ends = [life.may_end, sub.unsubscribing];
+                    sub.granted()
+                        .is_some_and(|(at, qos)| at < message.first().place && qos != Qos::AtMostOnce)
+                        && ends.into_iter().flatten().all(|end| acknowledged < end)
+                        && !(sub.options.no_local && message.client_id == Some(life.client_id))
+                };
+                if is_owed || !is_in_force() {
+                    continue;
+                }
+                let reason = match () {
+                    () if life.may_end.is_some() => "the session may have ended later",
+                    () if sub.unsubscribing.is_some() => "the client unsubscribed later",
+                    () if !life.at_rest => "the session is not connected and idle at the end",
+                    () if !is_binding(self, message) => "the publish may be forbidden",
+                    () if sub.is_shared() => "another member of the group has QoS 0 or is absent",
+                    () => "the subscription was replaced, or a bridge had yet to connect",
+                };
+                visit(life.no, reason);
+            }
+        }
+    }
+}
+
 /// QoS 2 that may have been sent to a member ends with its session. \[MQTT-4.8.2-5\] If such messages are on
 /// disk, the broker only counts them, so each count excuses as many earlier messages of that member's groups.
 fn excuse_counted_drops(model: &Model<'_>, owed: &mut [Owed]) {

@@ -126,10 +126,7 @@ pub(super) fn read<'a>(model: &Model<'a>) -> Vec<Vec<Sub<'a>>> {
             (Began::Perhaps, Some(previous)) => all[previous.0].iter().map(carried).collect(),
             _ => Vec::new(),
         };
-        let mut places: Vec<RecordIndex> =
-            life.conns.iter().flat_map(|conn| model.conns[conn].places.iter().copied()).collect();
-        places.sort_unstable();
-        read_life(model, &places, &mut subs);
+        read_life(model, &model.places_of(life), &mut subs);
         all.push(subs);
     }
     all

@@ -181,7 +181,8 @@ fn report_args() -> [Arg; 5] {
         file("junit").help("Also write the summary to FILE as JUnit XML"),
         flag("verbose")
             .help("Print the tables of situations, faults and latency bounds even for a single scenario"),
-        flag("coverage").help("Also print the coverage of faults by protocol phase, and of packet types"),
+        flag("coverage")
+            .help("Also print the coverage of faults and packet types, and each invariant's judged cases"),
     ]
 }
 

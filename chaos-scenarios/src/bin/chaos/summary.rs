@@ -1,6 +1,7 @@
 //! Reports the results of a campaign in all requested forms.
 
 use super::print::print;
+use chaos_scenarios::check::cases::Cases;
 use chaos_scenarios::check::coverage::{Coverage, PHASES};
 use chaos_scenarios::check::latency::{self, Distribution};
 use chaos_scenarios::check::trial::Trial;
@@ -132,7 +133,22 @@ fn coverage(coverage: &Coverage) -> String {
     for name in coverage.packets_missing() {
         let _ = writeln!(text, "{name:<34}{}", style(format!("{:>10}", "0")).red().bold());
     }
-    text.push('\n');
+    format!("{text}\n{}\n", cases(coverage, ""))
+}
+
+/// The table of judged and exempt cases, with each line indented.
+fn cases(coverage: &Coverage, indent: &str) -> String {
+    let mut text =
+        format!("{indent}{:<26}{:>12}{:>12}  cases, and their exemptions\n", "invariant", "judged", "exempt");
+    // Writing to a string cannot fail.
+    for cases in Cases::all(coverage) {
+        let name = format!("{} {}", cases.checker.number, cases.checker.name);
+        let _ =
+            writeln!(text, "{indent}{name:<26}{:>12}{:>12}  {}", cases.judged(), cases.exempt(), cases.kind);
+        for (exemption, count) in cases.exemptions() {
+            let _ = writeln!(text, "{indent}{count:>50}    {exemption}");
+        }
+    }
     text
 }
 
@@ -174,7 +190,7 @@ fn markdown(engine: Engine, summary: &Summary, notes: &str) -> String {
             .collect();
         let _ = writeln!(text, "| {} | {} |", label(fault), cells.join(" | "));
     }
-    text += &latencies(summary, "    ");
+    text += &format!("{}\n{}", latencies(summary, "    "), cases(&summary.coverage, "    "));
     if !summary.failures.is_empty() {
         let _ = writeln!(text, "\nFailed runs:\n");
     }

@@ -1,6 +1,7 @@
 //! Finds deliveries that the target of a restore must not make.
 
 use super::evidence::{Evidence, Session};
+use crate::cases::is_judged;
 use crate::checkers::Violation;
 use crate::model::{Published, RecordIndex};
 use broker_core::time::Duration;
@@ -30,7 +31,9 @@ fn extra_delivery(evidence: &Evidence<'_, '_>, session: &Session<'_, '_>) -> Opt
             return Some((*tag, "although it was not published before the backup ended"));
         };
         let receipt = session.receipt(*tag);
-        let is_unique = is_published_once(evidence, message);
+        let is_unique = is_judged!("deliveries",
+            !is_published_once(evidence, message) => "a will, or the publisher resent it",
+        );
         let reason = if *publish.topic != *message.topic.as_str() {
             "with another topic"
         } else if !source.subs_of(session.life.no).iter().any(|sub| sub.matches(&message.topic)) {

@@ -1,6 +1,7 @@
 //! Finds state that a restore has lost.
 
 use super::evidence::{Evidence, Session};
+use crate::cases;
 use crate::checkers::Violation;
 use crate::model::{Published, Sub, Write};
 use broker_core::TopicName;
@@ -8,6 +9,13 @@ use sim::history::{Packet, Qos, Tag};
 use std::collections::BTreeMap;
 
 pub(super) fn find(evidence: &Evidence<'_, '_>) -> Option<Violation> {
+    let ignored = evidence.source.lives.len() - evidence.sessions.len();
+    cases::count("sessions", None, evidence.sessions.len());
+    cases::count(
+        "sessions",
+        Some("it may end, or has a shared or Retain As Published subscription"),
+        ignored,
+    );
     let of_session =
         |session| lost_session(evidence, session).or_else(|| lost_subscription(evidence, session));
     let found = evidence.sessions.iter().find_map(of_session);
@@ -98,6 +106,7 @@ fn lost_subscription(evidence: &Evidence<'_, '_>, session: &Session<'_, '_>) -> 
 
 fn lost_message(evidence: &Evidence<'_, '_>) -> Option<Violation> {
     let (session, tag) = owed(evidence).find(|(session, tag)| {
+        cases::judged("owed deliveries");
         let receipt = session.receipt(*tag);
         receipt.from_target == 0 && !receipt.is_retransmitted
     })?;

@@ -6,6 +6,7 @@ mod extras;
 mod losses;
 
 use super::{Checker, Verdict, Violation, if_durable};
+use crate::cases;
 use crate::model::{Model, RecordIndex};
 use evidence::Evidence;
 use sim::history::{BackupEvent, History, NodeDown, What};
@@ -71,6 +72,7 @@ pub(crate) fn continued_exchanges(model: &Model<'_>) -> usize {
 
 fn incomplete(model: &Model<'_>) -> Option<Violation> {
     let (index, last) = events(model.history).last()?;
+    cases::judged("backups");
     let message = match last {
         BackupEvent::Restored(run) => target_failure(&run.history)?,
         BackupEvent::Failed(why) => format!("the backup failed: {why}"),

@@ -4,6 +4,7 @@ use super::conditions::Conditions;
 use super::exchanges::{self, Exchange, Exchanges};
 use super::occupancy;
 use super::period::Period;
+use crate::cases::is_judged;
 use crate::checkers::Violation;
 use crate::model::{Conn, RecordIndex};
 use broker_core::event::Event;
@@ -147,7 +148,11 @@ struct Ending<'c, 'm, 'a> {
 impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
     /// `None` if the client sent no CONNECT, or sent garbage. Both justify any end.
     fn new(cx: &'c Conditions<'m, 'a>, conn: &'m Conn<'a>, place: RecordIndex) -> Option<Self> {
-        let (_, _, connect) = conn.connect.filter(|_| !exchanges::has_sent_garbage(cx.model, conn))?;
+        let (_, _, connect) = conn.connect?;
+        if !is_judged!("connections", exchanges::has_sent_garbage(cx.model, conn) => "the client sent garbage")
+        {
+            return None;
+        }
         let period = decision_period(cx, conn, cx.model.at(place));
         Some(Ending { cx, conn, connect, exchanges: Exchanges::of(cx.model, conn), place, period })
     }

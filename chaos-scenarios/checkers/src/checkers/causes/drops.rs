@@ -5,6 +5,7 @@ use super::conditions::Conditions;
 use super::connections::refuses_in_partition;
 use super::period::Period;
 use super::{exchanges, occupancy};
+use crate::cases;
 use crate::checkers::Violation;
 use crate::model::{Conn, Model, Published, RecordIndex, Sub};
 use broker_core::FeatureLevel;
@@ -33,6 +34,7 @@ pub(in crate::checkers) fn first_unjustified_drop(model: &Model<'_>) -> Option<V
         if !judged.insert((client_id, message.tag, *reason)) {
             return None;
         }
+        cases::judged("drop reasons");
         let period = Period::new(model.at(message.first().place), record.at);
         let drop = Dropped { cx: &cx, message, node: *node, place, period };
         let (whose, why) = match client_id {

@@ -5,6 +5,7 @@ use super::connections::refuses_in_partition;
 use super::exchanges::{self, Exchange, Exchanges};
 use super::occupancy;
 use super::period::Period;
+use crate::cases;
 use crate::checkers::Violation;
 use crate::model::{Conn, Model, RecordIndex, SessionLifetime, Sub};
 use broker_core::ids::NodeId;
@@ -157,6 +158,7 @@ impl<'m, 'a> Judge<'_, 'm, 'a> {
         places: (RecordIndex, RecordIndex),
     ) -> Option<String> {
         let (cx, period) = (self.cx, self.period(places));
+        cases::count("negative answers to a PUBLISH", None, (code != 0).into());
         let (is_justified, why) = match code {
             0 => return None,
             NO_MATCHING_SUBSCRIBERS => {
@@ -186,6 +188,7 @@ impl<'m, 'a> Judge<'_, 'm, 'a> {
         places: (RecordIndex, RecordIndex),
     ) -> Option<String> {
         let (cx, period, requested) = (self.cx, self.period(places), options.qos as u8);
+        cases::judged("results of a SUBSCRIBE");
         if code < UNSPECIFIED_ERROR {
             return (code != requested)
                 .then(|| format!("it asked for QoS {requested}, which the broker supports"));

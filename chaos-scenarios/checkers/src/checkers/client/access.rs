@@ -1,5 +1,6 @@
 //! Access lists (checker 36).
 
+use crate::cases::is_judged;
 use crate::checkers::{Checker, Verdict, Violation};
 use crate::model::Model;
 use broker_core::auth::Action;
@@ -30,7 +31,10 @@ fn denied(model: &Model<'_>) -> Option<Violation> {
         let (_, connected_at, _) = conn.connect?;
         let sent_at = message.map_or(connected_at, |message| model.at(message.first().place));
         let there = (sent_at.max(connected_at), received_at);
-        if model.allowed_between(conn.client, Action::Subscribe, topic, there) == Some(false) {
+        let may_read = model.allowed_between(conn.client, Action::Subscribe, topic, there);
+        if is_judged!("deliveries under access rules", may_read.is_none() => "the right changed meanwhile")
+            && may_read == Some(false)
+        {
             let what = format!("a message on '{topic}' was delivered to a client that may not receive it");
             return Some(
                 Violation::at(model, delivery.place, what).about(delivery.tag).after(conn.accepted()),

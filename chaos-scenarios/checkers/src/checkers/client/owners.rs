@@ -1,5 +1,6 @@
 //! Sessions belong to users (checker 43).
 
+use crate::cases;
 use crate::checkers::{Checker, Verdict, Violation};
 use crate::model::{Conn, Model, RecordIndex};
 use broker_core::FeatureLevel;
@@ -39,6 +40,15 @@ fn taken_by_another(model: &Model<'_>) -> Option<Violation> {
             owners.insert(client_id, (place, conn.client));
         }
     }
+    let is_foreign = |conn: &&Conn<'_>| {
+        let owner = conn.client_id().and_then(|client_id| owners.get(client_id));
+        owner.is_some_and(|(_, owner)| differ(model, *owner, conn.client))
+    };
+    cases::count(
+        "CONNECTs for the session of another user",
+        None,
+        model.conns.values().filter(is_foreign).count(),
+    );
     None
 }
 

@@ -1,8 +1,10 @@
 //! Sessions begin, are resumed, and end (checkers 18, 19, 20, 22 and 23).
 
 use super::subscriptions::{Unsolicited, unsolicited};
+use crate::cases::{self, is_judged};
+use crate::checkers::delivery::first_missing;
 use crate::checkers::{Checker, Verdict, Violation, if_durable};
-use crate::model::{Began, Conn, Expectation, Gone, Missing, Model, RecordIndex, SessionLifetime};
+use crate::model::{Began, Conn, Expectation, Gone, Model, RecordIndex, SessionLifetime};
 use broker_core::event::{DropReason, Event};
 use sim::history::{Packet, What};
 use std::collections::BTreeSet;
@@ -87,6 +89,7 @@ pub(in crate::checkers) const DISCARD_AT_EXPIRY: Checker = Checker {
 fn leftover(model: &Model<'_>, clean: bool) -> Option<Violation> {
     let lifetimes = model.lives.iter().filter(|lifetime| lifetime.began == Began::Anew);
     lifetimes.filter(|lifetime| began_clean(model, lifetime) == clean).find_map(|lifetime| {
+        cases::count("sessions that replace an earlier one", None, lifetime.previous.is_some().into());
         let found = unsolicited(model, lifetime)?;
         let of_before = matches!(found.1, Unsolicited::OfEarlierLife(_));
         of_before.then_some(found.0)
@@ -105,11 +108,8 @@ fn began_clean(model: &Model<'_>, lifetime: &SessionLifetime<'_>) -> bool {
 fn stray_pubrel(model: &Model<'_>) -> Option<Violation> {
     for lifetime in model.lives.iter().filter(|lifetime| lifetime.began == Began::Anew) {
         let mut begun: BTreeSet<u16> = BTreeSet::new();
-        let mut places: Vec<RecordIndex> =
-            lifetime.conns.iter().flat_map(|conn| model.conns[conn].places.iter().copied()).collect();
-        places.sort_unstable();
         let mut strays = 0;
-        for place in places {
+        for place in model.places_of(lifetime) {
             match &model.record(place).what {
                 What::Received { packet: Packet::Publish(publish), .. } => {
                     begun.insert(publish.id);
@@ -153,10 +153,24 @@ fn withheld(model: &Model<'_>, client: &str, between: Range<RecordIndex>) -> usi
     withheld.count()
 }
 
+const CONNACKS: &str = "Session Present flags";
+
+/// The accepted connections, each with the required value of its Session Present flag.
+fn expectations<'m, 'a>(model: &'m Model<'a>) -> impl Iterator<Item = (&'m Conn<'a>, Expectation)> {
+    model.conns.values().filter(|conn| conn.accepted().is_some()).map(|conn| {
+        let expectation = model.expectation(conn);
+        if expectation == Expectation::Either {
+            cases::exempt(CONNACKS, "the session may or may not exist");
+        }
+        (conn, expectation)
+    })
+}
+
 fn not_resumed(model: &Model<'_>, concerned: impl Fn(&Conn<'_>, &Conn<'_>) -> bool) -> Option<Violation> {
-    let fresh = model.conns.values().filter(|conn| conn.accepted().is_some() && !conn.resumed());
-    fresh.into_iter().find_map(|conn| match model.expectation(conn) {
-        Expectation::Held { by } if concerned(&model.conns[&by], conn) => {
+    expectations(model).find_map(|(conn, expectation)| match expectation {
+        Expectation::Held { by }
+            if concerned(&model.conns[&by], conn) && is_judged!(CONNACKS) && !conn.resumed() =>
+        {
             let holder = &model.conns[&by];
             let client_id = conn.client_id().unwrap_or_default();
             let what = format!("the session of '{client_id}' exists and was not resumed");
@@ -173,8 +187,8 @@ fn was_away(holder: &Conn<'_>, conn: &Conn<'_>) -> bool {
 }
 
 fn wrongly_resumed(model: &Model<'_>, concerned: impl Fn(Gone) -> bool) -> Option<Violation> {
-    model.conns.values().filter(|conn| conn.resumed()).find_map(|conn| match model.expectation(conn) {
-        Expectation::Gone(gone) if concerned(gone) => {
+    expectations(model).find_map(|(conn, expectation)| match expectation {
+        Expectation::Gone(gone) if concerned(gone) && is_judged!(CONNACKS) && conn.resumed() => {
             let why = match gone {
                 Gone::CleanStart => "the client requested a clean start",
                 Gone::NeverWas => "no client had connected with that identifier",
@@ -194,8 +208,7 @@ fn wrongly_resumed(model: &Model<'_>, concerned: impl Fn(Gone) -> bool) -> Optio
 
 /// A message that was sent while the session had no connection, and is missing.
 fn lost_while_away(model: &Model<'_>) -> Option<Violation> {
-    let missing = model.owed.iter().filter(|owed| owed.missing == Missing::Silently && !owed.excusable);
-    let away = missing.into_iter().find(|owed| {
+    let away = first_missing(model, |owed| {
         let conn = model.conn_before(model.life(owed.life), owed.sent);
         owed.group.is_none() && conn.is_some_and(|conn| !conn.open_at(owed.sent))
     })?;

@@ -1,5 +1,6 @@
 //! The broker delivers only messages that match a subscription (checkers 26 and 35).
 
+use crate::cases::{self, is_judged};
 use crate::checkers::{Checker, Verdict, Violation};
 use crate::model::{Began, Copy, Delivery, Grant, Model, Published, RecordIndex, SessionLifetime, Sub};
 use broker_core::TopicName;
@@ -52,9 +53,7 @@ pub(in crate::checkers) fn unsolicited(
     model: &Model<'_>,
     life: &SessionLifetime<'_>,
 ) -> Option<(Violation, Unsolicited)> {
-    // This lifetime may continue an earlier session that the model does not know, with any of its
-    // subscriptions.
-    if life.began == Began::Perhaps && life.previous.is_none() {
+    if is_unknown(life) {
         return None;
     }
     let subs = model.subs_of(life.no);
@@ -89,7 +88,16 @@ pub(in crate::checkers) fn unsolicited(
     })
 }
 
+/// Whether a lifetime may continue a session that the model does not know, with any of its subscriptions.
+fn is_unknown(life: &SessionLifetime<'_>) -> bool {
+    life.began == Began::Perhaps && life.previous.is_none()
+}
+
 fn unasked(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
+    let exemption = is_unknown(life).then_some("the session's subscriptions are unknown");
+    cases::count("deliveries", exemption, model.deliveries_of(life.no).len());
+    let removed = model.subs_of(life.no).iter().filter(|sub| sub.unsubscribed.is_some());
+    cases::count("removed subscriptions", exemption, removed.count());
     let (because, why) = unsolicited(model, life)?;
     (!matches!(why, Unsolicited::OfEarlierLife(_))).then_some(because)
 }
@@ -102,12 +110,15 @@ fn overlap(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
         }
     }
     copies.into_iter().find_map(|(tag, copies)| {
-        // If the publisher sent a message twice, the second sending may have met other
-        // subscriptions.
-        let message = model.published.get(&tag).filter(|message| !message.was_resent())?;
+        let message = model.published.get(&tag)?;
         let first = copies.iter().find(|delivery| delivery.copy == Copy::First)?;
         let last = copies.last()?;
-        let subs = settled(model, life, message, last.place)?;
+        let subs = settled(model, life, message, last.place);
+        let is_judged = is_judged!("received messages",
+            message.was_resent() => "the publisher resent it, perhaps to other subscriptions",
+            subs.is_none() => "a will, or a matching subscription is shared or may have changed",
+        );
+        let subs = subs.filter(|_| is_judged)?;
         if subs.iter().all(|sub| sub.options.no_local) && message.client_id == Some(life.client_id) {
             let what = format!(
                 "{tag} was delivered to its publisher, although all its matching subscriptions have No Local"

@@ -1,5 +1,6 @@
 //! One connection for each client identifier (checkers 16 and 17).
 
+use crate::cases::is_judged;
 use crate::checkers::{Checker, Verdict, Violation};
 use crate::model::{Conn, Model, Published, RecordIndex, TAKEN_OVER};
 use broker_core::time::{Duration, Instant};
@@ -81,19 +82,23 @@ fn one_connection(model: &Model<'_>, old: &Conn<'_>, new: &Conn<'_>) -> Option<V
         // A cluster node that lost its lease or its link closes its clients for that reason.
         let sooner =
             model.ground.went_down(asked, place) || model.ground.disturbed(model.at(asked), model.at(place));
-        if dismissed.reason != TAKEN_OVER
-            && old.is_v5()
-            && !sooner
-            && old.left.is_none()
-            && behaved(model, old)
-        {
+        let is_other = dismissed.reason != TAKEN_OVER && old.is_v5();
+        let is_judged = is_judged!("reason codes of takeovers",
+            is_other && sooner => "a node or link had a fault",
+            is_other && (old.left.is_some() || !behaved(model, old)) => "the client gave another cause",
+        );
+        if is_judged && is_other {
             let what =
                 format!("the older connection was closed with 0x{:02X} instead of 0x8E", dismissed.reason);
             return Some(Violation::at(model, place, what).after([asked, taken]));
         }
     }
     let silent_link = model.ground.half_open(old.client, old.opened_at, model.ground.last_at);
-    if old.closed.is_none() && !silent_link && model.ground.end.is_some() && model.ground.healed.is_some() {
+    let is_judged = is_judged!("takeovers",
+        old.closed.is_none() && silent_link => "the older connection is half-open",
+        model.ground.end.is_none() || model.ground.healed.is_none() => "the run did not heal and end",
+    );
+    if is_judged && old.closed.is_none() {
         let what = "the older connection is still open at the end".to_owned();
         return Some(Violation::at(model, taken, what).after(old.accepted()));
     }
@@ -144,7 +149,10 @@ fn outlives_lease(model: &Model<'_>, old: &Conn<'_>, new: &Conn<'_>) -> Option<V
             && !ground.half_open(old.client, old.opened_at, due_at)
             && ground.delayed_until(old.client, old.node, old.opened_at, due_at).is_none()
     };
-    (open_until > due_at && would_notice()).then(|| {
+    let is_late = open_until > due_at;
+    let is_judged =
+        is_judged!("takeovers", is_late && !would_notice() => "the client could not see the close");
+    (is_judged && is_late).then(|| {
         let open_s = open_until.saturating_since(model.at(taken)).as_secs_f64();
         let what = format!("a connection was still open {open_s:.1} s after its session had been taken over");
         Violation::at(model, taken, what).after(old.accepted())

@@ -1,5 +1,6 @@
 //! Wills (checkers 29 and 30).
 
+use crate::cases::is_judged;
 use crate::checkers::delivery::{QOS0_DELAY_MAX, reachable};
 use crate::checkers::timing::presence::superseded_at;
 use crate::checkers::{Checker, Violation, if_durable};
@@ -74,6 +75,10 @@ fn wills<'m, 'a>(model: &'m Model<'a>) -> impl Iterator<Item = (&'m Published<'a
     model.published.values().filter_map(|message| Some((message, &model.conns[&message.will_of?])))
 }
 
+fn has_withdrawn_will(conn: &Conn<'_>) -> bool {
+    conn.left.is_some_and(|(_, left)| left.reason != WITH_WILL)
+}
+
 fn twice(model: &Model<'_>, will: &Published<'_>) -> Option<Violation> {
     for (lifetime, subs, deliveries) in model.sessions() {
         let copies: Vec<RecordIndex> = deliveries
@@ -100,7 +105,7 @@ fn due_at(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<In
     let accepted = conn.accepted()?;
     let (_, _, connect) = conn.connect?;
     let delay_s = connect.will.as_ref()?.delay_s;
-    if conn.left.is_some_and(|(_, left)| left.reason != WITH_WILL) {
+    if has_withdrawn_will(conn) {
         return None;
     }
     if model.may(conn, Action::Publish, &will.topic) != Some(true) {
@@ -192,10 +197,14 @@ fn late(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<Viol
 }
 
 fn unsent(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<Violation> {
-    let due_at = due_at(model, will, conn).filter(|due_at| *due_at < model.ground.last_at)?;
-    if superseded_at(model, will).is_some() {
-        return None;
-    }
+    let due_at = due_at(model, will, conn).filter(|due_at| *due_at < model.ground.last_at);
+    let is_abnormal = conn.accepted().is_some() && conn.closed.is_some() && !has_withdrawn_will(conn);
+    let is_judged = (is_abnormal || due_at.is_some())
+        && is_judged!("abnormal closes with a will",
+            due_at.is_none() => "the will may be forbidden, cancelled by a reconnect, or not yet due",
+            superseded_at(model, will).is_some() => "the will was superseded",
+        );
+    let due_at = due_at.filter(|_| is_judged)?;
     let sent = will.first().place;
     for lifetime in model.lives.iter().filter(|lifetime| lifetime.at_rest) {
         let subs = model.subs_of(lifetime.no);
@@ -209,10 +218,12 @@ fn unsent(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<Vi
                     qos.min(will.qos) != Qos::AtMostOnce || is_qos0_due(model, lifetime, will, conn, due_at)
                 })
         });
-        let Some(sub) = sub.filter(|_| !model.may_have_expired(will, model.ground.last_at)) else {
-            continue;
-        };
-        if !may_receive(model, lifetime, will) || got(model, lifetime, will).is_some() {
+        let Some(sub) = sub else { continue };
+        let is_judged = is_judged!("deliveries of due wills",
+            model.may_have_expired(will, model.ground.last_at) => "the will may expire",
+            !may_receive(model, lifetime, will) => "the will was dropped, or may be forbidden or too large",
+        );
+        if !is_judged || got(model, lifetime, will).is_some() {
             continue;
         }
         let what = format!(
@@ -276,6 +287,10 @@ fn got(model: &Model<'_>, lifetime: &SessionLifetime<'_>, will: &Published<'_>) 
 }
 
 fn wrongly_sent(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<Violation> {
+    let is_cancelled = suppressed(model, conn, RecordIndex::MAX).is_some();
+    if is_cancelled || has_withdrawn_will(conn) {
+        is_judged!("cancelled wills", !is_cancelled => "the DISCONNECT may have been lost, or had an error");
+    }
     let (lifetime, place) =
         model.lives.iter().find_map(|lifetime| Some((lifetime, got(model, lifetime, will)?)))?;
     let (why, cause) = suppressed(model, conn, place)?;

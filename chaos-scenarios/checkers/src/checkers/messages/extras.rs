@@ -1,8 +1,9 @@
 //! A session receives no message twice without a cause, and none from before its subscription.
 
-use super::has_ordered_topics;
+use super::if_ordered;
 use super::stability::Stability;
-use crate::checkers::{Checker, Violation, if_durable};
+use crate::cases::is_judged;
+use crate::checkers::{Checker, Violation};
 use crate::model::{
     Began, Conn, Copy, Delivery, Model, Published, RecordIndex, SessionLifetime, Sub, TAKEN_OVER,
 };
@@ -22,7 +23,7 @@ pub(in crate::checkers) const NO_EXTRA_DELIVERY: Checker = Checker {
     name: "NoExtraDelivery",
     statement: "a message that was published once is delivered once, not to a subscription requested after its acknowledgement, and not again after its PUBACK and an orderly takeover",
     clause: "MQTT-4.3.1-1, MQTT-3.8.4-1; ours",
-    check: |model| if_durable(model, || has_ordered_topics(model).then(|| first_extra(model)).flatten()),
+    check: |model| if_ordered(model, first_extra),
 };
 
 fn first_extra(model: &Model<'_>) -> Option<Violation> {
@@ -30,16 +31,16 @@ fn first_extra(model: &Model<'_>) -> Option<Violation> {
     model.sessions().find_map(|(session, subs, deliveries)| {
         deliveries.iter().filter(|delivery| !delivery.retained).find_map(|delivery| {
             let message = model.published.get(&delivery.tag?)?;
-            let is_plain = || {
-                let is_special =
-                    |sub: &Sub<'_>| (sub.is_shared() || sub.carried) && sub.matches(&message.topic);
-                message.sent.len() == 1 && message.will_of.is_none() && !subs.iter().any(is_special)
-            };
+            let is_special = |sub: &Sub<'_>| (sub.is_shared() || sub.carried) && sub.matches(&message.topic);
+            let is_plain = is_judged!("live deliveries",
+                message.sent.len() > 1 || message.will_of.is_some() => "a will, or the publisher resent it",
+                subs.iter().any(is_special) => "a shared or inherited subscription matches",
+            );
             match delivery.copy {
                 Copy::First => {
-                    predates_subscription(model, session, subs, message, delivery).filter(|_| is_plain())
+                    predates_subscription(model, session, subs, message, delivery).filter(|_| is_plain)
                 }
-                Copy::Further { of } => is_plain().then(|| {
+                Copy::Further { of } => is_plain.then(|| {
                     let what = format!(
                         "'{}' received {} on '{}' twice, although it was published once",
                         session.client_id, message.tag, message.topic

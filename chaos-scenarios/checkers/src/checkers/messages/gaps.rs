@@ -1,8 +1,9 @@
 //! No message is missing before a later message of its publisher.
 
-use super::has_ordered_topics;
+use super::if_ordered;
 use super::stability::Stability;
-use crate::checkers::{Checker, Violation, if_durable};
+use crate::cases::{self, is_judged};
+use crate::checkers::{Checker, Violation};
 use crate::model::{Copy, Delivery, Model, Published, RecordIndex, SessionLifetime, Sub};
 use broker_core::auth::Action;
 use broker_core::time::Duration;
@@ -26,13 +27,14 @@ pub(in crate::checkers) const NO_GAP: Checker = Checker {
     name: "NoGap",
     statement: "a session that receives a message has received the earlier messages of the same publisher, topic and QoS, even if it ends or unsubscribes later",
     clause: "MQTT-4.6.0-6, MQTT-4.5.0-1; ours for QoS 0",
-    check: |model| if_durable(model, || has_ordered_topics(model).then(|| first_gap(model)).flatten()),
+    check: |model| if_ordered(model, first_gap),
 };
 
 /// More messages than this within a second may overflow the leader's buffer for a session that moves.
 const BUFFERED_MAX: usize = 200;
 
 fn first_gap(model: &Model<'_>) -> Option<Violation> {
+    const MESSAGES: &str = "predecessors of received messages";
     let previous = predecessors(model);
     let stability = LazyCell::new(|| Stability::new(model));
     model.sessions().find_map(|(session, subs, deliveries)| {
@@ -41,13 +43,17 @@ fn first_gap(model: &Model<'_>) -> Option<Violation> {
         live.find_map(|delivery| {
             let missing = *previous.get(&delivery.tag?)?;
             if received.contains(&missing.tag) {
+                cases::judged(MESSAGES);
                 return None;
             }
             let later = &model.published[&delivery.tag?];
             let (sub, qos) = claim(model, session, subs, missing, delivery.place)?;
-            let is_due = is_accepted_before(model, missing, later)
-                && !is_excused(model, session, missing, delivery.place)
-                && (qos > Qos::AtMostOnce || is_qos0_due(model, &stability, subs, missing, later, delivery));
+            let is_due = is_judged!(MESSAGES,
+                !is_accepted_before(model, missing, later) => "the broker may not have accepted it first",
+                is_excused(model, session, missing, delivery.place) => "it was dropped, or may have expired",
+                qos == Qos::AtMostOnce && !is_qos0_due(model, &stability, subs, missing, later, delivery)
+                    => "QoS 0 during a fault or a reconnect",
+            );
             is_due.then(|| {
                 let what = format!(
                     "'{}' received {} on '{}' but not the earlier {} (QoS {}), although its subscription to '{}' was in force for both",

@@ -1,5 +1,6 @@
 //! Messages arrive as they were published (checker 76).
 
+use crate::cases;
 use crate::checkers::{Checker, Verdict, Violation};
 use crate::model::Model;
 use sim::history::{Packet, Publish, What};
@@ -33,6 +34,7 @@ fn unaltered(model: &Model<'_>) -> Verdict {
             What::Received { conn, packet: Packet::Publish(delivered), .. }
                 if !delivered.is_report() && !delivered.topic.is_empty() =>
             {
+                cases::judged("deliveries");
                 let is_copy = |original: &Option<&Publish>| {
                     original.is_none_or(|original| have_equal_properties(original, delivered))
                 };

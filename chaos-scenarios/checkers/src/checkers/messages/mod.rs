@@ -16,12 +16,25 @@ pub(super) use gaps::NO_GAP;
 pub(super) use integrity::UNALTERED;
 pub(super) use observed_writes::observed_writes;
 
+use crate::cases;
+use crate::checkers::{Verdict, Violation, if_durable};
 use crate::model::{Conn, Model};
 use sim::scenario::Architecture;
 
 /// Whether the history is of this broker, with one log for each topic.
 pub(super) fn has_ordered_topics(model: &Model<'_>) -> bool {
     model.has_events() && !matches!(model.scenario.architecture, Architecture::Federated(_))
+}
+
+/// The verdict of `check`, if the run is durable and [`has_ordered_topics`].
+fn if_ordered(model: &Model<'_>, check: fn(&Model<'_>) -> Option<Violation>) -> Verdict {
+    if_durable(model, || {
+        if !has_ordered_topics(model) {
+            cases::exempt_run("another broker, or a federated architecture");
+            return None;
+        }
+        check(model)
+    })
 }
 
 /// Whether the broker may drop a message that exceeds the client's Maximum Packet Size, without a record

@@ -1,6 +1,7 @@
 //! Acknowledged messages reach idle subscribers in time whenever the shards are available.
 
 use super::{Acknowledged, client_delays, groups, idle_intervals, if_exact, seconds, transfer_time};
+use crate::cases::{self, is_judged};
 use crate::checkers::{Checker, Violation};
 use crate::model::availability::{Availability, Interval, Scope, before, deadline};
 use crate::model::{Conn, Copy, Model, Published, RecordIndex, SessionLifetime, Sub};
@@ -32,7 +33,8 @@ pub(in crate::checkers) const DELIVERED_IN_TIME: Checker = Checker {
     clause: "ours",
     check: |model| {
         if_exact(model, |availability| {
-            if model.ground.forgetful().is_some() {
+            if let Some(why) = model.ground.forgetful() {
+                cases::exempt_run(why);
                 return None;
             }
             let acknowledged = acknowledged(model);
@@ -90,6 +92,7 @@ fn late_delivery(
     acknowledged: &[Acknowledged<'_, '_>],
     session: &SessionLifetime<'_>,
 ) -> Option<Violation> {
+    const INTERVALS: &str = "idle times of subscribers";
     let bound = availability.budget.response();
     let arrivals = LazyCell::new(|| {
         let mut arrivals: BTreeMap<Tag, (RecordIndex, bool)> = BTreeMap::new();
@@ -121,6 +124,7 @@ fn late_delivery(
             let Some(&(place, message)) =
                 acknowledged.get(next).filter(|(place, _)| model.at(*place) + bound < until)
             else {
+                cases::judged(INTERVALS);
                 continue;
             };
             let from = from.max(model.at(place));
@@ -135,7 +139,7 @@ fn late_delivery(
                     + wait_for_previous_gateway(model, availability, session, conn, message, until),
                 excused,
             );
-            if due_at < until {
+            if is_judged!(INTERVALS, due_at >= until => "an outage or a fault extended the bound") {
                 let what = format!(
                     "{} on '{}' had not reached the idle subscriber '{}' at node {} by {}; it was accepted at {} \
                      and due at {}, after the shards had been available for {:.3} s",

@@ -1,6 +1,7 @@
 //! A member with a stalled disk counts as failed.
 
 use super::{if_exact, seconds};
+use crate::cases::is_judged;
 use crate::checkers::{Checker, Violation};
 use crate::model::availability::{Availability, before};
 use crate::model::{Model, Window};
@@ -35,10 +36,12 @@ fn unhandled_stall(model: &Model<'_>, availability: &Availability, fault: &Windo
     let FaultKind::SlowSync { node, extra_ms: 1_500.. } = *fault.kind else { return None };
     let Architecture::Ownership { replicas, .. } = model.scenario.architecture else { return None };
     let (nodes, calm_from) = (&model.scenario.topology.nodes, before(fault.from, Duration::from_secs(2)));
-    let is_judged = (3..=usize::from(replicas)).contains(&nodes.len())
-        && nodes.iter().all(|spec| spec.sync_us.max < 100_000)
-        && model.level_reached_at(FeatureLevel::new(4))? <= calm_from
-        && availability.impaired(calm_from, fault.until).count() == 1;
+    let is_judged = is_judged!("disk stalls",
+        !(3..=usize::from(replicas)).contains(&nodes.len()) => "not every member holds every shard",
+        nodes.iter().any(|spec| spec.sync_us.max >= 100_000) => "the other disks are slow",
+        model.level_reached_at(FeatureLevel::new(4)).is_none_or(|at| at > calm_from) => "below feature level 4",
+        availability.impaired(calm_from, fault.until).count() != 1 => "another node or link was impaired",
+    );
     let connects = model.conns.values().filter(|conn| is_judged && conn.opened_at >= fault.from);
     let due_at = model.at(connects.filter_map(|conn| conn.accepted()).min()?) + DEADLINE;
     // Whether the latest report of each member is wrong.

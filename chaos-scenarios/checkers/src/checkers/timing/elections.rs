@@ -1,6 +1,7 @@
 //! Elections end in time, and happen only for a reason.
 
 use super::{if_exact, seconds};
+use crate::cases::{self, is_judged};
 use crate::checkers::{Checker, Violation};
 use crate::model::Model;
 use crate::model::availability::Availability;
@@ -35,6 +36,7 @@ pub(in crate::checkers) const STABLE_LEADER: Checker = Checker {
 
 fn late_election(model: &Model<'_>, availability: &Availability) -> Option<Violation> {
     availability.shards.iter().enumerate().find_map(|(shard, leadership)| {
+        cases::count("vacancies beside a healthy majority", None, leadership.vacancies.len());
         let late = leadership.vacancies.iter().find(|vacancy| vacancy.from + vacancy.bound < vacancy.until)?;
         let what = format!(
             "shard {shard} elected no leader from {} to {}, although a majority of its voters was healthy and \
@@ -52,6 +54,9 @@ fn late_election(model: &Model<'_>, availability: &Availability) -> Option<Viola
 
 fn deposed_leader(model: &Model<'_>, availability: &Availability) -> Option<Violation> {
     availability.shards.iter().enumerate().find_map(|(shard, leadership)| {
+        for term in leadership.terms.iter().skip(1) {
+            is_judged!("new terms", term.from >= availability.reconfigured_at => "the membership has changed");
+        }
         let usurper = *leadership.usurpers.first()?;
         let (old, new) = (&leadership.terms[usurper - 1], &leadership.terms[usurper]);
         let what = format!(

@@ -18,6 +18,7 @@ mod tests;
 pub(super) mod timers;
 
 use super::{Verdict, Violation};
+use crate::cases;
 use crate::model::availability::{Availability, Interval, NEVER};
 use crate::model::{Conn, Model, Published, RecordIndex};
 use broker_core::time::{Duration, Instant};
@@ -33,7 +34,11 @@ const STREAM_WINDOW_BYTES: u32 = 64 << 10;
 
 /// The verdict of `check`, if the run has exact bounds.
 fn if_exact(model: &Model<'_>, check: impl FnOnce(&Availability) -> Option<Violation>) -> Verdict {
-    Verdict::first(Availability::new(model).and_then(|availability| check(&availability)))
+    let Some(availability) = Availability::new(model) else {
+        cases::exempt_run("another engine than the simulator, or a federated architecture");
+        return Verdict::Holds;
+    };
+    Verdict::first(check(&availability))
 }
 
 /// The intervals in which a fault delayed the bytes of `conn`.

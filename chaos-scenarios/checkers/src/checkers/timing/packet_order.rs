@@ -1,6 +1,7 @@
 //! A healthy cluster orders messages and responses like a single node.
 
 use super::if_exact;
+use crate::cases::is_judged;
 use crate::checkers::{Checker, Violation};
 use crate::model::availability::{Availability, Scope};
 use crate::model::requests::{self, RequestKind};
@@ -56,7 +57,9 @@ fn misordered(
     let healthy_until = faults.chain(outages.map(|(from, _)| from)).min();
     let (requests, limited_from) = (requests::of(model, conn), flow_limited_from(model, life, conn));
     let deliveries = model.deliveries_of(life.no).iter().filter(|delivery| delivery.conn == conn.id);
-    let mut judged = deliveries.filter(|it| healthy_until.is_none_or(|until| model.at(it.place) < until));
+    let is_healthy = |place| healthy_until.is_none_or(|until| model.at(place) < until);
+    let mut judged =
+        deliveries.filter(|it| is_judged!("deliveries", !is_healthy(it.place) => "a fault has begun"));
     judged.find_map(|delivery| {
         let message = model.published.get(&delivery.tag?)?;
         let subs = model.subs_of(life.no).iter();

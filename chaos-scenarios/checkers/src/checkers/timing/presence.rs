@@ -1,6 +1,7 @@
 //! The presence state of a device: a retained will, and a retained message after each connect.
 
 use super::{if_exact, seconds};
+use crate::cases::{self, is_judged};
 use crate::checkers::{Checker, Violation};
 use crate::model::availability::{Availability, LEASE, before};
 use crate::model::{Conn, Copy, Model, Published, RecordIndex, Write};
@@ -86,6 +87,10 @@ fn overwrites(
         let copy = deliveries.iter().find(|one| one.tag == Some(will.tag) && one.copy == Copy::First)?;
         let seen_at = model.at(copy.place);
         let due_at = lost_at(model, conn, seen_at)? + delay;
+        let is_judged = is_judged!("deliveries of retained wills",
+            may_delay_frames(model, connected_at, seen_at) => "a fault may have delayed frames",
+        );
+        let due_at = is_judged.then_some(due_at)?;
         let margin =
             ON_TIME + availability.budget.response() + model.ground.clock_slack_between(due_at, seen_at);
         // The will is the stored state, or a listener has received the write before it.
@@ -113,9 +118,6 @@ fn overwrites(
                 && precedes_copy(write)
                 && !writes.iter().any(is_replaced)
         })?;
-        if may_delay_frames(model, connected_at, seen_at) {
-            return None;
-        }
         let what = format!(
             "'{}' was left with the will {} on '{}', which was due at {}, although another client had \
              written that topic at {}",
@@ -185,6 +187,7 @@ fn wrongly_superseded(
     conn: &Conn<'_>,
 ) -> Option<Violation> {
     let place = superseded_at(model, will)?;
+    cases::judged("superseded wills");
     let impairments = availability.impaired(before(conn.alive_at, LIVENESS_AGE), conn.alive_at);
     let healthy_until = impairments.map(|one| one.from).fold(conn.alive_at, Instant::min);
     let slack = model.ground.clock_slack_between(Instant::ZERO, model.at(place));

@@ -1,6 +1,7 @@
 //! Requests are answered in time whenever their shards are available.
 
 use super::{client_delays, if_exact, seconds, served_until, transfer_time};
+use crate::cases::{self, is_judged};
 use crate::checkers::{Checker, Violation};
 use crate::model::availability::{Availability, Effect, Interval, Scope, before, deadline};
 use crate::model::requests::{self, Request, RequestKind};
@@ -58,6 +59,7 @@ fn late_request(model: &Model<'_>, availability: &Availability, conn: &Conn<'_>)
         previous_answer = previous_answer.max(answered_at);
         let bound = if request.kind == RequestKind::Connect { budget.connack() } else { budget.response() };
         if answered_at <= from + bound {
+            cases::judged("requests");
             continue;
         }
         let bound = bound + transfer_time(model, availability, conn, (before(from, bound), answered_at));
@@ -69,7 +71,7 @@ fn late_request(model: &Model<'_>, availability: &Availability, conn: &Conn<'_>)
         };
         let bound = bound + queueing;
         let due_at = due_at(model, availability, conn, &request, from, bound);
-        if answered_at > due_at {
+        if is_judged!("requests", answered_at <= due_at => "an outage or a fault extended the bound") {
             let outcome =
                 if request.answered.is_some() { "was answered only at" } else { "was unanswered at" };
             let what = format!(

@@ -3,6 +3,7 @@
 //! The broker's events show when a will was published or a session ended, so no client has to watch.
 
 use super::{client_delays, garbled_at, if_exact, seconds};
+use crate::cases::{self, is_judged};
 use crate::checkers::{Checker, Violation};
 use crate::model::availability::{
     Availability, Effect, LEASE, NEVER, RENEWAL_INTERVAL, Scope, Target, before, coalesce, deadline,
@@ -94,7 +95,8 @@ impl<'m, 'a> Timers<'m, 'a> {
     }
 
     fn check(&self, timer: Timer) -> Option<Violation> {
-        if self.model.ground.forgetful().is_some() {
+        if let Some(why) = self.model.ground.forgetful() {
+            cases::exempt_run(why);
             return None;
         }
         let violations = self.model.conns.values().filter_map(|conn| {
@@ -171,12 +173,17 @@ impl<'m, 'a> Timers<'m, 'a> {
         {
             return None;
         }
-        let (detached_at, cause) = self.latest_detach(conn, shard)?;
+        let Some((detached_at, cause)) = self.latest_detach(conn, shard) else {
+            cases::exempt("timers", "the shard need not have learned of the close");
+            return None;
+        };
         let due_at = self.fires_by(shard, ended_at, detached_at + longest);
-        let is_excused = fired_at <= due_at
-            || (!longest.is_zero() && self.has_rival(conn, due_at))
-            || self.may_lose_event(shard, ended_at + shortest, due_at);
-        (!is_excused).then(|| {
+        let is_late = fired_at > due_at;
+        let is_judged = is_judged!("timers",
+            is_late && !longest.is_zero() && self.has_rival(conn, due_at) => "another CONNECT may have come",
+            is_late && self.may_lose_event(shard, ended_at + shortest, due_at) => "the leader failed",
+        );
+        (is_judged && is_late).then(|| {
             let what = format!(
                 "{} by {}; that was due at {}, because {cause} and its {} is {} s",
                 timer.outcome(conn, " not"),

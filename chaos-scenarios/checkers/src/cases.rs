@@ -1,0 +1,176 @@
+//! Counts the cases that each checker has judged or exempted.
+//!
+//! A verdict alone cannot tell "every case passed" from "every case was exempt". A case is *judged* if the
+//! checker compared it with the invariant. It is *exempt* if the checker skipped it, or if it passed only
+//! because of an exemption. A checker stops counting at its first violation.
+//!
+//! [`Checker`] and `Model` are released and cannot grow, so the counts of the running checker are kept in a
+//! thread-local. They are then stored in [`Coverage::faults`], which campaigns merge and save.
+
+use crate::checkers::{self, Checker};
+use crate::coverage::{CASES_PREFIX, Coverage};
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+/// The outcome of a case without an exemption.
+const JUDGED: &str = "judged";
+
+/// The kind of case for an exemption that covers a whole run.
+const RUNS: &str = "whole runs";
+
+/// The fewest cases of each kind that a checker must judge in the full campaigns.
+const JUDGED_MIN: u64 = 20;
+
+thread_local! {
+    /// The kind, the outcome and the number of the cases so far.
+    static COUNTS: RefCell<Vec<(&'static str, &'static str, u64)>> = const { RefCell::new(Vec::new()) };
+}
+
+/// Counts one case of a kind, under the first exemption whose condition holds. Evaluates to `true` if
+/// there is none.
+macro_rules! is_judged {
+    ($kind:expr $(, $condition:expr => $exemption:expr)* $(,)?) => {
+        $crate::cases::count_one($kind, $(if $condition { Some($exemption) } else)* { None })
+    };
+}
+pub(crate) use is_judged;
+
+/// Counts one case, and returns whether it is judged.
+pub(crate) fn count_one(kind: &'static str, exemption: Option<&'static str>) -> bool {
+    count(kind, exemption, 1);
+    exemption.is_none()
+}
+
+/// Counts one judged case.
+pub(crate) fn judged(kind: &'static str) {
+    count(kind, None, 1);
+}
+
+/// Counts one exempt case.
+pub(crate) fn exempt(kind: &'static str, exemption: &'static str) {
+    count(kind, Some(exemption), 1);
+}
+
+/// Counts a run that the checker skips.
+pub(crate) fn exempt_run(exemption: &'static str) {
+    exempt(RUNS, exemption);
+}
+
+/// Counts several cases, which are judged unless they have an exemption.
+pub(crate) fn count(kind: &'static str, exemption: Option<&'static str>, cases: usize) {
+    let outcome = exemption.unwrap_or(JUDGED);
+    COUNTS.with_borrow_mut(|counts| {
+        // Equal literals may have several addresses. `record` adds their counts up.
+        match counts.iter_mut().find(|known| std::ptr::eq(known.0, kind) && std::ptr::eq(known.1, outcome)) {
+            Some(known) => known.2 += cases as u64,
+            None => counts.push((kind, outcome, cases as u64)),
+        }
+    });
+}
+
+/// Calls `check`, and adds the cases that it counts to those of `checker` in `coverage`.
+pub(crate) fn record<T>(checker: &Checker, coverage: &mut Coverage, check: impl FnOnce() -> T) -> T {
+    COUNTS.take();
+    let result = check();
+    for (kind, outcome, cases) in COUNTS.take().into_iter().filter(|(.., cases)| *cases > 0) {
+        let outcomes = coverage.faults.entry(format!("{CASES_PREFIX}{}: {kind}", checker.name)).or_default();
+        *outcomes.entry(outcome.to_owned()).or_default() += cases;
+    }
+    result
+}
+
+/// The cases of one kind that a checker has met.
+#[derive(Clone, Copy, Debug)]
+pub struct Cases<'c> {
+    /// The checker.
+    pub checker: &'static Checker,
+    /// The kind of case, in the plural.
+    pub kind: &'c str,
+    outcomes: &'c BTreeMap<String, u64>,
+}
+
+impl<'c> Cases<'c> {
+    /// The cases in `coverage`, in the order of the checkers' numbers.
+    pub fn all(coverage: &'c Coverage) -> Vec<Self> {
+        let all = coverage.faults.iter().filter_map(|(key, outcomes)| {
+            let (name, kind) = key.strip_prefix(CASES_PREFIX)?.split_once(": ")?;
+            Some(Cases {
+                checker: checkers::ALL.iter().find(|checker| checker.name == name)?,
+                kind,
+                outcomes,
+            })
+        });
+        let mut all: Vec<Self> = all.collect();
+        all.sort_by_key(|cases| (cases.checker.number, cases.kind == RUNS));
+        all
+    }
+
+    /// The number of judged cases.
+    pub fn judged(&self) -> u64 {
+        self.outcomes.get(JUDGED).copied().unwrap_or(0)
+    }
+
+    /// The number of exempt cases.
+    pub fn exempt(&self) -> u64 {
+        self.outcomes.values().sum::<u64>() - self.judged()
+    }
+
+    /// Each exemption with the number of its cases, the most frequent first.
+    pub fn exemptions(&self) -> Vec<(&'c str, u64)> {
+        let exemptions = self.outcomes.iter().filter(|(outcome, _)| *outcome != JUDGED);
+        let mut exemptions: Vec<_> = exemptions.map(|(exemption, cases)| (&**exemption, *cases)).collect();
+        exemptions.sort_by_key(|(_, cases)| std::cmp::Reverse(*cases));
+        exemptions
+    }
+}
+
+/// Describes each checker that met no case in `coverage`, or that judged too few cases of one kind. The
+/// minimum is meant for the full campaigns.
+pub fn below_minimum(coverage: &Coverage) -> Vec<String> {
+    let mut all = Cases::all(coverage);
+    all.retain(|cases| cases.kind != RUNS);
+    let unused =
+        checkers::ALL.iter().filter(|checker| all.iter().all(|it| it.checker.number != checker.number));
+    let rare = all.iter().filter(|cases| cases.judged() < JUDGED_MIN).map(|cases| {
+        let (name, judged, kind) = (cases.checker.name, cases.judged(), cases.kind);
+        format!("{name} judged {judged} {kind}, expected {JUDGED_MIN}; {} were exempt", cases.exempt())
+    });
+    unused.map(|checker| format!("{} met no case", checker.name)).chain(rare).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The coverage of a run in which every checker judges `judged` deliveries and exempts three.
+    fn coverage(judged: u64) -> Coverage {
+        let mut coverage = Coverage::default();
+        for checker in checkers::ALL {
+            let is_judged = |case| is_judged!("deliveries", case < 1 => "rare", case < 3 => "frequent");
+            record(checker, &mut coverage, || (0..judged + 3).filter(|case| is_judged(*case)).count());
+        }
+        coverage
+    }
+
+    #[test]
+    fn a_case_counts_under_its_first_exemption() {
+        judged("deliveries of an earlier checker");
+        let coverage = coverage(5);
+        let all = Cases::all(&coverage);
+        assert_eq!(all.len(), checkers::ALL.len());
+        assert_eq!((all[0].checker.number, all[0].judged(), all[0].exempt()), (1, 5, 3));
+        assert_eq!(all[0].exemptions(), [("frequent", 2), ("rare", 1)]);
+    }
+
+    #[test]
+    fn a_checker_that_only_exempts_is_below_the_minimum() {
+        assert_eq!(below_minimum(&coverage(JUDGED_MIN)), [""; 0]);
+        assert_eq!(
+            below_minimum(&coverage(0))[0],
+            "AckOwned judged 0 deliveries, expected 20; 3 were exempt"
+        );
+        let mut skipped = Coverage::default();
+        record(&checkers::ALL[0], &mut skipped, || exempt_run("another engine"));
+        assert_eq!(below_minimum(&skipped)[0], "AckOwned met no case");
+    }
+}
