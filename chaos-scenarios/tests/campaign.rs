@@ -1,9 +1,9 @@
 //! The standard campaigns, which are part of `cargo test`. They test the broker alone, as a member
 //! of a cluster, and in every other architecture.
 //!
-//! By default the campaigns run 3,100 seeds in all. With `QUORATE_CAMPAIGN=full`, which CI sets,
-//! they run 13,400, and also check that every fault has occurred, and that every situation, marker and
-//! buggify point has its minimum reach.
+//! By default the campaigns run 3,100 seeds in all. With `QUORATE_CAMPAIGN=full`, which CI sets, they run
+//! 13,400, and also check that every fault has occurred, and that enough runs reach every coverage point,
+//! marker and buggify point.
 
 use crate::length::{is_full, short_or_full};
 use chaos_scenarios::check::architectures;
@@ -26,7 +26,8 @@ fn single_node() {
 #[test]
 fn cluster() {
     let mut tasks = campaign::tasks_of_cluster(0, short_or_full(500, 5_000));
-    // The swarms also run the seeds that two other families take from them, so that their reach is not reduced.
+    // Two scenario families use seeds that would otherwise go to the randomized (swarm) families. Run those
+    // seeds with a swarm family too, so that its coverage is not reduced.
     let taken = tasks.iter().filter(|task| {
         ["backup-and-restore", "bridged-sites"].contains(&task.story.name) && !task.regression
     });
@@ -56,17 +57,21 @@ fn other_architectures() {
         let seeds = short_or_full(150, 1_000);
         let summary = run(architecture, &campaign::tasks_of_architecture(architecture, 0, seeds));
         if is_full() {
-            // The other two campaigns cover the markers that all architectures share.
+            // Require only the migration markers here. The single-node and cluster campaigns cover the
+            // others.
             assert_reach(&summary, |name| architecture == "routes" && name.contains("migration-"));
-            // A known shortcoming that no seed shows has been fixed, or is no longer tested.
-            for shortcoming in architectures::find(architecture).expect("the name is listed").shortcomings {
+            // Each known limitation must occur in some run. Otherwise it has been fixed, or is no longer
+            // tested.
+            for shortcoming in
+                architectures::find(architecture).expect("the architecture exists").shortcomings
+            {
                 assert!(summary.situations[shortcoming.what] > 0, "{architecture}: {}", shortcoming.what);
             }
         }
     }
 }
 
-/// Asserts that enough runs have reached each situation that `applies` selects.
+/// Asserts that enough runs have reached each coverage point that `applies` selects.
 fn assert_reach(summary: &Summary, applies: impl Fn(&str) -> bool) {
     let rare = summary.below_minimum().into_iter().filter(|(name, _)| applies(name));
     let rare: Vec<String> = rare

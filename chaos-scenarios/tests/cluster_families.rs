@@ -1,5 +1,5 @@
-//! Runs the families of several nodes on a stand-in for a cluster: one broker, and nodes that relay to it. No
-//! checker may report a violation for the stand-in.
+//! Runs the multi-node scenario families on a stand-in for a cluster: one broker, and nodes that relay to it.
+//! No checker may report a violation for the stand-in.
 
 mod relay;
 
@@ -12,10 +12,10 @@ use sim::scenario::{FaultKind, Scenario};
 use sim::{RunOptions, TraceHash};
 use std::collections::BTreeSet;
 
-/// How many seeds of each family for several nodes the full test runs.
+/// How many seeds of each multi-node scenario family the full test runs.
 const SEEDS: u64 = 10;
 
-/// Situations that the stand-in cannot reach.
+/// Coverage points that the single-broker stand-in for a cluster cannot reach.
 const NEVER: [&str; 16] = [
     "leadership moved to another node",
     "lead handed over while publishes were not acknowledged",
@@ -35,9 +35,9 @@ const NEVER: [&str; 16] = [
     "QoS 2 exchange continued after a restore",
 ];
 
-/// Whether the family needs another broker, which the stand-in does not have. It does if the broker
-/// may lose its data or is backed up, if nodes shed or throttle load separately, or if other nodes must
-/// lead in the end.
+/// Whether the scenario family needs more than the stand-in's single broker. It does if that broker may lose
+/// its data or is backed up, if nodes shed or throttle load separately, or if other nodes must lead in the
+/// end.
 fn needs_others(family: &ScenarioFamily, seed: u64) -> bool {
     let Scenario { faults, phases, .. } = family.scenario(seed);
     phases.until_led

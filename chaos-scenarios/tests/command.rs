@@ -45,7 +45,7 @@ fn long_campaign() -> Child {
 fn an_interrupted_campaign_prints_its_results() {
     for signal in [Signal::INT, Signal::TERM] {
         let child = long_campaign();
-        // Like `timeout`, which sends it to the program and to its group.
+        // Send the signal twice, as `timeout` does: to the program and to its process group.
         kill_process(Pid::from_child(&child), signal).expect("the process is running");
         std::thread::sleep(Duration::from_millis(5));
         let _ = kill_process(Pid::from_child(&child), signal);

@@ -36,8 +36,8 @@ fn hold(page: &str, mark: &str, generated: &str) {
     let path = root().join("docs").join(page);
     let text = read(&path);
     let (begin, end) = (format!("<!-- {mark}: begin -->\n"), format!("<!-- {mark}: end -->"));
-    let from = text.find(&begin).expect("the page has the mark of the beginning") + begin.len();
-    let to = text.find(&end).expect("the page has the mark of the end");
+    let from = text.find(&begin).expect("the page has the begin marker") + begin.len();
+    let to = text.find(&end).expect("the page has the end marker");
     hold_file(&path, &[&text[..from], generated, &text[to..]].concat());
 }
 
@@ -68,8 +68,14 @@ fn the_page_about_chaos_shows_what_its_commands_print() {
     show("why target/findings/queued-at-crash-5/run.json", usize::MAX);
     show("replay target/findings/queued-at-crash-5/run.json --seeded-bug none", usize::MAX);
     text.push_str("```\n");
-    assert!(text.contains("first: queued-at-crash 5:"), "the page shrinks another seed than it finds");
-    assert!(text.contains("the failure is decided between"), "the page shows no decisive moment");
+    assert!(
+        text.contains("first: queued-at-crash 5:"),
+        "the page must shrink the seed that its campaign finds"
+    );
+    assert!(
+        text.contains("the failure is decided between"),
+        "`chaos why` must find what decides the failure"
+    );
     hold("guide/chaos.md", "a seeded bug", &text);
 }
 

@@ -28,8 +28,8 @@ fn passing(seeds: u64) -> String {
     format!("{PASSING} --piece-size 2 --seeds {seeds}")
 }
 
-/// More seeds than a part can finish before the test interrupts it. The retry then asks for fewer
-/// seeds, whose checkpoints are the same.
+/// More seeds than a part can finish before the test interrupts it. The retry asks for fewer seeds, and
+/// reuses the checkpoints.
 const ENDLESS: u64 = 100_000;
 
 /// Starts `script`, calls `interrupt` after the first checkpoint of part 1, and returns the exit status.
@@ -66,7 +66,7 @@ fn assert_resumes(sandbox: &Sandbox, part: impl Fn(u32, &str) -> String) {
     sandbox.expect("chaos merge campaign/*.json", 0, &["verified: all 2 parts", "\n8 seeds, 0 violations"]);
 }
 
-/// The Job's command for one of two parts.
+/// The Kubernetes Job's command for one of two parts.
 fn pod(part: u32, options: &str) -> String {
     let job = repository_file("ci/farm/kubernetes.yaml");
     assert!(job.contains("completions: 32\n"));
@@ -114,7 +114,7 @@ fn slurm_sandbox() -> Sandbox {
     sandbox
 }
 
-/// The command of one of two array tasks.
+/// The command of one of two tasks of the Slurm job array.
 fn slurm_task(part: u32, options: &str) -> String {
     format!(
         "export SLURM_ARRAY_JOB_ID=77 SLURM_ARRAY_TASK_ID={part} SLURM_ARRAY_TASK_COUNT=2 SLURM_CPUS_PER_TASK=1\n\
@@ -151,7 +151,7 @@ fn a_slurm_task_resumes_and_requeues_itself_only_if_slurm_does_not() {
 fn a_slurm_task_is_not_requeued_for_a_violation_or_a_usage_error() {
     let sandbox = slurm_sandbox();
     sandbox.expect(&slurm_task(1, "--scenario unknown"), 2, &[]);
-    // These options exclude checkpoints.
+    // `--engine` and `--until-failure` cannot be used with checkpoints, so the script must omit `--pieces`.
     sandbox.expect(&slurm_task(1, &format!("{PASSING} --seeds 0 --engine turmoil")), 0, &[]);
     sandbox.expect(&slurm_task(1, &format!("{FAILING} --seeds 1 --until-failure")), 0, &["1 violations"]);
     sandbox.expect(

@@ -1,4 +1,5 @@
-//! The reference model and the cost counts on every architecture, and a single node as a cluster's reference.
+//! Checks fault-free runs: every architecture against a reference model of MQTT and for superlinear cost, and
+//! a cluster against a single node.
 
 use crate::length::short_or_full;
 use broker_core::FeatureLevel;

@@ -54,8 +54,8 @@ fn assert_recovers(name: &'static str, seeds: u64) {
         let full = full_nodes(&history);
         filled += u64::from(!full.is_empty());
         assert!(!full.values().any(|is_full| *is_full), "{run}: a node stays full: {full:?}");
-        // The backlogs of all federated nodes pass through the subscriber's node, one disk at a time.
-        // That may last beyond the family's last message.
+        // Federated runs may rightly refuse the last message: the backlogs of all nodes pass through the
+        // subscriber's node, one disk at a time, which may outlast the workload.
         if matches!(scenario.architecture, Architecture::Federated(_)) {
             continue;
         }

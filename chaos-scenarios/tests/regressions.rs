@@ -1,13 +1,13 @@
-//! The scenario files in `regressions/`. Each must hold in the production code. `ci/regressions` checks
-//! that each fails with the seeded bug that it names.
+//! Runs the scenario files in `regressions/`. Each must pass with the unmodified broker. `ci/regressions`
+//! checks that each fails with the seeded bug that it names.
 
 use chaos_scenarios::check::trial::{self, Ending};
 use chaos_scenarios::generate::scenario_file::ScenarioFile;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Each file runs from its own seed on, until it reaches one of these limits. Small scenarios thus get
-/// many seeds, and large ones a single seed.
+/// Each file runs with consecutive seeds, starting at its own, until it reaches one of these limits. Small
+/// scenarios thus get many seeds, and large ones a single seed.
 const SEEDS_MAX: u64 = 30;
 const MESSAGES_MAX: u64 = 300;
 

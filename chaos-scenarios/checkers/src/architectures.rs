@@ -39,7 +39,8 @@ pub enum Occasion {
     Always,
     /// For messages published during, or just before, a disruption between nodes.
     Unrest,
-    /// At any time after a disruption between nodes. The consequences may show only when a client moves.
+    /// At any time after a disruption between nodes. The violation may appear only when a client changes
+    /// nodes.
     Apart,
     /// For messages published before the subscription could propagate to the other nodes.
     Untold,
@@ -57,8 +58,8 @@ impl Shortcoming {
 /// The number of the invariant that bounds the age of a delivered message.
 const MESSAGE_EXPIRY: u8 = 31;
 
-/// Whether the message of `violation` came from another node while the nodes were disturbed, with a valid
-/// expiry interval. Time in transit does not count against that interval.
+/// Whether the message of `violation` has a valid expiry interval, and was forwarded from another node during
+/// a disruption. It may then arrive expired, because time in transit does not count against that interval.
 fn may_have_aged_in_transit(model: &Model<'_>, violation: &Violation) -> bool {
     let message = violation.message.and_then(|tag| model.published.get(&tag));
     let Some((message, conn)) = message.zip(violation.conn.map(|id| &model.conns[&id])) else { return false };
@@ -100,7 +101,7 @@ impl Occasion {
 /// How long a message may be in flight between healthy nodes.
 const IN_FLIGHT_MAX: Duration = Duration::from_secs(1);
 
-/// Each node picks a member on its own.
+/// Each federated node picks a member of a shared subscription on its own, so several get the message.
 const SHARED: Shortcoming = Shortcoming {
     what: "each node delivers a message to one of its own members of a shared subscription",
     breaks: &[34],
@@ -115,7 +116,7 @@ const RETAINED: Shortcoming = Shortcoming {
     when: Occasion::Always,
 };
 
-/// MQTT allows this.
+/// Effects of resending after a broken link. MQTT allows the QoS 1 duplicates.
 const TWICE: Shortcoming = Shortcoming {
     what: "a message in transit on a link that breaks arrives late or expired, and QoS 1 may be duplicated",
     breaks: &[15, 28, 29, MESSAGE_EXPIRY],
@@ -159,7 +160,7 @@ const HALVES: Shortcoming = Shortcoming {
     when: Occasion::Apart,
 };
 
-/// A node cannot tell a repeated message from a new one, and picks a member again.
+/// A node cannot tell a resent message from a new one, so it picks a shared subscription's member again.
 const SHARED_REPEATED: Shortcoming = Shortcoming {
     what: "a message that is repeated after a node or link failure can reach two members of a group",
     breaks: &[34],

@@ -4,30 +4,32 @@
 //! checker compared it with the invariant. It is *exempt* if the checker skipped it, or if it passed only
 //! because of an exemption. A checker stops counting at its first violation.
 //!
-//! [`Checker`] and `Model` are released and cannot grow, so the counts of the running checker are kept in a
-//! thread-local. They are then stored in [`Coverage::faults`], which campaigns merge and save.
+//! [`Checker`] and `Model` are released types that cannot get new fields, so the counts of the running
+//! checker are kept in a thread-local. They are then stored in [`Coverage::faults`], which campaigns merge
+//! and save.
 
 use crate::checkers::{self, Checker};
 use crate::coverage::{CASES_PREFIX, Coverage};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-/// The outcome of a case without an exemption.
+/// The label of a case that was checked, in the place of an exemption's name.
 const JUDGED: &str = "judged";
 
-/// The kind of case for an exemption that covers a whole run.
+/// The kind of case under which a run is counted if a checker skips all of it.
 const RUNS: &str = "whole runs";
 
 /// The fewest cases of each kind that a checker must judge in the full campaigns.
 const JUDGED_MIN: u64 = 20;
 
 thread_local! {
-    /// The kind, the outcome and the number of the cases so far.
+    /// The running checker's counts: the kind of case, its exemption or [`JUDGED`], and how often it
+    /// occurred.
     static COUNTS: RefCell<Vec<(&'static str, &'static str, u64)>> = const { RefCell::new(Vec::new()) };
 }
 
-/// Counts one case of a kind, under the first exemption whose condition holds. Evaluates to `true` if
-/// there is none.
+/// Counts one case that a checker has met. Evaluates to `true` if the checker must judge it, which is when no
+/// exemption's condition holds. Otherwise the case is counted under the first such exemption.
 macro_rules! is_judged {
     ($kind:expr $(, $condition:expr => $exemption:expr)* $(,)?) => {
         $crate::cases::count_one($kind, $(if $condition { Some($exemption) } else)* { None })
@@ -60,7 +62,8 @@ pub(crate) fn exempt_run(exemption: &'static str) {
 pub(crate) fn count(kind: &'static str, exemption: Option<&'static str>, cases: usize) {
     let outcome = exemption.unwrap_or(JUDGED);
     COUNTS.with_borrow_mut(|counts| {
-        // Equal literals may have several addresses. `record` adds their counts up.
+        // Labels are compared by address for speed. `record` merges equal labels that have different
+        // addresses.
         match counts.iter_mut().find(|known| std::ptr::eq(known.0, kind) && std::ptr::eq(known.1, outcome)) {
             Some(known) => known.2 += cases as u64,
             None => counts.push((kind, outcome, cases as u64)),
@@ -79,7 +82,7 @@ pub(crate) fn record<T>(checker: &Checker, coverage: &mut Coverage, check: impl 
     result
 }
 
-/// The cases of one kind that a checker has met.
+/// How many cases of one kind, such as deliveries, a checker has judged or exempted.
 #[derive(Clone, Copy, Debug)]
 pub struct Cases<'c> {
     /// The checker.

@@ -1,5 +1,5 @@
 //! Released names that have since been replaced. No other code in the workspace uses them; see
-//! `docs/compatibility.md`. Each module that keeps its name re-exports its entry here.
+//! `docs/compatibility.md`. A module that still exists re-exports its former names from here.
 
 pub(crate) mod checkers {
     pub use crate::checkers::Violation as Because;

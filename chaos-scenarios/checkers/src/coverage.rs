@@ -9,7 +9,7 @@ use sim::history::{ClientNo, History, Packet, Qos, What};
 use sim::scenario::Scenario;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The time for which a restarted node, or a shard's new leader, counts as new.
+/// For this long after a restart or an election, a fault counts as following that event.
 const RECENT: Duration = Duration::from_millis(500);
 
 /// The protocol phases in which a fault can begin. The names are keys in result files.
@@ -160,7 +160,7 @@ fn named(packet: &Packet, sent: bool) -> (&'static str, u8) {
     }
 }
 
-/// The operations in progress.
+/// The client operations in progress, which determine the protocol phase in which a fault starts.
 #[derive(Default)]
 struct UnderWay {
     connecting: BTreeSet<ConnId>,

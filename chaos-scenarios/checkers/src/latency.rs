@@ -1,7 +1,7 @@
 //! Latency distributions over a campaign, and their bounds.
 //!
-//! A single run must allow for the unluckiest election. Percentiles over many runs need not, so they
-//! reveal a broker that is slower without ever exceeding the bound of a run.
+//! The deadline of a single run must allow for the slowest possible election. Bounds on percentiles over many
+//! runs are tighter, so they reveal a slowdown that never misses that deadline.
 //!
 //! Each distribution is a histogram in [`Coverage::faults`], under a key that names no fault. It is
 //! therefore merged and saved with the coverage, in the released format.
@@ -19,7 +19,7 @@ const SAMPLES_MIN: [u64; 2] = [50, 1_000];
 const PERCENTS: [u64; 2] = [50, 99];
 /// The most response times of one kind that a run contributes, so that no run dominates.
 const RESPONSES_PER_RUN: usize = 8;
-/// Failovers are sampled only if a commit takes at most this long, because their bounds are absolute.
+/// Failovers are sampled only if a commit takes at most this long, because their bounds do not scale with it.
 const COMMIT_MAX: Duration = Duration::from_millis(150);
 /// A response counts as healthy if nothing was impaired for this long before the request.
 const QUIET: Duration = Duration::from_secs(1);
@@ -202,7 +202,7 @@ fn is_healthy(
         && outages.iter().all(|(began_at, _)| *began_at > until)
 }
 
-/// The sample of a leader change, if one failure or one transfer caused it, and nothing interfered.
+/// The duration of a leader change, if a single failure or transfer caused it and no other fault interfered.
 fn leader_change(
     model: &Model<'_>,
     availability: &Availability,
@@ -213,7 +213,7 @@ fn leader_change(
     let commit = availability.budget.commit;
     if let Some(began_at) = old.transfers.last().map(|place| model.at(*place)) {
         let mut impairments = availability.impaired(before(began_at, QUIET), new.from);
-        // The old leader may be shutting down.
+        // A graceful shutdown of the old leader causes the transfer, and does not count as interference.
         let is_stopping = |target, effect| {
             target == Target::Node(old.leader) && effect == Effect::Slow && old.exited_at.is_some()
         };
@@ -236,7 +236,8 @@ fn leader_change(
     });
     let mut causes = availability.impaired(vacancy.from, vacancy.from);
     let has_exited = causes.any(|one| (one.target, one.effect) == (Target::Node(old.leader), Effect::Down));
-    // A leader that was only silent may go on when it returns. A restarted process must be elected again.
+    // A leader that was only unreachable may continue its term when it returns. A restarted one must be
+    // reelected.
     let needs_election = vacancy.until == new.from || old.exited_at == Some(vacancy.from);
     let metric = if has_exited { AFTER_EXIT } else { AFTER_SILENCE };
     (vacancy.is_fresh && is_alone && needs_election && commit <= COMMIT_MAX)
@@ -269,7 +270,10 @@ mod tests {
     fn a_percentile_is_judged_once_the_merged_parts_have_enough_samples() {
         let mut slow = failovers(&[(1_500, 25)]);
         assert_eq!(violation(&slow), None);
-        assert!(!slow.clone().join(&failovers(&[(1_700, 1)])), "a new bucket is no new coverage");
+        assert!(
+            !slow.clone().join(&failovers(&[(1_700, 1)])),
+            "a new histogram bucket does not count as new coverage"
+        );
         slow.join(&slow.clone());
         assert!(
             violation(&slow)

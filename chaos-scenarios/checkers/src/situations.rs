@@ -1,5 +1,5 @@
-//! `sometimes` assertions: situations that a campaign must reach, because its success says nothing about
-//! a path that no run takes.
+//! `sometimes` assertions: coverage points (*situations*) that a campaign must reach, because its success
+//! says nothing about a path that no run takes.
 //!
 //! The full campaigns in CI fail if fewer runs than `minimum_runs` reach a situation. Situations are
 //! either derived from the history, or are markers and buggify points of the core.
@@ -17,7 +17,7 @@ use sim::history::{NodeDown, Packet, Qos, What};
 use sim::scenario::FaultKind;
 use std::collections::BTreeMap;
 
-/// One situation, with a function that counts how often a run reached it.
+/// A coverage point, with a function that counts how often a run reached it.
 struct Situation {
     name: &'static str,
     count: fn(&Model<'_>) -> usize,
@@ -116,27 +116,27 @@ const ALL: &[Situation] = &[
     },
 ];
 
-/// The names of the situations that a single node can reach.
+/// The names of the coverage points that a single node can reach.
 pub fn names() -> impl Iterator<Item = &'static str> {
     ALL.iter().map(|situation| situation.name)
 }
 
-/// The names of the situations that only a cluster can reach.
+/// The names of the coverage points that only a cluster can reach.
 pub fn names_of_cluster() -> impl Iterator<Item = &'static str> {
     cluster::ALL.iter().map(|situation| situation.name)
 }
 
-/// The number of runs that must reach the situation `name` in a general campaign of `runs` runs. It is at
-/// least 1.
+/// How many runs must reach the coverage point `name`, in a campaign of `runs` runs over all scenario
+/// families. It is at least 1.
 #[doc(hidden)]
 pub fn minimum_runs(name: &str, runs: u64) -> u64 {
-    // A single scenario family has about five turns in a thousand.
+    // Require only 1 run in 1,000, because a single scenario family gets about 5 in 1,000.
     let of_history = || names().chain(names_of_cluster()).any(|known| known == name).then_some(1);
     let per_mille = markers::minimum_per_mille(name).or_else(of_history).unwrap_or(0);
     (runs * per_mille / 1_000).max(1)
 }
 
-/// The situations that a run reached, and how often.
+/// The coverage points that a run reached, and how often.
 pub fn reached(model: &Model<'_>) -> BTreeMap<&'static str, u32> {
     let cluster = cluster::ALL.iter().filter(|_| model.ground.is_cluster());
     let counts = ALL.iter().chain(cluster).map(|situation| (situation.name, (situation.count)(model)));
@@ -227,7 +227,8 @@ fn resent(model: &Model<'_>, qos: Qos) -> usize {
     model.published.values().filter(|message| message.qos == qos && message.was_resent()).count()
 }
 
-/// Deliveries with a much lower identifier than the one before on the same connection.
+/// Counts wraparounds: deliveries with a much lower packet identifier than the previous one on their
+/// connection.
 fn wraps(model: &Model<'_>) -> usize {
     let connections = model.deliveries.iter().map(|deliveries| {
         let ids =

@@ -28,7 +28,7 @@ pub struct Task {
     pub story: &'static ScenarioFamily,
     /// The seed.
     pub seed: u64,
-    /// Whether this run is a regression, which failed once and runs in addition to the requested
+    /// Whether this is a known regression seed, which once found a bug. It runs in addition to the requested
     /// seeds.
     pub regression: bool,
 }
@@ -96,9 +96,9 @@ pub fn run_by(
     run_while(tasks, jobs, perform, false, || true, done)
 }
 
-/// Like [`run_by`], but can stop early. With `until_failure`, the summary ends at the first run in
-/// the order of the tasks that does not hold. It leaves out later runs that other threads have
-/// made. No new run begins once `goes_on` returns false.
+/// Like [`run_by`], but can stop early. With `until_failure`, the summary ends at the first failed run in the
+/// order of the tasks, and omits later runs that other threads have finished. No new run begins once
+/// `goes_on` returns false.
 pub fn run_while(
     tasks: &[Task],
     jobs: usize,
@@ -114,7 +114,7 @@ pub fn run_while(
     let target = FixedTasks { tasks, jobs, perform, is_failure };
     runner.run(&target, 0..tasks.len() as u64, |index, trial| {
         let task = tasks[index as usize];
-        // Only the simulator reports markers.
+        // Only the simulator reports the core's coverage markers.
         let is_marker = |name: &&str| situations::markers::minimum_per_mille(name).is_some();
         if !lists_markers && trial.situations.keys().any(is_marker) {
             lists_markers = true;
@@ -126,7 +126,7 @@ pub fn run_while(
     summary
 }
 
-/// A list of tasks as a target of the campaign runner, whose seeds are the indexes of the tasks.
+/// Adapts a list of tasks to the campaign runner, which passes a task's index as the seed.
 struct FixedTasks<'a, P> {
     tasks: &'a [Task],
     jobs: usize,
@@ -165,7 +165,7 @@ pub fn unknown(tasks: Vec<Task>) -> Vec<Task> {
     tasks.into_iter().filter(|task| !known.contains(&(task.story.name, task.seed))).collect()
 }
 
-/// A summary that lists the situations which `tasks` can reach.
+/// An empty summary that lists the coverage points which `tasks` can reach.
 fn empty_summary(tasks: &[Task]) -> Summary {
     let mut summary = Summary::default();
     let together = tasks.iter().any(|task| task.story.is_of_cluster());
@@ -183,7 +183,8 @@ fn empty_summary(tasks: &[Task]) -> Summary {
 mod tests {
     use super::*;
 
-    /// The indexes and seeds of the runs that are made if a seed ending in 3 or 8 is the last.
+    /// The indexes and seeds of the runs that a campaign reports if it stops at the first seed ending in 3 or
+    /// 8.
     fn places_run(jobs: usize) -> Vec<(u64, u64)> {
         let tasks = tasks(0, 40, None);
         let tasks: Vec<Task> = unknown(tasks).into_iter().take(12).collect();

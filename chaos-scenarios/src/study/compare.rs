@@ -21,10 +21,10 @@ use serde::{Deserialize, Serialize};
 use sim::measure::Operations;
 use std::collections::BTreeSet;
 
-/// One cell of the comparison: an architecture in one situation.
+/// One cell of the comparison: an architecture with one topology, workload and fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Setting {
-    /// The architecture, as its index in [`architectures::ALL`]. A file has its name instead.
+    /// The architecture, as its index in [`architectures::ALL`]. It is serialized by name.
     #[serde(with = "by_name")]
     pub architecture: usize,
     /// How many nodes there are. The centralized architecture uses only one of them.
@@ -67,7 +67,7 @@ impl Choice {
     }
 }
 
-/// The base setting, which all others vary.
+/// The default setting. Every other setting changes some of its fields.
 const BASELINE: Setting = Setting {
     architecture: 0,
     nodes: 3,

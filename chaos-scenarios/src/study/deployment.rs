@@ -86,7 +86,7 @@ pub fn compare(
     Ok(simulate(&cases, seed, 1, jobs, &mut done)?.into_iter().map(|estimated| estimated.row).collect())
 }
 
-/// A deployment on one variant.
+/// One deployment, combined with one architecture variant.
 pub(crate) struct Case<'a> {
     deployment: &'a Deployment,
     name: &'static str,
@@ -161,7 +161,7 @@ impl Row {
 }
 
 impl Figures {
-    /// The metrics that follow from these figures alone, for rows without estimates.
+    /// The metrics that can be derived from these totals, for result rows that have no per-seed estimates.
     fn sample(&self) -> Sample {
         let share = |part, whole| round(percent(part, whole).unwrap_or(0.0));
         let values = [

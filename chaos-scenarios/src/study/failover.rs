@@ -50,7 +50,8 @@ pub fn planned_stops(model: &Model<'_>) -> Vec<Failover> {
     ends.into_iter().flat_map(one_by_one).map(|(at, led)| failover(model, at, &led)).collect()
 }
 
-/// The time of each record that `ends` attributes to a leader, with the shards that the node led.
+/// The time at which each shard leader stopped, with the shards that it led. `ends` returns the node that a
+/// record stops, if any.
 fn leader_losses(
     model: &Model<'_>,
     ends: impl Fn(&What) -> Option<NodeId>,
@@ -156,6 +157,6 @@ mod tests {
         let waited: Vec<Duration> = stops.iter().filter_map(|stop| stop.acknowledged).collect();
         let longest = waited.iter().max().expect("publishes were acknowledged");
         assert!(waited.len() >= 10, "{} stops of leaders under traffic", waited.len());
-        assert!(*longest < Duration::from_millis(500), "an election was waited for: {waited:?}");
+        assert!(*longest < Duration::from_millis(500), "a publish waited for an election: {waited:?}");
     }
 }

@@ -21,8 +21,7 @@ use std::sync::Arc;
 /// A DISCONNECT of MQTT 5.0 with 0x89, Server busy. The standard has no better reason code for a
 /// node that cannot serve.
 const BUSY: &[u8] = &[0xe0, 0x02, 0x89, 0x00];
-/// Where a CONNECT holds the level of the protocol. The first place is for a short remaining
-/// length, the second for a longer one.
+/// The offset of the protocol level in a CONNECT, if the Remaining Length takes one byte or two.
 const LEVEL_AT: [usize; 2] = [8, 9];
 
 /// Opens the broker on the first node, and relays on the others.
@@ -46,8 +45,7 @@ impl Opener for Relayed {
         now: Instant,
     ) -> Result<Box<dyn Broker>, String> {
         let cluster = setup.cluster.clone().ok_or("a relay is a member of a cluster")?;
-        // Joining nodes are not told of any founders. The first node is a founder in every
-        // scenario.
+        // A joining node has no list of founding members. The first node is a founder in every scenario.
         let first = cluster.founders.keys().next().copied().unwrap_or(NodeId(1));
         if setup.node != first {
             return Ok(Box::new(Relay {

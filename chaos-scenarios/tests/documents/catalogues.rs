@@ -39,7 +39,7 @@ fn the_exemptions_are_those_in_the_doc_comment_of_each_checker() {
     hold_file(&root().join("chaos-scenarios/exemptions.json"), &format!("{entries:#}\n"));
 }
 
-/// Only the measurement of a row is not derived. `ci/mistakes --table` writes it.
+/// Each row is generated from its patch, except for the measurement, which `ci/mistakes --table` writes.
 #[test]
 fn the_results_have_exactly_one_row_for_each_seeded_bug() {
     let package = root().join("chaos-scenarios");

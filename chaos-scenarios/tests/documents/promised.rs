@@ -8,7 +8,7 @@ fn every_command_takes_its_flags() {
     let list = |commit| read(root().join(format!("tests/fixtures/{commit}/programs/commands.txt")));
     let commands = list("9b8caab") + &list("8076adcb");
     for command in commands.lines().filter_map(|line| line.strip_prefix("chaos ")) {
-        // With `--help`, `chaos` reads the arguments before it and does nothing else.
+        // With `--help` appended, `chaos` only validates the other arguments and runs nothing.
         let arguments: Vec<&str> = command.split(' ').chain(["--help"]).collect();
         assert_eq!(chaos(&arguments).0, Some(0), "chaos {command}");
     }

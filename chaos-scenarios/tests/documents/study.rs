@@ -1,4 +1,4 @@
-//! Ties the text of the report to its data, and the data to the product.
+//! Checks that the report's text matches its data, and that the current broker still reproduces the data.
 
 use super::{hold_file, root};
 use chaos_scenarios::study::compare::{self, FaultClass, Row};

@@ -1,4 +1,4 @@
-//! An OpenSSH server on loopback with throwaway keys, which plays several hosts.
+//! An OpenSSH server on loopback with throwaway keys, which stands in for several hosts.
 
 use crate::merge::Sandbox;
 use std::io::Write as _;

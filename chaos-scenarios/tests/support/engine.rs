@@ -15,7 +15,7 @@ fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
-/// The first `count` seeds of clusters that `engine` supports.
+/// The first `count` cluster runs that `engine` supports.
 fn tasks(engine: Engine, count: usize) -> Vec<Task> {
     let tasks =
         (0..).map(|seed| Task { story: cluster::turn(seed).for_other_engines(), seed, regression: false });

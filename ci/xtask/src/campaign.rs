@@ -29,7 +29,8 @@ impl Failure {
         format!("{} {}", self.scenario, self.seed)
     }
 
-    /// Whether the runs together violate a bound on latency. `seed` is then their number, and cannot be replayed.
+    /// Whether the campaign as a whole violates a latency bound. `seed` then holds the number of runs, and
+    /// cannot be replayed.
     pub(crate) fn is_campaign_wide(&self) -> bool {
         self.scenario == "campaign"
     }

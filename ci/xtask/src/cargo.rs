@@ -60,7 +60,8 @@ pub(crate) fn target_dir() -> PathBuf {
 fn cargo(args: &str) -> Command {
     let mut command = Command::new("cargo");
     command.args(args.split_whitespace());
-    // `cargo run` sets these for this program. The build script of `ring` runs again if they change.
+    // Remove the variables that `cargo run` set for xtask: a change in them reruns the build script of
+    // `ring`.
     for name in env::vars_os().filter_map(|(name, _)| name.into_string().ok()) {
         if name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_") {
             command.env_remove(name);
@@ -103,7 +104,8 @@ pub(crate) fn chaos_with_unoptimised_runtime(madsim: bool) -> Build {
     build
 }
 
-/// With `-p`, dependencies would get other features than in `cargo run --release`, and be built again.
+/// The release build of `quorate`. It avoids `-p`, which would give dependencies other features than in
+/// `cargo run --release`, and rebuild them.
 pub(crate) fn release_quorate() -> Build {
     build("--release --bin quorate", "release/quorate")
 }
@@ -116,11 +118,12 @@ pub(crate) fn cross_compile_quorate(triple: &str, linker: &str) -> Result<PathBu
     Ok(target_dir().join(triple).join(program))
 }
 
-/// A released `quorate` on the dependencies of `cargo test`. Naming a test target gives the dependencies the same
-/// features, and `odd_machines` needs only one small crate.
+/// Builds a released `quorate`, reusing the compiled dependencies of `cargo test`. Naming a test target gives
+/// them the same features, and the target `odd_machines` needs only one small extra crate.
 pub(crate) fn released_quorate_on_test_dependencies() -> Build {
     let mut build = build("--profile test --bin quorate --test odd_machines", "debug/quorate");
-    // These depend on the workspace member `protobuf-build`, so they are compiled again in any case.
+    // Do not optimise these two: they depend on the workspace member `protobuf-build`, so they are rebuilt
+    // anyway.
     for package in ["raft", "raft-proto"] {
         build.command.arg("--config").arg(format!("profile.test.package.{package}.opt-level=0"));
     }

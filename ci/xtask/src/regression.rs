@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 pub(crate) const DIR: &str = "chaos-scenarios/regressions";
 const BUG_PREFIX: &str = "# Seeded bug: ";
 
-/// The seeds of a file that the check tries. At the recorded failure rate of 1 % or more, all of them hold with a
-/// probability below 10^-13.
+/// How many seeds of a scenario file the check tries. At the recorded failure rate of 1 % or more, all of
+/// them pass with a probability below 10^-13.
 pub(crate) const CHECK_SEEDS: u64 = 3_000;
 
 #[derive(Debug, PartialEq)]
@@ -18,7 +18,7 @@ pub(crate) struct Regression {
     pub(crate) path: PathBuf,
     pub(crate) bug: String,
     pub(crate) seed: u64,
-    /// The family that the scenario was reduced from.
+    /// The scenario family from which this scenario was minimized.
     pub(crate) family: Option<String>,
 }
 
@@ -55,7 +55,7 @@ impl Regression {
         self.path.file_stem().unwrap_or_default().to_string_lossy().into_owned()
     }
 
-    /// The seeds of which one must fail with the bug.
+    /// The range of seeds in which at least one must fail with the seeded bug.
     pub(crate) fn stage(&self) -> Stage {
         Stage::new(&[&self.path.to_string_lossy()], self.seed..self.seed + CHECK_SEEDS)
     }

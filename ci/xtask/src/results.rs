@@ -61,7 +61,7 @@ pub(crate) fn commit() -> Result<String> {
 pub(crate) mod tests {
     use super::*;
 
-    /// Results in which the campaign caught each bug after so many seeds, with this family.
+    /// Results in which each bug was caught after the given number of seeds, by the given scenario family.
     pub(crate) fn caught(bugs: &[(&str, u64, &str)]) -> Results {
         let mut results = Results::default();
         for &(bug, seeds, family) in bugs {

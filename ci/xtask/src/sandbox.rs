@@ -11,7 +11,7 @@ use std::iter;
 use std::path::{Component, Path, PathBuf};
 use std::process::Command;
 
-/// The environment variable that selects a switched change by its number.
+/// The environment variable that enables one seeded bug or mutant of the shared build, by its number.
 pub(crate) const CHANGE_VARIABLE: &str = "QUORATE_CHANGE";
 
 /// A directory below `target/` with a copy of the sources, its own target directory, and log files.
@@ -36,7 +36,7 @@ pub(crate) enum Fate {
     Refused,
 }
 
-/// A line of the output of `switches`.
+/// A seeded bug or mutant, as one line of the `switches` tool's output describes it.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Change {
     pub(crate) number: String,
@@ -172,8 +172,8 @@ impl Sandbox {
         [("CARGO_BUILD_BUILD_DIR", &self.build_dir), ("RUSTC_WORKSPACE_WRAPPER", &self.rustc_wrapper)]
     }
 
-    /// Runs the judge tests of the planted `bug`, if it has any, and returns the names of those that failed. `switch` is the
-    /// number of its switch.
+    /// Runs the tests that the `Judge:` line of the applied `bug` names, if any, and returns the names of
+    /// those that failed. `switch` is the number that enables the bug in the shared build.
     pub(crate) fn run_judge(&self, bug: &SeededBug, switch: Option<&str>) -> Result<Vec<String>> {
         let Some(judge) = &bug.judge else { return Ok(Vec::new()) };
         let mut tests = self.enter(cargo::selected_tests(judge));

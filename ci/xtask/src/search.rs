@@ -13,7 +13,7 @@ use std::time::Duration;
 /// A `chaos` program that contains a seeded bug.
 pub(crate) struct Subject {
     pub(crate) chaos: PathBuf,
-    /// The number of the bug's switch. `None` if the bug has a build of its own.
+    /// The number that enables the bug in the shared build. `None` if the bug has a build of its own.
     pub(crate) switch: Option<String>,
     /// A `chaos` program without the bug.
     pub(crate) baseline: PathBuf,
@@ -118,7 +118,8 @@ impl Subject {
                     return Ok(SearchResult { failure: Some(failure), report, ..result });
                 }
                 result.warnings.push(format!("{} also fails without the bug", failure.run()));
-                // A fault-free check numbers its own seeds. The count alone lacks the skipped regression seeds.
+                // Continue after this seed. Use the larger of two estimates: a fault-free check reports its
+                // own seed numbers, and the count of runs omits the skipped regression seeds.
                 let (counted, next) = (stage.seeds.start + summary.seeds.max(1), failure.seed + 1);
                 stage.seeds.start = counted.max(next);
             }

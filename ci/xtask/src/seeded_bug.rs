@@ -17,7 +17,7 @@ pub(crate) const DIR: &str = "chaos-scenarios/mistakes";
 pub(crate) enum Kind {
     SingleNode,
     Cluster,
-    /// With the name of the architecture.
+    /// A federated architecture, with its name.
     Federated(&'static str),
     Runtime,
 }
@@ -59,7 +59,8 @@ pub(crate) struct SeededBug {
     pub(crate) kind: Kind,
     /// The first line of the patch.
     pub(crate) description: String,
-    /// The tests that must fail if no seed does: the line `Judge: PACKAGE TESTS`, for `cargo test -p`.
+    /// The tests that must fail if no campaign catches the bug: the patch's line `Judge: PACKAGE TESTS`, for
+    /// `cargo test -p`.
     pub(crate) judge: Option<String>,
     /// The files that the patch changes.
     pub(crate) files: Vec<PathBuf>,
@@ -171,7 +172,8 @@ impl Options {
 /// The result of testing one seeded bug.
 pub(crate) struct Outcome<'a> {
     pub(crate) name: &'a str,
-    /// One for each engine. Empty if the bug could not be measured, which keeps its earlier measurement.
+    /// The campaign result of each engine. Empty if the bug could not be measured; its earlier measurement is
+    /// then kept.
     pub(crate) campaigns: Vec<Value>,
     /// Any of `campaign`, `judge` and `regression`.
     pub(crate) detected_by: Vec<&'static str>,

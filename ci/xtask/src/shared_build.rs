@@ -29,7 +29,8 @@ pub(crate) struct SharedBuild {
 impl SharedBuild {
     /// Builds `chaos` with `selected` and the bugs of the repository, unless the last build contains `selected`.
     ///
-    /// Judge tests need the sandbox's sources to contain the switches too, so `needs_sources` always rebuilds.
+    /// The tests of a patch's `Judge:` line need the sandbox's sources to contain the switches too, so
+    /// `needs_sources` always rebuilds.
     pub(crate) fn new(selected: &[SeededBug], needs_sources: bool) -> Result<Self> {
         let sandbox = Sandbox::open("mistakes")?;
         let mut bugs = selected.to_vec();

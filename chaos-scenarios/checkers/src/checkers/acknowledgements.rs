@@ -1,4 +1,4 @@
-//! Every answer belongs to a request (checkers 12, 14 and 40).
+//! Every acknowledgement is well-formed and matches a request (checkers 12, 14 and 40).
 
 use super::{Checker, Verdict, Violation};
 use crate::cases::{self, is_judged};
@@ -69,7 +69,7 @@ fn nack_final(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation
                     && is_judged!("refused deliveries",
                         model.record(*refusal).what.conn() != Some(*conn)
                             && delivered.get(&ack.id).and_then(|it| it.tag()).is_some_and(is_withheld)
-                            => "the refusal may have been lost, and the message was withheld since",
+                            => "the refusal may have been lost, and the broker dropped the message",
                     )
                 {
                     let what = format!("PUBREL {} arrived although PUBREC had refused the message", ack.id);
@@ -93,8 +93,8 @@ enum Awaited {
 }
 
 fn ack_id_matches(model: &Model<'_>, conn: &Conn<'_>) -> Option<Violation> {
-    // For each kind and identifier: how many answers may still come, and how many filters the
-    // request had.
+    // For each acknowledgement type and packet identifier: how many may still arrive, and how many topic
+    // filters the request had.
     let mut awaited: BTreeMap<(Awaited, u16), (u32, usize)> = BTreeMap::new();
     for &place in &conn.places {
         match &model.record(place).what {

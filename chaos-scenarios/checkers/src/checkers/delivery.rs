@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 
 /// Exemptions:
 /// - Non-durable runs.
-/// - Messages that are not owed. `NoGap` covers sessions that end or unsubscribe.
+/// - Messages that are not owed to the session. `NoGap` covers sessions that end or unsubscribe.
 /// - Messages that have a recorded reason or may have expired before the run ended, and sessions that
 ///   set a Maximum Packet Size or may have lacked the right to the topic: the broker may drop these.
 ///   Checker 2 requires a true reason for each. A message may expire 2 s plus twice the clock error early.
@@ -36,8 +36,8 @@ pub(super) const ACK_OWNED: Checker = Checker {
 /// - `Expired` may be recorded 1 s (0.25 s in the simulator, unless nodes are federated) plus the clock
 ///   error early. `SessionEnded` may be recorded 1 s plus the clock error before a
 ///   session expiry.
-/// - Expired messages on disk are only counted. Such a record is a reason for each message of that queue
-///   that may have expired by then.
+/// - For expired messages on disk, the broker records only their number. That record is a reason for each
+///   message of that queue that may have expired by then.
 /// - An expired message counts towards `QueueFull`, except in a simulation at feature level 4 in which no
 ///   fault occurred and its client was away, from 2 s before it was sent until 2 s after its expiry.
 /// - `QueueFull` and `SlowConsumer` count a message until its client has acknowledged it, it was
@@ -45,8 +45,9 @@ pub(super) const ACK_OWNED: Checker = Checker {
 ///   everything sent so far counts. Subscribers of `$SYS` are not judged.
 /// - A group's queue counts a message until a member has acknowledged it. For a member, a shared message
 ///   also counts in its later sessions. A group may end unless one session surely stayed a member.
-/// - Below feature level 4, all clean sessions of a gateway share one limit, against which all sent and
-///   all requested retained messages count. A shard has reached its cluster's level after 2 s without a fault.
+/// - Below feature level 4, all clean sessions of a gateway share one limit, against which all sent and all
+///   requested retained messages count. A shard has reached its cluster's feature level after 2 s without a
+///   fault.
 /// - `SlowConsumer` needs a quarter of `outbox_bytes_max`, and a message or a matching subscription
 ///   that may have had QoS 0.
 /// - `NotAuthorized` follows the access rules of the last second or, for a member of a shared
@@ -66,7 +67,7 @@ pub(super) const NO_SILENT_DROP: Checker = Checker {
 };
 
 /// Exemptions:
-/// - Those of checker 1.
+/// - Those of `AckOwned` (checker 1).
 pub(super) const QOS2_NEW_AFTER_COMP: Checker = Checker {
     number: 4,
     name: "Qos2NewAfterComp",
@@ -76,7 +77,7 @@ pub(super) const QOS2_NEW_AFTER_COMP: Checker = Checker {
 };
 
 /// Exemptions:
-/// - Those of checker 1.
+/// - Those of `AckOwned` (checker 1).
 pub(super) const QOS1_NEW_AFTER_ACK: Checker = Checker {
     number: 5,
     name: "Qos1NewAfterAck",
@@ -86,8 +87,8 @@ pub(super) const QOS1_NEW_AFTER_ACK: Checker = Checker {
 };
 
 /// Exemptions:
-/// - Those of checker 1.
-/// - For QoS 0, those of checker 24.
+/// - Those of `AckOwned` (checker 1).
+/// - For QoS 0, those of `SubackEffective` (checker 24).
 pub(super) const RESUMED_ROUTABLE: Checker = Checker {
     number: 21,
     name: "ResumedRoutable",
@@ -102,9 +103,9 @@ pub(super) const RESUMED_ROUTABLE: Checker = Checker {
 };
 
 /// Exemptions:
-/// - Those of checker 1.
-/// - QoS 0 unless the run was calm from 2 s before to 2 s after the publish, and both connections
-///   stayed open for 2 s: QoS 0 is never resent. `NoGap` needs neither.
+/// - Those of `AckOwned` (checker 1).
+/// - QoS 0 unless no fault was active from 2 s before to 2 s after the publish, and both connections stayed
+///   open for 2 s: QoS 0 is never resent. `NoGap` needs neither.
 /// - QoS 0 that was refused, sent twice, may have expired before the run ended, has a recorded
 ///   reason, or whose publisher or subscriber may have lacked the right. Wills, which checker 29 judges.
 /// - QoS 0 for shared subscriptions, which another member may get; for subscriptions that were
@@ -127,7 +128,7 @@ pub(super) const SUBACK_EFFECTIVE: Checker = Checker {
 };
 
 /// Exemptions:
-/// - Those of checker 1.
+/// - Those of `AckOwned` (checker 1).
 pub(super) const RESUBSCRIBE_NO_LOSS: Checker = Checker {
     number: 25,
     name: "ResubscribeNoLoss",
@@ -204,7 +205,7 @@ fn out_of_turn(model: &Model<'_>) -> Option<Violation> {
     None
 }
 
-/// The first owed message that is missing without an excuse, among those that `concerned` picks.
+/// The first required delivery that is missing and not exempt, among those that `concerned` selects.
 fn lost(model: &Model<'_>, concerned: impl Fn(&Owed) -> bool) -> Option<Violation> {
     first_missing(model, concerned).map(|owed| report(model, owed))
 }
@@ -214,8 +215,8 @@ pub(super) fn first_missing<'m>(model: &'m Model<'_>, concerned: impl Fn(&Owed) 
     model.owed.iter().find(|owed| concerned(owed) && is_lost("owed deliveries", owed, true))
 }
 
-/// Whether an owed message is missing without a recorded reason. With `may_drop`, the broker may drop a
-/// message for a cause that the standard allows. Otherwise each drop needs a record.
+/// Whether a required delivery is missing without a recorded reason. With `may_drop`, a message that MQTT
+/// allows the broker to drop is exempt. Otherwise each drop needs a recorded reason.
 fn is_lost(kind: &'static str, owed: &Owed, may_drop: bool) -> bool {
     is_judged!(kind,
         may_drop && owed.excusable => "the message may expire, or be forbidden or too large",
@@ -223,8 +224,8 @@ fn is_lost(kind: &'static str, owed: &Owed, may_drop: bool) -> bool {
     ) && owed.missing == Missing::Silently
 }
 
-/// The first of all owed messages that [`is_lost`]. Also counts the acknowledged messages that a session had
-/// subscribed to, but is not owed.
+/// The first required delivery for which [`is_lost`] holds. Also counts, as exempt cases, the acknowledged
+/// messages that match a session's subscription but need not reach it.
 fn first_loss(model: &Model<'_>, may_drop: bool) -> Option<Violation> {
     let kind = |life: &SessionLifetime<'_>| match model.conns[&life.conns[0]].expiry_s() {
         (0, _) => "acknowledged messages for clean sessions",
@@ -265,8 +266,8 @@ fn reuses_id(model: &Model<'_>, owed: &Owed, qos: Qos) -> bool {
     message.qos == qos && message.reuses_id_of.is_some()
 }
 
-/// Whether the message was sent while the session was connected, and the subscription was made on
-/// the right connection. With `own` that is the same connection, and otherwise an earlier one.
+/// Whether the message was published while the session was connected. With `own`, the subscription must have
+/// been made on that same connection, and otherwise on an earlier one.
 fn connected_since(model: &Model<'_>, owed: &Owed, own: bool) -> bool {
     let sub = &model.subs_of(owed.life)[owed.sub];
     let conn = model.conn_before(model.life(owed.life), owed.sent);
@@ -372,7 +373,8 @@ fn was_read_before_disconnect(
     is_admitted && publisher.goodbye_heard && is_deliverable(model, message, publisher, sent_at)
 }
 
-/// Whether no fault was active when the message was sent, and no access rule keeps it from its subscribers.
+/// Whether a message must reach its subscribers: no fault was active around its publish, and it was not
+/// refused, forbidden or possibly expired.
 fn is_deliverable(
     model: &Model<'_>,
     message: &Published<'_>,
@@ -399,7 +401,7 @@ pub(super) fn reachable(model: &Model<'_>, message: &Published<'_>, conn: &Conn<
     heard && drained && !small && model.may(conn, Action::Subscribe, &message.topic) == Some(true)
 }
 
-/// Whether `conn` was open at `at` and stayed open for long enough after it.
+/// Whether `conn` was open at `at`, and stayed open for the maximum delivery time of a QoS 0 message.
 fn stays(model: &Model<'_>, conn: &Conn<'_>, at: Instant) -> bool {
     model.ground.end.is_some() && conn.opened_at <= at && conn.kept_until >= at + QOS0_DELAY_MAX
 }

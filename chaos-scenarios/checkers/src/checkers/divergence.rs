@@ -1,4 +1,5 @@
-//! Members never report that their histories differ, unless a disk has lost data (checker 49).
+//! Members never report that their Raft logs or cluster identities differ, unless a disk has lost data
+//! (checker 49).
 
 use super::{Checker, Verdict, Violation};
 use crate::cases;

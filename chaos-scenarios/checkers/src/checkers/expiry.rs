@@ -7,10 +7,10 @@ use broker_core::time::{Duration, Instant};
 use sim::history::{Packet, What};
 
 /// Exemptions:
-/// - The clock error without its pauses, plus 1 s, or plus the healthy delay if the simulator's nodes
-///   were undisturbed. The interval, for clients of MQTT 3.1.1.
-/// - The wait counts from the acknowledgement; messages without one are not judged. It ends at the
-///   subscriber's CONNECT, or at the delivery if the simulator's run was calm and the connection had
+/// - Times may be off by the clock error without pauses, plus 1 s. If the simulator's nodes were undisturbed,
+///   the healthy delay replaces the 1 s. MQTT 3.1.1 has no forwarded interval to judge.
+/// - A message's waiting time counts from its acknowledgement; messages without one are not judged. It ends
+///   at the subscriber's CONNECT, or at the delivery if the simulator's run was calm and the connection had
 ///   no backlog.
 /// - Copies after the first, topics that a shared subscription matches, and messages that another
 ///   connection of the client may have been sent. Their interval must still not grow, nor shrink too much.
@@ -26,7 +26,7 @@ pub(super) const MESSAGE_EXPIRY: Checker = Checker {
 };
 
 /// Exemptions:
-/// - Those of checkers 7 and 8.
+/// - Those of `OwedPubrel` and `ResendUnacked` (checkers 7 and 8).
 pub(super) const NO_EXPIRY_INFLIGHT: Checker = Checker {
     number: 32,
     name: "NoExpiryInflight",
@@ -40,10 +40,10 @@ pub(super) const NO_EXPIRY_INFLIGHT: Checker = Checker {
     },
 };
 
-/// The tolerance for noisy time, and for the lag of a new leader's clock.
+/// The tolerance for scheduling jitter, and for the lag of a new leader's clock.
 const MARGIN: Duration = Duration::from_secs(1);
 
-/// A client that receives fewer bytes within [`MARGIN`] has no backlog in its connection.
+/// A client that receives fewer bytes than this within [`MARGIN`] has no backlog in its connection.
 const BACKLOG_BYTES: usize = 16 << 10;
 
 fn message_expiry(model: &Model<'_>, lifetime: &SessionLifetime<'_>) -> Option<Violation> {
@@ -121,8 +121,7 @@ fn waited(
     // A message of a shared subscription may have been sent to another member before. A retained
     // message is judged like a queued one.
     let shared = model.subs_of(lifetime.no).iter().any(|sub| sub.is_shared() && sub.matches(&message.topic));
-    // A connection without an answer counts too. The broker may have accepted it and sent the
-    // message on it.
+    // A connection without a CONNACK counts too. The broker may have accepted it and sent the message on it.
     let list = model.by_client_id.get(lifetime.client_id).into_iter().flatten().map(|id| &model.conns[id]);
     let sent_at = model.at(message.first().place);
     let earlier_conn = list.filter(|other| other.id != conn.id).any(|other| {

@@ -82,7 +82,7 @@ pub(super) fn beyond(
             What::Received { packet: Packet::Publish(publish), .. } if publish.qos != Qos::AtMostOnce => {
                 in_flight.insert(publish.id);
                 cases::count(
-                    "deliveries that fill the window",
+                    "deliveries that reach Receive Maximum",
                     None,
                     (in_flight.len() >= most.into()).into(),
                 );

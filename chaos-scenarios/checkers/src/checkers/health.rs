@@ -35,7 +35,8 @@ pub(super) const TRUE_HEALTH: Checker = Checker {
     check: |model| Verdict::first(lasting_error(model).or_else(|| unreported_refusal(model))),
 };
 
-/// A silent link is given up after 3 s, and the simulator's sample may be 0.7 s old.
+/// How long a health report may lag: a silent link is closed after 3 s, and the simulator's sample of the
+/// report may be 0.7 s old.
 pub const LAG_MAX: Duration = Duration::from_secs(4);
 
 /// The first wrong report that outlasts [`LAG_MAX`].
@@ -64,7 +65,7 @@ fn lasting_error(model: &Model<'_>) -> Option<Violation> {
     None
 }
 
-/// A node that a peer refuses, and that does not report a problem by its next sample.
+/// A node that a peer refuses, and whose next health report shows no problem.
 fn unreported_refusal(model: &Model<'_>) -> Option<Violation> {
     let mut refused: BTreeMap<(NodeId, NodeId), RecordIndex> = BTreeMap::new();
     let mut reporting: BTreeSet<NodeId> = BTreeSet::new();
@@ -115,12 +116,12 @@ fn is_delayed(model: &Model<'_>, from: RecordIndex, until: RecordIndex) -> bool 
     })
 }
 
-/// The effect of a record on the comparison.
+/// The effect of a history record on the comparison of health reports with the true cluster state.
 enum Change {
     Nothing,
-    /// The truth has changed, so reports get time to follow.
+    /// The true cluster state has changed, so health reports may lag for a while.
     World,
-    /// A node reports something else.
+    /// A node's health report has changed.
     Report,
 }
 
@@ -134,7 +135,7 @@ struct Truth<'a> {
     levels: BTreeMap<NodeId, FeatureLevel>,
     /// The nodes that have been down.
     restarted: BTreeSet<NodeId>,
-    /// The report of each running node.
+    /// The latest health report of each running node.
     reports: BTreeMap<NodeId, &'a Health>,
 }
 
@@ -224,7 +225,8 @@ impl<'a> Truth<'a> {
         })
     }
 
-    /// Whether `node` knows only the directory's assignment of `group`. A move changes the assignment first.
+    /// Whether `node` may not know the current voters of `group`. It then reports the replicas that the
+    /// cluster directory assigns, which change at the start of a replica move.
     fn cannot_know_voters(&self, node: NodeId, group: &GroupHealth) -> bool {
         self.levels.get(&node).is_some_and(|level| *level <= FeatureLevel::OWNED_SESSIONS)
             && self.restarted.contains(&node)

@@ -103,7 +103,7 @@ impl HistoryBuilder {
         client
     }
 
-    /// The client's CONNECT as it is specified.
+    /// The CONNECT that the client's `ClientSpec` describes.
     pub(crate) fn connect_of(&self, client: ClientNo) -> Connect {
         let spec = &self.scenario.clients[client.index()];
         Connect {
@@ -117,14 +117,15 @@ impl HistoryBuilder {
         }
     }
 
-    /// Connects as specified. The session is present if it is durable and was there before.
+    /// Connects with the client's default CONNECT. Session Present is set if a durable session existed
+    /// before.
     pub(crate) fn join(&mut self, client: ClientNo) -> ConnId {
         let connect = self.connect_of(client);
         let present = !connect.clean_start && self.was_here.get(&client).copied().unwrap_or(false);
         self.join_as(client, connect, present)
     }
 
-    /// Connects with this CONNECT, and is answered with this Session Present.
+    /// Records `connect`, and a CONNACK with the given Session Present flag.
     pub(crate) fn join_as(&mut self, client: ClientNo, connect: Connect, session_present: bool) -> ConnId {
         let conn = self.call(client, connect);
         self.was_here.insert(client, true);
@@ -142,7 +143,7 @@ impl HistoryBuilder {
         conn
     }
 
-    /// A will for a CONNECT, with its tag.
+    /// A will message for a CONNECT, and the tag that identifies it in the history.
     pub(crate) fn will(&mut self, client: ClientNo, topic: &str, delay_s: u32) -> (Tag, Will) {
         let tag = self.name(client);
         let will = Will {
@@ -203,7 +204,7 @@ impl HistoryBuilder {
         self.got(client, Packet::SubAck(Granted { id: 900, reasons: vec![granted] }));
     }
 
-    /// SUBSCRIBE alone.
+    /// Records a SUBSCRIBE without its SUBACK.
     pub(crate) fn asks(&mut self, client: ClientNo, options: Subscription, subscription_id: Option<u32>) {
         self.sends(client, Packet::Subscribe(Subscribe { id: 900, filters: vec![options], subscription_id }));
     }
@@ -272,12 +273,12 @@ impl HistoryBuilder {
         tag
     }
 
-    /// A message of the history as it is delivered, with this identifier.
+    /// The PUBLISH that delivers the message `tag`, with packet identifier `id`.
     pub(crate) fn copy(&self, tag: Tag, id: u16) -> Publish {
         Publish { id, retain: false, dup: false, ..self.sent[&tag].clone() }
     }
 
-    /// A message arrives and is not answered.
+    /// The client receives a message and does not acknowledge it.
     pub(crate) fn hears(&mut self, client: ClientNo, tag: Tag, id: u16) -> usize {
         let publish = self.copy(tag, id);
         self.got(client, Packet::Publish(publish))

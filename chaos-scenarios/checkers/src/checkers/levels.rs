@@ -12,11 +12,11 @@ use sim::scenario::FaultKind;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Exemptions:
-/// - A member that was not listed both before and after the level rose, and the first level that a
+/// - A member that was not listed both before and after the feature level rose, and the first level that a
 ///   node reports.
-/// - A lower level on a node whose disk was ever wiped or damaged, or after it went down other than
-///   by an orderly stop or by a kill after the write. A full disk or a pause delays the write, and an
-///   orderly stop discards a write that still waits for space.
+/// - A lower feature level on a node whose disk was ever wiped or damaged, or after it went down other than
+///   by an orderly stop or by a kill after the write. A full disk or a pause delays the write, and an orderly
+///   stop discards a write that still waits for space.
 pub(super) const LEVEL_OF_ALL: Checker = Checker {
     number: 42,
     name: "LevelOfAll",
@@ -28,8 +28,8 @@ pub(super) const LEVEL_OF_ALL: Checker = Checker {
 
 /// Exemptions:
 /// - Frames that a node does not report as unreadable: the checker reads the broker's events.
-/// - One frame for each handshake that a member rejects because the program of its peer has only level 1.
-///   That program cannot decode the rejection.
+/// - One frame for each handshake that a member rejects because its peer's version supports only feature
+///   level 1. That version cannot decode the rejection.
 pub(super) const UNDERSTOOD: Checker = Checker {
     number: 44,
     name: "Understood",
@@ -38,7 +38,7 @@ pub(super) const UNDERSTOOD: Checker = Checker {
     check: |model| Verdict::first(not_understood(model)),
 };
 
-/// A member's report of its cluster.
+/// The feature level and the members that one node reports for its cluster.
 #[derive(Clone, Copy)]
 struct MemberReport<'a> {
     place: RecordIndex,
@@ -47,8 +47,8 @@ struct MemberReport<'a> {
     members: &'a [NodeId],
 }
 
-/// A member that uses a level which another member does not know. Only members that it already knew
-/// before the level rose count.
+/// A member that uses a feature level which another member does not support. Only members that it already
+/// knew before it raised the level count.
 fn too_early(model: &Model<'_>) -> Option<Violation> {
     let mut known: BTreeMap<NodeId, MemberReport<'_>> = BTreeMap::new();
     for account in accounts(model) {
@@ -69,7 +69,7 @@ fn too_early(model: &Model<'_>) -> Option<Violation> {
     None
 }
 
-/// A member that uses a lower level than before, although its disk kept all that it had written.
+/// A member that uses a lower feature level than before, although its disk kept all that it had written.
 fn falls_back(model: &Model<'_>) -> Option<Violation> {
     let mut known: BTreeMap<NodeId, MemberReport<'_>> = BTreeMap::new();
     accounts(model).filter(|account| !has_lost_its_disk(model, account.node)).find_map(|account| {
@@ -82,7 +82,7 @@ fn falls_back(model: &Model<'_>) -> Option<Violation> {
             NodeDown::Killed => writable_since(model, node, down.place).is_none_or(|since| {
                 down.at <= model.ground.written_at(node, since.max(model.at(before.place)))
             }),
-            // Unsynced writes may be lost or were never made.
+            // Any other failure may lose the write that recorded the feature level.
             _ => true,
         });
         let what = format!("node {node} used feature level {level} after level {}", before.level);
@@ -120,9 +120,9 @@ fn has_lost_its_disk(model: &Model<'_>, node: NodeId) -> bool {
     })
 }
 
-/// A member that does not use the newest level at the end, although all members could. After the
-/// heal all members run the same program. The level rises only while all members are linked, so with
-/// an absent member the expected level is the highest level that any member has reported.
+/// A member that does not use the newest feature level at the end, although all members support it: once the
+/// faults have ended, all run the same version. The level rises only while all members are linked, so with an
+/// absent member the expected level is the highest that any member has reported.
 pub(super) fn left_behind(model: &Model<'_>, end: RecordIndex) -> Option<Violation> {
     let last: BTreeMap<NodeId, MemberReport<'_>> =
         accounts(model).map(|account| (account.node, account)).collect();
@@ -154,7 +154,8 @@ fn stays_absent(model: &Model<'_>, member: NodeId) -> bool {
 }
 
 fn not_understood(model: &Model<'_>) -> Option<Violation> {
-    // The rejections of level 1 programs that may be in flight, by sender and receiver.
+    // Handshake rejections in flight to builds of feature level 1, which cannot decode them, by sender and
+    // receiver.
     let mut rejections: BTreeSet<(NodeId, NodeId)> = BTreeSet::new();
     model.history.records.iter().enumerate().find_map(|(place, record)| match &record.what {
         What::Broker { node, event: Event::PeerProgramTooOld { peer, newest: FeatureLevel::FIRST, .. } } => {
@@ -178,8 +179,8 @@ fn not_understood(model: &Model<'_>) -> Option<Violation> {
     })
 }
 
-/// The circumstances of a rejection, because the event names neither the frame nor the reason. In the
-/// simulator, the diagnosis replaces them with both.
+/// Context for a rejected frame, because the broker's event names neither the frame nor the reason. In the
+/// simulator, the failure diagnosis later replaces this text with the frame and the reason.
 fn rejection_context(model: &Model<'_>, node: NodeId, peer: NodeId, place: RecordIndex) -> String {
     let mut leaders: BTreeMap<ShardId, NodeId> = BTreeMap::new();
     let mut new_replicas: Vec<ShardId> = Vec::new();

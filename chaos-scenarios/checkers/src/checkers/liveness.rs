@@ -35,8 +35,9 @@ pub(super) const KEEP_ALIVE: Checker = Checker {
 ///   identifier another user has.
 /// - A client whose session was replaced by a CONNECT without an answer, so that its open exchanges
 ///   never end.
-/// - Leaders, unless the scenario waits for them. The level of a node that is down.
-/// - A level that no member has reached, if a member has failed permanently and is not removed: the
+/// - Which nodes lead, unless the scenario waits for the preferred leaders. The feature level of a node that
+///   is down.
+/// - A feature level that no member has reached, if a member has failed permanently and is not removed: the
 ///   level rises only while all members are linked.
 pub(super) const CONVERGES_CHECKER: Checker = Checker {
     number: CONVERGES,
@@ -134,7 +135,8 @@ fn served_after_silence(
         FaultKind::Stall { client, direction } => *client == conn.client && *direction != Direction::ToClient,
         _ => false,
     };
-    // Faults that delay single bytes blur when the silence began. A paused node notices no silence.
+    // Faults that delay individual bytes make the start of the silence uncertain. A paused node cannot detect
+    // a keep-alive timeout.
     let blurred = model.ground.windows.iter().any(|window| {
         let about = window.from <= until && conn.opened_at <= window.until;
         about
@@ -166,7 +168,7 @@ fn served_after_silence(
     Some(Violation::at(model, accepted, what).after(conn.places.last().copied()))
 }
 
-/// Whether no node went down during that time.
+/// Whether no node went down between the record `from` and the time `until`.
 fn up_from(model: &Model<'_>, from: RecordIndex, until: Instant) -> bool {
     !model.ground.downs.iter().any(|down| down.place > from && down.at <= until)
 }
@@ -233,7 +235,7 @@ fn converges(model: &Model<'_>) -> Verdict {
     Verdict::first(wrong_leader(model, end).or_else(|| levels::left_behind(model, end)))
 }
 
-/// A shard with the wrong leader at the end of a run that waited for the right ones.
+/// A shard that its preferred leader does not lead at the end, in a run that waits for the preferred leaders.
 fn wrong_leader(model: &Model<'_>, end: RecordIndex) -> Option<Violation> {
     if !model.scenario.phases.until_led {
         return None;
@@ -255,10 +257,9 @@ fn wrong_leader(model: &Model<'_>, end: RecordIndex) -> Option<Violation> {
     model.scenario.leaders().into_iter().find_map(wrong)
 }
 
-/// Whether the broker began a new session for the client's identifier between two of the client's
-/// connections, because of a CONNECT whose answer nobody saw. The client cannot know that its open
-/// exchanges are gone with the old session. The broker tells it each time that a session is
-/// present. \[MQTT-3.1.2-4\]
+/// Whether the broker replaced the client's session between two of its connections, because of a CONNECT
+/// whose CONNACK never arrived. The client cannot know that its open exchanges ended with the old session,
+/// because each CONNACK that it sees has Session Present. \[MQTT-3.1.2-4\]
 fn is_replaced_unseen(model: &Model<'_>, client: ClientNo) -> bool {
     let own = model.conns.values().filter(|conn| conn.client == client && conn.accepted().is_some());
     let own: Vec<&Conn<'_>> = own.collect();
@@ -278,9 +279,9 @@ fn is_replaced_between(model: &Model<'_>, before: &Conn<'_>, after: &Conn<'_>) -
     begun || is_taken_over_unseen(model, before, after) || has_ended_unseen(model, before, after)
 }
 
-/// Whether the session ended between the two connections, although the second one is told that a
-/// session is present. Then a CONNECT between them, whose answer nobody saw, began the new session.
-/// That connection may have been gone before, so the broker may not report it.
+/// Whether the session ended between the two connections, although the second CONNACK has Session Present.
+/// Then a CONNECT between them, whose CONNACK never arrived, began the new session. The broker may report no
+/// event for that connection, because it may have been closed already.
 fn has_ended_unseen(model: &Model<'_>, before: &Conn<'_>, after: &Conn<'_>) -> bool {
     let (Some(from), Some(until), Some((asked, ..))) = (before.accepted(), after.accepted(), after.connect)
     else {
@@ -298,9 +299,8 @@ fn has_ended_unseen(model: &Model<'_>, before: &Conn<'_>, after: &Conn<'_>) -> b
         && conns.any(|conn| conn.connack.is_none() && conn.client_id() == after.client_id() && between(conn))
 }
 
-/// Whether the session of `before` was taken over before `last` asked for it. Only a CONNECT
-/// without an answer can have done that, and one of those had Clean Start. The takeover stands even
-/// if that connection was closed before its attach was committed.
+/// Whether the session of `before` was replaced before `last` connected, by an unanswered CONNECT with Clean
+/// Start. Such a takeover holds even if its connection was closed before the broker committed it.
 fn is_taken_over_unseen(model: &Model<'_>, before: &Conn<'_>, last: &Conn<'_>) -> bool {
     let (Some((told, dismissal)), Some((asked, ..))) = (before.dismissed, last.connect) else { return false };
     let unanswered = model
@@ -311,7 +311,7 @@ fn is_taken_over_unseen(model: &Model<'_>, before: &Conn<'_>, last: &Conn<'_>) -
     dismissal.reason == TAKEN_OVER && told < asked && unanswered.into_iter().any(clean)
 }
 
-/// Whether the last answer to a client rightly refused it: it may not publish its own will, or the
+/// Whether the client's last CONNACK rightly refused it: it may not publish its own will message, or the
 /// session belongs to another user. Such a client counts as served.
 fn is_shut_out(model: &Model<'_>, client: ClientNo) -> bool {
     let answered = model.conns.values().rev().find(|conn| conn.client == client && conn.connack.is_some());

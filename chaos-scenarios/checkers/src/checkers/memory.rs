@@ -10,7 +10,7 @@ use sim::scenario::Architecture;
 use std::collections::BTreeSet;
 
 /// Exemptions:
-/// - The limits of the first node stand for all nodes.
+/// - All nodes are assumed to have the limits of the first node.
 /// - Packet size counts only topic and payload.
 /// - Subscriptions that were ever given up, or are inherited by an uncertain session.
 /// - The queue is judged only by live messages that were sent and acknowledged while the client was
@@ -53,7 +53,7 @@ fn packet_size(model: &Model<'_>, conn: &Conn<'_>) -> Option<Violation> {
     let (_, _, connect) = conn.connect?;
     let largest = connect.packet_bytes_max?;
     conn.places.iter().find_map(|place| match &model.record(*place).what {
-        // The whole packet is larger than topic and payload alone.
+        // Topic and payload give a lower bound on the packet size.
         What::Received { packet: Packet::Publish(publish), .. } => {
             let topic = if publish.topic_on_wire { publish.topic.len() } else { 0 };
             let least = publish.payload.len() + topic;
@@ -84,8 +84,8 @@ fn subscriptions(model: &Model<'_>, life: &SessionLifetime<'_>, limits: &Limits)
     Some(Violation::at(model, last.requested, what))
 }
 
-/// Checks the queue by the messages that were accepted while the client was away and delivered
-/// after. All of them were queued at once. A shared subscription has a queue of its own.
+/// Checks the queue limit with the messages that were accepted while the client was offline and delivered
+/// later, because all of them were queued at once. A shared subscription has a queue of its own.
 fn queue(model: &Model<'_>, life: &SessionLifetime<'_>, limits: &Limits) -> Option<Violation> {
     // In a cluster a session has a queue in each shard.
     let most = limits.queue_messages_max as usize * model.scenario.shards();

@@ -97,7 +97,7 @@ pub struct Violation {
 /// safety invariants.
 pub const CONVERGES: u8 = 38;
 
-/// The exemption of a session that may still be waiting for a packet when the run ends.
+/// The exemption label for a session that may still be waiting for a packet when the run ends.
 const NOT_AT_REST: &str = "the session is not connected and idle at the end";
 
 /// Separates the message of a violation from the events of its run that may explain it.
@@ -107,7 +107,7 @@ pub(crate) const CONTEXT_SEPARATOR: &str = "; context: ";
 #[doc(hidden)]
 pub const CAUSE_SEPARATOR: &str = "; cause: ";
 
-/// The checkers that report a missing or duplicated message. That is a symptom of many faults.
+/// The checkers that report a missing or duplicated message. That is a symptom of many different bugs.
 #[doc(hidden)]
 pub const SYMPTOMS: [u8; 14] = [
     delivery::ACK_OWNED.number,
@@ -215,8 +215,9 @@ pub const ALL: &[Checker] = &[
     timing::narrow_links::BROKEN_LINK_TOLERATED,
 ];
 
-/// The checkers that judge two bridged sites as one broker, besides those of the internal state. The others
-/// assume a single cluster, or would object to the QoS 1 duplicates and the delays that a bridge may cause.
+/// The checkers that also apply to two bridged clusters, viewed as one broker. The checkers of the internal
+/// state apply too. All others assume a single cluster, or would report the QoS 1 duplicates and the delays
+/// that a bridge may cause.
 const ACROSS_BRIDGES: [u8; 14] = [
     delivery::ACK_OWNED.number,
     delivery::NO_SILENT_DROP.number,
@@ -262,7 +263,7 @@ pub fn judge_and_count(model: &Model<'_>, coverage: &mut Coverage) -> Vec<(&'sta
 }
 
 impl Violation {
-    /// The message without its context and its cause.
+    /// The violation's text, without the appended context and cause.
     #[doc(hidden)]
     pub fn statement(&self) -> &str {
         let end = [CONTEXT_SEPARATOR, CAUSE_SEPARATOR].into_iter().filter_map(|it| self.what.find(it)).min();
@@ -288,13 +289,13 @@ impl Violation {
         }
     }
 
-    /// Adds the message that the finding is about.
+    /// Sets the message that the violation is about.
     fn about(mut self, tag: impl Into<Option<Tag>>) -> Self {
         self.message = tag.into();
         self
     }
 
-    /// Adds records that led to the finding.
+    /// Adds history records that led to the violation.
     fn after(mut self, places: impl IntoIterator<Item = RecordIndex>) -> Self {
         self.causes.extend(places);
         self.causes.sort_unstable();
@@ -304,7 +305,7 @@ impl Violation {
 }
 
 impl Verdict {
-    /// `Violated` if something was found, else `Holds`.
+    /// `Violated` if there is a violation, else `Holds`.
     fn first(found: Option<Violation>) -> Self {
         found.map_or(Verdict::Holds, Verdict::Violated)
     }

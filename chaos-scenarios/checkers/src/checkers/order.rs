@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 /// Exemptions:
 /// - Non-durable runs.
 /// - Wills, which the broker publishes at a time of its own, and copies after the first.
-/// - Topics that a shared subscription of the session matches: a group passes messages on late.
+/// - Topics that a shared subscription of the session matches: a group may reassign a message late.
 /// - Messages that differ in the QoS of their publish or of their delivery: MQTT orders only within
 ///   a QoS.
 /// - A retained message is compared only with messages that were published with RETAIN, because the
@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 ///   retained limits are drops), the subscription was not surely in force, Retain As Published
 ///   delivered an earlier copy, or it has QoS 1 in a federated architecture.
 /// - Below feature level 3, a QoS 0 publish without RETAIN whose leader was elected again before the
-///   delivery. The formats of those levels name no term, which is a documented limitation.
+///   delivery. The frames of those levels carry no Raft term, which is a documented limitation.
 pub(super) const ORDER: Checker = Checker {
     number: 15,
     name: "Order",
@@ -36,7 +36,7 @@ fn order(model: &Model<'_>) -> Option<Violation> {
         let mut last: BTreeMap<Ordered<'_>, (&Delivery<'_>, &Published<'_>)> = BTreeMap::new();
         for delivery in deliveries.iter().filter(|delivery| delivery.copy == Copy::First) {
             let Some(message) = delivery.tag.and_then(|tag| model.published.get(&tag)) else { continue };
-            // A shared message may come late to this member, after another member gave it back.
+            // A shared subscription's message may arrive late, if it was reassigned from another member.
             let shared = subs.iter().any(|sub| sub.is_shared() && sub.matches(&message.topic));
             if shared || message.will_of.is_some() {
                 cases::exempt(DELIVERIES, if shared { "a shared subscription matches" } else { "a will" });
@@ -93,8 +93,8 @@ struct Ordered<'a> {
     only_retained: bool,
 }
 
-/// Whether a reelected leader may have received `message` in a frame of its earlier term. The gateway sent
-/// that frame before the `overtaking` delivery.
+/// Whether the QoS 0 `message` may have been delayed on its way to a leader, and accepted after that leader's
+/// reelection. The gateway sent it before the `overtaking` delivery.
 fn may_be_stale_qos0(
     model: &Model<'_>,
     message: &Published<'_>,
@@ -122,9 +122,9 @@ fn entirely_before(model: &Model<'_>, message: &Published<'_>, later: &Published
 /// one connection, in this order. So it either accepted `message` first, or it refused `message` and
 /// had to wait until the client knew that.
 ///
-/// The first sending does not count if the session may have had no claim to it: a drop is on record,
-/// the message expires, or the subscription was not surely in force with QoS 1 or 2. Federated nodes
-/// learn of subscriptions late, so there the rule covers only QoS 2, which is accepted once.
+/// The first transmission does not count if it may not have been routed to the session: a drop is on record,
+/// the message expires, or the subscription was not surely in force with QoS 1 or 2. Federated nodes learn of
+/// subscriptions late, so there the rule covers only QoS 2, which is accepted once.
 fn first_sending_counts(
     model: &Model<'_>,
     life: &SessionLifetime<'_>,

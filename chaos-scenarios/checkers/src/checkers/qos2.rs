@@ -79,8 +79,8 @@ fn no_duplicate(model: &Model<'_>) -> Option<Violation> {
     None
 }
 
-/// How many copies of a live message may reach a session: one for all its own subscriptions
-/// together, and one for each of its groups.
+/// How many copies of a live message may reach a session: one for all its non-shared subscriptions together,
+/// and one for each shared subscription.
 fn routes(subs: &[Sub<'_>], message: &Published<'_>, until: RecordIndex) -> usize {
     let matching = subs.iter().filter(|sub| sub.matches(&message.topic) && sub.requested < until);
     let (shared, own): (Vec<_>, Vec<_>) = matching.partition(|sub| sub.is_shared());

@@ -32,7 +32,7 @@ fn nodes_tell(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation
         if publish.qos != Qos::AtMostOnce {
             return wrong(format!("{} was delivered with a QoS above 0", publish.topic));
         }
-        // The node that the client is connected to reports this, in mosquitto's form.
+        // `$SYS/broker/` describes the node that the client is connected to, in mosquitto's format.
         if let Some(name) = rest.strip_prefix("broker/") {
             let told = std::str::from_utf8(&publish.payload).unwrap_or_default();
             let uptime = told.strip_suffix(" seconds").and_then(|seconds| seconds.parse::<u64>().ok());
@@ -66,7 +66,7 @@ fn nodes_tell(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation
     None
 }
 
-/// The node in `brokers/NODE/NAME`, and the name.
+/// Parses `brokers/NODE/NAME` into the node and the name of the statistic.
 fn teller<'t>(model: &Model<'_>, rest: &'t str) -> Option<(NodeId, &'t str)> {
     let (node, name) = rest.strip_prefix("brokers/")?.split_once('/')?;
     let node = NodeId(node.parse().ok()?);

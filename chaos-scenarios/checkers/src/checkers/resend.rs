@@ -51,7 +51,7 @@ pub(super) const DUP_NOT_PROPAGATED: Checker = Checker {
 };
 
 /// Exemptions:
-/// - Those of checker 10. None for QoS 0.
+/// - Those of `DupNotPropagated` (checker 10). None for QoS 0.
 pub(super) const FIRST_SEND_DUP0: Checker = Checker {
     number: 11,
     name: "FirstSendDup0",
@@ -60,7 +60,7 @@ pub(super) const FIRST_SEND_DUP0: Checker = Checker {
     check: |model| Verdict::first(dup_at_most_once(model).or_else(|| first_with_dup(model, |_| true))),
 };
 
-/// A delivery that the client has not answered.
+/// A delivery that the client has not acknowledged.
 #[derive(Clone, Copy)]
 struct Unanswered<'a> {
     /// The record of its latest arrival.
@@ -169,7 +169,7 @@ fn resends_on(
         unanswered.iter().filter(|open| concerned(open.tag) && open.place < accepted).find(|open| {
             let is_missing = !again.contains(&open.place);
             is_judged!("unacknowledged deliveries at a reconnect",
-                is_missing && answered_early.contains(&open.publish.id) => "the client answered first",
+                is_missing && answered_early.contains(&open.publish.id) => "the client acknowledged first",
                 is_missing && life.conns.last() != Some(&conn.id) => "the connection may have ended first",
                 is_missing && !life.at_rest => NOT_AT_REST,
                 is_missing && model.reasons(life.client_id, open.tag).next().is_some() => HAS_REASON,
@@ -182,7 +182,7 @@ fn resends_on(
     Some(Violation::at(model, forgotten.place, what).about(forgotten.tag).after([accepted]))
 }
 
-/// Whether a message may reach the session by several routes at once, each with its own identifier.
+/// Whether a message may reach the session in several copies at once, each with its own packet identifier.
 fn has_several_routes(model: &Model<'_>, life: &SessionLifetime<'_>, open: &Unanswered<'_>) -> bool {
     let copies = model
         .deliveries_of(life.no)

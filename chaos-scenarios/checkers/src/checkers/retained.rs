@@ -14,9 +14,9 @@ use std::collections::BTreeMap;
 
 /// Exemptions:
 /// - Non-durable runs.
-/// - An old message, unless a newer write was complete before every SUBSCRIBE that may have asked
-///   for it. A write is complete once it is acknowledged, is delivered to any client, or precedes
-///   an acknowledged publish on its connection and topic. Only the acknowledgement counts for other
+/// - An outdated message, unless a newer retained publish (a write) was complete before every SUBSCRIBE that
+///   may have asked for it. A write is complete once it is acknowledged, is delivered to any client, or
+///   precedes an acknowledged publish on its connection and topic. Only the acknowledgement counts for other
 ///   brokers, federated architectures, resent writes and low retained quotas.
 /// - An old message for a session that has requested Retain As Published on the topic, because it may
 ///   be a live copy. Copies after the first.
@@ -59,8 +59,8 @@ pub(super) const RETAINED_LATEST: Checker = Checker {
 ///   also each live copy, for each sending and each group.
 /// - A message both live and retained, if it was sent again, several subscriptions match, or the
 ///   subscription is shared, inherited or has Retain As Published.
-/// - A gap in non-durable runs, for sessions not at rest, and for the subscriptions and clients
-///   that checker 27 exempts.
+/// - A message that arrives neither live nor retained (a gap) in non-durable runs, for sessions not at rest,
+///   and for the subscriptions and clients that checker 27 exempts.
 /// - A gap for a write with QoS 0, an expiry, no acknowledgement, a recorded reason, a publisher
 ///   that may have lacked the right, or another write of the topic at the same time.
 pub(super) const RETAIN_HANDLING: Checker = Checker {
@@ -77,7 +77,7 @@ pub(super) const RETAIN_HANDLING: Checker = Checker {
     },
 };
 
-/// The writes of each topic's retained message.
+/// The publishes that set or clear each topic's retained message.
 type Writes<'a> = BTreeMap<&'a str, Vec<Write>>;
 
 /// The first retained message that was delivered although it had surely been replaced or deleted
@@ -167,7 +167,7 @@ struct Read<'w> {
     delivered: RecordIndex,
 }
 
-/// The first copies with RETAIN that a session received, except those that may be live messages.
+/// The first delivery with RETAIN of each message to a session, except those that may be live messages.
 fn reads<'w>(
     model: &'w Model<'_>,
     writes: &'w Writes<'_>,
@@ -214,12 +214,12 @@ fn absent(model: &Model<'_>, all: &Writes<'_>, life: &SessionLifetime<'_>) -> Op
             if later.iter().chain([&write]).any(|write| is_excluded_by_no_local(model, life, sub, write)) {
                 continue;
             }
-            // Any of the later writes may have been the one to deliver.
+            // Any later retained publish may be the one that was delivered, so assume the lowest QoS.
             let qos = later.iter().map(|later| later.qos).fold(write.qos.min(granted), Qos::min);
             let exact = (qos != Qos::AtMostOnce || gets_qos0) && life.at_rest;
             let is_judged = is_judged!("retained messages at a SUBSCRIBE",
                 !may_receive(model, life, topic) => "the message may be forbidden",
-                !exact && !calm_around(model, life, sub, answered) => "the message may be lost or under way",
+                !exact && !calm_around(model, life, sub, answered) => "the message may be lost or in transit",
                 has_reason(model, life, &later) => HAS_REASON,
             );
             if is_judged && !was_given(model, life, writes, sub, answered) {
@@ -250,7 +250,7 @@ fn may_receive(model: &Model<'_>, life: &SessionLifetime<'_>, topic: &str) -> bo
     life.conns.iter().all(|conn| model.allowed(&model.conns[conn], Action::Subscribe, topic) == Some(true))
 }
 
-/// Whether No Local keeps a session's own message from it. \[MQTT-3.8.3-3\]
+/// Whether No Local excludes `write` from `sub`, because the session published it itself. \[MQTT-3.8.3-3\]
 fn is_excluded_by_no_local(
     model: &Model<'_>,
     life: &SessionLifetime<'_>,
@@ -261,8 +261,9 @@ fn is_excluded_by_no_local(
     sub.options.no_local && write.sent.iter().any(|(_, conn)| own(conn))
 }
 
-/// A write that surely took effect before `asked`, with the writes that may have come after it and
-/// before `answered`. All of them must leave a message that cannot have expired by `answered`.
+/// Proves that the topic had a retained message from `asked` to `answered`. Returns a write that surely took
+/// effect before `asked`, and the writes that may have replaced it. None of them may clear the topic or
+/// expire by `answered`.
 fn surely_held<'w>(
     model: &Model<'_>,
     writes: &'w [Write],
@@ -418,8 +419,7 @@ fn gap(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
             }
             for write in writes {
                 let (Some(tag), Some(done)) = (write.tag, write.acknowledged) else { continue };
-                // A subscription that replaced this one before the write took effect counts as
-                // well.
+                // No Local also counts on a subscription that replaced this one before the write took effect.
                 let replaced_by = model.subs_of(life.no).iter().filter(|other| {
                     other.options.filter == sub.options.filter
                         && (sub.requested..done).contains(&other.requested)

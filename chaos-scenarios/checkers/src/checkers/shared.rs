@@ -10,15 +10,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Exemptions:
 /// - Non-durable runs.
-/// - Members that have another subscription matching the topic, because a delivery does not name
-///   its subscription. The swarm's shared groups have members without one.
+/// - Members that have another subscription matching the topic, because a delivery does not name its
+///   subscription. Randomly generated scenarios include members that have no other subscription.
 /// - Messages sent in more than one session of their publisher, and QoS 1 that was sent again: the
 ///   broker takes them for two messages.
 /// - Two copies for one session, or for an uncertain session and the one before it.
-/// - A second member, if the first got QoS 1 (or QoS 2, and the second less) and may have ended its
-///   session, left the group or reconnected without the right. Its PUBACK rules this out only if a
-///   later request was answered, and no crash or disturbance followed, because progress is written
-///   lazily.
+/// - A second member, if the first got QoS 1 (or QoS 2, and the second less) and may have ended its session,
+///   left the group or reconnected without the right. Its PUBACK rules this out only if a later request was
+///   answered, and no crash or disturbance followed, because acknowledgements are written to disk lazily.
 pub(super) const SHARED_ONCE: Checker = Checker {
     number: 34,
     name: "SharedOnce",
@@ -31,7 +30,7 @@ pub(super) const SHARED_ONCE: Checker = Checker {
     },
 };
 
-/// The groups, each with the sessions that ever asked to be a member.
+/// The shared subscription groups, each with the sessions that ever asked to be a member.
 fn groups<'m>(model: &'m Model<'_>) -> BTreeMap<&'m TopicFilter, BTreeSet<LifetimeId>> {
     let mut groups: BTreeMap<&TopicFilter, BTreeSet<LifetimeId>> = BTreeMap::new();
     for (life, subs, _) in model.sessions() {
@@ -91,7 +90,7 @@ fn only_by_group(model: &Model<'_>, life: LifetimeId, filter: &TopicFilter, mess
     matching.peek().is_some() && matching.all(|sub: &Sub<'_>| sub.filter == *filter)
 }
 
-/// Whether the second lifetime may be the same session as the first.
+/// Whether the second session lifetime may be a continuation of the first.
 fn is_perhaps_the_same(one: &SessionLifetime<'_>, other: &SessionLifetime<'_>) -> bool {
     one.client_id == other.client_id && other.began == Began::Perhaps
 }
@@ -130,9 +129,9 @@ fn may_be_reassigned(
     (ended || left || lost_right()) && !acknowledged
 }
 
-/// Whether the broker surely processed what the client sent at `place`, and kept it. The broker
-/// must have answered something that was sent later. No crash may have followed, since the broker
-/// writes this progress to disk lazily.
+/// Whether the broker surely processed and kept the acknowledgement that the client sent at `place`. The
+/// broker must have answered a later request. No crash may have followed, because it writes acknowledgements
+/// to disk lazily.
 fn stays_processed(model: &Model<'_>, delivery: &Delivery<'_>, place: RecordIndex) -> bool {
     let answered = model.conns[&delivery.conn].alive_at > model.at(place);
     let crashed = model.ground.crashes().any(|down| down.place > delivery.place);

@@ -12,13 +12,13 @@ use std::collections::BTreeMap;
 ///   or delayed.
 /// - Connections on which the client sent garbage, requests sent before CONNACK, and waits after
 ///   the client opened another connection.
-/// - A CONNECT gets the client's patience and longest backoff on top of the 3 s. Clients that do
-///   not wait, give up early or stop trying.
+/// - A CONNECT gets the client's timeout and longest backoff on top of the 3 s. Clients that do not wait for
+///   CONNACK, give up early or stop retrying are not judged.
 /// - A refusal counts as an answer, unless it is 0x88, 0x89, 0x8B, 0x9C or 0x9D.
 pub(super) const ANSWERED_IN_TIME: Checker = Checker {
     number: 46,
     name: "AnsweredInTime",
-    statement: "without faults, a request is answered within 3 s of the previous answer, and a client that retries is accepted as soon",
+    statement: "without faults, a request is answered within 3 s of the previous answer, and a client that retries is accepted within the same time",
     clause: "ours",
     check: |model| Verdict::first(unanswered(model).or_else(|| shut_out(model))),
 };
@@ -149,7 +149,7 @@ fn shut_out(model: &Model<'_>) -> Option<Violation> {
             let due_at = first.opened_at + RESPONSE_MAX + pause;
             let (meanwhile, later) = conns[number..]
                 .split_at(conns[number..].iter().take_while(|conn| conn.opened_at <= due_at).count());
-            let last = meanwhile.last().expect("the first is among them");
+            let last = meanwhile.last().expect("`meanwhile` contains `first`");
             let is_settled = |conn: &&Conn<'_>| {
                 conn.connack
                     .is_some_and(|(_, at, connack)| at <= due_at && !TRY_AGAIN.contains(&connack.reason))

@@ -43,10 +43,10 @@ pub struct Conn<'a> {
     /// A time at which the broker surely still held the connection: the time at which the client
     /// sent the last request that was answered.
     pub alive_at: Instant,
-    /// Until when the client listened to the connection: until it was closed, or until the same
+    /// Until when the client processed packets from the connection: until it was closed, or until the same
     /// client or client identifier opened the next one.
     pub kept_until: Instant,
-    /// When the last PUBLISH or PUBREL arrived. Reports of a node about itself do not count.
+    /// When the last PUBLISH or PUBREL arrived. `$SYS` messages do not count.
     pub heard_at: Option<Instant>,
     /// Whether CONNACK reported a timeout, which leaves the outcome of the CONNECT open.
     pub put_off: bool,
@@ -254,7 +254,7 @@ pub(super) fn note_goodbyes(
     let heard = conns.values().filter(|conn| is_goodbye_heard(ground, conns, by_client_id, conn));
     let heard: Vec<ConnId> = heard.map(|conn| conn.id).collect();
     for id in heard {
-        conns.get_mut(&id).expect("it was just found").goodbye_heard = true;
+        conns.get_mut(&id).expect("the identifier comes from `conns`").goodbye_heard = true;
     }
 }
 
@@ -286,7 +286,7 @@ fn is_goodbye_heard(
         && !taken
 }
 
-/// Determines until when each client listened to each connection.
+/// Sets `kept_until` of each connection: the time at which its client closed it or opened the next one.
 fn note_kept_until<'a>(history: &'a History, conns: &mut BTreeMap<ConnId, Conn<'a>>) {
     let last_at = history.records.last().map_or(Instant::ZERO, |record| record.at);
     let mut latest_first: Vec<&mut Conn<'_>> = conns.values_mut().collect();

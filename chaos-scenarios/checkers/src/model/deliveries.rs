@@ -66,8 +66,8 @@ pub(super) fn read<'a>(model: &Model<'a>) -> Vec<Vec<Delivery<'a>>> {
 struct Exchange {
     tag: Option<Tag>,
     place: RecordIndex,
-    /// The connection on which the client sent its last acknowledgement, if it has sent one. On
-    /// another connection a resend is still right.
+    /// The connection on which the client sent its final acknowledgement, if any. The broker may still resend
+    /// the message on another connection.
     over_on: Option<ConnId>,
 }
 
@@ -81,7 +81,7 @@ fn read_life<'a>(model: &Model<'a>, conns: &[ConnId]) -> Vec<Delivery<'a>> {
     let mut seen_on: BTreeSet<(ConnId, u16, Option<Tag>)> = BTreeSet::new();
     for place in places {
         match &model.record(place).what {
-            // A node's `$SYS` report has no publishing client.
+            // Skip `$SYS` messages, which no client has published.
             What::Received { packet: Packet::Publish(publish), .. } if publish.is_report() => {}
             What::Received { client, conn, packet: Packet::Publish(publish) } => {
                 let tag = publish.tag();

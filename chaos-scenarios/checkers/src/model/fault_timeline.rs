@@ -13,12 +13,12 @@ use sim::history::{ClientNo, History, NodeDown, What};
 use sim::scenario::{Architecture, FaultKind, Scenario};
 use std::collections::BTreeMap;
 
-/// After a crash a session may count as detached from up to this much later than it was. The broker
-/// knows the moment of the crash only from the last entry on disk (`docs/internals/shards.md`).
+/// After a crash, the broker may date a session's disconnect up to this much too late. It knows the moment of
+/// the crash only from the last entry on disk (`docs/internals/shards.md`).
 pub const LATE_DETACH: Duration = Duration::from_secs(10);
 
-/// How long the nodes of a cluster must stay undisturbed until each of them knows what any of them
-/// knew. This is longer than a gateway's lease and an election together.
+/// How long a cluster must be free of faults until every earlier change has reached all nodes. This is longer
+/// than a gateway's lease and an election together.
 pub const SETTLING: Duration = Duration::from_secs(12);
 
 /// How long an undisturbed cluster takes to tell every shard what one shard has decided, elections
@@ -47,7 +47,7 @@ pub struct FaultTimeline<'a> {
     pub(super) gateway_closes: BTreeMap<ConnId, Instant>,
     clock_errors: ClockErrors,
     has_exact_timing: bool,
-    /// The time at which all faults ended.
+    /// The record at which all faults ended.
     pub healed: Option<RecordIndex>,
     /// The end of the run, if it has one.
     pub end: Option<RecordIndex>,
@@ -217,13 +217,13 @@ impl<'a> FaultTimeline<'a> {
         })
     }
 
-    /// Whether a process of `node` that started at `at` ran an older program, because the node's
-    /// upgrade was not over yet.
+    /// Whether a process of `node` that started at `at` ran an older version, because the node was not
+    /// upgraded yet.
     pub fn starts_older(&self, node: NodeId, at: Instant) -> bool {
         self.program(node, at) < FeatureLevel::NEWEST
     }
 
-    /// The newest level of the program that a process of `node` ran if it started at `at`.
+    /// The highest feature level that a process of `node` supports if it started at `at`.
     pub(crate) fn program(&self, node: NodeId, at: Instant) -> FeatureLevel {
         let pending =
             self.windows.iter().filter(|window| window.kind.node() == Some(node) && at < window.until);
@@ -274,7 +274,7 @@ impl<'a> FaultTimeline<'a> {
     }
 
     /// The time by which a write that a node issued at `at` had surely reached its operating system. Such a
-    /// write waits in the process for the sync that runs, and for the end of a pause.
+    /// write waits for the fsync in progress, and for the end of any pause of the process.
     pub(crate) fn written_at(&self, node: NodeId, at: Instant) -> Instant {
         let spec = self.scenario.topology.nodes.iter().find(|spec| spec.node == node);
         let extra_ms = self.windows.iter().filter_map(|window| match window.kind {
@@ -305,8 +305,8 @@ impl<'a> FaultTimeline<'a> {
     }
 
     /// By how much the broker may misjudge the time between `from` and `until`. It follows monotonic clocks,
-    /// and reads a wall clock only when a process or a replica starts. So wall clocks matter only if such a
-    /// process or replica may have begun to lead in the interval.
+    /// and reads a wall clock only when a process or a replica starts. So wall-clock errors count only if a
+    /// restarted node or a new replica may have become leader in the interval.
     pub(crate) fn clock_skew_between(&self, from: Instant, until: Instant) -> Duration {
         let reads_wall_clock = match self.scenario.architecture {
             Architecture::Centralized => {
@@ -323,8 +323,8 @@ impl<'a> FaultTimeline<'a> {
         }
     }
 
-    /// Whether a member has restarted, or a replica may have begun, by `at`. Such a replica follows its node's
-    /// wall clock until it receives an entry.
+    /// Whether a member has restarted, or a new replica may have been created, by `at`. Such a replica
+    /// follows its node's wall clock until it receives a log entry.
     pub(crate) fn may_have_read_wall_clock(&self, at: Instant) -> bool {
         self.outages.iter().any(|(.., up)| *up <= at)
             || self.windows.iter().any(|window| window.changes_membership() && window.from <= at)

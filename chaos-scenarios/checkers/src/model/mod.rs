@@ -1,9 +1,9 @@
 //! Turns a history into the terms that checkers use: sessions, subscriptions, publishes and
 //! deliveries.
 //!
-//! The model is derived once a run, and all checkers share it. It relies on what clients saw. If
-//! the answer to an operation never came, the operation may or may not have happened, and this
-//! never becomes clear later. Each derived fact therefore says which of the two readings it is for.
+//! The model is derived once a run, and all checkers share it. It relies on what clients saw. If the answer
+//! to an operation never came, the operation may or may not have happened, and this never becomes clear
+//! later. Each derived fact therefore states whether it surely holds or only may hold.
 
 pub(crate) mod availability;
 mod connections;
@@ -78,9 +78,10 @@ pub struct Model<'a> {
     /// The reasons the broker recorded for not delivering a message, by client identifier and
     /// message.
     pub drops: Drops<'a>,
-    /// The writes of each topic's retained message, in the order of their first sending.
+    /// The publishes that set or clear each topic's retained message, in the order of their first
+    /// transmission.
     pub writes: BTreeMap<&'a str, Vec<Write>>,
-    /// The owed deliveries, and whether each happened.
+    /// The deliveries that the broker had to make, and whether each happened.
     pub owed: Vec<Owed>,
     /// The largest payload that anybody sent, in bytes.
     pub payload_bytes_max: u64,
@@ -119,9 +120,9 @@ impl<'a> Model<'a> {
         model
     }
 
-    /// Marks writes that the access list does not allow as refused. In MQTT 3.1.1 the broker
-    /// acknowledges such a publish like any other, so the answer does not show the refusal. The
-    /// acknowledgement may belong to a resend, so the right is needed on each connection.
+    /// Marks retained publishes that the access rules deny as refused. MQTT 3.1.1 acknowledges such a publish
+    /// like any other, so the response does not show the refusal. The acknowledgement may belong to a resend,
+    /// so the client must have had the permission on each connection.
     fn refuse_unauthorized_writes(&mut self) {
         let mut writes = std::mem::take(&mut self.writes);
         for (topic, list) in &mut writes {
@@ -263,7 +264,7 @@ fn drops(history: &History) -> Drops<'_> {
         if let What::Broker { event: Event::Dropped { client_id, payload, reason, .. }, .. } = &record.what
             && let Some(tag) = Tag::parse(payload)
         {
-            // If another node does not get a message, none of that node's clients gets it.
+            // A message that was dropped on its way to another node reaches none of that node's clients.
             let client_id = client_id.as_deref().filter(|client_id| !is_node(client_id));
             drops.entry((client_id, tag)).or_default().push((place, *reason));
         }

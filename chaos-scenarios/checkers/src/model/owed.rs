@@ -1,5 +1,5 @@
-//! The owed deliveries: each acknowledged message, to each session that was surely subscribed and is idle at
-//! the end of the run.
+//! The deliveries that the broker owes: each acknowledged message, to each session that was surely subscribed
+//! and is idle at the end of the run.
 
 use super::publishes::Published;
 use super::subscriptions::Sub;
@@ -36,7 +36,7 @@ pub struct Owed {
     pub missing: Missing,
 }
 
-/// Whether an owed message is missing.
+/// Whether a message that a session must receive is missing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Missing {
     /// It arrived.
@@ -72,8 +72,8 @@ pub(super) fn read(model: &Model<'_>) -> Vec<Owed> {
 }
 
 impl Model<'_> {
-    /// Calls `visit` for each acknowledged message and each subscription that was in force for it with QoS 1
-    /// or 2, but that is not owed the message. The second argument is the reason.
+    /// Calls `visit` for each acknowledged message that matches a QoS 1 or 2 subscription in force, but is
+    /// exempt from delivery to it. The second argument names the exemption.
     pub(crate) fn for_each_unowed(&self, mut visit: impl FnMut(LifetimeId, &'static str)) {
         let mut subscribers = BTreeMap::new();
         let mut owed = self.owed.iter().map(|owed| (owed.tag, owed.life, owed.sub)).peekable();
@@ -86,7 +86,7 @@ impl Model<'_> {
                 subs.filter(|(_, (_, sub))| !sub.carried && sub.matches(&message.topic)).collect::<Vec<_>>()
             });
             for &(life, (index, sub)) in &*matching {
-                // `owed` has the order of these loops.
+                // `owed` is sorted in the order of these loops, so only its next element can match.
                 let is_owed = owed.next_if_eq(&(message.tag, life.no, index)).is_some();
                 let is_in_force = || {
                     let ends = [life.may_end, sub.unsubscribing];
@@ -112,8 +112,9 @@ impl Model<'_> {
     }
 }
 
-/// QoS 2 that may have been sent to a member ends with its session. \[MQTT-4.8.2-5\] If such messages are on
-/// disk, the broker only counts them, so each count excuses as many earlier messages of that member's groups.
+/// A QoS 2 message that may have been sent to a shared subscription's member is dropped when that member's
+/// session ends. \[MQTT-4.8.2-5\] For messages on disk, the broker records only their number. This excuses
+/// that many missing earlier messages of the member's groups.
 fn excuse_counted_drops(model: &Model<'_>, owed: &mut [Owed]) {
     let mut missing: Vec<&mut Owed> =
         owed.iter_mut().filter(|owed| owed.group.is_some() && owed.missing == Missing::Silently).collect();
@@ -130,7 +131,7 @@ fn excuse_counted_drops(model: &Model<'_>, owed: &mut [Owed]) {
         let subs =
             lives.flat_map(|life| model.subs_of(life.no)).filter(|sub| sub.options.qos == Qos::ExactlyOnce);
         let groups: BTreeSet<String> = subs.map(|sub| sub.filter.to_string()).collect();
-        // A message is owed once for each member.
+        // `missing` lists a message once for each member of its group, but it uses up only one counted drop.
         let mut excused = BTreeSet::new();
         for owed in missing.iter_mut().filter(|owed| owed.missing == Missing::Silently && owed.sent < place) {
             let Some(group) = owed.group.as_ref().and_then(|group| groups.get(group)) else { continue };
@@ -142,7 +143,7 @@ fn excuse_counted_drops(model: &Model<'_>, owed: &mut [Owed]) {
     }
 }
 
-/// The record by which every bridge has connected once, and so has its subscriptions. 0 without bridges.
+/// The record by which every bridge has connected once, and has therefore subscribed. 0 without bridges.
 fn bridged_from(model: &Model<'_>) -> RecordIndex {
     let (mut connected, count) = (BTreeSet::new(), model.scenario.bridge_count());
     let found = model.history.records.iter().position(|record| {
@@ -157,7 +158,7 @@ fn bridged_from(model: &Model<'_>) -> RecordIndex {
 /// A subscription to a topic, with the facts that hold for all messages of that topic.
 struct Subscriber<'m, 'a> {
     life: &'m SessionLifetime<'a>,
-    /// The place of `sub` among the subscriptions of `life`.
+    /// The index of `sub` among the subscriptions of `life`.
     place: usize,
     sub: &'m Sub<'a>,
     /// Whether the session ever subscribed to the filter with No Local.
@@ -262,8 +263,8 @@ fn debt(
     Some(Owed { tag: message.tag, life: no, sub: place, group, sent, acknowledged, excusable, missing })
 }
 
-/// The first count of expired messages in a queue that `may_hold` accepts, which can include `message`. The
-/// broker drops messages that are on disk without reading them, so it cannot name them.
+/// The first event that reports a number of expired messages which can include `message`, for a queue that
+/// `may_hold` accepts. The broker drops messages on disk without reading them, so it cannot name them.
 fn counted_expiry(
     model: &Model<'_>,
     message: &Published<'_>,
@@ -281,12 +282,13 @@ fn counted_expiry(
     })
 }
 
-/// A reason recorded for any client. The end of a session is a reason only for QoS 2, where the
-/// message stays with its member. A QoS 1 message goes to another member instead. \[MQTT-4.8.2-5\]
+/// A drop reason that was recorded for any member of the shared subscription. The end of a session counts
+/// only for QoS 2, where the message stays with its member. A QoS 1 message goes to another member instead.
+/// \[MQTT-4.8.2-5\]
 ///
-/// Another member's lack of the right is no reason if this member `may_always_read` the topic. There
-/// are two exceptions: QoS 2 that an earlier connection of that member may have received, and a drop
-/// below feature level 3, where a shard cannot reassign a message.
+/// `NotAuthorized` for another member does not count if this member `may_always_read` the topic. There are
+/// two exceptions: QoS 2 that an earlier connection of that member may have received, and a drop below
+/// feature level 3, where a shard cannot reassign a message.
 fn any_reason(
     model: &Model<'_>,
     message: &Published<'_>,

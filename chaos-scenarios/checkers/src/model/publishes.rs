@@ -8,25 +8,25 @@ use broker_core::time::{Duration, Instant};
 use sim::history::{Ack, ClientNo, Packet, Publish, Qos, Tag, What};
 use std::collections::BTreeMap;
 
-/// The tolerance for noisy time, and for brokers that count an expiry in whole seconds.
+/// The tolerance for scheduling jitter, and for brokers that count an expiry in whole seconds.
 const EXPIRY_MARGIN: Duration = Duration::from_secs(2);
 
 /// One message.
 #[derive(Debug)]
 pub struct Published<'a> {
-    /// The message's tag.
+    /// The tag that identifies the message, and with which its payload begins.
     pub tag: Tag,
     /// Its topic.
     pub topic: TopicName,
     /// The quality of service it was published with.
     pub qos: Qos,
-    /// RETAIN.
+    /// Its RETAIN flag.
     pub retain: bool,
     /// Message Expiry Interval in seconds.
     pub expiry_s: Option<u32>,
     /// The MQTT client identifier of its publisher, if known.
     pub client_id: Option<&'a str>,
-    /// The connection that left it as a will, if it is a will.
+    /// For a will message, the connection whose CONNECT carried it.
     pub will_of: Option<ConnId>,
     /// Its transmissions, in order (for a will: the CONNECT). There is at least one.
     pub sent: Vec<Sending>,
@@ -80,7 +80,7 @@ impl Model<'_> {
             .is_some_and(|expiry_s| self.greatest_age(message, at).as_secs() >= u64::from(expiry_s))
     }
 
-    /// Whether all sendings of `message` belong to one lifetime of its publisher's session. Only then could
+    /// Whether all transmissions of `message` belong to the same session of its publisher. Only then could
     /// the broker tell a resend from a new message.
     pub fn sent_in_one_life(&self, message: &Published<'_>) -> bool {
         let mut lives = message.sent.iter().map(|sending| self.life_of.get(&sending.conn));
@@ -136,8 +136,8 @@ impl<'a> Reader<'_, 'a> {
 
     fn publish(&mut self, place: RecordIndex, client: ClientNo, conn: ConnId, publish: &'a Publish) {
         let Some(tag) = publish.tag() else {
-            // An untagged message also takes the identifier, so later acknowledgements no longer refer to the
-            // earlier message.
+            // A message without a tag (an empty payload) also reuses the packet identifier, so later
+            // acknowledgements no longer refer to the earlier message.
             self.open.remove(&(client, publish.id));
             self.done.remove(&(client, publish.id));
             return;
@@ -185,7 +185,7 @@ impl<'a> Reader<'_, 'a> {
             Packet::PubComp(ack) => {
                 if let Some(tag) = self.open.remove(&(client, ack.id)) {
                     self.done.insert((client, ack.id), tag);
-                    let message = self.messages.get_mut(&tag).expect("open messages are known");
+                    let message = self.messages.get_mut(&tag).expect("every in-flight message was recorded");
                     message.completed.get_or_insert(place);
                 }
             }
@@ -195,7 +195,7 @@ impl<'a> Reader<'_, 'a> {
 
     fn answered(&mut self, place: RecordIndex, client: ClientNo, ack: Ack, ends: bool) {
         let Some(tag) = self.open.get(&(client, ack.id)).copied() else { return };
-        let message = self.messages.get_mut(&tag).expect("open messages are known");
+        let message = self.messages.get_mut(&tag).expect("every in-flight message was recorded");
         if ack.is_error() {
             message.refused.get_or_insert((place, ack.reason));
         } else {

@@ -19,7 +19,7 @@ pub(crate) enum RequestKind {
 }
 
 impl RequestKind {
-    /// The request that a client's packet is.
+    /// The kind of request, if a client's `packet` requires a response.
     pub(crate) fn sent(packet: &Packet) -> Option<Self> {
         match packet {
             Packet::Connect(_) => Some(RequestKind::Connect),
@@ -33,7 +33,7 @@ impl RequestKind {
         }
     }
 
-    /// The request that a broker's packet answers.
+    /// The kind of request that the broker's `packet` responds to.
     pub(crate) fn answered_by(packet: &Packet) -> Option<Self> {
         match packet {
             Packet::ConnAck(_) => Some(RequestKind::Connect),

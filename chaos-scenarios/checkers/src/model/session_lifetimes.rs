@@ -25,11 +25,11 @@ pub struct SessionLifetime<'a> {
     pub conns: Vec<ConnId>,
     /// How it began.
     pub began: Began,
-    /// The lifetime of the same identifier before it.
+    /// The previous lifetime with the same client identifier.
     pub previous: Option<LifetimeId>,
     /// The first record at which the lifetime may have ended, if there is one.
     pub may_end: Option<RecordIndex>,
-    /// Whether its client is connected and idle at the end of the run. If so, all owed messages must have
+    /// Whether its client is connected and idle at the end of the run. If so, all its messages must have
     /// arrived.
     pub at_rest: bool,
 }
@@ -39,7 +39,7 @@ pub struct SessionLifetime<'a> {
 pub enum Began {
     /// With a CONNACK without Session Present.
     Anew,
-    /// With Session Present, but the session may not be the one of the lifetime before.
+    /// With Session Present, but an unanswered CONNECT may have replaced the previous session.
     Perhaps,
 }
 
@@ -53,7 +53,7 @@ pub enum Expectation {
     },
     /// There is no session to resume, for this reason.
     Gone(Gone),
-    /// Either answer is right.
+    /// Session Present may be set or not.
     Either,
 }
 
@@ -207,9 +207,9 @@ fn in_order_of_acceptance<'c, 'a>(list: &[&'c Conn<'a>]) -> Vec<&'c Conn<'a>> {
     accepted
 }
 
-/// Whether `conn` ends the session that it finds, or leaves a session that ends with the
-/// connection. If `conn` was never answered, nobody knows whether it had the session. Then a
-/// DISCONNECT with a new expiry interval counts too, since the session may end soon after it.
+/// Whether `conn` may discard the existing session, or make it end with the connection. If `conn` got no
+/// CONNACK, it may or may not have been attached. Then a DISCONNECT with a new expiry interval counts too,
+/// because the session may end soon after it.
 fn may_reset(conn: &Conn<'_>) -> bool {
     let shortened =
         conn.connack.is_none() && conn.left.is_some_and(|(_, left)| left.session_expiry_s.is_some());
@@ -273,10 +273,10 @@ fn may_end(
     let last = &conns[lifetime.conns.last().expect("a lifetime has a connection")];
     let accepted = last.accepted().expect("an accepted connection");
     let mut ends: Vec<RecordIndex> = Vec::new();
-    // The next client with this identifier may find the session gone, or end it.
+    // Another connection with this client identifier may end the session, by a clean start or a short expiry.
     let resetting = list.iter().filter(|other| other.id != last.id && may_reset(other));
     for other in resetting {
-        let (sent, sent_at, _) = other.connect.expect("listed by its CONNECT");
+        let (sent, sent_at, _) = other.connect.expect("only connections with a CONNECT are listed");
         if sent > accepted {
             ends.push(sent);
         } else if other.unanswered()

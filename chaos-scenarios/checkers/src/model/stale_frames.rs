@@ -1,4 +1,4 @@
-//! Frames that a reelected leader cannot recognize as stale.
+//! Finds frames from a gateway that a reelected leader cannot recognize as belonging to its earlier term.
 
 use super::{Model, RecordIndex};
 use broker_core::FeatureLevel;
@@ -11,7 +11,7 @@ use std::ops::Range;
 impl Model<'_> {
     /// Whether a frame that `gateway` sent to the leader of `shard` during `sent` can have reached that node
     /// in a later term of its leadership, before `until`. Below feature level 3, session queries and QoS 0
-    /// publishes name no term.
+    /// publishes carry no Raft term.
     pub(crate) fn may_arrive_in_later_term(
         &self,
         gateway: NodeId,

@@ -28,8 +28,8 @@ pub struct Sub<'a> {
     pub unsubscribing: Option<RecordIndex>,
     /// The record of the UNSUBACK that ends the subscription.
     pub unsubscribed: Option<RecordIndex>,
-    /// Whether it comes from an earlier lifetime that may be the same session. The subscription may exist,
-    /// but nothing is demanded of it.
+    /// Whether it is inherited from an earlier lifetime that may be the same session. The subscription may
+    /// then explain deliveries, but no delivery is required.
     pub carried: bool,
 }
 
@@ -52,7 +52,7 @@ impl Grant {
             0 => Grant::Granted(Qos::AtMostOnce),
             1 => Grant::Granted(Qos::AtLeastOnce),
             2 => Grant::Granted(Qos::ExactlyOnce),
-            // 3.1.1 has one code for all reasons.
+            // MQTT 3.1.1 has only 0x80 for all failures, so that code may mean a timeout too.
             0x80 | 0x83 if in_cluster => Grant::Undone(reason),
             _ => Grant::Refused(reason),
         }
@@ -137,7 +137,8 @@ fn carried<'a>(sub: &Sub<'a>) -> Sub<'a> {
 }
 
 fn read_life<'a>(model: &Model<'a>, places: &[RecordIndex], subs: &mut Vec<Sub<'a>>) {
-    // For each filter the index of its subscription; a filter that cannot be parsed has none.
+    // For each pending SUBSCRIBE, the index in `subs` of each of its filters; `None` if the filter is
+    // invalid.
     let mut subscribing: BTreeMap<(ConnId, u16), Vec<Option<usize>>> = BTreeMap::new();
     let mut unsubscribing: BTreeMap<(ConnId, u16), (&'a Unsubscribe, usize)> = BTreeMap::new();
     for &place in places {

@@ -37,7 +37,7 @@ fn after_an_unanswered_clean_start_nobody_knows_whose_session_is_resumed() {
     builder.join(alice);
     let model = model(&builder);
     assert_eq!(model.lives[1].began, Began::Perhaps);
-    // The subscription may be there, and nothing is demanded of it.
+    // The inherited subscription may exist, but no delivery to it is required.
     assert!(model.subs[1].iter().all(|sub| sub.carried));
     let last = &model.conns[&builder.conn(alice)];
     assert_eq!(model.expectation(last), Expectation::Either);

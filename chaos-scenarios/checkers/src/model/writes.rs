@@ -32,14 +32,13 @@ impl Write {
         self.sent[0].0
     }
 
-    /// Whether this write surely took effect for the last time before `other` took effect for the
-    /// first time.
+    /// Whether every transmission of this write surely took effect before any transmission of `other`.
     pub fn surely_before(&self, other: &Write) -> bool {
         if self.will {
             return false;
         }
         let answered = self.acknowledged.is_some_and(|place| place < other.first());
-        // The broker processes one connection in order.
+        // The broker processes the packets of one connection in order.
         let in_line = self.client == other.client
             && self.sent.len() == 1
             && !other.will
@@ -102,7 +101,8 @@ pub(super) fn read(history: &History) -> BTreeMap<&str, Vec<Write>> {
                     continue;
                 }
                 let list = writes.entry(&publish.topic).or_default();
-                // Writes that clear a topic have no tag. Only DUP shows that one of them is a resend.
+                // A publish that clears a retained message has no payload to identify it, so only DUP marks
+                // it as a resend.
                 let resent = publish.id != 0 && (publish.dup || publish.tag().is_some());
                 let again = open.get(&key).copied().flatten().filter(|(topic, at)| {
                     resent && *topic == &publish.topic[..] && list[*at].tag == publish.tag()

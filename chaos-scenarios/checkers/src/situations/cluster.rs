@@ -1,4 +1,4 @@
-//! Situations that only a cluster can reach.
+//! Coverage points that only a cluster can reach.
 
 use super::{Situation, upgrades, windows};
 use crate::checkers::backup;
@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// How long a shard waits to hear from a gateway before it drops the gateway.
 const LEASE: Duration = Duration::from_secs(10);
 
-/// Members of two levels serve one cluster.
+/// The coverage point for a cluster whose members run different versions.
 pub const MIXED: &str = "members of different versions up at the same time";
 
 pub(super) const ALL: &[Situation] = &[
@@ -116,14 +116,14 @@ fn hand_overs_lost(model: &Model<'_>) -> usize {
     count
 }
 
-/// Replicas that moved to another node. Each counts when the replica that it replaces is given up.
+/// Counts the replicas that moved to another node. A move counts when the old replica is removed.
 fn replicas_moved(model: &Model<'_>) -> usize {
     let given_up = |(_, _, event): &(_, _, &Event)| matches!(event, Event::ReplicaGivenUp { .. });
     model.history.events().filter(given_up).count()
 }
 
-/// Nodes that went down while a replica moved: after the new replica began, and before the old one
-/// was given up.
+/// Counts the nodes that went down during a replica move: after the new replica was created, and before the
+/// old one was removed.
 fn downs_while_moving(model: &Model<'_>) -> usize {
     let mut moving: BTreeSet<ShardId> = BTreeSet::new();
     let mut count = 0;
@@ -140,7 +140,7 @@ fn downs_while_moving(model: &Model<'_>) -> usize {
     count
 }
 
-/// Reports of a node about itself that reached a client on another node.
+/// Counts the `$SYS` messages of a node that reached a client on another node.
 fn heard_of_elsewhere(model: &Model<'_>) -> usize {
     let is_told = |conn: &Conn<'_>, place: &RecordIndex| match &model.record(*place).what {
         What::Received { packet: Packet::Publish(publish), .. } => publish
@@ -214,7 +214,7 @@ fn blackouts(model: &Model<'_>) -> usize {
     count
 }
 
-/// Links that ended although the other node had not just gone down.
+/// Counts the links that closed although the peer had not just gone down.
 fn silences(model: &Model<'_>) -> usize {
     let lost = model.history.records.iter().filter(|record| match record.what {
         What::PeerDown { peer, .. } => {
@@ -305,8 +305,7 @@ fn dropped_gateways(model: &Model<'_>) -> Vec<(Instant, NodeId)> {
 }
 
 fn dropped_alive(model: &Model<'_>) -> usize {
-    // The process must have lived through the whole lease. Otherwise a newer process is the one
-    // that lived.
+    // One process must have run during the whole lease. A restart in between does not count.
     let lived = |at: Instant, node: NodeId| {
         let down = model.ground.downs.iter().rfind(|down| down.node == node && down.at <= at);
         down.is_none_or(|down| {

@@ -1,5 +1,5 @@
-//! The core's markers and buggify points as situations. The lists come from the core, so a new marker is
-//! required of the campaigns without any change here.
+//! Coverage points for the core's markers and buggify points. The lists come from the core, so campaigns must
+//! reach a new marker without any change here.
 
 use broker_core::RoutingPolicy;
 use broker_core::internal::markers::{BuggifyPoint, Marker};
@@ -39,10 +39,11 @@ enum Source {
 }
 
 impl Source {
-    /// The share of a general campaign's runs that must reach it, in thousandths.
+    /// How many of 1,000 runs must reach this marker or buggify point, in a campaign over all scenario
+    /// families.
     fn minimum_per_mille(self) -> u64 {
         match self {
-            // These need a rare workload and a rare fault together.
+            // These points get a lower minimum, because they need a rare workload and a rare fault together.
             Source::Marker(
                 Marker::CompactedPastFollower
                 | Marker::Qos2RefusalChecking
@@ -91,7 +92,7 @@ impl Source {
     }
 }
 
-/// All markers and buggify points, each with the name of its situation.
+/// All markers and buggify points, each with the name of its coverage point.
 static ALL: LazyLock<Vec<(String, Source)>> = LazyLock::new(|| {
     let markers =
         Marker::ALL.iter().map(|marker| (format!("marker: {}", marker.name()), Source::Marker(*marker)));
@@ -100,18 +101,18 @@ static ALL: LazyLock<Vec<(String, Source)>> = LazyLock::new(|| {
     markers.chain(points).collect()
 });
 
-/// The share of the runs that must reach the situation `name`, in thousandths. `None` unless it is a marker
-/// or a buggify point.
+/// How many of 1,000 runs must reach the coverage point `name`. `None` unless it is a marker or a buggify
+/// point.
 pub fn minimum_per_mille(name: &str) -> Option<u64> {
     ALL.iter().find(|(known, _)| known == name).map(|(_, source)| source.minimum_per_mille())
 }
 
-/// The situations that a campaign of `architecture` must reach.
+/// The coverage points that a campaign of `architecture` must reach.
 pub fn names(architecture: Architecture) -> impl Iterator<Item = &'static str> {
     ALL.iter().filter(move |(_, source)| source.scope().contains(architecture)).map(|(name, _)| name.as_str())
 }
 
-/// The situations that a run reached, and how often.
+/// The coverage points that a run reached, and how often.
 pub fn reached(run: &ObservedRun) -> impl Iterator<Item = (&'static str, u32)> {
     let counts = ALL.iter().map(|(name, source)| match *source {
         Source::Marker(marker) => (name.as_str(), run.reach.of_marker(marker)),

@@ -1,4 +1,4 @@
-//! Situations in which nodes run different versions.
+//! Coverage points in which nodes run different versions.
 
 use crate::model::{Model, RecordIndex};
 use broker_core::FeatureLevel;
@@ -7,8 +7,7 @@ use broker_core::ids::NodeId;
 use sim::history::What;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Whether the process of `node` that ran at `place` was of an older program. `None` if the node
-/// had not started yet.
+/// Whether `node` ran an older version at the record `place`. `None` if the node had not started yet.
 pub(super) fn is_old(model: &Model<'_>, node: NodeId, place: RecordIndex) -> Option<bool> {
     let up = model.ground.ups.iter().rfind(|(up, which)| *which == node && *up <= place);
     up.map(|(up, _)| model.ground.starts_older(node, model.at(*up)))
@@ -30,8 +29,7 @@ pub(super) fn handed_on(model: &Model<'_>) -> usize {
     count
 }
 
-/// How often a founder of the cluster came up while another founder ran a program of another
-/// version.
+/// How often a founding member started while another one ran a different version.
 pub(super) fn mixed(model: &Model<'_>) -> usize {
     let joins =
         |node: NodeId| model.scenario.topology.nodes.iter().any(|spec| spec.node == node && spec.joins);
@@ -51,7 +49,7 @@ pub(super) fn mixed(model: &Model<'_>) -> usize {
     count
 }
 
-/// How often a leader sent the state of a shard to a member with a program of another version.
+/// How often a leader sent a shard snapshot to a member that ran a different version.
 pub(super) fn states_sent(model: &Model<'_>) -> usize {
     let records = model.history.records.iter().enumerate();
     let between_versions = records.filter(|(place, record)| match &record.what {
@@ -63,7 +61,7 @@ pub(super) fn states_sent(model: &Model<'_>) -> usize {
     between_versions.count()
 }
 
-/// The faults that cut two members off from each other while the level of the cluster rose.
+/// The number of faults that partitioned two members at the moment at which the cluster's feature level rose.
 pub(super) fn rises_in_parts(model: &Model<'_>) -> usize {
     let Some((begin, _)) = rise(model) else { return 0 };
     let at = model.at(begin);
@@ -76,14 +74,14 @@ pub(super) fn rises_in_parts(model: &Model<'_>) -> usize {
     cuts.count()
 }
 
-/// Members that went down after the first member began to use the newest level, and before the last
-/// one did.
+/// The number of nodes that went down after the first member began to use the newest feature level, and
+/// before the last one did.
 pub(super) fn downs_while_rising(model: &Model<'_>) -> usize {
     let Some((begin, end)) = rise(model) else { return 0 };
     model.ground.downs.iter().filter(|down| (begin..end).contains(&down.place)).count()
 }
 
-/// Where the first member began to use the newest level, and where the last one did.
+/// The records at which the first member, and the last member, began to use the newest feature level.
 fn rise(model: &Model<'_>) -> Option<(RecordIndex, RecordIndex)> {
     let mut begun: BTreeMap<NodeId, RecordIndex> = BTreeMap::new();
     for (place, record) in model.history.records.iter().enumerate() {

@@ -60,8 +60,8 @@ pub(crate) fn replay(options: &ArgMatches) -> Option<Result<u8, String>> {
     }))
 }
 
-/// The architecture whose checks are part of this `chaos run`. A campaign on one scenario family, or
-/// with a seeded bug around the core, has none.
+/// The architecture on which this `chaos run` also performs its fault-free checks. `None` for a campaign on
+/// one scenario family or file, or with `--seeded-bug`.
 pub(crate) fn architecture(options: &ArgMatches) -> Option<&'static Architecture> {
     if ["scenario", "file", "seeded-bug"].iter().any(|name| options.contains_id(name)) {
         return None;
@@ -70,10 +70,11 @@ pub(crate) fn architecture(options: &ArgMatches) -> Option<&'static Architecture
     architectures::find(options.get_one::<String>("architecture").map_or(default, String::as_str))
 }
 
-/// Runs the checks that are scheduled after a passing `trial`. The first failure replaces the trial.
+/// Runs the fault-free checks that are scheduled for the seed of a passing `trial`. Returns the first failed
+/// check, or else `trial`.
 pub(crate) fn after(trial: Trial, architecture: &'static Architecture) -> Trial {
     static WARNING: Once = Once::new();
-    // Instruction counts do not depend on the seed, and a campaign has only one architecture.
+    // Count instructions only once: they do not depend on the seed, and a campaign has one architecture.
     static INSTRUCTIONS: OnceLock<Result<Report, String>> = OnceLock::new();
     if trial.ending() != Ending::Holds {
         return trial;

@@ -11,7 +11,7 @@ use quorate_common::text_file;
 use serde::Deserialize;
 use std::path::{Path, PathBuf};
 
-/// More seeds than this would not narrow an interval in any useful time.
+/// The limit of `--seeds`. More seeds would take very long, and barely narrow the confidence intervals.
 const SEEDS_MAX: u64 = 100_000;
 /// Maximum size of a result file.
 const FILE_BYTES_MAX: u64 = 256 << 20;

@@ -16,7 +16,7 @@ static STOP_REQUESTED: AtomicBool = AtomicBool::new(false);
 /// The exit status that a shell reports for a program that SIGINT has ended.
 #[cfg(not(madsim))]
 const INTERRUPTED: i32 = 130;
-/// The same for SIGTERM.
+/// The exit status that a shell reports for a program that SIGTERM has ended.
 #[cfg(not(madsim))]
 const TERMINATED: i32 = 143;
 /// How long runs may take to finish after SIGTERM, which supervisors send only once. A run of a faulty broker

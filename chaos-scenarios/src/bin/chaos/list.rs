@@ -58,7 +58,7 @@ fn entries(topic: &str) -> serde_json::Result<Vec<Value>> {
             .collect(),
         "exemptions" => serde_json::from_str(EXEMPTIONS)?,
         "faults" => {
-            // The only fault whose name in reports depends on a parameter.
+            // List `replace` a second time, because reports name it differently if the old node is lost.
             let lost = ("replace", FaultKind::Replace { old: NodeId(1), new: NodeId(2), lost: true });
             let entry = |(kind, fault): (&str, FaultKind)| {
                 let key = fault.name();
@@ -84,7 +84,7 @@ fn describe(topic: &str, entry: &Value) -> String {
     let field = |key: &str| plain(&entry[key]);
     let (number, name, kind) = (field("number"), field("name"), field("kind"));
     let (heading, items) = match topic {
-        // Without a topic, the output is that of the released command.
+        // Without a topic, list the scenarios in the format of earlier releases.
         "" => (format!("{name:24} {} ({})", field("failure"), field("origin")), vec![]),
         "scenarios" => (format!("{name} ({})", field("origin")), vec![field("failure")]),
         "invariants" => (format!("{number} {name} ({})", field("clause")), vec![field("statement")]),

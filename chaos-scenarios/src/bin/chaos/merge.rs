@@ -130,8 +130,8 @@ fn engine(options: &ArgMatches, manifest: &Manifest) -> Result<Engine, String> {
 /// # Errors
 /// If two parts overlap.
 fn unfinished_parts(manifest: &Manifest, parts: &[Named<Part>]) -> Result<Vec<String>, String> {
-    // The counts may differ: 2/4 and 4/4 together are 2/2. Their least common multiple is a split
-    // in which every given part is a set of whole parts.
+    // Parts may come from different splits: 2/4 and 4/4 together are 2/2. Compare them in a split by the
+    // least common multiple of their counts, in which each given part is a set of whole parts.
     let count = parts.iter().try_fold(1, |count: usize, (_, part)| {
         (count / gcd(count, part.count)).checked_mul(part.count).filter(|count| *count <= PARTS_MAX)
     });
@@ -161,7 +161,7 @@ fn unfinished_parts(manifest: &Manifest, parts: &[Named<Part>]) -> Result<Vec<St
         manifest.command(&[resume_options, &output].concat())
     };
     let interrupted = parts.iter().filter(|(_, part)| part.interrupted).map(|&(name, part)| {
-        // The output of `chaos merge` holds other parts too, and must not be overwritten.
+        // Suggest a rerun only for a file with one part. It would overwrite the other parts of a merged file.
         match parts.iter().filter(|(other, _)| *other == name).count() {
             1 => {
                 let command = command(&part.to_string(), name.to_owned(), &part.resume_options);
@@ -200,7 +200,8 @@ fn gcd(a: usize, b: usize) -> usize {
     if b == 0 { a } else { gcd(b, a % b) }
 }
 
-/// Checks the files of older versions, which hold only results. Returns the caveats.
+/// Checks the result files of older versions, which do not record their build and parameters. Returns notes
+/// on what could not be verified.
 fn verify_without_manifests(files: &[Named<Summary>]) -> Result<Vec<String>, String> {
     let runs = |summary: &Summary| summary.seeds + summary.regressions;
     let (mut contents, mut failures, mut overlaps) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
@@ -211,7 +212,7 @@ fn verify_without_manifests(files: &[Named<Summary>]) -> Result<Vec<String>, Str
             continue;
         }
         for trial in &summary.failures {
-            // A campaign runs a seed twice if the seed is also a regression.
+            // A campaign runs a seed twice if it is also one of the known regression seeds.
             let may_repeat = summary.regressions > 0;
             if let Some((other, false)) = failures.insert((trial.story, trial.seed), (name, may_repeat))
                 && !may_repeat

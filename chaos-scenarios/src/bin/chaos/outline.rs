@@ -1,4 +1,4 @@
-//! Turns `Debug` text into an outline for people.
+//! Reformats `Debug` output as a readable, indented outline.
 //!
 //! The outline keeps every field and value. It drops `Some` and type names that repeat the name of their
 //! field, and puts short values on one line.
@@ -101,7 +101,8 @@ impl Value<'_> {
             (None, _) => value.name.to_owned(),
             (Some(_), []) if value.name.is_empty() => "empty".to_owned(),
             (Some('('), [(None, inner)]) if !value.name.is_empty() => {
-                // `epoch: Epoch(1)` needs no wrapper, but the wrapper may also be the variant of an enum.
+                // Omit a wrapper that repeats its field's name, as in `epoch: Epoch(1)`. Keep others: they
+                // may be enum variants.
                 let is_redundant = value.name.ends_with("Id") || field.ends_with(&value.name.to_lowercase());
                 let inner = inner.inline(field);
                 if is_redundant { inner } else { format!("{} {inner}", value.name) }

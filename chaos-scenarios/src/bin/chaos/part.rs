@@ -1,4 +1,4 @@
-//! The part of a campaign that one `chaos run` makes: its number, manifest and checkpoints.
+//! The share of a campaign that one `chaos run --shard I/N` executes: its number, manifest and checkpoints.
 
 use super::print::note;
 use chaos_scenarios::check::trial::Trial;
@@ -34,7 +34,7 @@ pub(crate) fn parse_shard(text: &str) -> Result<(usize, usize), String> {
     numbers.ok_or_else(|| "write 1/8 to 8/8 for the eight parts of a campaign".to_owned())
 }
 
-/// Records the origin of this command's runs.
+/// Records the build, parameters and part number of this command's runs, for result files and checkpoints.
 pub(crate) struct Recorder<'a> {
     options: &'a ArgMatches,
     /// `None` if no file needs it, because hashing the executable takes time.
@@ -60,7 +60,7 @@ impl<'a> Recorder<'a> {
         bar: &ProgressBar,
     ) -> Result<Summary, String> {
         let size = self.options.get_one::<u64>("piece-size");
-        // Unlike the result files of a campaign, a checkpoint must also agree on the part.
+        // Add `--shard` to the manifest: result files may come from different parts, but checkpoints may not.
         let mut manifest = self.manifest.clone().expect("--pieces needs a manifest");
         manifest.options.extend(value(self.options, "shard").map(|part| ("shard".to_owned(), part)));
         let checkpoints = Checkpoints {
@@ -84,7 +84,7 @@ impl<'a> Recorder<'a> {
         Ok(summary)
     }
 
-    /// The caveats to print with the results.
+    /// Notes on what could not be verified, to print with the results.
     pub(crate) fn notes(&self) -> Vec<String> {
         (self.unverified_runs > 0).then(|| unverified_note(self.unverified_runs)).into_iter().collect()
     }

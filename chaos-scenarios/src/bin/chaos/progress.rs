@@ -36,7 +36,7 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
-    /// The progress of a campaign. It names failures unless `names_failures` is false.
+    /// Creates the display. With `names_failures`, it prints each failed run as soon as it ends.
     pub(crate) fn new(bar: ProgressBar, engine: Engine, bug_option: String, names_failures: bool) -> Self {
         Progress {
             bar,

@@ -25,7 +25,7 @@ const PROCESS_MINUTES: u64 = 5;
 const PROCESS_RUN_MS_MIN: u64 = 4_000;
 /// The shortest time that a run of another engine takes, in milliseconds.
 const RUN_MS_MIN: u64 = 50;
-/// The seed count of a campaign that another condition ends.
+/// The seed count of a campaign that ends by a time limit or a coverage plateau instead.
 pub(crate) const UNBOUNDED_SEEDS: u64 = 10_000_000;
 /// With `--until-failure`, the number of runs between two checks of the latency distributions.
 const LATENCY_CHECK_RUNS: u64 = 200;
@@ -136,8 +136,8 @@ fn run_in_simulator(
     summary
 }
 
-/// The progress display. With `--until-failure` it names no failures: threads may find later seeds first, and
-/// the summary names the earliest one.
+/// The progress display. With `--until-failure` it prints no failures: a thread may find a later seed first,
+/// and the summary reports the earliest one.
 fn progress(options: &ArgMatches, engine: Engine, bar: &ProgressBar) -> Progress {
     Progress::new(
         bar.clone(),

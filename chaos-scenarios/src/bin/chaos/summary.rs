@@ -48,7 +48,7 @@ pub(crate) fn report(
     })?;
     store("junit", &|| junit(engine, summary, &notes).map_err(|error| error.to_string()))?;
     let covered = if options.get_flag("coverage") { coverage(&summary.coverage) } else { String::new() };
-    // A single scenario reaches few of the situations, so their table would be mostly zeros.
+    // A single scenario reaches few of the coverage points, so their table would be mostly zeros.
     let is_brief =
         summary.stories.len() == 1 && !options.get_flag("verbose") && !options.get_flag("coverage");
     let tables = if is_brief { brief } else { full };
@@ -136,7 +136,7 @@ fn coverage(coverage: &Coverage) -> String {
     format!("{text}\n{}\n", cases(coverage, ""))
 }
 
-/// The table of judged and exempt cases, with each line indented.
+/// The table of how many cases each checker judged and exempted, with each line indented.
 fn cases(coverage: &Coverage, indent: &str) -> String {
     let mut text =
         format!("{indent}{:<26}{:>12}{:>12}  cases, and their exemptions\n", "invariant", "judged", "exempt");

@@ -16,7 +16,7 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
-/// The default number of runs in a piece.
+/// The default number of runs in each checkpoint.
 pub const PIECE_RUNS: usize = 1_000;
 
 /// The directory and the settings of a resumable campaign.
@@ -24,15 +24,15 @@ pub const PIECE_RUNS: usize = 1_000;
 pub struct Checkpoints<'a> {
     /// The directory. It is created if necessary.
     pub directory: &'a Path,
-    /// The number of runs in a piece. At least 1.
+    /// The number of runs in each checkpoint. At least 1.
     pub piece_runs: usize,
     /// The identity of the campaign.
     pub manifest: &'a Manifest,
-    /// Whether a piece with failed runs is saved too.
+    /// Whether a checkpoint is also saved if some of its runs failed.
     pub saves_failures: bool,
 }
 
-/// A piece that was loaded from its checkpoint.
+/// A batch of runs that was loaded from its checkpoint.
 #[derive(Clone, Copy, Debug)]
 pub struct Resumed {
     /// The number of runs.
@@ -44,7 +44,7 @@ pub struct Resumed {
 #[derive(Serialize, Deserialize)]
 #[serde(bound(deserialize = "'de: 'static"))]
 struct Checkpoint {
-    /// The trace of the first run: the only evidence of the build in the files of older versions.
+    /// The trace hash of the first run. In checkpoints of older versions, only this identifies the build.
     first: TraceHash,
     summary: Summary,
     /// Written by [`result_file::render`].
@@ -56,7 +56,7 @@ struct Checkpoint {
 struct Origin {
     #[serde(flatten)]
     manifest: Manifest,
-    /// A hash of the inputs of all runs in the piece.
+    /// A hash of the inputs of all runs in the checkpoint.
     runs: String,
 }
 
@@ -84,7 +84,7 @@ impl Checkpoints<'_> {
             let saved = saved.map_err(|cause| io::Error::other(format!("{} {cause}", path.display())))?;
             pieces.push((path, tasks, saved));
         }
-        // Without any run, the summary lists the campaign's situations with a count of zero.
+        // Start from a summary of no runs, which lists the campaign's coverage points with a count of zero.
         let mut total = run_while(tasks, 1, &perform, false, || false, |_| {});
         for (path, tasks, saved) in pieces {
             if let Some(Checkpoint { summary, campaign, .. }) = saved {
@@ -174,8 +174,8 @@ impl Checkpoints<'_> {
     }
 }
 
-/// Whether `summary` has as many runs of each scenario as `tasks`. A failed [`Check`] counts in the place
-/// of the run before it.
+/// Whether `summary` has as many runs of each scenario as `tasks`. A failed fault-free [`Check`] replaces the
+/// run after which it was executed.
 fn has_scenarios_of(summary: &Summary, tasks: &[Task]) -> bool {
     let mut expected: BTreeMap<&str, u64> = BTreeMap::new();
     for task in tasks {
@@ -202,7 +202,8 @@ mod tests {
         serde_json::to_string(summary).expect("a summary has a JSON form")
     }
 
-    /// Runs pieces of three. Returns the summary and the number of resumed runs.
+    /// Runs a campaign with three runs in each checkpoint. Returns the summary and the number of resumed
+    /// runs.
     fn run(directory: &Path, keep_running: impl Fn() -> bool + Sync) -> io::Result<(Summary, usize)> {
         let manifest = Manifest {
             build: "0".to_owned(),
@@ -233,7 +234,8 @@ mod tests {
         fs::remove_file(&files[1]).expect("the checkpoint exists");
         assert_eq!(resume().expect("the checkpoints match"), (expected, 4));
 
-        // An interrupted piece is not saved. The condition is checked before the piece and before each run.
+        // An interrupted batch gets no checkpoint. `keep_running` is called before the batch and before each
+        // run.
         fs::remove_file(&files[0]).expect("the checkpoint exists");
         let checks = AtomicUsize::new(0);
         let interrupted = run(directory, || checks.fetch_add(1, Ordering::Relaxed) < 3);

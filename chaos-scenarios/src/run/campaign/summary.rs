@@ -14,9 +14,9 @@ use std::path::Path;
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(bound(deserialize = "'de: 'static"))]
 pub struct Summary {
-    /// Runs, without the regressions that were run first.
+    /// The number of runs, without the known regression seeds.
     pub seeds: u64,
-    /// Regressions that were run first.
+    /// The number of known regression seeds, which ran first.
     pub regressions: u64,
     /// Runs in which an invariant was violated.
     pub violations: u64,
@@ -38,7 +38,7 @@ pub struct Summary {
     pub stories: BTreeMap<&'static str, (u64, u64)>,
     /// For each invariant, the number of runs that violated it.
     pub broken: BTreeMap<&'static str, u64>,
-    /// For each situation, the number of runs that reached it.
+    /// For each coverage point, the number of runs that reached it.
     pub situations: BTreeMap<&'static str, u64>,
     /// The packets and fault phases that the runs covered.
     pub coverage: Coverage,
@@ -88,8 +88,7 @@ impl Summary {
     /// # Errors
     /// If the file cannot be read or holds no summary.
     pub fn load(path: &Path) -> io::Result<Self> {
-        // The names in the text must live as long as the program's own, so the text is leaked. That
-        // costs a few kilobytes.
+        // `Summary` borrows its names as `&'static str`, so the text is leaked. That costs a few kilobytes.
         let text: &'static str = input_file::read(path)?.leak();
         serde_json::from_str(text).map_err(io::Error::other)
     }
@@ -106,12 +105,12 @@ impl Summary {
         Distribution::all(&self.coverage).iter().find_map(Distribution::violation)
     }
 
-    /// The situations that no run reached.
+    /// The coverage points that no run reached.
     pub fn never(&self) -> Vec<&'static str> {
         self.situations.iter().filter(|(_, count)| **count == 0).map(|(name, _)| *name).collect()
     }
 
-    /// The situations that too few runs reached, each with its minimum. The minimums are meant for a
+    /// The coverage points that too few runs reached, each with its minimum. The minimums are meant for a
     /// campaign of all families and a thousand seeds or more.
     #[doc(hidden)]
     pub fn below_minimum(&self) -> BTreeMap<&'static str, u64> {
@@ -131,7 +130,7 @@ impl Summary {
     /// the invariants that this run violated, the root cause first.
     pub fn line_until_failure(&self) -> String {
         let Some(first) = self.failures.first() else {
-            // No single run has failed, so the line names the number of runs in place of a seed.
+            // The latency bound fails for the whole campaign, so print the number of runs in place of a seed.
             let latency =
                 self.latency_violation().map(|_| format!("; first: campaign {}: Latency", self.seeds));
             return self.line() + &latency.unwrap_or_default();
@@ -141,8 +140,8 @@ impl Summary {
         format!("{}; first: {} {}: {}", self.line(), first.story, first.seed, broken.join(", "))
     }
 
-    /// Adds the results of another part of the campaign. Returns whether they cover a new situation, packet
-    /// or fault phase.
+    /// Adds the results of another part of the campaign. Returns whether they cover a new coverage point,
+    /// packet or fault phase.
     pub fn join(&mut self, other: Summary) -> bool {
         let reached = |summary: &Summary| summary.situations.values().filter(|count| **count > 0).count();
         let before = reached(self);

@@ -39,7 +39,7 @@ const fn engines(kind: &FaultKind) -> &'static [Engine] {
         FaultKind::SlowSync { .. } | FaultKind::FailSync { .. } | FaultKind::FailWrite { .. } => {
             &[Turmoil, Madsim]
         }
-        // Under madsim, clients read as fast as they can, and latency is that of the whole network.
+        // Not madsim: it cannot slow down one reader, and has one latency for the whole network.
         FaultKind::SlowReader { .. } | FaultKind::PeerLatency { .. } => &[Turmoil, Process],
         FaultKind::Pause { .. } => &[Madsim, Process],
         // These need real processes, or relays between nodes.

@@ -173,7 +173,7 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> ConnectionTask<'a, S> {
 #[derive(PartialEq, Eq)]
 enum Sent {
     All,
-    /// A partial write. The rest follows when the network accepts it, or at the given time.
+    /// Not all bytes were written. The rest follows when the network accepts it, or at the given time.
     Some(Option<Instant>),
 }
 

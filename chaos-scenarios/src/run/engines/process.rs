@@ -53,7 +53,7 @@ use volume::Volume;
 const TICK: Duration = Duration::from_millis(2);
 /// How long a cluster may take to serve clients before the run begins.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
-/// The scenarios that need real sockets and disks most.
+/// The scenario families that gain most from real sockets and disks. This engine runs them more often.
 const FREQUENT: [&str; 3] = ["packet-loss", "restarts-in-a-row", "backlog-fills-members"];
 
 /// Options of the `process` engine.
@@ -147,7 +147,7 @@ pub fn perform(scenario: &Scenario, events: bool, options: &ProcessOptions) -> O
     RunContext::finish(run_context, crash.unwrap_or_else(|error| Some(format!("the engine failed: {error}"))))
 }
 
-/// All participants except the clients.
+/// The nodes, relays and other parts of a run, except the clients.
 struct Participants {
     processes: ProcessNodes,
     relays: Relays,

@@ -30,7 +30,7 @@ struct State {
     /// For each client, the connections that it has yet to open, and the waker of the task that
     /// opens them.
     pending_connects: BTreeMap<ClientNo, (VecDeque<(ConnId, NodeId)>, Waker)>,
-    /// Cues that the engine has yet to apply to the nodes and their peer links.
+    /// Fault actions that the engine has yet to apply to the nodes and their peer links.
     engine_cues: VecDeque<Cue>,
     /// How often each node went down.
     down_count: BTreeMap<NodeId, u64>,
@@ -115,7 +115,7 @@ impl RunContext {
         (0..).map(ClientNo).take(self.state.borrow().conductor.scenario().clients.len())
     }
 
-    /// Takes the next cue that the engine must apply.
+    /// Takes the next fault action that the engine must apply.
     pub(super) fn next_cue(&self) -> Option<Cue> {
         self.state.borrow_mut().engine_cues.pop_front()
     }
@@ -257,7 +257,8 @@ pub(super) enum ToSend {
 }
 
 impl State {
-    /// Hands each cue to the connection, the client or the engine that it concerns.
+    /// Dispatches each pending action of the scenario to the connection, the client or the engine that it
+    /// concerns.
     fn dispatch_cues(&mut self, now: Instant) {
         let mut cues = std::mem::take(&mut self.cues);
         for cue in cues.drain(..) {

@@ -306,7 +306,7 @@ impl Broker for RecordingBroker {
         }
     }
 
-    /// Ignores the runtime's reading, which comes from the real wall clock.
+    /// Ignores the given time, which the runtime read from the real wall clock.
     fn set_wall(&mut self, now: Instant, _: WallTime) {
         self.broker.set_wall(now, self.sim_node.wall(&self.run_context));
     }

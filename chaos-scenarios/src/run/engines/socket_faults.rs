@@ -17,7 +17,8 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
 
-/// The share of writes, in percent, that are short, and that find the send buffer full. A run picks one.
+/// The percentage of writes that are short, and also of those that find the send buffer full. A run picks one
+/// value.
 const WRITE_FAULT_PERCENT: [u64; 3] = [0, 5, 25];
 /// The longest time for which a send buffer stays full.
 const FULL_MS_MAX: u64 = 3;

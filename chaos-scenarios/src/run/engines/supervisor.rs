@@ -74,7 +74,7 @@ impl Supervisor {
         self.crash.take()
     }
 
-    /// Applies the cues, exits and restarts that are due. Returns true when the run is over.
+    /// Applies the fault actions, exits and restarts that are due. Returns true when the run is over.
     pub(super) fn tick(&mut self, run_context: &SharedRunContext, hosts: &mut impl Hosts) -> bool {
         let is_over = run_context.advance();
         while let Some(cue) = run_context.next_cue() {

@@ -186,8 +186,8 @@ async fn drive(
         pause(TICK, &mut signals).await?;
     }
     pause(Duration::from_millis(recipe.settles_ms), &mut signals).await?;
-    // Some clusters create their replicated state for the first client, which can outlast a scenario's
-    // workload. If a node accepts no client in time, the run starts anyway.
+    // Warm up each node: some clusters create their replicated state at the first connect, which can take
+    // longer than a scenario's workload. If a node accepts no client in time, the run starts anyway.
     for host in hosts.iter().filter(|_| recipe.nodes > 1) {
         while !host.accepts_client() && started.elapsed() < START_TIMEOUT {
             pause(WARM_UP_RETRY, &mut signals).await?;

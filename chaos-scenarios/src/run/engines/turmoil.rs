@@ -160,7 +160,7 @@ pub(super) fn run(scenario: &Scenario, events: bool) -> Outcome {
         let ips = addresses.values().map(|own| own.clients.ip());
         let secure =
             Certificates::make(folder.path(), ips).and_then(|made| made.net(net.clone(), PEERS_PORT));
-        participants.add_hosts(&mut sim, &secure.expect("certificates that were just made"), clients.clone());
+        participants.add_hosts(&mut sim, &secure.expect("the new certificates are valid"), clients.clone());
     } else {
         participants.add_hosts(&mut sim, &net, clients.clone());
     }

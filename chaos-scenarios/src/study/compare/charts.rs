@@ -162,7 +162,8 @@ pub(crate) fn tabulated_settings() -> Vec<Setting> {
     let mut settings: Vec<Setting> = cases
         .flat_map(|(_, case)| Variant::all().map(move |variant| Setting { architecture: variant.0, ..case }))
         .collect();
-    // A client of a bridged site has no choice of cluster, and the columns by size count nodes, not sites.
+    // Keep `bridged` only in the three-site setting with the nearest node: its clients cannot choose a
+    // cluster, and the columns for cluster size count nodes, not sites.
     settings.retain(|setting| {
         Variant(setting.architecture) != Variant::BRIDGED
             || (setting.nodes, setting.choice) == (3, Choice::Nearest)

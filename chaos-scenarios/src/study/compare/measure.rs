@@ -183,7 +183,7 @@ impl Figures {
         }
     }
 
-    /// The metrics that follow from these figures alone, for rows without estimates.
+    /// The metrics that can be derived from these totals, for result rows that have no per-seed estimates.
     pub(super) fn sample(&self) -> Sample {
         let share = |count| percent(count, self.published.max(1)).map(round);
         let values = [

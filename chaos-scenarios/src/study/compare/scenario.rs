@@ -17,7 +17,7 @@ pub(super) const FAULT_END_MS: u64 = BEGIN_MS + 9_000;
 pub(super) const END_MS: u64 = BEGIN_MS + 14_000;
 /// Subscribers are offline for this long before a permanent fault, so that the nodes hold queues.
 const OFFLINE_MS: u64 = 2_000;
-/// The mean pause between two messages of a publisher. It lets each message travel alone.
+/// The mean pause between two messages of a publisher. It is long enough that messages are not batched.
 pub(super) const PAUSE_MS: u64 = 200;
 /// A client notices a silent node after three seconds.
 const KEEP_ALIVE_S: u16 = 2;

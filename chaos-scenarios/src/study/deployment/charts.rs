@@ -93,7 +93,7 @@ fn tables(rows: &[&Estimated<Row>]) -> Vec<Table> {
         Some(if found.runs == 0 { estimates(&[found.row.figures.sample()]) } else { found.estimates.clone() })
     };
     let table = |(metric, question, about): Question| {
-        // Rows without estimates have one count for the losses of all QoS levels.
+        // Results of older versions have no estimates, and count the losses of all QoS levels together.
         let is_combined = metric == Metric::LostPercent && rows.iter().any(|one| one.runs == 0);
         let about = if is_combined { "Percent of the owed deliveries, including QoS 0." } else { about };
         Table::new((metric, question, about), &cases, find)

@@ -1,4 +1,5 @@
-//! Compares variants on deployments over several seeds, and adds a verdict for each deployment.
+//! Compares architecture variants on deployments over several seeds, and adds a recommendation for each
+//! deployment.
 
 use super::verdict::verdict;
 use super::{Case, Deployment, Row, memory, simulate};
@@ -15,7 +16,7 @@ const SMALL_RUN_BYTES: f64 = 150e6;
 pub struct Request {
     /// The deployments.
     pub deployments: Vec<Deployment>,
-    /// If empty, all variants that apply.
+    /// The architecture variants to compare. If empty, all that apply.
     pub variants: Vec<Variant>,
     /// The seed of the first run.
     pub first_seed: u64,
@@ -35,7 +36,7 @@ pub struct Comparison(pub(super) Vec<Entry>);
 pub(super) struct Entry {
     #[serde(flatten)]
     pub(super) estimated: Estimated<Row>,
-    /// Present in the first row of each deployment.
+    /// The recommended architecture and size. Present only in the first row of each deployment.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     verdict: Option<String>,
 }
@@ -81,7 +82,8 @@ impl Request {
         let mut entries: Vec<Entry> =
             rows.into_iter().map(|estimated| Entry { estimated, verdict: None }).collect();
         for (row, deployment) in first_rows.into_iter().zip(&self.deployments) {
-            // A verdict may need a larger run than the tables, and its failure must not discard them.
+            // The recommendation may need a larger simulation than the tables. If that fails, keep the
+            // tables.
             let verdict = verdict(deployment, costs_us, self.first_seed);
             entries[row].verdict = Some(verdict.unwrap_or_else(|error| format!("No verdict: {error}.")));
             done();

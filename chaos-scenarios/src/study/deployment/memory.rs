@@ -9,7 +9,7 @@ use rustix::process::{Resource, getrlimit};
 use sim::scenario::Architecture;
 use std::collections::BTreeMap;
 
-/// Approximate upper bounds on the memory of each item, in bytes.
+/// Approximate upper bounds on the memory that each simulated object needs, in bytes.
 const NODE_BYTES: f64 = 2e6;
 const CLIENT_BYTES: f64 = 30e3;
 const SUBSCRIPTION_BYTES: f64 = 1_500.0;
@@ -33,7 +33,7 @@ pub(crate) fn limit_bytes() -> f64 {
 /// As soon as the estimate exceeds `limit`.
 pub(crate) fn run_bytes(deployment: &Deployment, layout: &Layout, limit: f64) -> Result<f64, String> {
     let (nodes, seconds) = (f64::from(layout.nodes()), deployment.seconds as f64);
-    // The number of copies of a stored item, and of independent groups for a shared subscription.
+    // How many nodes store each item, and how many brokers serve a shared subscription independently.
     let (replicas, brokers) = match layout.architecture {
         Architecture::Ownership { .. } if layout.is_bridged => (nodes, f64::from(layout.sites)),
         Architecture::Ownership { .. } => (nodes.min(3.0), 1.0),

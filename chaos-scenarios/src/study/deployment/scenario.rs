@@ -18,7 +18,7 @@ const GOLDEN: f64 = 0.618_033_988_749_895;
 
 pub(super) fn build(deployment: &Deployment, layout: &Layout, seed: u64) -> Experiment {
     let at = |percent: u64| READY_MS + deployment.seconds * percent * 10;
-    // Bridges detect a failure as soon as the fastest client.
+    // Bridges use the shortest keep alive of any client, so they detect a failure as quickly.
     let keep_alives = deployment.clients.iter().map(|kind| kind.keep_alive_s).filter(|seconds| *seconds > 0);
     let mut experiment = Experiment::new(layout, seed, at(100), keep_alives.min().unwrap_or(30));
     for (index, (kind, number, site)) in (0..).zip(deployment.each_client()) {
@@ -64,7 +64,7 @@ fn add(experiment: &mut Experiment, kind: &Clients, (number, site): (u64, u32), 
     let Some(from) = first else { return };
     let (qos, mut published) = (qos(kind.qos), kind.publish.as_deref().map(topic));
     if let Some(retained) = published.take_if(|_| kind.retain) {
-        // A workload draws the quality of service of retained messages.
+        // Schedule retained publishes as single steps, because a workload would pick their QoS at random.
         let pause_ms = kind.every_s * 1_000.0;
         let mut due_ms = READY_MS as f64 + ARRIVAL_MS + share * pause_ms;
         while due_ms < end_ms as f64 {
@@ -85,8 +85,8 @@ fn add(experiment: &mut Experiment, kind: &Clients, (number, site): (u64, u32), 
     });
 }
 
-/// The seconds at which a client connects, leaves, connects again, and so on. It is connected while
-/// more than `rank` percent are.
+/// The seconds at which a client connects, disconnects, connects again, and so on. The client is connected
+/// while `curve`, the percentage of connected clients, is above its `rank`.
 fn changes(curve: &[(f64, f64)], rank: f64) -> Vec<f64> {
     let mut is_on = curve.first().is_none_or(|(_, percent)| *percent > rank);
     let mut changes: Vec<f64> = is_on.then_some(0.0).into_iter().collect();
@@ -106,11 +106,11 @@ mod tests {
 
     #[test]
     fn clients_come_and_go_with_the_curve() {
-        assert_eq!(changes(&[], 99.0), [0.0], "all are there without a curve");
+        assert_eq!(changes(&[], 99.0), [0.0], "without a curve, every client is connected");
         let day = [(0.0, 20.0), (10.0, 100.0), (20.0, 100.0), (30.0, 0.0)];
         assert_eq!(changes(&day, 10.0), [0.0, 29.0]);
         assert_eq!(changes(&day, 60.0), [5.0, 24.0]);
         assert_eq!(changes(&[(0.0, 50.0), (10.0, 0.0), (20.0, 100.0)], 25.0), [0.0, 5.0, 12.5]);
-        assert_eq!(changes(&[(0.0, 50.0)], 75.0), [0.0; 0], "it is never there");
+        assert_eq!(changes(&[(0.0, 50.0)], 75.0), [0.0; 0], "the client never connects");
     }
 }

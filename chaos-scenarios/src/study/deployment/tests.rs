@@ -37,7 +37,8 @@ fn run(text: &str, name: &str) -> Row {
 fn every_message_reaches_all_subscribers() {
     for name in ["centralized", "ownership", "routes"] {
         let Row { clients, figures, .. } = run(SMALL, name);
-        // Each of 30 sensors has about 9 messages. Both stores get all, and workers share a third.
+        // Each of 30 sensors publishes about 9 messages. Both `store` clients get all, and the workers share
+        // a third copy.
         assert_eq!(clients, 35);
         assert!((240..330).contains(&figures.published), "{name}: {figures:?}");
         assert_eq!((figures.lost, figures.doubled, figures.late), (0, 0, 0), "{name}: {figures:?}");
@@ -66,7 +67,7 @@ fn a_deployment_can_be_larger_or_smaller() {
         deployment.with_clients(clients).expect("few").clients.iter().map(|kind| kind.count).collect()
     };
     assert_eq!(counts(3_500), [3_000, 200, 300]);
-    assert_eq!(counts(5), [4, 1, 1], "of each kind there is one");
+    assert_eq!(counts(5), [4, 1, 1], "each group keeps one client");
     assert!(deployment.with_clients(1_000_000).expect_err("too many").contains("200000"));
 }
 
@@ -105,7 +106,7 @@ fn a_plot_has_a_line_for_each_architecture() {
     let chosen = architectures(["centralized", "routes"].into_iter()).expect("known");
     let rows = compare(&sizes, &chosen, 0, 2, || {}).expect("it ends");
     let svg = plot(&rows).expect("two sizes");
-    // One node sends nothing to others, so one line of six has no points.
+    // The centralized architecture has no traffic between nodes, so one of the six lines has no points.
     assert_eq!((svg.matches("<polyline").count(), svg.matches("points=\"\"").count()), (6, 1), "{svg}");
     assert!(plot(&rows[..1]).expect_err("one size").contains("--clients 1000,10000"));
 }
@@ -140,7 +141,8 @@ fn verdict(text: &str, cost_factor: f64) -> String {
 fn copies_for_several_members_of_a_shared_subscription_are_duplicates() {
     // At this rate, all clients have subscribed before the first message.
     let figures = run(&SMALL.replace("every_s = 2", "every_s = 5"), "flooding").figures;
-    // Two stores receive everything. Each other delivery has a surplus copy at two more nodes.
+    // The two `store` clients receive every message. All other deliveries go to the shared subscription, and
+    // each is duplicated at the two other nodes.
     assert_eq!(figures.doubled, 2 * (figures.delivered - 2 * figures.published));
     assert!(figures.doubled > 40, "{figures:?}");
     let overlapping = SMALL.replace("floor/1/+\"]", "floor/1/+\", \"floor/#\"]");

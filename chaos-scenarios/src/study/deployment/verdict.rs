@@ -17,7 +17,7 @@ const SIZES: [u32; 5] = [2, 3, 5, 9, 15];
 const HEADROOM: f64 = 1.5;
 /// A cluster keeps up if nine of ten deliveries take less than this, plus four round trips between sites.
 const LATENCY_MAX_MS: f64 = 500.0;
-/// The time after the workload in which deliveries still count.
+/// How long after the end of the workload deliveries are still counted.
 const DRAIN_MS: u64 = 20_000;
 
 struct Advisor<'a> {
@@ -26,7 +26,8 @@ struct Advisor<'a> {
     seed: u64,
 }
 
-/// Three sentences, one on each line: the architecture, the number of nodes, and the price.
+/// The recommendation in three sentences, one on each line: the architecture, the number of nodes, and the
+/// cost.
 pub(super) fn verdict(deployment: &Deployment, costs_us: Operations, seed: u64) -> Result<String, String> {
     let advisor = Advisor { deployment, costs_us, seed };
     let (variant, reason) = advisor.choose_variant()?;
@@ -74,7 +75,8 @@ impl Advisor<'_> {
         };
         let nodes = if variant == Variant::BRIDGED { "nodes a site" } else { "nodes" };
         let costs_us = Operations::from_array(self.costs_us.to_array().map(|cost| cost * HEADROOM));
-        // An overloaded cluster may deliver nothing, and then has no latency. Free computation gives the baseline.
+        // Take the expected deliveries from a run without CPU costs: an overloaded cluster may deliver
+        // nothing, and then shows no latency.
         let (expected, unloaded_ms) =
             self.run_degraded(&Layout { costs_us: Operations::default(), ..self.layout(variant, min) })?;
         let mut tried = min;
@@ -96,7 +98,7 @@ impl Advisor<'_> {
                         "that is the minimum, and the run delivers too little to test its capacity".to_owned()
                     }
                 };
-                // `quorate prepare` would choose five replicas.
+                // The simulation used three replicas, but `quorate prepare` would choose five for this size.
                 let replicas =
                     if size >= 5 && variant.name() != "routes" { " and `--replicas 3`" } else { "" };
                 return Ok((layout, format!("Run {size} {nodes} with one core each{replicas}: {evidence}.")));
@@ -137,12 +139,12 @@ impl Advisor<'_> {
     }
 
     fn layout(&self, variant: Variant, cluster_nodes: u32) -> Layout {
-        // Without distance, clients are spread over however many nodes there are.
+        // If the sites are not separate, each node is a site, so that clients are spread over all nodes.
         let sites = if self.deployment.has_separate_sites() { self.deployment.nodes } else { cluster_nodes };
         Layout { cluster_nodes, ..Layout::new(variant, sites, self.deployment.apart_ms, self.costs_us) }
     }
 
-    /// The deployment without its fault.
+    /// Builds the experiment for the deployment, without its fault.
     fn build(&self, layout: &Layout) -> Result<Experiment, String> {
         memory::run_bytes(self.deployment, layout, memory::limit_bytes())?;
         Ok(scenario::build(&Deployment { trouble: None, ..self.deployment.clone() }, layout, self.seed))

@@ -8,7 +8,7 @@ use crate::study::experiment::{run_seeds, significant};
 use serde::Serialize;
 use sim::measure::Operations;
 
-/// The start of the iteration, in microseconds.
+/// The CPU costs from which the iterative fit starts, in microseconds.
 const INITIAL_COSTS: Operations =
     Operations { turns: 10.0, socket_calls: 10.0, packets: 1.0, frames: 1.0, entries: 1.0, syncs: 50.0 };
 const ITERATIONS: u64 = 8;
@@ -52,7 +52,7 @@ pub(super) fn fit(
         let relative = |one: &Residual| one.operations.to_array().map(|count| count / one.real_us);
         let fitted =
             non_negative_least_squares(&residuals(costs_us, seed)?.iter().map(relative).collect::<Vec<_>>());
-        // Half steps damp the feedback between costs and counts.
+        // Move only halfway to the new costs, to damp the feedback between costs and operation counts.
         costs_us = rounded(std::array::from_fn(|kind| fitted[kind].midpoint(costs_us.to_array()[kind])));
     }
     Ok((costs_us, residuals(costs_us, ITERATIONS)?))

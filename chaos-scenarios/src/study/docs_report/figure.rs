@@ -10,7 +10,7 @@ use serde_json::Value;
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Figure {
-    /// The label of each series, and the end of its query.
+    /// The label of each series, and the words that it appends to a panel's data query.
     series: Vec<(String, String)>,
     panels: Vec<Panel>,
     /// Whether the metric is plotted against the offered load. Otherwise each series is one bar.
@@ -22,10 +22,11 @@ pub(super) struct Figure {
 #[serde(deny_unknown_fields)]
 struct Panel {
     title: String,
-    /// The beginning of each series' query.
+    /// The data query that selects the panel's rows. Each series appends its own words.
     query: String,
     metric: Metric,
-    /// Statements about labels: `a < b` if the intervals are disjoint, `a ~ b` if they overlap, and `a = 0`.
+    /// Claims about the series, by label, that the data must support: `a < b` if their confidence intervals
+    /// are disjoint, `a ~ b` if they overlap, and `a = 0`.
     #[serde(default)]
     claims: Vec<String>,
 }

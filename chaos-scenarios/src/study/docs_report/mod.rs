@@ -21,9 +21,9 @@ use std::path::Path;
 
 const COSTS: &str = "chaos-scenarios/cpu-costs.json";
 const DEPLOYMENTS: &str = "chaos-scenarios/deployments";
-/// Six pairs vary much with the placement of their shards.
+/// A comparison has only six client pairs, so its results vary widely with their shards and need many seeds.
 const COMPARISON_SEEDS: u64 = 20;
-/// A run with thousands of clients averages over placements by itself.
+/// A run with thousands of clients already averages over shard placements, so it needs few seeds.
 const LARGE_RUN_SEEDS: u64 = 5;
 const EXAMPLES: [&str; 5] = ["smart-building", "vehicle-fleet", "factory", "alarms", "firmware"];
 const EXAMPLE_CLIENTS_MAX: u64 = 1_000;
@@ -88,7 +88,7 @@ impl Study<'_> {
         let (large, small): (Vec<_>, Vec<_>) =
             compare::tabulated_settings().into_iter().partition(|setting| setting.nodes > 5);
         let mut rows = Vec::new();
-        // Larger clusters appear only in the count of frames, which varies little.
+        // Larger clusters get fewer seeds: they appear only in the count of frames, which varies little.
         for (settings, seeds) in [(small, COMPARISON_SEEDS), (large, LARGE_RUN_SEEDS)] {
             rows.extend(compare::estimate(&settings, Some(self.costs_us()?), seeds, self.jobs, self.done)?);
         }

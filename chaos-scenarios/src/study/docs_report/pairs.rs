@@ -38,7 +38,7 @@ pub(super) struct RealCase {
     pub(super) pairs: Pairs,
     pub(super) is_validation: bool,
     pub(super) per_second: Vec<f64>,
-    /// Of all nodes together.
+    /// The CPU usage of all nodes together.
     pub(super) cpu_percent: Vec<f64>,
 }
 
@@ -56,7 +56,7 @@ pub(super) struct Pairs {
 pub(super) enum Speed {
     /// Closed loop: each pair has this many undelivered messages.
     Window(u16),
-    /// Open loop: this many evenly spaced readings a second. A publisher sends one at a time.
+    /// Open loop: this many evenly spaced messages a second. A publisher has one in flight at a time.
     Rate(u32),
 }
 

@@ -16,13 +16,13 @@ const ROW_HEIGHT: f64 = 27.0;
 pub(super) struct Bar<'a> {
     pub(super) label: &'a str,
     pub(super) colour: &'static str,
-    /// A measurement of real nodes is drawn as an outline.
+    /// Whether the value was measured on real nodes. Its bar is then drawn as an outline.
     pub(super) is_measured: bool,
     pub(super) estimate: Estimate,
 }
 
 pub(super) struct BarPanel<'a> {
-    /// At most two lines.
+    /// The panel's title, of at most two lines.
     pub(super) title: &'a str,
     pub(super) unit: &'static str,
     pub(super) bars: Vec<Bar<'a>>,

@@ -38,7 +38,7 @@ pub(crate) type Estimates = BTreeMap<Metric, Estimate>;
 pub struct Estimated<R> {
     #[serde(flatten)]
     pub(crate) row: R,
-    /// Files of released versions have neither runs nor estimates.
+    /// The number of runs. Result files of released versions lack this field and the estimates.
     #[serde(default)]
     pub(crate) runs: usize,
     #[serde(default)]
@@ -52,14 +52,14 @@ impl<R> Estimated<R> {
 }
 
 impl Estimate {
-    /// `values` must not be empty.
+    /// The mean of `values` and its confidence interval. `values` must not be empty.
     pub(crate) fn of(values: &[f64]) -> Self {
         let count = values.len() as f64;
         let mean = values.iter().sum::<f64>() / count;
         let squares: f64 = values.iter().map(|value| (value - mean) * (value - mean)).sum();
         let quantile = STUDENT_T.iter().rev().find(|(freedom, _)| *freedom < values.len());
         let margin = quantile.map(|(_, t)| t * (squares / (count - 1.0) / count).sqrt());
-        // Equal values leave a rounding error.
+        // If all values are equal, the margin is only a rounding error, so make it 0.
         let margin = margin.map(|margin| if margin < mean * 1e-9 { 0.0 } else { significant(margin, 2) });
         Estimate { mean: significant(mean, 6), margin }
     }

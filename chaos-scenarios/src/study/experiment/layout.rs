@@ -20,7 +20,8 @@ pub(crate) fn calibrated_costs() -> Operations {
     serde_json::from_str(include_str!("../../../cpu-costs.json")).expect("`chaos study` wrote the file")
 }
 
-/// An architecture, or one `ownership` cluster a site with bridges to the first site.
+/// A compared option: one of the architectures, or `bridged`, which is an `ownership` cluster at each site
+/// with bridges to the first site.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Variant(pub(crate) usize);
 
@@ -81,7 +82,7 @@ pub(crate) struct Layout {
 }
 
 impl Layout {
-    /// One node a site, or three with bridges.
+    /// A layout with one node at each site, or with three for the `bridged` variant.
     pub(crate) fn new(variant: Variant, sites: u32, apart_ms: u64, costs_us: Operations) -> Self {
         let is_bridged = variant == Variant::BRIDGED;
         let cluster_nodes = if is_bridged { 3 } else { sites };
@@ -104,13 +105,14 @@ impl Layout {
     }
 
     fn site_of(&self, node_index: u32) -> usize {
-        // Each bridged site takes the last nodes that are left.
+        // With bridges, the first cluster is site 0, and the others are numbered backwards from the last
+        // site.
         let site = if self.is_bridged { self.sites - node_index / self.cluster_nodes } else { node_index };
         (site % self.sites) as usize
     }
 }
 
-/// The input of a measured run. Each publisher has one topic.
+/// The input of one measured run. Each publisher publishes to a single topic.
 pub(crate) struct Experiment {
     pub(crate) scenario: Scenario,
     pub(crate) environment: Environment,

@@ -11,26 +11,29 @@ pub(crate) type Sample = BTreeMap<Metric, f64>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Metric {
-    /// Missing deliveries of acknowledged messages, among those owed with QoS 1 or 2.
+    /// The percentage of required QoS 1 and 2 deliveries of acknowledged messages that never happened.
     LostPercent,
-    /// Missing deliveries of sent messages, among those owed with QoS 0.
+    /// The percentage of expected QoS 0 deliveries of sent messages that never happened.
     LostQos0Percent,
-    /// Readings that were neither acknowledged nor delivered. With QoS 0, readings that were never sent.
+    /// Produced messages that were neither acknowledged nor delivered. With QoS 0, those that were never
+    /// sent.
     UnacceptedPercent,
     /// Surplus copies for a client or for a shared subscription, relative to the first copies.
     DuplicatedPercent,
     /// Surplus copies, and deliveries after a later message of the same publisher.
     DuplicatedOrReorderedPercent,
-    /// Publishes acknowledged during the fault to its clients, relative to the fault-free rate.
+    /// Publishes of the faulty node's clients that were acknowledged during the fault, relative to the
+    /// fault-free rate.
     ServedPercent,
-    /// The same for all other clients.
+    /// Like `ServedPercent`, for the clients of all other nodes.
     OthersServedPercent,
     P50Ms,
     P99Ms,
-    /// With publisher and subscriber at the same site.
+    /// The median latency with publisher and subscriber at the same site.
     LocalP50Ms,
     LocalP99Ms,
-    /// To connected subscribers, in the second half of the run. It grows if the nodes fall behind.
+    /// The 90th percentile of the latency to connected subscribers, in the second half of the run. It grows
+    /// if the nodes fall behind.
     SteadyP90Ms,
     /// The 99th percentile of the time from a disconnection to the next CONNACK.
     ReconnectMs,
@@ -78,7 +81,7 @@ impl Metric {
         }
     }
 
-    /// The entry of a sample, if there is a value.
+    /// Pairs this metric with `value`, if there is one, as an entry of a [`Sample`].
     pub(crate) fn with(self, value: impl Into<Option<f64>>) -> Option<(Metric, f64)> {
         value.into().map(|value| (self, value))
     }

@@ -12,9 +12,10 @@ use std::collections::BTreeMap;
 /// A run with more events than this for each client, node and second is livelocked.
 const EVENTS_MAX: u64 = 100_000;
 
-/// A reading that its client has buffered or sent.
+/// A message that a publisher has produced, and has buffered or sent.
 pub(crate) struct Message {
-    /// The time of the reading. If its client was offline by choice, the time of the first transmission.
+    /// When the message was produced. If its client was offline on schedule, the time of its first
+    /// transmission.
     pub(crate) produced: Option<Instant>,
     /// The time of the acknowledgement or, with QoS 0, of the transmission.
     pub(crate) accepted: Option<Instant>,
@@ -28,7 +29,7 @@ pub(crate) struct Arrival {
     pub(crate) client: ClientNo,
     pub(crate) at: Instant,
     pub(super) is_retained: bool,
-    /// The client discards such a packet if it has the original.
+    /// Whether this is a QoS 2 retransmission, which the client discards if it has the original.
     pub(super) is_qos2_resend: bool,
 }
 
@@ -36,7 +37,7 @@ pub(crate) struct Arrival {
 #[derive(Default)]
 pub(crate) struct ClientLog {
     pub(super) topic: Option<TopicName>,
-    /// Indexed by the number in the tag.
+    /// The client's messages, indexed by their sequence number.
     pub(crate) messages: Vec<Message>,
     pub(super) filters: BTreeMap<String, (TopicFilter, Qos)>,
     /// The time of the first SUBACK.
@@ -50,7 +51,7 @@ pub(crate) struct ClientLog {
 #[derive(Default)]
 pub(crate) struct Observation {
     pub(crate) clients: Vec<ClientLog>,
-    /// Readings of online clients whose buffers were full.
+    /// The messages that were discarded because the buffer of an online publisher was full.
     pub(super) overflowed: u64,
     pub(crate) reconnect_ms: Vec<u64>,
     /// The client packets of each node in each second.

@@ -10,7 +10,7 @@ use broker_core::time::{Duration, Instant};
 use sim::history::{ClientNo, Qos};
 use std::collections::BTreeMap;
 
-/// A clean session is not owed a message if its connection ends within this time.
+/// A clean session may miss a message if its connection ends within this time after the publish.
 const IN_FLIGHT: Duration = Duration::from_secs(1);
 
 /// The subscribers of one filter.
@@ -123,7 +123,8 @@ impl Counter<'_> {
             for copies in by_client(message) {
                 self.tally.delivered += 1;
                 let Arrival { client, at, is_retained, .. } = copies[0];
-                // A retained message comes with each new subscription.
+                // Each new subscription gets a retained copy, so that is neither a duplicate nor a late
+                // delivery.
                 if is_retained {
                     continue;
                 }
@@ -165,7 +166,7 @@ impl Counter<'_> {
                 .map(|copies| copies[0].client)
                 .filter(|client| group.members.contains_key(client));
             has_reached_group = receivers.clone().next().is_some();
-            // A receiver with another matching subscription may have its copy from that one.
+            // Count only receivers without another matching subscription, which could explain their copy.
             let surplus =
                 receivers.filter(|client| self.copies_allowed(*client, topic) == 1).skip(1).count() as u64;
             self.tally.duplicated += surplus;
@@ -193,7 +194,8 @@ impl Counter<'_> {
         }
     }
 
-    /// One copy for each matching shared subscription, and one for all others together.
+    /// How many copies `client` may receive: one for each matching shared subscription, and one for all its
+    /// other subscriptions together.
     fn copies_allowed(&self, client: ClientNo, topic: &TopicName) -> usize {
         let mut matching =
             self.clients[client.index()].filters.values().filter(|(filter, _)| filter.matches(topic));

@@ -25,7 +25,7 @@ struct Shape {
     argument: &'static str,
     /// Its name in the table of [`PAGE`].
     label: &'static str,
-    /// The length of the short run. The long run has three times as many rounds.
+    /// The number of rounds in the short run. The long run has three times as many.
     rounds: u32,
 }
 

@@ -225,7 +225,7 @@ fn sample_score(sample: &Sample, population: usize, viable: usize, survivors: us
     )
 }
 
-/// The explanations in the `previous` table are not generated, and are kept.
+/// A table of the surviving mutants. It keeps the manually added explanations of the `previous` table.
 fn survivor_table(survivors: &[&str], previous: &str) -> String {
     if survivors.is_empty() {
         return String::new();

@@ -59,7 +59,7 @@ pub(super) fn run(args: &[String]) -> Result<()> {
     }
 }
 
-/// The files that name a seeded bug. `cargo test` alone checks the others.
+/// The regression scenarios that name a seeded bug. Only `cargo test` runs the others.
 fn select(name_parts: &[String]) -> Result<Vec<Regression>> {
     let mut selected = Vec::new();
     for path in files::list(DIR)? {
@@ -76,7 +76,8 @@ fn select(name_parts: &[String]) -> Result<Vec<Regression>> {
     Ok(selected)
 }
 
-/// With `renewal_budget`, records the stale files again.
+/// Checks that each regression scenario fails with its seeded bug. With `renewal_budget`, those that no
+/// longer do are recorded again.
 fn check(regressions: &[Regression], renewal_budget: Option<Duration>) -> Result<()> {
     let bugs =
         regressions.iter().map(|regression| SeededBug::load(&regression.bug)).collect::<Result<Vec<_>>>()?;
@@ -166,7 +167,8 @@ fn reduce(
         return Ok(Err(format!("the reduced scenario has more than {LINES_MAX} lines")));
     }
 
-    // The reduction tries only seeds near the failing seed.
+    // Measure the failure rate on distant seeds, because shrinking has tried only those near the failing
+    // seed.
     let from = failure.seed + CHECK_SEEDS;
     let arguments = Stage::new(&[&path.to_string_lossy()], from..from + RATE_SEEDS).arguments();
     let failures = |mut chaos: Command| -> Result<u64> {

@@ -44,7 +44,7 @@ pub(super) fn run(args: &[String]) -> Result<()> {
 
 fn write_reports(reports: &Path, seeds: u64) -> Result<()> {
     let chaos = cargo::release_binaries().run()?;
-    // The control recipe must start this tree's `quorate`.
+    // The recipe that tests Quorate itself, as a control, must find this checkout's `quorate` on the `PATH`.
     let mut search_path = chaos.with_file_name("").into_os_string();
     search_path.push(":");
     search_path.push(env::var_os("PATH").unwrap_or_default());
@@ -72,7 +72,7 @@ fn write_reports(reports: &Path, seeds: u64) -> Result<()> {
             .env("PATH", &search_path)
             .stderr(Stdio::inherit())
             .capture()?;
-        // Other exit codes report violated invariants, which are the subject of the page.
+        // Other exit codes only report violated invariants, which are the results that this task records.
         if output.status.code().is_none_or(|code| code == 2) {
             return Err(Error::Check(format!(
                 "chaos torture could not run {} ({})",

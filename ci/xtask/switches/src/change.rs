@@ -5,12 +5,12 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// How a change can be built. The output of this program has these names.
+/// How a mutant or seeded bug can be built. This program prints the variants' names.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Fate {
     /// In the shared build, behind a switch.
     Switched,
-    /// Not at all: it does not compile.
+    /// It cannot be built, because it does not compile.
     Refused,
     /// Only in a build of its own.
     Alone,

@@ -8,8 +8,8 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-/// Type-checks `tree`, and returns the numbers of the changes that do not compile, with their new fates.
-/// `compiler` is a command line that prints cargo's JSON diagnostics.
+/// Type-checks `tree`, and returns the numbers of the mutants or seeded bugs that do not compile, each with
+/// its new [`Fate`]. `compiler` is a command line that prints cargo's JSON diagnostics.
 pub(crate) fn refused(compiler: &[&str], tree: &Path) -> Result<Vec<(usize, Fate)>, Box<dyn Error>> {
     let (program, args) = compiler.split_first().ok_or("the command CHECK is missing")?;
     let check = Command::new(program).args(args).current_dir(tree).output()?;
@@ -42,7 +42,7 @@ pub(crate) fn refused(compiler: &[&str], tree: &Path) -> Result<Vec<(usize, Fate
             None => others += text(&message, "/message/rendered")?,
         }
     }
-    // An error outside the changes may be a consequence of one inside.
+    // Other errors count only if no change has one, because they may be consequences of an error in a change.
     if refused.is_empty() && !check.status.success() {
         let stderr = String::from_utf8_lossy(&check.stderr);
         return Err(format!(

@@ -33,7 +33,7 @@ pub(crate) fn apply_one(tree: &Path, list: &Path, number: usize) -> Result<(), B
     Ok(fs::write(tree.join(&change.file), source)?)
 }
 
-/// Adds the mutants of `list` to `tree`, and prints their fates.
+/// Adds the mutants of `list` to `tree`, each behind a run-time switch, and prints how each can be built.
 pub(crate) fn add_switched(tree: &Path, list: &Path, compiler: &[&str]) -> Result<(), Box<dyn Error>> {
     let (mut changes, sources) = load(tree, list)?;
     let mut places = BTreeMap::new();

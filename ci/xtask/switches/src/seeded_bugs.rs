@@ -1,5 +1,6 @@
-//! Switches for seeded bugs. Each changed function starts with its changed body, behind the switch. A bug that changes
-//! anything other than function bodies in the core needs a build of its own.
+//! Run-time switches for seeded bugs. Each patched function gets its patched body inserted at its start,
+//! behind the switch. A bug that changes anything other than function bodies in the core needs a build of its
+//! own.
 
 use crate::change::Fate;
 use crate::compiler;
@@ -27,7 +28,8 @@ struct Body {
     text: String,
 }
 
-/// Adds the seeded bugs in `folder` to `tree`, and prints their fates.
+/// Adds the seeded bugs in `folder` to `tree`, each behind a run-time switch, and prints how each can be
+/// built.
 pub(crate) fn add_switched(tree: &Path, folder: &Path, compiler: &[&str]) -> Result<(), Box<dyn Error>> {
     let mut sources = BTreeMap::new();
     let mut bugs = Vec::new();
@@ -40,7 +42,7 @@ pub(crate) fn add_switched(tree: &Path, folder: &Path, compiler: &[&str]) -> Res
                 continue;
             }
             let source = fs::read_to_string(tree.join(&file))?;
-            // The bug's own build reports a syntax error.
+            // A patched file that cannot be parsed gets its own build, which then reports the syntax error.
             let found = changed_bodies(&source, &fs::read_to_string(&changed)?).unwrap_or(None);
             match (&mut bodies, found) {
                 (Some(all), Some(found)) => {

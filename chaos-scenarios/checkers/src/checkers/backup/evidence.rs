@@ -1,4 +1,5 @@
-//! The packets of each durable session: at the source until the backup ended, and then at the target.
+//! Collects the packets of each durable session: at the backed-up cluster (the source) until the backup
+//! ended, and then at the restored cluster (the target).
 
 use crate::checkers::Violation;
 use crate::model::{Model, RecordIndex, SessionLifetime};
@@ -15,11 +16,12 @@ pub(super) struct Evidence<'m, 'a> {
     pub(super) began: RecordIndex,
     pub(super) ended: RecordIndex,
     restored: RecordIndex,
-    /// The sessions that the target must have.
+    /// The sessions that the restored cluster (`target`) must have.
     pub(super) sessions: Vec<Session<'m, 'a>>,
-    /// The target's last client, which reads the retained messages and publishes the probes.
+    /// The last client of the restored cluster. It reads the retained messages, and publishes probe messages
+    /// that test the restored subscriptions.
     pub(super) reader: ClientNo,
-    /// The messages that clients sent to the target: resends and probes.
+    /// The messages that clients sent to the restored cluster: resends, and probes of its subscriptions.
     pub(super) sent_to_target: BTreeMap<Tag, &'a Publish>,
 }
 
@@ -28,22 +30,22 @@ pub(super) struct Session<'m, 'a> {
     pub(super) life: &'m SessionLifetime<'a>,
     pub(super) client: ClientNo,
     pub(super) receipts: BTreeMap<Tag, Receipt>,
-    /// The target's deliveries to the application, in order.
+    /// The messages that the restored cluster delivered to the client's application, in order.
     pub(super) deliveries: Vec<(Tag, &'a Publish)>,
 }
 
 /// The deliveries of one message to one session.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Receipt {
-    /// The deliveries to the application by the source, before the backup ended.
+    /// How often the original cluster delivered the message to the application before the backup ended.
     pub(super) from_source: usize,
-    /// The deliveries to the application by the target.
+    /// How often the restored cluster delivered the message to the application.
     pub(super) from_target: usize,
-    /// Whether the target retransmitted a QoS 2 message that the client had from the source.
+    /// Whether the restored cluster retransmitted a QoS 2 message that the original one had delivered.
     pub(super) is_retransmitted: bool,
     /// The client's last PUBACK or PUBREC before the backup ended.
     pub(super) acknowledged: Option<RecordIndex>,
-    /// The source's first PUBREL.
+    /// The first PUBREL that the original cluster sent for the message.
     pub(super) released: Option<RecordIndex>,
 }
 
@@ -75,7 +77,7 @@ impl<'m, 'a> Evidence<'m, 'a> {
         Some(evidence)
     }
 
-    /// The packets that `client` received from the target.
+    /// The packets that `client` received from the restored cluster.
     pub(super) fn received(&self, client: ClientNo) -> impl Iterator<Item = &'a Packet> + use<'a> {
         self.target.history.of_client(client).filter_map(|record| match &record.what {
             What::Received { packet, .. } => Some(packet),
@@ -83,7 +85,7 @@ impl<'m, 'a> Evidence<'m, 'a> {
         })
     }
 
-    /// A violation that `client` saw at the target.
+    /// A violation that `client` saw at the restored cluster.
     pub(super) fn violation(&self, client: ClientNo, message: String) -> Violation {
         let violation = Violation::at(self.source, self.restored, message).after([self.began, self.ended]);
         Violation { client: Some(client).filter(|client| *client != self.reader), ..violation }
@@ -110,7 +112,8 @@ impl<'m, 'a> Evidence<'m, 'a> {
         })
     }
 
-    /// Returns the QoS 2 packet identifiers that the client holds at the end of the backup.
+    /// Records the session's deliveries and acknowledgements up to the end of the backup. Returns the QoS 2
+    /// packet identifiers for which the client then still awaits PUBREL.
     fn read_source(&self, session: &mut Session<'_, 'a>) -> BTreeSet<u16> {
         let (mut tags, mut unreleased) = (BTreeMap::new(), BTreeSet::new());
         let records = self.source.history.records[..self.ended].iter().enumerate();

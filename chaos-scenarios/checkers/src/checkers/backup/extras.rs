@@ -1,4 +1,4 @@
-//! Finds deliveries that the target of a restore must not make.
+//! Finds deliveries that a restored cluster (the target) must not make.
 
 use super::evidence::{Evidence, Session};
 use crate::cases::is_judged;
@@ -63,12 +63,12 @@ fn is_published_once(evidence: &Evidence<'_, '_>, message: &Published<'_>) -> bo
         && (!is_resent || (message.qos == Qos::ExactlyOnce && evidence.source.sent_in_one_life(message)))
 }
 
-/// Whether the source surely committed the acknowledgement at `ack` before the backup began.
+/// Whether the original cluster surely committed the acknowledgement at `ack` before the backup began.
 fn is_committed(evidence: &Evidence<'_, '_>, ack: RecordIndex) -> bool {
     let source = evidence.source;
     let deadline = source.at(ack) + COMMIT_DELAY;
     let conn = &source.conns[&source.record(ack).what.conn().expect("a packet has a connection")];
-    // The backup is a fault too.
+    // The backup is scheduled as a fault, so this also checks that it began after the deadline.
     source.ground.windows.iter().all(|window| deadline < window.from)
         && deadline < conn.kept_until
         && source.scenario.clients[conn.client.index()].conduct.answers_in_order

@@ -13,7 +13,7 @@ pub(super) fn find(evidence: &Evidence<'_, '_>) -> Option<Violation> {
     cases::count("sessions", None, evidence.sessions.len());
     cases::count(
         "sessions",
-        Some("it may end, or has a shared or Retain As Published subscription"),
+        Some("the session may end, or has a shared or Retain As Published subscription"),
         ignored,
     );
     let of_session =
@@ -22,7 +22,7 @@ pub(super) fn find(evidence: &Evidence<'_, '_>) -> Option<Violation> {
     found.or_else(|| lost_message(evidence)).or_else(|| wrong_retained_message(evidence))
 }
 
-/// The messages and wills that the target must deliver to each session.
+/// The messages, including will messages, that the restored cluster must deliver to each session.
 pub(super) fn owed<'e, 'm, 'a>(
     evidence: &'e Evidence<'m, 'a>,
 ) -> impl Iterator<Item = (&'e Session<'m, 'a>, Tag)> {
@@ -44,8 +44,8 @@ pub(super) fn owed<'e, 'm, 'a>(
     })
 }
 
-/// Whether `message` is the will of a durable session's last connection before the backup ended. The
-/// source or the target must publish it, because the client does not return in time.
+/// Whether `message` is the will message of a durable session's last connection before the backup ended. The
+/// original or the restored cluster must publish it, because the client does not reconnect in time.
 fn is_owed_will(evidence: &Evidence<'_, '_>, session: &Session<'_, '_>, message: &Published<'_>) -> bool {
     let source = evidence.source;
     let Some(conn) = message.will_of.map(|conn| &source.conns[&conn]) else { return false };
@@ -114,7 +114,8 @@ fn lost_message(evidence: &Evidence<'_, '_>) -> Option<Violation> {
     Some(evidence.violation(session.client, message).about(tag))
 }
 
-/// The target must have the result of a write that no write replaced before the backup began.
+/// Finds a retained message that the restored cluster lacks or should not have. It must hold the result of a
+/// retained publish that no other had replaced before the backup began.
 fn wrong_retained_message(evidence: &Evidence<'_, '_>) -> Option<Violation> {
     let retained = evidence.received(evidence.reader).filter_map(|packet| match packet {
         Packet::Publish(publish) if publish.retain => Some((&*publish.topic, publish.tag()?)),

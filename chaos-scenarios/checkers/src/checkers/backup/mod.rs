@@ -1,5 +1,5 @@
 //! The invariants of a backup and its restore. They compare the packets that clients exchanged with the
-//! source and with the target, and never read the backup's file.
+//! original cluster (the source) and with the restored one (the target), and never read the backup's file.
 
 mod evidence;
 mod extras;
@@ -12,7 +12,7 @@ use evidence::Evidence;
 use sim::history::{BackupEvent, History, NodeDown, What};
 
 /// Exemptions:
-/// - A run that ends before the heal.
+/// - A run that ends before all faults have ended.
 pub(super) const RESTORE_COMPLETES: Checker = Checker {
     number: 73,
     name: "RestoreCompletes",
@@ -32,7 +32,7 @@ pub(super) const RESTORE_COMPLETES: Checker = Checker {
 pub(super) const RESTORE_LOSES_NOTHING: Checker = Checker {
     number: 74,
     name: "RestoreLosesNothing",
-    statement: "the target has the durable sessions, subscriptions, wills, retained messages and owed messages that were acknowledged before the backup began, and delivers the publishes that clients resend to it",
+    statement: "the restored cluster has the durable sessions, subscriptions, wills, retained messages and owed messages that were acknowledged before the backup began, and delivers the publishes that clients resend to it",
     clause: "ours",
     check: |model| Evidence::read(model).map_or(Verdict::Holds, |it| if_durable(model, || losses::find(&it))),
 };
@@ -44,7 +44,7 @@ pub(super) const RESTORE_LOSES_NOTHING: Checker = Checker {
 pub(super) const RESTORE_ADDS_NOTHING: Checker = Checker {
     number: 75,
     name: "RestoreAddsNothing",
-    statement: "the target delivers only matching messages, in order, and none whose acknowledgement was committed before the backup began; with the same number of shards, clients that were silent during the backup get each QoS 2 message once",
+    statement: "the restored cluster delivers only matching messages, in order, and none whose acknowledgement was committed before the backup began; with the same number of shards, clients that were silent during the backup get each QoS 2 message once",
     clause: "ours",
     check: |model| Evidence::read(model).map_or(Verdict::Holds, |it| if_durable(model, || extras::find(&it))),
 };
@@ -57,13 +57,13 @@ pub(crate) fn events(history: &History) -> impl Iterator<Item = (RecordIndex, &B
     })
 }
 
-/// The number of owed messages that only the target delivered.
+/// The number of messages that a session had to receive, and that only the restored cluster delivered.
 pub(crate) fn rescued_messages(model: &Model<'_>) -> usize {
     Evidence::read(model).map_or(0, |evidence| losses::owed(&evidence).count())
 }
 
-/// The number of QoS 2 messages that the source delivered and the target retransmitted, and that the
-/// subscriber recognized by their packet identifiers.
+/// The number of QoS 2 messages that the original cluster delivered and the restored one retransmitted, and
+/// that the subscriber recognized as duplicates by their packet identifiers.
 pub(crate) fn continued_exchanges(model: &Model<'_>) -> usize {
     let sessions = Evidence::read(model).map(|evidence| evidence.sessions).unwrap_or_default();
     let receipts = sessions.iter().flat_map(|session| session.receipts.values());
@@ -76,7 +76,7 @@ fn incomplete(model: &Model<'_>) -> Option<Violation> {
     let message = match last {
         BackupEvent::Restored(run) => target_failure(&run.history)?,
         BackupEvent::Failed(why) => format!("the backup failed: {why}"),
-        // The source has crashed, which is reported as such.
+        // No restore followed, because the original cluster panicked. The run reports that separately.
         BackupEvent::Completed => return None,
         _ if model.ground.last_at < model.scenario.phases.end_at() => return None,
         last => format!("the backup did not complete; its last event: {last}"),

@@ -12,25 +12,27 @@ use sim::history::{Packet, Publish, Qos, Tag, What};
 use sim::scenario::Architecture;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The time for which a gateway batches acknowledgements, plus a lazy sync and a margin.
+/// The time until a subscriber's acknowledgement is durable: the gateway's batching delay, a deferred fsync
+/// and a margin.
 const PROGRESS_DELAY: Duration = Duration::from_millis(300);
 
 /// The time within which a shard drops an expired message, or learns that a client has left.
 const EXPIRY_DELAY: Duration = Duration::from_secs(2);
 
-/// In a queue of this length, one expired message may wait for those before it.
+/// Of this many queued messages, the broker keeps one past its expiry, until it reaches the front. So expiry
+/// releases nothing in a queue that may be this long.
 const EXPIRY_GAP: usize = 4_096;
 
 /// The bytes that a queue counts for a user property beyond its text.
 const USER_PROPERTY_BYTES: usize = 64;
 
-/// An upper bound on the bytes of a log entry beyond its message.
+/// An upper bound on the overhead of a log entry, in addition to the size of its message.
 const ENTRY_BYTES: u64 = 256;
 
-/// An upper bound on the bytes of a delivery beyond its message, with the responses around it.
+/// An upper bound on the send-buffer overhead of one delivery, including the responses queued with it.
 const DELIVERY_BYTES: u64 = 48;
 
-/// An amount of messages.
+/// A number of messages and their total size.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Load {
     pub(super) messages: u64,
@@ -56,7 +58,7 @@ struct Sending {
     expiry_s: Option<u32>,
 }
 
-/// One copy of a message that the broker may hold.
+/// One copy of a message that the broker may hold in a queue.
 struct HeldCopy {
     added: Instant,
     bytes: u64,
@@ -70,7 +72,7 @@ impl HeldCopy {
     }
 }
 
-/// The running totals of the copies that were added and released.
+/// The running totals of the message copies that were added to a queue and released from it.
 #[derive(Default)]
 struct Ledger {
     added: Vec<(Instant, u64)>,
@@ -91,7 +93,7 @@ impl Ledger {
         }
     }
 
-    /// The copies that may be held at some time in `period`.
+    /// The message copies that the queue may hold at some time in `period`.
     fn load(&self, period: Period) -> Load {
         let added = self.added.partition_point(|(at, _)| *at <= period.until);
         let released = self.released.partition_point(|(at, _)| *at < period.from);
@@ -108,9 +110,9 @@ pub(super) struct Backlogs<'a> {
     by_client_id: BTreeMap<&'a str, Ledger>,
     /// The queue of each shared subscription, by its filter.
     by_group: BTreeMap<String, Ledger>,
-    /// Every sending, held only at the moment at which it was routed.
+    /// Every PUBLISH and will message that clients sent. Each counts as released once it was routed.
     sent: Ledger,
-    /// The retained messages that clean sessions requested. They are never released.
+    /// The retained messages that clean sessions requested by subscribing. The bound never releases them.
     requested: Ledger,
     /// The size of the largest retained message of each topic.
     retained_bytes: BTreeMap<TopicName, u64>,
@@ -158,7 +160,7 @@ impl<'a> Backlogs<'a> {
         self.sent.load(Period::new(Instant::ZERO, at))
     }
 
-    /// All messages that can have entered the hub queue of a gateway by `at`.
+    /// All messages that can have entered a gateway's queue for clean sessions by `at`.
     pub(super) fn of_gateway(&self, at: Instant) -> Load {
         let (sent, requested) = (self.sent_by(at), self.requested.load(Period::new(Instant::ZERO, at)));
         Load { messages: sent.messages + requested.messages, bytes: sent.bytes + requested.bytes }
@@ -178,23 +180,24 @@ impl<'a> Backlogs<'a> {
     }
 }
 
-/// The copies for one client identifier.
+/// The message copies that the broker may hold for one client identifier.
 #[derive(Default)]
 struct Queue<'s> {
     copies: Vec<HeldCopy>,
-    /// The unreleased live copies of each message, latest last.
+    /// For each message, the indexes of its copies from live routing that are still held, oldest first.
     live: BTreeMap<Tag, Vec<usize>>,
-    /// The unreleased retained copies that subscriptions asked for, by topic and latest last.
+    /// For each topic, the indexes of the still held copies of its retained message, oldest first.
     retained: BTreeMap<&'s str, Vec<usize>>,
-    /// The live copies that expire, each with a time by which it has expired.
+    /// The indexes of the live copies that have an expiry interval, each with its latest expiry time.
     expiring: Vec<(usize, Instant)>,
-    /// Whether a live copy can have RETAIN set.
+    /// Whether a live delivery can have RETAIN set, because of Retain As Published.
     keeps_retain: bool,
 }
 
 impl<'s> Queue<'s> {
-    /// Adds a copy of each sending for the plain subscriptions and for each shared one, and a copy
-    /// of each retained message for each SUBSCRIBE.
+    /// Builds the queue of `client_id`. Each published message adds one copy for all non-shared
+    /// subscriptions, and one for each shared one. Each SUBSCRIBE adds a copy of each matching retained
+    /// message.
     fn fill(
         model: &Model<'_>,
         client_id: &str,
@@ -233,7 +236,8 @@ impl<'s> Queue<'s> {
                     queue.live.entry(tag).or_default().push(queue.copies.len());
                 }
                 let Sending { at, bytes, routed_at, expiry_s, .. } = *sending;
-                // A group's queue outlives the session, and can give the message to the next one.
+                // Copies for shared subscriptions get no routing time, so the end of a session does not
+                // release them: the group's queue outlives the session, and can deliver them to the next one.
                 let routed_at = routed_at.filter(|_| nth >= shared);
                 if let Some((routed_at, expiry_s)) = routed_at.zip(expiry_s) {
                     queue
@@ -246,7 +250,7 @@ impl<'s> Queue<'s> {
         queue
     }
 
-    /// Marks the copies that have expired while the client was surely away.
+    /// Releases the queued copies that have expired while the client was surely offline.
     fn release_expired(&mut self, model: &Model<'_>, client_id: &str, transit: Duration) {
         let (ground, level) = (&model.ground, FeatureLevel::new(4));
         let is_federated = matches!(model.scenario.architecture, Architecture::Federated(_));
@@ -277,7 +281,7 @@ impl<'s> Queue<'s> {
         }
     }
 
-    /// Marks the copies that the broker has surely released.
+    /// Marks the queued copies that the broker has surely removed, each with the time of its removal.
     fn release(&mut self, model: &Model<'_>, client_id: &str, transit: Duration) {
         let ground = &model.ground;
         let is_federated = matches!(model.scenario.architecture, Architecture::Federated(_));
@@ -285,7 +289,7 @@ impl<'s> Queue<'s> {
         if ground.forgetful().is_some() || (is_federated && !ground.windows.is_empty()) {
             return;
         }
-        // A message counts once, because a redelivery looks like a further copy.
+        // Release only one copy of each message, because a redelivery looks like a further copy.
         let mut released: BTreeSet<(Tag, bool)> = BTreeSet::new();
         for conn in model.by_client_id[client_id].iter().map(|id| &model.conns[id]) {
             for (publish, received_at, at) in settled_deliveries(model, conn, transit) {
@@ -327,8 +331,8 @@ impl<'s> Queue<'s> {
     }
 }
 
-/// One copy of each sending that matches `group`, until a member without another subscription has
-/// acknowledged it.
+/// The queue of the shared subscription `group`. Each matching message stays in it until a member that has no
+/// other subscription has acknowledged it.
 fn group_ledger(model: &Model<'_>, group: &TopicFilter, sendings: &[Sending], transit: Duration) -> Ledger {
     let mut queue = Queue::default();
     for sending in sendings.iter().filter(|sending| group.matches(&sending.topic)) {
@@ -381,7 +385,7 @@ fn requested_by_clean_sessions(
     copies
 }
 
-/// Releases, at `at`, the latest of `candidates` that existed at `seen_at`.
+/// Marks one message copy as released at `at`: the latest of `candidates` that was queued by `seen_at`.
 fn release_one(copies: &mut [HeldCopy], candidates: Option<&mut Vec<usize>>, seen_at: Instant, at: Instant) {
     let Some(candidates) = candidates else { return };
     if let Some(position) = candidates.iter().rposition(|index| copies[*index].added <= seen_at) {
@@ -389,8 +393,8 @@ fn release_one(copies: &mut [HeldCopy], candidates: Option<&mut Vec<usize>>, see
     }
 }
 
-/// The deliveries on `conn` whose end the broker has surely recorded. Each comes with the time of its
-/// arrival and the time of that record.
+/// The deliveries on `conn` whose completion the broker has surely recorded. Each comes with the time at
+/// which the client received it, and the time by which the broker had recorded the completion.
 fn settled_deliveries<'a>(
     model: &Model<'a>,
     conn: &Conn<'a>,

@@ -45,7 +45,7 @@ const HARMLESS_DELAY_MS: u64 = 50;
 /// The worst effect of a fault on the service of the nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Impact {
-    /// Leaders may change and news may be late, but every node keeps its quorum.
+    /// Leaders may change and updates may reach nodes late, but every node keeps its quorum.
     Minor,
     /// This node is unreachable. The others fail over.
     Failure(NodeId),
@@ -55,7 +55,7 @@ enum Impact {
     DiskSpace,
 }
 
-/// The faults of a run, arranged to answer whether a cause held in a period.
+/// The faults of a run, indexed to answer whether a reason to refuse service existed in a period.
 pub(super) struct Conditions<'m, 'a> {
     pub(super) model: &'m Model<'a>,
     /// Whether the deterministic simulator made the run, so that only injected faults delay anything.
@@ -129,8 +129,8 @@ impl<'m, 'a> Conditions<'m, 'a> {
         self.disruptions.iter().any(|(during, _)| during.overlaps(period.since(self.recovery)))
     }
 
-    /// Extends `period` back to the oldest state on which a node may still act in it. News takes
-    /// `delay`, and does not travel during a disruption.
+    /// Extends `period` backwards, because a node may act on outdated state. An update takes `delay` to reach
+    /// the node, and does not reach it at all during a node failure or an outage.
     pub(super) fn with_stale_news(&self, period: Period, delay: Duration) -> Period {
         let mut period = period.since(delay + self.transit);
         loop {
@@ -267,7 +267,8 @@ impl<'m, 'a> Conditions<'m, 'a> {
 
     /// Whether `node` may have been draining, or no longer a member, in `period`.
     pub(super) fn is_draining(&self, node: NodeId, period: Period) -> bool {
-        // The window of a membership change ends with the last replica move, not with the fault.
+        // Read the scenario's faults, because the fault timeline ends a membership change with its last
+        // replica move instead.
         let retried = self.with_stale_news(period, NEWS + OPERATOR_RETRY);
         let had_outage = retried.from < period.since(NEWS + OPERATOR_RETRY + self.transit).from;
         let stale = if had_outage { retried } else { self.with_stale_news(period, NEWS) };
@@ -328,7 +329,7 @@ impl<'m, 'a> Conditions<'m, 'a> {
     pub(super) fn delayed_since(&self, conn: &Conn<'_>, period: Period) -> Option<Instant> {
         let windows = self.model.ground.windows.iter().filter(|window| {
             let ends = match window.kind {
-                // The connection does not recover.
+                // A half-open connection never recovers, so a fault at any time since it was opened counts.
                 FaultKind::HalfOpen { .. } => Period::new(conn.opened_at, period.until),
                 FaultKind::Latency { extra_ms, .. } => period.since(Duration::from_millis(2 * extra_ms)),
                 _ => period,
@@ -347,7 +348,7 @@ impl<'m, 'a> Conditions<'m, 'a> {
     }
 }
 
-/// When and how a fault affects the nodes. Crashes are taken from the history instead, which names
+/// When and how a fault affects the nodes. `None` for crashes: those are read from the history, which names
 /// the node that went down.
 fn disruption(window: &Window<'_>, last_at: Instant) -> Option<(Period, Impact)> {
     let (period, for_good) = (Period::of(window), Period::new(window.from, last_at));

@@ -61,7 +61,7 @@ const DISCONNECTS: [Rule; 11] = [
     (0x83, "a partition under a policy that refuses requests", |end| {
         refuses_in_partition(end.cx, end.period)
     }),
-    (0x89, "a lost quorum, a stalled disk, or a publish behind an unconfirmed refusal", |end| {
+    (0x89, "a lost quorum, a stalled disk, or a publish that would overtake a refused one", |end| {
         end.cx.may_lose_lease(end.conn.node, end.period) || end.has_stalled_log() || end.must_resend()
     }),
     (0x8B, "a node that is shutting down", |end| end.cx.is_stopping(end.conn.node, end.period)),
@@ -82,7 +82,7 @@ const DISCONNECTS: [Rule; 11] = [
     (0x9C, "a node that is being drained", |end| end.cx.is_draining(end.conn.node, end.period)),
 ];
 
-/// The first CONNACK with an error that has no cause.
+/// The first CONNACK with an error reason code that nothing in the run justifies.
 pub(super) fn first_unjustified_refusal(cx: &Conditions<'_, '_>) -> Option<Violation> {
     cx.model.conns.values().find_map(|conn| {
         let (place, _, connack) = conn.connack.filter(|(_, _, connack)| connack.reason != 0)?;
@@ -97,7 +97,7 @@ pub(super) fn first_unjustified_refusal(cx: &Conditions<'_, '_>) -> Option<Viola
     })
 }
 
-/// The first close by the broker that has no cause.
+/// The first connection that the broker closed although nothing in the run justifies that.
 pub(super) fn first_unjustified_close(cx: &Conditions<'_, '_>) -> Option<Violation> {
     let conns = cx.model.conns.values().filter(|conn| conn.connack.is_none() || conn.accepted().is_some());
     conns.filter(|conn| conn.left.is_none()).find_map(|conn| {
@@ -139,14 +139,14 @@ struct Ending<'c, 'm, 'a> {
     conn: &'m Conn<'a>,
     connect: &'a Connect,
     exchanges: Exchanges<'a>,
-    /// The record in which the client observed the end.
+    /// The history record in which the client observed the refusal or the close.
     place: RecordIndex,
-    /// The period in which the broker decided.
+    /// The period in which the broker can have decided to refuse or close the connection.
     period: Period,
 }
 
 impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
-    /// `None` if the client sent no CONNECT, or sent garbage. Both justify any end.
+    /// `None` if the client sent no CONNECT, or sent malformed bytes. Both justify any refusal or close.
     fn new(cx: &'c Conditions<'m, 'a>, conn: &'m Conn<'a>, place: RecordIndex) -> Option<Self> {
         let (_, _, connect) = conn.connect?;
         if !is_judged!("connections", exchanges::has_sent_garbage(cx.model, conn) => "the client sent garbage")
@@ -168,7 +168,8 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
         Period::new(self.conn.opened_at, self.period.until)
     }
 
-    /// The decision period, extended back to the oldest unanswered QoS 1 or 2 publish.
+    /// The period in which the broker decided to close, extended back to the oldest unacknowledged QoS 1 or 2
+    /// publish.
     fn since_request(&self) -> Period {
         let mut requests =
             self.exchanges.unanswered_publishes().filter(|(_, publish)| publish.qos != Qos::AtMostOnce);
@@ -206,7 +207,8 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
         let others = occupancy::with_same_client_id(cx.model, self.conn);
         others.filter(|other| other.opened < self.place).any(|other| {
             let decided_at = match other.connack {
-                // A draining node redirects a client whose session query may still be under way.
+                // A CONNECT that timed out, or that a draining node redirected, may still cause a takeover:
+                // its request to the session's shard may be in transit.
                 Some((_, at, connack)) if !other.put_off && connack.reason != 0x9C => Some(at),
                 _ => other.settled_at(ground),
             };
@@ -216,8 +218,8 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
         })
     }
 
-    /// Whether the node of `other` dropped that connection before this one was opened, and was not
-    /// linked to a leader of the session's shard meanwhile. No session query can have left the node.
+    /// Whether `other` cannot have caused a takeover: its node dropped it before this connection was opened,
+    /// and had no link to a leader of the session's shard meanwhile, so its CONNECT never reached that shard.
     fn has_ended_without_leader(&self, other: &Conn<'_>) -> bool {
         let (cx, model) = (self.cx, self.cx.model);
         let (Architecture::Ownership { shards, .. }, Some(client_id)) =
@@ -250,8 +252,9 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
         false
     }
 
-    /// Whether the connection's own session query can have reached a node in a later term of its
-    /// leadership. Below feature level 3, a query names no term.
+    /// Whether the connection can have taken over itself: its gateway's request for the session can have
+    /// reached a leader after that leader's reelection. Below feature level 3, that request carries no Raft
+    /// term.
     fn has_stale_query(&self) -> bool {
         let (model, conn) = (self.cx.model, self.conn);
         let (Architecture::Ownership { shards, .. }, Some(client_id)) =
@@ -358,13 +361,15 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
             && (cx.has_fault(stall, is_slow) || cx.lacks_disk_space(node, period))
     }
 
-    /// Whether an unanswered publish would overtake a refused one that the client may resend.
+    /// Whether the broker may have closed the connection to keep publishes in order: an unacknowledged
+    /// publish would otherwise overtake a refused one that the client may resend.
     fn must_resend(&self) -> bool {
         let (cx, list) = (self.cx, &self.exchanges.list);
         let blocks_all_topics = cx.is_out_of_memory(self.conn.node, self.lifetime());
         let may_be_refused = |exchange: &Exchange<'_>| {
             let period = Period::new(cx.model.at(exchange.sent), self.period.until);
-            // A client ignores responses once it has opened another connection.
+            // A refusal may be missing from the history, because a client ignores responses once it has
+            // opened another connection.
             let is_hidden = exchange.response.is_none()
                 && exchange.publish().is_some_and(|publish| publish.qos != Qos::AtMostOnce)
                 && self.conn.kept_until < self.period.until;
@@ -391,7 +396,7 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
         let (cx, conn) = (self.cx, self.conn);
         let granted = match conn.connack {
             Some((_, _, connack)) => connack.keep_alive_s,
-            // The client has not seen the Server Keep Alive that the limit of its node implies.
+            // No CONNACK arrived, so derive the Server Keep Alive from the node's limit.
             None => {
                 let node = cx.model.scenario.topology.nodes.iter().find(|spec| spec.node == conn.node);
                 let max = node.map(|spec| spec.limits.keep_alive_max_s);
@@ -432,8 +437,8 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
     }
 }
 
-/// The period in which the broker can have decided on an end that the client observed at `seen_at`.
-/// The end waits for faults of the connection, and behind data that the client was still receiving.
+/// The period in which the broker can have decided on a close that the client observed at `seen_at`. Faults
+/// of the connection delay the close, and so does earlier data that the client was still receiving.
 fn decision_period(cx: &Conditions<'_, '_>, conn: &Conn<'_>, seen_at: Instant) -> Period {
     let records = conn.places.iter().rev().map(|place| cx.model.record(*place));
     let mut arrivals = records

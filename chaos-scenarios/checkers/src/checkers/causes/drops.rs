@@ -1,4 +1,4 @@
-//! The causes of the drop reasons that the broker records.
+//! Checks that the reason which the broker records for each dropped message is true.
 
 use super::backlog::Load;
 use super::conditions::Conditions;
@@ -23,7 +23,7 @@ pub(in crate::checkers) fn first_unjustified_drop(model: &Model<'_>) -> Option<V
         return None;
     }
     let cx = Conditions::new(model);
-    // A replay of the log records a drop again, long after the decision.
+    // Judge only the first record of each drop: a replay of the log repeats it long after the decision.
     let mut judged = BTreeSet::new();
     model.history.records.iter().enumerate().find_map(|(place, record)| {
         let What::Broker { node, event: Event::Dropped { client_id, payload, reason, .. } } = &record.what
@@ -48,13 +48,14 @@ pub(in crate::checkers) fn first_unjustified_drop(model: &Model<'_>) -> Option<V
     })
 }
 
-/// A recorded drop. Each method returns why the history contradicts a reason, if it does.
+/// A message that the broker recorded as dropped. Each method returns why the history contradicts the
+/// recorded reason, or `None` if it does not.
 struct Dropped<'c, 'm, 'a> {
     cx: &'c Conditions<'m, 'a>,
     message: &'m Published<'a>,
     node: NodeId,
     place: RecordIndex,
-    /// From the first sending of the message to the record.
+    /// From the first transmission of the message to the record of its drop.
     period: Period,
 }
 
@@ -106,7 +107,7 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
     fn of_peer(&self, reason: DropReason) -> Option<String> {
         let cx = self.cx;
         match reason {
-            // Each new link sends the retained messages again.
+            // A disruption can overflow the queue, because each new link resends all retained messages.
             DropReason::QueueFull | DropReason::SlowConsumer if cx.is_disrupted(self.period) => None,
             DropReason::QueueFull => self.fits_queue(cx.backlogs().sent_by(self.period.until)),
             DropReason::SlowConsumer => self.fits_send_buffer(cx.backlogs().sent_by(self.period.until)),
@@ -271,7 +272,7 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
         is_early.then(|| format!("only {:.1} s of {expiry_s} s had passed", lasted.as_secs_f64()))
     }
 
-    /// `load` includes the dropped message.
+    /// Refutes `QueueFull` if `load`, which includes the dropped message, is within the queue limits.
     fn fits_queue(&self, load: Load) -> Option<String> {
         let fits = load.messages <= self.cx.limit(|limits| limits.queue_messages_max)
             && load.bytes <= self.cx.limit(|limits| limits.queue_bytes_max);
@@ -280,7 +281,8 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
         })
     }
 
-    /// A QoS 0 backlog persists only while a quarter of the send buffer is in use.
+    /// Refutes `SlowConsumer` if `load` is below a quarter of the send buffer. Only above that does a QoS 0
+    /// backlog persist.
     fn fits_send_buffer(&self, load: Load) -> Option<String> {
         let bytes = load.wire_bytes();
         let fits = bytes < self.cx.limit(|limits| limits.outbox_bytes_max) / 4;

@@ -29,7 +29,7 @@ impl<'a> Exchange<'a> {
     }
 }
 
-/// The packet type that a request or a delivery waits for.
+/// The packet type that must be sent in response to a request or a delivery.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Awaits {
     PubAck,
@@ -44,7 +44,8 @@ enum Awaits {
 pub(super) struct Exchanges<'a> {
     /// In the order of the requests.
     pub(super) list: Vec<Exchange<'a>>,
-    /// The packet identifiers that the client acknowledged without a packet that asked for it.
+    /// The packet identifiers that the client acknowledged although the broker awaited no such
+    /// acknowledgement.
     pub(super) unsolicited: BTreeSet<u16>,
     /// The largest number of QoS 1 and 2 publishes that the client had in flight.
     pub(super) in_flight_max: usize,
@@ -147,7 +148,7 @@ pub(super) fn packet_bytes(publish: &Publish) -> u64 {
         as u64
 }
 
-/// The response that `packet` asks for.
+/// The type and packet identifier of the response that `packet` requires, if any.
 fn awaited(packet: &Packet) -> Option<(Awaits, u16)> {
     match packet {
         Packet::Publish(publish) if publish.qos == Qos::AtLeastOnce => Some((Awaits::PubAck, publish.id)),
@@ -159,7 +160,7 @@ fn awaited(packet: &Packet) -> Option<(Awaits, u16)> {
     }
 }
 
-/// The response that `packet` is.
+/// The type and packet identifier of `packet`, if it is a response.
 fn answered(packet: &Packet) -> Option<(Awaits, u16)> {
     match packet {
         Packet::PubAck(ack) => Some((Awaits::PubAck, ack.id)),

@@ -29,14 +29,15 @@ pub(super) use drops::first_unjustified_drop;
 /// - A cause counts at any time between CONNECT and CONNACK.
 /// - Connections, sessions, subscriptions, queued messages and retained messages count against their
 ///   limit until the broker has surely released them.
-/// - A full disk or a drain counts for 2.5 s after its end, plus any outage that keeps the news from a
-///   node. In a replicated cluster the disk of any member counts.
+/// - A full disk or a drain counts for 2.5 s after its end, plus any outage during which a node cannot learn
+///   of the end. In a replicated cluster the disk of any member counts.
 /// - A small disk counts as full if the undelivered, retained and recently sent bytes could fill it.
 /// - A gateway lease can expire after an outage of 6.3 s. An outage is a fault that may cost the node
 ///   its quorum, plus 4 s of recovery. The failure of a minority of the other nodes counts only 4 s.
 ///   A leader change can lose a renewal, so an outage that begins before the next renewal counts from
 ///   that change.
-/// - Outside `des`, a lost link or an election counts as an outage, and times have 2 s of slack.
+/// - Outside the simulator (`des`), a lost link or an election counts as an outage, and times have 2 s of
+///   slack.
 /// - Connections that sent garbage.
 pub(super) const REFUSAL_JUSTIFIED: Checker = Checker {
     number: 50,
@@ -47,7 +48,8 @@ pub(super) const REFUSAL_JUSTIFIED: Checker = Checker {
 };
 
 /// Exemptions:
-/// - Those of checker 50. A cause counts at any time between the request and its response.
+/// - Those of `RefusalJustified` (checker 50). A cause counts at any time between the request and its
+///   response.
 /// - No Matching Subscribers is judged only against subscriptions that were surely in force, and not
 ///   in federated architectures or non-durable runs. Shared subscriptions count only without access
 ///   rules, and only if the member never asked for QoS 0.
@@ -65,13 +67,13 @@ pub(super) const NACK_JUSTIFIED: Checker = Checker {
 };
 
 /// Exemptions:
-/// - Those of checker 50.
+/// - Those of `RefusalJustified` (checker 50).
 /// - A cause counts from the earliest time at which the broker can have closed the connection, given
 ///   the latency, the faults of the client and the data ahead of the close.
 /// - Without a DISCONNECT, the cause of any reason code counts, as do a reset, a half-open connection
 ///   and a node that went down.
 /// - A CONNECT that was unanswered, timed out or redirected can cause a takeover until the nodes have
-///   settled, because its session query may be in transit. In `des`, this requires that its node was
+///   settled, because its session query may be in transit. In the simulator, this requires that its node was
 ///   linked to a leader of the session's shard while the connection was open.
 /// - Below feature level 3, a takeover by the connection's own session query, if the queried node has
 ///   become the leader again since.
@@ -88,10 +90,10 @@ pub(super) const CLOSE_JUSTIFIED: Checker = Checker {
 };
 
 /// Exemptions:
-/// - Those of checker 50.
+/// - Those of `RefusalJustified` (checker 50).
 /// - Kills and power losses, which only faults cause, and panics, which fail the run anyway.
-/// - Elections and expired leases within 12 s of a node fault or of the start. Each new leader starts
-///   the leases again. Elections outside `des`.
+/// - Elections and expired leases within 12 s of a node fault or of the start. Each new leader restarts the
+///   leases. Elections on other engines than the simulator.
 pub(super) const NODE_FAILURE_JUSTIFIED: Checker = Checker {
     number: 53,
     name: "NodeFailureJustified",

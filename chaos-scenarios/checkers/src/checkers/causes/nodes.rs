@@ -41,7 +41,8 @@ pub(super) fn first_unjustified(cx: &Conditions<'_, '_>) -> Option<Violation> {
     })
 }
 
-/// A write can wait for several syncs, so syncs of a tenth of a second count as slow.
+/// Whether the disk of `node` had been slow by `at`. A write can wait for several syncs, so syncs of 0.1 s
+/// count as slow.
 fn has_had_slow_disk(cx: &Conditions<'_, '_>, node: NodeId, at: Instant) -> bool {
     let mut faults = cx.model.ground.windows.iter().filter(|window| window.from <= at);
     faults.any(|window| matches!(*window.kind, FaultKind::SlowSync { node: slow, .. } if slow == node))

@@ -49,7 +49,8 @@ fn released_at(model: &Model<'_>, conn: &Conn<'_>) -> Option<Instant> {
     detached_at.or_else(|| conn.settled_at(&model.ground))
 }
 
-/// Whether the session that `conn` asked for may exist in `period` on the terms of `conn`.
+/// Whether the session that `conn` requested may still exist in `period`, given the expiry interval of
+/// `conn`.
 pub(super) fn may_hold_session(cx: &Conditions<'_, '_>, conn: &Conn<'_>, period: Period) -> bool {
     let (model, ground) = (cx.model, &cx.model.ground);
     let is_refused = conn.accepted().is_none() && !conn.unanswered();
@@ -141,8 +142,9 @@ pub(super) fn retained_store_is_full(
         || bytes() > cx.limit(|limits| limits.retained_bytes_max)
 }
 
-/// Whether `topic` surely had a retained message between two records, so that a write cannot raise the
-/// count. A shard can be above the limit if its leaders have different limits.
+/// Whether `topic` surely had a retained message between two records, so that a publish only replaces it and
+/// cannot exceed the limit on their number. False if the nodes' limits differ, because a shard can then be
+/// above its current leader's limit.
 fn replaces_retained(
     cx: &Conditions<'_, '_>,
     topic: &str,
@@ -156,7 +158,8 @@ fn replaces_retained(
     }
     let writes = model.writes.get(topic).map_or(&[][..], Vec::as_slice);
     let is_permanent = |write: &Write| write.tag.is_some() && write.expiry_s.is_none();
-    // The acknowledgement of QoS 2 may be that of a duplicate, and MQTT 3.1.1 acknowledges a refusal.
+    // Only a PUBACK of MQTT 5 proves that the message was stored: a PUBREC may answer a duplicate, and MQTT
+    // 3.1.1 acknowledges a refused publish too.
     let is_v5 = |write: &Write| write.sent.iter().all(|(_, conn)| model.conns[conn].is_v5());
     let is_stored = |write: &&Write| {
         is_permanent(write) && write.qos == Qos::AtLeastOnce && is_v5(write) && write.surely_done(from)
@@ -172,7 +175,7 @@ fn has_reports(model: &Model<'_>) -> bool {
     model.scenario.topology.nodes.iter().any(|node| node.report_every_ms.is_some())
 }
 
-/// Whether a topic with these writes may have a retained message between two records.
+/// Whether a topic may have a retained message between two records, given its retained publishes (`writes`).
 fn may_be_retained(
     cx: &Conditions<'_, '_>,
     writes: &[Write],

@@ -64,7 +64,8 @@ fn needs_judging(model: &Model<'_>, conn: &Conn<'_>) -> bool {
     })
 }
 
-/// A negative PUBREL requires a PUBREC that no PUBLISH asked for.
+/// The first PUBREL with an error reason code that has no cause. The only valid cause is a PUBREC that the
+/// client sent without having received a PUBLISH.
 fn unjustified_pubrel(model: &Model<'_>, conn: &Conn<'_>, exchanges: &Exchanges<'_>) -> Option<Violation> {
     conn.places.iter().find_map(|&place| {
         let What::Received { packet: Packet::PubRel(ack), .. } = &model.record(place).what else {
@@ -73,7 +74,7 @@ fn unjustified_pubrel(model: &Model<'_>, conn: &Conn<'_>, exchanges: &Exchanges<
         let why = match ack.reason {
             0 => return None,
             IDENTIFIER_NOT_FOUND if exchanges.unsolicited.contains(&ack.id) => return None,
-            IDENTIFIER_NOT_FOUND => "the client only acknowledged a PUBLISH with that identifier",
+            IDENTIFIER_NOT_FOUND => "the client sent no unsolicited PUBREC with that identifier",
             _ => UNKNOWN_REASON,
         };
         Some(Violation::at(
@@ -258,12 +259,14 @@ impl<'m, 'a> Judge<'_, 'm, 'a> {
                 Packet::PubRel(ack) if is_sent && ack.id == id && is_related(&model.conns[on]) => {
                     return false;
                 }
-                // A PUBCOMP for an earlier PUBREL makes the pairing of this one uncertain.
+                // After a PUBCOMP for an earlier PUBREL, it is uncertain which PUBREL the judged PUBCOMP
+                // answers.
                 Packet::PubComp(ack) if !is_sent && ack.id == id && *on == conn.id => return false,
                 Packet::PubRec(ack)
                     if !is_sent && ack.id == id && place < sent && is_related(&model.conns[on]) =>
                 {
-                    // MQTT 3.1.1 acknowledges a publish that the access rules deny.
+                    // A PUBREC from another connection counts only in MQTT 5, because MQTT 3.1.1 also
+                    // acknowledges a publish that the access rules deny.
                     let is_same_state = *on == conn.id
                         || (model.life_of.get(on) == life
                             && model.conns[on].is_v5()
@@ -273,7 +276,8 @@ impl<'m, 'a> Judge<'_, 'm, 'a> {
                     }
                     is_accepted = true;
                 }
-                // At feature level 1, a refused resend releases the identifier to look it up.
+                // At feature level 1, the broker can look up the packet identifier of a refused resend only
+                // by releasing it.
                 Packet::Publish(publish)
                     if is_sent
                         && publish.id == id

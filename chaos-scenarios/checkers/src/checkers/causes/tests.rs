@@ -187,7 +187,8 @@ fn a_replacement_does_not_count_against_the_retained_limit() {
     let mut run = single_node(Limits { retained_messages_max: 1, ..Limits::default() });
     let client = run.durable("client");
     run.retains(client, "t");
-    // Without its acknowledgement, this message may be stored too.
+    // A retained message on a second topic is a valid cause: it may be stored although it is not
+    // acknowledged.
     run.publishes_with(client, Publish { topic: "other".into(), retain: true, ..Publish::default() });
     answer_publish(&mut run, client, true, 0x97);
     assert!(!holds(&run, NACKS));

@@ -11,8 +11,7 @@ use std::collections::BTreeMap;
 /// Exemptions:
 /// - Sessions that may end: their client ever asks for a clean start, or their expiry is below an
 ///   hour.
-/// - Sessions attached before every node reported level 2, or on a single node with an older
-///   program.
+/// - Sessions attached before every node reported feature level 2, or on a single node with an older version.
 pub(in crate::checkers) const OWNERS_ONLY: Checker = Checker {
     number: 43,
     name: "OwnersOnly",
@@ -56,7 +55,7 @@ fn spec<'m>(model: &Model<'m>, client: ClientNo) -> &'m ClientSpec {
     &model.scenario.clients[client.index()]
 }
 
-/// Whether two clients with one identifier are two users.
+/// Whether two clients that share a client identifier authenticate as different users.
 pub(in crate::checkers) fn differ(model: &Model<'_>, one: ClientNo, other: ClientNo) -> bool {
     let own = |client| model.scenario.is_stranger(client);
     one != other && (own(one) || own(other))
@@ -68,7 +67,7 @@ fn lives_on(spec: &ClientSpec) -> bool {
     spec.keeps_session() && spec.clean_start == CleanStart::Never && spec.session_expiry_s >= 3_600
 }
 
-/// Whether sessions already belonged to users when `conn` asked for one.
+/// Whether the broker had reached the feature level that ties sessions to users when `conn` sent CONNECT.
 fn belongs(model: &Model<'_>, conn: &Conn<'_>) -> bool {
     let Some((asked, at, _)) = conn.connect else { return false };
     if model.scenario.architecture == Architecture::Centralized {

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 /// Exemptions:
-/// - Uncertain sessions.
+/// - Uncertain sessions, which an unanswered CONNECT may have replaced.
 /// - Deliveries that a subscription of the new session may explain.
 /// - A PUBREL that the client caused with a PUBREC, and one PUBREL for each message recorded as
 ///   `NotAuthorized` or `PacketTooLarge` for the client.
@@ -42,8 +42,8 @@ pub(in crate::checkers) const RESUME: Checker = Checker {
 /// Exemptions:
 /// - Any earlier CONNECT with the identifier that may have created a session, also a refused or
 ///   unanswered one.
-/// - A session without expiry may be resumed until its end was surely noticed: after the healthy
-///   delay in calm, otherwise once the nodes had settled, and never if the connection was
+/// - A session without expiry may be resumed until its end was surely noticed: after the normal network and
+///   disk delay if no fault was active, otherwise once the nodes had settled, and never if the connection was
 ///   half-open.
 pub(in crate::checkers) const SESSION_PRESENT_TRUE: Checker = Checker {
     number: 20,
@@ -54,7 +54,7 @@ pub(in crate::checkers) const SESSION_PRESENT_TRUE: Checker = Checker {
 };
 
 /// Exemptions:
-/// - Those of checker 19 for the session, and those of checker 1 for its messages.
+/// - Those of `Resume` (checker 19) for the session, and those of `AckOwned` (checker 1) for its messages.
 /// - Messages of shared subscriptions, which checker 1 judges.
 pub(in crate::checkers) const KEEP_UNTIL_EXPIRY: Checker = Checker {
     number: 22,
@@ -84,8 +84,8 @@ pub(in crate::checkers) const DISCARD_AT_EXPIRY: Checker = Checker {
     },
 };
 
-/// A delivery that only a subscription of an earlier lifetime explains. `clean` picks the lifetimes that
-/// began with a clean start, or the others.
+/// A delivery that only a subscription of an earlier session with the same client identifier explains.
+/// `clean` selects the sessions that began with a clean start, or else the others.
 fn leftover(model: &Model<'_>, clean: bool) -> Option<Violation> {
     let lifetimes = model.lives.iter().filter(|lifetime| lifetime.began == Began::Anew);
     lifetimes.filter(|lifetime| began_clean(model, lifetime) == clean).find_map(|lifetime| {
@@ -101,10 +101,9 @@ fn began_clean(model: &Model<'_>, lifetime: &SessionLifetime<'_>) -> bool {
     first.connect.is_some_and(|(_, _, connect)| connect.clean_start)
 }
 
-/// A PUBREL for an exchange that did not begin in the lifetime that receives it. One case is allowed.
-/// The broker may drop a message that was perhaps sent on a lost connection and may not be sent
-/// again. It records the reason and still sends the PUBREL that ends the exchange, even to a client
-/// that never saw the message.
+/// A PUBREL for a QoS 2 exchange that did not begin in the session that receives it. One case is allowed: the
+/// broker drops a message that it may have sent on a lost connection, and is not allowed to resend. It
+/// records the reason and still sends PUBREL, even to a client that never saw the message.
 fn stray_pubrel(model: &Model<'_>) -> Option<Violation> {
     for lifetime in model.lives.iter().filter(|lifetime| lifetime.began == Began::Anew) {
         let mut begun: BTreeSet<u16> = BTreeSet::new();
@@ -181,7 +180,7 @@ fn not_resumed(model: &Model<'_>, concerned: impl Fn(&Conn<'_>, &Conn<'_>) -> bo
     })
 }
 
-/// Whether the session was without a connection in between, rather than taken over.
+/// Whether `holder` was closed before `conn` was opened, so that the session was offline and not taken over.
 fn was_away(holder: &Conn<'_>, conn: &Conn<'_>) -> bool {
     holder.closed.is_some_and(|(place, _, _)| place < conn.opened)
 }
@@ -206,7 +205,7 @@ fn wrongly_resumed(model: &Model<'_>, concerned: impl Fn(Gone) -> bool) -> Optio
     })
 }
 
-/// A message that was sent while the session had no connection, and is missing.
+/// A message that was published while the session was offline, and was never delivered to it.
 fn lost_while_away(model: &Model<'_>) -> Option<Violation> {
     let away = first_missing(model, |owed| {
         let conn = model.conn_before(model.life(owed.life), owed.sent);

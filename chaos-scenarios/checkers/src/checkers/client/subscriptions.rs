@@ -32,7 +32,7 @@ pub(in crate::checkers) const UNSUBSCRIBE_STOPS: Checker = Checker {
 pub(in crate::checkers) const OVERLAP_AND_IDS: Checker = Checker {
     number: 35,
     name: "OverlapAndIds",
-    statement: "a message that matches several subscriptions has their highest QoS and all their identifiers, and No Local keeps it from its publisher",
+    statement: "a message that matches several subscriptions has their highest QoS and all their identifiers, and with No Local it is not delivered to its publisher",
     clause: "MQTT-3.3.4-2, MQTT-3.3.4-3, MQTT-3.3.4-4, MQTT-3.8.3-3",
     check: |model| Verdict::first(model.lives.iter().find_map(|life| overlap(model, life))),
 };
@@ -88,7 +88,7 @@ pub(in crate::checkers) fn unsolicited(
     })
 }
 
-/// Whether a lifetime may continue a session that the model does not know, with any of its subscriptions.
+/// Whether `life` may have resumed a session that the history does not show, with unknown subscriptions.
 fn is_unknown(life: &SessionLifetime<'_>) -> bool {
     life.began == Began::Perhaps && life.previous.is_none()
 }

@@ -96,7 +96,7 @@ fn one_connection(model: &Model<'_>, old: &Conn<'_>, new: &Conn<'_>) -> Option<V
     let silent_link = model.ground.half_open(old.client, old.opened_at, model.ground.last_at);
     let is_judged = is_judged!("takeovers",
         old.closed.is_none() && silent_link => "the older connection is half-open",
-        model.ground.end.is_none() || model.ground.healed.is_none() => "the run did not heal and end",
+        model.ground.end.is_none() || model.ground.healed.is_none() => "the run was cut short",
     );
     if is_judged && old.closed.is_none() {
         let what = "the older connection is still open at the end".to_owned();
@@ -132,7 +132,7 @@ fn behaved(model: &Model<'_>, conn: &Conn<'_>) -> bool {
 }
 
 /// The time from which the old connection must be fenced, after a takeover at `taken_at`. At first only the
-/// session's shard knows of it. The old gateway is told, or its lease ends.
+/// session's shard knows of the takeover, so this is when the old gateway is told or loses its lease.
 fn fenced_at(model: &Model<'_>, taken_at: Instant) -> Option<Instant> {
     let told_at = model.ground.caught_up_at(taken_at);
     told_at.into_iter().chain(lease_end(model, taken_at)).min()
@@ -166,7 +166,7 @@ fn lease_end(model: &Model<'_>, taken_at: Instant) -> Option<Instant> {
         return None;
     }
     let mut end = taken_at + FENCING_BOUND;
-    // The windows are in the order of their starts.
+    // Faults are sorted by their start, so one pass finds all that extend the lease.
     for window in model.ground.windows.iter().filter(|window| window.until > taken_at) {
         if window.from > end {
             break;

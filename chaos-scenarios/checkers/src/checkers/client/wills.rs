@@ -1,4 +1,4 @@
-//! Wills (checkers 29 and 30).
+//! Will messages are published when they are due, and only then (checkers 29 and 30).
 
 use crate::cases::is_judged;
 use crate::checkers::delivery::{QOS0_DELAY_MAX, reachable};
@@ -22,7 +22,7 @@ use sim::scenario::Architecture;
 ///   from when the nodes had settled and the last node had restarted, and a delayed will gets 10 s
 ///   more after a node went down or in a cluster.
 /// - A missing will that has a recorded reason, may have expired, or was not due before the run ended.
-/// - A retained will that was recorded as superseded, which checker 78 judges.
+/// - A retained will message that was recorded as superseded, which checker 78 judges.
 /// - A missing delivery with QoS 0, which is never resent, unless the subscriber was connected and the
 ///   run calm from 2 s before the last answered request of the will's connection to 2 s after the will
 ///   was due, and no disk ever filled up.
@@ -146,13 +146,13 @@ fn due_after_faults(
     Some(settled_at.max(up_at) + delay + late + margin)
 }
 
-/// The maximum delay of a will for an idle subscriber.
+/// The longest time that a due will message may take to reach an idle subscriber.
 const LATENESS_MAX: Duration = Duration::from_secs(2);
 
 /// A client that acknowledges at once and has received nothing for this long has an empty queue.
 const IDLE: Duration = Duration::from_secs(1);
 
-/// A will that came to an idle subscriber long after it was due.
+/// A will message that reached an idle subscriber long after it was due.
 fn late(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<Violation> {
     let due_at = due_at(model, will, conn)?;
     for lifetime in &model.lives {
@@ -171,7 +171,7 @@ fn late(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<Viol
             delayed.is_some() || model.ground.half_open(reader.client, reader.opened_at, at)
         };
         let was_connected = reader.accepted().is_some_and(|accepted| model.at(accepted) < due_at);
-        // A later SUBSCRIBE reads a retained will.
+        // A retained will message rightly arrives late if the client subscribed after it was due.
         let is_asked_later = || {
             let mut subs = model.subs_of(lifetime.no).iter();
             will.retain
@@ -201,8 +201,8 @@ fn unsent(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<Vi
     let is_abnormal = conn.accepted().is_some() && conn.closed.is_some() && !has_withdrawn_will(conn);
     let is_judged = (is_abnormal || due_at.is_some())
         && is_judged!("abnormal closes with a will",
-            due_at.is_none() => "the will may be forbidden, cancelled by a reconnect, or not yet due",
-            superseded_at(model, will).is_some() => "the will was superseded",
+            due_at.is_none() => "the will message may be forbidden, cancelled by a reconnect, or not yet due",
+            superseded_at(model, will).is_some() => "a newer retained message superseded the will",
         );
     let due_at = due_at.filter(|_| is_judged)?;
     let sent = will.first().place;
@@ -220,7 +220,7 @@ fn unsent(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<Vi
         });
         let Some(sub) = sub else { continue };
         let is_judged = is_judged!("deliveries of due wills",
-            model.may_have_expired(will, model.ground.last_at) => "the will may expire",
+            model.may_have_expired(will, model.ground.last_at) => "the will message may expire",
             !may_receive(model, lifetime, will) => "the will was dropped, or may be forbidden or too large",
         );
         if !is_judged || got(model, lifetime, will).is_some() {
@@ -241,8 +241,8 @@ fn unsent(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<Vi
     None
 }
 
-/// Whether the session was connected and the run calm at all times at which the will of `conn` can have
-/// been published.
+/// Whether the session must receive the will message of `conn` even with QoS 0: it was connected, and no
+/// fault was active, at all times at which the message can have been published.
 fn is_qos0_due(
     model: &Model<'_>,
     lifetime: &SessionLifetime<'_>,
@@ -256,7 +256,8 @@ fn is_qos0_due(
             && reader.kept_until >= until
             && reachable(model, will, reader)
     };
-    // A takeover publishes the will while the old connection may still get answers.
+    // A competing CONNECT makes that time unknown: a takeover publishes the will message while the old
+    // connection may still get responses.
     let is_rival = |other: &Conn<'_>| {
         other.id != conn.id
             && other.opened_at <= conn.alive_at
@@ -271,7 +272,8 @@ fn is_qos0_due(
         && !model.history.records.iter().any(|record| is_full_disk(&record.what))
 }
 
-/// Whether no legitimate cause can keep the will from the session.
+/// Whether the session is eligible for the will message: it may always read the topic, it sets no Maximum
+/// Packet Size, and the broker recorded no drop.
 fn may_receive(model: &Model<'_>, lifetime: &SessionLifetime<'_>, will: &Published<'_>) -> bool {
     let allowed = lifetime.conns.iter().all(|conn| {
         let conn = &model.conns[conn];
@@ -325,7 +327,7 @@ fn suppressed(model: &Model<'_>, conn: &Conn<'_>, seen: RecordIndex) -> Option<(
         .filter(|other| other.accepted().is_some_and(|place| place > accepted));
     let next = next.min_by_key(|other| other.accepted())?;
     let (back, back_at, _) = next.connack?;
-    // The session must have been resumed, because the end of a session publishes its will.
+    // Only a resumed session cancels the will message. A new session ends the old one, which publishes it.
     let goes_on = next.resumed()
         && model.life_of.get(&next.id) == model.life_of.get(&conn.id)
         && !may_have_second_session(model, conn, next, back_at);

@@ -36,7 +36,8 @@ fn refused_predecessor(model: &Model<'_>, message: &Published<'_>) -> Option<Str
     ))
 }
 
-/// The successor of the connection that sent `message`, or that set it as its will.
+/// Describes how the publisher of `message` reconnected, if the message was then unacknowledged or is its
+/// will.
 fn end_of_connection(model: &Model<'_>, message: &Published<'_>, until: RecordIndex) -> Option<String> {
     let conn = &model.conns[&message.first().conn];
     let next = successor(model, conn)?;

@@ -76,7 +76,8 @@ fn predates_subscription(
     })
 }
 
-/// A takeover waits until the progress of the old connection is committed in every shard.
+/// A message that was resent after a takeover, although the broker had read its PUBACK. That is wrong because
+/// a takeover waits until every shard has committed the old connection's acknowledgements.
 fn resent_after_takeover(
     model: &Model<'_>,
     stability: &Stability,
@@ -90,7 +91,7 @@ fn resent_after_takeover(
         let What::Sent { packet: Packet::PubAck(ack), .. } = &model.record(*index).what else { return false };
         *index > first && ack.id == resend.publish.id
     })?;
-    // A second CONNECT does not wait for a takeover that is in progress.
+    // Judge only a single takeover, because a second CONNECT does not wait for one that is in progress.
     let is_next = model.by_client_id[session.client_id].windows(2).any(|pair| pair == [old.id, resend.conn]);
     let is_extra = resend.publish.qos == Qos::AtLeastOnce
         && is_next

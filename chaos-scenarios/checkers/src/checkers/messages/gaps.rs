@@ -17,11 +17,11 @@ use std::collections::{BTreeMap, BTreeSet};
 ///   expired before the later message arrived.
 /// - A message whose publisher or subscriber may have lacked the right to it.
 /// - A session whose matching subscriptions are shared, inherited or changing, or that has No Local and
-///   published the message: the session may have had no claim to it.
+///   published the message: the message may not have been routed to the session.
 /// - A QoS 0 delivery, unless both messages used the same two connections, and leaders, links and nodes
 ///   were stable in between: QoS 0 is never resent. This needs the simulator's exact time.
 /// - A QoS 0 delivery followed by 200 messages for the same session, within a second and before the later
-///   message arrived: a leader buffers only 256 for a session that moves.
+///   message arrived: a leader buffers only 256 for a session that changes gateways.
 pub(in crate::checkers) const NO_GAP: Checker = Checker {
     number: 65,
     name: "NoGap",
@@ -30,11 +30,12 @@ pub(in crate::checkers) const NO_GAP: Checker = Checker {
     check: |model| if_ordered(model, first_gap),
 };
 
-/// More messages than this within a second may overflow the leader's buffer for a session that moves.
+/// More messages than this within a second may overflow the leader's QoS 0 buffer for a session that
+/// reconnects.
 const BUFFERED_MAX: usize = 200;
 
 fn first_gap(model: &Model<'_>) -> Option<Violation> {
-    const MESSAGES: &str = "predecessors of received messages";
+    const MESSAGES: &str = "messages that precede a received one";
     let previous = predecessors(model);
     let stability = LazyCell::new(|| Stability::new(model));
     model.sessions().find_map(|(session, subs, deliveries)| {
@@ -135,7 +136,8 @@ fn is_excused(
         || model.reasons(session.client_id, message.tag).next().is_some()
 }
 
-/// Whether the QoS 0 delivery of `message` had to take the same path as `delivery`, which brought `later`.
+/// Whether `message` had to arrive even with QoS 0, because it took the same fault-free path as `later`,
+/// which `delivery` brought.
 fn is_qos0_due(
     model: &Model<'_>,
     stability: &Stability,

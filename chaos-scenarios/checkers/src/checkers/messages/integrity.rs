@@ -19,7 +19,7 @@ pub(in crate::checkers) const UNALTERED: Checker = Checker {
 
 fn unaltered(model: &Model<'_>) -> Verdict {
     let is_bridged = model.scenario.bridge_count() > 0;
-    // The transmissions of each payload and topic. A will has no PUBLISH.
+    // The PUBLISH packets that carried each payload and topic. `None` stands for a will message.
     let mut sent: BTreeMap<_, Vec<Option<&Publish>>> = BTreeMap::new();
     for (index, record) in model.history.records.iter().enumerate() {
         match &record.what {

@@ -21,7 +21,7 @@ use crate::checkers::{Verdict, Violation, if_durable};
 use crate::model::{Conn, Model};
 use sim::scenario::Architecture;
 
-/// Whether the history is of this broker, with one log for each topic.
+/// Whether the history comes from Quorate, in an architecture with one log for each topic.
 pub(super) fn has_ordered_topics(model: &Model<'_>) -> bool {
     model.has_events() && !matches!(model.scenario.architecture, Architecture::Federated(_))
 }

@@ -7,7 +7,7 @@ use broker_core::ids::ConnId;
 use sim::history::Tag;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// With a lower quota, a retained QoS 0 message may be delivered but not stored.
+/// With a lower limit on retained bytes, a retained QoS 0 message may be delivered but not stored.
 const AMPLE_BYTES: u64 = 16 << 20;
 
 /// The writes of each topic, with `acknowledged` set to the earliest proof that the write was committed.
@@ -17,13 +17,13 @@ const AMPLE_BYTES: u64 = 16 << 20;
 /// a later publish. A write that was sent twice may take effect twice, and needs its own acknowledgement.
 pub(in crate::checkers) fn observed_writes<'a>(model: &Model<'a>) -> BTreeMap<&'a str, Vec<Write>> {
     let mut writes = model.writes.clone();
-    // MQTT 3.1.1 acknowledges a write that exceeds a retained quota.
+    // MQTT 3.1.1 acknowledges a publish that exceeds the retained limits, so use the recorded drops instead.
     for write in writes.values_mut().flatten() {
         let mut reasons = write.tag.and_then(|tag| model.drops.get(&(None, tag))).into_iter().flatten();
         write.refused |= reasons.any(|(_, reason)| *reason == DropReason::RetainedFull);
     }
     let has_room = model.scenario.topology.nodes.iter().all(|node| {
-        // Statistics are retained too, on fewer than 900 topics.
+        // Leave room for the retained `$SYS` statistics, which use fewer than 900 topics.
         node.limits.retained_bytes_max >= AMPLE_BYTES
             && node.limits.retained_messages_max as usize > writes.len() + 900
     });

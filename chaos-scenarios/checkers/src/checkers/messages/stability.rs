@@ -14,8 +14,8 @@ const AFTER_FAULT: Duration = Duration::from_millis(3_200);
 /// The time in which all nodes learn of a new leader or link, and resend their requests.
 const AFTER_CHANGE: Duration = Duration::from_millis(1_500);
 
-/// A leader waits one second for the gateways of a session that moves. The handover takes at most five
-/// trips between nodes and four syncs, which must fit into this time.
+/// The longest time that a session's move to another gateway may take, because a leader waits only one
+/// second. The move takes at most five trips between nodes and four syncs.
 const HANDOVER_US_MAX: u64 = 800_000;
 
 /// The periods in which a leader, a link or a node was unreliable.
@@ -31,7 +31,7 @@ impl Stability {
         }
         let faults = model.ground.windows.iter().filter(|window| !is_harmless(model, window));
         let mut unstable: Vec<_> = faults.map(|window| (window.from, window.until + AFTER_FAULT)).collect();
-        // The start of each outage that lasts: of a node, or of its link to a peer.
+        // The start of each outage that is still in progress: of a node, or of its link to a peer.
         let mut outages: BTreeMap<(NodeId, Option<NodeId>), Instant> = BTreeMap::new();
         for record in &model.history.records {
             let from = match record.what {
@@ -39,7 +39,7 @@ impl Stability {
                 What::PeerDown { node, peer } => *outages.entry((node, Some(peer))).or_insert(record.at),
                 What::NodeUp { node } => outages.remove(&(node, None)).unwrap_or(record.at),
                 What::PeerUp { node, peer } => outages.remove(&(node, Some(peer))).unwrap_or(record.at),
-                // The group that holds the directory routes no messages.
+                // Ignore elections of the meta group, which routes no messages.
                 What::Broker {
                     event: Event::Leading { shard, .. } | Event::LeaderKnown { shard, .. },
                     ..
@@ -58,7 +58,7 @@ impl Stability {
     }
 }
 
-/// Whether a fault leaves the paths between nodes intact, and fast enough for a handover.
+/// Whether a fault leaves the links between nodes intact, and fast enough for a session to change gateways.
 fn is_harmless(model: &Model<'_>, window: &Window<'_>) -> bool {
     match *window.kind {
         FaultKind::WallJump { .. } => true,

@@ -88,7 +88,7 @@ fn only_messages_that_share_the_reconnect_buffer_explain_a_qos0_gap() {
     assert_eq!(builder.violation(NO_GAP.number).message, Some(skipped), "the session is not subscribed");
     let (mut builder, skipped) = skip_one(QOS0, |_, _, _| {});
     flood(&mut builder, "t");
-    assert_eq!(builder.violation(NO_GAP.number).message, Some(skipped), "the flood follows the delivery");
+    assert_eq!(builder.violation(NO_GAP.number).message, Some(skipped), "the burst comes after the delivery");
 }
 
 #[test]

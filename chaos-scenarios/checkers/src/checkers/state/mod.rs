@@ -1,5 +1,5 @@
 //! The invariants of the broker's internal state. The simulator's state monitor checks them while a run
-//! proceeds, and these checkers report its finding. They hold on the histories of other engines.
+//! proceeds, and these checkers report its finding. Other engines have no monitor, so their runs always pass.
 
 #[cfg(test)]
 mod tests;
@@ -19,7 +19,7 @@ const FIRST: u8 = 54;
 const CONTEXT_RECORDS: usize = 5;
 
 /// Exemptions:
-/// - Indexes between comparisons. A replica is compared after a restart, after an installed snapshot,
+/// - Log indexes between two comparisons. A replica is compared after a restart, after an installed snapshot,
 ///   at the end of the run, and every 64 entries plus 4 for each of its sessions and messages.
 pub(super) const REPLICAS_AGREE: Checker = Checker {
     number: FIRST,
@@ -96,10 +96,10 @@ pub(super) const DURABLE_COMMIT: Checker = Checker {
 };
 
 /// Exemptions:
-/// - Syncs between trial recoveries. A copy of the disk loses power and is recovered at the 1st, 2nd,
-///   4th, 8th ... occasion: a stored snapshot, or a sync that leaves unsynced data.
-/// - Most prefixes of a member's WAL. A second core starts on up to eight prefixes in each run, mostly
-///   next to an installed snapshot, a removed replica, a truncation or the middle of an append.
+/// - Most syncs. A power loss and a recovery are simulated on a copy of the disk only at the 1st, 2nd, 4th,
+///   8th ... occasion. An occasion is a stored snapshot, or a sync that leaves unsynced data.
+/// - Most prefixes of a member's WAL. A second broker instance is started from up to eight prefixes in each
+///   run, mostly next to an installed snapshot, a removed replica, a truncation or the middle of an append.
 /// - Most power losses within a WAL operation. Each run tries a sample of them, just before a sync.
 /// - The fallback to the older snapshot, except after the 2nd, 5th, 17th ... snapshot of a node.
 pub(super) const RECOVERY_COMPLETE: Checker = Checker {
@@ -128,7 +128,7 @@ pub(super) const MEMBERSHIP_AGREES: Checker = Checker {
 pub(super) const REPLICAS_CATCH_UP: Checker = Checker {
     number: FIRST + 9,
     name: "ReplicasCatchUp",
-    statement: "after the heal, no replica stays behind its group without progress, and no group stays without a leader or a new term, for 4 s",
+    statement: "after all faults end, no replica stays behind its group without progress, and no group stays without a leader or a new term, for 4 s",
     clause: "ours",
     check: |model| finding(model, StateInvariant::ReplicasCatchUp),
 };
@@ -143,7 +143,7 @@ pub(super) const REPLICAS_CATCH_UP: Checker = Checker {
 pub(super) const NO_LEAK: Checker = Checker {
     number: FIRST + 10,
     name: "NoLeak",
-    statement: "after the heal, no request, outbox operation, passed deadline, overdue compaction, replica move, leadership transfer or outdated directory, and no state of a closed connection, removed replica or former gateway, stays for 4 s (1 s on a single node)",
+    statement: "after all faults end, no request, outbox operation, passed deadline, overdue compaction, replica move, leadership transfer or outdated directory, and no state of a closed connection, removed replica or former gateway, stays for 4 s (1 s on a single node)",
     clause: "ours",
     check: |model| finding(model, StateInvariant::NoLeak),
 };

@@ -10,7 +10,7 @@ const ELSEWHERE: NodeId = NodeId(3);
 
 /// Longer than nodes need to elect a leader.
 const PEACE_MS: u64 = 8_000;
-/// Longer than nodes need to forget a gateway.
+/// Longer than a shard needs to expire the lease of a silent gateway.
 const LONG_PEACE_MS: u64 = 13_000;
 
 fn leads_elsewhere(builder: &mut HistoryBuilder) {
@@ -54,7 +54,7 @@ fn qos_0_is_owed_while_nodes_are_left_in_peace() {
         builder.wait_ms(peace_ms);
         builder.says(alice, "t", QOS0);
         builder.ends();
-        assert_eq!(builder.verdict(24).violation().is_some(), owed, "after {peace_ms} ms of peace");
+        assert_eq!(builder.verdict(24).violation().is_some(), owed, "after {peace_ms} ms without faults");
     }
 }
 
@@ -169,7 +169,7 @@ fn a_session_has_ended_everywhere_when_nodes_were_left_in_peace_for_long() {
         let resume = Connect { clean_start: false, ..builder.connect_of(alice) };
         builder.join_as(alice, resume, true);
         builder.ends();
-        assert_eq!(builder.verdict(20).violation().is_some(), found, "after {peace_ms} ms of peace");
+        assert_eq!(builder.verdict(20).violation().is_some(), found, "after {peace_ms} ms without faults");
     }
 }
 

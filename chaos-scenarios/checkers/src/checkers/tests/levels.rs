@@ -8,13 +8,13 @@ use sim::scenario::FaultKind;
 const HERE: NodeId = NodeId(1);
 const ELSEWHERE: NodeId = NodeId(3);
 
-/// The node reports that its cluster has this level and these members.
+/// Records that the node reports this feature level and these members for its cluster.
 fn knows(builder: &mut HistoryBuilder, node: NodeId, level: FeatureLevel, members: &[u32]) {
     let members = members.iter().copied().map(NodeId).collect();
     builder.push(What::Cluster { node, level, members });
 }
 
-/// A cluster that begins at the first level.
+/// A cluster that begins at feature level 1.
 fn founded() -> HistoryBuilder {
     let mut builder = HistoryBuilder::of_cluster();
     for node in [HERE, ELSEWHERE] {

@@ -210,7 +210,7 @@ fn a_queue_that_is_not_drained_in_time_is_found() {
     builder.takes(bob, messages[0], 1);
     builder.push(What::End { restless: Vec::new() });
     assert_eq!(builder.violation(38).client, Some(bob));
-    // Messages that have not arrived yet may still arrive.
+    // The delivery checkers hold, because the missing messages may still arrive.
     builder.holds(&[1, 24]);
 }
 

@@ -48,7 +48,7 @@ fn a_resend_without_dup_is_found() {
 fn a_resend_with_another_identifier_is_found() {
     let (mut builder, bob, [first, _]) = bob_is_back();
     again(&mut builder, bob, first, 9);
-    // For the client this is a further copy, and the first copy is still open.
+    // With a new packet identifier this is a further copy, so the first copy is never resent.
     builder.ends();
     assert_eq!(builder.violation(8).message, Some(first));
 }

@@ -292,7 +292,7 @@ fn an_own_retained_message_violates_no_local() {
         let mut builder = HistoryBuilder::new();
         let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
         let own = builder.retains(alice, "t");
-        // The rule is judged only in histories with the broker's events.
+        // No Local is judged only in histories with broker events, so add an unrelated one.
         builder.drops(bob, own, DropReason::QueueFull);
         builder.subscribes_with(alice, Subscription { no_local, ..Subscription::plain("t", QOS1) }, None);
         given(&mut builder, alice, own, 1);

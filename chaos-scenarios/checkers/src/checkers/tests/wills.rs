@@ -6,7 +6,7 @@ use broker_core::time::Duration;
 use sim::history::{ClientNo, Closer, ConnAck, Connect, NodeDown, Packet, Tag, What};
 use sim::scenario::{AccessAction, AccessList, AccessRule};
 
-/// Bob watches; Alice connects with a will.
+/// Bob subscribes to the will topic, and Alice connects with a will message.
 fn alice_has_a_will(delay_s: u32) -> (HistoryBuilder, ClientNo, ClientNo, Tag) {
     let mut builder = HistoryBuilder::new();
     builder.starts();

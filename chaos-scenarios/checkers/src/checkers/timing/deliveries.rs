@@ -14,13 +14,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Exemptions:
 /// - Other engines than the simulator, the federated architectures, and non-durable runs.
-/// - The bound restarts after each outage of any shard, after a fault that delays the client, with each
+/// - The deadline restarts after each outage of any shard, after a fault that delays the client, with each
 ///   message that the client receives, and when it has completed all its exchanges.
-/// - The bound also restarts at the SUBACK for a filter that matches the message, which precedes it.
+/// - The deadline also restarts at the SUBACK for a matching filter, which must precede the message.
 /// - A delivery with QoS 0 to a resumed session waits 1 s for the gateway of the previous connection, if
 ///   a node or link has been impaired since the session began.
 /// - Wills that never arrive, and other messages without an acknowledgement.
-/// - A shared subscription has twice the bound, and is judged from feature level 4 on, unless a member
+/// - A shared subscription gets twice the time, and is judged from feature level 4 on, unless a member
 ///   requested QoS 0. Its message is due at any member, also at one that joined later, if the group has
 ///   surely existed since the publish, and no other member can have been connected since then.
 /// - A message that never arrives, if it may have expired before the run ended, has a recorded reason, or
@@ -54,8 +54,8 @@ pub(in crate::checkers) const DELIVERED_IN_TIME: Checker = Checker {
 /// A leader buffers QoS 0 for a resumed session at most this long.
 const RECONNECT_BUFFER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The messages that the broker has accepted, in that order. A will that arrived counts from the last
-/// report of a will of its client before the first arrival.
+/// The messages that the broker has accepted, in that order. A will message has no acknowledgement, so it
+/// counts from the last `WillSent` event of its client before its first delivery.
 fn acknowledged<'m, 'a>(model: &'m Model<'a>) -> Vec<Acknowledged<'m, 'a>> {
     let messages = model.published.values();
     let mut acknowledged: Vec<_> =
@@ -105,7 +105,7 @@ fn late_delivery(
         }
         arrivals
     });
-    // Messages before `next` have arrived, or are not owed.
+    // Messages before `next` have arrived, or need not reach this session.
     let began = model.conns[session.conns.first()?].opened;
     let mut next = acknowledged.partition_point(|(place, _)| *place < began);
     for conn in session.conns.iter().map(|conn| &model.conns[conn]) {
@@ -139,7 +139,7 @@ fn late_delivery(
                     + wait_for_previous_gateway(model, availability, session, conn, message, until),
                 excused,
             );
-            if is_judged!(INTERVALS, due_at >= until => "an outage or a fault extended the bound") {
+            if is_judged!(INTERVALS, due_at >= until => "an outage or a fault extended the deadline") {
                 let what = format!(
                     "{} on '{}' had not reached the idle subscriber '{}' at node {} by {}; it was accepted at {} \
                      and due at {}, after the shards had been available for {:.3} s",
@@ -195,7 +195,8 @@ fn wait_for_previous_gateway(
     if may_wait { availability.budget.timeout(RECONNECT_BUFFER_TIMEOUT) } else { Duration::ZERO }
 }
 
-/// Whether another member of a group may have had the message first.
+/// Whether `message` matches a shared subscription of `session`, so that another member may have had it
+/// first.
 fn is_shared(model: &Model<'_>, session: &SessionLifetime<'_>, message: &Published<'_>) -> bool {
     model.subs_of(session.no).iter().any(|sub| sub.is_shared() && sub.matches(&message.topic))
 }

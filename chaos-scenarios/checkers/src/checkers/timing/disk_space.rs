@@ -36,13 +36,13 @@ pub(in crate::checkers) const SMALL_MINORITY_TOLERATED: Checker = Checker {
 };
 
 /// Exemptions:
-/// - The first two of checker 83.
+/// - The first two exemptions of `SmallMinorityTolerated` (checker 83).
 /// - Runs with a disk of less than six times `queue_bytes_max`, or in which more than one client with a
 ///   subscription disconnects. Small queues are never limited, so many of them can fill a disk.
 pub(in crate::checkers) const BACKLOG_ISOLATED: Checker = Checker {
     number: 84,
     name: "BacklogIsolated",
-    statement: "the backlog of one absent session meets its limit before the disks are full, so no publish is refused and no other session loses a message",
+    statement: "the backlog of one offline session reaches its queue limit before the disks are full, so no publish is refused and no other session loses a message",
     clause: "ours",
     check: |model| {
         if_exact(model, |_| {
@@ -59,7 +59,7 @@ pub(in crate::checkers) const BACKLOG_ISOLATED: Checker = Checker {
     },
 };
 
-/// The time in which a full member hands over its leaderships, and its peers learn of its disk.
+/// The time in which a member with a full disk transfers its leaderships, and its peers learn of the disk.
 const NEWS: Duration = Duration::from_secs(3);
 
 /// A member, and the times at which its disk became full and had space again.
@@ -99,8 +99,8 @@ fn full_spells(model: &Model<'_>) -> Vec<FullSpell> {
     spells
 }
 
-/// The first message that a full queue cost a durable client that `is_protected`, or that was refused for a
-/// quota although it was not sent when `may_refuse`.
+/// The first message that was dropped as `QueueFull` for a durable client which `is_protected` selects, or
+/// that was refused with Quota Exceeded although `may_refuse` is false for the time of its publish.
 fn first_loss(
     model: &Model<'_>,
     is_protected: impl Fn(&str) -> bool,
@@ -126,7 +126,7 @@ fn first_loss(
     drops.chain(refusals).min_by_key(|violation| violation.at)
 }
 
-/// The first member whose latest report lacks a disk that has been full for [`NEWS`].
+/// The first member whose latest health report omits a disk that has been full for [`NEWS`].
 fn unreported(model: &Model<'_>, spells: &[FullSpell]) -> Option<Violation> {
     spells.iter().filter(|(_, from, until)| *from + NEWS < *until).find_map(|&(full, from, _)| {
         let due = model.history.records.iter().position(|record| record.at > from + NEWS)?;

@@ -1,4 +1,4 @@
-//! A member with a stalled disk counts as failed.
+//! Checks that a member with a stalled disk gives up its leaderships, and is reported as unhealthy.
 
 use super::{if_exact, seconds};
 use crate::cases::is_judged;
@@ -44,7 +44,7 @@ fn unhandled_stall(model: &Model<'_>, availability: &Availability, fault: &Windo
     );
     let connects = model.conns.values().filter(|conn| is_judged && conn.opened_at >= fault.from);
     let due_at = model.at(connects.filter_map(|conn| conn.accepted()).min()?) + DEADLINE;
-    // Whether the latest report of each member is wrong.
+    // For each member, whether its latest health report misses the stall.
     let mut reports = BTreeMap::new();
     for (place, record) in
         model.history.records.iter().enumerate().take_while(|(_, record)| record.at < fault.until)

@@ -8,7 +8,7 @@ use crate::model::availability::Availability;
 
 /// Exemptions:
 /// - Other engines than the simulator, and the federated architectures.
-/// - The bound restarts when a voter, or a link between voters, fails or recovers. It does not run while
+/// - The deadline restarts when a voter, or a link between voters, fails or recovers. It does not run while
 ///   one of them is slow.
 /// - 2 s more for each split vote, up to five terms. 2 s more if the old leader still reaches a node, and
 ///   for the first election.
@@ -36,7 +36,7 @@ pub(in crate::checkers) const STABLE_LEADER: Checker = Checker {
 
 fn late_election(model: &Model<'_>, availability: &Availability) -> Option<Violation> {
     availability.shards.iter().enumerate().find_map(|(shard, leadership)| {
-        cases::count("vacancies beside a healthy majority", None, leadership.vacancies.len());
+        cases::count("leaderless periods with a healthy majority", None, leadership.vacancies.len());
         let late = leadership.vacancies.iter().find(|vacancy| vacancy.from + vacancy.bound < vacancy.until)?;
         let what = format!(
             "shard {shard} elected no leader from {} to {}, although a majority of its voters was healthy and \

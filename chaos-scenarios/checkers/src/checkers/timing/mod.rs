@@ -1,8 +1,8 @@
 //! Deadlines that hold while faults persist.
 //!
-//! These checkers need the simulator's exact time. They hold for the histories of other engines and of
-//! the federated architectures. [`Availability`] says when a shard had to serve, and its budget gives
-//! the bounds.
+//! These checkers need the simulator's exact time. They skip the histories of other engines and of the
+//! federated architectures. [`Availability`] says when a shard had to serve, and how long an operation may
+//! take.
 
 pub(super) mod deliveries;
 pub(super) mod disk_space;
@@ -32,7 +32,7 @@ type Acknowledged<'m, 'a> = (RecordIndex, &'m Published<'a>);
 /// The bytes that a client's connection carries in one round trip.
 const STREAM_WINDOW_BYTES: u32 = 64 << 10;
 
-/// The verdict of `check`, if the run has exact bounds.
+/// The verdict of `check`, if the run allows exact deadlines: in the simulator, and not federated.
 fn if_exact(model: &Model<'_>, check: impl FnOnce(&Availability) -> Option<Violation>) -> Verdict {
     let Some(availability) = Availability::new(model) else {
         cases::exempt_run("another engine than the simulator, or a federated architecture");
@@ -58,8 +58,8 @@ fn client_delays<'m>(model: &'m Model<'_>, conn: &'m Conn<'_>) -> impl Iterator<
     })
 }
 
-/// The time that the payloads on `conn` between two times need to pass the stream's window, and that
-/// requests may queue at a leader.
+/// The extra delay that load causes between two times: a round trip for each TCP window of payloads on
+/// `conn`, plus the time that requests may queue at a leader.
 fn transfer_time(
     model: &Model<'_>,
     availability: &Availability,
@@ -87,7 +87,7 @@ fn garbled_at(model: &Model<'_>, conn: &Conn<'_>) -> Option<Instant> {
     garbage.map(|record| record.at)
 }
 
-/// Until when the client could expect answers and messages on `conn`.
+/// Until when the client could expect responses and messages on `conn`.
 fn served_until(model: &Model<'_>, conn: &Conn<'_>) -> Instant {
     let disconnects = [conn.left, conn.dismissed].into_iter().flatten().map(|(place, _)| model.at(place));
     // A client learns nothing when its node loses power, or had no power when the connection was opened.

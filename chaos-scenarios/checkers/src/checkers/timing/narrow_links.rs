@@ -1,5 +1,5 @@
-//! Bulk data on narrow links delays only the shards that it passes through, and one broken link costs no
-//! connection.
+//! Bulk data on low-bandwidth (narrow) links delays only the shards that it passes through, and one broken
+//! link between nodes closes no client connection.
 
 use super::requests::publish_shards;
 use super::{if_exact, seconds, served_until};
@@ -18,7 +18,8 @@ use sim::scenario::{Architecture, FaultKind};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Exemptions:
-/// - Other engines than the simulator, and clusters that got more than 64 KiB below feature level 4.
+/// - Other engines than the simulator, and clusters that received more than 64 KiB of messages below feature
+///   level 4.
 /// - Runs with any other fault, or with a link below 1 Mbit/s. Checker 52 judges those without a fault.
 pub(in crate::checkers) const ISOLATED: Checker = Checker {
     number: 80,
@@ -30,11 +31,12 @@ pub(in crate::checkers) const ISOLATED: Checker = Checker {
 };
 
 /// Exemptions:
-/// - Those of checker 80.
-/// - A shard orders its requests, so they wait for its bulk data. The bound begins when the narrowest link
-///   could have carried all messages so far as a request, an append, a resend to a new leader and a push for
-///   each subscriber. This applies only to shards that got more than 64 KiB since that link was last idle.
-/// - The bound restarts at the answer to an earlier request of the connection.
+/// - Those of `Isolated` (checker 80).
+/// - A shard orders its requests, so they wait for its bulk data. The deadline starts when the slowest link
+///   could have carried all messages so far: each as a request, a Raft append, a resend to a new leader, and
+///   a push to each subscriber. This applies only to shards that got more than 64 KiB since that link was
+///   last idle.
+/// - The deadline restarts at the response to an earlier request of the connection.
 pub(in crate::checkers) const SERVED_ON_NARROW_LINKS: Checker = Checker {
     number: 81,
     name: "ServedOnNarrowLinks",
@@ -52,14 +54,15 @@ pub(in crate::checkers) const SERVED_ON_NARROW_LINKS: Checker = Checker {
 };
 
 /// Exemptions:
-/// - Those of checker 80, and clusters with fewer than three members or in which a member lacks a replica.
+/// - Those of `Isolated` (checker 80), and clusters with fewer than three members or in which a member lacks
+///   a replica.
 /// - Runs in which the narrow links are not exactly those of one member, with one rate of at most 20 Mbit/s.
-/// - Only the messages that other members both receive and lead count as load. Nothing else compares the
-///   member's links with better ones.
+/// - A message counts as load only if its gateway and its shard's leader are other members. Only such traffic
+///   lets a leader compare the member's links with faster ones.
 pub(in crate::checkers) const NARROW_MEMBER_HANDLED: Checker = Checker {
     number: 82,
     name: "NarrowMemberHandled",
-    statement: "10 s after a leader has 7 s of entries for the only member with low-bandwidth links, that \
+    statement: "10 s after a leader has a 7 s backlog for the only member with low-bandwidth links, that \
                 member leads no group, and every member reports its problem; checker 69 then requires timely \
                 answers at the others",
     clause: "ours",
@@ -88,9 +91,10 @@ pub(in crate::checkers) const BROKEN_LINK_TOLERATED: Checker = Checker {
 
 const OVERLOAD: Duration = Duration::from_secs(7);
 const HANDLING: Duration = Duration::from_secs(10);
-/// 1 Mbit/s.
+/// The lowest link bandwidth that is judged: 1 Mbit/s.
 const BYTES_PER_MS_MIN: u64 = 125;
-/// A QoS 2 publish crosses up to eight links, each with half a second of other data in flight.
+/// The extra time that a publish may take: with QoS 2 it crosses up to eight links, each with half a second
+/// of other data in flight.
 const QUEUEING: Duration = Duration::from_secs(4);
 const BULK_BYTES: u64 = 64 << 10;
 /// An upper bound for the headers of a message.
@@ -105,10 +109,10 @@ struct Load {
     subscribers: u64,
 }
 
-/// An interval in which the narrowest link may have been busy, and the payload bytes of each shard.
+/// An interval in which the slowest link may have been busy, and the payload bytes of each shard.
 type BusyPeriod = (Interval, BTreeMap<ShardId, u64>);
 
-/// The rate of the narrowest link in bytes per millisecond, if the run is judged.
+/// The bandwidth of the slowest link in bytes per millisecond. `None` if the run is exempt.
 fn narrowest_rate(model: &Model<'_>) -> Option<u64> {
     let has_lanes_at = model.level_reached_at(FeatureLevel::new(4))?;
     let earlier = model.history.records.iter().take_while(|record| record.at < has_lanes_at);
@@ -196,7 +200,7 @@ fn late_publish(
         };
         let excused = periods.iter().filter(|(_, shards)| shards.iter().any(delays));
         let due_at = deadline(from, bound, excused.map(|(interval, _)| *interval).collect());
-        if is_judged!("publishes", answered_at <= due_at => "its shards carried bulk data") {
+        if is_judged!("publishes", answered_at <= due_at => "the request's shards carried bulk data") {
             let what = format!(
                 "{} to node {} was unanswered at {}; it was sent at {}, and the bulk data of its shards explains \
                  no such delay",
@@ -212,7 +216,7 @@ fn late_publish(
     None
 }
 
-/// The only member with narrow links, their rate, and the interval in which all of them are narrow.
+/// The only member with low-bandwidth links, their rate, and the interval in which all of them are limited.
 fn narrow_member(model: &Model<'_>) -> Option<(NodeId, u64, Interval)> {
     let Architecture::Ownership { replicas, .. } = model.scenario.architecture else { return None };
     let nodes = || model.scenario.topology.nodes.iter().map(|spec| spec.node);
@@ -233,7 +237,7 @@ fn narrow_member(model: &Model<'_>) -> Option<(NodeId, u64, Interval)> {
 
 fn unhandled_member(model: &Model<'_>, availability: &Availability) -> Option<Violation> {
     let (member, rate, (from, until)) = narrow_member(model)?;
-    // When each leader's link to the member can have carried its entries.
+    // For each leader, the earliest time at which its link to `member` can have sent all log entries so far.
     let mut free_at: BTreeMap<NodeId, Instant> = BTreeMap::new();
     let overloads = |load: &Load| {
         let leader = availability.shards[usize::from(load.shard.0)].leader_at(load.at);

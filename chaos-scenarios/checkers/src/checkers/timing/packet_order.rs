@@ -38,7 +38,7 @@ pub(in crate::checkers) const PACKET_ORDER: Checker = Checker {
 const LEVEL_SPREAD: Duration = Duration::from_secs(1);
 /// The most QoS 2 messages that are in flight to an MQTT 3.1.1 client.
 const WINDOW_V3: u16 = 20;
-/// More than the topic and the properties of any message take.
+/// An upper bound on the size of a message's topic and properties.
 const OVERHEAD_BYTES: u64 = 256;
 
 fn misordered(
@@ -85,8 +85,8 @@ fn misordered(
     })
 }
 
-/// The CONNACK or SUBACK right after which a single node sends `delivery`, and the kind of the message.
-/// `subs` are the subscriptions that match it.
+/// The CONNACK or SUBACK directly after which a single node would send `delivery`, and whether the message is
+/// "queued" or "retained". `subs` are the subscriptions that match it.
 fn due_from(
     model: &Model<'_>,
     conn: &Conn<'_>,

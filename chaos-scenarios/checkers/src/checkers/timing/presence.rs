@@ -1,4 +1,5 @@
-//! The presence state of a device: a retained will, and a retained message after each connect.
+//! Checks the presence pattern: a device has a retained will message, and publishes a retained message after
+//! each connect. A late will message must not overwrite the newer state.
 
 use super::{if_exact, seconds};
 use crate::cases::{self, is_judged};
@@ -24,7 +25,7 @@ use sim::scenario::FaultKind;
 pub(in crate::checkers) const PRESENCE_CURRENT: Checker = Checker {
     number: 78,
     name: "PresenceCurrent",
-    statement: "a retained will neither replaces nor follows a retained message that another client published after the will was due, and is withheld only for such a message",
+    statement: "a retained will message does not replace, or arrive after, a retained message that another client published after the will was due; only such a message suppresses it",
     clause: "ours",
     check: |model| {
         if_exact(model, |availability| {
@@ -39,14 +40,14 @@ pub(in crate::checkers) const PRESENCE_CURRENT: Checker = Checker {
     },
 };
 
-/// A will that is no later than this is always published.
+/// A will message that is at most this late is always published, even over a newer retained message.
 const ON_TIME: Duration = Duration::from_millis(250);
 /// A shard's record of when a gateway was alive is at most this old.
 const LIVENESS_AGE: Duration = Duration::from_secs(7);
-/// A shard has reached its cluster's feature level after this time.
+/// The time after which all shards use a feature level that their cluster has reached.
 const LEVEL_DELAY: Duration = Duration::from_secs(2);
 
-/// The first record that a will was superseded.
+/// The first record that the broker suppressed `will` in favour of a newer retained message.
 pub(in crate::checkers) fn superseded_at(model: &Model<'_>, will: &Published<'_>) -> Option<RecordIndex> {
     let is_superseded = |what: &What| match what {
         What::Broker { event: Event::WillSuperseded { payload, .. }, .. } => {
@@ -58,7 +59,7 @@ pub(in crate::checkers) fn superseded_at(model: &Model<'_>, will: &Published<'_>
     will.retain.then(|| records.position(|record| is_superseded(&record.what)))?
 }
 
-/// The publishes of other client identifiers that write the retained message of the will's topic.
+/// The retained publishes of other clients to the topic of `will`.
 fn rival_writes<'m>(model: &'m Model<'_>, will: &'m Published<'_>) -> impl Iterator<Item = &'m Write> {
     let writes = model.writes.get(will.topic.as_str()).into_iter().flatten();
     writes.filter(|write| {
@@ -93,7 +94,8 @@ fn overwrites(
         let due_at = is_judged.then_some(due_at)?;
         let margin =
             ON_TIME + availability.budget.response() + model.ground.clock_slack_between(due_at, seen_at);
-        // The will is the stored state, or a listener has received the write before it.
+        // Whether the will message overwrote `write`: a later subscription read it as the retained message,
+        // or a subscriber received it after `write`.
         let precedes_copy = |write: &Write| match copy.retained {
             true => model.subs_of(life.no).iter().all(|sub| {
                 !sub.matches(&will.topic)
@@ -105,7 +107,8 @@ fn overwrites(
             }
         };
         let newer = rival_writes(model, will).find(|write| {
-            // A later will, or a later write of the will's own client, gives the topic back to the will.
+            // After another will message, or a later publish of the will's own client, `write` is no longer
+            // the newest state, so the will message may overwrite it.
             let is_replaced = |other: &Write| {
                 other.tag != Some(will.tag)
                     && (other.will || model.conns[&other.sent[0].1].client_id() == will.client_id)
@@ -133,8 +136,8 @@ fn overwrites(
     })
 }
 
-/// Whether the will `write` was published: a client received it, or the broker accepted its CONNECT and later
-/// reported a will of that client.
+/// Whether the will message `write` was published: a client received it, or the broker accepted its CONNECT
+/// and later reported `WillSent` for that client.
 fn was_sent(model: &Model<'_>, write: &Write) -> bool {
     let conn = &model.conns[&write.sent[0].1];
     let is_reported = |what: &What| match what {
@@ -146,8 +149,8 @@ fn was_sent(model: &Model<'_>, write: &Write) -> bool {
         || model.sessions().any(|(_, _, deliveries)| deliveries.iter().any(|one| one.tag == write.tag))
 }
 
-/// When `conn` was lost, as far as a cluster can know at `until`. A gateway that fails may not have reported
-/// an earlier close.
+/// When the cluster must assume that `conn` was lost, as of `until`. If its gateway failed, that is the time
+/// of the failure, because an earlier close may not have been reported.
 fn lost_at(model: &Model<'_>, conn: &Conn<'_>, until: Instant) -> Option<Instant> {
     let accepted_at = model.at(conn.accepted()?);
     let crashes = model.ground.crashes().filter(|down| down.node == conn.node).map(|down| down.at);

@@ -14,15 +14,15 @@ use sim::history::{Packet, What};
 
 /// Exemptions:
 /// - Other engines than the simulator, and the federated architectures.
-/// - The bound restarts after each outage of a shard that the request needs, after a fault that delays
-///   the client, and at the answer to an earlier request. A PUBLISH needs the shards of its session and
-///   of its connection's topics. Any other request needs all shards.
+/// - The deadline restarts after each outage of a shard that the request needs, after a fault that delays the
+///   client, and at the answer to an earlier request. A PUBLISH needs the shards of its session and of its
+///   connection's topics. Any other request needs all shards.
 /// - A CONNECT waits 1 s for the previous connection of its session, if that connection has unanswered
 ///   requests or any node or link is impaired. It waits four commits for each competing CONNECT.
 /// - A CONNECT waits until its node has applied the packets of a closed earlier connection, for at most
 ///   three commits for each unanswered SUBSCRIBE or UNSUBSCRIBE: these are applied one at a time.
-/// - A PUBLISH to a clean session waits 2 s for an unlogged delivery if a node or link fails or is slow.
-///   Any other PUBLISH waits 0.25 s for a second set of voters while a node or link is impaired.
+/// - A PUBLISH to a clean session waits 2 s for an unlogged delivery if a node or link fails or is slow. Any
+///   other PUBLISH waits 0.25 s for its leader to ask further voters while a node or link is impaired.
 /// - For 1 s after a resumed session's CONNACK or a SUBACK, a PUBLISH needs all shards, because its answer
 ///   follows their messages.
 /// - The time after a DISCONNECT, after garbage, after the client's next connection, and after the end
@@ -45,7 +45,8 @@ pub(in crate::checkers) const SERVED_IN_TIME: Checker = Checker {
 const YIELD_TIMEOUT: Duration = Duration::from_secs(1);
 /// A leader asks all voters to confirm an unlogged publish after 50 ms, and may skip an idle tick.
 const ASK_ALL_VOTERS: Duration = Duration::from_millis(150);
-/// A response waits at most this long for earlier messages, and for a skipped idle tick.
+/// A response waits at most this long for the messages that must precede it, including a timer tick that an
+/// idle node skips.
 const BARRIER_TIMEOUT: Duration = Duration::from_millis(1_100);
 /// A gateway retries an unlogged publish through the log after this time.
 const UNLOGGED_TIMEOUT: Duration = Duration::from_secs(2);
@@ -71,7 +72,7 @@ fn late_request(model: &Model<'_>, availability: &Availability, conn: &Conn<'_>)
         };
         let bound = bound + queueing;
         let due_at = due_at(model, availability, conn, &request, from, bound);
-        if is_judged!("requests", answered_at <= due_at => "an outage or a fault extended the bound") {
+        if is_judged!("requests", answered_at <= due_at => "an outage or a fault extended the deadline") {
             let outcome =
                 if request.answered.is_some() { "was answered only at" } else { "was unanswered at" };
             let what = format!(
@@ -91,7 +92,7 @@ fn late_request(model: &Model<'_>, availability: &Availability, conn: &Conn<'_>)
     None
 }
 
-/// When the answer to a request is due, if the broker could begin with it at `from`.
+/// When the response to a request is due, if the broker could start processing it at `from`.
 fn due_at(
     model: &Model<'_>,
     availability: &Availability,
@@ -117,7 +118,8 @@ fn due_at(
     deadline(from, bound + availability.budget.timeout(timeout), excused)
 }
 
-/// The outages of all shards, for as long as the answer to `request` may wait for their messages.
+/// The outages of any shard shortly after a SUBACK or a resumed session's CONNACK. They delay the response to
+/// `request`, which must follow the retained or queued messages of all shards.
 fn barrier_outages(
     model: &Model<'_>,
     availability: &Availability,
@@ -209,7 +211,8 @@ pub(super) fn publish_shards(
     (!(is_qos2 && conn.resumed())).then_some(shards)
 }
 
-/// Whether the previous connection of the session may be unable to end at once.
+/// Whether a CONNECT may have to wait for the session's previous connection, because that connection has
+/// pending requests or a node or link is impaired.
 fn may_wait_for_yield(
     model: &Model<'_>,
     availability: &Availability,
@@ -229,7 +232,8 @@ fn may_wait_for_yield(
         && (availability.impaired(from, until).next().is_some() || others.any(is_busy))
 }
 
-/// Whether an unlogged publish to `topic` may have waited for a subscriber's gateway in vain.
+/// Whether a publish to `topic` that bypasses the Raft log may have timed out waiting for a subscriber's
+/// gateway.
 fn may_lose_confirmation(
     model: &Model<'_>,
     availability: &Availability,

@@ -23,16 +23,16 @@ use std::collections::BTreeMap;
 pub(in crate::checkers) const WILL_ON_TIME: Checker = Checker {
     number: 71,
     name: "WillOnTime",
-    statement: "a will is published when its delay is over and no earlier; the delay starts at the close, or within the lease if the gateway is lost, silent or restarted",
+    statement: "a will message is published when its delay is over and no earlier; the delay starts at the close, or within the lease if the gateway is lost, silent or restarted",
     clause: "MQTT-3.1.2-8, MQTT-3.1.3-9",
     check: |model| if_exact(model, |availability| Timers::new(model, availability).check(Timer::Will)),
 };
 
 /// Exemptions:
 /// - Other engines than the simulator, the federated architectures, and non-durable runs.
-/// - Connections that were not accepted or sent garbage. A timer that is not 0, if another CONNECT with
-///   the identifier may have taken effect before the deadline. A node still carries out a CONNECT after
-///   its client has closed, if further packets follow that CONNECT.
+/// - Connections that were not accepted or sent garbage. A non-zero interval, if another CONNECT with the
+///   identifier may have taken effect before the deadline. A node still carries out a CONNECT after its
+///   client has closed, if further packets follow that CONNECT.
 /// - Early by 0.15 s plus the clock error of the interval. Late by that error, three commits and 0.25 s
 ///   in which the session's shard is available.
 /// - A lost gateway counts as connected until a leader has not heard from it for 10 s, or for 11 s since
@@ -57,7 +57,8 @@ const CLOCK_RESOLUTION: Duration = Duration::from_millis(150);
 const LEASE_GRACE: Duration = Duration::from_secs(1);
 /// A gateway keeps its lease through an outage of this length: it renews every 1.5 s, for 8 s.
 const LEASE_SURVIVES: Duration = Duration::from_secs(5);
-/// An impairment may delay a timer's entry, or a follower's clock, even if it ended this long before.
+/// A fault of a node or link may delay a timer's log entry, or a follower's clock, for this long after its
+/// end.
 const AFTERMATH: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -106,7 +107,7 @@ impl<'m, 'a> Timers<'m, 'a> {
         violations.min_by_key(|violation| violation.at)
     }
 
-    /// The shortest and the longest length of the timer that starts when `conn` ends.
+    /// The shortest and the longest possible duration of the timer that starts when `conn` ends.
     fn length(&self, timer: Timer, conn: &Conn<'a>) -> Option<(Duration, Duration)> {
         conn.accepted()?;
         let (shortest_s, longest_s) = conn.expiry_s();
@@ -135,7 +136,8 @@ impl<'m, 'a> Timers<'m, 'a> {
         let place = *self.events(timer, conn).iter().find(|place| **place > accepted)?;
         let (at, shard) = (model.at(place), self.shard(conn)?);
         let What::Broker { node, event } = &model.record(place).what else { return None };
-        // A former leader, or a recovering node, may report an entry that it had not applied yet.
+        // Only the current leader's event shows when the timer fired. A former leader or a recovering node
+        // may apply and report an old entry late.
         let mut outages = self
             .availability
             .outages(*node, Scope::Shards(&[shard]), before(at, CLOCK_RESOLUTION))
@@ -228,7 +230,7 @@ impl<'m, 'a> Timers<'m, 'a> {
         exit.map(|down| down.at)
     }
 
-    /// The earliest time at which the broker may have taken `conn` for closed.
+    /// The earliest time at which the broker may have considered `conn` closed.
     fn earliest_end(&self, conn: &Conn<'a>) -> Instant {
         let by_client = [conn.left.map(|(place, _)| self.model.at(place)), conn.closed.map(|(_, at, _)| at)];
         let by_gateway = [self.closed.get(&conn.id).map(|(at, _)| *at), self.gateway_exit(conn)];
@@ -278,7 +280,7 @@ impl<'m, 'a> Timers<'m, 'a> {
         let exit = self.gateway_exit(conn);
         let mut bounds = Vec::new();
         if let Some(closed_at) = self.closed_by(conn) {
-            // The end of a connection waits for its earlier requests.
+            // The shard records the disconnect only after the connection's pending requests.
             let requests = requests::of(self.model, conn);
             let pending = requests
                 .iter()
@@ -400,7 +402,7 @@ impl<'m, 'a> Timers<'m, 'a> {
             false => availability.shard_outages(shard).to_vec(),
         };
         let bound = budget.commits(3) + budget.timeout(Duration::ZERO) + availability.queueing(due_at);
-        // A later deadline may include more leader changes and more drift.
+        // Iterate to a fixed point, because a later deadline may include more leader changes and more drift.
         let mut fires_at = due_at;
         loop {
             let error =
@@ -413,7 +415,8 @@ impl<'m, 'a> Timers<'m, 'a> {
         }
     }
 
-    /// By how much shard time may be wrong between two times. Wall clocks affect it only at an election.
+    /// The largest error of the shard's expiry clock between two times. Wall clocks affect it only at an
+    /// election.
     fn clock_error(&self, shard: ShardId, from: Instant, until: Instant) -> Duration {
         let ground = &self.model.ground;
         let may_jump = self.availability.shards.get(usize::from(shard.0)).is_none_or(|leadership| {
@@ -427,8 +430,8 @@ impl<'m, 'a> Timers<'m, 'a> {
         }
     }
 
-    /// How much shard time may have lost at the leader changes between two times. A follower counts from the
-    /// arrival of its last entry, so it lags by as long as that entry was delayed.
+    /// How far the shard's expiry clock may have fallen behind through leader changes between two times. A
+    /// follower counts from the arrival of its last entry, so it lags by as long as that entry was delayed.
     fn clock_lag(&self, shard: ShardId, from: Instant, until: Instant) -> Duration {
         let Some(leadership) = self.availability.shards.get(usize::from(shard.0)) else {
             return CLOCK_RESOLUTION;
@@ -473,7 +476,7 @@ impl Timer {
         }
     }
 
-    /// The statement that the timer of `conn` has fired, with `negation` inserted.
+    /// Says that the timer of `conn` has fired or, with `negation`, that it has not. For violation messages.
     fn outcome(self, conn: &Conn<'_>, negation: &str) -> String {
         let (client_id, node) = (conn.client_id().unwrap_or_default(), conn.node);
         match self {

@@ -32,7 +32,7 @@ pub(crate) struct Budget {
     pub(crate) commit: Duration,
     /// One check of credentials.
     pub(crate) authentication: Duration,
-    /// The delay of a non-urgent write, and the transmission of the largest messages.
+    /// The batching delay of a non-urgent disk write, plus the transmission time of the largest messages.
     batching: Duration,
     /// The slowest rate of a node's monotonic clock, in parts per million.
     clock_rate_ppm: u32,
@@ -66,7 +66,7 @@ impl Budget {
         }
     }
 
-    /// The longest that a timeout of the broker lasts, including the tick that notices it.
+    /// The longest real duration of a broker timeout of `nominal` length, including the tick that detects it.
     pub(crate) fn timeout(&self, nominal: Duration) -> Duration {
         (nominal + TICK) * 1_000_000 / self.clock_rate_ppm
     }
@@ -81,8 +81,8 @@ impl Budget {
         self.client_round_trip + self.commits(3)
     }
 
-    /// The bound for a CONNACK: a probe, the end of the previous connection, the attach, the
-    /// previous will, and one retry after a concurrent attach.
+    /// The time limit for a CONNACK. It allows six commits, for the session lookup, the previous connection's
+    /// detach and will message, the attach, and one retry after a concurrent attach.
     pub(crate) fn connack(&self) -> Duration {
         self.client_round_trip * 2 + self.authentication + self.commits(6)
     }

@@ -148,6 +148,6 @@ mod tests {
         assert!(bridge.has_clique(0b11111, 3));
         bridge.remove(&nodes, Target::Node(NodeId(3)));
         assert!(!bridge.has_clique(0b11111, 3));
-        assert!(!bridge.has_clique(0b00100, 1), "a failed node is no quorum of one");
+        assert!(!bridge.has_clique(0b00100, 1), "a failed node cannot form a quorum of one");
     }
 }

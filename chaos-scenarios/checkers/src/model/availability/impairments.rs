@@ -21,10 +21,10 @@ const SPACE_CHECK: Duration = Duration::from_millis(1_500);
 /// The bound for the transfer of a snapshot, including one retry after a timeout of 2 s.
 const SNAPSHOT_TRANSFER: Duration = Duration::from_secs(3);
 
-/// With smaller pieces, the transfer of a snapshot has no bound.
+/// With smaller snapshot chunks than this, a snapshot transfer has no time limit.
 const SMALL_PIECE_BYTES: usize = 4 << 10;
 
-/// The part of the system that an impairment affects.
+/// The node or link that an impairment (a fault's effect) applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Target {
     Node(NodeId),
@@ -45,11 +45,11 @@ impl Target {
 /// The effect of an impairment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
-    /// The target may work, without a bound on its delay.
+    /// The node or link may work, but with an unbounded delay.
     Slow,
-    /// The target does not work, and its peers may not know that.
+    /// The node or link does not work, and its peers may not know that.
     Silent,
-    /// The target does not work, and its peers know that.
+    /// The node or link does not work, and its peers know that.
     Down,
     /// The node is not a member.
     Absent,
@@ -69,7 +69,7 @@ impl Impairment {
         self.from <= until && from <= self.until
     }
 
-    /// Whether the target certainly does not work.
+    /// Whether the node or link certainly does not work.
     pub(crate) fn is_total(&self) -> bool {
         self.effect != Effect::Slow
     }
@@ -204,7 +204,7 @@ impl Reader<'_, '_> {
         let Window { kind, from, until } = *window;
         let after = |extra_ms: u64| until + Duration::from_millis(2 * extra_ms);
         match *kind {
-            // The records of processes and links show the whole effect of these faults.
+            // Nothing to add: the history's process and link records already show the effect of these faults.
             FaultKind::Kill { .. }
             | FaultKind::PowerLoss { .. }
             | FaultKind::CrashLeader { .. }
@@ -258,7 +258,7 @@ impl Reader<'_, '_> {
                 let node = elected.last().map_or(otherwise, |(_, node, _)| node);
                 self.cut(window, |a, b| a == node || b == node);
             }
-            // Only these points delay requests without a bound.
+            // Only the listed buggify points can delay requests indefinitely. The others impair nothing.
             FaultKind::Buggify { point, .. }
                 if !matches!(
                     point,

@@ -1,4 +1,4 @@
-//! The terms of one shard: when its leader could commit, and when an election was due.
+//! The Raft terms of one shard: when its leader could commit, and when an election was due.
 
 use super::budget::{Budget, ELECTION_MAX, ELECTION_MIN};
 use super::connectivity::{Quorum, Segment, members};
@@ -29,7 +29,8 @@ pub(crate) struct Vacancy {
     pub(crate) term: Option<usize>,
     pub(crate) from: Instant,
     pub(crate) until: Instant,
-    /// Whether the old leader could commit until the interval began, and is cut off from all nodes.
+    /// Whether the interval begins with a clean failure: the old leader could commit until then, and is now
+    /// cut off from all nodes.
     pub(crate) is_fresh: bool,
     /// The longest time that the election may take.
     pub(crate) bound: Duration,
@@ -41,7 +42,7 @@ pub(crate) struct Leadership {
     /// In rising order.
     pub(crate) terms: Vec<Term>,
     pub(crate) vacancies: Vec<Vacancy>,
-    /// The indexes of the terms that replaced a healthy leader without any reason.
+    /// The indexes of the terms whose leader deposed a healthy leader without a fault or a transfer.
     pub(crate) usurpers: Vec<usize>,
     /// The intervals in which the shard may have been unable to commit. Unordered.
     pub(super) outages: Vec<Interval>,
@@ -99,7 +100,8 @@ impl Leadership {
         budget.election(self.successor(term).map_or(1, |next| next.number - number))
     }
 
-    /// Derives the outages, the vacancies and the usurpers from the terms.
+    /// Derives from the terms when the shard could not commit, when an election was due, and which elections
+    /// had no cause.
     pub(super) fn analyze(&mut self, conditions: &Conditions<'_>) {
         let mut without_quorum = Vec::new();
         let mut previous: Option<&Segment> = None;
@@ -145,8 +147,8 @@ impl Leadership {
                 last.until = segment.until;
             }
             _ => {
-                // Followers that still hear the old leader reject pre-votes until its quorum check fails.
-                // A founder waits for the other founders for as long.
+                // Followers that still hear the old leader reject pre-votes until its quorum check fails. The
+                // first election may be delayed equally, while a founding member waits for the others.
                 let may_be_heard =
                     leader.is_some_and(|leader| segment.possible.peers(leader) & !(1 << leader) != 0);
                 let delay = if may_be_heard || term.is_none() {
@@ -171,8 +173,9 @@ impl Leadership {
         }
     }
 
-    /// A leader that regains its quorum may have stepped down, or an election may have begun. The outage
-    /// then lasts until the next term. A further outage hides whether that is the case.
+    /// Extends outages past their fault. A leader that regains its quorum may have stepped down, or an
+    /// election may have begun, so the outage may last until the next term. If another outage comes first,
+    /// that is unknown.
     fn add_aftermaths(&mut self, conditions: &Conditions<'_>, without_quorum: &[Interval]) {
         for (index, &(began_at, ended_at)) in without_quorum.iter().enumerate() {
             let Some(term) = self.term_at(ended_at).filter(|term| self.terms[*term].from < ended_at) else {
@@ -206,9 +209,9 @@ impl Leadership {
         }
     }
 
-    /// Raft lets a voter with a higher term depose a leader that has a quorum. A voter gets such a term
-    /// only while the leader lacks a quorum, and the leader learns of it as soon as both are connected.
-    /// From then on, any deposition needs a fault or a transfer.
+    /// Records a term that deposed a healthy leader without a cause. Raft lets a voter with a higher term
+    /// depose a leader, but a voter gets such a term only while the leader lacks a quorum. The leader learns
+    /// of it as soon as both are connected. After that, only a fault or a transfer may depose it.
     fn add_deposition(&mut self, conditions: &Conditions<'_>, term: usize, without_quorum: &[Interval]) {
         let Some(deposed_at) = self.successor(Some(term)).map(|next| next.from) else { return };
         let Term { from, transfers, .. } = &self.terms[term];

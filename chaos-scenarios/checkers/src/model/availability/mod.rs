@@ -60,7 +60,8 @@ pub(crate) fn coalesce(mut intervals: Vec<Interval>, gap: Duration) -> Vec<Inter
     intervals
 }
 
-/// The first time at which `length` has passed since `from` without any of the `excused` intervals.
+/// The first time at which an uninterrupted `length` has passed since `from`. Each `excused` interval
+/// restarts the wait.
 pub(crate) fn deadline(mut from: Instant, length: Duration, mut excused: Vec<Interval>) -> Instant {
     excused.sort_unstable();
     for (begin, end) in excused {
@@ -87,7 +88,7 @@ pub(crate) struct Availability {
     pub(crate) budget: Budget,
     pub(crate) placement: Placement,
     pub(crate) impairments: Vec<Impairment>,
-    /// By shard. Empty for a single node.
+    /// The leadership of each shard. Empty for a single node.
     pub(crate) shards: Vec<Leadership>,
     /// When the operator first changed the membership.
     pub(crate) reconfigured_at: Instant,
@@ -161,7 +162,7 @@ impl Availability {
         self.throttling.as_ref().map_or(Duration::ZERO, |throttling| throttling.delay(&self.budget, at))
     }
 
-    /// The impairments of members and their links that overlap an interval.
+    /// The node and link failures or slowdowns that overlap an interval.
     pub(crate) fn impaired(&self, from: Instant, until: Instant) -> impl Iterator<Item = &Impairment> {
         self.impairments.iter().filter(move |one| one.effect != Effect::Absent && one.overlaps(from, until))
     }
@@ -192,7 +193,8 @@ impl Availability {
                 if segment.from < reconfigured_at {
                     return Quorum { voters: assigned, size: assigned.count_ones() / 2 + 1 };
                 }
-                // Any member may be a voter now, so all failures count against the smallest group.
+                // After a membership change any member may be a voter, so tolerate only as many failures as
+                // the smallest Raft group does.
                 let voters = everyone & !segment.absent;
                 let replicas = founders.min(fewest_replicas).min(voters.count_ones());
                 Quorum { voters, size: voters.count_ones() - replicas.saturating_sub(1) / 2 }

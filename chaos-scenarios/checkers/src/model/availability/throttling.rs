@@ -6,22 +6,22 @@ use crate::model::Model;
 use broker_core::time::{Duration, Instant};
 use sim::history::{Packet, What};
 
-/// No simulated workload is held up by a limit of this size.
+/// A limit on uncommitted bytes of at least this size delays no simulated workload.
 const AMPLE_BYTES: u64 = 1 << 20;
 /// An upper bound on the size of the entries for one packet, without its payload.
 const ENTRY_BYTES: u64 = 128;
 
-/// The load of a run whose leaders accept few bytes at a time.
+/// The client load of a run whose leaders have a low limit on uncommitted bytes.
 #[derive(Debug)]
 pub(super) struct Throttling {
-    /// A leader that has refused a proposal accepts at least this much in each round.
+    /// A leader at its limit accepts at least this many bytes in each replication round.
     bytes_per_round: u64,
     /// The time of each packet that clients sent, and the size of the entries for all packets so far.
     load: Vec<(Instant, u64)>,
 }
 
 impl Throttling {
-    /// `None` if the limits are ample.
+    /// `None` if the limit on uncommitted bytes is too high to delay anything.
     pub(super) fn new(model: &Model<'_>) -> Option<Self> {
         let limits = model.scenario.topology.nodes.iter().map(|spec| spec.groups.uncommitted_bytes_max);
         let limit = limits.min().filter(|limit| model.ground.is_cluster() && *limit < AMPLE_BYTES)?;
@@ -35,7 +35,8 @@ impl Throttling {
         Some(Throttling { bytes_per_round: limit.max(1), load: load.collect() })
     }
 
-    /// The time to commit the requests that may be queued at `at`. No request outlasts a lease.
+    /// The time to commit the requests that may be queued at `at`. No request stays queued for longer than a
+    /// gateway lease.
     pub(super) fn delay(&self, budget: &Budget, at: Instant) -> Duration {
         let total = |until: Instant| {
             let sent = &self.load[..self.load.partition_point(|(at, _)| *at <= until)];

@@ -12,7 +12,7 @@ use sim::scenario::{FaultKind, Scenario};
 /// the change. A node with nothing else to do checks its clock every four seconds.
 const NOTICED_AFTER: Duration = Duration::from_secs(6);
 
-/// A node ignores a smaller step of its wall clock.
+/// A node ignores a step of its wall clock that is smaller than this.
 const STEP_MS: u64 = 100;
 
 /// The clock faults and the pauses of a run.
@@ -71,10 +71,9 @@ impl ClockErrors {
     }
 }
 
-/// How much the nodes' wall clocks differ at the start of the run, if that matters. After a whole
-/// shard was down, its next leader goes by that leader's own clock. A leader that has been a member
-/// of the shard for a while knows how far its clock is from the shard's time. If all nodes know
-/// that, at most `STEP_MS` remains.
+/// The initial skew between the nodes' wall clocks, as far as it can affect expiry. After all replicas of a
+/// shard were down, the next leader uses its own wall clock. A node that has held a replica for a while has
+/// recorded its offset from the shard's clock. If all nodes have, at most `STEP_MS` of skew remains.
 fn apart_ms(ground: &FaultTimeline<'_>, history: &History, scenario: &Scenario) -> u64 {
     let nodes = &scenario.topology.nodes;
     let walls = nodes.iter().map(|node| node.wall_ms);
@@ -105,8 +104,8 @@ fn is_noticed(ground: &FaultTimeline<'_>, history: &History, node: NodeId, at: I
     !hindered && ground.is_up_throughout(node, at, until)
 }
 
-/// The first time at which a node that is up at `at` can record its clock. Its program must be able
-/// to do that, and its cluster must have reached the level for it.
+/// The first time, from `at` on, at which `node` can record its clock offset. That needs feature level 2, in
+/// the node's version and in its cluster.
 fn able_at(ground: &FaultTimeline<'_>, history: &History, node: NodeId, at: Instant) -> Option<Instant> {
     if !ground.is_cluster() {
         return (ground.program(node, at) >= FeatureLevel::OWNED_SESSIONS).then_some(at);

@@ -52,7 +52,7 @@ impl Fields<'_> {
             "message dropped" => Event::Dropped {
                 client_id: Some(ByteString::from(self.text("client")?)).filter(|client| !client.is_empty()),
                 topic: self.text("topic")?.into(),
-                // A payload begins with the message's tag.
+                // A payload begins with the tag that identifies the message, so the logged prefix is enough.
                 payload: Bytes::copy_from_slice(self.text("begins")?.as_bytes()),
                 reason: drop_reason(self.text("reason")?)?,
             },

@@ -45,7 +45,7 @@ pub(super) struct ProcessNode {
     pub(super) volume: RefCell<Volume>,
     /// Whether the node's disk may fill up in this run. Then the node may fail.
     pub(super) may_fail: bool,
-    /// Whether the node has no other members to wait for.
+    /// Whether the node is standalone, and so waits for no other members.
     is_alone: bool,
     state: RefCell<ProcessNodeState>,
     is_ready: Cell<bool>,
@@ -163,7 +163,7 @@ impl ProcessNodes {
         Ok(())
     }
 
-    /// Applies a cue of the scenario.
+    /// Applies a fault action (`Cue`) of the scenario to the node processes.
     pub(super) fn apply_cue(&self, cue: &Cue) -> io::Result<()> {
         match cue {
             Cue::Begin(kind) => {

@@ -5,12 +5,12 @@ use broker_core::time::{Duration, Instant};
 use sim::scenario::{FaultKind, Scenario};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A node logs at most one loss a second for each link. This many within [`WINDOW`] are a loop: an
-/// overloaded machine loses a link only after 3 s of silence.
+/// This many link losses within [`WINDOW`] are a reconnect loop. A node logs at most one loss a second for
+/// each link, and mere overload loses a link only after 3 s of silence.
 const LOOP_THRESHOLD: usize = 4;
 const WINDOW: Duration = Duration::from_secs(6);
 
-/// Counts the links that are lost after the heal.
+/// Counts the links that are lost after all faults have ended.
 pub(super) struct ReconnectLoopDetector {
     heal_at: Instant,
     /// Nodes that lose their data or their membership. The others may rightly keep refusing them.
@@ -62,7 +62,7 @@ mod tests {
             times.any(|now| detector.lost(now, NodeId(1), NodeId(2)).is_some())
         };
         assert!(is_loop(heal_ms, 1_000));
-        assert!(!is_loop(heal_ms - 2_500, 1_000), "faults explain the first three");
+        assert!(!is_loop(heal_ms - 2_500, 1_000), "faults explain the first three losses");
         assert!(!is_loop(heal_ms, 3_000), "silence explains these");
     }
 }

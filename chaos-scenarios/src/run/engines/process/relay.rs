@@ -26,7 +26,7 @@ use tokio::time::{Instant, sleep};
 const READ_BYTES: usize = 16 << 10;
 /// How many bytes can be in flight in one direction before the sender must wait.
 const IN_FLIGHT_BYTES_MAX: usize = 1 << 20;
-/// The first timeout of a SYN is this many times that of data: 1 s and 200 ms.
+/// The first retransmission timeout of a SYN (1 s) is this multiple of that of data (200 ms).
 const SYN_TIMEOUT_FACTOR: u32 = 5;
 
 /// All relays, by source and destination node.

@@ -17,7 +17,7 @@ const SEGMENT_BYTES_MIN: u64 = 64 << 10;
 const SHUTDOWN_TIMEOUT_MS: u32 = 5_000;
 /// The latency of a process wake-up, a small transfer or an fsync on a loaded host, in microseconds.
 const BUSY_HOST_LATENCY_US: Span = Span { min: 50, max: 25_000 };
-/// The relays of a node listen on a host of their own. Its number is that of the node plus this.
+/// The relays of a node listen on their own loopback address, whose last byte is the node's number plus this.
 const RELAY_HOST_OFFSET: u8 = 100;
 
 /// Restricts a scenario to what real processes on one host can do: their clocks agree, disk and network

@@ -108,7 +108,7 @@ fn fill(ballast: &Path) -> io::Result<()> {
     while !bytes.is_empty() {
         match file.write_all(&bytes) {
             Ok(()) => {}
-            // Less space than that is left, so try a smaller write.
+            // The free space is smaller than the buffer, so try a smaller write.
             Err(error) if error.kind() == io::ErrorKind::StorageFull => bytes.truncate(bytes.len() / 2),
             Err(error) => return Err(error),
         }

@@ -1,4 +1,4 @@
-//! Protocol features that a recipe can declare missing, and how scenarios avoid them.
+//! MQTT features that a third-party broker's recipe can declare missing, and how scenarios avoid them.
 
 use sim::history::{Qos, Version};
 use sim::scenario::{Action, Scenario};
@@ -28,12 +28,14 @@ impl Feature {
     pub(super) fn is_required_by(self, family: &str) -> bool {
         family.ends_with(match self {
             Feature::Mqtt5 => "session-expiry-crash",
-            // A workload draws the QoS of each retained message from all three levels.
+            // This family draws the QoS of each retained message from 0 to 2, so it cannot be limited to QoS
+            // 1.
             Feature::Qos2 => "retained-power-loss",
         })
     }
 
-    /// The invariants that clients would still check, but that bind only brokers with this feature.
+    /// The invariants that apply only to brokers with this feature, and whose checkers must be skipped
+    /// without it.
     pub(super) fn invariants(self) -> &'static [u8] {
         match self {
             Feature::Mqtt5 => &[NO_OTHER_RESEND],

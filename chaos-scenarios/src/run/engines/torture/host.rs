@@ -40,7 +40,7 @@ pub(super) struct Host {
     should_run: bool,
     start_at: Option<Instant>,
     pub(super) serves: bool,
-    /// Whether the node has ever served, which proves that it can.
+    /// Whether the node has ever served clients, which shows that its start command works.
     has_served: bool,
     is_paused: bool,
     /// The first unexpected exit of the node.

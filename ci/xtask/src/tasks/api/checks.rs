@@ -38,7 +38,8 @@ pub(crate) struct Program {
     /// Items whose signature mentions a type without a public path. Fields and functions among them
     /// are still checked by name, except generic methods.
     pub(crate) unchecked: Vec<String>,
-    /// The checks of the current path in earlier releases, without their serial numbers.
+    /// The checks that earlier releases have for the current item path, without the numbers in generated
+    /// names.
     earlier: String,
 }
 

@@ -68,7 +68,8 @@ struct Measurement<'a> {
     bug: &'a SeededBug,
     /// The error says that the patch does not apply or does not compile.
     search: std::result::Result<(Subject, SearchResult), String>,
-    /// `judge` if a judge test failed, and `regression` if only the regression scenario did.
+    /// Which test caught the bug: `judge` for a test of its `Judge:` line, `regression` if only its
+    /// regression scenario did.
     judged: Option<&'static str>,
     is_required: bool,
 }
@@ -86,8 +87,8 @@ pub(super) fn run(args: &[String]) -> Result<()> {
     let runs_judges = !settings.is_search_only();
     let build = SharedBuild::new(&bugs, runs_judges && bugs.iter().any(|bug| bug.judge.is_some()))?;
     if let Some(sample) = &settings.sample {
-        // A bug without a switch needs its own build, which would make the duration depend on the sample.
-        // A patch that does not apply stays, and fails the check.
+        // Sample only bugs of the shared build, because separate builds would make the duration depend on the
+        // sample. A patch that does not apply stays in, and fails the check.
         bugs.retain(|bug| !build.needs_own_build(bug));
         if bugs.is_empty() {
             return Err(Error::Usage("none of these bugs has a switch; remove --sample".to_owned()));
@@ -113,7 +114,7 @@ pub(super) fn run(args: &[String]) -> Result<()> {
     };
     let judge =
         |measurement: &mut Measurement<'_>| if runs_judges { measurement.judge(&build) } else { Ok(()) };
-    // The build of a single bug replaces the sandbox's sources, so the switched bugs are judged first.
+    // Building a single bug replaces the sandbox's sources, so test the bugs of the shared build first.
     let (switched, alone): (Vec<_>, Vec<_>) = bugs.iter().partition(|bug| build.switched(bug).is_some());
     let mut measurements = process::parallel_map(&switched, |bug| measure(*bug))?;
     measurements.iter_mut().try_for_each(judge)?;
@@ -170,8 +171,8 @@ impl Measurement<'_> {
         self.search.as_ref().is_ok_and(|(_, result)| result.failure.is_some())
     }
 
-    /// Runs the judge tests, and the regression scenario if nothing else catches the bug. The bug must be planted in the
-    /// sandbox.
+    /// Runs the tests of the patch's `Judge:` line, and the regression scenario if nothing else catches the
+    /// bug. The bug must be applied in the sandbox.
     fn judge(&mut self, build: &SharedBuild) -> Result<()> {
         let Ok((subject, _)) = &self.search else { return Ok(()) };
         if !build.sandbox.run_judge(self.bug, subject.switch.as_deref())?.is_empty() {

@@ -8,17 +8,20 @@ use crate::search::Stage;
 use crate::seeded_bug::{Kind, SeededBug};
 use std::time::Duration;
 
-/// A sampled bug is required if it was caught within this many seeds: a tenth of the cluster campaign.
+/// With `--sample`, a bug must be caught if its recorded detection took at most this many seeds: a tenth of
+/// the cluster campaign.
 const SAMPLED_SEEDS_MAX: u64 = 500;
-/// The CPU time for a sampled bug that may be missed.
+/// With `--sample`, the CPU time spent on a bug that need not be caught.
 const SHORT_SEARCH: Duration = Duration::from_secs(20);
-/// The whole campaign of a sampled bug has at least this multiple of the recorded seeds.
+/// With `--sample`, a bug's campaign runs at least this multiple of the seeds that its recorded detection
+/// took.
 const SAMPLED_SEEDS_FACTOR: u64 = 10;
-/// The seeds of the recorded family that a sampled bug tries before the whole campaign.
+/// With `--sample`, the scenario family that last caught a bug runs this many seeds before the whole
+/// campaign.
 const FAMILY_SEEDS: u64 = 500;
 /// More seeds than any campaign runs in a second of CPU time.
 const SEEDS_PER_SECOND_MAX: u64 = 1_000;
-/// Several general families take turns, with this many seeds each.
+/// Randomized (swarm) scenario families take turns, with this many seeds each.
 const ROUND_SEEDS: u64 = 10;
 
 /// Whether a family draws its scenarios from the general generator, rather than aiming at one kind of bug.
@@ -43,7 +46,8 @@ pub(super) struct Trial {
 }
 
 impl Plan<'_> {
-    /// CI draws another sample for each commit, so a sample requires only what is known to be caught quickly.
+    /// Plans the search for `bug`. CI draws another sample for each commit, so with `--sample` only bugs that
+    /// are known to be caught quickly must be caught.
     pub(super) fn trial(&self, bug: &SeededBug, regression: Option<Regression>) -> Result<Trial> {
         let Settings { cpu_budget, general, ref sample, .. } = *self.settings;
         let is_quick =
@@ -51,7 +55,8 @@ impl Plan<'_> {
         let (stages, cpu_budget, is_required) = match regression {
             _ if sample.is_none() || is_quick => (self.stages(bug)?, cpu_budget, true),
             Some(regression) if !general => (vec![regression.stage()], cpu_budget, true),
-            // Judge tests would need a build of their own, and a whole campaign would take minutes.
+            // Search only briefly: the bug's `Judge:` tests would need their own build, and a whole campaign
+            // takes minutes.
             _ => (self.stages(bug)?, cpu_budget.or(Some(SHORT_SEARCH)), false),
         };
         Ok(Trial { stages, cpu_budget, is_required })

@@ -55,7 +55,8 @@ pub(super) fn table(measurements: &[Measurement<'_>]) -> String {
     parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("\n")
 }
 
-/// For each named family that is recorded as catching one of these bugs: the bugs that the general families missed.
+/// A table of the targeted scenario families that are recorded as catching one of these bugs. Each row lists
+/// those of its bugs that the randomized (swarm) families missed.
 pub(super) fn named_families(measurements: &[Measurement<'_>], recorded: &Results) -> String {
     let mut families: BTreeMap<&str, Vec<&Measurement<'_>>> = BTreeMap::new();
     for measurement in measurements {
