@@ -4,11 +4,12 @@
 //! By default the campaigns run 3,100 seeds in all. With `QUORATE_CAMPAIGN=full`, which CI sets, they run
 //! 13,400, and also check that every fault has occurred, and that enough runs reach every coverage point,
 //! marker and buggify point.
+//! Each checker must also have judged enough cases of each kind.
 
 use crate::length::{is_full, short_or_full};
 use chaos_scenarios::check::architectures;
-use chaos_scenarios::check::situations;
 use chaos_scenarios::check::trial::Ending;
+use chaos_scenarios::check::{cases, situations};
 use chaos_scenarios::generate::families;
 use chaos_scenarios::run::campaign::{self, Summary, Task};
 use sim::scenario::FaultKind;
@@ -40,6 +41,8 @@ fn cluster() {
         let injected = |name: &&str| summary.faults.get(name).is_some_and(|times| *times > 0);
         let never: Vec<&str> = FaultKind::ALL_NAMES.iter().copied().filter(|name| !injected(name)).collect();
         assert!(never.is_empty(), "no seed had {never:?}");
+        let vacuous = cases::below_minimum(&summary.coverage);
+        assert!(vacuous.is_empty(), "too few judged cases:\n{}", vacuous.join("\n"));
         let mixed = summary.situations[situations::MIXED];
         assert!(mixed >= 2_000, "only {mixed} seeds had {}", situations::MIXED);
     }

@@ -104,8 +104,13 @@ impl<'c> Cases<'c> {
             })
         });
         let mut all: Vec<Self> = all.collect();
-        all.sort_by_key(|cases| (cases.checker.number, cases.kind == RUNS));
+        all.sort_by_key(|cases| cases.checker.number);
         all
+    }
+
+    /// Whether the cases are whole runs that the checker has skipped.
+    pub fn are_skipped_runs(&self) -> bool {
+        self.kind == RUNS
     }
 
     /// The number of judged cases.
@@ -131,7 +136,7 @@ impl<'c> Cases<'c> {
 /// minimum is meant for the full campaigns.
 pub fn below_minimum(coverage: &Coverage) -> Vec<String> {
     let mut all = Cases::all(coverage);
-    all.retain(|cases| cases.kind != RUNS);
+    all.retain(|cases| !cases.are_skipped_runs());
     let unused =
         checkers::ALL.iter().filter(|checker| all.iter().all(|it| it.checker.number != checker.number));
     let rare = all.iter().filter(|cases| cases.judged() < JUDGED_MIN).map(|cases| {

@@ -80,9 +80,11 @@ fn message_expiry(model: &Model<'_>, lifetime: &SessionLifetime<'_>) -> Option<V
             }
         }
         let waited = waited(model, lifetime, message, delivery, conn);
-        is_judged!("deliveries with an expiry", waited.is_none() => "the waiting time is unknown");
-        let Some(waited) = waited else { continue };
         let (sent_at, delivered_at) = (model.at(message.first().place), model.at(delivery.place));
+        // Within a second, no message expires and no interval shrinks.
+        let may_have_waited = delivered_at >= sent_at + Duration::from_secs(1);
+        is_judged!("deliveries with an expiry", waited.is_none() && may_have_waited => "the wait is unknown");
+        let Some(waited) = waited else { continue };
         let is_exact = model.ground.has_exact_timing() && !model.ground.disturbed(sent_at, delivered_at);
         let margin = if is_exact { model.ground.healthy_delay().min(MARGIN) } else { MARGIN };
         let slack = model.ground.clock_skew_between(sent_at, delivered_at) + margin;

@@ -38,7 +38,7 @@ pub(super) const NO_OTHER_RESEND: Checker = Checker {
 
 /// Exemptions:
 /// - Messages sent before the subscriber's CONNACK or, in a cluster, before the nodes had caught up
-///   after it. An earlier connection may have been sent them.
+///   after it, if another connection had the client identifier. That connection may have been sent them.
 /// - Copies after the first.
 pub(super) const DUP_NOT_PROPAGATED: Checker = Checker {
     number: 10,
@@ -249,9 +249,13 @@ fn first_with_dup(model: &Model<'_>, concerned: impl Fn(&Published<'_>) -> bool)
         // A shard that did not know of the connection yet may have sent the message to the previous
         // connection.
         let sent = message.first().place;
+        let mut namesakes =
+            model.conns[&delivery.conn].client_id().into_iter().flat_map(|id| &model.by_client_id[id]);
+        let is_only = namesakes.all(|id| *id == delivery.conn || model.conns[id].opened > delivery.place);
         let known = |accepted: RecordIndex| {
-            accepted < sent
-                && model.ground.caught_up_at(model.at(accepted)).is_some_and(|at| at <= model.at(sent))
+            let has_caught_up =
+                || model.ground.caught_up_at(model.at(accepted)).is_some_and(|at| at <= model.at(sent));
+            accepted < sent && ((is_only && !model.conns[&delivery.conn].resumed()) || has_caught_up())
         };
         let is_judged = concerned(message)
             && is_judged!("first deliveries",

@@ -14,6 +14,7 @@ use console::style;
 use quick_xml::Writer;
 use quick_xml::events::BytesText;
 use sim::scenario::FaultKind;
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io;
 
@@ -141,13 +142,24 @@ fn cases(coverage: &Coverage, indent: &str) -> String {
     let mut text =
         format!("{indent}{:<26}{:>12}{:>12}  cases, and their exemptions\n", "invariant", "judged", "exempt");
     // Writing to a string cannot fail.
-    for cases in Cases::all(coverage) {
+    let (skipped, all): (Vec<_>, Vec<_>) =
+        Cases::all(coverage).into_iter().partition(Cases::are_skipped_runs);
+    for cases in all {
         let name = format!("{} {}", cases.checker.number, cases.checker.name);
         let _ =
             writeln!(text, "{indent}{name:<26}{:>12}{:>12}  {}", cases.judged(), cases.exempt(), cases.kind);
         for (exemption, count) in cases.exemptions() {
             let _ = writeln!(text, "{indent}{count:>50}    {exemption}");
         }
+    }
+    let mut checkers: BTreeMap<(&str, u64), Vec<String>> = BTreeMap::new();
+    for cases in skipped {
+        for exemption in cases.exemptions() {
+            checkers.entry(exemption).or_default().push(cases.checker.number.to_string());
+        }
+    }
+    for ((exemption, runs), numbers) in checkers {
+        let _ = writeln!(text, "{indent}{runs} runs skipped ({exemption}): invariants {}", numbers.join(" "));
     }
     text
 }

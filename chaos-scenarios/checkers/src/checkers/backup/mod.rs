@@ -39,7 +39,7 @@ pub(super) const RESTORE_LOSES_NOTHING: Checker = Checker {
 
 /// Exemptions:
 /// - The sessions that `RestoreLosesNothing` exempts, and sessions with several subscriptions.
-/// - The [messages that can be delivered again](../guide/backup.md#messages-that-can-be-delivered-again).
+/// - The messages that a restore can deliver again, which `docs/guide/backup.md` lists.
 ///   A QoS 1 acknowledgement counts as committed after one second, if no fault has begun by then.
 pub(super) const RESTORE_ADDS_NOTHING: Checker = Checker {
     number: 75,

@@ -5,15 +5,15 @@
 
 use super::backlog::Backlogs;
 use super::period::Period;
-use crate::model::availability::RENEWAL_INTERVAL;
+use crate::model::availability::{Availability, LEASE, LEASE_SURVIVES, RENEWAL_INTERVAL, Scope, coalesce};
 use crate::model::{Conn, Model, Window};
-use broker_core::TopicName;
 use broker_core::auth::{Action, Permissions};
 use broker_core::event::Event;
 use broker_core::ids::NodeId;
 use broker_core::limits::Limits;
 use broker_core::membership::META;
 use broker_core::time::{Duration, Instant};
+use broker_core::{FeatureLevel, TopicName};
 use sim::history::{ClientNo, What};
 use sim::scenario::{Architecture, FaultKind};
 use std::cell::OnceCell;
@@ -65,6 +65,7 @@ pub(super) struct Conditions<'m, 'a> {
     recovery: Duration,
     disruptions: Vec<(Period, Impact)>,
     backlogs: OnceCell<Backlogs<'a>>,
+    availability: OnceCell<Option<Availability>>,
 }
 
 impl<'m, 'a> Conditions<'m, 'a> {
@@ -74,7 +75,7 @@ impl<'m, 'a> Conditions<'m, 'a> {
         let is_simulated = ground.has_exact_timing();
         let transit = ground.healthy_delay() + if is_simulated { Duration::ZERO } else { NOISE };
         let recovery = if ground.is_cluster() { RECOVERY + transit } else { transit };
-        let faults = ground.windows.iter().filter_map(|window| disruption(window, ground.last_at));
+        let faults = ground.windows.iter().filter_map(|window| disruption(model, window));
         let downs = ground.downs.iter().map(|down| {
             let up = ground.ups.iter().find(|(place, node)| *place > down.place && *node == down.node);
             let until = up.map_or(ground.last_at, |(place, _)| model.at(*place));
@@ -91,7 +92,8 @@ impl<'m, 'a> Conditions<'m, 'a> {
             });
             disruptions.extend(noise.map(|record| (Period::ending(record.at, RECOVERY), Impact::Outage)));
         }
-        Conditions { model, is_simulated, transit, recovery, disruptions, backlogs: OnceCell::new() }
+        let (backlogs, availability) = Default::default();
+        Conditions { model, is_simulated, transit, recovery, disruptions, backlogs, availability }
     }
 
     pub(super) fn backlogs(&self) -> &Backlogs<'a> {
@@ -151,6 +153,9 @@ impl<'m, 'a> Conditions<'m, 'a> {
         let Architecture::Ownership { replicas, .. } = self.model.scenario.architecture else {
             return false;
         };
+        if self.is_in_majority(node, period.since(LEASE)) || !self.has_long_outage(node, period) {
+            return false;
+        }
         let tolerated = self.tolerated_failures(replicas, period.until);
         let outages = self.disruptions.iter().filter_map(|&(during, impact)| {
             let until = match impact {
@@ -177,6 +182,32 @@ impl<'m, 'a> Conditions<'m, 'a> {
             let is_long = |from| lasted(from) + drift + self.transit >= LEASE_OUTAGE;
             outage.overlaps(period)
                 && (is_long(outage.from) || self.unrenewed_leader_change(outage.from).is_some_and(is_long))
+        })
+    }
+
+    /// The availability of the shards, if the simulator made the run.
+    fn availability(&self) -> Option<&Availability> {
+        self.availability.get_or_init(|| Availability::new(self.model)).as_ref()
+    }
+
+    /// Whether `node` was surely in a healthy majority throughout `period`, at feature level 4. Its cluster
+    /// must then serve it, whatever happens to the other members.
+    pub(super) fn is_in_majority(&self, node: NodeId, period: Period) -> bool {
+        self.availability().is_some_and(|it| it.is_in_majority(node, period.from, period.until))
+            && self.model.level_reached_at(FeatureLevel::new(4)).is_some_and(|at| at < period.from)
+    }
+
+    /// Whether the shards may really have been unavailable to `node` for long enough to end a lease in
+    /// `period`. Outages add up if no renewal fits between them.
+    fn has_long_outage(&self, node: NodeId, period: Period) -> bool {
+        self.availability().is_none_or(|availability| {
+            let gap = RENEWAL_INTERVAL + availability.budget.commits(3);
+            let outages = coalesce(availability.outages(node, Scope::All, Instant::ZERO), gap);
+            let mut outages = outages.into_iter().map(|(from, until)| Period::new(from, until + gap));
+            outages.any(|outage| {
+                let ended_at = outage.until.min(period.until);
+                outage.overlaps(period) && outage.from + LEASE_SURVIVES <= ended_at + self.drift()
+            })
         })
     }
 
@@ -294,10 +325,16 @@ impl<'m, 'a> Conditions<'m, 'a> {
             matches!(kind, FaultKind::Stop { .. } | FaultKind::Upgrade { .. } | FaultKind::UpgradeFrom { .. })
                 && kind.node() == Some(node)
         });
-        is_stopped
-            || self.had_fault(period.until, |kind| {
-                matches!(*kind, FaultKind::Leave { node: old } | FaultKind::Replace { old, .. } if old == node)
-            })
+        let is_leaving = self.had_fault(period.until, |kind| {
+            matches!(*kind, FaultKind::Leave { node: old } | FaultKind::Replace { old, .. } if old == node)
+        });
+        // A leaving node serves until its removal is committed.
+        let is_removed = || {
+            let mut records =
+                self.model.history.records.iter().take_while(|it| it.at <= period.until + self.transit);
+            records.any(|it| matches!(&it.what, What::Cluster { members, .. } if !members.contains(&node)))
+        };
+        is_stopped || (is_leaving && (!self.is_simulated || is_removed()))
     }
 
     /// Whether a fault had erased, damaged or rolled back the disk of `node` by `at`.
@@ -350,14 +387,22 @@ impl<'m, 'a> Conditions<'m, 'a> {
 
 /// When and how a fault affects the nodes. `None` for crashes: those are read from the history, which names
 /// the node that went down.
-fn disruption(window: &Window<'_>, last_at: Instant) -> Option<(Period, Impact)> {
+fn disruption(model: &Model<'_>, window: &Window<'_>) -> Option<(Period, Impact)> {
+    let last_at = model.ground.last_at;
     let (period, for_good) = (Period::of(window), Period::new(window.from, last_at));
     if let Some(node) = damaged_node(window.kind) {
         return Some((for_good, Impact::Failure(node)));
     }
     let impact = match *window.kind {
-        FaultKind::SmallDisk { .. } => return Some((for_good, Impact::DiskSpace)),
-        FaultKind::DiskFull { .. } => Impact::DiskSpace,
+        FaultKind::SmallDisk { node, .. } | FaultKind::DiskFull { node } => {
+            let until =
+                if matches!(window.kind, FaultKind::SmallDisk { .. }) { last_at } else { period.until };
+            // The fault takes effect only when a write finds the disk full.
+            let mut events = model.history.events().skip_while(|(at, ..)| *at < window.from);
+            let full = events.find(|(_, of, event)| *of == node && matches!(event, Event::NoRoom));
+            let from = if model.ground.has_exact_timing() { full?.0 } else { window.from };
+            return (from <= until).then_some((Period::new(from, until), Impact::DiskSpace));
+        }
         FaultKind::Pause { node } | FaultKind::Isolate { node } | FaultKind::Clog { node } => {
             Impact::Failure(node)
         }

@@ -6,6 +6,7 @@ use super::occupancy;
 use super::period::Period;
 use crate::cases::is_judged;
 use crate::checkers::Violation;
+use crate::model::availability::LEASE;
 use crate::model::{Conn, RecordIndex};
 use broker_core::event::Event;
 use broker_core::membership::Placement;
@@ -187,6 +188,8 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
         let lifetime = self.lifetime().since(cx.transit);
         let has_started =
             ground.ups.iter().any(|(place, node)| *node == conn.node && cx.model.at(*place) <= lifetime.from);
+        // In the simulator, a client can tell a reset from a close by the broker.
+        let may_be_reset = !cx.is_simulated || conn.closed.is_some_and(|(.., by)| by == Closer::Network);
         let is_reset = cx.has_fault(lifetime, |kind| {
             matches!(
                 kind,
@@ -194,7 +197,7 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
             ) && kind.client() == Some(conn.client)
         });
         let is_starting = !has_started && conn.connack.is_none();
-        is_reset
+        (may_be_reset && is_reset)
             || is_starting
             || !ground.is_up_throughout(conn.node, lifetime.from, lifetime.until + cx.transit)
     }
@@ -307,9 +310,10 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
     fn has_timed_out(&self) -> bool {
         let (cx, lifetime) = (self.cx, self.lifetime());
         let timeout = Duration::from_millis(cx.limit(|limits| limits.connect_timeout_ms));
+        let must_be_served = || timeout >= LEASE && cx.is_in_majority(self.conn.node, lifetime.since(LEASE));
         lifetime.length() + cx.drift() >= timeout
             && (timeout <= cx.transit
-                || cx.is_disrupted(lifetime)
+                || (cx.is_disrupted(lifetime) && !must_be_served())
                 || cx.delayed_since(self.conn, lifetime).is_some())
     }
 

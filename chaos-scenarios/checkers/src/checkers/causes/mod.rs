@@ -35,7 +35,11 @@ pub(super) use drops::first_unjustified_drop;
 /// - A gateway lease can expire after an outage of 6.3 s. An outage is a fault that may cost the node
 ///   its quorum, plus 4 s of recovery. The failure of a minority of the other nodes counts only 4 s.
 ///   A leader change can lose a renewal, so an outage that begins before the next renewal counts from
-///   that change.
+///   that change. In the simulator, the shards must also have been unavailable to the node for 5 s, and a
+///   disk counts only once a write has found it full.
+/// - From feature level 4 on, a node that has been in a healthy majority for 10 s has no excuse for a lost
+///   lease or a timeout of 10 s. This needs the simulator, and a majority without broken links inside it or
+///   healthy links out of it, because members do not relay.
 /// - Outside the simulator (`des`), a lost link or an election counts as an outage, and times have 2 s of
 ///   slack.
 /// - Connections that sent garbage.
@@ -70,8 +74,8 @@ pub(super) const NACK_JUSTIFIED: Checker = Checker {
 /// - Those of `RefusalJustified` (checker 50).
 /// - A cause counts from the earliest time at which the broker can have closed the connection, given
 ///   the latency, the faults of the client and the data ahead of the close.
-/// - Without a DISCONNECT, the cause of any reason code counts, as do a reset, a half-open connection
-///   and a node that went down.
+/// - Without a DISCONNECT, the cause of any reason code counts, as does a node that went down. A
+///   fault of the client's connection counts too, but in the simulator not for a graceful close.
 /// - A CONNECT that was unanswered, timed out or redirected can cause a takeover until the nodes have
 ///   settled, because its session query may be in transit. In the simulator, this requires that its node was
 ///   linked to a leader of the session's shard while the connection was open.

@@ -41,11 +41,18 @@ pub(super) fn first_unjustified(cx: &Conditions<'_, '_>) -> Option<Violation> {
     })
 }
 
-/// Whether the disk of `node` had been slow by `at`. A write can wait for several syncs, so syncs of 0.1 s
-/// count as slow.
-fn has_had_slow_disk(cx: &Conditions<'_, '_>, node: NodeId, at: Instant) -> bool {
-    let mut faults = cx.model.ground.windows.iter().filter(|window| window.from <= at);
-    faults.any(|window| matches!(*window.kind, FaultKind::SlowSync { node: slow, .. } if slow == node))
+/// Whether the disk of `node` can have been slow at `at`. A write can wait for several syncs, so syncs of
+/// 0.1 s count as slow.
+fn has_slow_disk(cx: &Conditions<'_, '_>, node: NodeId, at: Instant) -> bool {
+    let is_slowed = cx.model.ground.windows.iter().any(|window| match *window.kind {
+        FaultKind::SlowSync { node: slow, extra_ms } if slow == node => {
+            // A write that began during the fault keeps its delay, and a node checks once a second.
+            (window.from..=window.until + Duration::from_millis(2 * extra_ms + 1_000) + cx.transit)
+                .contains(&at)
+        }
+        _ => false,
+    });
+    is_slowed
         || cx
             .model
             .scenario
@@ -64,8 +71,8 @@ fn unexplained_event(cx: &Conditions<'_, '_>, node: NodeId, event: &Event, at: I
         Event::NoRoom if !cx.lacks_disk_space(node, Period::ending(at, Duration::ZERO)) => {
             format!("node {node} reported a full disk, but its disk had space")
         }
-        Event::DiskStalled if !has_had_slow_disk(cx, node, at) => {
-            format!("node {node} reported a stalled disk, but no fault had slowed its disk down")
+        Event::DiskStalled if !has_slow_disk(cx, node, at) => {
+            format!("node {node} reported a stalled disk, but no fault slowed its disk down")
         }
         Event::EmptyMemberFenced { by } if !has_lost_data(node) => {
             format!("node {node} fenced itself after a report of node {by}, but its disk had lost no data")

@@ -1,6 +1,7 @@
 use crate::checkers::history_builder::{HistoryBuilder, QOS1, QOS2};
+use broker_core::event::DropReason;
 use broker_core::ids::ConnId;
-use sim::history::{Ack, ClientNo, Granted, Packet, Publish, Subscription, What};
+use sim::history::{Ack, ClientNo, Closer, Granted, Packet, Publish, Subscription, What};
 
 #[test]
 fn a_pubrel_after_a_refusal_is_found() {
@@ -13,6 +14,27 @@ fn a_pubrel_after_a_refusal_is_found() {
     builder.holds(&[12]);
     builder.got(bob, Packet::PubRel(Ack::ok(1)));
     assert_eq!(builder.violation(12).client, Some(bob));
+}
+
+#[test]
+fn a_pubrel_may_follow_a_lost_refusal_only_for_a_withheld_message() {
+    for (reconnects, is_withheld) in [(true, true), (true, false), (false, true)] {
+        let mut builder = HistoryBuilder::new();
+        let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
+        builder.subscribes(bob, "t", QOS2);
+        let message = builder.says(alice, "t", QOS2);
+        builder.hears(bob, message, 1);
+        builder.sends(bob, Packet::PubRec(Ack { id: 1, reason: 0x83 }));
+        if reconnects {
+            builder.closes(bob, Closer::Network);
+            builder.join_as(bob, builder.connect_of(bob), true);
+        }
+        if is_withheld {
+            builder.drops(bob, message, DropReason::NotAuthorized);
+        }
+        builder.got(bob, Packet::PubRel(Ack::ok(1)));
+        assert_eq!(builder.verdict(12).violation().is_none(), reconnects && is_withheld);
+    }
 }
 
 #[test]

@@ -11,8 +11,8 @@ use broker_core::event::{Event, SessionEnd};
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::{Duration, Instant};
 use sim::history::{
-    ClientNo, Closer, ConnAck, Connect, Granted, NodeDown, Packet, Publish, Subscription, Tag, Unsubscribe,
-    What, Will,
+    ClientNo, Closer, ConnAck, Connect, Disconnect, Granted, NodeDown, Packet, Publish, Subscription, Tag,
+    Unsubscribe, What, Will,
 };
 use sim::scenario::{ClientSpec, FaultKind, Scenario};
 
@@ -89,6 +89,33 @@ fn an_election_is_due_only_while_a_majority_is_connected() {
         run.wait_ms(outage_ms);
         elect(&mut run, 3, 2);
         assert_eq!(violates(run, &elections::ELECTED_IN_TIME), is_late, "{has_majority} {outage_ms}");
+    }
+}
+
+#[test]
+fn a_node_in_a_healthy_majority_keeps_its_lease_whatever_the_leader_suffers() {
+    let slow_disk = |node| FaultKind::SlowSync { node: NodeId(node), extra_ms: 30_000 };
+    let block = |from, to| FaultKind::PeerBlock { from: NodeId(from), to: NodeId(to) };
+    for (level, fault, is_justified) in [
+        (4, slow_disk(2), false),
+        (3, slow_disk(2), true),
+        (4, slow_disk(1), true),
+        (4, FaultKind::Isolate { node: NodeId(2) }, false),
+        // The gateway still reaches the leader, which has a quorum.
+        (3, block(2, 3), false),
+        (3, block(2, 1), true),
+    ] {
+        let mut run = cluster();
+        run.push(What::ExactTiming);
+        run.push(What::Cluster { node: NodeId(1), level: FeatureLevel::new(level), members: NODES.to_vec() });
+        let client = run.durable("alice");
+        run.wait_ms(5_000);
+        inject(&mut run, fault.clone());
+        run.wait_ms(18_000);
+        run.got(client, Packet::Disconnect(Disconnect { reason: 0x89, session_expiry_s: None }));
+        run.closes(client, Closer::Broker);
+        run.push(What::Healed);
+        assert_eq!(run.verdict(52).violation().is_none(), is_justified, "level {level}, {fault:?}");
     }
 }
 

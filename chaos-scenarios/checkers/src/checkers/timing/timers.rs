@@ -6,7 +6,8 @@ use super::{client_delays, garbled_at, if_exact, seconds};
 use crate::cases::{self, is_judged};
 use crate::checkers::{Checker, Violation};
 use crate::model::availability::{
-    Availability, Effect, LEASE, NEVER, RENEWAL_INTERVAL, Scope, Target, before, coalesce, deadline,
+    Availability, Effect, LEASE, LEASE_SURVIVES, NEVER, RENEWAL_INTERVAL, Scope, Target, before, coalesce,
+    deadline,
 };
 use crate::model::{Conn, Model, RecordIndex, TAKEN_OVER, requests};
 use broker_core::auth::Action;
@@ -55,8 +56,6 @@ const WITH_WILL: u8 = 0x04;
 const CLOCK_RESOLUTION: Duration = Duration::from_millis(150);
 /// A new leader extends all leases by this time.
 const LEASE_GRACE: Duration = Duration::from_secs(1);
-/// A gateway keeps its lease through an outage of this length: it renews every 1.5 s, for 8 s.
-const LEASE_SURVIVES: Duration = Duration::from_secs(5);
 /// A fault of a node or link may delay a timer's log entry, or a follower's clock, for this long after its
 /// end.
 const AFTERMATH: Duration = Duration::from_secs(2);

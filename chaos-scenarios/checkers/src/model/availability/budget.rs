@@ -18,6 +18,8 @@ pub(super) const ELECTION_MAX: Duration = Duration::from_secs(2);
 pub(super) const LINK_TIMEOUT: Duration = Duration::from_secs(3);
 /// A leader drops a silent gateway after this time.
 pub(crate) const LEASE: Duration = Duration::from_secs(10);
+/// A gateway keeps its lease through an outage of this length: it renews every 1.5 s, for 8 s.
+pub(crate) const LEASE_SURVIVES: Duration = Duration::from_secs(5);
 /// A gateway renews its lease with the first heartbeat after 1.5 s, and does not resend a lost renewal.
 pub(crate) const RENEWAL_INTERVAL: Duration = Duration::from_millis(1_700);
 /// The most terms that one election may take. Each split vote costs a term.

@@ -117,6 +117,16 @@ pub(super) fn segments(
     times.windows(2).map(segment).collect()
 }
 
+impl Segment {
+    /// Whether `node` and its healthy peers are fully connected, include `quorum`, and have no healthy link
+    /// to any other node. Only then must every leader be able to reach `node`, because nodes do not relay.
+    pub(super) fn is_in_majority(&self, node: usize, quorum: Quorum) -> bool {
+        let peers = self.healthy.peers(node);
+        quorum.is_reached_by(&self.healthy, node)
+            && members(peers).all(|peer| self.healthy.peers(peer) == peers)
+    }
+}
+
 /// The voters of a shard, and how many of them are needed to commit an entry.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Quorum {

@@ -16,7 +16,7 @@ mod impairments;
 mod leadership;
 mod throttling;
 
-pub(crate) use budget::{Budget, LEASE, RENEWAL_INTERVAL};
+pub(crate) use budget::{Budget, LEASE, LEASE_SURVIVES, RENEWAL_INTERVAL};
 pub(crate) use impairments::{Effect, Impairment, NEVER, Target};
 pub(crate) use leadership::{Leadership, Term};
 
@@ -29,6 +29,7 @@ use connectivity::{NodeSet, Quorum, Segment};
 use leadership::Conditions;
 use sim::history::What;
 use sim::scenario::{Architecture, FaultKind};
+use std::collections::BTreeSet;
 use throttling::Throttling;
 
 /// A start and an end.
@@ -98,6 +99,8 @@ pub(crate) struct Availability {
     unreachable: Vec<Vec<Vec<Interval>>>,
     /// When the leaders of two shards were not connected.
     leaders_apart: Vec<Interval>,
+    /// By node: when it was not in a healthy majority of every shard's voters.
+    outside_majority: Vec<Vec<Interval>>,
 }
 
 impl Availability {
@@ -127,6 +130,7 @@ impl Availability {
             throttling: Throttling::new(model),
             unreachable: Vec::new(),
             leaders_apart: Vec::new(),
+            outside_majority: Vec::new(),
         };
         let terms = availability.shards.iter().flat_map(|shard| &shard.terms);
         let splits = terms.map(|term| term.from).chain([availability.reconfigured_at]);
@@ -150,6 +154,13 @@ impl Availability {
             self.shard_outages(*shard).iter().chain(&self.unreachable[index][usize::from(shard.0)])
         });
         of_shards.chain(apart).copied().filter(|(_, until)| *until > from).collect()
+    }
+
+    /// Whether `gateway` was in a healthy majority of every shard's voters throughout an interval. Unlike
+    /// [`Availability::outages`], this does not depend on the elections and transfers that the broker chose.
+    pub(crate) fn is_in_majority(&self, gateway: NodeId, from: Instant, until: Instant) -> bool {
+        let mut nodes = self.nodes.iter().zip(&self.outside_majority);
+        nodes.any(|(node, outside)| *node == gateway && outside.iter().all(|it| it.1 < from || until < it.0))
     }
 
     /// The intervals in which a shard of a cluster may have been unable to commit.
@@ -187,6 +198,8 @@ impl Availability {
                 .sum()
         };
         let everyone: NodeSet = set_of(nodes);
+        let mut voter_sets = BTreeSet::new();
+        self.outside_majority = vec![Vec::new(); nodes.len()];
         for (shard, leadership) in self.placement.all().zip(&mut self.shards) {
             let assigned: NodeSet = set_of(&directory.assignments()[&shard].replicas);
             let quorum = |segment: &Segment| {
@@ -199,6 +212,13 @@ impl Availability {
                 let replicas = founders.min(fewest_replicas).min(voters.count_ones());
                 Quorum { voters, size: voters.count_ones() - replicas.saturating_sub(1) / 2 }
             };
+            if voter_sets.insert(assigned) {
+                for (node, intervals) in self.outside_majority.iter_mut().enumerate() {
+                    let outside =
+                        segments.iter().filter(|segment| !segment.is_in_majority(node, quorum(segment)));
+                    intervals.extend(outside.map(|segment| (segment.from, segment.until)));
+                }
+            }
             let (budget, time_of) = (&self.budget, &|place| model.at(place));
             leadership.analyze(&Conditions {
                 nodes,

@@ -21,6 +21,21 @@ fn a_lease_expires_only_in_a_long_outage_of_its_own_node() {
 }
 
 #[test]
+fn a_small_disk_is_an_outage_only_once_it_is_full() {
+    for is_full in [false, true] {
+        let mut run = cluster();
+        let client = run.durable("client");
+        run.fault(FaultKind::SmallDisk { node: NodeId(1), bytes: 1 << 20 }, 1_000);
+        if is_full {
+            run.push(What::Broker { node: NodeId(1), event: Event::NoRoom });
+        }
+        run.wait_ms(10_000);
+        disconnect(&mut run, client, 0x89);
+        assert_eq!(holds(&run, CLOSES), is_full);
+    }
+}
+
+#[test]
 fn an_outage_counts_from_a_leader_change_only_until_the_next_renewal() {
     let cases = [
         (ShardId(0), 1_500, 5_000, true),
