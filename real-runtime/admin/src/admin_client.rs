@@ -202,9 +202,9 @@ impl<N: Net> OperatorClient<N> {
         }
     }
 
-    /// The response to `Members` omits former addresses. They matter only if the configuration
-    /// disagrees with `directory`, so only then is the whole directory fetched. A member that cannot
-    /// send it is too old to have former addresses.
+    /// Adds the members' former addresses, which the response to `Members` omits, to `directory`. They matter
+    /// only if the configuration disagrees with `directory`, so only then is the whole directory fetched. A
+    /// member that cannot send it is too old to have former addresses.
     async fn with_former_addresses(&mut self, directory: Directory) -> Directory {
         let differs = |(node, listed): (&NodeId, &Address)| {
             directory

@@ -186,7 +186,7 @@ mod tests {
         let plans = [plan(1_000)];
         assert_eq!(check_files(&plans, Some(2_032)), Ok(()));
         assert_eq!(check_files(&plans, None), Ok(()));
-        let refused = check_files(&plans, Some(2_031)).expect_err("the limit is one too low");
+        let refused = check_files(&plans, Some(2_031)).expect_err("the file limit is too low by one");
         assert!(refused.to_string().contains("`ulimit -n 2032`"), "{refused}");
         assert_eq!(refused.status(), 2);
     }

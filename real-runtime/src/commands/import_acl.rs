@@ -29,7 +29,7 @@ const INEFFECTIVE: &str =
 const LITERAL_PLACEHOLDER: &str =
     "mosquitto does not substitute `%c` or `%u` in a `topic` line; spell out the name, or use `pattern`";
 
-/// The difference between mosquitto's versions in a pattern such as `dev-%c/#`.
+/// The note on a pattern such as `dev-%c/#`, which mosquitto 2.0 and 2.1 interpret differently.
 pub(super) const PARTIAL_PLACEHOLDER: &str =
     "has `%c` or `%u` inside a topic level, which mosquitto 2.0 substitutes and 2.1 does not";
 
@@ -166,7 +166,7 @@ impl<'a> AclFile<'a> {
         Ok(file)
     }
 
-    /// The rules in the order of their precedence. Never empty, because that would allow everything.
+    /// The rules in the order of their precedence. Never empty, because an empty list allows everything.
     pub(super) fn ordered_rules(&self) -> Vec<AclRule> {
         if self.rules.is_empty() {
             let (access, action) = (AclAccess::Deny, AclAction::All);
@@ -178,7 +178,7 @@ impl<'a> AclFile<'a> {
         rules.into_iter().map(|(_, rule)| rule).collect()
     }
 
-    /// Removes the grants among `partial_patterns`, in which mosquitto 2.1 substitutes nothing.
+    /// Removes allow rules with `%c` or `%u` inside a topic level, where mosquitto 2.1 substitutes nothing.
     pub(super) fn remove_partial_grants(&mut self) {
         self.rules
             .retain(|(_, rule)| rule.access == AclAccess::Deny || !has_partial_placeholder(&rule.filter));

@@ -1,4 +1,4 @@
-//! The released command-line interface, in which `main` executes a parsed [`Request`].
+//! The command-line API of an earlier release, kept for compatibility: `main` executes a parsed [`Request`].
 
 pub use crate::commands::dev::DevArgs;
 pub use crate::commands::members::MembersArgs;

@@ -70,7 +70,7 @@ impl fmt::Display for Peer {
     }
 }
 
-/// The guard of a running node, which a reload replaces.
+/// The token checker ([`Guard`]) of a running node, which a reload replaces.
 pub type SharedGuard = Rc<RefCell<Guard>>;
 
 /// Determines the [`Role`] of a request from its bearer token. If no monitoring token is

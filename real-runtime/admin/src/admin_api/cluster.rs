@@ -49,7 +49,7 @@ pub(crate) enum QueryError {
 /// The responses of the members to a call that only reads.
 pub(super) struct Gathered<T> {
     pub(super) responses: Responses<T>,
-    /// Whether the responses cover all connections.
+    /// Whether every member has responded, so that the responses cover all client connections.
     pub(super) has_all_members: bool,
 }
 
@@ -145,7 +145,7 @@ impl<N: Net + Clone + 'static> Cluster<N> {
         responses
     }
 
-    /// The part of [`Self::call_all_within`] that is compiled once for all calls.
+    /// The non-generic part of [`Self::call_all_within`], so that it is compiled only once.
     async fn call_all_json(
         &self,
         name: &str,
@@ -285,7 +285,7 @@ impl<N: Net + Clone + 'static> Cluster<N> {
     ) -> Result<Responses<T>, QueryError> {
         let own = self.node.borrow_mut().inspect(&ApiRequest::parse(&path(self.own))?)?;
         let mut responses = Responses::new();
-        // Decoding from text, like the other responses, needs no second deserializer for each `T`.
+        // Decode this node's response from JSON text too, so that only one deserializer is compiled per `T`.
         responses.insert(self.own, serde_json::from_slice(own.to_string().as_bytes())?);
         for (node, body) in self.query_others(&path).await {
             if let Ok(response) = decode_response(&body) {
@@ -321,7 +321,8 @@ impl<N: Net + Clone + 'static> Cluster<N> {
     }
 }
 
-/// Reads bytes, as the commands do: `from_str` would compile a second deserializer for each type.
+/// Decodes a JSON response with `from_slice`, as the CLI commands do. `from_str` would compile a second
+/// deserializer for each type.
 fn decode_response<T: DeserializeOwned>(body: &str) -> Result<T, String> {
     serde_json::from_slice(body.as_bytes()).map_err(|error| format!("the response is malformed: {error}"))
 }

@@ -157,7 +157,8 @@ async fn serve_connection<S: Stream>(
     }
 }
 
-/// Answers a request. An authorized one protects its connection from eviction until the response ends.
+/// Answers a request. While an authorized request is being answered, its connection cannot be evicted to make
+/// room for a new connection.
 async fn respond(
     request: Request<Incoming>,
     peer: Peer,
@@ -170,7 +171,8 @@ async fn respond(
         true => router.clone().dispatch(request, peer).await,
         false => server.route(&request, peer).await,
     };
-    // The body owns the guard through this closure. `map_frame` would lose the content length.
+    // This closure keeps the eviction guard alive as long as the response body. It is attached with
+    // `map_err`, because `map_frame` would lose the content length.
     let hold_guard = move |never| {
         let _guard = &guard;
         never

@@ -17,7 +17,7 @@ const BACKOFF_MS: [u64; 5] = [50, 100, 200, 400, 800];
 /// The members' outputs of a [`ShardRead`].
 pub(super) struct ShardOutputs<T> {
     pub(super) responses: Responses<T>,
-    /// Whether the responses cover all connections.
+    /// Whether every member has responded, so that the responses cover all client connections.
     pub(super) has_all_members: bool,
     /// Whether the responses cover each session and message exactly once.
     pub(super) has_all_shards: bool,
@@ -31,6 +31,7 @@ impl<N: Net + Clone + 'static> Cluster<N> {
     }
 }
 
+/// Repeats `read`, with backoff, while all members respond but do not cover each of `shards` exactly once.
 /// `shards` is sorted, and empty in an architecture without Raft.
 async fn read_with_retries<T>(
     shards: &[ShardId],
@@ -56,7 +57,8 @@ mod tests {
     use broker_core::ids::NodeId;
     use tokio::runtime::Builder;
 
-    /// Reads shards 0 and 1. Each attempt lists the shards of two members, and must be consumed.
+    /// Whether a read of shards 0 and 1 covers both. Each of `attempts` lists the shards that two members
+    /// report as leaders. Asserts that the read makes exactly these attempts.
     fn is_complete(has_all_members: bool, attempts: &[[&[u16]; 2]]) -> bool {
         let mut attempts = attempts.iter();
         let read = async || {

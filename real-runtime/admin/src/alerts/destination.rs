@@ -44,7 +44,7 @@ pub fn check_destinations(
 }
 
 impl Destination {
-    /// Opens no connection.
+    /// Creates the destination from its options. Opens no connection.
     pub(super) fn new(
         name: &str,
         options: &DestinationOptions,

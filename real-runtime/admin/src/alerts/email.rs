@@ -84,7 +84,7 @@ impl Mailer {
         let temporary = |cause| SendError::Temporary { cause, retry_after: Duration::ZERO };
         let permanent = |error: EmailError| SendError::Permanent(error.to_string());
         let message = self.message(alert, origin).map_err(permanent)?.formatted();
-        // A file may be unreadable only while it is being replaced.
+        // Treat a failure as temporary: the password or CA file may be unreadable while it is being replaced.
         let transport = self.transport(origin).map_err(|error| temporary(error.to_string()))?;
         let (mut delivered, mut causes, mut is_permanent) = (0, Vec::new(), true);
         for to in
@@ -98,7 +98,7 @@ impl Mailer {
             };
             let (server, reason) = (&self.options.server, error.to_string());
             causes.push(format!("the SMTP session with {server} failed for {to}: {}", plain(&reason)));
-            // In a client error, the server lacks STARTTLS, SMTPUTF8 or a usable authentication method.
+            // `is_client` is permanent too: the server lacks STARTTLS, SMTPUTF8 or a usable login method.
             let is_refusal = error.is_permanent() || error.is_client();
             is_permanent &= is_refusal;
             if !is_refusal && !error.is_transient() {

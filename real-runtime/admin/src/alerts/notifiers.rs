@@ -89,7 +89,7 @@ impl Notifiers {
             .for_each(|notifier| notifier.notify(alert));
     }
 
-    /// Relays the alerts of those `members` that lack a destination of this node's file.
+    /// Relays the alerts of other `members` to the destinations that are in this node's file but not theirs.
     pub(super) fn relay(&mut self, own: NodeId, members: &[(NodeId, Option<MemberAlerts>)]) {
         for Entry { destination, notifier, relay } in &mut self.entries {
             let Some(notifier) = notifier else { continue };

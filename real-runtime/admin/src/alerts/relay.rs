@@ -1,5 +1,5 @@
-//! Sends the alerts of members whose files lack a destination. Among the responding members that have the
-//! destination, the one with the lowest ID does so.
+//! Relays a member's alerts to a destination that is missing from that member's configuration file. The relay
+//! is the responding member with the lowest ID that has the destination.
 
 use broker_core::ids::NodeId;
 use quorate_common::admin_types::node::{Alert, AlertState};
@@ -60,7 +60,7 @@ mod tests {
     #[test]
     fn one_member_relays_an_alert_until_its_reporter_resolves_it_or_has_the_destination() {
         let mut relays = [Relay::default(), Relay::default()];
-        // Node 1 lacks the destination. Each member is down, or reports the alert, or does not.
+        // Node 1 lacks the destination. `reports` says if each member reports the alert (`None`: down).
         let mut poll = |reports: [Option<bool>; 3]| {
             let member = |(node, reports): (u32, Option<bool>)| {
                 let destinations = (node > 1).then(|| "email".to_owned()).into_iter().collect();
@@ -80,6 +80,6 @@ mod tests {
         assert_eq!([poll([yes, no, no]), poll([None, no, no])], [[], []]);
         assert_eq!(poll([no, no, no]), [AlertState::Resolved]);
         assert_eq!(poll([yes, no, no]), [AlertState::Active]);
-        assert_eq!([poll([None, yes, no]), poll([no, no, no])], [[], []], "node 2 resolves it as its own");
+        assert_eq!([poll([None, yes, no]), poll([no, no, no])], [[], []], "node 2 has taken over the alert");
     }
 }

@@ -120,7 +120,7 @@ impl RecentCount {
         while self.0.get(1).is_some_and(|(at, _)| now.saturating_since(*at) >= MINUTE) {
             self.0.pop_front();
         }
-        // The total falls when a bridge is removed.
+        // The total falls when a bridge and its counter are removed, so discard the samples above it.
         self.0.retain(|(_, before)| *before <= total);
         total - self.0.front().map_or(total, |(_, before)| *before)
     }
@@ -139,6 +139,6 @@ mod tests {
             [at(5, 1), at(7, 9), at(45, 10), at(66, 10), at(67, 10), at(105, 10)],
             [1, 9, 10, 9, 1, 0]
         );
-        assert_eq!([at(110, 2), at(115, 3)], [0, 1], "a removed bridge takes its count along");
+        assert_eq!([at(110, 2), at(115, 3)], [0, 1], "the total fell, as after removing a bridge");
     }
 }

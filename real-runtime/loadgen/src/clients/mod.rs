@@ -14,7 +14,8 @@ use tokio::task::JoinSet;
 
 /// Maximum number of clients that connect concurrently.
 const CONNECT_BATCH: u32 = 32;
-/// NATS refuses a client identifier for a second after another server has taken over its session.
+/// Retries for deleting a session, because NATS refuses a client identifier for a second after another server
+/// has taken over its session.
 const DELETE_RETRIES: u32 = 2;
 const DELETE_BACKOFF: std::time::Duration = std::time::Duration::from_millis(1_100);
 

@@ -39,7 +39,7 @@ pub(super) struct Case {
 }
 
 impl Case {
-    /// Pairs whose subscribers have persistent sessions, and stay connected.
+    /// Publisher-subscriber pairs whose subscribers have persistent sessions, and stay connected.
     pub(super) const DURABLE_PAIRS: Case =
         Case { workload: Workload::Persistent, ..Case::pairs(QoS::AtLeastOnce) };
 
@@ -67,7 +67,7 @@ impl Case {
         Case { workload: Workload::Pairs, publishers: 25, subscribers: 25, qos }
     }
 
-    /// One pair with a single message in flight.
+    /// One publisher and one subscriber, with a single message in flight.
     const fn one_by_one(qos: QoS) -> Self {
         Case { workload: Workload::Pairs, publishers: 1, subscribers: 1, qos }
     }

@@ -58,11 +58,12 @@ pub enum Experiment {
     Storm(u32),
     /// Runs the devices of one node for [`Experiment::Storm`], in a child process.
     StormWorker,
-    /// Runs a secured lab through `kill -9`, a hung disk and a rolling restart, and checks the outcome.
+    /// Runs a sensor lab with TLS and passwords through `kill -9`, a hung disk and a rolling restart, and
+    /// checks the outcome.
     Lab {
         /// The number of devices.
         devices: usize,
-        /// The time in which a publish must be acknowledged, and a moved device must publish again.
+        /// The time limit for a PUBACK, and for a device to publish again after a failover.
         deadline: Duration,
     },
 }

@@ -89,7 +89,7 @@ mod tests {
         let (arrivals, outcomes) = record(&[0, 6, 3, 1, 5, 3, 6]);
         let (late, duplicate) = (Arrival::Late, Arrival::Duplicate);
         assert_eq!(outcomes, [Arrival::Next(1), Arrival::Next(6), late, late, late, duplicate, duplicate]);
-        // 2 and 4 are missing.
+        // Sequence numbers 2 and 4 have not arrived.
         assert_eq!(arrivals.lost(7), 2);
         let (arrivals, _) = record(&[0, 6, 3, 1, 5, 4, 2]);
         assert_eq!(arrivals, Arrivals { next: 7, ..Arrivals::default() });

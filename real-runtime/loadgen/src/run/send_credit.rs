@@ -96,7 +96,7 @@ mod tests {
         assert_eq!(credit.next(), None);
         credit.grant(2);
         assert_eq!([credit.next(), credit.next(), credit.next()], [Some(0), Some(1), None]);
-        // The first check only records the baseline.
+        // The first stall check only records the current credit, and grants none.
         credit.grant_if_stalled(2);
         assert_eq!(credit.next(), None);
         credit.grant_if_stalled(2);

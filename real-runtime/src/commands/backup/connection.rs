@@ -18,10 +18,10 @@ use std::time::{Duration, Instant};
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 
-/// A [`Cluster`] whose calls block.
+/// Implements the core's [`Cluster`] trait for backups with blocking HTTP requests to one node.
 pub(super) struct Connection {
     api: Api,
-    /// The target's remarks on the restored users and rules.
+    /// The warnings that the restored cluster returned about the imported users and rules.
     pub(super) notes: Vec<String>,
     has_responded: bool,
     failing_since: Instant,
@@ -85,7 +85,7 @@ impl Cluster for Connection {
         if failures == 1 {
             self.failing_since = Instant::now();
         }
-        // A node that has never responded is probably not running, or the address is wrong.
+        // Do not retry if the node has never responded: it is probably down, or the address is wrong.
         let retries = self.has_responded && self.failing_since.elapsed() < RETRY_TIMEOUT;
         if retries {
             self.progress.show("waiting for the cluster", 0, None);

@@ -145,7 +145,7 @@ fn open(path: &Path) -> Result<BufReader<File>, Failure> {
 
 /// Advice for a file that is not a backup, if it is one of mosquitto's.
 fn mosquitto_advice(path: &Path) -> Option<&'static str> {
-    // Opening a pipe again could block.
+    // Read only a regular file, because opening a named pipe again could block.
     let start = path.is_file().then(|| text_file::read_prefix(path, 1 << 20))?.ok()?;
     if start.starts_with(backup::mosquitto::MAGIC) {
         return Some("this is a mosquitto database; convert it to a backup with `quorate import-mosquitto`");

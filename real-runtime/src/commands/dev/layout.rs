@@ -315,7 +315,8 @@ mod tests {
     /// where the closed connections of earlier tests occupy ports for a minute.
     fn args(folder: &Path, nodes: u16) -> DevArgs {
         static NEXT_PORT: AtomicU16 = AtomicU16::new(12_000);
-        // Probe by connecting. A child that another thread is spawning would briefly inherit a listener.
+        // Test a port by connecting, not by binding: a child process that another thread is spawning would
+        // briefly inherit the listening socket and keep the port in use.
         let is_free = |port: u16| TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_err();
         let port = iter::repeat_with(|| NEXT_PORT.fetch_add(300, Ordering::Relaxed))
             .find(|first| (*first..first + 5).all(|port| is_free(port) && is_free(port + PEER_PORT_OFFSET)))

@@ -67,7 +67,7 @@ pub(super) fn convert(
         options["password_file"] = files.add("passwords".to_owned(), text);
     }
     let rules = convert_rules(listeners, &users, &sources)?;
-    // Only dynamic security refuses subscriptions.
+    // Mosquitto checks a SUBSCRIBE only with its dynamic security plugin, not with an ACL file.
     let checks_subscriptions = sources.dynamic.is_some_and(|dynamic| !dynamic.needs_wide_subscriptions)
         && listeners.iter().all(|listener| listener.security.peek(DYNAMIC_SECURITY).is_some());
     if !rules.is_empty() && !checks_subscriptions {
@@ -107,8 +107,8 @@ fn dynamic_security_file<'a>(listeners: &'a [Listener<'_>]) -> Result<Option<&'a
     Ok(first)
 }
 
-/// The contents of the file `option`, or of dynamic security in its place, which all `listeners` must
-/// share. `None` if none has such a file.
+/// The contents of the file that `option` names, or their equivalent from the dynamic security plugin. Fails
+/// unless they are the same for all `listeners`. `None` if no listener has such a file.
 fn common_file<'a, T: Clone + PartialEq>(
     listeners: impl Iterator<Item = &'a Listener<'a>>,
     option: &str,
@@ -242,12 +242,13 @@ fn check_unverified_names(acl_file: &Directive, rules: &[AclRule]) -> Result<(),
     Ok(())
 }
 
-/// Inserts denials before the patterns, which mosquitto withholds from a client whose user name or
-/// identifier contains `+` or `#`.
+/// Mosquitto's `pattern` rules grant nothing to a client whose user name or identifier contains `+` or `#`.
+/// Inserts deny rules for such clients before the converted patterns.
 fn restrict_patterns(mut rules: Vec<AclRule>) -> Vec<AclRule> {
     let patterns = rules.split_off(rules.partition_point(|rule| rule.user.is_some()));
     for placeholder in ["%u", "%c"] {
-        // A rule that inserts the name already refuses such a client. `#` does not match `$` topics.
+        // Skip the rules that use this placeholder, because they already refuse such a client. A filter that
+        // may start with `$` needs its own deny rule, because `#` does not match `$` topics.
         let filters: BTreeSet<&str> = patterns
             .iter()
             .filter(|rule| rule.access == AclAccess::Allow && !rule.filter.contains(placeholder))

@@ -106,7 +106,8 @@ fn order(mut rules: Vec<Rule<'_>>) -> Result<Vec<Rule<'_>>, Failure> {
     Ok(rules.into_iter().filter_map(merge).collect())
 }
 
-/// Precedes each outgoing rule with its overlaps with later rules that have a higher QoS.
+/// Where an outgoing rule overlaps a later rule with a higher QoS, inserts before it a rule for their common
+/// topics with that higher QoS. Only the first matching rule applies in Quorate.
 fn keep_highest_qos<'a>(rules: &[Rule<'a>]) -> Vec<Rule<'a>> {
     let (mut result, mut filters) = (Vec::new(), BTreeSet::new());
     for (index, rule) in rules.iter().enumerate() {
@@ -127,7 +128,8 @@ fn keep_highest_qos<'a>(rules: &[Rule<'a>]) -> Vec<Rule<'a>> {
 }
 
 impl Rule<'_> {
-    /// This outgoing rule for only the local topics of `filter`. `None` if it cannot map them.
+    /// A copy of this outgoing rule, restricted to the local topics that match `filter`. `None` if the rule's
+    /// prefixes cannot map those topics.
     fn narrowed(&self, filter: &str, qos: QoS) -> Option<Self> {
         let pattern = filter.strip_prefix(self.local_prefix)?;
         parse_filter(&format!("{}{pattern}", self.remote_prefix))?;

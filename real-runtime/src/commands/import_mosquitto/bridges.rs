@@ -15,7 +15,7 @@ use std::num::NonZeroU16;
 use toml_edit::{Array, ArrayOfTables, Table, value};
 
 const NAME_BYTES_MAX: usize = 64;
-/// The places of the operating system's CAs. A copy of those would become outdated.
+/// The paths of the system's CA certificates. The import does not copy them, as a copy would become outdated.
 const SYSTEM_ROOTS: [&str; 4] = [
     "/etc/ssl/certs",
     "/etc/ssl/certs/ca-certificates.crt",
@@ -100,8 +100,9 @@ impl Bridge<'_> {
         Ok(())
     }
 
-    /// The client identifier under which the remote broker keeps the bridge's session. The default is
-    /// `HOSTNAME.NAME`, and the database knows the host name of a copied installation.
+    /// The client identifier under which the remote broker keeps the bridge's session. Mosquitto's default is
+    /// `HOSTNAME.NAME`. The installation may come from another host, so the sessions in `database` take
+    /// precedence over this host's name.
     fn remote_client_id(&self, database: Option<&Database>) -> Result<String, Failure> {
         if let Some(line) = self.section.single("remote_clientid")? {
             return Ok(line.value.clone());
@@ -175,7 +176,8 @@ impl Bridge<'_> {
         Ok(())
     }
 
-    /// Without `notification_topic`, mosquitto's local topic is also the default of Quorate.
+    /// Converts the bridge's `notifications` options to its status topics. Without `notification_topic`, the
+    /// local topic is left unset, because Quorate has the same default as mosquitto.
     fn convert_notifications(&mut self, remote_id: &str) -> Result<(), Failure> {
         let (section, table) = (self.section, &mut self.table);
         let is_local_only = section.boolean("notifications_local_only", false)?;

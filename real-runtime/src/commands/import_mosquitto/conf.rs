@@ -40,7 +40,7 @@ pub(super) struct Conf {
     sections: usize,
     option_bytes: usize,
     plugins: Vec<Plugin>,
-    /// Each use of a plugin, by its index.
+    /// Each use of a plugin: its index in `plugins`, and the section that it applies to.
     plugin_uses: Vec<(usize, Target)>,
     /// All lines, in the order in which they were read.
     directives: Vec<Rc<Directive>>,
@@ -119,7 +119,8 @@ impl Conf {
         self.directives.iter().flat_map(|directive| directive.take_notes()).collect()
     }
 
-    /// Only the main file has a `locator`, because mosquitto does not follow nested includes.
+    /// Reads the lines of one file, and follows its `include_dir` lines. `locator` is `None` for an included
+    /// file, because mosquitto does not follow nested includes.
     fn add_file(
         &mut self,
         path: &Path,
@@ -163,7 +164,7 @@ impl Conf {
                 if self.has_security_options && value != self.is_per_listener {
                     return Err(directive.error("it must precede all security options; move it to the top"));
                 }
-                // Mosquitto 2.1 never turns the option off again.
+                // Once `per_listener_settings` is true, mosquitto 2.1 ignores a later `false`.
                 self.is_per_listener = value || (self.is_per_listener && self.version == Some(Version::V2_1));
             }
             _ => {}
@@ -240,7 +241,7 @@ impl Conf {
     ) -> Result<(Rc<Directive>, Scope), Failure> {
         let (number, word, value) = line;
         let Some((name, scope)) = mosquitto_conf::option(word) else {
-            // In a file of another kind, a secret could follow the separator.
+            // Quote the word only up to `:` or `=`, in case a file of secrets was passed by mistake.
             let word: String = word.chars().take_while(|c| !matches!(c, ':' | '=')).take(40).collect();
             return Err(Failure::run(plain(&format!(
                 "{}:{number}: the line that begins with {word:?} is not a known mosquitto option, a \

@@ -12,20 +12,21 @@ use std::str::FromStr;
 /// Maximum number of notes on one line, such as those on the lines of its password file.
 const NOTES_MAX: usize = 1_000;
 
-/// An option with its value. It records its own outcome, so the report cannot miss a line.
+/// One option line of `mosquitto.conf`. It records whether the import used it, and any differences from
+/// mosquitto, so that the import's report cannot miss a line.
 pub(super) struct Directive {
     pub(super) name: &'static str,
     pub(super) value: String,
     /// The option as written.
     pub(super) spelling: String,
-    /// The file, the line number and the option as written. The value may be a secret.
+    /// The file, line number and option name, for messages. Omits the value, which may be a secret.
     origin: String,
     accepts_wider_access: bool,
     is_used: Cell<bool>,
     notes: RefCell<Vec<String>>,
     /// The number of notes beyond [`NOTES_MAX`].
     suppressed_notes: Cell<u64>,
-    /// The accepted differences that give clients more access.
+    /// The differences from mosquitto that give clients more access, accepted with `--accept-wider-access`.
     widenings: RefCell<Vec<String>>,
 }
 
@@ -40,7 +41,7 @@ impl Directive {
             name,
             value: value.to_owned(),
             spelling: word.to_owned(),
-            // In a mistyped `plugin_opt_NAME=VALUE`, a secret could follow the separator.
+            // Cut the name at `:` or `=`: a mistyped `plugin_opt_NAME=VALUE` could contain a secret.
             origin: format!("{}:{line}: {}", file.display(), word.split([':', '=']).next().unwrap_or(word)),
             accepts_wider_access,
             is_used: Cell::new(false),
@@ -66,7 +67,8 @@ impl Directive {
         }
     }
 
-    /// Reports a difference that gives clients more access. Fails unless the user has accepted those.
+    /// Reports a difference from mosquitto that gives clients more access. Fails without
+    /// `--accept-wider-access`.
     pub(super) fn widens_access(&self, difference: impl Display) -> Result<(), Failure> {
         if !self.accepts_wider_access {
             return Err(self.error(format!("{difference}; or import anyway with --accept-wider-access")));

@@ -10,7 +10,7 @@ use quorate_common::error::Failure;
 use std::num::NonZeroU32;
 use toml_edit::{Table, value};
 
-/// The allowance for the topic and properties when a payload size becomes a packet size.
+/// The bytes added for the topic and properties when a payload size limit becomes a packet size limit.
 const HEADER_BYTES: i64 = 1_024;
 const PACKET_BYTES_MIN: i64 = 128;
 
@@ -60,7 +60,8 @@ pub(super) fn convert(
     Ok(table)
 }
 
-/// Mosquitto lacks these limits, so its clients may exceed their defaults. Leaves room for growth.
+/// Raises the default limits that the imported database `needs` to be higher, with room for growth. Mosquitto
+/// lacks these limits, so its clients may have exceeded them.
 fn raise_defaults(needs: Requirements, table: &mut Table) {
     let defaults = Config::default().limits;
     let [short, long] = [u16::MAX.into(), u32::MAX.into()];
@@ -79,7 +80,7 @@ fn raise_defaults(needs: Requirements, table: &mut Table) {
     }
 }
 
-/// `stored_bytes` is the size of the database's largest message.
+/// Converts the limits on message sizes. `stored_bytes` is the size of the database's largest message.
 fn convert_sizes(global: &Section, stored_bytes: u64) -> Result<Table, Failure> {
     let (mut table, defaults) = (Table::new(), Config::default().limits);
     // A changed `queue_bytes_max` would stop queues from growing on disk, so stay within its default.

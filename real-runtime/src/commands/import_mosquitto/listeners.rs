@@ -43,7 +43,8 @@ struct Binding {
     is_specific: bool,
 }
 
-/// Converts the listeners that accept any client. `nodes` is empty for a single node.
+/// Converts the listeners, except those that Quorate cannot serve or that refuse every client. `nodes` is
+/// empty for a single node.
 pub(super) fn convert<'a>(
     conf: &'a Conf,
     nodes: &[Host],

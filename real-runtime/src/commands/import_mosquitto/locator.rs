@@ -51,7 +51,8 @@ impl Locator {
 
     fn search(&self, path: &Path) -> Result<Option<PathBuf>, String> {
         let copy = if path.starts_with(&self.base) { None } else { self.find_copy(path) };
-        // This machine may have a mosquitto of its own, whose files do not belong to a copied one.
+        // Ignore the files of a mosquitto that is installed on this machine if the imported configuration is
+        // a copy from elsewhere.
         let is_foreign = PACKAGE_DIRECTORIES.iter().any(|directory| path.starts_with(directory))
             && !self.base.starts_with(canonical(Path::new(PACKAGE_DIRECTORIES[0])))
             && (copy.is_some() || self.base.ends_with("etc/mosquitto"));
@@ -72,8 +73,8 @@ impl Locator {
         }
     }
 
-    /// Looks for the longest tail of `path` in the configuration's directory and its two parents. The
-    /// further up, the more of the path must match.
+    /// Looks for the longest suffix of `path` in the configuration's directory and its two ancestors. A match
+    /// in the parent needs at least two path components, and one in the grandparent three.
     fn find_copy(&self, path: &Path) -> Option<PathBuf> {
         let names = names(path);
         let mut candidates = (0..names.len()).flat_map(|start| {

@@ -123,7 +123,7 @@ pub(super) fn advice_for(error: &clap::Error) -> Option<Failure> {
     {
         return None;
     }
-    // Opening a pipe could block.
+    // Consider only regular files, because opening a named pipe could block.
     let mut files = arguments().map(PathBuf::from).filter(|path| path.is_file());
     let conf =
         files.find(|path| locator::read(path).is_ok_and(|text| mosquitto_conf::is_recognized(&text)))?;

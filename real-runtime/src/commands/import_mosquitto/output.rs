@@ -53,7 +53,7 @@ pub(super) fn write(plan: &Plan, nodes: &[Host], folder: &Path) -> Result<(), Fa
     let save = |name: &str, text: &str| text_file::replace(&folder.join(name), text, MODE).map_err(failed);
     save(REPORT_FILE, &format!("{report}{warning}"))?;
     if nodes.is_empty() {
-        // With this directory in place, `./data` does not depend on the working directory.
+        // A node prefers an existing `./data`, so create it to make the working directory irrelevant.
         directories.create(folder.join("data")).map_err(failed)?;
         plan.files.0.iter().try_for_each(|(name, text)| save(name, text))?;
         save("quorate.toml", &plan.configurations[0])?;
@@ -67,12 +67,13 @@ fn save_backup(plan: &Plan, database: &Database, path: &Path) -> io::Result<Summ
     let mut publishers = BTreeMap::new();
     let rules = if plan.checks_retain_source { &plan.access.rules[..] } else { &[] };
     let may_publish = &mut |client_id: &str, user: Option<&str>, topic: &TopicName| {
-        // Mosquitto applies patterns to such names and Quorate does not, so keep the message.
+        // Keep the message: mosquitto applies `pattern` rules to names with `/`, although Quorate does not.
         if client_id.contains('/') || user.is_some_and(|user| user.contains('/')) {
             return true;
         }
         let key = (client_id.to_owned(), user.map(str::to_owned));
-        // A listener without passwords saves a name that Quorate ignores, so check both identities.
+        // On a listener without passwords, mosquitto saved a user name that Quorate would ignore, so check
+        // the publisher's rights both as that user and as anonymous.
         let identities = publishers.entry(key).or_insert_with(|| {
             [user, user.filter(|_| !plan.ignores_names)].map(|user| permissions(rules, client_id, user).ok())
         });

@@ -17,7 +17,8 @@ pub(super) const DATABASE_MIB_DEFAULT: u32 = 4_096;
 const SAMPLE_BYTES: u64 = 1 << 20;
 
 const SQLITE_MAGIC: &[u8] = b"SQLite format 3\0";
-/// Mosquitto does not start with both kinds of persistence, but accepts the option in a reload.
+/// How to convert SQLite persistence to `mosquitto.db`. Mosquitto does not start with both kinds of
+/// persistence, but accepts `persistence true` in a reload.
 const SQLITE_RECIPE: &str = "the import cannot read SQLite; add `persistence true` while mosquitto runs, \
                              send it SIGHUP, stop it so that it writes mosquitto.db, and import again";
 
@@ -100,7 +101,7 @@ fn parse(path: &Path, mib_max: u32) -> Result<Database, String> {
         ))
     };
     let (file, bytes_max) = (File::open(path).map_err(failed)?, u64::from(mib_max) << 20);
-    // The size of a pipe is 0, so the read is bounded too.
+    // A pipe reports a size of 0, so the read below enforces the limit as well.
     let size = file.metadata().map_err(failed)?.len();
     if size > bytes_max {
         return Err(too_large());

@@ -34,7 +34,7 @@ pub(super) struct Plan {
     pub(super) configurations: Vec<String>,
     pub(super) files: Files,
     pub(super) listeners: usize,
-    /// Whether all clients had to log in, so that the saved user of a session is its owner.
+    /// Whether all clients had to log in, so that only the user saved with a session may resume it.
     pub(super) keeps_owners: bool,
     /// Whether a listener treats all clients as anonymous, whatever user name they send.
     pub(super) ignores_names: bool,
@@ -72,7 +72,8 @@ impl Plan {
         }
         let mut database = persistence::read(&conf, &request.database, request.database_mib_max, &locator)?;
         let bridges = bridges::convert(&conf.bridges, database.as_ref(), &locator, &mut files)?;
-        // The clients of a Unix socket must move to a listener with other logins.
+        // Clients of a Unix socket must switch to a TCP listener, where they may log in as other users, so
+        // their sessions cannot stay bound to the saved user.
         let has_unix_socket = conf
             .listeners
             .iter()

@@ -4,7 +4,7 @@ use super::directive::{Directive, Section};
 use quorate_common::error::Failure;
 use std::rc::Rc;
 
-/// The names under which a [`Section`] holds the file of dynamic security, and the SQLite plugin.
+/// The keys under which a [`Section`] stores the dynamic security plugin's file, and the SQLite plugin.
 pub(super) const DYNAMIC_SECURITY: &str = "dynamic security";
 pub(super) const SQLITE: &str = "SQLite persistence";
 

@@ -6,7 +6,8 @@ use broker_core::internal::backup::mosquitto::{BridgeSession, Database, SessionV
 use quorate_common::config::explain_names;
 use std::collections::BTreeMap;
 
-/// Leaves out the sessions whose clients would be refused, and frees those of users who cannot log in.
+/// Leaves out the sessions whose clients would be refused. If a session's user cannot log in, lets any user
+/// resume the session.
 pub(super) fn review(
     database: &mut Database,
     access: &Access,
@@ -22,7 +23,8 @@ pub(super) fn review(
     };
     database.review_sessions(&|client_id, user| {
         let problem = explain_names(&access.rules, client_id, user);
-        // Without owners, the saved user may be wrong, and the client may be anonymous.
+        // Unless `keeps_owners`, the saved user may be wrong, so the client counts as refused only if it
+        // would also be refused as anonymous.
         let is_refused = problem.as_ref().is_some_and(|problem| problem.refuses_client)
             && (keeps_owners
                 || explain_names(&access.rules, client_id, None).is_some_and(|other| other.refuses_client));

@@ -2,7 +2,7 @@
 
 use super::directive::Directive;
 
-/// The note on every file with access rules.
+/// The note that the report adds for every file with access rules, on how will topics are checked.
 pub(super) const WILL_DIFFERENCE: &str = "Quorate refuses a client that may not publish its will topic, \
                                           whereas mosquitto accepts it and drops the will; allow the will \
                                           topics of your clients";
@@ -28,7 +28,7 @@ pub(super) fn refusal(name: &str) -> Option<&'static str> {
     })
 }
 
-/// Why a line that the conversion did not use is left out. `None` if Quorate behaves as it says.
+/// Why the import leaves out an unused line. `None` if Quorate already behaves as the line asks.
 pub(super) fn omission(directive: &Directive) -> Option<&'static str> {
     Some(match (directive.name, directive.word()) {
         ("allow_zero_length_clientid" | "retain_available" | "set_tcp_nodelay", "true")

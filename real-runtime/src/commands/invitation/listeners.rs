@@ -14,7 +14,8 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
 use toml::{Table, Value};
 
-/// Replaces an address that has no equivalent on the new host. It cannot conflict with another address.
+/// Stands in for a listen address that has no equivalent on the new host. Its port 0 cannot conflict with
+/// another listener.
 const PLACEHOLDER: Address = Address::Number(SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0));
 
 /// The listeners of the member that accepts an invitation.
@@ -38,7 +39,7 @@ impl InheritedListeners {
         let Some(cluster) = config.cluster.as_ref().filter(|_| !tables.is_empty()) else { return Ok(None) };
         let with_ca = |table: &ListenerOptions| {
             let mut table = table.clone();
-            // The new member has its own equivalent of the node's certificate.
+            // If the listener uses this node's certificate, unset it so the new member uses its own.
             table.certificate.take_if(|path| config.tls.as_ref().is_some_and(|tls| tls.certificate == *path));
             let ca = table.client_ca.as_deref().map(&read).transpose()?;
             Ok((table, ca))
@@ -109,7 +110,7 @@ impl InheritedListeners {
         let moved = host.at(address.port());
         let is_wildcard = address.socket_addr().is_some_and(|address| address.ip().is_unspecified());
         let is_member = self.member_addresses.iter().any(|member| member.host() == address.host());
-        // The members of a cluster on one machine differ only in their loopback addresses.
+        // Keep a loopback address, unless the members share one machine and each has its own such address.
         let stays_local = address.is_loopback() && !(is_member && moved.is_loopback());
         if is_wildcard || stays_local { Some(address.clone()) } else { is_member.then_some(moved) }
     }

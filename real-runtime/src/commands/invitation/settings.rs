@@ -39,7 +39,7 @@ const LOCAL: [&str; 17] = [
     "tls.key",
     "websocket.listen",
     "websocket.listen_tls",
-    // The webhook is sent in `Settings::tables`.
+    // Not inherited as a section, because its webhook is sent in `Settings::tables`.
     "alerts",
     "log",
     "net",
@@ -50,7 +50,7 @@ const LOCAL: [&str; 17] = [
     "cluster",
     "monitoring",
     "password_file",
-    // Sent as `Settings::admin_token`.
+    // Not inherited as a section, because its token is sent in `Settings::admin_token`.
     "admin",
 ];
 

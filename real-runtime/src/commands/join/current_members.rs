@@ -11,8 +11,8 @@ use quorate_node::peer::handshake::{Identity, OPERATOR};
 use quorate_node::transport::tls::Keys;
 use quorate_node::transport::{Net as _, SecureNet, TokioNet};
 
-/// Asks the first of the `contacts` that responds. If none does, returns the token's members, and the next
-/// request reports why they fail.
+/// Fetches the current members from the first of the `contacts` that responds. If none does, returns the
+/// members in the token, so that the next request reports why they are unreachable.
 pub(super) async fn fetch(
     token: &Token,
     contacts: &[Address],
@@ -34,7 +34,8 @@ pub(super) async fn fetch(
     Ok(token.members.clone())
 }
 
-/// The members that are not leaving. A `listed` address has precedence, as in a configuration.
+/// The members that are not leaving, with their addresses. An address in `listed` overrides the one in
+/// `directory`, as an address in the configuration file does.
 fn staying(directory: &Directory, listed: &[(u32, Address)]) -> Vec<(u32, Address)> {
     let members = directory.members().iter().filter(|(_, member)| member.standing != MemberState::Leaving);
     members

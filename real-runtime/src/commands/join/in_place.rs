@@ -65,7 +65,7 @@ fn replace_on(runtime: &Runtime, old: NodeId, path: &Path) -> Result<(), Failure
     let mut addresses = member_addresses(&directory, &client.configured(&directory));
     let pending = path.with_added_extension("asked");
     let pending_id = pending_node_id(&pending);
-    // After an interrupted attempt, the successor has the address, and `old` may be gone.
+    // After an interrupted attempt, the new node ID may already have the address, and `old` may be gone.
     let address = [Some(old), pending_id].into_iter().flatten().find_map(|node| addresses.remove(&node));
     let Some(address) = address.map(|address| address.to_string()) else {
         return Err(Failure::run(format!(

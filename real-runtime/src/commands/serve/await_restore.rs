@@ -15,7 +15,8 @@ use std::time::Duration;
 use tokio::task::spawn_local;
 use tokio::time::sleep;
 
-/// The node polls a shard's leader, because it may have no replica of its own.
+/// The interval between checks for a finished restore. The node has to poll a shard's leader, because it may
+/// have no replica of its own.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Refuses the option on a node that cannot be the target of a restore.
@@ -46,7 +47,8 @@ pub(super) fn start<S: Stream>(node: SharedNode<S>) {
     });
 }
 
-/// Queries one shard. No shard finishes before all have loaded, and each refuses clients until it finishes.
+/// Whether a restore has finished. Querying shard 0 is enough: no shard finishes before all have loaded their
+/// data, and each refuses clients until it finishes.
 async fn is_restored<S: Stream>(node: &SharedNode<S>) -> Result<bool, AdminError> {
     let query = Command::Backup(BackupRequest::Restore(ShardId(0), RestoreOp::Query));
     match Node::execute_command(node, query).await? {

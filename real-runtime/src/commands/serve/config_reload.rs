@@ -179,7 +179,8 @@ impl<S: Stream> Reloader<S> {
             let effect = match Limit::named(&option) {
                 Some(limit) if limit.replicated(&node.settings()).is_some() => ReloadEffect::Overridden,
                 Some(_) => ReloadEffect::Applied,
-                // Each reading of the file applies it. The options that it changes have their own effects.
+                // This option applies whenever the file is read. Options that it changes are listed
+                // separately.
                 None if option == "environment.expand" => ReloadEffect::Applied,
                 None if option == "acl" => applied_if(*node.file_access().acl == *config.acl),
                 None if option.starts_with("log.") => applied_if(*log == config.log),

@@ -141,7 +141,8 @@ async fn bind_clients<N: Net + Clone>(
         origins: config.websocket.origins.clone(),
         packet_bytes_max: config.limits.packet_bytes_max,
     };
-    // A certificate that names no user does not count: a browser presents it for any page.
+    // A WebSocket listener that requires a login can allow more origins. A client certificate that names no
+    // user is no login, because a browser presents it for any page.
     let requires_login = !listener.login.admits_anonymous(config.password_file.is_some());
     let bind_one = async |addr| match protocol {
         Protocol::Mqtt => net.bind(addr).await,

@@ -358,7 +358,8 @@ async fn announce_ready<S: Stream>(node: SharedNode<S>, password_tags: Rc<admin_
     Node::leaders_known(&node).await;
     Node::await_level_raise(&node).await;
     Node::await_bridge_subscriptions(&node).await;
-    // A rolling restart stops the next member now, whose devices then move here.
+    // Copy the password caches before reporting ready: a rolling restart then stops the next member, whose
+    // devices reconnect here.
     password_tags.catch_up().await;
     systemd::status(SERVING);
     if let Err(error) = print_line("cluster ready") {

@@ -13,7 +13,7 @@ use serde_json::json;
 use std::sync::Arc;
 use tokio::task::spawn_blocking;
 
-/// Whether each kind of table is now as in the file.
+/// Whether a reload has applied the configuration file's bridges, and its alert destinations.
 #[derive(Clone, Copy)]
 pub(super) struct AppliedTables {
     bridges: bool,
@@ -21,7 +21,7 @@ pub(super) struct AppliedTables {
 }
 
 impl AppliedTables {
-    /// Whether `option` was applied. `None` if it belongs to neither kind.
+    /// Whether `option` was applied. `None` if it configures neither a bridge nor an alert destination.
     pub(super) fn includes(self, option: &str) -> Option<bool> {
         match option.split('.').next() {
             Some("bridge") => Some(self.bridges),
@@ -31,8 +31,8 @@ impl AppliedTables {
     }
 }
 
-/// Applies the tables of the `new` configuration at a node that was `started` with another. If one table is
-/// unusable, all of its kind stay as they are.
+/// Applies the bridges and alert destinations of the `new` configuration. `started` is the configuration at
+/// startup. If one bridge is unusable, all bridges stay unchanged, and likewise for destinations.
 pub(super) async fn apply<S: Stream>(
     node: &SharedNode<S>,
     started: &Arc<Config>,
@@ -77,7 +77,7 @@ pub(super) async fn apply<S: Stream>(
 }
 
 fn check_bridges(config: &Config, bridges: &[BridgeOptions]) -> Result<(), String> {
-    // New `[limits]` need a restart.
+    // Check against the limits from startup, because changed `[limits]` take effect only after a restart.
     bridge_configs(bridges, &config.limits).map_err(|error| error.sentence)?;
     bridges.iter().try_for_each(|bridge| {
         Credentials::read(bridge).map(drop).map_err(|why| format!("bridge {}: {why}", bridge.name))

@@ -46,7 +46,7 @@ pub(super) fn poll_node(
 /// Fetches the cluster status and the requested list once.
 pub(super) async fn fetch(client: &Client, request: &ListRequest) -> Result<(Cluster, List), PollError> {
     let (cluster, has_v1) = match get(client, "/api/v1/cluster").await {
-        // Released nodes answer an unknown route below `/api` with 400.
+        // Older versions lack `/api/v1`, and answer an unknown route below `/api` with 400.
         Err(PollError::UnexpectedStatus { status: 400 | 404, .. }) => {
             (get(client, "/api/cluster").await?, false)
         }

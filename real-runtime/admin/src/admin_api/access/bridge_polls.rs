@@ -1,4 +1,4 @@
-//! Polls the members for the election of each bridge's runner.
+//! Polls the members for their bridge reports, which elect the member that runs each bridge.
 
 use crate::admin_api::state::Server;
 use broker_core::internal::bridge::MemberReport;
@@ -16,7 +16,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 #[derive(Serialize, Deserialize)]
 struct ReportBridges(Vec<String>);
 
-/// Returns once a member's replicas show that its bridges queue their messages, or after a few seconds.
+/// A member call that returns once the member's replicas have the subscriptions that queue its bridges'
+/// outgoing messages, or after a few seconds.
 #[derive(Serialize, Deserialize)]
 pub(in crate::admin_api) struct AwaitBridgeSubscriptions;
 
@@ -41,7 +42,7 @@ pub(super) fn register(server: &Server) {
     });
 }
 
-/// Polls while this node has a bridge.
+/// Polls all members periodically, as long as this node has a bridge configured.
 pub(super) async fn run(server: Rc<Server>) {
     loop {
         sleep(POLL_INTERVAL).await;
@@ -53,7 +54,8 @@ pub(super) async fn run(server: Rc<Server>) {
         for (index, name) in request.0.iter().enumerate() {
             let reports = responses.iter().filter_map(|(node, response)| match response {
                 Ok(reports) => Some((*node, reports.get(index)?.clone())),
-                // An older version would never answer, so it must not keep this node standing by.
+                // An older version never reports, so count it as an empty report. Otherwise this node would
+                // wait for it, and never run the bridge.
                 Err(error) => error.contains(UNKNOWN_CALL).then(|| (*node, MemberReport::default())),
             });
             server.cluster.node().borrow_mut().on_bridge_poll(name, reports.collect());

@@ -1,4 +1,4 @@
-//! The member calls of access administration.
+//! The calls between members (RPCs) for administering users, rules and security settings.
 
 use crate::admin_api::state::Server;
 use broker_core::internal::base::collect::CollectBTree as _;
@@ -14,7 +14,7 @@ use std::rc::Rc;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
-/// How long a change waits for the connected members to apply it.
+/// How long a change of the replicated settings waits for the connected members to apply it.
 pub(in crate::admin_api) const REVISION_TIMEOUT: Duration = Duration::from_secs(3);
 const REVISION_POLL_INTERVAL: Duration = Duration::from_millis(2);
 

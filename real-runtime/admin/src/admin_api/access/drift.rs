@@ -10,7 +10,8 @@ use tokio::time::sleep;
 
 const COMPARISON_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Periodically stores the differences in the node. Members that do not respond are left out.
+/// Periodically compares the members' security settings, and stores the differences in the local node for its
+/// alerts. Members that do not respond are left out.
 pub(super) async fn watch(server: Rc<Server>) {
     loop {
         sleep(COMPARISON_INTERVAL).await;

@@ -21,7 +21,7 @@ use tokio::time::sleep;
 
 const COMPARISON_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The digests of one member's tables, by name.
+/// The digests of the bridges, or of the alert destinations, in one member's configuration file, by name.
 type Digests = BTreeMap<String, String>;
 
 /// Asks for the bridges and destinations in a member's file.
@@ -50,7 +50,7 @@ fn list(server: &Server) -> FileTables {
     let digest =
         |value: Value| Sha256::digest(value.to_string()).iter().map(|byte| format!("{byte:02x}")).collect();
     let mut node = server.cluster.node().borrow_mut();
-    // Addresses, credentials and paths may depend on the host.
+    // The digest omits addresses, credentials and paths, which may differ between hosts.
     let bridges = node.file_bridges().iter().map(|table| {
         let prefixes = (&table.local_prefix, &table.remote_prefix);
         let compared =
@@ -71,12 +71,13 @@ fn list(server: &Server) -> FileTables {
     FileTables { bridges, destinations: destinations.collect_btree(), alerts }
 }
 
-/// Periodically stores the results in the node. Members that do not respond are not compared.
+/// Periodically compares the members' bridges and alert destinations, and stores the differences in the local
+/// node for its alerts. Members that do not respond are not compared.
 pub(super) async fn watch(server: Rc<Server>) {
     loop {
         sleep(COMPARISON_INTERVAL).await;
         let responses = server.cluster.call_all(&ListFileTables).await;
-        // Federated nodes do not replicate their settings.
+        // Federated nodes do not replicate their settings, so the alert must not suggest that remedy.
         let is_federated = server.cluster.is_federated();
         let mut node = server.cluster.node().borrow_mut();
         let settings = node.settings();

@@ -1,4 +1,5 @@
-//! Copies the other members' password caches, so that a device that fails over needs no slow hash.
+//! Copies the other members' password caches, so that a device that fails over needs no slow hash. A cache
+//! entry is a *tag*: an HMAC of a verified password.
 //!
 //! Each member pulls from all others, by a cursor. No call adds a tag to the cache of the called member.
 
@@ -19,15 +20,16 @@ use std::time::Duration;
 use tokio::task::spawn_local;
 use tokio::time::{Instant, sleep, timeout};
 
-/// The first interval between pulls. It doubles up to [`PULL_INTERVAL`], so a restarted member is warm
-/// soon after its links are up.
+/// The first interval between pulls. It doubles up to [`PULL_INTERVAL`], so a restarted member fills its
+/// password cache soon after its links are up.
 const FIRST_PULL_INTERVAL: Duration = Duration::from_millis(25);
 const PULL_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval between pulls from a member of an older version. Each costs a new connection.
 const UNSUPPORTED_INTERVAL: Duration = Duration::from_secs(5);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Asks for the next [`TagPage`], encoded with postcard. The response is `None` if there are no new tags.
+/// Asks for the next page of a member's password cache: a [`TagPage`], encoded with postcard. The response is
+/// `None` if the cache has no new entries.
 #[derive(Serialize, Deserialize)]
 struct GetPasswordTags {
     after: TagCursor,
@@ -46,19 +48,21 @@ pub struct PasswordTagSync {
     members: RefCell<BTreeMap<NodeId, Progress>>,
 }
 
-/// The progress of the pulls from one member.
+/// How far this node has copied one member's password cache.
 #[derive(Clone, Default)]
 struct Progress {
     cursor: TagCursor,
-    /// The start of the first page with a tag for another stored hash than this node has.
+    /// The start of the first page with a cache entry that was skipped, because this node has a different
+    /// password hash for its user.
     skipped: Option<TagCursor>,
-    /// The local cache that has received the tags before `cursor`.
+    /// The version of the local password cache that has imported the entries before `cursor`.
     cache: Weak<PasswordCache>,
     paused_until: Option<Instant>,
 }
 
 impl PasswordTagSync {
-    /// Registers the member call and, in a cluster, spawns the task that pulls.
+    /// Registers the call that serves this node's password cache and, in a cluster, spawns the task that
+    /// copies the other members' caches.
     pub(in crate::admin_api) fn start(server: &Rc<Server>, secret: Secret) -> Rc<Self> {
         let sync = Rc::new(PasswordTagSync {
             server: server.clone(),
@@ -75,7 +79,7 @@ impl PasswordTagSync {
         sync
     }
 
-    /// Pulls the tags of all connected members now. Gives up after a few seconds.
+    /// Copies the new password cache entries of all connected members now. Gives up after a few seconds.
     pub async fn catch_up(self: Rc<Self>) {
         let _ = timeout(CATCH_UP_TIMEOUT, self.pull_all()).await;
     }
@@ -96,8 +100,8 @@ impl PasswordTagSync {
         join_all(peers.into_iter().map(pull)).await;
     }
 
-    /// Imports the next page of `member`. `None` if there is none, or on a failure, which the next
-    /// round retries.
+    /// Imports the next page of the password cache of `member`. Returns `None` if there is no new page, or on
+    /// a failure, which the next round retries.
     async fn pull_page(&self, member: NodeId) -> Option<TagPage> {
         let cluster = &self.server.cluster;
         let cache = cluster.node().borrow().password_cache()?;
@@ -105,7 +109,7 @@ impl PasswordTagSync {
         if progress.paused_until.is_some_and(|until| Instant::now() < until) {
             return None;
         }
-        // A change of users replaces the cache. Tags that were skipped may match now, so return to them.
+        // A change of users replaces the cache. Skipped entries may match the new hashes, so refetch them.
         let current = Arc::downgrade(&cache);
         let (after, skipped) = match progress.skipped {
             Some(skipped) if !progress.cache.ptr_eq(&current) => (skipped, None),

@@ -90,7 +90,7 @@ mod tests {
             let (mut sealed, key) = seal();
             sealed.ciphertext.insert_str(0, "AAAA");
             assert_eq!(sealed.open(key, secret), None);
-            assert!(Sealed::new(Vec::new(), [0; 32], secret).is_none(), "a point of low order");
+            assert!(Sealed::new(Vec::new(), [0; 32], secret).is_none(), "a low-order key is refused");
         }
     }
 }

@@ -23,8 +23,8 @@ use tokio::time::{sleep, timeout};
 /// The delay before a postponed or interrupted deletion is tried again.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Deletes the sessions of a user who has a purge marker, removes the marker, and returns the
-/// number of sessions.
+/// Deletes the sessions of a removed user who has a purge marker (a replicated note that this deletion is
+/// pending). Then removes the marker, and returns the number of sessions.
 pub(in crate::admin_api) async fn purge(node: &ProductionNode, name: &str) -> Result<u64, AdminError> {
     let claim = claim_of(&node.borrow().settings(), name);
     if claim.is_none() {
@@ -39,7 +39,8 @@ pub(in crate::admin_api) async fn purge(node: &ProductionNode, name: &str) -> Re
     .await
 }
 
-/// Takes over the purges whose markers have not changed for [`RETRY_INTERVAL`].
+/// Resumes the session deletions whose purge markers have not changed for [`RETRY_INTERVAL`], because the
+/// member that began them may have failed.
 pub(super) async fn resume_purges(server: Rc<Server>) {
     let node = server.cluster.node();
     loop {
@@ -58,7 +59,8 @@ pub(super) async fn resume_purges(server: Rc<Server>) {
 }
 
 async fn take_over(node: &ProductionNode, name: &str, claim: u64) -> Result<(), AdminError> {
-    // Committing a new claim proves that the marker is current, also on a node that was down.
+    // This node's settings may be stale, for example after downtime. Committing a new claim on the purge
+    // marker proves that the deletion is still pending.
     let is_claimed = Node::update_settings::<_, AdminError>(node, |_, settings| {
         let is_unchanged = claim_of(settings, name) == Some(claim);
         Ok((is_unchanged.then(|| users::claim_purge(settings, name)).into_iter().collect(), is_unchanged))
@@ -93,7 +95,7 @@ pub(super) async fn follow_password_file(server: Rc<Server>) {
         let unknown = |name: &&String| !found.iter().any(|member| member.with_password.contains(*name));
         let removed: Vec<String> = pending.keys().filter(|_| is_complete).filter(unknown).cloned().collect();
         for name in removed {
-            // The user may have returned during an earlier deletion.
+            // The user may have been added again while this loop deleted another user's sessions.
             if exists(node, &name) {
                 continue;
             }

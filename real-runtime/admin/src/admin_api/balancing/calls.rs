@@ -1,4 +1,4 @@
-//! The calls between members that make up a round of balancing.
+//! The calls between members that make up one round of balancing clients over the nodes.
 
 use broker_core::codec::QoS;
 use broker_core::internal::admin::browse::Browser;
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-/// The clients that, according to the operator, reconnect and can reach the other nodes.
+/// The clients that may be moved, because the operator declares that they can reconnect to other nodes.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(in crate::admin_api) struct Declaration {
     pub(in crate::admin_api) prefixes: Vec<String>,
@@ -26,7 +26,7 @@ impl Declaration {
     }
 }
 
-/// Reports a member's load. Without a declaration, the member only counts its clients.
+/// Asks for a member's load. Without a [`Declaration`] of movable clients, it only counts its clients.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Survey(pub(super) Option<Declaration>);
 
@@ -35,7 +35,7 @@ impl MemberCall for Survey {
     type Response = NodeBalance;
 }
 
-/// Moves the next batch of the member's part of a plan, and returns the number of moved clients.
+/// Asks a member to move its next batch of clients in a balancing plan. Returns the number moved.
 #[derive(Serialize, Deserialize)]
 pub(super) struct MoveBatch {
     pub(super) declaration: Declaration,
@@ -48,7 +48,7 @@ impl MemberCall for MoveBatch {
     type Response = u64;
 }
 
-/// Looks up sessions in their home shards.
+/// Looks up sessions, each in the shard that holds its record (its home shard).
 #[derive(Serialize, Deserialize)]
 pub(super) struct FindSessions(pub(super) Vec<String>);
 

@@ -1,4 +1,4 @@
-//! A member's part of a round: classifies its clients, and disconnects those that are to move.
+//! A member's part of a balancing round: classifies its clients, and disconnects those that are to move.
 
 use super::calls::{Declaration, FindSessions, FoundSession, MoveBatch, Survey};
 use super::tracker::Tracker;
@@ -59,7 +59,8 @@ impl Member {
         let sessions = self.find_sessions(pending).await;
         let (now, mut tracker) = (Instant::now(), self.tracker.borrow_mut());
         for (client, session) in sessions {
-            // A shard names this node until the disconnect commits, so that does not prove a return.
+            // The session's shard lists this node until the disconnect commits, so that does not prove that
+            // the client has reconnected here.
             if let Some(node) = session.connected_to.filter(|node| *node != self.own) {
                 tracker.on_seen(now, &client, node);
             }
@@ -85,7 +86,7 @@ impl Member {
             own.flat_map(|moves| (0..moves.clients).map(|_| moves.to)).take(count).collect();
         let candidates = self.candidates(&batch.declaration, targets.len());
         let sessions = self.find_sessions(candidates.into_values().collect()).await;
-        // Select again: during the lookup, a client may have left or used QoS 0.
+        // Select again: during the lookup, a client may have left, or become unmovable by using QoS 0.
         let candidates = self.candidates(&batch.declaration, targets.len());
         let (now, mut tracker, mut moved) = (Instant::now(), self.tracker.borrow_mut(), 0);
         for ((conn, client), target) in candidates.into_iter().zip(targets) {
@@ -106,7 +107,8 @@ impl Member {
         moved
     }
 
-    /// The `count` oldest movable connections. They have had the most time to reveal a use of QoS 0.
+    /// The `count` oldest movable connections. A client that uses QoS 0 must not be moved, and such use is
+    /// most likely to have been observed on an old connection.
     fn candidates(&self, declaration: &Declaration, count: usize) -> BTreeMap<ConnId, String> {
         let mut candidates = BTreeMap::new();
         self.for_each_client(|entry| {

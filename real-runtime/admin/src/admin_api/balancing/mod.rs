@@ -62,7 +62,8 @@ pub(super) async fn run_round(server: &Server, declaration: Declaration, is_dry_
     BalanceReport { is_balanced: Planner::new(&nodes).is_balanced(), nodes, plan: batch.plan, moved }
 }
 
-/// Follows the member's moved clients and, if configured, moves clients while it is overloaded.
+/// Tracks where the member's moved clients reconnect and, if automatic balancing is on, moves clients while
+/// the member is overloaded.
 async fn watch(member: Rc<Member>) {
     let server = &*member.server;
     let mut was_overloaded = false;
@@ -82,7 +83,7 @@ async fn watch(member: Rc<Member>) {
     }
 }
 
-/// Runs rounds on this member alone, until the plan has no move for it.
+/// Moves batches of clients away from this member only, until the plan has no more moves from it.
 async fn shed(member: &Member) {
     loop {
         let nodes = survey(&member.server, Some(Declaration::default())).await;

@@ -54,7 +54,7 @@ impl Planner {
         moves.into_iter().map(|((from, to), clients)| ClientMoves { from, to, clients }).collect()
     }
 
-    /// Moves one client from the fullest node that can give one to the emptiest that can take one.
+    /// Plans one move: from the fullest node with a movable client to the emptiest node with spare capacity.
     fn next_move(&mut self) -> Option<(u32, u32)> {
         let sources = self.loads.iter().filter(|(_, load)| load.movable > 0);
         let targets = self.loads.iter().filter(|(_, load)| load.clients < load.clients_max);

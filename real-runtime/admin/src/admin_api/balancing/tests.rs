@@ -128,7 +128,7 @@ fn converge(
             }
         }
     }
-    panic!("the moves do not end");
+    panic!("balancing does not converge");
 }
 
 proptest! {

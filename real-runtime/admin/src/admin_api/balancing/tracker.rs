@@ -1,4 +1,5 @@
-//! Paces the moves of one node, and learns from their outcomes. Sans-IO.
+//! Paces the client moves of one node, and tracks where each moved client reconnects. A *pinned* client is
+//! not moved again. Sans-IO.
 //!
 //! ```text
 //!   in transit ─┬─ connects to the intended node ─► forgotten
@@ -14,19 +15,20 @@ use std::time::{Duration, Instant};
 
 /// The minimum interval between two batches of moves.
 pub const ROUND_INTERVAL: Duration = Duration::from_secs(1);
-/// A moved client counts as missing after this time.
+/// A moved client that has not reconnected within this time counts as missing.
 pub(super) const RECONNECT_TIME: Duration = Duration::from_secs(RECONNECT_TIME_S as u64);
-/// The time for which a pinned or missing client is remembered.
+/// How long a client is remembered as pinned (not to be moved) or missing (moved, but not reconnected).
 pub(super) const PIN_TIME: Duration = Duration::from_secs(3_600);
-/// Maximum number of batches in transit. It bounds the harm if declared clients do not reconnect.
+/// Maximum number of batches of moved clients that have not reconnected yet. It bounds the harm if the
+/// operator has wrongly declared that these clients reconnect.
 const BATCHES_IN_TRANSIT_MAX: usize = 3;
 
-/// The moves of one node, by client identifier.
+/// Tracks the clients that one node has moved to other nodes, by client identifier.
 #[derive(Default)]
 pub(super) struct Tracker {
     last_batch: Option<Instant>,
     pending: BTreeMap<String, PendingMove>,
-    /// The reason for each pin, and the time of its last use.
+    /// The clients that must not be moved, each with the reason and the time of the last lookup.
     pins: BTreeMap<String, (PinReason, Instant)>,
 }
 
@@ -61,14 +63,14 @@ impl Tracker {
         self.pins.insert(client.to_owned(), (reason, now));
     }
 
-    /// Why a connected client is pinned. Renews the pin.
+    /// The reason why a connected client must not be moved, if it is pinned. Restarts the pin's expiry.
     pub(super) fn check_pin(&mut self, now: Instant, client: &str) -> Option<PinReason> {
         let (reason, used) = self.pins.get_mut(client)?;
         *used = now;
         Some(*reason)
     }
 
-    /// Forgets old entries, and returns the clients that have just become missing.
+    /// Forgets expired pins and moves. Returns the moved clients whose time to reconnect has just run out.
     pub(super) fn expire(&mut self, now: Instant) -> Vec<String> {
         self.pins.retain(|_, (_, used)| now < *used + PIN_TIME);
         self.pending.retain(|_, pending| now < pending.since + PIN_TIME);
@@ -82,12 +84,12 @@ impl Tracker {
         missing
     }
 
-    /// The clients that are in transit or missing.
+    /// The moved clients that have not reconnected yet, including those that are overdue.
     pub(super) fn pending(&self) -> Vec<String> {
         self.pending.keys().cloned().collect()
     }
 
-    /// The intended node of each client in transit.
+    /// The target node of each moved client that has not reconnected yet and is not overdue.
     pub(super) fn in_transit(&self) -> Vec<u32> {
         self.pending.values().filter(|pending| !pending.is_missing).map(|pending| pending.target).collect()
     }

@@ -1,11 +1,11 @@
-//! Limits the records of refused requests, which anyone who reaches the port can cause.
+//! Rate-limits the log records of refused requests, because anyone who reaches the port can cause them.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 const PERIOD: Duration = Duration::from_secs(60);
-/// Maximum records per IP address and period, so that one client cannot hide the others.
+/// Maximum log records per IP address and period, so that one client cannot use up the total limit.
 const PER_ADDRESS_MAX: u32 = 60;
 /// Maximum total number of records per period.
 const TOTAL_MAX: u32 = 600;

@@ -176,7 +176,7 @@ fn error_response(error: ApiError) -> Response<Body> {
 async fn read_body(mut body: Incoming, bytes_max: usize) -> Result<Bytes, ApiError> {
     let mut content = BytesMut::new();
     loop {
-        // The hint is the rest of `Content-Length`, so an oversized body is refused before it is read.
+        // `size_hint` is the unread part of `Content-Length`, so an oversized body is refused up front.
         if (content.len() as u64).saturating_add(body.size_hint().lower()) > bytes_max as u64 {
             let message = format!("the request body is too large; send at most {bytes_max} bytes");
             return Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, message));

@@ -22,7 +22,7 @@ pub(super) struct Notifier {
 }
 
 impl Notifier {
-    /// Starts no task and opens no connection.
+    /// Creates a notifier with an empty queue. Starts no task and opens no connection.
     pub(super) fn new(destination: Destination) -> Rc<Self> {
         Rc::new(Notifier { destination, queue: RefCell::new(Queue::new()), enqueued: Notify::new() })
     }

@@ -64,7 +64,8 @@ impl<T: Clone> Queue<T> {
         if queued.len() <= QUEUED_MAX {
             return None;
         }
-        // The oldest delivery of a key may be in flight, and the newest has the current state.
+        // Drop a delivery that is neither the oldest of its key, which may be in flight, nor the newest,
+        // which has the alert's current state.
         let outdated = queued.into_iter().find(|index| {
             let has_key = |other: &Delivery<T>| other.key == self.0[*index].key;
             self.0[..*index].iter().any(has_key) && self.0[index + 1..].iter().any(has_key)

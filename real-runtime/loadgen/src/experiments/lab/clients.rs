@@ -23,7 +23,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(250);
 pub(super) struct Context {
     pub(super) endpoints: Vec<Endpoint>,
     pub(super) history: RefCell<History>,
-    /// The interval between the readings of a device. Other clients send PINGREQ instead.
+    /// The interval between a device's sensor readings. Subscribers send PINGREQ at this interval instead.
     pub(super) interval: Duration,
     pub(super) is_publishing: Cell<bool>,
     pub(super) started: Instant,
@@ -35,7 +35,7 @@ impl Context {
         self.started.elapsed()
     }
 
-    /// The CONNECT of `client`. A device has a retained will.
+    /// The CONNECT packet of `client`. A device sets a retained will message.
     pub(super) fn connect_packet(&self, client: Client, password: Password) -> Connect {
         let will = match client {
             Client::Device(device) => Some(Will {
@@ -65,7 +65,7 @@ impl Context {
 /// Runs `client` until its task is aborted.
 pub(super) async fn run(context: Rc<Context>, client: Client, password: Password) {
     let (number, nodes) = (number_of(client), context.endpoints.len());
-    // The clients of a node list the other nodes in both orders, so a failover spreads them.
+    // Half of a node's clients fail over to the next node and half to the previous one, to spread the load.
     let step = if (number / nodes).is_multiple_of(2) { 1 } else { nodes - 1 };
     let connect = context.connect_packet(client, password);
     let mut state = State { context: &context, client, node: number % nodes, session: None };
@@ -133,7 +133,7 @@ impl State<'_> {
         *started + offset + *interval * (ticks + 1)
     }
 
-    /// Resends the unacknowledged messages, and then publishes the presence and a reading.
+    /// Resends the unacknowledged messages, and then publishes the device's online status and a reading.
     fn resume_publishing(&self, device: usize, connection: &mut BenchClient) {
         for (number, message) in self.context.history.borrow().devices[device].messages.iter().enumerate() {
             if message.acknowledged.is_none() {

@@ -12,7 +12,7 @@ pub(super) enum Client {
     Logger,
     /// A member of the shared subscription to all readings.
     Worker(usize),
-    /// Subscribes to the presence of all devices, and to the readings of the room with its number.
+    /// Subscribes to the online status of all devices, and to the readings of the room with this number.
     Dashboard(usize),
     /// Reads all retained messages at the end of the run.
     Auditor(usize),
@@ -30,7 +30,7 @@ pub(super) enum Topic {
 pub(super) enum Payload {
     Online(usize),
     Reading(usize),
-    /// The will.
+    /// The device's will message.
     Offline,
 }
 
@@ -42,7 +42,7 @@ pub(super) struct History {
     pub(super) running: BTreeMap<Client, Option<usize>>,
     pub(super) sessions: Vec<Session>,
     pub(super) faults: Vec<Fault>,
-    /// The losses of accepted connections.
+    /// The occasions on which a client lost an established connection.
     pub(super) disconnects: Vec<Incident>,
     pub(super) failed_connects: Vec<Incident>,
     /// Violations that a client recognized on its own, such as a lost session.

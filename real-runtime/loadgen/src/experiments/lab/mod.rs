@@ -1,8 +1,9 @@
-//! Runs a secured lab on three nodes through `kill -9`, a hung disk and a rolling restart.
+//! Runs a simulated sensor lab, with TLS and passwords, on three real nodes through `kill -9`, a hung disk
+//! and a rolling restart.
 //!
-//! The [clients] record a [history], which the [judge] checks. This file is the schedule. No phase ends
-//! before the cluster has delivered all that it owes, and neither does the crash or the hang. So the two
-//! healthy nodes must do the work on their own.
+//! The [clients] record a [history], which the [judge] checks. This file schedules the phases. Each phase,
+//! and each crash or disk hang, lasts until the cluster has delivered all outstanding messages. So the two
+//! healthy nodes must deliver them without the faulty one.
 
 mod accounts;
 mod clients;
@@ -36,15 +37,16 @@ use tokio::time::{Instant, sleep};
 const DEVICES_PER_ROOM: usize = 60;
 /// A device publishes a reading every second, or less often to keep the total at this rate.
 const READINGS_PER_SECOND_MAX: f64 = 600.0;
-/// At each fault, every node loses one device for so many devices in the lab.
+/// At each fault, one device per node is powered off for every this many devices in the lab.
 const DEVICES_PER_POWER_OFF: usize = 300;
 /// The number of concurrent first logins. Each needs a slow hash.
 const LOGINS_MAX: usize = 12;
 /// The index of the node that is killed.
 const KILLED_NODE: usize = 0;
-/// The minimum duration of the crash and the hang. It exceeds a gateway's lease and the default deadline.
+/// The minimum duration of the crash and of the disk hang. It exceeds the lease after which shard leaders
+/// give up a silent node, and the default deadline for a device to publish again.
 const FAULT_DURATION: Duration = Duration::from_secs(15);
-/// The time for the cluster to deliver all that it owes, or to accept a first login.
+/// Timeout for the cluster to deliver all outstanding messages, or to accept a client's first login.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
 const JUDGE_INTERVAL: Duration = Duration::from_millis(500);
 const LOGIN_POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -73,7 +75,7 @@ struct Lab {
     passwords: BTreeMap<Client, Password>,
     context: Rc<Context>,
     nodes: Nodes,
-    /// The time without faults after the logins and after each recovery, in which leaderships return.
+    /// The fault-free time after the logins and after each recovery, in which shard leaders are rebalanced.
     settle: Duration,
     /// The outstanding deliveries at the last check.
     outstanding: Findings,
@@ -245,7 +247,7 @@ impl Lab {
         Ok(())
     }
 
-    /// Waits until the cluster owes nothing for the messages that have been sent so far.
+    /// Waits until all messages sent so far are acknowledged and delivered.
     async fn catch_up(&mut self) -> Result<(), Failure> {
         let cutoff = self.context.now();
         while self.context.now() < cutoff + CATCH_UP_TIMEOUT {
@@ -262,14 +264,15 @@ impl Lab {
         Err(self.stalled(cutoff))
     }
 
-    /// Records and describes what the cluster still owes up to `cutoff`.
+    /// Records the deliveries that are still outstanding for messages sent up to `cutoff`, and returns the
+    /// failure that lists them.
     fn stalled(&mut self, cutoff: Duration) -> Failure {
         self.outstanding = judge::outstanding(&self.context.history.borrow(), cutoff);
         Failure::run(format!("the lab failed after waiting for {CATCH_UP_TIMEOUT:?}:{}", self.outstanding))
     }
 
-    /// Records the start of a fault, and powers off some devices of each node. Their sockets close only
-    /// when this task next yields, so their wills must survive the fault that the caller injects.
+    /// Records the start of a fault, and powers off some devices of each node. Their sockets close only when
+    /// this task next yields, so their will messages must survive the fault that the caller injects.
     fn begin_fault(&mut self, node: usize, description: &str) {
         self.announce(&format!("node {}: {description}", node + 1));
         let mut history = self.context.history.borrow_mut();

@@ -21,7 +21,7 @@ pub(super) fn header() -> String {
     markdown::header("phase", COLUMNS)
 }
 
-/// The row of the phase that lasted for `period`, and ended with `outstanding`.
+/// The table row of the phase that ran during `period`. `outstanding` has the deliveries missing at its end.
 pub(super) fn row(name: &str, history: &History, period: &Range<Duration>, outstanding: &Findings) -> String {
     let is_in_phase = |incident: &&Incident| period.contains(&incident.at);
     let messages = history.devices.iter().flat_map(|device| &device.messages);

@@ -1,5 +1,5 @@
-//! Measures a backup and a restore of a large state: time, file size, peak memory, and the latency of
-//! a client of the source.
+//! Measures a backup and a restore of a large state: time, file size, peak memory, and the latency of a
+//! client of the cluster that is being backed up.
 
 use super::bystander::Bystander;
 use super::fill::fill;

@@ -14,7 +14,7 @@ use tokio::time::sleep;
 /// The delay between an acknowledgement and the next message.
 const DELAY: Duration = Duration::from_millis(1);
 
-/// A running client.
+/// A running client that measures its publish latency in the background.
 pub(super) struct Bystander {
     is_stopped: Rc<Cell<bool>>,
     task: JoinHandle<io::Result<Samples>>,
@@ -54,7 +54,7 @@ impl Bystander {
 }
 
 impl Samples {
-    /// The latency of the messages that `is_included` selects by their two times.
+    /// The latency percentiles of the messages that `is_included` selects by send and acknowledgement time.
     pub(super) fn percentiles(&self, is_included: impl Fn(Instant, Instant) -> bool) -> Percentiles {
         let samples = self.0.iter().filter(|(sent, acknowledged)| is_included(*sent, *acknowledged));
         Percentiles::from_samples(samples.map(|(sent, acknowledged)| *acknowledged - *sent))

@@ -26,9 +26,10 @@ const CLUSTERS: [(&str, u32); 8] = [
     ("routes", 9),
     ("flooding", 9),
 ];
-/// The costs are fitted to this many of the first clusters.
+/// The simulator's CPU costs are fitted to the first this many entries of `CLUSTERS`.
 const CALIBRATED_CLUSTERS: usize = 2;
-/// The workloads to which the costs are fitted: durable sessions or not, pairs per node, and speed.
+/// The workloads to which the simulator's CPU costs are fitted, as whether sessions are durable, the
+/// publisher-subscriber pairs per node, and the speed.
 const CALIBRATION: [(bool, u32, Speed); 5] = [
     (false, 100, Speed::Window(1)),
     (false, 20, Speed::Window(16)),
@@ -36,7 +37,7 @@ const CALIBRATION: [(bool, u32, Speed); 5] = [
     (false, 10, Speed::Rate(500)),
     (true, 10, Speed::Rate(200)),
 ];
-/// The workload that measures capacity. No cost is fitted to it.
+/// The workload that validates the CPU model by measuring capacity. It is not used for fitting.
 const VALIDATION: (bool, u32, Speed) = (true, 100, Speed::Window(1));
 const MEASURED_TIME: Duration = Duration::from_secs(2);
 const SYNC_SAMPLES: usize = 400;

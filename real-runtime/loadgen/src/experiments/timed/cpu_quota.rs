@@ -8,7 +8,8 @@ pub(super) const CGROUP_ROOT: &str = "/sys/fs/cgroup";
 /// A short period keeps the pauses of a throttled node far below the election timeout.
 pub(super) const PERIOD_US: u32 = 20_000;
 pub(super) const QUOTA_US: u32 = PERIOD_US / 10;
-/// The quota is applied after startup, so a node would otherwise count on all cores of the host.
+/// Disables I/O threads. The quota is applied after startup, so a node would otherwise assume that it can use
+/// all cores of the host.
 pub(super) const NODE_OPTIONS: &str = "[net]\nio_threads_max = 0\n";
 
 /// A cgroup that is removed on drop. Its process must have exited by then.

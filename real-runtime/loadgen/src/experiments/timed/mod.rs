@@ -19,7 +19,7 @@ use quorate_common::error::Failure;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// Pairs with QoS 1 whose durable subscribers stay connected.
+/// A workload of QoS 1 publisher-subscriber pairs with durable sessions that stay connected.
 const fn durable_pairs(pairs: u32, speed: Speed, time: Duration) -> Plan {
     Plan {
         workload: Workload::Pairs,

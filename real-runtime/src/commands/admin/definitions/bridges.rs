@@ -16,7 +16,7 @@ use quorate_common::config::{BridgeOptions, Source};
 use quorate_common::error::Failure;
 use quorate_node::transport::bridge_dialer::Credentials;
 
-/// The flags that take one text, with their value names and help.
+/// The flags that take one string value, with their value names and help.
 const TEXT_FLAGS: [(&str, &str, &str); 12] = [
     ("address", "HOST:PORT", "The remote broker"),
     ("local-prefix", "TEXT", "The text that precedes each filter and topic on this broker"),
@@ -93,7 +93,7 @@ pub(in crate::commands::admin) fn set(matches: &ArgMatches) -> Result<(), Failur
     let table: BridgeOptions = serde_json::from_value(options.into())
         .map_err(|error| Failure::usage(format!("a flag is invalid: {error}")))?;
     let definition = BridgeDefinition::read(&table).map_err(Failure::usage)?;
-    // The node checks this too, but cannot name the files.
+    // The node checks the credentials too, but its errors cannot name the local files.
     if table.ca.is_some() {
         check_credentials(&table, &definition).map_err(Failure::usage)?;
     }
@@ -101,7 +101,8 @@ pub(in crate::commands::admin) fn set(matches: &ArgMatches) -> Result<(), Failur
     print_change(matches, &changed, &format!("set the bridge {name}"))
 }
 
-/// Checks the contents in `definition`, because a pipe can be read only once. Errors name the real files.
+/// Checks the credentials as already read into `definition`, because a file may be a pipe, which can be read
+/// only once. Errors name the original files in `table`.
 fn check_credentials(table: &BridgeOptions, definition: &BridgeDefinition) -> Result<(), String> {
     let stored = definition.to_options(&table.name)?;
     let paths = |table: &BridgeOptions| {

@@ -20,7 +20,7 @@ use std::path::Path;
 const URL_BYTES_MAX: u64 = 65_535;
 const WEBHOOK_KINDS: [&str; 6] = ["webhook", "slack", "discord", "teams", "ntfy", "alertmanager"];
 
-/// The flags for e-mail that take one text, with their value names and help.
+/// The flags for e-mail that take one string value, with their value names and help.
 const EMAIL_FLAGS: [(&str, &str, &str); 6] = [
     ("server", "HOST:PORT", "Send e-mail through this SMTP server"),
     ("encryption", "MODE", "The encryption of SMTP: starttls, tls or none [default: starttls]"),

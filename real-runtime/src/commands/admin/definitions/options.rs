@@ -1,4 +1,4 @@
-//! Builds the options of a table from a file and from flags.
+//! Builds the options of a bridge or alert destination from a configuration file and command-line flags.
 
 use clap::{Arg, ArgMatches};
 use quorate_common::config::Source;
@@ -16,15 +16,15 @@ pub(super) fn from_file_arg(help: &'static str) -> Arg {
         .help(help)
 }
 
-/// The file that has the table: that of `--from-file`, or else that of `--config`, unless the flags
-/// `are_complete`.
+/// The configuration file to read the options from: `--from-file`, or else `--config`. `--config` is not used
+/// if the flags alone define all options (`are_complete`).
 pub(super) fn source_path(matches: &ArgMatches, are_complete: bool) -> Option<&Path> {
     let config = matches.get_one::<PathBuf>("config").filter(|_| !are_complete);
     matches.get_one::<PathBuf>("from-file").or(config).map(PathBuf::as_path)
 }
 
-/// Refuses the table `key` if it refers to an unset variable. The nodes may have that variable, and the
-/// default would override its value on all of them.
+/// Refuses the TOML table `key` if it refers to an unset environment variable. The variable may be set on the
+/// nodes, and storing the default would override its value on all of them.
 pub(super) fn require_variables(source: &Source, key: &str) -> Result<(), Failure> {
     source.unset_variable(key).map_or(Ok(()), |name| {
         Err(Failure::usage(format!(

@@ -56,7 +56,7 @@ fn delete(matches: &ArgMatches) -> Result<(), Failure> {
         &format!("delete {} matching \"{}\"", counted(found.total, "retained message"), query.filter),
     )?;
     let mut result: RetainedDeleted = api.delete(&path)?;
-    // The count bounds the loop while clients keep retaining messages under the filter.
+    // Stop at the initial count, so that the loop ends even if clients keep publishing retained messages.
     while result.remaining > 0 && result.deleted < found.total {
         let next: RetainedDeleted = api.delete(&path)?;
         result = RetainedDeleted { deleted: result.deleted + next.deleted, ..next };

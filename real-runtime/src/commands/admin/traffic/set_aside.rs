@@ -49,7 +49,7 @@ pub(super) fn remove(matches: &ArgMatches, resends: bool) -> Result<(), Failure>
             &format!("delete {} of the bridge \"{bridge}\"", counted(count, "set-aside message")),
         )?;
     }
-    // A resent message can be set aside again while the loop runs.
+    // Bound the IDs so that the loop ends: a resent message can be set aside again while it runs.
     let id_max = Some(found.items.last().map_or(0, |stored| stored.id));
     let selection = SetAsideSelection { bridge, id, id_max };
     let mut total = SetAsideRemoved { messages: 0, remaining: 1 };

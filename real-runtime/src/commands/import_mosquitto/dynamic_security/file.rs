@@ -1,4 +1,4 @@
-//! The JSON file of dynamic security. Mosquitto ignores unknown keys, and the case of all keys.
+//! The JSON file of mosquitto's dynamic security plugin. Mosquitto ignores unknown keys and key case.
 
 use serde::Deserialize;
 
@@ -113,7 +113,7 @@ impl Acl {
     }
 }
 
-/// Changes only the case of keys, so errors keep their lines and columns.
+/// Lowercases the JSON keys and changes nothing else, so that parse errors keep their lines and columns.
 fn lowercase_keys(text: &str) -> Vec<u8> {
     let (mut bytes, mut start, mut at) = (text.as_bytes().to_vec(), None, 0);
     while at < bytes.len() {

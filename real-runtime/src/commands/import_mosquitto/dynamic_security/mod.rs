@@ -27,17 +27,17 @@ use std::collections::{BTreeMap, BTreeSet};
 const RULES_MAX: usize = 250_000;
 /// Maximum number of comparisons of filters, which bounds the time and the memory of the conversion.
 const COST_MAX: usize = 20_000_000;
-/// The same for one user.
+/// Maximum number of comparisons of filters for one user.
 const USER_COST_MAX: usize = 2_000_000;
 
 pub(super) struct DynamicSecurity {
     /// The path as the configuration gives it.
     pub(super) path: String,
-    /// `None` if neither the configuration nor this file shows the version.
+    /// The mosquitto version. `None` if neither the configuration nor the plugin's file reveals it.
     pub(super) version: Option<Version>,
     /// Password hashes by user name.
     pub(super) users: BTreeMap<String, String>,
-    /// Never empty, because that would allow everything.
+    /// The converted access rules. Never empty, because an empty list allows everything.
     pub(super) rules: Vec<AclRule>,
     /// Whether a client may subscribe to a filter that its rules do not cover.
     pub(super) needs_wide_subscriptions: bool,
@@ -70,7 +70,7 @@ pub(super) fn convert(
     subjects.push((None, anonymous.map(|group| &group.roles).into_iter().collect()));
     check_bindings(line, &file.clients)?;
 
-    // A role that nobody has can neither fail the import nor add to the report.
+    // Convert only the roles in use, so that an unused role cannot fail the import or add to its report.
     let members = file.groups.iter().filter(|group| !group.clients.is_empty()).chain(anonymous.copied());
     let references =
         file.clients.iter().flat_map(|client| &client.roles).chain(members.flat_map(|group| &group.roles));
@@ -84,7 +84,7 @@ pub(super) fn convert(
     }
 
     let (mut rules, mut needs_wide_subscriptions, mut budget) = (Vec::new(), false, COST_MAX);
-    // A comparison can copy a filter, so long filters allow fewer.
+    // Each comparison can copy a topic filter, so the limit on comparisons is lower if filters are long.
     let longest = file.roles.iter().flat_map(|role| &role.acls).map(|acl| acl.topic.len()).max();
     let (user_cost_max, mut bytes) = (USER_COST_MAX / (1 + longest.unwrap_or(0) / 256), 0);
     for (client, references) in subjects {

@@ -11,7 +11,7 @@ use quorate_common::error::Failure;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// An ACL whose `%c` and `%u` are whole levels that get substituted.
+/// One ACL of a role. Any `%c` or `%u` in its filter is a whole topic level, and gets substituted.
 #[derive(Clone)]
 pub(super) struct Entry {
     pub(super) filter: String,
@@ -35,13 +35,13 @@ impl Lists {
     }
 }
 
-/// Maximum number of different first levels that begin with `$`.
+/// Maximum number of distinct first topic levels that begin with `$`, over all ACLs.
 const DOLLAR_LEVELS_MAX: usize = 32;
 
 pub(super) struct RoleConverter<'a> {
     line: &'a Directive,
     version: Option<Version>,
-    /// The first levels of the file's ACLs that begin with `$`.
+    /// The first topic levels that begin with `$`, from all ACLs in the file.
     dollar_levels: BTreeSet<&'a str>,
 }
 
@@ -112,7 +112,7 @@ impl<'a> RoleConverter<'a> {
             _ => Err(self.line.error(format!("{place}: the topic filter is invalid; correct it"))),
         };
         if acl.topic.split('/').next() == Some("$share") {
-            // Messages never have such a topic, so only subscriptions can match.
+            // No message has a `$share` topic, so this ACL can match only subscriptions.
             let topics = match acl.topic.splitn(3, '/').collect::<Vec<_>>()[..] {
                 _ if !kind.starts_with("subscribe") => return Ok(()),
                 [_, "#"] => "#",
@@ -146,7 +146,7 @@ impl<'a> RoleConverter<'a> {
             }
             _ => {}
         }
-        // In mosquitto 2.0, a leading wildcard of this type also matches `$`.
+        // In mosquitto 2.0, a leading wildcard in a `subscribePattern` ACL also matches `$` topics.
         if kind == "subscribepattern" && acl.topic.starts_with(['+', '#']) {
             match (self.version, acl.allow) {
                 (Some(Version::V2_1), _) => {}

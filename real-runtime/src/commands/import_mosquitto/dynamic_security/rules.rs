@@ -1,8 +1,8 @@
 //! Computes the rules of one user, or of the anonymous clients, from their roles.
 //!
-//! Mosquitto has separate lists for subscribing and for receiving, and Quorate has one for both. A topic
-//! becomes readable if both lists allow it. A client could also receive that topic from mosquitto, by
-//! subscribing to the topic itself or to the literal filter that allows it.
+//! Mosquitto has separate ACL lists for subscribing and for receiving, and Quorate has one for both. A topic
+//! becomes readable if both lists allow it. That grants no new access: in mosquitto, a client could receive
+//! that topic by subscribing to the topic itself or to the literal filter that allows it.
 
 use super::file::Defaults;
 use super::roles::{Entry, Lists};
@@ -10,9 +10,10 @@ use crate::commands::import_mosquitto::filters::{covers, intersect_with};
 use quorate_common::config::{ANONYMOUS, AclAccess, AclAction, AclRule};
 use std::collections::BTreeSet;
 
-/// The filters of a default that allows access. No filter matches all `$` topics.
+/// The filters that replace a default access of "allow". They omit the `$` topics other than `$SYS`, because
+/// no filter matches all of those.
 const ALL_TOPICS: [&str; 2] = ["#", "$SYS/#"];
-/// Longer lists keep their redundant rules, because finding those takes quadratic time.
+/// Maximum length of a rule list from which redundant rules are removed, which takes quadratic time.
 const PRUNED_RULES_MAX: usize = 200;
 
 /// A user, or the anonymous clients.
@@ -28,12 +29,12 @@ pub(super) struct Rules {
     pub(super) list: Vec<AclRule>,
     /// Whether mosquitto allows a subscription that no rule of `list` covers.
     pub(super) needs_wide_subscriptions: bool,
-    /// The number of steps that the computation took.
+    /// The work that computing the rules took, roughly in comparisons of filters.
     pub(super) cost: usize,
 }
 
 impl Subject<'_> {
-    /// `None` if the computation would take more than `cost_max` steps.
+    /// Computes the subject's rules. `None` if that would take more than `cost_max` comparisons of filters.
     pub(super) fn rules(&self, defaults: &Defaults, cost_max: usize) -> Option<Rules> {
         let (subscribe, receive) = (self.subscribe_entries(), self.entries(|role| &role.receive));
         let entries: usize = self.roles.iter().map(|role| role.len()).sum();
@@ -56,7 +57,7 @@ impl Subject<'_> {
                 prune(rules);
             }
         }
-        // With a default that allows receiving, only a denial can hide a filter's own rule.
+        // If receiving is allowed by default and never denied, the rules cover every allowed subscription.
         let restricts_receiving = !defaults.receive || receive.iter().any(|entry| !entry.allows);
         if restricts_receiving {
             cost += subscribe.len().saturating_mul(reads.len()) + receive.len().pow(2);
@@ -78,9 +79,10 @@ impl Subject<'_> {
         reads.iter().find(is_whole).is_some_and(|rule| rule.access == AclAccess::Allow)
     }
 
-    /// The intersection of two lists in which the first match decides.
+    /// The rules for reading, which allow the topics that both `subscribe` and `receive` allow. In each list,
+    /// the first match decides.
     fn read_rules(&self, subscribe: &[Entry], receive: &[Entry], defaults: &Defaults) -> Vec<AclRule> {
-        // The defaults never apply to `$CONTROL`.
+        // Mosquitto's default access never applies to `$CONTROL` topics.
         let by_default = |is_allowed: bool, filter: &str| is_allowed && !filter.starts_with("$CONTROL");
         let mut rules = Vec::new();
         for Entry { filter, allows } in subscribe {
@@ -98,21 +100,21 @@ impl Subject<'_> {
         rules
     }
 
-    /// The rule with the decision of `entry`, for its topics that also match `filter`.
+    /// A rule that allows or denies, as `entry` does, the topics that match both `entry` and `filter`.
     fn common_rule(&self, filter: &str, entry: &Entry) -> Option<AclRule> {
         let mut client_id = self.client_id.map(str::to_owned);
         let common = intersect_filters(filter, &entry.filter, &mut client_id)?;
-        // In a rule, `*` would also match other identifiers.
+        // Omit an allow rule for a client identifier with `*`, which Quorate would treat as a wildcard.
         let is_too_wide = entry.allows && client_id.as_ref().is_some_and(|id| id.contains('*'));
         (!is_too_wide).then(|| AclRule { client: client_id, ..self.rule(&common, entry.allows) })
     }
 
-    /// The decisions on subscriptions, as decisions on their topics.
+    /// Converts the roles' ACLs for subscribing into entries that allow or deny the subscribed topics.
     fn subscribe_entries(&self) -> Vec<Entry> {
         let (mut entries, mut literals) = (Vec::new(), BTreeSet::new());
         for role in &self.roles {
             for entry in role.subscribe_literal.iter().filter(|entry| literals.insert(&entry.filter)) {
-                // Refusing exactly one filter with wildcards leaves its topics readable by other filters.
+                // Skip a literal denial of a wildcard filter: other filters can still read its topics.
                 entries.extend((entry.allows || !entry.filter.contains(['+', '#'])).then(|| entry.clone()));
             }
             entries.extend(role.subscribe_pattern.iter().filter_map(|entry| self.substitute(entry)));
@@ -156,7 +158,8 @@ fn has_exception(entries: &[Entry]) -> bool {
     })
 }
 
-/// Intersects filters with `%c`. That level equals a literal one only for a certain `client_id`.
+/// Intersects two filters that may contain `%c`. If `%c` meets a literal topic level, the result holds only
+/// for the client identifier equal to that level, which is stored in `client_id`.
 fn intersect_filters(one: &str, other: &str, client_id: &mut Option<String>) -> Option<String> {
     intersect_with(one, other, &mut |left, right| {
         let (("%c", level) | (level, "%c")) = (left, right) else { return None };
@@ -164,7 +167,8 @@ fn intersect_filters(one: &str, other: &str, client_id: &mut Option<String>) -> 
     })
 }
 
-/// Removes the rules that an earlier rule hides, and the denials that no later rule would overrule.
+/// Removes the rules that an earlier rule shadows, and the deny rules that overlap no later allow rule,
+/// because unmatched access is denied anyway.
 fn prune(rules: &mut Vec<AclRule>) {
     let hides = |earlier: &AclRule, rule: &AclRule| {
         (earlier.client.is_none() || earlier.client == rule.client) && covers(&earlier.filter, &rule.filter)

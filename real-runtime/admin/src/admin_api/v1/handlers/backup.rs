@@ -11,14 +11,14 @@ use bytes::Bytes;
 use quorate_node::node::Node;
 use serde_json::json;
 
-/// The maximum size of a step of a restore: the largest MQTT packet, and the rest of a batch.
+/// Maximum size of a restore request: the largest MQTT packet, plus 1 MiB for the rest of its batch.
 pub(in crate::admin_api::v1) const RESTORE_BYTES_MAX: usize = 257 << 20;
 
 pub(in crate::admin_api::v1) async fn backup(call: Call, (): (), body: Bytes) -> Result<Bytes, ApiError> {
     let request = decode(&body)?;
     match request {
         BackupRequest::Restore(..) => return Err(ApiError::bad_request("send this step to /api/v1/restore")),
-        // Every backup reads shard 0, so this records it without a line for each chunk.
+        // Every backup sends a barrier to shard 0. Write the audit record here, instead of for every chunk.
         BackupRequest::Barrier(ShardId(0)) => call.audit(json!({ "step": "read" })),
         _ => {}
     }

@@ -26,11 +26,11 @@ use quorate_node::queries::topics::{CountFilters, ListRetained, parse_filter, to
 use serde_json::json;
 use std::collections::BTreeMap;
 
-/// The part of a retained payload that the admin role gets, in bytes.
+/// The maximum number of bytes of a retained payload that a response shows to the admin role.
 const RETAINED_PAYLOAD_BYTES_MAX: usize = 1 << 20;
 /// The maximum number of retained messages that one request deletes.
 const DELETED_MAX: usize = 10_000;
-/// The number of deletions in flight.
+/// The maximum number of concurrent deletions of retained messages.
 const DELETE_WINDOW: usize = 250;
 
 pub(in crate::admin_api::v1) async fn list_retained(

@@ -20,7 +20,7 @@ use quorate_node::queries::sessions::{
 use serde_json::json;
 use std::collections::BTreeMap;
 
-/// The part of each queued payload that the admin role gets, in bytes.
+/// The maximum number of bytes of each queued payload that a response shows to the admin role.
 const QUEUED_PAYLOAD_BYTES_MAX: usize = 4 << 10;
 const NO_SESSION: &str = "session has this client identifier";
 

@@ -12,7 +12,7 @@ use quorate_node::queries::payload::Reveal;
 use quorate_node::queries::set_aside::{ListSetAside, RemoveSetAside};
 use serde_json::json;
 
-/// The part of each payload that the admin role gets, in bytes.
+/// The maximum number of bytes of each payload that a response shows to the admin role.
 const PAYLOAD_BYTES_MAX: usize = 100;
 const NO_SUCH_MESSAGE: &str = "set-aside message of this bridge has this ID";
 
@@ -63,7 +63,8 @@ async fn remove(
     let mut holders: Vec<_> =
         members.responses.iter().filter_map(|(node, page)| Some((page.items.first()?.id, *node))).collect();
     holders.sort_unstable();
-    // To keep the order, only the member with the oldest message resends, up to the oldest of the others.
+    // Resend in order: only the member that holds the oldest message resends, and it stops before the oldest
+    // message that another member holds.
     let until =
         holders.get(1).filter(|_| resends && selection.id.is_none()).map_or(u64::MAX, |(id, _)| id - 1);
     let (is_one, mut total) = (selection.id.is_some(), SetAsideRemoved::default());

@@ -14,7 +14,7 @@ use quorate_node::node::inspect::request::Query;
 use quorate_node::queries::page::Pager;
 use quorate_node::util::clock;
 
-/// A sample is withheld for this long, until all members have recorded their shares.
+/// The history omits samples newer than this, because some members may not have recorded them yet.
 const SAMPLE_DELAY_MS: u64 = 1_000;
 
 pub(in crate::admin_api::v1) async fn whoami(call: Call, (): (), (): ()) -> Result<Json<WhoAmI>, ApiError> {

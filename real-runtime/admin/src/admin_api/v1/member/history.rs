@@ -40,7 +40,7 @@ pub(in crate::admin_api::v1) struct Interval {
     connections: u64,
     cpu_ms: u64,
     memory_bytes: Option<u64>,
-    /// Acknowledgement, delivery, replication and fsync.
+    /// The latency histograms of acknowledgement, delivery, replication and fsync, in this order.
     latencies: [Buckets; 4],
 }
 
@@ -66,7 +66,7 @@ pub(super) fn start(node: &ProductionNode) {
     let node = Rc::downgrade(node);
     spawn_local(async move {
         loop {
-            // Skip a boundary that is very close, so that no interval is too short for a rate.
+            // Skip the next sampling time if it is very close, so no interval is too short for a rate.
             let now_ms = clock::wall().as_millis();
             let end_ms = (now_ms + INTERVAL_MS / 5).next_multiple_of(INTERVAL_MS);
             sleep(Duration::from_millis(end_ms - now_ms)).await;
@@ -83,8 +83,8 @@ pub(super) fn start(node: &ProductionNode) {
     });
 }
 
-/// Appends an interval. Times stay unique and within the retention time, even if the wall clock
-/// is set back, which bounds the length.
+/// Appends an interval, and drops those that are expired or not older than it. The history therefore stays
+/// bounded even if the wall clock is set back.
 fn push(intervals: &mut VecDeque<Interval>, new: Interval) {
     intervals.retain(|old| old.time_ms < new.time_ms && new.time_ms - old.time_ms < RETENTION_MS);
     intervals.push_back(new);

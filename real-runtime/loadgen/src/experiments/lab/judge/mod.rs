@@ -1,7 +1,7 @@
-//! Judges a run of the lab by its history alone.
+//! Checks a run of the lab experiment, using only the history that its clients recorded.
 //!
-//! [`outstanding`] lists what the cluster still owes, and can become empty by waiting. [`violations`] lists
-//! what has gone wrong for good.
+//! [`outstanding`] lists the acknowledgements and deliveries that are missing but may still arrive.
+//! [`violations`] lists the violated requirements that no later event can repair.
 
 use super::history::{Client, History, Incident, Payload, Session, Topic};
 use std::collections::BTreeMap;
@@ -26,7 +26,7 @@ pub(super) enum Rule {
 #[derive(Debug, Default)]
 pub(super) struct Findings(BTreeMap<Rule, (usize, String)>);
 
-/// A device's loss of its connection to a faulty node.
+/// A failover of a device: it lost its connection to a faulty node, and has to reconnect.
 pub(super) struct Move<'a> {
     pub(super) disconnect: &'a Incident,
     /// The time from the start of the fault to the PUBACK of the first reading on a new connection.
@@ -68,7 +68,8 @@ pub(super) fn violations(history: &History, now: Duration, deadline: Duration) -
             let client = Client::Device(device);
             findings.add(Rule::AcknowledgedInTime, || format!("{wait:.1?} for {client}, from {sent:.1?}"));
         }
-        // A clean session can begin between a message and the resend of an earlier one.
+        // Check the order only at the logger, whose session is durable. A clean session can begin between a
+        // message and the resend of an earlier one, and then sees them out of order.
         for session in history.sessions.iter().filter(|session| session.client == Client::Logger) {
             check_order(session, device, &mut findings);
         }
@@ -81,7 +82,7 @@ pub(super) fn healthy_disconnects(history: &History) -> impl Iterator<Item = &In
     history.disconnects.iter().filter(|disconnect| history.fault_at(disconnect).is_none())
 }
 
-/// The moves of all devices. The outage of an unfinished move lasts until `now`.
+/// The failovers of all devices. The outage of an unfinished failover lasts until `now`.
 pub(super) fn moves(history: &History, now: Duration) -> impl Iterator<Item = Move<'_>> {
     history.disconnects.iter().filter_map(move |disconnect| {
         let Client::Device(device) = disconnect.client else { return None };
@@ -171,8 +172,9 @@ fn check_deliveries(
     }
 }
 
-/// Checks that the last message of a topic in `session` is the current one. That covers retained messages
-/// and wills, including a late will that overwrites the presence of a device that has moved.
+/// Checks that the last message that `session` received on a topic is the device's current state. That covers
+/// retained messages and will messages, including a late will message that marks a device as offline after it
+/// has reconnected.
 fn check_state(
     history: &History,
     session: &Session,

@@ -6,7 +6,7 @@ use std::time::Duration;
 const END: Duration = Duration::from_secs(60);
 const DEADLINE: Duration = Duration::from_secs(10);
 
-/// The sessions of [`failover`].
+/// This and the following constants are indexes of sessions in the history of [`failover`].
 const LOGGER: usize = 0;
 const WORKER: usize = 1;
 const ENDED_DASHBOARD: usize = 3;
@@ -21,7 +21,7 @@ fn incident(client: Client, node: usize, seconds: u64) -> Incident {
     Incident { client, node, at: at(seconds), cause: "connection reset".to_owned() }
 }
 
-/// A correct run. The first node is down from 10 s to 30 s. Device 0 and the dashboard of its room move,
+/// A correct run. The first node is down from 10 s to 30 s. Device 0 and the dashboard of its room fail over,
 /// and device 1 is powered off before its last reading is acknowledged.
 fn failover() -> History {
     let mut history = History::new(2, 2);

@@ -84,7 +84,7 @@ async fn measure(options: &Options, count: usize, messages: u32) -> Result<[Stri
     ])
 }
 
-/// Returns the duration of `work`, and a bystander's latency during it.
+/// Returns the duration of `work`, and the publish latency of an unrelated client (the bystander) during it.
 async fn with_bystander(
     endpoint: &Endpoint,
     work: impl Future<Output = io::Result<()>>,

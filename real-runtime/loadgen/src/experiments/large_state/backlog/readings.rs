@@ -14,7 +14,7 @@ use tokio::time::timeout;
 
 const ROOMS: u32 = 50;
 const SENSORS: u32 = 1_000;
-/// A divisor of [`SENSORS`], so that all readings of a sensor use one connection.
+/// The number of publishers. It divides [`SENSORS`], so all readings of a sensor use one connection.
 const PUBLISHERS: u32 = 4;
 /// Unacknowledged messages per publisher, within the default `limits.receive_max`.
 const WINDOW: u16 = 512;

@@ -32,7 +32,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 pub(super) struct Assignment {
     pub(super) address: SocketAddr,
     pub(super) devices: Vec<u32>,
-    /// The level after `dev/N/` in each device's filter.
+    /// The topic level after `dev/N/` in each device's topic filter.
     pub(super) last_level: String,
 }
 

@@ -118,7 +118,7 @@ pub(in crate::admin_api::v1) async fn test(
         expanded.push((permissions, listed));
     }
     let decide = |allows: &dyn Fn(&Permissions) -> bool| {
-        // A rule matches if its verdict does not depend on the default.
+        // A rule matches if its verdict is the same under default deny and default allow.
         let matching = expanded.iter().find(|(permissions, _)| {
             allows(permissions) == allows(&Permissions { otherwise: true, ..permissions.clone() })
         });
@@ -153,7 +153,7 @@ fn parse(request: &NewRule) -> Result<AclRule, ApiError> {
     Ok(rule)
 }
 
-/// The replicated rules and those of the file, each with its form in responses.
+/// The replicated rules and those of the configuration file, each with its representation in the API.
 fn listed(files: &FileAccess, settings: &Settings) -> Vec<(AclRule, Rule)> {
     let replicated = RuleList::read(settings).unwrap_or_default().rules;
     let replicated = replicated.into_iter().map(|stored| (Some(stored.id), stored.rule));

@@ -72,8 +72,8 @@ pub(in crate::admin_api::v1) async fn set_bridge(
         Ok(vec![definitions::set_bridge(&name, Some(&definition))])
     })
     .await?;
-    // Messages that are published after the response must already be queued. A bridge that takes longer
-    // reports its own problem.
+    // Wait for the bridge's subscriptions, so that it queues every message published after this response. If
+    // the wait times out, the bridge reports the problem itself.
     call.cluster().call_all(&AwaitBridgeSubscriptions).await;
     let nodes = nodes_with(&call, &|tables| tables.bridges.contains_key(&name)).await;
     changed.warnings.extend(set_warnings(&call, &nodes, definition.credentials.has_secret()));
@@ -103,7 +103,7 @@ pub(in crate::admin_api::v1) async fn remove_bridge(
     }
     let mut changed = commit(&call, |_, settings, _| match is_replicated(settings, BRIDGE_PREFIX, &name) {
         true => Ok(vec![definitions::set_bridge(&name, None)]),
-        // Only the session is left, after a reload or an interrupted removal.
+        // A reload or an interrupted removal left only the bridge's session, so no setting has to change.
         false if nodes.is_empty() && status.is_some() => Ok(Vec::new()),
         false => Err(not_replicated("bridge", &name, &nodes)),
     })
@@ -212,7 +212,7 @@ pub(super) async fn check_level(call: &Call) -> Result<(), ApiError> {
     }
 }
 
-/// The responding members whose files have a table. A federated node has only its own.
+/// The responding members whose configuration satisfies `has_table`. A federated node checks only itself.
 async fn nodes_with(call: &Call, has_table: &dyn Fn(&FileTables) -> bool) -> Vec<NodeId> {
     let members = call.cluster().read_all(&ListFileTables).await;
     let counts = |node: NodeId| node == call.cluster().own_id() || !call.cluster().is_federated();

@@ -42,7 +42,8 @@ pub(in crate::admin_api::v1) async fn import(
             format!("node {node} uses a key that the backup revokes; that revocation was skipped, so replace the key")
         }));
     }
-    // Comparing many users takes too long for the event loop. Only a concurrent change repeats it there.
+    // Plan the import on the blocking pool, because comparing many users would stall the event loop. The plan
+    // is recomputed on the event loop only if the settings change meanwhile.
     let (files, settings, own) = {
         let node = call.node().borrow();
         (node.file_access().clone(), node.settings(), node.password_users())
