@@ -73,7 +73,7 @@ impl Clients {
         }
     }
 
-    /// Prepares a measured run.
+    /// Prepares a run that measures performance.
     pub(crate) fn measure(&mut self, environment: &Environment) {
         self.traffic.readings = Some(Vec::new());
         self.closed_loop.clone_from(&environment.closed_loop);
@@ -93,7 +93,7 @@ impl Clients {
         (1..=self.traffic.connections).contains(&conn.0)
     }
 
-    /// Accounts for a connection that a bridge has opened, which takes the next number.
+    /// Counts a connection that a bridge has opened. Bridges and clients share the connection numbers.
     pub(crate) fn on_bridge_dialled(&mut self, now: Instant) {
         self.traffic.connections += 1;
         self.traffic.last_packet_at = now;
@@ -274,7 +274,8 @@ impl Clients {
     }
 }
 
-/// A closure within the generic [`Clients::drive`] would instantiate that function without end.
+/// An action that publishes `spec` `times` times. It is a separate function because a closure within the
+/// generic [`Clients::drive`] would instantiate `drive` recursively without end.
 fn publish_times(spec: PublishSpec, times: u32) -> impl FnOnce(&mut Client, &mut ClientContext<'_>) {
     move |client, cx| (0..times).for_each(|_| client.publish(cx, &spec, None))
 }

@@ -16,7 +16,7 @@ pub(crate) enum SimEvent {
     Client(ClientEvent),
     /// The operator's request with this number times out.
     OperatorTimeout(u64),
-    /// The operator's backup or restore continues, if it still waits at this step.
+    /// Polls the operator's backup or restore command, unless it has advanced beyond this poll number.
     Backup(u64),
     /// Checks whether the run has become quiescent.
     QuiescenceCheck,
@@ -37,11 +37,11 @@ pub(crate) enum NodeEvent {
     SnapshotDone,
     /// The queued requests for message segments have been executed.
     SegmentsDone,
-    /// The reads among them have been executed.
+    /// The queued reads of message segments have been executed.
     SegmentsRead,
     /// The credentials of this connection have been verified.
     Authenticated(ConnId),
-    /// The processor has completed a socket write.
+    /// The simulated CPU has completed a socket write, so delayed outputs are due.
     OutputsDue,
 }
 

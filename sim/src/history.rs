@@ -232,8 +232,8 @@ pub enum What {
     Health(Box<Health>),
     /// The simulator saw a violation in the internal state of the nodes. A run has at most one.
     StateViolation(Box<StateViolation>),
-    /// The simulator made this run: every delay in it comes from the scenario or from a timer of the
-    /// broker. Recorded once, just before [`What::End`].
+    /// Marks a history from the simulator, whose times are exact: every delay comes from the scenario or from
+    /// a timer of the broker. Recorded once, just before [`What::End`].
     ExactTiming,
     /// The progress of the operator's backup.
     Backup(BackupEvent),

@@ -95,7 +95,7 @@ impl CoreHooks {
     pub(crate) fn on_fault(&self, id: FaultId, kind: &FaultKind, phase: FaultPhase, seed: u64, now: Instant) {
         let FaultKind::Buggify { point, node, one_in } = *kind else { return };
         if phase == FaultPhase::Started {
-            // The stream does not depend on the fault's id, which a shrinker may change.
+            // The random stream does not depend on the fault's id, which a shrinker may change.
             let rng = Rng::from_seed(seed).fork(&format!("{} {}", point.name(), now.as_nanos()));
             self.enabled.borrow_mut().insert(id, EnabledPoint { point, node, one_in, rng });
         } else {

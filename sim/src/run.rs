@@ -208,7 +208,7 @@ struct Extras<'a> {
     stores: Vec<Store>,
 }
 
-/// Returns the outcome, the reach and the faults that the nemesis has injected.
+/// Returns the outcome, the markers and buggify points that were reached, and the faults of the nemesis.
 fn simulate(
     scenario: &Scenario,
     opener: &dyn Opener,
@@ -242,7 +242,7 @@ fn simulate(
     }
     world.context.record(What::End { restless: system.unfinished_clients() });
     let mut outcome = Outcome::from_engine(scenario, world.finish(), crash);
-    // The engine does not record this, so that it is no part of the trace.
+    // Inserts `ExactTiming` here and not through the engine, so that it does not change the trace hash.
     let records = &mut outcome.history.records;
     if let Some(end) = records.last().filter(|record| matches!(record.what, What::End { .. })) {
         records.insert(records.len() - 1, Record { at: end.at, what: What::ExactTiming });
@@ -257,8 +257,8 @@ fn simulate(
     (outcome, system.hooks.take_reach(), system.nemesis.map(Nemesis::into_faults).unwrap_or_default())
 }
 
-/// Restores the run's backup, if it has completed one, and records the target's run. Returns the
-/// message of the target's crash.
+/// Restores the run's backup, if it completed one, into a new cluster, and records that cluster's run.
+/// Returns the error message if that run crashed.
 fn restore(
     source: &Scenario,
     opener: &dyn Opener,

@@ -149,8 +149,7 @@ pub struct Phases {
     /// The maximum length of the liveness phase in milliseconds: pending work must complete within
     /// this time after the heal. The run ends earlier if all clients are quiescent.
     pub liveness_ms: u64,
-    /// Whether an early end must wait until each shard has the leader that [`Scenario::leaders`]
-    /// names.
+    /// Whether the run may end early only once each shard has its preferred leader ([`Scenario::leaders`]).
     #[serde(default)]
     pub until_led: bool,
 }

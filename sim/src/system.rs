@@ -40,7 +40,7 @@ pub(crate) struct BrokerSystem<'a> {
     pub(crate) clients: Clients,
     paths: Paths<'a>,
     cpu: Option<CpuModel>,
-    /// The operations of each node's ended processes.
+    /// For each node, the operations that the CPU model counted in its terminated processes.
     operations: Vec<Operations>,
     view: ClusterView,
     /// One monitor for each site.
@@ -280,7 +280,7 @@ impl<'a> BrokerSystem<'a> {
         }
     }
 
-    /// Prepares a measured run.
+    /// Prepares a run that measures performance.
     pub(crate) fn measure(&mut self, environment: &Environment) {
         (self.cpu, self.paths.wan) = (environment.cpu.clone(), environment.wan.clone());
         self.clients.measure(environment);

@@ -65,6 +65,6 @@ fn the_same_scenario_gives_the_same_trace() {
         assert_eq!(first.events, second.events);
         assert_eq!(first.trace, second.trace);
         let other = run(&one_message_across_a_power_loss(seed + 1), &Production, options);
-        assert_ne!(first.trace, other.trace, "another seed is another run");
+        assert_ne!(first.trace, other.trace, "different seeds must give different runs");
     }
 }

@@ -143,7 +143,7 @@ fn a_log_of_delivered_messages_is_compacted_soon_with_few_snapshots() {
         assert!(log_bytes > u64::from(MESSAGES * PAYLOAD_BYTES), "node {node} has logged {log_bytes}");
         assert!(
             retained_bytes_max <= 2 * COMPACTION_BYTES + MIB,
-            "node {node} has kept {retained_bytes_max} of it"
+            "node {node} has retained {retained_bytes_max} bytes of log"
         );
         assert!(snapshots <= log_bytes / COMPACTION_BYTES, "node {node} has taken {snapshots} snapshots");
         assert!(snapshot_bytes <= log_bytes / 4, "node {node} has written {snapshot_bytes} in snapshots");

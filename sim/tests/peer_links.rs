@@ -305,9 +305,9 @@ fn latency_and_low_bandwidth_delay_frames_in_one_direction() {
     let late = |extra_ms| FaultKind::PeerLatency { from: NodeId(1), to: NodeId(2), extra_ms };
     let narrow = |bytes_per_ms| FaultKind::PeerBandwidth { from: NodeId(1), to: NodeId(2), bytes_per_ms };
     let (usual, slow) = (frames_in_time(late(0), 1, 2), frames_in_time(late(300), 1, 2));
-    assert!(slow + 10 < usual, "{slow} of {usual} frames in time");
+    assert!(slow + 10 < usual, "{slow} frames arrived in time with extra latency, and {usual} without");
     let (wide, thin) = (frames_in_time(narrow(100_000), 1, 2), frames_in_time(narrow(1), 1, 2));
-    assert!(thin + 10 < wide, "{thin} of {wide} frames of 60 bytes through a byte a millisecond");
+    assert!(thin + 10 < wide, "{thin} frames arrived in time at 1 byte/ms, and {wide} at full bandwidth");
 }
 
 /// A scenario with random faults of nodes and of the network between them.

@@ -140,7 +140,7 @@ fn joined_at(join_at: Option<Instant>) -> Outcome {
     scenario.fault(8_000, 8_100, FaultKind::Upgrade { node: newcomer, orderly });
     if let Some(at) = join_at {
         scenario.fault(0, 0, FaultKind::Join { node: newcomer });
-        let join = scenario.faults.last_mut().expect("it was just added");
+        let join = scenario.faults.last_mut().expect("the fault was just added");
         (join.from, join.until) = (at, at);
     }
     let outcome = run(&scenario, &Production, RunOptions::default());
@@ -170,10 +170,10 @@ fn the_level_waits_for_a_node_that_joins_just_before_it_rises() {
                 members_at_first_level.insert(*node, members);
             } else if record.at < Instant::from_millis(8_100) {
                 let known = members_at_first_level.get(node).is_some_and(|known| known.contains(&NodeId(4)));
-                assert!(!known, "{early:?} before: the binary of node 4 does not support level {level}");
+                assert!(!known, "node 4 joined {early:?} early, and does not support feature level {level}");
             }
         }
         waited += usize::from(risen_at(&outcome) >= Instant::from_millis(8_100));
     }
-    assert!(0 < waited && waited < 60, "it waited {waited} times of 60");
+    assert!(0 < waited && waited < 60, "the feature level waited for node 4 in {waited} of 60 runs");
 }

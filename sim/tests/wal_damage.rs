@@ -37,7 +37,7 @@ fn a_preallocated_segment_is_used_for_the_next_rollover() {
     let mut wal = open(&disk, &mut model).unwrap();
     append(&mut wal, &mut model, 5, 900);
     let names: Vec<String> = image(&disk).into_keys().collect();
-    assert_eq!(names, ["wal-0000000000000001", "wal-0000000000000002"], "none but the prepared one");
+    assert_eq!(names, ["wal-0000000000000001", "wal-0000000000000002"], "only the prepared segment is added");
 
     wal.prepare().unwrap();
     sync(&mut wal, &mut model);
@@ -117,7 +117,7 @@ fn reading_a_log_does_not_modify_it() {
     drop(wal);
     disk.clone().create("spare-0000000000000009", 100).unwrap();
     let (before, changes) = (image(&disk), disk.counters().changes);
-    assert!(before.contains_key("snapshot.tmp"), "a crash left something to tidy up");
+    assert!(before.contains_key("snapshot.tmp"), "the crash must leave a partial snapshot");
 
     let (found, recovered) = Wal::read(disk.clone(), OPTIONS).unwrap();
     drop(found);
@@ -127,7 +127,7 @@ fn reading_a_log_does_not_modify_it() {
     assert_eq!(again, recovered);
     let wal = found.repair().unwrap();
     model.check(&recovered, wal.last_lsn());
-    assert_eq!(image(&disk).len(), before.len() - 2, "the rest of the snapshot and the odd spare are gone");
+    assert_eq!(image(&disk).len(), before.len() - 2, "repair removes snapshot.tmp and the short spare file");
 }
 
 #[test]
@@ -147,7 +147,7 @@ fn rot_anywhere_in_a_closed_log_is_refused_or_harmless() {
             }
         }
     }
-    assert!(refusals > 2500, "only {refusals} refusals: most of these bytes matter");
+    assert!(refusals > 2500, "only {refusals} bit flips made the WAL refuse to open");
 }
 
 #[test]
@@ -186,7 +186,7 @@ fn a_later_record_that_survived_an_earlier_one_is_no_damage_when_neither_was_syn
         "1 records in 1 segments; discarded 2560 bytes of un-synced writes in wal-0000000000000001 at 952, from record 2 on"
     );
 
-    // None of the discarded records follows a new one, whatever its length.
+    // No discarded record may reappear after a newly appended record, whatever that record's length.
     append(&mut wal, &mut model, 1, 600);
     sync(&mut wal, &mut model);
     drop(wal);
@@ -299,7 +299,7 @@ fn a_spare_may_hold_another_logs_records() {
     put(&other, "spare-0000000000000005", &image(&one)["wal-0000000000000001"]);
     let options = WalOptions { data_id: DataId(2), ..OPTIONS };
     drop(Wal::open(other.clone(), options).unwrap());
-    assert_eq!(Vec::from_iter(image(&other).into_keys()), ["wal-0000000000000001"], "the spare was used");
+    assert_eq!(Vec::from_iter(image(&other).into_keys()), ["wal-0000000000000001"], "spare file reused");
     let (wal, recovered) = Wal::open(other, options).unwrap();
     assert_eq!((recovered.records.len(), wal.last_lsn(), &wal.report().torn), (0, Lsn(0), &None));
 }
@@ -412,7 +412,7 @@ fn a_full_disk_stops_the_log_and_loses_nothing() {
     let WalError::Disk(full) = &error else { panic!("{error}") };
     assert_eq!(full.kind, DiskErrorKind::Full);
     assert!(error.to_string().ends_with("free some space and start the node again"), "{error}");
-    assert_eq!(wal.sync().unwrap_err(), error, "after a failed call nothing works");
+    assert_eq!(wal.sync().unwrap_err(), error, "after a disk error, every call must return that error");
     drop(wal);
 
     // The WAL opens while the disk is still full. It accepts writes again once the disk has free

@@ -182,7 +182,7 @@ fn the_reserve_survives_another_program_and_a_restart() {
     while wal.append_fitting(&[model.record(1_000)]).unwrap() == 1 {
         appended += 1_000;
     }
-    assert!(appended > 4 * OPTIONS.segment_bytes, "only {appended} bytes found space");
+    assert!(appended > 4 * OPTIONS.segment_bytes, "only {appended} bytes could be appended");
 }
 
 #[test]

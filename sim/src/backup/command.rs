@@ -46,7 +46,7 @@ pub(crate) struct BackupCommand {
     node: usize,
     /// The number of polls. Responses and timers of earlier polls are stale.
     step: u64,
-    /// The steps at which a restore is killed and repeated.
+    /// The poll counts (values of `step`) at which the restore command is killed and started again.
     interruptions: Vec<u64>,
     /// The number of further responses that can be lost after their requests have taken effect.
     losses_left: u64,
@@ -131,7 +131,7 @@ fn task(mailbox: &Rc<RefCell<Mailbox>>, input: Option<Rc<[u8]>>, id: u64) -> Tas
             return Ok(file);
         };
         match backup::restore(&mut cluster, Cursor::new(input)).await {
-            // The killed command had sent its last request.
+            // `AlreadyRestored` means that an earlier, killed run of the command had completed the restore.
             Ok(_) | Err(BackupError::AlreadyRestored) => Ok(Vec::new()),
             Err(error) => Err(error),
         }

@@ -16,11 +16,12 @@ use std::collections::BTreeSet;
 
 /// The time from the end of the faults to the first client, within which the restore must complete.
 const RECOVERY_MS: u64 = 20_000;
-/// The interval between the reader, the source's clients, the probes and the heal.
+/// The interval between the stages after the restore: the reader of retained messages, the source's clients,
+/// the probe publishes and the heal.
 const STAGE_MS: u64 = 2_000;
 
-/// The target of `backup`, which is a fault of `source`. It starts when `source` has ended at `ended`.
-/// The restore begins as long after the start as the backup did, and meets the same faults.
+/// The scenario of the cluster into which `backup`, a fault of `source`, is restored. It starts when `source`
+/// has ended at `ended`. The restore has the same start offset as the backup, and meets the same faults.
 pub(crate) fn target_scenario(source: &Scenario, backup: &FaultKind, ended: Instant) -> Scenario {
     let FaultKind::Backup { nodes, shards, replicas } = *backup else {
         unreachable!("only a backup has a target")
@@ -70,8 +71,8 @@ pub(crate) fn target_scenario(source: &Scenario, backup: &FaultKind, ended: Inst
     target
 }
 
-/// Whether a target of this size suffers the fault too. These are the faults that heal and lose no
-/// synced data.
+/// Whether the fault is repeated in a restore target with this many nodes. Only faults that heal and lose no
+/// synced data are repeated.
 fn is_repeated(kind: &FaultKind, nodes: u8) -> bool {
     let is_of_a_node = matches!(
         kind,

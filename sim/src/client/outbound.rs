@@ -151,8 +151,8 @@ impl Client {
     /// Sends a PUBLISH, with an alias where possible.
     pub(super) fn send_publish(&mut self, cx: &mut ClientContext<'_>, mut publish: Publish) {
         if self.spec.version == Version::V311 {
-            // This may be a retransmission of a message that an MQTT 5.0 client published in the
-            // same session.
+            // Strips the MQTT 5.0 properties: this may be the retransmission of a message that an MQTT 5.0
+            // client published in the same session.
             publish.expiry_s = None;
             publish.user_properties.clear();
         }

@@ -199,7 +199,8 @@ impl Store {
             self.discard();
             self.has_ended = true;
         } else if let Some(lost_at) = self.lost_at {
-            // Only half of the lifetime is safe, because the broker's clock may be faster.
+            // The session may have expired once half of its lifetime has passed since the connection was
+            // lost. The other half is a margin for a broker clock that runs fast.
             self.in_doubt |= now >= lost_at + self.shortest.0 / 2;
         }
         self.confirmed = false;

@@ -28,8 +28,8 @@ pub enum BackupEvent {
 #[derive(Clone, Debug, Serialize)]
 #[non_exhaustive]
 pub struct RestoreRun {
-    /// The target. Its clients are the source's, followed by one that reads the retained messages and
-    /// then publishes to every topic.
+    /// The scenario of the restored cluster. Its clients are those of the original run, followed by one that
+    /// reads the retained messages and then publishes to every topic.
     pub scenario: Scenario,
     /// The target's history.
     pub history: History,

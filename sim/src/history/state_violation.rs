@@ -8,7 +8,7 @@ use serde::Serialize;
 pub struct StateViolation {
     /// The invariant.
     pub invariant: StateInvariant,
-    /// The faulty object, then a semicolon and the details of this run.
+    /// A description: what is wrong with which object, then a semicolon and the details of this run.
     pub message: String,
 }
 
@@ -32,7 +32,7 @@ pub enum StateInvariant {
     StateConsistent,
     /// A term has one leader, which has all committed entries, and a node votes once in it.
     ElectionSafety,
-    /// A Raft message leaves only when the state that it claims is durable.
+    /// A node sends a Raft message only after the term, vote or entries that the message reports are durable.
     DurableBeforeSend,
     /// Logs agree, and committed entries are applied in order and never change.
     LogMatching,

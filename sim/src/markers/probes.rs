@@ -1,10 +1,10 @@
-//! Records the probes of all cores in a run.
+//! Records the probes of all cores in a run: the internal steps that help to diagnose a failure.
 
 use broker_core::ids::NodeId;
 use broker_core::internal::probe::Probe;
 use broker_core::time::Instant;
 
-/// A step of a node, in world time.
+/// An internal step that a node's core has reported, with its simulated time.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct ProbeRecord {
@@ -12,7 +12,7 @@ pub struct ProbeRecord {
     pub at: Instant,
     /// The node.
     pub node: NodeId,
-    /// The step.
+    /// The internal step that the core reported.
     pub probe: Probe,
 }
 

@@ -27,9 +27,9 @@ pub struct CpuModel {
     pub costs_us: Operations,
     /// The CPU time that a node gets in each period, and that period, as in a Linux cgroup.
     pub quota: Option<(Duration, Duration)>,
-    /// Earlier work is free.
+    /// The time from which operations cost CPU time.
     pub charged_from: Instant,
-    /// The time in which operations, and the frames of [`Stats`](crate::Stats), are counted.
+    /// The period in which operations, and the frames of [`Stats`](crate::Stats), are counted.
     pub counted: Range<Instant>,
 }
 

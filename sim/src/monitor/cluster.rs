@@ -37,7 +37,7 @@ pub(super) struct Cluster {
     members: BTreeMap<NodeId, Member>,
     /// Each version of the directory, with the first node that had it.
     directories: BTreeMap<u64, (NodeId, Directory)>,
-    /// Whether the planner has more to do in the newest directory, although no replica is moving.
+    /// Whether the newest directory needs further rebalancing, although no replica is moving.
     pub(super) awaits_planner: bool,
 }
 
@@ -175,7 +175,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// The cut before the last record of `node`.
+    /// The kinds of the last two WAL records of `node`, between which a power loss could cut the log.
     pub(super) fn last_cut(&self, node: NodeId) -> Option<Cut> {
         let [kept, lost] = self.members.get(&node)?.last_kinds;
         kept.zip(lost)
@@ -273,7 +273,7 @@ impl Cluster {
         }
     }
 
-    /// Checks that all nodes have the same directory at a version, and that it never goes back.
+    /// Checks that all nodes have the same directory at each version, and that no node's version decreases.
     pub(super) fn on_directory(&mut self, node: NodeId, directory: &Directory) -> Checked {
         let version = directory.version();
         let before = std::mem::replace(&mut self.members.entry(node).or_default().directory_version, version);
@@ -318,8 +318,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Puts the cause before a `violation` of the logs on disk, if a WAL record has a wrong index. `replicas`
-    /// are those of `node`. The records of other nodes are compared with the committed log.
+    /// If a WAL record has a wrong index, prepends that cause to the message of `violation`. The records of
+    /// `node` are compared with its `replicas`, and those of other nodes with the committed log.
     pub(super) fn explain(
         &self,
         violation: StateViolation,
@@ -425,7 +425,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Checks that the claim of a Raft message is durable when the message leaves.
+    /// Checks that the term, vote or entries that a Raft message reports are durable when `node` sends it.
     fn check_claim(
         &mut self,
         node: NodeId,

@@ -19,8 +19,8 @@ use std::rc::Rc;
 
 /// The total size of the disks that one run copies.
 const COPIED_BYTES_MAX: u64 = 4 << 20;
-/// The inverse of the probability that the first sync of a directory, or of a file, is tried. The
-/// probability falls with each occurrence.
+/// A power loss is tried at the first sync of a directory, or of a file, with a probability of one in this
+/// many. The probability falls with each further sync.
 const DIRECTORY_ONE_IN: u64 = 6;
 const FILE_ONE_IN: u64 = 128;
 

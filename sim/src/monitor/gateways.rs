@@ -24,7 +24,7 @@ pub(super) fn check_subscriptions(cluster: &mut Cluster, node: NodeId, core: &No
             continue;
         };
         let State::Shard(state) = history.reference.state_at(history.reference.last())? else { continue };
-        // A paused gateway learns late that the shard has dropped it.
+        // Skips a gateway that the shard has dropped: after a pause, the gateway learns that only later.
         if requests > 0 && !state.gateways().any(|known| known == gateway) {
             continue;
         }
@@ -40,7 +40,7 @@ pub(super) fn check_subscriptions(cluster: &mut Cluster, node: NodeId, core: &No
     Ok(())
 }
 
-/// The first filter whose occurrences in `wanted` differ from its count, with both numbers.
+/// The first filter whose count in `wanted` differs from the shard's count, with both numbers.
 fn first_mismatch<'a>(
     wanted: &[&'a TopicFilter],
     counted: impl Iterator<Item = (&'a TopicFilter, u32)>,

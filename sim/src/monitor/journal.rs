@@ -24,7 +24,7 @@ pub(super) struct Journal {
     stored: Lsn,
     /// The end of the log when the node emitted its latest snapshot, and the size of that snapshot.
     emitted: (Lsn, u64),
-    /// The number of occasions for a trial recovery so far.
+    /// The number of calls of `try_recovery` so far, only some of which run a trial recovery.
     occasions: u64,
     /// The number of stored snapshots that replaced an older one.
     replacements: u64,
@@ -63,8 +63,8 @@ impl Journal {
         replaces
     }
 
-    /// The end of the log at the latest snapshot, if the later records are twice as large as they need
-    /// to be for the next snapshot.
+    /// The last LSN of the latest snapshot, if the next snapshot is overdue: the log has since grown by twice
+    /// the size that should trigger a snapshot.
     pub(super) fn overdue_compaction(&self, snapshot_log_bytes: u64) -> Option<Lsn> {
         let (upto, snapshot_bytes) = self.emitted;
         let bytes: u64 = self.bodies.iter().skip(position(upto)).map(|body| body.len() as u64).sum();
@@ -94,8 +94,8 @@ impl Journal {
         self.snapshots.retain(|upto, _| *upto <= self.stored);
     }
 
-    /// Checks that `recovered` has all synced records, and only data that was written. The error is
-    /// the predicate of a sentence.
+    /// Checks that `recovered` has all synced records, and only data that was written. The error is a phrase
+    /// such as "loses synced records", to which the caller adds the subject.
     pub(super) fn check(&self, recovered: &Recovered) -> Result<(), String> {
         let mut last = Lsn(0);
         if let Some(Snapshot { upto, chunks }) = &recovered.snapshot {
@@ -177,8 +177,8 @@ impl Journal {
         })
     }
 
-    /// Checks that the WAL on `disk` has all synced records and the stored snapshot. The error is the
-    /// predicate of a sentence.
+    /// Checks that the WAL on `disk` has all synced records and the stored snapshot. The error is a phrase
+    /// such as "misses a stored snapshot", to which the caller adds the subject.
     pub(super) fn check_disk(&self, node: NodeId, segment_bytes: u64, disk: Disk) -> Result<(), String> {
         let recovered = read(node, segment_bytes, SimDisk::from(disk))?;
         self.check(&recovered).and_then(|()| self.check_has_stored_snapshot(&recovered))
@@ -196,7 +196,7 @@ impl Journal {
     }
 }
 
-/// Reads the WAL on `disk`. The error is the predicate of a sentence.
+/// Reads the WAL on `disk`. The error is a phrase to which the caller adds the subject.
 fn read(node: NodeId, segment_bytes: u64, disk: SimDisk) -> Result<Recovered, String> {
     let options = WalOptions { node, data_id: DataId(0), segment_bytes };
     let read = panics::guarded(|| Wal::read(disk, options).map_err(|error| error.to_string()));
@@ -214,5 +214,5 @@ fn size_of(snapshot: &Snapshot) -> u64 {
 
 /// The number of records up to `lsn`.
 pub(super) fn position(lsn: Lsn) -> usize {
-    usize::try_from(lsn.0).expect("the records are in memory")
+    usize::try_from(lsn.0).expect("an LSN of an in-memory log fits in usize")
 }

@@ -87,7 +87,7 @@ pub(super) fn compare(
 ) -> Checked {
     let Some(internals) = leader.internals() else { return Ok(()) };
     for (shard, history) in cluster.groups.iter().filter(|(group, _)| **group != META) {
-        // A deposed leader lacks entries whose effects the gateway may have seen.
+        // Skips a deposed leader, which lacks entries whose effects the gateway may have seen.
         let view = internals.leader_view(*shard, gateway_node);
         let Some(view) = view.filter(|view| view.applied == history.reference.last()) else { continue };
         let Some(stream) = gateway.stream_view(*shard) else { continue };
@@ -104,8 +104,8 @@ pub(super) fn compare(
     Ok(())
 }
 
-/// Whether the connection `session` certainly holds its session: a replica of its home shard says so, and
-/// no replica has applied more.
+/// Whether the connection `session` is certainly still attached: a replica of the shard that holds its
+/// session says so, and no replica of that shard has applied more entries.
 fn is_current(cluster: &Cluster, running: &[(NodeId, &Node)], session: Attachment) -> bool {
     let home = session.incarnation.shard();
     let (last, mut is_current) = (cluster.groups.get(&home).map(|history| history.reference.last()), false);
@@ -144,7 +144,7 @@ fn disagreement(
             "a takeover waits for a close that the gateway will not confirm; it is {session:?}"
         ));
     }
-    // A paused gateway learns late that the shard has dropped it.
+    // The shard may have dropped the gateway. After a pause, the gateway learns that only later.
     let is_known = leader.state.last_sequence(Producer::Gateway(stream.gateway)) > 0;
     let mut queues = stream
         .queues
@@ -186,8 +186,8 @@ fn queue_disagreement(leader: &LeaderView<'_>, stream: &StreamView, queue: &Queu
     ))
 }
 
-/// Checks that the leader pushes the hub queue that the gateway reads, and that the gateway has consumed
-/// the pushed items.
+/// Checks that the leader pushes the gateway's queue for clean sessions (the hub queue) if the gateway reads
+/// it, and that the gateway has consumed the pushed items.
 fn hub_disagreement(leader: &LeaderView<'_>, stream: &StreamView) -> Option<String> {
     let consumed = stream.hub_next.filter(|_| leader.state.hub(stream.gateway).is_some())?;
     match leader.hub_feeds.iter().find(|(gateway, _)| *gateway == stream.gateway) {

@@ -56,7 +56,7 @@ pub(super) fn divergence(
     history: &GroupHistory,
 ) -> StateViolation {
     let (name, expected) = (&history.reference.name, history.configuration_at(index));
-    // raft-rs knows no epoch.
+    // Compares only the nodes, because the configuration in raft-rs has no epoch.
     let same_nodes =
         |a: &Configuration, b: &Configuration| Configuration { epoch: b.epoch, ..a.clone() } == *b;
     let (found, agreed, copies) = if stored == expected {

@@ -142,7 +142,7 @@ impl Monitor {
             };
             let Some(problem) = problem else { return Ok(()) };
             if is_damaged {
-                // The invariants of Raft and of the log assume that synced data stays.
+                // Stops all checks: a fault has destroyed synced data, which the invariants rely on.
                 monitor.is_active = false;
                 return Ok(());
             }
@@ -246,8 +246,8 @@ impl Monitor {
         });
     }
 
-    /// Verifies on the disk that the records up to `durable` are synced, and that `stored` is, if the
-    /// WAL has just stored a snapshot.
+    /// Verifies on the disk that the records up to `durable` are synced. If the WAL has just stored the
+    /// snapshot `stored`, verifies that snapshot too.
     pub(crate) fn on_synced(
         &mut self,
         context: &mut SimContext,
@@ -292,7 +292,7 @@ impl Monitor {
         let limit = if is_cluster { progress::CLUSTER_LIMIT } else { progress::SINGLE_NODE_LIMIT };
         self.check(context, |monitor| {
             let items = monitor.outstanding(scenario, running).unwrap_or_default();
-            // A corrupted state would be the cause of the stuck work.
+            // If work is stuck, first compares all replicas: a corrupted state would be the root cause.
             monitor
                 .progress
                 .update(now, limit, items)
@@ -397,7 +397,7 @@ impl Monitor {
         self.cluster.as_mut().map_or(Ok(()), Cluster::check_across_shards)
     }
 
-    /// The outstanding items. `None` if work may have to wait: a disk is full or a group has no quorum.
+    /// The outstanding work. `None` if it may have to wait: a disk is full or a group has no quorum.
     fn outstanding(&self, scenario: &Scenario, running: &[RunningNode<'_>]) -> Option<Outstanding> {
         let directory = self.cluster.as_ref().and_then(Cluster::directory);
         let is_member = |node| directory.is_none_or(|directory| directory.members().contains_key(&node));
@@ -420,7 +420,8 @@ impl Monitor {
             if !members.is_majority(|node| nodes.contains_key(&node)) {
                 return None;
             }
-            // Without a quorum, the other replicas cannot learn the commit index from a new leader.
+            // If the quorum depends on nodes that still receive a snapshot, only these nodes must make
+            // progress. The other replicas cannot learn the commit index from a new leader meanwhile.
             let awaited = progress::snapshot_receivers_in_quorum(*group, history, &replicas);
             awaits_snapshot |= !awaited.is_empty();
             let can_progress = |node| awaited.is_empty() || awaited.contains(node);

@@ -76,8 +76,8 @@ impl RecordKind {
         }
     }
 
-    /// The inverse of the probability that the first cut next to such a record is tried. It is high for
-    /// the kinds that every run has.
+    /// A restart from a WAL that is cut next to such a record is first tried with a probability of one in
+    /// this many. The number is high for the kinds that every run has.
     fn one_in(self) -> u64 {
         match self {
             RecordKind::InstalledSnapshot | RecordKind::RemovedReplica => 2,
@@ -89,7 +89,7 @@ impl RecordKind {
     }
 }
 
-/// Chooses the prefixes to try. The probability of a cut falls with each of its occurrences.
+/// Chooses the WAL prefixes to restart from. The more often a kind of cut occurs, the less often it is tried.
 #[derive(Debug)]
 pub(super) struct Sampler {
     rng: Rng,
@@ -113,9 +113,9 @@ impl Sampler {
     }
 }
 
-/// Checks that a core starts from `recovered`, has the Raft state of `image`, and survives its first
-/// turns. Its replicas must then equal a replay of the logs in `groups`. The error is the predicate of a
-/// sentence.
+/// Checks that a core starts from `recovered`, has the Raft state of `image`, and survives its first turns.
+/// Its replicas must then equal a replay of the logs in `groups`. The error is a phrase such as "panic at its
+/// next start", to which the caller adds the subject.
 pub(super) fn try_start(
     setup: Setup,
     recovered: Recovered,

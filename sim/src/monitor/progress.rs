@@ -17,10 +17,10 @@ use broker_core::internal::shard::{GatewayId, ShardState};
 use broker_core::time::{Duration, Instant};
 use std::collections::BTreeMap;
 
-/// The time in which a cluster completes an item. It covers the detection of a half-open link, or an
-/// election and a retransmission.
+/// The time in which a cluster must complete outstanding work. It covers the detection of a half-open link,
+/// or an election and a retransmission.
 pub(super) const CLUSTER_LIMIT: Duration = Duration::from_secs(4);
-/// The time in which a single node completes an item.
+/// The time in which a single node must complete outstanding work.
 pub(super) const SINGLE_NODE_LIMIT: Duration = Duration::from_secs(1);
 /// The additional time for which a shard keeps the state of a gateway that is gone: its lease.
 const LEASE: Duration = Duration::from_secs(11);
@@ -44,7 +44,7 @@ pub(super) fn snapshot_receivers_in_quorum(
     if history.configuration().is_majority(|node| others.contains(&node)) { Vec::new() } else { receivers }
 }
 
-/// Outstanding items by description, each with its invariant and its additional time.
+/// Outstanding work by description, each with the invariant that it would violate and its extra allowed time.
 #[derive(Debug, Default)]
 pub(super) struct Outstanding(BTreeMap<String, (StateInvariant, Duration)>);
 
@@ -219,7 +219,7 @@ impl Outstanding {
 pub(super) struct Progress(BTreeMap<String, Instant>);
 
 impl Progress {
-    /// Restarts all clocks, because a node or a link has changed.
+    /// Restarts the timers of all outstanding work, because a node or a link has gone up or down.
     pub(super) fn reset(&mut self) {
         self.0.clear();
     }

@@ -64,7 +64,7 @@ impl State {
     }
 }
 
-/// Keeps the markers that a replay reaches out of the run.
+/// Hooks that do nothing, so that the markers that a replay reaches do not count as coverage of the run.
 struct NoHooks;
 
 impl Hooks for NoHooks {
@@ -197,7 +197,8 @@ impl Reference {
     }
 
     fn count_upto(&self, index: Index) -> usize {
-        usize::try_from(index.0.saturating_sub(self.initial.0.0)).expect("the log is in memory")
+        usize::try_from(index.0.saturating_sub(self.initial.0.0))
+            .expect("the log is in memory, so its indexes fit in usize")
     }
 }
 

@@ -14,7 +14,7 @@ use std::fmt;
 const ENTRIES_PER_COMPARISON: u64 = 64;
 const ENTRIES_PER_ITEM: u64 = 4;
 
-/// How a replica obtained the state to which it has applied entries since.
+/// How a replica obtained its base state, on top of which it has applied entries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Origin {
     #[default]
@@ -57,7 +57,7 @@ pub(super) struct Transition {
 #[derive(Debug, Default)]
 pub(super) struct ReplicaTracker {
     pub(super) applied: Index,
-    /// The commit index and the term as leader, when the replica was last observed.
+    /// The replica's commit index, and its term if it was the leader, when it was last observed.
     pub(super) raft: (Index, Option<Term>),
     origin: Origin,
     /// The index of a received snapshot that is not applied yet.

@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 
 /// The checks of one snapshot.
 pub(super) struct SnapshotCheck {
-    /// The snapshot in messages, such as "the snapshot that node 1 writes".
+    /// The snapshot's name in error messages, such as "the snapshot that node 1 writes".
     pub(super) subject: String,
     pub(super) placement: Placement,
 }

@@ -127,7 +127,7 @@ impl Length {
     }
 }
 
-/// The objects of an action.
+/// The nodes and the client that an action affects.
 pub(super) struct Targets {
     pub(super) node: NodeId,
     /// The other nodes. The first is the peer, for actions on a link.

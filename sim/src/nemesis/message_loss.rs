@@ -12,9 +12,9 @@ use broker_core::internal::markers::Marker;
 use broker_core::time::{Duration, Instant};
 use sans_io_sim::Rng;
 
-/// The most plans in one run.
+/// The maximum number of frame losses that one run injects.
 const PLANS_MAX: u64 = 12;
-/// The time after a plan in which the links reconnect and the nodes resend.
+/// The pause after an injected loss, in which the links reconnect and the nodes resend.
 const PAUSE: Duration = Duration::from_millis(300);
 /// The frames that are held back are discarded this long before they would be released.
 const MARGIN: Duration = Duration::from_micros(100);
@@ -22,7 +22,7 @@ const MARGIN: Duration = Duration::from_micros(100);
 /// Decides when a run loses frames. It has its own random stream and budget.
 pub(super) struct MessageLoss {
     rng: Rng,
-    /// Roughly the number of plans in a run.
+    /// Roughly the number of injected losses in a run.
     rate: u64,
     budget: u64,
     paused_until: Instant,
@@ -36,7 +36,8 @@ impl MessageLoss {
         MessageLoss { rng, rate, budget: if applies { PLANS_MAX } else { 0 }, paused_until: Instant::ZERO }
     }
 
-    /// Draws whether a plan starts at this occurrence of `site`, which spends `credit` of `scale`.
+    /// Draws whether to inject a frame loss at this event. The probability grows with `credit / scale`, where
+    /// `credit` is the tokens that the event has taken from the bucket of its kind, `site`.
     pub(super) fn is_due(&mut self, now: Instant, site: Site, credit: u64, scale: u64) -> bool {
         if self.budget == 0 || now < self.paused_until {
             return false;
@@ -47,7 +48,7 @@ impl MessageLoss {
         self.rate > 0 && self.rng.chance((self.rate * credit).min(scale), scale)
     }
 
-    /// The faults of one plan, which starts at `now`.
+    /// The faults that cause one frame loss, which starts at `now`.
     pub(super) fn plan(&mut self, now: Instant, site: Site, targets: &Targets) -> Vec<Planned> {
         let plan = if changes_quorum(site) || self.rng.chance(1, 6) {
             crash_after_partial_send(targets, &mut self.rng)

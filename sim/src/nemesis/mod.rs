@@ -26,10 +26,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// With this delay, a fault starts before the next event.
 const AT_ONCE: Duration = Duration::from_nanos(1);
-/// A site counts as rare up to this many occurrences, and has [`RARE_WEIGHT`] times the usual share.
+/// A kind of event ([`Site`]) is rare up to this many occurrences, and gets [`RARE_WEIGHT`] times the usual
+/// share of the faults.
 const RARE_OCCURRENCES_MAX: u64 = 24;
 const RARE_WEIGHT: u64 = 3;
-/// In a chain, the rate of injections is this many times as high for [`CHAIN_WINDOW`].
+/// To chain faults, an injection may raise the injection rate by this factor for [`CHAIN_WINDOW`].
 const CHAIN_WEIGHT: u64 = 6;
 const CHAIN_WINDOW: Duration = Duration::from_millis(1_500);
 /// The first byte of CONNACK.
@@ -58,7 +59,7 @@ pub(crate) struct Nemesis {
     latest_client: ClientNo,
     /// The end of each active outage.
     outages: Vec<Instant>,
-    /// The start of the window in which the next injection of a chain is likely.
+    /// The start of the window in which the injection rate is raised, so that one fault follows another.
     chain: Option<Instant>,
     /// The end of the faults that exercise recovered state.
     recovery_until: Instant,
@@ -100,12 +101,12 @@ impl Nemesis {
         self.faults
     }
 
-    /// Records the start of a process. Returns its site, unless it is the node's first process.
+    /// Records the start of a process. Returns [`Site::Restarted`], unless it is the node's first process.
     pub(crate) fn on_started(&mut self, node: NodeId) -> Option<Site> {
         (!self.started.insert(node)).then_some(Site::Restarted)
     }
 
-    /// Records whether `node` has unsynced writes. Returns the site of a change.
+    /// Records whether `node` has unsynced writes. Returns the kind of event if that has changed.
     pub(crate) fn on_disk_state(&mut self, node: NodeId, is_unsynced: bool) -> Option<Site> {
         match is_unsynced {
             true => self.unsynced.insert(node).then_some(Site::Written),
@@ -113,7 +114,7 @@ impl Nemesis {
         }
     }
 
-    /// Returns the faults to inject at `point`. All of them start after `now`.
+    /// Returns the faults to inject at the event `point`. All of them start after `now`.
     pub(crate) fn at_point(&mut self, scenario: &Scenario, now: Instant, point: Point) -> &[Fault] {
         let known = self.faults.len();
         if now < self.until && self.policy.budget > 0 {
@@ -126,7 +127,7 @@ impl Nemesis {
         let site::Spent { credit, occurrences } = self.shares.spend(point.site, now);
         self.latest_client = point.client.unwrap_or(self.latest_client);
         self.policy.waits_for_client &= point.site != Site::PacketSent(CONNACK);
-        // The points of one turn are the same moment for a fault.
+        // All events of one turn have the same time, so at most one of them triggers an injection.
         if self.policy.waits_for_client || now == self.injected_at {
             return;
         }
@@ -187,8 +188,8 @@ impl Nemesis {
         acknowledges && self.policy.unsynced_rate > 0 && !self.unsynced.is_empty()
     }
 
-    /// Cuts the power of the point's node, or of all nodes. Then a bare majority returns first. It consists
-    /// of the nodes with unsynced writes as far as possible, so that their disks decide what was committed.
+    /// Cuts the power of the node at which `point` occurred, or of all nodes. A bare majority then restarts
+    /// first, preferably the nodes with unsynced writes, so that their disks decide what was committed.
     fn lose_unsynced_writes(&mut self, scenario: &Scenario, now: Instant, point: Point) {
         let mut nodes = vec![point.node];
         if self.rng.chance(3, 4) {
@@ -205,7 +206,7 @@ impl Nemesis {
         self.injected_at = now;
     }
 
-    /// Adds the faults of `action` and of its companion, and plans the next injection of a chain.
+    /// Adds the faults of `action`, and may add a second action or raise the injection rate for a while.
     fn inject(&mut self, scenario: &Scenario, now: Instant, point: Point, action: Action, length: Length) {
         let mut from = now + if self.rng.chance(1, 5) { self.short_delay() } else { AT_ONCE };
         let mut actions = vec![(action, length)];
@@ -240,7 +241,7 @@ impl Nemesis {
         Duration::from_micros(action::log_uniform(50, 100_000, &mut self.rng))
     }
 
-    /// The targets of an action on `node`. The peer is usually the other end of the point's frame.
+    /// The targets of an action on `node`. The peer is usually the other end of the triggering frame.
     fn targets(&mut self, scenario: &Scenario, point: Point, node: NodeId) -> Targets {
         let nodes = scenario.topology.nodes.iter().map(|spec| spec.node);
         let mut others: Vec<NodeId> = nodes.filter(|other| *other != node).collect();

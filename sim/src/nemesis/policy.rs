@@ -18,7 +18,7 @@ pub(super) struct Policy {
     pub(super) budget: u64,
     /// No independent outage starts while this many are active.
     pub(super) outages_max: usize,
-    /// The markers at which this run injects whenever they occur after a pause.
+    /// The markers at which this run injects a fault almost every time, unless the marker occurred recently.
     pub(super) focus: Vec<Marker>,
     /// The probability that an injection raises the rate for a while, during its fault or the recovery.
     pub(super) chain_percent: u64,
@@ -26,7 +26,7 @@ pub(super) struct Policy {
     pub(super) pair_percent: u64,
     /// The rate of additional power losses that follow an acknowledgement or a vote, while writes are unsynced.
     pub(super) unsynced_rate: u64,
-    /// The probability of a plan that exercises recovered state.
+    /// The probability of faults that make the cluster depend on the state that a node has just recovered.
     pub(super) recovery_percent: u64,
     /// Whether injections begin only when a client is connected, so that there is state to lose.
     pub(super) waits_for_client: bool,
@@ -66,17 +66,17 @@ impl Policy {
     }
 }
 
-/// Adds the conditions that last for most of a run, and widen the windows that injections aim at: buggify
+/// Adds conditions that last for most of a run and widen the race windows for injected faults: buggify
 /// points, slow disks, a slow link and small Raft messages.
 pub(super) fn add_conditions(scenario: &mut Scenario, policy: &Policy, until: Instant, rng: &mut Rng) {
     let until_ms = until.as_millis();
     let nodes: Vec<_> = scenario.topology.nodes.iter().map(|spec| spec.node).collect();
-    // A lasting delay suspends the deadlines of the checkers. All such conditions therefore share the same
-    // runs, and the other runs keep their deadlines.
+    // The checkers do not enforce deadlines during a lasting delay. All delaying conditions therefore go into
+    // the same runs, so that the other runs still check deadlines.
     let has_delays = policy.unsynced_rate > 0;
     if rng.chance(2, 3) {
         let share = rng.between(2, 5);
-        // The scenarios with bridges enable their point themselves.
+        // Scenarios with bridges enable `ReconfigureBridge` themselves.
         for &point in BuggifyPoint::ALL.iter().filter(|point| **point != BuggifyPoint::ReconfigureBridge) {
             let share = if is_seldom_passed(point) { 2 } else { share };
             let is_drawn =
@@ -117,8 +117,8 @@ pub(super) fn add_conditions(scenario: &mut Scenario, policy: &Policy, until: In
     }
 }
 
-/// The range of `one_in` for a point that is enabled throughout a run. It is wider for points that the
-/// core passes often. `None` if the scenario's architecture lacks the point.
+/// The range of `one_in` for a buggify point that is enabled throughout a run. It is wider for points that
+/// the core passes often. `None` if the scenario's architecture lacks the point.
 fn period(point: BuggifyPoint, scenario: &Scenario) -> Option<(u64, u64)> {
     let migrates = matches!(scenario.architecture, Architecture::Federated(federation) if federation.policy == RoutingPolicy::Routes);
     let (exists, range) = match point {
@@ -154,7 +154,7 @@ fn period(point: BuggifyPoint, scenario: &Scenario) -> Option<(u64, u64)> {
     exists.then_some(range)
 }
 
-/// Whether the point delays requests without a bound.
+/// Whether the buggify point delays requests without a bound.
 fn delays_requests(point: BuggifyPoint) -> bool {
     matches!(
         point,
@@ -162,7 +162,7 @@ fn delays_requests(point: BuggifyPoint) -> bool {
     )
 }
 
-/// Whether most workloads never pass the point, so that it must be enabled in more runs.
+/// Whether most workloads never reach the buggify point, so that it must be enabled in more runs.
 fn is_seldom_passed(point: BuggifyPoint) -> bool {
     matches!(
         point,

@@ -11,8 +11,9 @@ use sans_io_sim::Rng;
 /// A fault, with the delay before its start and its duration.
 pub(super) type Planned = (Duration, FaultKind, Duration);
 
-/// The weight of `site` as the start of a plan, in percent. It is 0 unless the node has just recovered or
-/// replaced state. Frequent sites have less weight, because only one plan is active at a time.
+/// The weight, in percent, with which an event of the kind `site` triggers a fault plan. It is 0 unless the
+/// node has just recovered or replaced state. Frequent events weigh less, because only one plan runs at a
+/// time.
 pub(super) fn weight_percent(site: Site) -> u64 {
     match site {
         Site::Marker(

@@ -6,11 +6,11 @@ use broker_core::internal::markers::Marker;
 use broker_core::time::{Duration, Instant};
 use std::collections::BTreeMap;
 
-/// The credit of a site that has not occurred for [`REFILL_TIME`].
+/// The capacity of each site's token bucket, which refills completely in [`REFILL_TIME`].
 pub(super) const CREDIT_MAX: u64 = 1 << 20;
 const REFILL_TIME: Duration = Duration::from_secs(8);
 
-/// A kind of event.
+/// A kind of event at which the nemesis can inject a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Site {
     Marker(Marker),
@@ -33,7 +33,7 @@ pub(crate) enum Site {
     Restarted,
 }
 
-/// One occurrence of a site.
+/// One event at which the nemesis can inject a fault: its kind, and where it occurred.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Point {
     pub(crate) site: Site,
@@ -73,10 +73,10 @@ pub(crate) fn packet_kind(bytes: &[u8]) -> u8 {
     }
 }
 
-/// Gives all sites about the same share of the faults, however often they occur.
+/// Gives all sites (kinds of event) about the same share of the faults, however often they occur.
 ///
-/// Each site has a token bucket, and each occurrence spends half of the tokens. A heartbeat thus spends
-/// the refill of a run in thousands of small parts, and an election spends as much at once.
+/// Each site has a token bucket. Each occurrence spends half of the tokens, which set its chance of a fault.
+/// Thousands of heartbeats thus together attract about as many faults as a few elections.
 #[derive(Debug, Default)]
 pub(super) struct Shares(BTreeMap<Site, Bucket>);
 

@@ -7,7 +7,7 @@ use broker_core::internal::backup::{BackupRequest, CallError};
 use broker_core::time::Instant;
 use std::collections::BTreeMap;
 
-/// The requests, each with the step of the operator's command that sent it.
+/// The operator's requests to one process. Backup requests carry the backup command's poll number.
 #[derive(Default)]
 pub(super) struct AdminRequests {
     /// The requests for the next turn.
@@ -17,9 +17,9 @@ pub(super) struct AdminRequests {
     response: Option<(u64, Response)>,
     /// The changes of the settings for the next turn.
     pub(super) queued_changes: Vec<SettingsChange>,
-    /// The first key of each unanswered change.
+    /// The first settings key that each unanswered change writes, which identifies the change.
     changes: BTreeMap<RequestId, String>,
-    /// The first key of each acknowledged change, with the revision that includes the change.
+    /// The first settings key of each acknowledged change, with the revision that includes the change.
     pub(super) changed: Vec<(String, u64)>,
 }
 

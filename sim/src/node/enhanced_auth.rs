@@ -10,10 +10,10 @@ use std::collections::BTreeMap;
 /// The name of the method.
 pub(crate) const AUTH_METHOD: &str = "SIM-CHALLENGE";
 
-/// The exchanges of one process.
+/// The enhanced authentications in progress at one process.
 #[derive(Debug, Default)]
 pub(super) struct EnhancedAuth {
-    /// The steps that are being verified.
+    /// The authentication step that is being verified for each connection.
     steps: BTreeMap<ConnId, AuthRequest>,
     /// The password that each connection has proven.
     passwords: BTreeMap<ConnId, String>,

@@ -63,8 +63,8 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    /// Recovers the log, and opens the core as a program whose newest feature level is `program`. The disk
-    /// is changed only if the core accepts its contents.
+    /// Recovers the log, and opens the core as a version whose newest feature level is `program`. The disk is
+    /// changed only if the core accepts its contents.
     pub(crate) fn open(
         cx: &mut NodeContext<'_>,
         opener: &dyn Opener,
@@ -374,7 +374,8 @@ impl Process {
                     cx.context.trace("persist", &[index, write.0, record.lsn.0, urgent.into()], &record.body);
                 }
                 self.backlog.push(write, records);
-                // The simulated sync in progress would cover this write too, which a real sync does not.
+                // Defers the append during a sync. Otherwise the simulated sync would cover this write,
+                // unlike a real one.
                 if self.commit.is_syncing() {
                     self.commit.held_back(urgent);
                 } else {

@@ -7,12 +7,12 @@ use broker_core::{Broker, MemoryPressure, RateLimits};
 /// The interval at which the runtime repeats that memory is exhausted.
 const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The combined effect of a node's active faults, and whether the core knows it.
+/// The memory pressure and rate limits that a node's active faults impose on the core.
 #[derive(Debug, Default)]
 pub(super) struct Protection {
     memory: MemoryPressure,
     rates: RateLimits,
-    /// When to tell the core next.
+    /// When to report the memory pressure and the rate limits to the core next.
     report_at: Option<Instant>,
 }
 
@@ -35,7 +35,7 @@ impl Protection {
         }
     }
 
-    /// Tells the core about a change, and repeatedly about exhausted memory.
+    /// Reports new rate limits or memory pressure to the core, and repeats that while memory is exhausted.
     pub(super) fn report(&mut self, broker: &mut dyn Broker, now: Instant) {
         if self.report_at.take_if(|at| *at <= now).is_some() {
             broker.set_rate_limits(self.rates);

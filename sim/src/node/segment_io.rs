@@ -7,8 +7,8 @@ use broker_core::time::Duration;
 use broker_core::wal::disk::Disk;
 use broker_core::wal::{Wal, WalError};
 
-/// The longest read. A simulated read returns a few messages and a real one a thousand, so the time of a
-/// slow disk would not be to scale.
+/// The maximum duration of a segment read, in microseconds. A simulated read returns a few messages and a
+/// real one a thousand, so the full latency of a slow disk would be out of proportion.
 const READ_US_MAX: u64 = 400;
 
 #[derive(Debug, Default)]

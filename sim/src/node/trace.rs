@@ -6,7 +6,7 @@ use broker_core::event::Event;
 
 pub(super) fn trace_event(context: &mut SimContext, index: u64, event: &Event) {
     match event {
-        // Durable events are frequent, and dropped ones have long descriptions.
+        // Avoids `Debug` formatting for `Durable`, which is frequent, and `Dropped`, which is long.
         Event::Durable { write } => context.trace("durable", &[index, write.0], b""),
         Event::Dropped { reason, payload, .. } => context.trace("dropped", &[index, *reason as u64], payload),
         event => context.trace("event", &[index], format!("{event:?}").as_bytes()),

@@ -8,7 +8,7 @@ use broker_core::limits::Limits;
 use broker_core::membership::Placement;
 use broker_core::wal::WalOptions;
 
-/// The sizes of message segments with small WAL segments. A few queued messages are enough to fill one.
+/// The sizes of message segments on nodes with small WAL segments. A few queued messages fill one.
 const SEGMENT_BYTES: [u32; 3] = [400, 1_200, 4_000];
 
 impl Scenario {
@@ -19,7 +19,8 @@ impl Scenario {
             BacklogOptions::new(node.segment_bytes, u16::try_from(self.shards()).unwrap_or(u16::MAX));
         let queue_limits = |limits: &Limits| (limits.queue_messages_max, limits.queue_bytes_max);
         options.policy.is_unlimited = queue_limits(&node.limits) == queue_limits(&Limits::default());
-        // By default, a queue and the margin both have 16 WAL segments. Small disks can keep that proportion.
+        // By default, the queue limit and the free space below which it applies are both 16 WAL segments. A
+        // scenario with small disks and a queue limit in that proportion behaves like the default.
         if queue_limits(&node.limits) == (Limits::default().queue_messages_max, 16 * node.segment_bytes)
             && self.faults.iter().any(|fault| matches!(fault.kind, FaultKind::SmallDisk { .. }))
         {
@@ -32,8 +33,8 @@ impl Scenario {
         options
     }
 
-    /// The shard key with which the cluster is founded. Older programs know only the whole topic. That key
-    /// is also used if it places all topics like the default, so that both ways of founding are simulated.
+    /// The shard key of the new cluster. Older versions can only shard by the whole topic. That key is also
+    /// used if it places all topics as the default key does, so that clusters with both keys are simulated.
     #[doc(hidden)]
     pub fn founding_key(&self) -> FoundingKey {
         let is_upgrade =

@@ -425,7 +425,7 @@ pub enum FaultKind {
     },
     /// The last nodes of the topology form a second site for the whole run, and an MQTT bridge forwards all
     /// topics in both directions with QoS 2. A site with one node is standalone. Each further such fault
-    /// takes another site from the first one, which is the hub.
+    /// splits another site off the first site, to which all bridges connect.
     BridgedSites {
         /// The number of nodes of the second site. Each site keeps at least one.
         remote_nodes: u8,

@@ -11,7 +11,7 @@ use broker_core::time::Duration;
 /// The meaning of [`FaultKind::BridgedSites`] for one scenario.
 #[derive(Clone, Debug)]
 pub(crate) struct Sites<'a> {
-    /// The nodes of each site. The first site is the hub.
+    /// The nodes of each site. Every other site is bridged to the first one.
     pub(crate) nodes: Vec<&'a [NodeSpec]>,
     pub(crate) bridges: Vec<SiteBridge>,
 }

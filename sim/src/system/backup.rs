@@ -11,7 +11,7 @@ use sans_io_sim::Node;
 use sans_io_sim::world::World;
 
 impl BrokerSystem<'_> {
-    /// Starts the command for the fault `kind`, unless the run has had one.
+    /// Starts the backup or restore command for the fault `kind`, unless the run has already started one.
     pub(super) fn start_backup(&mut self, world: &mut World<Self>, kind: &FaultKind) {
         if self.backup.started.is_some() {
             return;
@@ -23,7 +23,7 @@ impl BrokerSystem<'_> {
         self.poll_backup(world, step);
     }
 
-    /// Continues the command, if it still waits at `step`.
+    /// Polls the backup or restore command, unless it has advanced beyond the poll number `step`.
     pub(super) fn poll_backup(&mut self, world: &mut World<Self>, step: u64) {
         let Some(command) = self.backup.command.as_mut().filter(|command| command.step() == step) else {
             return;

@@ -73,7 +73,7 @@ impl BrokerSystem<'_> {
         self.push_socket_event(world, owner, event);
     }
 
-    /// Whether exactly one node runs each bridge, which is connected and has no queued or set-aside message.
+    /// Whether each bridge runs on exactly one node, is connected, and has no queued or dead-letter message.
     pub(super) fn are_bridges_settled(&self) -> bool {
         let Some(sites) = &self.sites else { return true };
         (0..sites.nodes.len()).all(|site| {

@@ -21,7 +21,7 @@ const SHARED_KEYS: u64 = 3;
 #[derive(Default)]
 pub(super) struct SettingsOracle {
     submitted: u64,
-    /// The own key of each acknowledged change, with the revision in the acknowledgement.
+    /// The key that only this change writes, for each acknowledged change, with the acknowledged revision.
     acknowledged: Vec<(String, u64)>,
     /// Each revision, with the first node that had it.
     revisions: BTreeMap<u64, (NodeId, Settings)>,

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 pub(super) struct Paths<'a> {
     scenario: &'a Scenario,
     pub(super) wan: Wan,
-    /// The client of each stream that takes the uplink of a site.
+    /// The client of each stream that crosses between sites, and so uses the network path of a site's uplink.
     remote: BTreeMap<StreamId, ClientNo>,
 }
 

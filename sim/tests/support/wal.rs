@@ -176,7 +176,7 @@ pub(crate) fn sync(wal: &mut Wal<SimDisk>, model: &mut Model) {
 /// Opens a log that must be refused, and checks that the refusal changes nothing.
 pub(crate) fn refused(disk: &SimDisk) -> WalError {
     let before = image(disk);
-    let error = Wal::open(disk.clone(), OPTIONS).expect_err("a log that must be refused");
+    let error = Wal::open(disk.clone(), OPTIONS).expect_err("opening this WAL must fail");
     assert_eq!(image(disk), before, "a refusal changed something");
     error
 }

@@ -159,7 +159,7 @@ impl ScenarioBuilder {
     }
 
     /// Makes the elapsed shard time observable. Each topic retains an expiring message, and new subscribers
-    /// see its remaining interval. They are staggered, because the interval has a resolution of one second.
+    /// see its remaining interval. They connect 250 ms apart, because the interval has a resolution of 1 s.
     pub(super) fn read_shard_time(&mut self, topics: &[&str], from_ms: u64, until_ms: u64) {
         let writer = self.durable_v5("time-writer");
         for topic in topics {

@@ -115,7 +115,8 @@ pub fn all() -> &'static [ScenarioFamily] {
     &FAMILIES
 }
 
-/// The named families that take turns. The last two have turns of their own, in the simulator only.
+/// The families that share the odd seeds: all except the two swarms and the last two (backups and bridges),
+/// which get seeds of their own, in the simulator only.
 fn named() -> &'static [ScenarioFamily] {
     &all()[2..all().len() - 2]
 }
@@ -128,9 +129,9 @@ pub fn turn(seed: u64) -> &'static ScenarioFamily {
     if seed.is_multiple_of(2) { swarm } else { family }
 }
 
-/// Like [`turn`], but the guided swarm takes the second to fourth turn of each named family. A named family
-/// seldom finds a bug that its first run has missed, so this shortens the time to the first failure.
-/// The families for backups and bridges each take one seed in 50 from the swarms.
+/// Like [`turn`], but in the second to fourth round over the targeted families, the guided swarm runs in
+/// their place. Such a family seldom finds a bug that its first run missed, so failures are found sooner. The
+/// families for backups and bridges each take one seed in 50 from the swarms.
 pub(crate) fn campaign_turn(seed: u64) -> &'static ScenarioFamily {
     if seed % 50 == 46 {
         return &backup::FAMILY;

@@ -51,7 +51,7 @@ fn one_message(seed: u64) -> Scenario {
     builder.prefer_node(publisher, NodeId(1));
     builder.publish(200, publisher, "t/a", Qos::ExactlyOnce);
     let mut scenario = builder.ends(1_000);
-    // Long enough for a storm to show, and short enough to draw it.
+    // Long enough for a forwarding loop to show, and short enough to draw the run as a timeline.
     scenario.phases.liveness_ms = 2_000;
     scenario
 }

@@ -200,8 +200,8 @@ impl ScenarioFamily {
         self.is_guided
     }
 
-    /// The family that takes this family's turn in the campaigns of other engines than the simulator. Those
-    /// engines cannot repeat the moments at which a nemesis aims, and are too slow for the cluster's traits.
+    /// The family that replaces this one on engines other than the simulator. They cannot reproduce the exact
+    /// timing of a nemesis's faults, and are too slow for the cluster swarm's extra clients and idle periods.
     #[doc(hidden)]
     pub fn for_other_engines(&'static self) -> &'static Self {
         if [general::CLUSTER_SWARM.name, general::CLUSTER_GUIDED_SWARM.name].contains(&self.name) {
@@ -230,8 +230,7 @@ impl ScenarioFamily {
         ScenarioFamily { name, placement, shortcomings, ..*self }
     }
 
-    /// The same family, with the shortcomings of an architecture that its name and scenario already
-    /// have.
+    /// The same family, with the known limitations of `architecture`. Its name and scenario stay unchanged.
     fn with_shortcomings_of(self, architecture: &str) -> Self {
         let architecture = architectures::find(architecture).expect("the architecture exists");
         ScenarioFamily { shortcomings: architecture.shortcomings, mixed: false, ..self }
@@ -257,7 +256,7 @@ impl ScenarioFamily {
         self.scenario_with(seed, self.mistake)
     }
 
-    /// The scenario of `seed` for brokers with the seeded `bug`, whose behaviour a nemesis follows.
+    /// The scenario of `seed` for brokers with the seeded `bug`, which affects the faults of a nemesis.
     pub(crate) fn scenario_with(&self, seed: u64, bug: SeededBug) -> Scenario {
         if self.is_guided { self.run(seed, bug).scenario } else { self.generate(seed) }
     }

@@ -52,8 +52,8 @@ pub(crate) fn in_architecture(mut scenario: Scenario, kind: Architecture) -> Sce
     scenario
 }
 
-/// Moves large payloads to topics that flooding nodes forward. `#` matches those, so the payloads shrink, to a
-/// size that still takes a frame of its own.
+/// Moves large payloads from `$large/` to `large/`, because flooding nodes do not forward `$` topics.
+/// Subscribers to `#` then receive them too, so they shrink to a size that still needs a frame of its own.
 fn forward_large_payloads(action: &mut Action) {
     match action {
         Action::Publish(publish) if publish.topic.starts_with("$large/") => {

@@ -66,7 +66,7 @@ pub(crate) fn in_cluster(mut scenario: Scenario) -> Scenario {
     scenario
 }
 
-/// Aims each fault of a leader at a shard that exists, or at the group that holds the directory.
+/// Makes each fault that targets a leader name an existing shard or the meta group.
 fn aim_at_existing_shards(scenario: &mut Scenario, rng: &mut Rng) {
     let groups: Vec<ShardId> = scenario.leaders().into_keys().collect();
     for fault in &mut scenario.faults {
@@ -130,8 +130,8 @@ pub(crate) fn spread(scenario: &mut Scenario, rng: &mut Rng) {
     }
 }
 
-/// Lets a client connect to all nodes of a cluster, beginning with any of them. The client becomes
-/// more patient, since a CONNECT may have to wait for an election.
+/// Lets a client connect to all nodes of a cluster, beginning with any of them. The client gets a longer
+/// response timeout, since a CONNECT may have to wait for an election.
 pub(crate) fn settle(client: &mut ClientSpec, nodes: &[NodeId], rng: &mut Rng) {
     client.nodes = shuffled(rng, nodes);
     client.roams = *rng.pick(&[Roams::Stay, Roams::Stay, Roams::Next, Roams::Random]);

@@ -54,7 +54,7 @@ pub(crate) fn scenario(seed: u64) -> Scenario {
 /// The cluster scenario of `seed`.
 pub(crate) fn cluster_scenario(seed: u64) -> Scenario {
     let (mut scenario, start_ms) = cluster::base_scenario(seed);
-    // Upgrades belong to the busy part of the run, and some traits depend on them.
+    // Upgrades are added first: they must overlap the base workloads, and some traits check for them.
     cluster::upgrades::perhaps(&mut scenario);
     traits::apply(&mut scenario, start_ms);
     scenario

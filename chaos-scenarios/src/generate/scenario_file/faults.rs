@@ -377,7 +377,7 @@ fn visit_node(fields: &mut Fields<'_>, node: &mut NodeId, nodes: NodeRef<'_>) {
 
 fn visit_leader(fields: &mut Fields<'_>, shard: &mut ShardId, fallback: &mut NodeId, targets: Targets<'_>) {
     fields.optional("shard", shard, ShardId(0), &COUNT);
-    // Generated scenarios contain such faults, so this is not an error.
+    // Generated scenarios may name a shard that does not exist, so this is only a warning.
     if usize::from(shard.0) >= targets.shards {
         let message = format!(
             "there is no shard {}, so this fault hits `fallback_node`; use a shard from 0 to {}",

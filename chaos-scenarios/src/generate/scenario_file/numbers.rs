@@ -49,7 +49,7 @@ pub(super) const BYTES: Number = Number { unit: Unit::Bytes, ..COUNT };
 pub(super) const NANOS: Number = Number::time(1);
 pub(super) const MICROS: Number = Number::time(MICROSECOND);
 pub(super) const MILLIS: Number = Number::time(MILLISECOND);
-/// An interval of MQTT, which may be longer than any run.
+/// An MQTT interval in seconds, such as a session expiry, which may be longer than any run.
 pub(super) const SECONDS: Number = Number::time(SECOND).at_most(u32::MAX as i128);
 
 /// A type that is stored as a whole number.

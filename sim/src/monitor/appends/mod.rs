@@ -43,7 +43,7 @@ impl Appends<'_> {
         }
     }
 
-    /// Describes the first record since the group's last snapshot whose entries cannot belong at its first
+    /// Describes the first WAL record since the group's last snapshot that stores its entries under a wrong
     /// index. `term_at` gives the terms of a Raft log of the group that ends at `last`.
     pub(super) fn find_wrong_index(
         self,
@@ -62,7 +62,9 @@ impl Appends<'_> {
                     if let (None, Some(log), Some(entry)) =
                         (&found, image.replicas.get(group), entries.first())
                     {
-                        // Two leaders can replace and restore an entry between two records, in a new term.
+                        // An entry may be rewritten with the same term only if the replica's term has
+                        // changed: between two records, one leader can replace the entry and another restore
+                        // it.
                         let is_rewrite = log.term_at(*first) == Some(entry.term)
                             && hard.is_none_or(|hard| hard.term == log.term);
                         let proof = if is_rewrite {
@@ -86,7 +88,7 @@ impl Appends<'_> {
                 _ => continue,
             }
             if image.apply(record).is_err() {
-                // The later records have no defined result. The check of synced records reports this one.
+                // The replay ends at this invalid record, which the check of synced records reports.
                 break;
             }
         }

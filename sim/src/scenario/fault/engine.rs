@@ -9,7 +9,7 @@ use sans_io_sim::fault::{ClientFault, Effects, Fault};
 
 impl FaultKind {
     /// The effect of the fault on a host, for engines that simulate hosts of their own. `None` if the fault
-    /// needs more than a host: a client, a leader, a graceful shutdown, or a capacity.
+    /// involves more than a host: a client, a leader, a graceful shutdown, or a disk capacity.
     pub fn effects(&self) -> Option<Effects> {
         // The effect does not depend on which node it concerns.
         match self.to_engine(|_| Node(0)) {

@@ -51,7 +51,7 @@ pub(super) const MINUTE: ScenarioFamily = ScenarioFamily::new(
 
 pub(super) const CROWD: ScenarioFamily = ScenarioFamily::new(
     "crowd-moves",
-    "when many clients leave a node at once, some are left behind or get their messages out of order",
+    "when many clients leave a node at once, some are never disconnected or get messages out of order",
     "ours",
     crowd,
 );
@@ -62,8 +62,9 @@ const FILTERS: [&str; 15] = [
     "s/+/+/#", "s/t/+", "s/t/+/#",
 ];
 
-/// A hub's span is 1,024 positions, and a session's span is 528 or less. Each filter of a SUBSCRIBE
-/// receives all retained messages, so a few filters and messages are enough to exceed a span.
+/// A gateway may send only a *span* of messages beyond a queue's committed progress: 1,024 for the queue of
+/// its clean sessions, and at most 528 for a durable session. Each filter of a SUBSCRIBE receives all
+/// retained messages, so a few filters and messages are enough to exceed a span.
 fn span(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("more-than-a-span", seed);
     // With 64 shards each shard has so few packet identifiers that they wrap around.
@@ -94,7 +95,8 @@ fn span(seed: u64) -> Scenario {
         let later_ms = builder.ms(at_ms + 100, 7_000);
         builder.publish(later_ms, writer, &topics[0], Qos::AtLeastOnce);
     }
-    // Each later message advances a stalled hub by one span. These subscribers need several.
+    // A later publish would advance a stalled queue of clean sessions by one send window (span), and so hide
+    // the stall. These subscribers need several windows.
     for number in 0..*builder.rng.pick(&[0, 4, 4]) {
         let reader = builder.clean(&format!("more{number}"));
         builder.prefer_node(reader, home);
@@ -187,7 +189,7 @@ fn disturb_catch_up(builder: &mut ScenarioBuilder, node: NodeId, back_ms: u64) {
     }
 }
 
-/// A push has at most 256 KiB, unless a single message is larger.
+/// Exceeds the size of a leader's push to a gateway: 256 KiB, unless a single message is larger.
 fn large(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("large-messages", seed);
     let shards = *builder.rng.pick(&[1, 2]);
@@ -203,7 +205,7 @@ fn large(seed: u64) -> Scenario {
         builder.away(sleeper, 500, back_ms);
     }
     let publisher = builder.durable("publisher");
-    // This node misses several appends, and several records of one turn.
+    // The isolated node misses several Raft appends, which fill several WAL records when it catches up.
     let (missing, gone_ms) = (builder.any_node(), builder.ms(600, 2_000));
     let back_ms = gone_ms + builder.ms(500, 2_500);
     builder.fault(gone_ms, back_ms, FaultKind::Isolate { node: missing });
@@ -228,8 +230,8 @@ fn large(seed: u64) -> Scenario {
     builder.ends(6_500)
 }
 
-/// A node stops reading from a client when 4,096 of the client's packets wait for the log. QoS 0
-/// messages wait for the log if they come behind a message that is to be retained.
+/// Exceeds the read-ahead limit: a node stops reading from a client when 4,096 of its packets wait for the
+/// log. QoS 0 messages wait for the log too if they follow a retained publish.
 fn flood(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("flood-while-nobody-leads", seed);
     let shards = *builder.rng.pick(&[1, 2]);
@@ -264,7 +266,7 @@ fn flood(seed: u64) -> Scenario {
     builder.ends(6_500)
 }
 
-/// For a minute, a shard remembers its publishers and the ended sessions of other shards.
+/// Outlasts the minute for which a shard remembers its publishers and the ended sessions of other shards.
 fn minute(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("a-minute-later", seed);
     let topics = ["t/a", "t/b", "t/c", "t/d"];
@@ -297,8 +299,8 @@ fn minute(seed: u64) -> Scenario {
     builder.ends(again_ms + 5_000)
 }
 
-/// A node disconnects 64 clients per tick. A shard buffers 256 QoS 0 messages for a session that is being
-/// attached, and 16,384 for all such sessions together.
+/// Exceeds three limits: a node disconnects 64 clients per tick, and a shard buffers 256 QoS 0 messages for a
+/// session that is being attached, and 16,384 for all such sessions together.
 fn crowd(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("crowd-moves", seed);
     let shards = *builder.rng.pick(&[1, 2]);

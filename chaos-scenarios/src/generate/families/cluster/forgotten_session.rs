@@ -1,5 +1,5 @@
-//! The queue of a forgotten session outgrows the small disks of one member or of all, beside a logger that
-//! keeps up.
+//! The queue of an abandoned session outgrows the small disks of one member or of all, while another
+//! subscriber keeps up with the same messages.
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
@@ -15,7 +15,7 @@ pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
 .of_one_version();
 
 const SEGMENT_BYTES: u64 = 32 << 10;
-/// The default limit, in proportion to the segments.
+/// The default queue limit, scaled down like the WAL segments.
 const QUEUE_BYTES_MAX: u64 = 16 * SEGMENT_BYTES;
 const END_MS: u64 = 14_000;
 

@@ -74,9 +74,9 @@ pub(super) const IN_A_SYNC: ScenarioFamily = ScenarioFamily::new(
 )
 .of_one_version();
 
-/// How long the slow disks take.
+/// The duration of a sync on the slow disks.
 const SYNC_MS: u64 = 100;
-/// The time from one loss of power to the next.
+/// The time from one power loss to the next.
 const ROUND_MS: u64 = 7_000;
 const ROUNDS: u64 = 3;
 

@@ -17,12 +17,12 @@ pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
 
 fn scenario(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("passing-messages", seed);
-    // Without any subscriber, an isolated leader needs no other gateway to acknowledge. It can acknowledge
-    // only publishers that wait for no other shard.
+    // Without any subscriber, an isolated leader can acknowledge a publish without reaching another gateway.
+    // These seeds use one topic, so that the publishers wait for no other shard.
     let has_no_subscriber = builder.rng.chance(1, 2);
     let topics = if has_no_subscriber { &["t/a"][..] } else { &["t/a", "t/b", "t/c"] };
     let Architecture::Ownership { shards, .. } = builder.scenario.architecture else {
-        unreachable!("the plot is in a cluster")
+        unreachable!("`in_cluster` builds a cluster scenario")
     };
     let placement = Placement::new(shards);
     // An isolated leader may overlap with its successor for a while. A client subscribes in that window.
@@ -44,7 +44,7 @@ fn scenario(seed: u64) -> Scenario {
         builder.fault(at_ms, until_ms, kind);
     }
     for node in builder.nodes.clone() {
-        // With two, one can keep publishing unlogged while the other's message is retried through the log.
+        // With two publishers, one still bypasses the log while the other's message is retried through it.
         for name in ["publisher", "other"].into_iter().take(1 + usize::from(builder.rng.chance(1, 2))) {
             let name = format!("{name}{node}");
             let publisher =

@@ -13,7 +13,7 @@ pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     make,
 );
 
-/// A filter that matches all topics of the clients.
+/// Publishes of every QoS, and publishes that set or clear a retained message.
 const ALL_KINDS: Weights =
     Weights { publish_qos0: 2, publish_qos1: 3, publish_qos2: 3, retain: 1, clear: 1, ..NOTHING };
 

@@ -24,7 +24,7 @@ fn make(seed: u64) -> Scenario {
     builder.spec(subscriber).conduct.ack_ms = Span { min: 0, max: *builder.rng.pick(&[0, 2, 5]) };
     let exactly = builder.rng.chance(1, 3);
     builder.subscribe(1, subscriber, "t", if exactly { Qos::ExactlyOnce } else { Qos::AtLeastOnce });
-    // About 36,000 messages. The queue's part of the packet identifiers has 32,767.
+    // About 36,000 messages, more than the 32,767 packet identifiers that a session's queue uses.
     let weights = match exactly {
         true => Weights { publish_qos2: 1, ..NOTHING },
         false => Weights { publish_qos1: 1, ..NOTHING },

@@ -21,7 +21,8 @@ fn make(seed: u64) -> Scenario {
     for number in 0..builder.ms(1, 4) {
         let (worker, qos) = (builder.durable(&format!("worker{number}")), builder.reliable());
         builder.subscribe(50, worker, GROUP, qos);
-        // The checkers can date a disconnect only well after a cluster's first elections.
+        // Workers leave late, because the checkers can bound the time at which the broker notices a
+        // disconnect only well after a cluster's first elections.
         let at_ms = builder.ms(3_500, 3_800);
         builder.leave(at_ms, worker);
         workers.push(worker);

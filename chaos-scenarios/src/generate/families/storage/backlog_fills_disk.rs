@@ -56,7 +56,7 @@ fn fill(mut builder: ScenarioBuilder, small: &[NodeId]) -> Scenario {
     let qos = builder.reliable();
     builder.subscribe(20, subscriber, "t/#", qos);
     builder.away(subscriber, 500, RETURN_MS);
-    // Retained messages stay, so the last snapshot is not a small one.
+    // Retained messages remain after the backlog has drained, so that the last snapshot is large.
     let keeper = builder.durable_v5("keeper");
     for number in 0..*builder.rng.pick(&[0, 30]) {
         let spec = PublishSpec::new(&format!("kept/{number}"), Qos::AtLeastOnce);

@@ -6,7 +6,7 @@ use sim::scenario::{Action, PublishSpec, Scenario};
 
 pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "expiring-backlog",
-    "expired messages keep a queue full, or take a message with them that has not expired or is in flight",
+    "expired messages keep a queue full, or their removal drops an unexpired or in-flight message",
     "ours",
     make,
 );

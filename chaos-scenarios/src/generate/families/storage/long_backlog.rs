@@ -19,7 +19,8 @@ pub(in crate::generate::families) const LAGGING: ScenarioFamily = ScenarioFamily
     lagging,
 );
 
-/// One member misses the backlog, and then the others fail in turn, so that it is likely to serve it.
+/// One member is down while the backlog grows. Then the others fail in turn, so that this member is likely to
+/// lead and to deliver the backlog.
 fn lagging(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::on_three_nodes("backlog-of-lagging-replica", seed, &[1, 2, 4]);
     for node in &mut builder.scenario.topology.nodes {
@@ -42,7 +43,7 @@ fn with_backlog(mut builder: ScenarioBuilder) -> Scenario {
     builder.work(alarm, (300, 4_000), (100, 300), RELIABLE, &["lab/1/door/open"]);
     let viewer = builder.clean("viewer");
     builder.subscribe(50, viewer, "lab/2/+", Qos::AtLeastOnce);
-    // The guard's few messages outlast the logger's, which leaves sparse segments.
+    // The few messages for "guard" stay queued after "logger" has drained, which leaves sparse segments.
     for (name, filter, back) in
         [("logger", "lab/#", (3_000, 6_000)), ("guard", "lab/1/door/#", (8_000, 11_000))]
     {

@@ -21,8 +21,8 @@ fn make(seed: u64) -> Scenario {
         builder.spec(client).session_expiry_s = 1 + u32::try_from(builder.rng.below(3)).expect("below three");
         builder.subscribe(50, client, "t", Qos::AtLeastOnce);
         let gone = builder.ms(300, 2_000);
-        // The client comes back in time, at about its expiry, or much too late even for a session
-        // that a crash lengthened.
+        // The client returns before its session expires, at about that time, or so late that the session has
+        // expired even if a crash has extended it.
         let back = gone + *builder.rng.pick(&[200, 900, 2_500, 14_900]);
         builder.away(client, gone, back);
     }

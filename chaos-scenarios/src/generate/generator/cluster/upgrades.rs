@@ -7,15 +7,15 @@ use broker_core::ids::NodeId;
 use broker_core::internal::base::rng::Rng;
 use sim::scenario::FaultKind;
 
-/// The newest level of each released program that is below [`FeatureLevel::NEWEST`].
+/// The newest feature level of each released version, where that is below [`FeatureLevel::NEWEST`].
 const RELEASED: [FeatureLevel; 3] = [FeatureLevel::FIRST, FeatureLevel::OWNED_SESSIONS, FeatureLevel::new(3)];
 
-/// Lets half of the scenarios for several nodes start with older programs. Everything else in these
-/// scenarios stays the same.
+/// Lets half of the scenarios for several nodes start with older versions. Everything else in these scenarios
+/// stays the same.
 pub(crate) fn perhaps(scenario: &mut Scenario) {
     let mut rng = Rng::from_seed(scenario.seed).fork("upgrades");
     let has_its_own = scenario.faults.iter().any(|fault| fault.kind.upgrades_from().is_some());
-    // At feature level 1, sessions have no owner.
+    // Scenarios with another user's client get no upgrade: at feature level 1, sessions have no owner.
     let has_strangers = scenario.faults.iter().any(|fault| matches!(fault.kind, FaultKind::Stranger { .. }));
     if !scenario.has_leaders() || has_its_own || has_strangers || !rng.chance(1, 2) {
         return;
@@ -32,8 +32,7 @@ pub(crate) fn perhaps(scenario: &mut Scenario) {
     roll(scenario, &mut rng, &old, (from_ms, heal_ms));
 }
 
-/// Lets these nodes start with an older program, and upgrades them one after another between the
-/// two times.
+/// Starts the `old` nodes with an older version, and upgrades them one after another between the two times.
 pub(crate) fn roll(scenario: &mut Scenario, rng: &mut Rng, old: &[NodeId], (from_ms, until_ms): (u64, u64)) {
     let each_ms = (until_ms - from_ms) / old.len().max(1) as u64;
     let orderly = rng.chance(2, 3);
@@ -45,8 +44,8 @@ pub(crate) fn roll(scenario: &mut Scenario, rng: &mut Rng, old: &[NodeId], (from
     }
 }
 
-/// The upgrade of `node` from one of the released programs. In one seed of four each node draws
-/// its own old program, so that several versions can meet. Otherwise all nodes have the same.
+/// The upgrade of `node` from a released version. In one seed of four each node draws its own old version, so
+/// that several versions can meet. Otherwise all nodes have the same.
 pub(crate) fn upgrade(seed: u64, node: NodeId, orderly: bool) -> FaultKind {
     let mut rng = Rng::from_seed(seed).fork("old programs");
     if rng.chance(1, 4) {

@@ -242,8 +242,8 @@ impl<'a> Builder<'a> {
         self.spec(client).workload.insert(workload)
     }
 
-    /// Returns a period in which publishers send a dense stream of messages, so that some message falls
-    /// into each short window. The first call adds the publishers.
+    /// Returns a period in which publishers send a dense stream of messages, so that even a short race window
+    /// contains a message. The first call adds the publishers.
     pub(super) fn stream(&mut self) -> Span {
         if let Some(period) = self.stream {
             return period;

@@ -94,7 +94,7 @@ pub(super) fn full_disks(builder: &mut Builder<'_>) {
 
 /// Gives some nodes disks of a fixed capacity, and fills them with the queue of an absent subscriber.
 pub(super) fn small_disks(builder: &mut Builder<'_>) {
-    // Older programs stop when their disk is full, and the queues of the base clients must fit.
+    // Older versions stop when their disk is full, and the queues of the base clients must fit on the disk.
     if builder.has_fault(|kind| kind.upgrades_from().is_some()) || builder.has_large_payloads() {
         return;
     }
@@ -132,7 +132,7 @@ pub(super) fn lost_disk(builder: &mut Builder<'_>) {
         FaultKind::BitRot { node, bits },
         FaultKind::PermanentFailure { node },
     ]);
-    // The feature level cannot rise while an older program is a member.
+    // A failed member with an older version must be replaced, or the feature level could never rise.
     let has_upgrade = builder.has_fault(|kind| kind.upgrades_from().is_some());
     let stays_member = kind == FaultKind::PermanentFailure { node } && !has_upgrade && builder.base.min > 0;
     builder.fault(at_ms, 50, kind);
@@ -179,7 +179,7 @@ pub(super) fn memory_pressure(builder: &mut Builder<'_>) {
 
 /// Throttles the clients of all nodes.
 pub(super) fn rate_limits(builder: &mut Builder<'_>) {
-    // One packet must not use up seconds of the rate.
+    // A single packet must not exhaust the byte rate for seconds.
     let bytes_per_s = if builder.has_large_payloads() { 1 << 20 } else { 4_000 };
     let (publishes_per_s, bytes_per_s) = builder.pick(&[(3, 0), (20, 0), (0, bytes_per_s)]);
     let Span { min, max } = builder.base;
@@ -247,7 +247,7 @@ pub(super) fn restored_copy(builder: &mut Builder<'_>) {
     builder.extend_to(builder.end_ms() + 1_000);
 }
 
-/// Injects short faults around scripted requests, while their effects are on their way.
+/// Injects short faults around scripted client requests, while the cluster is still processing them.
 pub(super) fn faults_at_requests(builder: &mut Builder<'_>) {
     let requests = builder.scenario.steps.iter().filter_map(|step| match (step.when, &step.action) {
         (_, Action::Publish(_)) => None,

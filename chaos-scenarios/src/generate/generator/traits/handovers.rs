@@ -37,7 +37,7 @@ struct Topic {
     leader: NodeId,
 }
 
-/// Appends the rounds to a cluster whose links and disks are otherwise fast.
+/// Appends rounds of session moves and subscription changes, if the cluster's links and disks are fast.
 pub(super) fn handovers_over_slow_links(builder: &mut Builder<'_>) {
     if !is_suitable(builder) {
         return;
@@ -83,7 +83,7 @@ fn rounds(period: Span) -> impl Iterator<Item = u64> {
     (0..ROUNDS).map(move |round| period.min + round * ROUND_MS)
 }
 
-/// A time in the round at which a request meets the slow links, and completes before they change.
+/// A time in the round at which a request crosses the slow links, and completes before the next round.
 fn request_time(builder: &mut Builder<'_>, round_ms: u64) -> u64 {
     round_ms + builder.rng.between(100, 250)
 }
@@ -129,7 +129,7 @@ fn add_client(builder: &mut Builder<'_>, period: Span, role: &str, is_durable: b
     client
 }
 
-/// Adds a publisher that retains a message on `topic`, and then sends mostly QoS 0. Some publishers move too.
+/// Adds a publisher that retains a message on `topic`, and then sends mostly QoS 0. Some change nodes.
 fn add_stream(builder: &mut Builder<'_>, period: Span, topic: &Topic) {
     let is_durable = builder.rng.chance(1, 2);
     let publisher = add_client(builder, period, "stream", is_durable);
@@ -161,7 +161,7 @@ fn add_moving_subscriber(builder: &mut Builder<'_>, period: Span) {
     builder.subscribe(period.min - SETUP_MS, client, FILTER, qos);
     builder.spec(client).roams = builder.pick(&[Roams::Stay, Roams::Next, Roams::Random]);
     if builder.rng.chance(1, 3) {
-        // The answer to the next attach waits for the shard of the will.
+        // With a will message, the CONNACK of the next connection waits for the shard of the will topic.
         let (topic, qos) = (format!("will/{}", builder.spec(client).client_id), builder.reliable_qos());
         builder.spec(client).will = Some(WillSpec { topic, qos, retain: false, delay_s: 0, expiry_s: None });
     }
@@ -171,7 +171,7 @@ fn add_moving_subscriber(builder: &mut Builder<'_>, period: Span) {
             let away_ms = builder.pick(&[1, 5, 20]);
             builder.leave(at_ms - away_ms, client);
         } else {
-            // The response proves that the broker has read the earlier acknowledgements.
+            // The PINGRESP proves that the broker has read the client's earlier acknowledgements.
             builder.at(at_ms - 5, client, Action::Ping);
         }
         builder.connect(at_ms, client);

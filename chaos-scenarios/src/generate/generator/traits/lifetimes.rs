@@ -6,7 +6,7 @@ use broker_core::time::Instant;
 use sim::history::{ClientNo, Disconnect, Qos, Version};
 use sim::scenario::{Action, Backoff, FaultKind, PublishSpec, Span, WillSpec};
 
-/// The time after an outage begins by which the shards have dropped the node as a gateway and elected
+/// The time from the start of a node's outage until the shards have expired its gateway lease and elected new
 /// leaders, in milliseconds.
 const GATEWAY_LOST_MS: u64 = 13_000;
 
@@ -14,7 +14,7 @@ const GATEWAY_LOST_MS: u64 = 13_000;
 /// takeover would hide a missed deadline.
 const OBSERVATION_MS: u64 = 4_000;
 
-/// The time after which a running node has recorded a step of its wall clock, in milliseconds.
+/// The time within which a running node has recorded a jump of its wall clock, in milliseconds.
 const STEP_RECORDED_MS: u64 = 6_500;
 
 /// Session expiry intervals, in seconds. Most of them end within a run.
@@ -109,8 +109,8 @@ pub(super) fn outage_with_absent_clients(builder: &mut Builder<'_>) {
     abandon_clients(builder, outage);
 }
 
-/// Lets an idle cluster lose a gateway whose sessions outlast its lease. Only such sessions show from which
-/// time the shards count, because shorter ones have expired when the lease ends.
+/// Lets an idle cluster lose a gateway whose sessions outlast its lease. Only such sessions reveal when the
+/// shards started the expiry timers, because shorter sessions have expired when the lease ends.
 pub(super) fn outage_of_an_idle_cluster(builder: &mut Builder<'_>) {
     if !builder.is_cluster() {
         return;
@@ -158,7 +158,7 @@ fn abandon_clients(builder: &mut Builder<'_>, outage: Outage) {
         builder.pin(client, node);
         let spec = builder.spec(client);
         spec.conduct.backoff = Backoff { first_ms: 600_000, max_ms: 600_000 };
-        // A client that stays away after a failed attempt needs a node that is ready.
+        // These clients do not retry a failed connect, so the node must be ready by then.
         spec.connect_at = Some(Instant::from_millis(connect_ms));
         if builder.rng.chance(1, 2) {
             let at_ms = builder.rng.between(from_ms + 100, noticed_ms + deadline_ms + OBSERVATION_MS);
@@ -194,9 +194,9 @@ pub(super) fn departures(builder: &mut Builder<'_>) {
     restart_shards(builder, Span { min: first_ms, max: first_ms + 2_000 });
 }
 
-/// Steps the wall clocks of some or all members, forward or back. Either will delays and session expiry
-/// intervals run during the step, or they run later, during a restart that must apply the recorded step.
-/// On a single node, each step of the base scenario already hits the node with the timers.
+/// Makes the wall clocks of some or all members jump forward or back. The timers of delayed will messages and
+/// session expiry run either during the jump, or during a later restart that must apply the recorded jump. A
+/// single node is skipped: there, every jump of the base scenario already hits the node with the timers.
 pub(super) fn clock_steps(builder: &mut Builder<'_>) {
     if !builder.is_cluster() {
         return;

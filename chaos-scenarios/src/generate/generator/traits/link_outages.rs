@@ -14,8 +14,8 @@ use broker_core::time::Instant;
 use sim::history::{ClientNo, Qos, Subscription, Version};
 use sim::scenario::{Action, FaultKind, Milestone, PublishSpec, Span, Weights, When, WillSpec};
 
-/// Outages that a lease survives, in milliseconds. The bounds are the timeouts for a confirmation (0.5 s),
-/// a takeover (1 s), a retransmission (2 s) and a silent link (3 s).
+/// Ranges of outage durations that a gateway's lease survives, in milliseconds. They are split at the
+/// timeouts for a confirmation (0.5 s), a takeover (1 s), a retransmission (2 s) and a silent link (3 s).
 const SHORT_MS: [(u64, u64); 5] = [(10, 500), (500, 1_000), (1_000, 2_000), (2_000, 3_000), (3_000, 6_000)];
 
 /// Outages in which the lease may end: at the gateway (8 s after its last renewal), and at the shard (10 s).
@@ -30,7 +30,7 @@ const SETUP_MS: u64 = 800;
 /// The approximate number of messages that the steady publisher sends in each outage.
 const STEADY_MESSAGES: u64 = 10;
 
-/// One outage, and the objects that its clients use.
+/// The outage of one link, with the nodes and topics that its clients use.
 struct Outage {
     /// The period in milliseconds.
     period: Span,
@@ -39,7 +39,7 @@ struct Outage {
     others: Vec<NodeId>,
     /// The first level of `topics`. The wildcards of other clients do not match it.
     prefix: String,
-    /// The other end of the link is the preferred leader of the first topic's shard.
+    /// The clients' topics. The first topic's shard has its preferred leader at the far end of the link.
     topics: Vec<String>,
 }
 
@@ -181,7 +181,7 @@ fn add_moving_client(builder: &mut Builder<'_>, outage: &Outage) {
     }
 }
 
-/// Adds a publisher that leaves a message behind at the gateway, and continues at another node.
+/// Adds a publisher that sends a message to the cut-off gateway, and then publishes again at another node.
 fn add_moving_publisher(builder: &mut Builder<'_>, outage: &Outage) {
     let client = add_client(builder, outage, "sender", outage.gateway);
     let mut spec = PublishSpec::new(&outage.topics[0], builder.any_qos());

@@ -75,7 +75,7 @@ const TRAITS: &[Trait] = &[
     ("probes", 1, subscribers::probes),
 ];
 
-/// A base scenario with more operations gets few traits, because each subscriber multiplies its cost.
+/// A base scenario with more operations than this gets few traits: each added subscriber multiplies its cost.
 const FLOOD_OPERATIONS: u64 = 1_200;
 
 /// Adds the traits of the scenario's seed. The base workloads begin at `start_ms`.

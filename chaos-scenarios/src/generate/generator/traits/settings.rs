@@ -44,7 +44,7 @@ pub(super) fn many_shards(builder: &mut Builder<'_>) {
 
 /// Makes leaders compact their logs early, and send entries and snapshots in small pieces.
 pub(super) fn low_replication_limits(builder: &mut Builder<'_>) {
-    // A leader accepts at most the uncommitted bytes in each tick, and must keep up with the workloads.
+    // A leader accepts at most `uncommitted_bytes_max` in each tick, so heavy workloads need higher limits.
     let scale: u16 = if builder.has_large_payloads() || builder.base_operations() > 1_500 { 50 } else { 1 };
     let mut limits = None;
     let are_equal = builder.rng.chance(2, 3);
@@ -63,7 +63,7 @@ pub(super) fn low_replication_limits(builder: &mut Builder<'_>) {
     }
 }
 
-/// Makes nodes take snapshots very often, and changes how long lazy writes wait.
+/// Makes nodes take snapshots very often, and varies how long non-urgent writes wait for their sync.
 pub(super) fn small_files(builder: &mut Builder<'_>) {
     let (snapshot_log_bytes, lazy_sync_ms) = (builder.pick(&[512, 2 << 10]), builder.pick(&[1, 50, 200]));
     for node in &mut builder.scenario.topology.nodes {
@@ -84,11 +84,11 @@ pub(super) fn unequal_disks(builder: &mut Builder<'_>) {
 pub(super) fn low_quotas(builder: &mut Builder<'_>) {
     let mut limits = builder.scenario.topology.nodes[0].limits.clone();
     let clients = &builder.scenario.clients;
-    // The will observer and the probes are added later.
+    // Leaves room for clients that are added later: the subscriber to all wills, and one reader per node.
     let later = 1 + builder.nodes.len();
     let identifiers: BTreeSet<&str> = clients.iter().map(|client| client.client_id.as_str()).collect();
     let sessions = u32::try_from(identifiers.len() + later).expect("clients are few");
-    // A node does not notice that it has lost a half-open connection.
+    // Each fault may leave a half-open connection, which the node still counts.
     let connections =
         u32::try_from(clients.len() + later + builder.scenario.faults.len()).expect("clients are few");
     let rng = &mut builder.rng;

@@ -38,7 +38,7 @@ pub(super) fn roaming_subscribers(builder: &mut Builder<'_>) {
         builder.spec(client).roams = builder.pick(&[Roams::Next, Roams::Random]);
         if number == 0 || builder.rng.chance(1, 2) {
             for at_ms in (period.min + 200..period.max).step_by(450) {
-                // The response proves that the broker has read the earlier acknowledgements.
+                // The PINGRESP proves that the broker has read the client's earlier acknowledgements.
                 builder.at(at_ms - 40, client, Action::Ping);
                 if builder.rng.chance(1, 3) {
                     builder.leave(at_ms - 5, client);

@@ -82,7 +82,8 @@ pub(super) fn bursts(builder: &mut Builder<'_>) {
     }
 }
 
-/// Sends one topic more messages than a span has positions, or than a node reads ahead of its log.
+/// Floods one topic with more messages than a queue's send window (span) holds, or than a node reads from a
+/// client while it waits for its log.
 pub(super) fn flood(builder: &mut Builder<'_>) {
     let (publisher, subscriber) = (builder.add_any_client("flood"), builder.add_any_client("sink"));
     builder.spec(publisher).conduct.inflight_max = 300;
@@ -93,7 +94,7 @@ pub(super) fn flood(builder: &mut Builder<'_>) {
     let from_ms = builder.rng.between(builder.busy.min, builder.busy.max - 2_000);
     let (weights, length_ms, pause_ms) = builder.pick(&[
         (Weights { publish_qos1: 1, publish_qos2: 1, ..Weights::default() }, 1_500, 1),
-        // QoS 0 waits for the log behind a retained message.
+        // QoS 0 publishes that follow a retained publish wait for the log too.
         (Weights { publish_qos0: 200, retain: 1, ..Weights::default() }, 500, 0),
     ]);
     let period = Span { min: from_ms, max: from_ms + length_ms };
@@ -117,8 +118,8 @@ pub(super) fn large_payloads(builder: &mut Builder<'_>) {
     }
 }
 
-/// Retains messages on many topics. Each filter of a SUBSCRIBE receives all of them, so a few filters
-/// exceed a span.
+/// Retains messages on many topics. Each filter of a SUBSCRIBE receives all of them, so a few filters exceed
+/// a queue's send window (span).
 pub(super) fn many_retained_messages(builder: &mut Builder<'_>) {
     let (writer, count) = (builder.add_any_client("writer"), builder.pick(&[20, 20, 100]));
     let written = Span { min: builder.base.min, max: builder.base.min + 1_000 };
@@ -161,9 +162,9 @@ pub(super) fn pipelining_devices(builder: &mut Builder<'_>) {
     }
 }
 
-/// Adds topics that only clean sessions subscribe to, so that their publishes bypass the log while the base
-/// faults are active. A single subscriber gateway may answer for the leader. A second one comes and goes, and
-/// retained messages make the publishers switch between the two paths.
+/// Adds topics that only clean sessions subscribe to, so that their publishes bypass the log during the base
+/// faults. If all subscribers are at one gateway, it may acknowledge for the leader. A subscriber at a second
+/// gateway comes and goes, and retained messages switch the publishers between the logged and unlogged paths.
 pub(super) fn unlogged_traffic(builder: &mut Builder<'_>) {
     if !builder.is_cluster() || !builder.scenario.has_leaders() {
         return;

@@ -44,7 +44,7 @@ fn make(seed: u64) -> Scenario {
             _ => cluster::split(&mut builder.rng, &builder.nodes),
         };
         builder.fault(at_ms, until_ms, kind);
-        // A client that subscribes at the new leader is owed the messages that the old leader still accepts.
+        // A subscriber at the new leader must receive the messages that the old leader still accepts.
         let late = builder.clean(&format!("late{number}"));
         builder.prefer_node(late, other);
         let (subscribes_ms, qos) = (at_ms + builder.ms(50, 3_000), builder.reliable());

@@ -25,8 +25,8 @@ fn make(seed: u64) -> Scenario {
         let qos = builder.reliable();
         builder.subscribe(50, subscriber, "t/#", qos);
     }
-    // Each publishes rarely, so that the others' publishes stay unlogged while its message is retried through
-    // the log.
+    // Each client publishes rarely, so that the other clients' publishes still bypass the log while its own
+    // message is retried through the log.
     for node in builder.nodes.clone().into_iter().filter(|node| *node != unresponsive) {
         for number in 0..4 {
             let publisher = builder.clean(&format!("publisher{node}-{number}"));

@@ -1,5 +1,5 @@
-//! Devices with a retained will lose their node. Some return under another client identifier, and some stay
-//! away.
+//! Devices with a retained will message lose their node. Some return under another client identifier, and
+//! some stay away.
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::ScenarioBuilder;
@@ -36,7 +36,7 @@ fn make(seed: u64) -> Scenario {
             let client_id = if device == "b" { String::new() } else { format!("{device}-2") };
             boot(&mut builder, &client_id, &topic, node, return_ms);
         } else {
-            // A message from before the loss must not withhold the will.
+            // A message that was retained before the node failed must not suppress the will message.
             let operator = builder.clean(&format!("operator-{device}"));
             retain(&mut builder, operator, &topic, CONNECT_MS + 1_000);
         }
@@ -60,8 +60,8 @@ fn make(seed: u64) -> Scenario {
     builder.ends(END_MS)
 }
 
-/// One start of a device: it connects with a retained will, and retains its state. It does not reconnect
-/// under this identifier during the workload.
+/// Adds one boot of a device: it connects with a retained will message, and publishes its state as a retained
+/// message. It does not reconnect under this identifier during the workload.
 fn boot(builder: &mut ScenarioBuilder, client_id: &str, topic: &str, node: NodeId, at_ms: u64) {
     let is_clean = client_id.is_empty() || builder.rng.chance(1, 2);
     let client = if is_clean { builder.clean(client_id) } else { builder.durable(client_id) };

@@ -1,5 +1,5 @@
-//! Messages are queued for clients that are away while nodes go down. Some of these nodes had the
-//! clients' connections, and others had not.
+//! Messages are queued for offline clients while nodes go down: both nodes that the clients were connected
+//! to, and other nodes.
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};

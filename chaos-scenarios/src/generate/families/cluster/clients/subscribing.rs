@@ -18,7 +18,7 @@ const FILTERS: [&str; 6] = ["s/a", "s/b", "s/c", "s/+", "s/#", "+/a"];
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("subscribing-while-others-publish", seed);
-    // Subscriptions wait for each other where they concern the same shard.
+    // Few shards, because pending subscriptions wait for each other only within the same shard.
     let shards = *builder.rng.pick(&[1, 1, 2, 4]);
     builder.scenario.architecture = Architecture::Ownership { shards, replicas: 3 };
     for node in builder.nodes.clone() {
@@ -28,7 +28,7 @@ fn make(seed: u64) -> Scenario {
         builder.work(publisher, (100, 4_500), (5, 50), Weights { retain, ..RELIABLE }, &TOPICS);
     }
     if builder.rng.chance(1, 3) {
-        // QoS 0 messages do wait.
+        // Unlike QoS 1 and 2 messages, QoS 0 messages wait for a pending subscription.
         let publisher = builder.clean("unreliable");
         builder.work(publisher, (100, 4_500), (5, 50), Weights { publish_qos0: 1, ..NOTHING }, &TOPICS);
     }

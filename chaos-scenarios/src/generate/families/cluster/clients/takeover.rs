@@ -83,7 +83,7 @@ fn in_a_row(seed: u64) -> Scenario {
                 last = Some((node, at_ms));
                 at_ms += *builder.rng.pick(&[1, 5, 20, 100]) * builder.ms(1, 3);
             }
-            // The node is cut off while the client waits there.
+            // Isolates the node of the last CONNECT, while the client may still wait there for its CONNACK.
             if let Some((node, at_ms)) = last.filter(|_| builder.rng.chance(1, 4)) {
                 let (from_ms, lasts_ms) = (at_ms + builder.ms(2, 40), builder.ms(1_000, 2_300));
                 builder.fault(from_ms, from_ms + lasts_ms, FaultKind::Isolate { node });
@@ -127,7 +127,7 @@ fn behind_a_will(seed: u64) -> Scenario {
     for name in ["a", "b", "c", "d", "e", "f", "g", "h"] {
         let client = builder.durable_v5(name);
         builder.prefer_node(client, here);
-        // A delayed will is due when a clean start ends its session.
+        // A clean start ends the session, which makes its delayed will message due at once.
         builder.spec(client).clean_start = CleanStart::Always;
         builder.spec(client).keep_alive_s = 0;
         let qos = builder.reliable();

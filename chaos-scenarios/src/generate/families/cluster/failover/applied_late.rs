@@ -28,7 +28,7 @@ fn make(seed: u64) -> Scenario {
     let extra_ms = builder.ms(3_000, 6_000);
     builder.fault(2_000, 2_400, FaultKind::SlowSync { node: slow, extra_ms });
     builder.fault(2_400, 13_000, FaultKind::PowerLoss { node: lost });
-    // The third node would be the first to ask for votes.
+    // Keeps the third node down meanwhile, or it would start the election before the slow follower.
     let back_ms = 2_000 + extra_ms + builder.ms(0, 1_000);
     builder.fault(2_400, back_ms, FaultKind::Kill { node: order[2] });
     builder.ends(14_000)

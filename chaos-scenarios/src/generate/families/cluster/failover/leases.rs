@@ -132,7 +132,8 @@ fn within_the_lease(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster(WITHIN.name, seed);
     let order = cluster::shuffled(&mut builder.rng, &builder.nodes);
     builder.fault(2_000, 12_000, FaultKind::Isolate { node: order[0] });
-    // These clients only ping, and the answers prove that they are connected. One after another moves on.
+    // These clients only ping, and each PINGRESP proves that they are connected. They move to another node
+    // one after the other.
     for number in 0..12 {
         let client = builder.durable_v5(&format!("sensor{number}"));
         builder.prefer_node(client, order[0]);

@@ -50,7 +50,7 @@ fn after_pause(seed: u64) -> Scenario {
     let resumed_ms = lost_ms + builder.ms(3_000, 6_000);
     builder.fault(ABSENT_MS, resumed_ms, FaultKind::Pause { node: follower });
     builder.fault(lost_ms, READ_MS + 1_000, FaultKind::Kill { node: lost });
-    // Otherwise the third node would be the first to ask for votes.
+    // Keeps the third node down meanwhile, or it would start the election before the paused follower.
     let back_ms = resumed_ms + builder.ms(0, 1_000);
     builder.fault(lost_ms, back_ms, FaultKind::Kill { node: third });
     builder.ends(READ_MS + 2_000)

@@ -32,7 +32,7 @@ fn publish(seed: u64) -> Scenario {
     let back_ms = 3_000 + builder.ms(2_000, 4_000);
     builder.fault(3_000, back_ms, FaultKind::Isolate { node: former });
     for (number, topic) in TOPICS.into_iter().enumerate() {
-        // A durable session would resend the message in the correct order.
+        // The session is clean, because a durable session would resend the message in the correct order.
         let publisher = builder.clean(&format!("publisher{number}"));
         builder.prefer_node(publisher, former);
         builder.publish(3_020, publisher, topic, Qos::AtLeastOnce);
@@ -55,7 +55,8 @@ fn release(seed: u64) -> Scenario {
         let publisher = builder.durable(&format!("publisher{number}"));
         builder.prefer_node(publisher, home);
         builder.spec(publisher).conduct.rising_ids = false;
-        // The session has had identifiers in several shards. The next node does not know which has the last one.
+        // The session uses QoS 2 packet identifiers in several shards, so its next gateway does not know
+        // which shard holds the latest identifier.
         for topic in TOPICS {
             builder.publish(1_500, publisher, topic, Qos::ExactlyOnce);
         }

@@ -31,6 +31,6 @@ fn make(seed: u64) -> Scenario {
         let newcomer = builder.durable(&format!("newcomer{number}"));
         builder.spec(newcomer).connect_at = Some(Instant::from_millis(at_ms));
     }
-    // A sync that begins just before the end of the fault keeps its delay, and a snapshot takes two.
+    // A sync that begins just before the fault ends keeps its delay, and a snapshot needs two syncs.
     builder.ends(END_MS + 2 * extra_ms)
 }
