@@ -9,7 +9,7 @@ pub const ADVICE: &str = "this is a mosquitto configuration; convert it with `qu
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope {
     Global,
-    /// The current listener with `per_listener_settings`, and otherwise global.
+    /// Applies to the current listener if `per_listener_settings` is set, and otherwise globally.
     Security,
     Listener,
     Bridge,
@@ -114,7 +114,7 @@ pub fn lines(text: &str) -> impl Iterator<Item = (usize, &str, &str)> {
 
 /// Whether most of the first lines of `text` set options of mosquitto.
 pub fn is_recognized(text: &str) -> bool {
-    // An ACL file has `user` and `topic` lines too.
+    // Ignore `user` and `topic` lines, because a mosquitto ACL file has them too.
     let sample = lines(text).filter(|(_, word, _)| !matches!(*word, "user" | "topic")).take(100);
     let (known, other): (Vec<_>, Vec<_>) = sample
         .partition(|(_, word, value)| option(word).is_some() && !value.is_empty() && !value.starts_with('='));

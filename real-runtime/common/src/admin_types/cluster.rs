@@ -59,10 +59,11 @@ impl Cluster {
 #[serde(default)]
 pub struct HealthSummary {
     pub has_quorums: Option<bool>,
-    /// The node failures that leave every quorum intact: as `configured`, and `now`.
+    /// The number of node failures that leave every quorum intact: with all voters healthy (`configured`),
+    /// and in addition to the current failures (`now`).
     #[schemars(with = "Option<BTreeMap<String, u64>>")]
     pub tolerated_failures: Option<Tolerance>,
-    /// `led`, `no_leader`, `no_quorum` or `unknown`.
+    /// The state of the Raft group for cluster metadata: `led`, `no_leader`, `no_quorum` or `unknown`.
     #[schemars(with = "Option<String>")]
     pub meta_group: Option<GroupState>,
     /// The nodes that cannot serve, as objects with `node`, `kind` and `text`.

@@ -15,7 +15,8 @@ use broker_core::internal::gateway::outbound::delivery_cursor::INFLIGHT_CEILING;
 /// Lower bound of `limits.packet_bytes_max`. It easily fits a CONNECT with the longest client
 /// identifier that every broker must accept. \[MQTT-3.1.3-5\]
 const PACKET_BYTES_MIN: u64 = 128;
-/// The outbox must fit a packet of up to this size. `Limits::unsent_bytes_max` allows for larger ones.
+/// A client's send buffer must fit a packet of up to this size. For larger packets,
+/// `Limits::unsent_bytes_max` adds space.
 const OUTBOX_BYTES_MIN: u64 = 1 << 20;
 const SEGMENT_BYTES_MIN: u64 = 64 << 10;
 const SEGMENT_BYTES_MAX: u64 = 4 << 30;

@@ -1,4 +1,4 @@
-//! The contents of the files of a bridge or an SMTP server, for a table that is not in a node's file.
+//! Passwords, certificates and keys for a bridge or SMTP server that is defined without files on the node.
 
 use crate::text_file;
 use schemars::JsonSchema;
@@ -13,7 +13,7 @@ pub(super) const FILE_OPTIONS: [&str; 4] = ["password_file", "ca", "certificate"
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Credentials {
-    /// Only the first line counts.
+    /// The password. Only its first line is used.
     password: Option<String>,
     /// The certificate authorities, in PEM.
     ca: Option<String>,
@@ -41,7 +41,7 @@ impl Credentials {
         found.map_or("", |(_, text)| text)
     }
 
-    /// Reads a file of a table: from its `stored` credentials if it has any, and otherwise from disk.
+    /// Reads the credential file `path`: from `stored` if that is given, and otherwise from disk.
     ///
     /// # Errors
     /// If the file on disk is unreadable or too large.
@@ -49,7 +49,7 @@ impl Credentials {
         stored.map_or_else(|| text_file::read(path, bytes_max), |stored| Ok(stored.file(path).to_owned()))
     }
 
-    /// The text that stands for the path of `option`, also in error messages.
+    /// The placeholder path for the stored contents of `option`. It also appears in error messages.
     pub(super) fn placeholder(option: &str) -> String {
         format!("<stored {option}>")
     }

@@ -76,8 +76,8 @@ impl BridgeDefinition {
         Ok(BridgeDefinition { credentials: extract_files(&mut options)?, options })
     }
 
-    /// The table of the bridge `name`, which reads no file. [`bridge_configs`](super::bridge_configs)
-    /// validates it.
+    /// Converts the definition to the options of the bridge `name`, with the credentials embedded.
+    /// [`bridge_configs`](super::bridge_configs) validates the result.
     ///
     /// # Errors
     /// If an option is unknown, has the wrong type, or names a file.
@@ -121,7 +121,7 @@ impl DestinationDefinition {
         Ok(DestinationDefinition { kind: destination.kind(), url, options, credentials })
     }
 
-    /// Validates the definition like a file's. The result reads no file.
+    /// Validates the definition as in a configuration file, and returns options with embedded credentials.
     ///
     /// # Errors
     /// If an option is invalid, or does not belong to the kind. The message does not show the URL.
@@ -218,7 +218,8 @@ pub fn extract_files(options: &mut OptionMap) -> Result<Credentials, String> {
     Ok(credentials)
 }
 
-/// `options` with a placeholder path for each of the `credentials`, so that they validate like a file's.
+/// Adds a placeholder path to `options` for each of the `credentials`, so that the validation for
+/// configuration files applies unchanged.
 fn with_placeholders(options: &OptionMap, credentials: &Credentials) -> Result<OptionMap, String> {
     if let Some(option) = FILE_OPTIONS.into_iter().find(|option| options.contains_key(*option)) {
         return Err(format!("`{option}` would name a file on the node; send its contents in `credentials`"));

@@ -51,7 +51,7 @@ struct Expansion {
     /// The string as it is written in the file.
     template: String,
     value: String,
-    /// A value of the type that the option needs, if that type is known.
+    /// An example value of the option, which shows the type to convert to. `None` if that is unknown.
     example: Option<Value>,
 }
 
@@ -131,7 +131,7 @@ impl Expansions {
         quoted.fold(message.to_owned(), |message, quoted| message.replace(&quoted, &format!("{template:?}")))
     }
 
-    /// The offset of a string that is only a reference to a variable whose value is `path`.
+    /// The file offset of a string that consists of one `${NAME}` and expands to `path`.
     pub(super) fn reference_to(&self, path: &Path) -> Option<usize> {
         let is_reference = |text: &str| text.starts_with("${") && text.find('}') == Some(text.len() - 1);
         let mut all = self.0.values();
@@ -140,7 +140,8 @@ impl Expansions {
 }
 
 impl Expansion {
-    /// The value in the option's type. An unsuitable value stays a string, which deserialization rejects.
+    /// Converts the expanded string to the option's type. If that fails, it stays a string, which
+    /// deserialization rejects.
     fn typed(&self) -> DeValue<'_> {
         let string = |text| DeValue::String(Cow::Borrowed(text));
         match &self.example {

@@ -25,7 +25,7 @@ pub struct Source {
     text: String,
     /// Whether [`Source::parse`] consults the file system to resolve relative paths.
     resolves_paths: bool,
-    /// The sections that are omitted if they cannot be expanded.
+    /// The sections that are omitted if their environment variables cannot be expanded.
     optional_sections: &'static [&'static str],
     variables: Variables,
 }
@@ -106,7 +106,7 @@ impl Source {
             remove_default_addresses(&mut config, table.get_ref());
         }
         for (key, path) in config.input_files().into_iter().chain(extra.input_files()) {
-            // If the variable holds the secret itself, a later error would print it as a path.
+            // If the environment variable holds a secret instead of a path, a later error would print it.
             if let Some(offset) =
                 expansions.reference_to(path).filter(|_| !paths::may_exist(path, &self.path))
             {
@@ -150,8 +150,8 @@ impl Source {
         Failure::usage(format!("{}{line}: {}", self.path.display(), error.sentence))
     }
 
-    /// A variable that is not set, although the option or table `key` refers to it. A number in `key` selects
-    /// a repeated table, counted from 1.
+    /// Finds an unset environment variable to which the option or table `key` refers. A number in `key`
+    /// selects a repeated table, counted from 1.
     #[doc(hidden)]
     pub fn unset_variable(&self, key: &str) -> Option<String> {
         let file = DeTable::parse(&self.text).ok().filter(|file| environment::is_enabled(file.get_ref()))?;
@@ -166,7 +166,7 @@ impl Source {
         environment::unset_variable(value.get_ref(), self.variables)
     }
 
-    /// Expands the strings of `file`, if it enables that. Removes the optional sections for which it fails.
+    /// Expands environment variables in `file`, if enabled. Drops optional sections whose expansion fails.
     fn expand(&self, file: &mut DeTable<'_>) -> Result<Expansions, Failure> {
         let mut expansions = Expansions::default();
         if !environment::is_enabled(file) {
@@ -254,8 +254,8 @@ impl Source {
     }
 }
 
-/// Empties the listen addresses that `file` does not set. Beside `[[listener]]` tables, they would
-/// open ports with a policy that the file does not show.
+/// Removes the default listen addresses, which `file` does not set explicitly. In a file with `[[listener]]`
+/// tables, they would open unexpected ports under the node-wide login policy.
 fn remove_default_addresses(config: &mut Config, file: &DeTable<'_>) {
     if span_of(file, "listen").is_none() {
         config.listen.clear();

@@ -32,7 +32,7 @@ pub struct ListenerConfig {
     pub(crate) tls: Option<TlsFiles>,
     /// The peers that send a PROXY header.
     pub proxies: Vec<Network>,
-    /// The connection limit of a table, or 0.
+    /// The `connections_max` of a `[[listener]]` table. 0 if there is no such limit.
     pub connections_max: u32,
 }
 
@@ -44,7 +44,7 @@ pub struct TlsFiles {
     pub client_ca: Option<PathBuf>,
 }
 
-/// All client listeners, in the order of their `listening` lines.
+/// All client listeners, in the order in which the node prints their `listening` lines at startup.
 #[derive(Clone, Debug, Default)]
 pub struct Listeners(Vec<ListenerConfig>);
 
@@ -147,7 +147,7 @@ impl ListenerConfig {
         }
     }
 
-    /// The name of that option in messages.
+    /// The name of the option that sets the listen addresses, as shown in error messages.
     pub fn option_name(&self) -> String {
         match self.source {
             ListenerSource::Table(number) => format!("`listen` of [[listener]] {number}"),

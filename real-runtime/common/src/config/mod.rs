@@ -88,7 +88,7 @@ const PASSWORDS: &str = "./passwords";
 pub fn template_in(folder: &Path) -> String {
     let template = template();
     if folder.join(PASSWORDS).is_file() {
-        // The first match is the top-level option. `[email]` has one of the same name.
+        // Uncomment only the first `password_file`, the top-level one. `[email]` has another.
         template.replacen("# password_file = ", "password_file = ", 1)
     } else {
         template
@@ -229,7 +229,7 @@ impl Config {
         bridge_configs(&extra.bridge, &self.limits).map(drop)
     }
 
-    /// Whether no client identifier is available to a client without a user name.
+    /// Whether the client identifier options refuse every client that has no user name.
     fn client_ids_need_user_name(&self) -> bool {
         let prefixes = &self.client_id_prefixes;
         self.user_name_as_client_id

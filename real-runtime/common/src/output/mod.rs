@@ -12,9 +12,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use std::{panic, thread};
 
-/// How long an exiting process waits for each reader.
+/// How long an exiting process waits for each of standard output and standard error to be written.
 pub const EXIT_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a running process waits for a reader, where the order or the result of a write matters.
+/// How long a running process waits for queued output, where the order or result of a write matters.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 static STDOUT: OnceLock<LineQueue> = OnceLock::new();
@@ -24,7 +24,7 @@ static STDOUT_ERROR: OnceLock<io::Error> = OnceLock::new();
 /// Number of live [`FlushGuard`]s.
 static GUARDS: AtomicUsize = AtomicUsize::new(0);
 
-/// Flushes both queues when dropped. Each later write is flushed too, such as a fatal error.
+/// Flushes the stdout and stderr queues when dropped. Later writes, such as a fatal error, are flushed too.
 #[derive(Debug)]
 #[must_use]
 pub struct FlushGuard(());
@@ -37,14 +37,14 @@ impl Drop for FlushGuard {
     }
 }
 
-/// Moves the writes to background threads. `on_dropped` reports a gap in standard error.
+/// Moves stdout and stderr writes to background threads. `on_dropped` reports dropped stderr lines.
 ///
 /// # Errors
 /// If a thread cannot be started.
 pub fn start_queues(on_dropped: fn(u64)) -> io::Result<FlushGuard> {
     if STDERR.get().is_none() {
         let to_stdout = |text: &str| {
-            // A script that has read this line may expect the earlier log lines.
+            // Flush stderr first: a script that has read this line may expect the earlier log lines.
             flush(&STDERR, FLUSH_TIMEOUT);
             if let Err(error) = write_stdout_blocking(text) {
                 STDOUT_ERROR.get_or_init(|| error);
@@ -70,7 +70,7 @@ pub fn install_panic_hook() {
         if backtrace.status() == BacktraceStatus::Captured {
             queue.push(&format!("stack backtrace:\n{backtrace}"));
         }
-        // The process may abort instead of unwinding.
+        // Flush the panic message now, because the process may abort instead of unwinding.
         queue.flush(FLUSH_TIMEOUT);
     }));
 }

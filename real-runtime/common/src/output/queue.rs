@@ -140,7 +140,7 @@ impl Shared {
 impl State {
     fn push(&mut self, line: &str) {
         if self.bytes + line.len() > QUEUED_BYTES_MAX {
-            // Free half of the queue, or a slow reader would get a report before every line.
+            // Free half of the queue, or a slow reader would see a "lines dropped" report before every line.
             while self.bytes + line.len() > QUEUED_BYTES_MAX / 2 && self.pop().is_some() {
                 self.dropped += 1;
             }

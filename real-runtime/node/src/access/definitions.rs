@@ -1,5 +1,5 @@
-//! Bridges and alert destinations. A replicated one overrides the one of the same name in every
-//! member's file.
+//! Bridges and alert destinations. A replicated definition overrides that of the same name in every member's
+//! configuration file.
 
 use super::Entry;
 use super::stored::{decode_silently, encode};
@@ -31,12 +31,12 @@ pub fn set_destination(name: &str, definition: Option<&DestinationDefinition>) -
     (format!("{DESTINATION_PREFIX}{name}"), definition.map(encode))
 }
 
-/// Whether `settings` define `name` below one of the two prefixes.
+/// Whether `settings` define the bridge or alert destination `name`. `prefix` selects which of the two.
 pub fn is_replicated(settings: &Settings, prefix: &str, name: &str) -> bool {
     settings.get(&format!("{prefix}{name}")).is_some()
 }
 
-/// The bridges of a node with these tables in its `file`.
+/// The bridges in effect: those of the configuration `file`, merged with the replicated ones.
 pub fn bridges(file: &[BridgeOptions], settings: &Settings) -> Vec<Effective<BridgeOptions>> {
     let file = file.iter().map(|table| (table.name.as_str(), table)).collect();
     merge(file, settings, BRIDGE_PREFIX, |name, bytes| {
@@ -44,7 +44,7 @@ pub fn bridges(file: &[BridgeOptions], settings: &Settings) -> Vec<Effective<Bri
     })
 }
 
-/// The destinations of a node with these in its `file`.
+/// The alert destinations in effect: those of the configuration `file`, merged with the replicated ones.
 pub fn destinations(file: &[DestinationOptions], settings: &Settings) -> Vec<Effective<DestinationOptions>> {
     let file = file.iter().map(|options| (options.kind().option(), options)).collect();
     merge(file, settings, DESTINATION_PREFIX, |_, bytes| {

@@ -7,8 +7,8 @@ use quorate_common::config::{AclAccess, AclAction, AclRule};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// The key of the list. It stays after the last rule is removed, so that the empty list denies
-/// everything.
+/// The settings key of the rule list. The key stays after the last rule is removed, so that the empty list
+/// denies everything.
 pub(crate) const KEY: &str = "acl";
 
 /// The replicated rules in the order of evaluation.
@@ -44,7 +44,7 @@ impl RuleList {
         self.last_id
     }
 
-    /// The entry that stores this list.
+    /// The settings entry that stores this list.
     pub fn entry(&self) -> Entry {
         (KEY.to_owned(), Some(encode(self)))
     }

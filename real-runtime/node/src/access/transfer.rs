@@ -55,7 +55,7 @@ pub fn export(files: &FileAccess, settings: &Settings) -> Vec<(String, Bytes)> {
         let entry = |(name, hash): (&str, &str)| (users::key(name), encode(&User::Hash(hash.to_owned())));
         entries.extend(passwords.entries().map(entry));
     }
-    // A purge marker would make the target delete sessions while it is still loading them.
+    // Omit the purge markers of removed users, or a restore would delete sessions while still loading them.
     let replicated = settings.iter().filter(|(key, _)| !key.starts_with(users::PURGE_PREFIX));
     entries.extend(replicated.map(|(key, value)| (key.to_owned(), value.clone())));
     if !files.acl.is_empty() {
@@ -68,12 +68,12 @@ pub fn export(files: &FileAccess, settings: &Settings) -> Vec<(String, Bytes)> {
     entries.into_iter().collect()
 }
 
-/// The change that makes the exported `entries` effective at a node with these `files` and
-/// `settings`, and remarks for the operator. A second import of the same entries changes nothing.
+/// Computes the settings change that imports a backup's `entries` at a node with these `files` and
+/// `settings`, and notes for the operator. A second import of the same entries changes nothing.
 ///
-/// The target keeps its other users, rules, bans, revocations and limits. If both have a user of the
-/// same name, the backup's password wins, because the restored sessions belong to that user. A user
-/// who was removed at the target stays removed. `own` holds the target's users, for the remarks.
+/// The target cluster keeps its other users, rules, bans, revocations and limits. If a user is in both the
+/// backup and the target, the backup's password wins, because the restored sessions belong to that user. A
+/// user who was removed at the target stays removed. `own` holds the target's users, for the notes.
 pub fn import(
     files: &FileAccess,
     settings: &Settings,
@@ -90,7 +90,7 @@ pub fn import(
         }
         if let Some(name) = key.strip_prefix(users::PREFIX) {
             let user = decode::<User>(&key, &value).unwrap_or(User::Removed);
-            // The target's administrator has added a user whom the source had removed.
+            // Keep a user who exists in the target cluster, although the backup marks the user as removed.
             if user == User::Removed && matches!(users::get(settings, name), Some(User::Hash(_))) {
                 continue;
             }
@@ -150,7 +150,8 @@ fn import_rules(
     notes: &mut Vec<String>,
 ) -> Option<Entry> {
     let all: Vec<AclRule> = backup.rules.iter().map(|stored| stored.rule.clone()).collect();
-    // The file's rules are evaluated last, so only a suffix can be left out without reordering.
+    // Skip backup rules that this node's file already has. The file's rules are evaluated last, so only a
+    // suffix can be skipped without reordering.
     let wanted = all.strip_suffix(&*files.acl).unwrap_or_else(|| {
         notes
             .push("the [[acl]] rules of this node differ from the backup's, and apply after them".to_owned());

@@ -14,7 +14,7 @@ pub(super) const PURGE_PREFIX: &str = "purge/";
 /// turn authentication off.
 pub(super) const PASSWORDS_REQUIRED: &str = "passwords-required";
 
-/// Maximum number of user names in a remark.
+/// Maximum number of user names that one warning or note lists.
 const NAMES_SHOWN_MAX: usize = 10;
 
 /// The stored state of a user.
@@ -88,7 +88,7 @@ pub(crate) fn hash_of(files: &FileAccess, settings: &Settings, name: &str) -> Op
     }
 }
 
-/// The result of [`effective`], given its `earlier` result and the `names` that have changed since.
+/// Updates an `earlier` result of [`effective`] for the users in `names`, who have changed since.
 pub(crate) fn updated(
     earlier: &Passwords,
     files: &FileAccess,
@@ -144,7 +144,8 @@ pub fn unset(name: &str) -> Vec<Entry> {
     vec![(key(name), None), end_purge(name)]
 }
 
-/// The removed users whose sessions may still exist, each with the revision of the latest claim.
+/// The removed users whose sessions may still exist, each with the settings revision at which their deletion
+/// was last claimed ([`claim_purge`]).
 pub fn purges(settings: &Settings) -> impl Iterator<Item = (&str, u64)> {
     settings
         .with_prefix(PURGE_PREFIX)

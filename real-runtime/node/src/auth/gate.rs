@@ -83,8 +83,8 @@ impl PasswordGate {
         (self.passwords, self.cache) = (passwords.clone(), Arc::new(PasswordCache::new(passwords)));
     }
 
-    /// Replaces the passwords, and returns the users who were added, removed or given another
-    /// password. The cache keeps the other users. If `candidates` is given, no other user may differ.
+    /// Replaces the passwords, and returns the users who were added, removed or given another password. The
+    /// other users stay in the password cache. If `candidates` is given, only those users are compared.
     pub(crate) fn update(
         &mut self,
         passwords: Arc<Passwords>,

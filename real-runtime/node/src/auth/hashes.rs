@@ -24,7 +24,7 @@ const SALT_CHARS_MAX: usize = Salt::MAX_LENGTH / 3 * 4;
 
 /// The hash of a password.
 pub(super) enum StoredHash {
-    /// A PHC string. Its salt is separate, because [`Salt`] cannot hold the 64 bytes of mosquitto 2.1.
+    /// An Argon2 PHC string. The salt is separate: [`Salt`] cannot hold mosquitto 2.1's 64-byte salts.
     Argon2 { hash: Box<PasswordHash>, salt: Vec<u8> },
     /// `$6$SALT$HASH`: SHA-512 of the password and the salt.
     Sha512 { salt: Vec<u8>, hash: Vec<u8> },

@@ -16,43 +16,43 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use subtle::ConstantTimeEq as _;
 
-/// A page ends at this size, which bounds the work of one event-loop turn.
+/// The size limit of one exported [`TagPage`], which bounds the work of one event-loop turn.
 const PAGE_BYTES: usize = 32 << 10;
 
 type Digest = [u8; PROOF_BYTES];
 
-/// The tags for one version of the users and their stored hashes.
+/// The HMAC tags of verified passwords, for one version of the users and their stored hashes.
 pub struct PasswordCache {
     passwords: Arc<Passwords>,
     /// A random number that distinguishes this cache's sequence numbers from those before a restart.
     epoch: u64,
-    /// Shared with the earlier versions, which checks in progress may still use.
+    /// Shared with earlier versions of this cache, which password checks in progress may still use.
     entries: Arc<Mutex<Entries>>,
 }
 
 #[derive(Default)]
 struct Entries {
-    /// The newest version of the users. Every tag belongs to a hash in it.
+    /// The current users and their password hashes. Every cached HMAC tag was computed from one of them.
     passwords: Arc<Passwords>,
-    /// Each user's tag, with its sequence number.
+    /// The HMAC tag of each user's verified password, with its sequence number.
     tags: BTreeMap<Arc<str>, (Digest, u64)>,
     /// The keys of `tags` by their sequence numbers, which follow the order of insertion.
     order: BTreeMap<u64, Arc<str>>,
     last_sequence: u64,
 }
 
-/// A position in another member's cache. The default is the start.
+/// A cursor for fetching another member's password cache in pages. The default is the start.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub struct TagCursor {
     epoch: u64,
     sequence: u64,
 }
 
-/// Consecutive tags of a cache. Members of different versions exchange it, so its layout is fixed.
+/// One page of a password cache. Members of different versions exchange it, so its layout is fixed.
 #[derive(Default, Serialize, Deserialize)]
 pub struct TagPage {
     tags: Vec<SharedTag>,
-    /// The position after this page.
+    /// The cursor for fetching the next page.
     pub next: TagCursor,
     pub has_more: bool,
 }
@@ -68,7 +68,7 @@ struct SharedTag {
 impl PasswordCache {
     pub(super) fn new(passwords: Arc<Passwords>) -> Self {
         let entries = Arc::new(Mutex::new(Entries { passwords: passwords.clone(), ..Entries::default() }));
-        // Without a random epoch, other members merely miss some tags after a restart.
+        // If the RNG fails, the epoch is 0. Other members then merely miss some entries after a restart.
         PasswordCache { passwords, epoch: getrandom::u64().unwrap_or_default(), entries }
     }
 
@@ -99,12 +99,12 @@ impl PasswordCache {
         known.is_some_and(|(known, _)| known.ct_eq(&self.tag(user, password)).into())
     }
 
-    /// The number of users with a tag.
+    /// The number of users with a cached password.
     pub fn users(&self) -> usize {
         self.entries().tags.len()
     }
 
-    /// The first tags after `cursor`, including imported ones. `None` if there are none.
+    /// The next page of cache entries after `cursor`, including imported ones. `None` if there are none.
     pub fn export(&self, cursor: TagCursor) -> Option<TagPage> {
         let entries = self.entries();
         let after = if cursor.epoch == self.epoch { cursor.sequence } else { 0 };
@@ -123,8 +123,8 @@ impl PasswordCache {
         (bytes > 0).then_some(page)
     }
 
-    /// Adds the tags of the users who have no tag yet, and the same stored hash as at the sender. Returns
-    /// false if a stored hash differs, so that the page may hold more after a change of users.
+    /// Caches the entries of another member's `page`, for users who are not cached yet and have the same
+    /// stored hash here. Returns false if a hash differs, so a retry after a user change may add more.
     pub fn import(&self, page: &TagPage) -> bool {
         let (mut entries, mut all_match) = (self.entries(), true);
         for SharedTag { user, fingerprint, tag } in &page.tags {

@@ -132,7 +132,7 @@ impl Passwords {
         }
     }
 
-    /// Without a password file there is no dummy hash. A user's hash is equally unpredictable.
+    /// The dummy hash or, without a password file, a user's hash, which is equally unpredictable.
     fn dummy_hash(&self) -> &str {
         let first = self.hashes.first().filter(|_| self.dummy_hash.is_empty());
         first.map_or(&self.dummy_hash, |(_, hash)| hash)

@@ -4,7 +4,7 @@ use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_RSA_SHA256};
 use rsa::pkcs8::EncodePrivateKey as _;
 use std::error::Error;
 
-/// The smallest size that Apple and rustls accept, and the largest that many microcontrollers do.
+/// The RSA key size: the smallest that Apple and rustls accept, and the largest for many microcontrollers.
 const RSA_BITS: usize = 2_048;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -16,7 +16,7 @@ pub enum KeyType {
 }
 
 impl KeyType {
-    /// The type whose cipher suites `key` uses.
+    /// The type of `key`. Every key other than RSA counts as ECDSA, whose cipher suites it uses.
     pub(super) fn of(key: &KeyPair) -> Self {
         if key.is_compatible(&PKCS_RSA_SHA256) { KeyType::Rsa } else { KeyType::Ecdsa }
     }

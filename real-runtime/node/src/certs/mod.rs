@@ -291,7 +291,7 @@ fn load_authority(folder: &Path, certificate: &str, key: &str) -> Result<Authori
     if parsed.public_key().raw != key.subject_public_key_info() {
         return Err(ca_failure(&format_args!("{CA_NAME}.key does not match {CA_NAME}.crt")));
     }
-    // Version 1 predates the CA flag.
+    // X.509 version 1 has no CA flag, so accept such a certificate if it is self-issued.
     if !parsed.is_ca() && (parsed.version() != X509Version::V1 || parsed.issuer() != parsed.subject()) {
         return Err(ca_failure(&format_args!("{CA_NAME}.crt is not a CA certificate")));
     }
@@ -337,7 +337,7 @@ fn valid_for(mut params: CertificateParams, days: u32) -> CertificateParams {
     let yesterday = date_time_ymd(1970, 1, 1) + now.saturating_sub(DAY);
     let mut period = DAY * (days + 1);
     if days <= DAYS.into() {
-        // Apple's limit includes the backdated day and the last second.
+        // Apple's 825-day limit on validity includes the backdated day and the last second.
         period = period.min(DAY * DAYS.into() - Duration::from_secs(1));
     }
     (params.not_before, params.not_after) = (yesterday, yesterday + period);

@@ -28,7 +28,8 @@ pub(super) async fn accept_with_policy<L>(
     L: Listener,
     L::Stream: Stream,
 {
-    // A standalone node could otherwise acknowledge messages before a new bridge queues them.
+    // Wait for the bridges to subscribe. A standalone node could otherwise acknowledge messages that a new
+    // bridge does not queue.
     #[cfg(not(madsim))]
     if node.borrow().directory().is_none() {
         Node::await_bridge_subscriptions(&node).await;

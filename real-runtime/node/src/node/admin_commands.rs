@@ -9,7 +9,8 @@ use std::task::{Poll, Waker};
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// Timeout for a command. Longer than a gateway's lease, whose expiry fails the command anyway.
+/// Timeout for an admin command. It exceeds the lease of this node at a shard leader, because the command
+/// fails anyway when that lease expires.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for a pending raise of the feature level, which needs an election and one commit.
 const LEVEL_RAISE_TIMEOUT: Duration = Duration::from_secs(8);
@@ -100,9 +101,9 @@ impl<S: Stream> Node<S> {
         timeout(COMMAND_TIMEOUT, outcome).await.unwrap_or(Err(AdminError::Undecided))
     }
 
-    /// Waits while the cluster is about to raise its feature level, for at most
-    /// [`LEVEL_RAISE_TIMEOUT`]. The level rises only while all members run, so a cluster that loses
-    /// a member before that lacks the features of the new level until the member returns.
+    /// Waits while the cluster is about to raise its feature level, for at most [`LEVEL_RAISE_TIMEOUT`]. A
+    /// raise needs all members, so a cluster that loses a member before the raise lacks the new features
+    /// until that member returns.
     #[doc(hidden)]
     pub async fn await_level_raise(shared: &SharedNode<S>) {
         let raised = poll_fn(|context| {

@@ -26,7 +26,7 @@ pub struct Authenticator {
     /// The node-wide `allow_anonymous`, which `gate` enforces.
     allows_anonymous: bool,
     listeners: Listeners,
-    /// The policies of the connections for which `gate` alone would decide differently.
+    /// The listener's login policy, for each connection on which it differs from the policy of `gate`.
     overrides: BTreeMap<ConnId, LoginPolicy>,
     /// Number of password checks in progress.
     running: u32,
@@ -77,7 +77,7 @@ impl AuthLimits {
 impl Authenticator {
     /// Lets clients connect without a password.
     pub fn anonymous(gate: Anonymous) -> Self {
-        // The limits apply once the replicated settings have users.
+        // The limits on password checks take effect only once users are added to the replicated settings.
         Self::with(Gate::Anonymous(gate), AuthLimits::of(&Config::default()))
     }
 
@@ -109,7 +109,7 @@ impl Authenticator {
         }
     }
 
-    /// Takes the options that apply once the replicated settings have users.
+    /// Stores the login options, which take effect once users are added to the replicated settings.
     pub(super) fn configure(&mut self, config: &Config, listeners: Listeners) {
         self.limits = AuthLimits::of(config);
         self.allows_anonymous = config.allow_anonymous;
@@ -140,8 +140,8 @@ impl Authenticator {
         has_changed
     }
 
-    /// Puts the users into effect. If `candidates` is given, no other user may have changed. Returns the
-    /// users whose earlier logins are no longer valid.
+    /// Replaces the users and their passwords. If `candidates` is given, only those users are compared.
+    /// Returns the users whose earlier logins are no longer valid.
     pub(super) fn apply_users(
         &mut self,
         passwords: Arc<Passwords>,
@@ -150,7 +150,7 @@ impl Authenticator {
         let gate = match &mut self.gate {
             Gate::Passwords(gate) => gate,
             Gate::Anonymous(gate) => {
-                // A connected client may have claimed one of these names without a password.
+                // Invalidate all users: a connected client may have used a name without a password.
                 let names = passwords.entries().map(|(name, _)| name.to_owned()).collect_btree();
                 self.gate =
                     Gate::Passwords(PasswordGate::new(gate.acl().clone(), passwords, self.allows_anonymous));
@@ -161,7 +161,7 @@ impl Authenticator {
         let mut changed_users = gate.update(passwords, candidates);
         self.exchanges.values_mut().for_each(|exchange| exchange.fail_if_user_in(&changed_users));
         self.scram_verified.retain(|_, user| !changed_users.contains(user));
-        // No client has logged in with the password of a new user.
+        // Omit newly added users, because no client can have logged in with their passwords yet.
         changed_users.retain(|user| earlier.contains_user(user));
         changed_users
     }
@@ -347,8 +347,8 @@ impl<S: Stream> Node<S> {
         }
     }
 
-    /// The user whom a certificate alone authenticates. A client that also needs a password is subject
-    /// to all changes of that password.
+    /// The user name of a client that authenticated by certificate alone. `None` if the listener also
+    /// requires a password, so that changes of that password affect the client.
     pub(super) fn certified_user(&self, conn: ConnId) -> Option<&str> {
         let needs_password =
             self.authenticator.is_overridden_by(conn, Authentication::CertificateAndPassword);

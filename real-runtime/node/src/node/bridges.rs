@@ -23,15 +23,15 @@ use std::time::Duration;
 use tokio::task::{AbortHandle, spawn_local, yield_now};
 use tokio::time::{Instant, sleep};
 
-/// How long a starting node waits for the subscriptions of its bridges, and how often it looks.
+/// How long a starting node waits for its bridges to subscribe, and the polling interval of that wait.
 const SUBSCRIPTION_TIMEOUT: Duration = Duration::from_secs(3);
 const SUBSCRIPTION_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 #[derive(Default)]
 pub(super) struct BridgeSockets {
-    /// The tables in the node's file.
+    /// The `[[bridge]]` tables in the node's configuration file.
     file: Vec<BridgeOptions>,
-    /// The replicated bridges, as stored.
+    /// The bridge definitions in the replicated settings, still encoded.
     replicated: Vec<(String, Bytes)>,
     /// The limits with which the node started. `None` in a program that runs no bridges.
     limits: Option<Limits>,
@@ -51,14 +51,14 @@ struct Socket {
 }
 
 impl<S: Stream> Node<S> {
-    /// Sets the tables of the node's file, and runs them along with the replicated bridges.
+    /// Sets the `[[bridge]]` tables of the configuration file, and runs them with the replicated bridges.
     #[doc(hidden)]
     pub fn set_bridges(&mut self, file: &[BridgeOptions], limits: &Limits) {
         (self.bridges.file, self.bridges.limits) = (file.to_vec(), Some(limits.clone()));
         self.reconfigure_bridges();
     }
 
-    /// The tables of the node's file, including those that the replicated settings override.
+    /// The `[[bridge]]` tables of the configuration file, including those that replicated settings override.
     #[doc(hidden)]
     pub fn file_bridges(&self) -> &[BridgeOptions] {
         &self.bridges.file
@@ -70,14 +70,14 @@ impl<S: Stream> Node<S> {
         self.bridges.options.values().map(|table| table.name.clone()).collect()
     }
 
-    /// Answers another member's poll for these bridges.
+    /// Reports this node's state of the bridges in `names`, for another member that polls it.
     #[doc(hidden)]
     pub fn report_bridges(&mut self, names: &[String]) -> Vec<MemberReport> {
         let port = BridgePort::of(&mut *self.broker);
         names.iter().map(|name| port.as_ref().map(|port| port.report(name)).unwrap_or_default()).collect()
     }
 
-    /// Passes the answers to a poll to the election of the bridge `name`.
+    /// Passes the members' reports on the bridge `name` to the core, which decides whether to take it over.
     #[doc(hidden)]
     pub fn on_bridge_poll(&mut self, name: &str, reports: Vec<(NodeId, MemberReport)>) {
         if let Some(mut port) = BridgePort::of(&mut *self.broker) {
@@ -97,7 +97,7 @@ impl<S: Stream> Node<S> {
     /// Passes the bridges in effect to the core. An unchanged bridge keeps its key, and so its connection.
     fn reconfigure_bridges(&mut self) {
         let Some(limits) = self.bridges.limits.clone() else { return };
-        // A waiting command may refer to a key that is about to go.
+        // Execute pending commands first, because they may refer to a bridge that is about to be removed.
         self.execute_bridge_commands();
         let settings = self.settings();
         let bridges = &mut self.bridges;
@@ -139,7 +139,8 @@ impl<S: Stream> Node<S> {
         bridge::statuses(&*self.broker)
     }
 
-    /// Waits until new bridges queue their outgoing messages. A bridge that takes longer reports its own problem.
+    /// Waits until new bridges have subscribed to their outgoing topics. After a timeout it returns without
+    /// an error, because the bridge reports its own problem.
     #[doc(hidden)]
     pub async fn await_bridge_subscriptions(node: &SharedNode<S>) {
         let deadline = Instant::now() + SUBSCRIPTION_TIMEOUT;
@@ -203,8 +204,8 @@ impl<S: Stream> Node<S> {
         self.schedule_turn();
     }
 
-    /// Writes the outbox, and is ready after one read. Reading never waits for writing, because the remote broker
-    /// may do the same.
+    /// Writes a bridge's send queue, and is ready after one read. It reads even while writes are blocked, to
+    /// avoid a deadlock with a remote broker that does not.
     fn poll_bridge(
         &mut self,
         id: SocketId,
@@ -219,7 +220,7 @@ impl<S: Stream> Node<S> {
             self.on_bridge_event(id, SocketEvent::Sent(sent));
         }
         self.bridges.is_stalled |= self.storage.is_full();
-        // The remote broker's last packet explains a failure better than the write error does.
+        // Read even after a write error: the remote broker's last packet explains the failure better.
         if is_reading
             && !self.storage.is_full()
             && let Poll::Ready(read) = self.read_buffer.poll_read(stream, ReadBudget::FULL, context)?

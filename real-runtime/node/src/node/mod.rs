@@ -395,7 +395,8 @@ impl<S: Stream> Node<S> {
         Ok(())
     }
 
-    /// Passes segment I/O between the core and the storage. Returns true if the core has outcomes to handle.
+    /// Exchanges I/O requests and completions for message segment files between the core and the storage.
+    /// Returns true if the core has completions to handle.
     fn exchange_segments(&mut self) -> bool {
         let Some(port) = self.broker.segment_port() else { return false };
         self.storage.exchange_segments(port);

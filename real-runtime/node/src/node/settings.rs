@@ -24,19 +24,21 @@ use tokio::time::sleep;
 
 /// Maximum number of attempts of a change that conflicts with concurrent changes.
 const ATTEMPTS_MAX: u32 = 50;
-/// Delay after a conflict, which grows with each attempt. The newer settings reach this node meanwhile.
+/// Delay before retrying a conflicting settings change, multiplied by the attempt number. The newer settings
+/// reach this node meanwhile.
 const CONFLICT_BACKOFF: Duration = Duration::from_millis(4);
 
-/// The size of the batches in which entries are committed if they exceed the limit of one change.
+/// The batch size for committing a settings update that is too large for a single change.
 const BATCH_BYTES: usize = 512 << 10;
-/// The feature level from which the settings hold more than one change can.
+/// The first feature level at which the settings may exceed the size limit of a single change.
 const LARGE_SETTINGS_LEVEL: FeatureLevel = FeatureLevel::new(4);
 
 /// Passes the admission limits and the fingerprints of revoked keys to the listeners. It is called
 /// while the node is borrowed.
 pub(crate) type TransportHook = Box<dyn Fn(AdmissionLimits, BTreeSet<String>)>;
 
-/// The origin of a change. A new password in the password file leaves the user's connections open.
+/// The origin of a change to users or rules. A new password closes the user's connections only if it comes
+/// from the replicated settings.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Origin {
     Files,
@@ -48,7 +50,7 @@ enum Origin {
 pub enum RemovalEvidence {
     /// A reload has removed the user's entry.
     LeftPasswordFile,
-    /// The user has no entry, and owns a session for which another client was refused.
+    /// The user has no password entry, yet owns a session whose client identifier another client was refused.
     BlocksClientId,
 }
 
@@ -57,7 +59,7 @@ pub enum RemovalEvidence {
 pub(super) struct AccessState {
     /// The settings that are in effect. `None` if everything must be derived anew.
     applied: Option<Settings>,
-    /// The users of the password file whom a tombstone hides.
+    /// The users in the password file who are marked as removed in the replicated settings.
     hidden_users: BTreeSet<String>,
     bans: BanIndex,
     /// The `[protection]` section. `None` if the embedding program sets the core's limits itself.
@@ -75,7 +77,7 @@ pub(super) struct AccessState {
 }
 
 impl<S: Stream> Node<S> {
-    /// Passes the options that the replicated settings override or depend on.
+    /// Sets the configuration options that the replicated settings override or depend on.
     #[doc(hidden)]
     pub fn configure_access(&mut self, config: &Config, listeners: Listeners, transport: TransportHook) {
         self.authenticator.configure(config, listeners);
@@ -100,7 +102,8 @@ impl<S: Stream> Node<S> {
     /// Replaces the rules and the passwords from the node's files in one step.
     #[doc(hidden)]
     pub fn replace_files(&mut self, acl: Option<Arc<[AclRule]>>, passwords: Option<Arc<Passwords>>) {
-        // Apply pending replicated changes first, because only they end connections on a new password.
+        // Apply pending replicated changes first: a new password closes connections only if it is applied as
+        // a replicated change, not as part of a file reload.
         self.poll_commands();
         if let Some(acl) = acl {
             self.audit.record("changed", json!({ "what": "access rules", "rules": acl.len() }));
@@ -110,7 +113,7 @@ impl<S: Stream> Node<S> {
             self.audit.record("changed", json!({ "what": "users", "users": new.users() }));
             if let Some(file) = &mut self.authenticator.files.passwords {
                 let old = std::mem::replace(file, new.clone());
-                // An empty file is more likely an accident than the removal of every user.
+                // An empty password file is more likely an accident than the removal of every user.
                 let removed = old.entries().filter(|(name, _)| new.users() > 0 && !new.contains_user(name));
                 self.access
                     .missing_users
@@ -197,8 +200,8 @@ impl<S: Stream> Node<S> {
     /// Commits the entries that `plan` derives from the current files and settings, and returns the
     /// second part of its result. After a concurrent change, `plan` runs again.
     ///
-    /// Entries that exceed the limit of one change are committed in several, so `plan` must accept a part
-    /// of its own entries.
+    /// Entries that exceed the size limit of one change are committed in several batches, so `plan` must
+    /// tolerate settings that already contain some of its entries.
     ///
     /// # Errors
     /// If `plan` fails, or the change is not committed.
@@ -210,7 +213,7 @@ impl<S: Stream> Node<S> {
         for attempt in 1..=ATTEMPTS_MAX {
             let settings = shared.borrow().settings();
             let planned = plan(shared.borrow().file_access(), &settings);
-            // A refusal also needs current settings, which an empty change confirms.
+            // If `plan` fails, commit an empty change to confirm that it did not fail on stale settings.
             let (entries, result) = match planned {
                 Ok((entries, value)) => (entries, Ok(value)),
                 Err(error) => (Vec::new(), Err(error)),
@@ -362,9 +365,9 @@ impl<S: Stream> Node<S> {
         }
     }
 
-    /// Applies the current bans, users and rules to the authenticated clients, including those that still
-    /// wait for CONNACK: to all, or only to those of `changed_users`. After a change of the settings, it
-    /// disconnects the clients that logged in with a password of `changed_users`.
+    /// Rechecks authenticated clients, including those awaiting CONNACK, against the current bans, users and
+    /// rules: all if `affects_all`, otherwise those of `changed_users`. If the replicated settings changed,
+    /// clients that logged in with a password of `changed_users` are disconnected.
     fn recheck_clients(&mut self, changed_users: &BTreeSet<String>, origin: Origin, affects_all: bool) {
         for Connected { conn, client_id, user } in self.broker.connected() {
             let has_changed = user.as_deref().is_some_and(|user| changed_users.contains(user));
@@ -402,7 +405,8 @@ impl<S: Stream> Node<S> {
         is_banned
     }
 
-    /// Notes the owners of the sessions for which clients were refused, if they no longer exist.
+    /// Schedules session cleanup for users who no longer exist, but own a session that caused another client
+    /// to be refused.
     pub(super) fn note_blocking_owners(&mut self) {
         let Some(admin) = admin::of_mut(&mut *self.broker) else { return };
         for owner in admin.take_blocking_owners() {

@@ -1,4 +1,4 @@
-//! The destinations of a node's alerts, and its knowledge of those of the other members.
+//! The alert destinations of this node, and the last known destinations of the other members.
 
 use broker_core::ids::NodeId;
 use quorate_common::admin_types::node::Alert;
@@ -8,13 +8,13 @@ use std::collections::BTreeSet;
 
 #[derive(Debug, Default)]
 pub struct AlertRouting {
-    /// The destinations in this node's file.
+    /// The alert destinations in this node's configuration file.
     pub file: Vec<DestinationOptions>,
     /// The names of the destinations that this node notifies.
     pub in_use: BTreeSet<String>,
-    /// The result of the latest poll of all members, ordered by ID. `None` if a member did not respond.
+    /// Each member's alert state at the latest poll, ordered by node ID. `None` if it did not respond.
     pub members: Vec<(NodeId, Option<MemberAlerts>)>,
-    /// The bridges and destinations in which the members' files differ.
+    /// The bridges and alert destinations in which the members' configuration files differ.
     pub differences: Vec<TableDifference>,
 }
 
@@ -29,7 +29,7 @@ pub struct MemberAlerts {
 /// A bridge or a destination that some members' files lack, or define differently.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TableDifference {
-    /// Such as "bridge central".
+    /// The kind and name of the bridge or alert destination, such as "bridge central".
     pub about: String,
     /// The problem and its remedy.
     pub text: String,

@@ -13,7 +13,7 @@ use quorate_common::config::Network;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 
-/// The inverted number of the sort field, the client identifier and the node.
+/// A client's sort key: the sort field's value (inverted, for descending order), client identifier and node.
 pub type ClientKey = (u64, String, u32);
 
 pub fn sort_key(sort: ClientSort, connection: &Connection) -> ClientKey {
@@ -51,7 +51,7 @@ fn select(
     }))
 }
 
-/// Lists the member's share of a page of clients.
+/// Lists this member's candidates for one page of the cluster-wide client list.
 #[derive(Serialize, Deserialize)]
 pub struct ListClients {
     pub search: Search,

@@ -21,7 +21,7 @@ pub struct Pager<K> {
     pub after: Option<K>,
 }
 
-/// One member's candidates for a page.
+/// One member's candidate items for a page of a cluster-wide list.
 #[derive(Serialize, Deserialize)]
 pub struct PartialPage<T> {
     /// The number of the member's items on all pages.

@@ -22,10 +22,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The maximum number of queued messages in a session's details.
 pub const QUEUED_MAX: usize = 20;
-/// The number of each member's longest queues by which sessions are sorted.
+/// Maximum number of queues that a member reports, longest first, for sorting sessions by queue length.
 const RANKED_MAX: usize = 5_000;
 
-/// The inverted queue length, the client identifier and the member.
+/// A session's sort key: queue length (inverted, for descending order), client identifier and node ID.
 pub type SessionKey = (u64, String, u32);
 
 /// Sums the member's queues by client identifier, as messages and bytes.
@@ -62,12 +62,12 @@ impl QueueSizes {
     }
 }
 
-/// Lists the member's share of a page of sessions, without the sizes of their queues.
+/// Lists this member's candidates for one page of the cluster-wide session list, without queue sizes.
 #[derive(Serialize, Deserialize)]
 pub struct ListSessions {
     pub search: Search,
     pub user: Option<String>,
-    /// The cluster-wide queue lengths to sort by. Other sessions count as empty.
+    /// The cluster-wide queue lengths to sort by, keyed by client identifier. Absent sessions count as empty.
     pub lengths: BTreeMap<String, u64>,
     pub pager: Pager<SessionKey>,
 }

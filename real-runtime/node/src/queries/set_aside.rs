@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 /// The number of messages that one call removes. It bounds the duration of the call.
 const REMOVED_MAX: usize = 250;
 
-/// Lists the member's share of a page, oldest first.
+/// Lists this member's candidates for one page of the set-aside messages, oldest first.
 #[derive(Serialize, Deserialize)]
 pub struct ListSetAside {
     pub bridge: String,
@@ -45,7 +45,7 @@ impl ListSetAside {
 pub struct RemoveSetAside {
     pub selection: SetAsideSelection,
     pub resends: bool,
-    /// Messages with greater IDs remain, because another member has an older one.
+    /// The highest message ID to remove. It keeps resends in order: another member has the next message.
     pub until: u64,
 }
 
@@ -72,7 +72,7 @@ impl RemoveSetAside {
         results.into_iter().collect::<Result<(), String>>().map(|()| removed)
     }
 
-    /// The copy is deleted last, so a failure can repeat the message but cannot lose it.
+    /// Deletes the set-aside copy after any resend, so a failure can duplicate the message but not lose it.
     async fn remove(&self, node: &ProductionNode, stored: SetAside) -> Result<(), String> {
         let execute =
             async |command| Node::execute_command(node, command).await.map_err(|error| error.to_string());

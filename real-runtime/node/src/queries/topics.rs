@@ -30,7 +30,7 @@ pub fn parse_filter(text: &str) -> Result<TopicFilter, String> {
     }
 }
 
-/// Lists the member's share of a page of retained messages.
+/// Lists this member's candidates for one page of the cluster-wide list of retained messages.
 #[derive(Serialize, Deserialize)]
 pub struct ListRetained {
     pub filter: Option<String>,

@@ -58,8 +58,8 @@ pub trait Storage {
         None
     }
 
-    /// Takes the requests for message segments from `port`, and adds the outcomes of earlier ones. A new
-    /// outcome wakes the task that has called [`Storage::poll`].
+    /// Takes the I/O requests for message segment files from `port`, and adds the completions of earlier
+    /// requests. A new completion wakes the task that has called [`Storage::poll`].
     #[doc(hidden)]
     fn exchange_segments(&mut self, port: &mut SegmentPort) {
         let _ = port;

@@ -67,7 +67,7 @@ struct ThreadState {
     snapshots: VecDeque<Snapshot>,
     segment_requests: Vec<SegmentRequest>,
     segment_completions: Vec<SegmentCompletion>,
-    /// Whether the last work was for segments. WAL writes and segments alternate, so neither starves.
+    /// Whether the last task was message segment I/O. It alternates with WAL writes, so neither starves.
     has_served_segments: bool,
     /// Whether `writes` must be written immediately.
     urgent: bool,

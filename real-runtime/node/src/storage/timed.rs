@@ -231,7 +231,7 @@ impl<D: Disk> Storage for TimedStorage<D> {
         }
     }
 
-    /// Takes no simulated time.
+    /// Executes the I/O requests for message segment files at once, in no simulated time.
     fn exchange_segments(&mut self, port: &mut SegmentPort) {
         for request in port.requests.drain(..) {
             match self.wal.execute(request) {

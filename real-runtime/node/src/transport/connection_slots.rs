@@ -8,8 +8,8 @@ use std::time::Duration;
 use tokio::task::{AbortHandle, yield_now};
 use tokio::time::{Instant, sleep};
 
-/// A younger connection is not evicted, so it can send its request even during a flood. At 128 slots, a
-/// full listen backlog still drains in 0.4 s.
+/// Minimum age of a connection before it can be evicted, so that it can send its request even during a flood.
+/// With 128 connection slots, a full listen backlog still drains in 0.4 s.
 const GRACE: Duration = Duration::from_millis(50);
 /// Interval between checks for a free slot during the grace period.
 const RETRY_INTERVAL: Duration = Duration::from_millis(5);
@@ -35,7 +35,7 @@ pub struct Protection(Rc<GuardCount>);
 
 #[derive(Debug, Default)]
 struct GuardCount {
-    /// Each guard is a clone.
+    /// Each guard holds a clone, so the reference count shows whether any guard exists.
     token: Rc<()>,
 }
 
@@ -83,8 +83,8 @@ impl ConnectionSlots {
         }
     }
 
-    /// The oldest unprotected connection. If one address has most of them, the oldest of that address.
-    /// `None` within the capacity.
+    /// The connection to evict: the oldest unprotected one, or the oldest from an address that holds most of
+    /// the unprotected ones. `None` if the capacity is not exceeded.
     fn victim(&self) -> Option<usize> {
         if self.slots.len() <= self.capacity {
             return None;

@@ -90,8 +90,8 @@ impl<N: Net> SecureNet<N> {
         SecureNet { source: listener.source, proxy_login, ..self.with_proxies(&listener.proxies) }
     }
 
-    /// Binds monitoring addresses next. Load balancers probe them without a PROXY header, and must not
-    /// be locked out by the limits on MQTT clients or by stalled handshakes.
+    /// Configures this network for monitoring listeners. Load balancers probe them without a PROXY header,
+    /// and must not be locked out by the limits on MQTT clients or by stalled handshakes.
     #[doc(hidden)]
     pub fn for_monitoring(self) -> Self {
         SecureNet { admissions: Default::default(), evicts_handshakes: true, ..self.with_proxies(&[]) }

@@ -46,7 +46,7 @@ pub struct User {
 pub struct UserPage {
     #[serde(flatten)]
     pub list: List<User>,
-    /// Whether the node checks passwords. If not, the first user turns the check on permanently.
+    /// Whether the node checks passwords. If not, adding the first user turns the check on permanently.
     pub passwords_required: bool,
 }
 
@@ -126,7 +126,7 @@ pub struct Rule {
 pub struct RulePage {
     #[serde(flatten)]
     pub list: List<Rule>,
-    /// The decision if no rule matches. The first rule changes it to `deny` permanently.
+    /// The decision if no rule matches. Adding the first rule changes it to `deny` permanently.
     pub default: RuleAccess,
 }
 
@@ -156,7 +156,7 @@ pub struct AclTest {
     /// Null if the topic is a filter, to which no client can publish.
     pub publish: Option<AclDecision>,
     pub subscribe: AclDecision,
-    /// Circumstances that can change the outcome, such as a ban.
+    /// Circumstances, such as a ban, that can override these access decisions.
     pub warnings: Vec<String>,
 }
 
@@ -211,7 +211,7 @@ pub struct Ban {
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewRevocation {
-    /// The certificate in PEM format. Of a chain, the first certificate counts.
+    /// The certificate in PEM format. If a chain is given, only its first certificate is used.
     pub certificate: String,
 }
 

@@ -4,7 +4,7 @@ use super::messages::MessageDetails;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// A bridge to another broker. Its counters are sums over the members, each since its own start.
+/// A bridge to another broker. Its counters sum the members' counts since their last restarts.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Bridge {
     pub name: String,
@@ -26,13 +26,13 @@ pub struct Bridge {
     pub received: u64,
     /// Messages that could not be forwarded, including those that were set aside.
     pub dropped: u64,
-    /// Messages that were skipped because they had already visited their target.
+    /// Messages that were not forwarded because they had already passed through the target broker.
     #[serde(default)]
     pub looped: u64,
     /// The messages that are now set aside.
     #[serde(default)]
     pub set_aside: u64,
-    /// The ways in which the remote broker weakens the guarantees.
+    /// The ways in which the remote broker weakens the bridge's delivery guarantees.
     #[serde(default)]
     pub warnings: Vec<String>,
 }
@@ -64,7 +64,7 @@ pub struct SetAsideQuery {
 pub struct SetAsideSelection {
     pub bridge: String,
     pub id: Option<u64>,
-    /// Leaves out the messages with greater IDs, such as those that are set aside again meanwhile.
+    /// Excludes messages with greater IDs, such as resent messages that are set aside again meanwhile.
     pub id_max: Option<u64>,
 }
 
@@ -72,6 +72,6 @@ pub struct SetAsideSelection {
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct SetAsideRemoved {
     pub messages: u64,
-    /// The number of further selected messages. Repeat the request for them.
+    /// The number of selected messages that this request did not process. Repeat the request for them.
     pub remaining: u64,
 }

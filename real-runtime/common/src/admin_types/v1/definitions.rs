@@ -18,7 +18,7 @@ pub struct NameQuery {
 #[serde(deny_unknown_fields)]
 pub struct BridgeRemoval {
     pub name: String,
-    /// Whether to discard queued messages. Without it, a queue that may have any causes the status 412.
+    /// Whether to discard queued messages. If false, removal fails with 412 if the queue may not be empty.
     #[serde(default)]
     pub discard_queue: bool,
 }

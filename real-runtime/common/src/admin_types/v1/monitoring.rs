@@ -36,7 +36,7 @@ pub struct History {
     pub interval_ms: u64,
     /// Oldest first.
     pub samples: Vec<Sample>,
-    /// False if a node did not respond. The samples then lack its share.
+    /// False if a node did not respond. The samples then lack that node's statistics.
     pub is_complete: bool,
 }
 
@@ -54,11 +54,11 @@ pub struct Sample {
     /// Publishes acknowledged per second.
     pub acknowledgements: f64,
     pub connections: u64,
-    /// From a PUBLISH to its acknowledgement.
+    /// The latency from a PUBLISH to its acknowledgement.
     pub acknowledged: Percentiles,
-    /// From a PUBLISH to its delivery.
+    /// The latency from a PUBLISH to its delivery.
     pub delivered: Percentiles,
-    /// From a proposal to its commit.
+    /// The latency from a Raft proposal to its commit.
     pub replicated: Percentiles,
     /// The duration of an fsync.
     pub synced: Percentiles,

@@ -281,7 +281,7 @@ impl AclRule {
 ///
 /// # Errors
 /// If substituting the client identifier or user name would change the meaning of a rule's filter.
-// Every login scans all rules. Inlining compiles that scan in the optimised crate of the caller.
+// Every login scans all rules. With `#[inline]`, the scan is compiled in the caller's optimised crate.
 #[inline]
 pub fn permissions(acl: &[AclRule], client_id: &str, user: Option<&str>) -> Result<Permissions, UnsafeName> {
     if acl.is_empty() {
@@ -294,7 +294,8 @@ pub fn permissions(acl: &[AclRule], client_id: &str, user: Option<&str>) -> Resu
     Ok(Permissions { rules, otherwise: false })
 }
 
-/// The first rule that refuses a client because of its names, or else the first that is skipped.
+/// Finds the first rule under which this client identifier or user name gets the client refused, or else the
+/// first rule that is skipped because of them.
 pub fn explain_names<'a>(acl: &'a [AclRule], client_id: &str, user: Option<&str>) -> Option<NameProblem<'a>> {
     if ![client_id, user.unwrap_or_default()].iter().any(|name| name.contains(['+', '#', '/', '$'])) {
         return None;

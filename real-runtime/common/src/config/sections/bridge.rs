@@ -102,9 +102,9 @@ section! {
         #[serde(skip_serializing_if = "Option::is_none")]
         #[example = "\"north-lab/online\""]
         pub(crate) status_topic: Option<String> = None,
-        /// The same as a topic of this broker, where "1" means that messages flow. The default is
-        /// `$SYS/broker/connection/ID/state`, with a unique `client_id` or else `name` as the ID. "" turns
-        /// it off.
+        /// Like `status_topic`, but on this broker; "1" means that messages flow. The default is
+        /// `$SYS/broker/connection/ID/state`, with a unique `client_id` or else `name` as the ID. "" turns it
+        /// off.
         #[serde(skip_serializing_if = "Option::is_none")]
         #[example = "\"uplink/online\""]
         pub local_status_topic: Option<String> = None,
@@ -116,7 +116,7 @@ section! {
         pub(crate) packet_bytes_max: u32 = PACKET_BYTES_MAX,
     }
     other_fields {
-        /// The contents of the files, for a table that is not in a node's file. The paths are then placeholders.
+        /// The credentials of a bridge that is not defined in a node's file. Its paths are then placeholders.
         #[serde(skip)]
         pub stored: Option<Credentials> = None,
     }
@@ -189,8 +189,8 @@ impl BridgeOptions {
         )
     }
 
-    /// A copy whose default `local_status_topic` has the name as its ID, if another of `all` bridges has the
-    /// same `client_id`.
+    /// Returns a copy. If another of `all` bridges has the same `client_id`, the copy's default
+    /// `local_status_topic` is built from the bridge's name instead, so that the topics differ.
     #[must_use]
     pub fn with_distinct_status_topic(&self, all: &[BridgeOptions], limits: &Limits) -> Self {
         let mut table = self.clone();

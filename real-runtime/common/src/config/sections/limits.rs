@@ -5,10 +5,10 @@ use crate::config::schema::{Section, external_section};
 use broker_core::limits::Limits;
 use serde::{Deserialize, Deserializer};
 
-/// Above the device lists of large Zigbee networks and the frames of 4K cameras.
+/// The default packet size limit. It fits the device lists of large Zigbee networks and 4K camera frames.
 const PACKET_BYTES_DEFAULT: u32 = 16 << 20;
-/// Home Assistant subscribes to a few topics for each entity. A session with this many filters of the
-/// default maximum length still fits in one frame between members.
+/// The default subscription limit. Home Assistant subscribes to a few topics for each entity. A session with
+/// this many filters of the default maximum length still fits in one frame between members.
 const SUBSCRIPTIONS_DEFAULT: u32 = 50_000;
 
 /// The defaults of the configuration file. [`Limits::default`] cannot change, because it is the initial

@@ -78,7 +78,7 @@ section! {
         pub to: Vec<String>,
     }
     other_fields {
-        /// The contents of the files, for a section that is not in a node's file. The paths are then placeholders.
+        /// The credentials of a destination that is not defined in a node's file. Its paths are placeholders.
         #[serde(skip)]
         pub stored: Option<Credentials>,
     }
@@ -126,7 +126,7 @@ impl EmailOptions {
     /// Validates the section, except for the syntax of the e-mail addresses.
     pub(in crate::config) fn check(&self) -> Result<(), InvalidOption> {
         let refuse = |key, message: &str| Err(invalid(key, message.to_owned()));
-        // A name is not enough, because the resolver may map it to another host.
+        // Only a loopback IP address counts as local, because a name may resolve to another host.
         let is_local = self.server.socket_addr().is_some_and(|address| address.ip().is_loopback());
         if self.to.is_empty() {
             return refuse("email.to", "`email.to` is empty; list at least one recipient");

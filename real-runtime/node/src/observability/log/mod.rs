@@ -36,7 +36,7 @@ const PROBLEM_LOG_INTERVAL: Duration = Duration::from_secs(10);
 pub struct EventLog {
     limits: LogLimiter<&'static str>,
     configured: Option<ConfiguredLimits>,
-    /// The limit that was just logged. If it drops a message, the next event is that drop.
+    /// The limit that the previous event logged. If it caused a message to be dropped, that event comes next.
     logged_limit: Option<&'static str>,
     client_incidents: ClientLogLimiter,
     invalid_frames: LogLimiter<NodeId>,

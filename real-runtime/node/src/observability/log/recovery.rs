@@ -5,7 +5,7 @@ use broker_core::view::health::replacement_advice;
 use std::fmt::Display;
 use tracing::error;
 
-/// How to replace this node. `own` is `None` if the driver has not told the log its node ID.
+/// Advice on replacing this node, for a log line. `own` is its node ID, if known.
 fn own_replacement(own: Option<NodeId>) -> String {
     own.map_or_else(|| "replace this node with `quorate join --replace`".to_owned(), replacement_advice)
 }

@@ -179,8 +179,8 @@ impl Disk for FileDisk {
     }
 
     fn read_at(&mut self, name: &str, offset: u64, len: usize) -> Result<Vec<u8>, DiskError> {
-        // An open handle would hide that a message segment was deleted, or that a copy was moved into its place.
-        // A file gets such a name only after its fsync, so closing it hides no write error.
+        // Reopen a message segment for each read: a cached handle would hide that it was deleted or replaced.
+        // A file gets a segment name only after its fsync, so closing it hides no write error.
         if SegmentId::parse(name).is_some() {
             self.open.remove(name);
         }

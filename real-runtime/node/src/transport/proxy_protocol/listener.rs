@@ -33,8 +33,8 @@ where
     login: LoginPolicy,
 }
 
-/// The result of a valid header, or `None` for a health check. A refused certificate is not an error
-/// of the pool, which would report the proxy's address instead of the client's.
+/// The result of a valid PROXY header, or `None` for a health check. A refused certificate is reported here,
+/// because the handshake pool's errors name the proxy's address instead of the client's.
 type Outcome<S> = Option<Result<Forwarded<S>, tlv::CertificateError>>;
 
 /// A connection after its PROXY header.

@@ -59,7 +59,7 @@ pub(super) fn certified_user(tlvs: &[u8], login: LoginPolicy) -> Result<Option<B
 fn verified_certificate(tlvs: &[u8]) -> Result<Option<&[u8]>, CertificateError> {
     let Some(ssl) = find(tlvs, PP2_TYPE_SSL)? else { return Ok(None) };
     let (&[flags, result @ ..], fields) = ssl.split_first_chunk::<5>().ok_or(CertificateError::Malformed)?;
-    // The result alone proves nothing: it can be 0 for a client without a certificate.
+    // Check the flags too: the verification result can be 0 (success) for a client without a certificate.
     if flags & PP2_CLIENT_SSL == 0 || flags & (PP2_CLIENT_CERT_CONN | PP2_CLIENT_CERT_SESS) == 0 {
         return Ok(None);
     }

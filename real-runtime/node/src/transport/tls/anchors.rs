@@ -15,9 +15,9 @@ use x509_parser::x509::X509Version;
 
 #[derive(Debug, PartialEq)]
 pub(super) struct TrustAnchors {
-    /// The names and keys of the trusted CAs, without their constraints, which only `path` applies.
+    /// The names and keys of the trusted CAs. Their constraints are omitted; the `path` module checks them.
     pub(super) anchors: Vec<TrustAnchor<'static>>,
-    /// One for each of the `anchors`, followed by the file's other certificates.
+    /// The certificate of each of the `anchors`, in order, followed by the CA file's other certificates.
     pub(super) cas: Vec<Ca>,
 }
 
@@ -33,8 +33,8 @@ pub(super) struct Ca {
 type Parsed<'a> = (&'a CertificateDer<'static>, X509Certificate<'a>);
 
 impl TrustAnchors {
-    /// Loads the CA certificates in the file at `path`, except those that are revoked or are no CA, and those
-    /// that such a certificate has issued, directly or indirectly.
+    /// Loads the CA certificates in the file at `path`. Skips revoked and non-CA certificates, and all that
+    /// they have issued, directly or indirectly.
     pub(super) fn load(path: &Path, revocations: &Revocations) -> Result<Self, TlsConfigError> {
         Self::new(&pem::certificates(path)?, path, revocations)
     }
@@ -120,8 +120,8 @@ impl TrustAnchors {
     }
 }
 
-/// Whether `certificate` is a CA. Version 1 has no CA flag. As in OpenSSL, only a self-signed one is a CA,
-/// whose signature may use an old algorithm that cannot be checked.
+/// Whether `certificate` is a CA. X.509 version 1 has no CA flag, so as in OpenSSL it counts if it is
+/// self-signed. A self-signature with an old algorithm that cannot be checked is accepted.
 pub(super) fn is_ca(certificate: &X509Certificate<'_>) -> bool {
     if certificate.version() != X509Version::V1 {
         return certificate.is_ca();

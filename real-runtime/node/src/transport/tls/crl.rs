@@ -32,7 +32,7 @@ pub(crate) const FILE_BYTES_MAX: u64 = 16 << 20;
 const SERIAL_BYTES_MAX: usize = 20;
 /// The number of CA keys for which the check of one CRL's signature is cached.
 const CACHED_KEYS_MAX: usize = 64;
-/// The extensions of a CRL that may be critical. They narrow its scope, and its entries apply all the same.
+/// The CRL extensions that may be critical. They narrow a CRL's scope, but all its entries still apply.
 const SCOPE_EXTENSIONS: &[Oid<'_>] = &[
     oids::OID_X509_EXT_ISSUER_DISTRIBUTION_POINT,
     oids::OID_X509_EXT_DELTA_CRL_INDICATOR,
@@ -55,10 +55,10 @@ pub(crate) struct Revocations {
     lists: BTreeMap<CanonicalName, Vec<CrlSummary>>,
 }
 
-/// The properties of a CRL that are checked against a CA on a peer's path.
+/// The properties of a CRL that are checked against a CA in a peer's certificate chain.
 #[derive(Debug)]
 struct CrlSummary {
-    /// The key in [`Revocations::serials`].
+    /// The issuer's encoded name, which is the key in [`Revocations::serials`].
     encoded_issuer: Vec<u8>,
     authority_key_id: Option<Vec<u8>>,
     this_update: ASN1Time,
@@ -70,7 +70,7 @@ struct CrlSummary {
 enum Signer {
     /// The `SubjectPublicKeyInfo` of the configured CA that has signed the CRL.
     Configured(Vec<u8>),
-    /// Only a peer can supply the CA. `is_forged` caches the verdict for each key.
+    /// The signing CA is not configured, so a peer must send it. `is_forged` caches the check per CA key.
     Unknown { der: CertificateRevocationListDer<'static>, is_forged: Mutex<BTreeMap<Vec<u8>, bool>> },
 }
 
@@ -172,14 +172,14 @@ impl CrlSummary {
         }
     }
 
-    /// Whether this CRL, which has the name of `ca`, counts as one of its own. As in OpenSSL, only key
-    /// identifiers tell the CRLs of two CAs with one name apart.
+    /// Whether this CRL, whose issuer name matches `ca`, belongs to `ca`. As in OpenSSL, only key identifiers
+    /// distinguish the CRLs of two CAs with the same name.
     fn belongs_to(&self, ca: &X509Certificate<'_>) -> bool {
         matches!(&self.signer, Signer::Configured(key) if key == ca.public_key().raw)
             || issuer::agree(self.authority_key_id.as_deref(), issuer::key_id(ca))
     }
 
-    /// Whether the signature is evidently not that of `key`.
+    /// Whether the CRL is known not to be signed by `key`.
     fn is_forged(&self, key: &SubjectPublicKeyInfo<'_>) -> bool {
         let (der, is_forged) = match &self.signer {
             Signer::Configured(signer) => return signer != key.raw,

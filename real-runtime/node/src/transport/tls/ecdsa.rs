@@ -57,7 +57,7 @@ const CURVES: [Curve; 3] = [
 /// A point in Jacobian coordinates. Z is 0 at infinity.
 type Point = [BigInt; 3];
 
-/// Whether `subject` has a signature of these kinds by the key of `issuer`.
+/// Whether `subject` has a valid ECDSA signature by the key of `issuer`, of a kind that this module supports.
 pub(super) fn has_signed(issuer: &X509Certificate<'_>, subject: &X509Certificate<'_>) -> bool {
     verify(issuer, subject) == Some(true)
 }

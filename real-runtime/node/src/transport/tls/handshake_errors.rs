@@ -37,7 +37,7 @@ impl OfferedSuites {
         let Error::PeerIncompatible(cause) = tls_error(error)? else { return None };
         match cause {
             PeerIncompatible::NoCipherSuitesInCommon => {}
-            // A client without ECDHE names no groups, and rustls checks those first.
+            // A client without ECDHE offers no key exchange groups, which rustls checks before the suites.
             PeerIncompatible::NoKxGroupsInCommon if !(self.rsa || self.ecdsa || self.tls13) => {}
             _ => return None,
         }

@@ -40,12 +40,12 @@ fn is_same_name(one: &X509Name<'_>, other: &X509Name<'_>) -> bool {
     one.as_raw() == other.as_raw() || CanonicalName::of(one) == CanonicalName::of(other)
 }
 
-/// Whether `certificate` has the name of its issuer, as does a root or a CA's new key.
+/// Whether subject and issuer have the same name, as in a root or a certificate for a CA's new key.
 pub(super) fn is_self_issued(certificate: &X509Certificate<'_>) -> bool {
     is_same_name(certificate.subject(), certificate.issuer())
 }
 
-/// Whether `certificate` names itself as its issuer. A path ends there, and its signature is not checked.
+/// Whether `certificate` names itself as its issuer. A chain ends there, and its signature is not checked.
 pub(super) fn is_root(certificate: &X509Certificate<'_>) -> bool {
     is_named_by(certificate, certificate)
 }
@@ -94,12 +94,12 @@ pub(super) fn authority_id<'a, 'b>(
     })
 }
 
-/// Whether `key` may be of the type that makes signatures of `algorithm`.
+/// Whether the key type of `key` matches the signature `algorithm`. True if either type is unknown.
 pub(super) fn fits(key: &SubjectPublicKeyInfo<'_>, algorithm: &AlgorithmIdentifier<'_>) -> bool {
     agree(key_type(&key.algorithm), key_type(algorithm))
 }
 
-/// The arc that the identifiers of a key type and its signature algorithms share.
+/// The OID prefix (arc) that a key type shares with its signature algorithms.
 fn key_type(algorithm: &AlgorithmIdentifier<'_>) -> Option<&'static [u8]> {
     const RSA: &[u8] = b"\x2a\x86\x48\x86\xf7\x0d\x01\x01";
     const ECDSA: &[u8] = b"\x2a\x86\x48\xce\x3d";

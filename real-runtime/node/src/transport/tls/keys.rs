@@ -124,7 +124,7 @@ impl Keys {
 
     fn check_key(&self, fingerprint: Option<&str>) -> Result<(), Error> {
         let revoked = self.revoked_keys.borrow();
-        // As with CRLs, a certificate that cannot be parsed counts as revoked if any is.
+        // As with CRLs, an unparsable certificate counts as revoked unless no key is revoked at all.
         match fingerprint.map_or(!revoked.is_empty(), |fingerprint| revoked.contains(fingerprint)) {
             true => Err(CertificateError::Revoked.into()),
             false => Ok(()),

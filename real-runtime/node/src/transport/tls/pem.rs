@@ -19,7 +19,7 @@ pub(super) fn certified_key(
     key: PrivateKeyDer<'static>,
     paths: (&Path, &Path),
 ) -> Result<Arc<SingleCertAndKey>, TlsConfigError> {
-    // rustls compares the keys only for version 3. Peers get the original certificate.
+    // rustls matches keys only for X.509 version 3, so relabel a copy. Peers get the original certificate.
     let leaf = version_1::as_version_3(&chain[0]).unwrap_or_else(|| chain[0].clone());
     let pair = CertifiedKey::from_der(vec![leaf], key, &provider()).map_err(|error| {
         let (certificate, key) = (paths.0.to_owned(), paths.1.to_owned());

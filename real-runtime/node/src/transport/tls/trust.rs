@@ -49,8 +49,8 @@ pub fn with_ca_file(path: &Path) -> Result<TlsConnector, TlsConfigError> {
     Ok(TlsConnector::from(Arc::new(config)))
 }
 
-/// The verdict of a member with the CA file `ca` on `chain`, in both directions of a link. Neither the host
-/// name nor revocation is checked.
+/// Verifies `chain` as a cluster member with the CA file `ca` would, both as a server and as a client
+/// certificate. Neither the host name nor revocation is checked.
 ///
 /// # Errors
 /// If the file is unusable.

@@ -6,8 +6,8 @@
 
 use crate::transport::host_header::{host_of, literal_host};
 
-/// The properties of a connection that determine the safe origins. The default is the strictest for
-/// plaintext.
+/// The security properties of a connection, which determine the allowed `Origin` headers. The default
+/// describes plaintext without authentication.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ConnectionSecurity {
     /// Whether the listener refuses clients that have neither a password nor a certificate.

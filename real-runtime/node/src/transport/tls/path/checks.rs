@@ -91,7 +91,7 @@ fn has_strong_key(certificate: &X509Certificate<'_>) -> bool {
     match certificate.public_key().parsed() {
         Ok(PublicKey::RSA(key)) => key.modulus.iter().skip_while(|byte| **byte == 0).count() >= RSA_BYTES_MIN,
         Ok(PublicKey::EC(point)) => point.key_size() >= CURVE_BITS_MIN,
-        // Ed25519, or a key with which no signature can be verified.
+        // Accept Ed25519. Other key types are harmless here, since no signature verifies with them.
         Ok(_) => true,
         Err(_) => false,
     }
@@ -149,15 +149,15 @@ fn check_usage(
 
 /// Checks the relation of `certificate` to the CA that has signed it.
 fn check_link(certificate: &X509Certificate<'_>, ca: &X509Certificate<'_>) -> Result<(), Defect> {
-    // The only weak algorithm with which a link inside the CA file can be verified.
+    // Reject SHA-1, the only weak algorithm that can pass the signature check between CAs in the CA file.
     let sha_1 = [oids::OID_PKCS1_SHA1WITHRSA, oids::OID_SHA1_WITH_RSA];
     require(!sha_1.contains(&certificate.signature_algorithm.algorithm), Defect::WeakSignature)?;
     require(!issuer::is_root(certificate), Defect::SubjectOfIssuer)?;
     require(issuer::is_named_by(ca, certificate), Defect::OtherAuthority)
 }
 
-/// Checks that `ca` may issue the path `below` it. Self-issued CAs are exempt from its constraints (RFC 5280
-/// section 6.1).
+/// Checks that `ca` may issue the certificates `below` it in the chain. Self-issued CAs are exempt from its
+/// constraints (RFC 5280 section 6.1).
 fn check_ca(ca: &X509Certificate<'_>, below: &[&X509Certificate<'_>]) -> Result<(), Defect> {
     require(anchors::is_ca(ca), Defect::NotCa)?;
     let intermediates = || below[1..].iter().filter(|intermediate| !issuer::is_self_issued(intermediate));

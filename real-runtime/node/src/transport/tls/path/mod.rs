@@ -55,7 +55,7 @@ impl PathValidator {
         let check = |found: &VerifiedPath<'_>| {
             self.check_found(own, sent, found, purpose, at).map_err(|error| {
                 first_refusal.get_or_init(|| error);
-                // webpki goes on to look for another path.
+                // This error makes webpki look for another certification path.
                 webpki::Error::UnknownIssuer
             })
         };
@@ -108,8 +108,8 @@ impl PathValidator {
         self.check_precedence(&path, sent, at)
     }
 
-    /// Checks the paths that continue `below` with the CA at `index` and its issuers in the file, until one
-    /// passes.
+    /// Extends the partial chain `below` with the CA at `index` and then its issuers in the CA file. Tries
+    /// each such chain until one passes the checks.
     fn check_through_file(
         &self,
         below: &[&X509Certificate<'_>],
@@ -122,7 +122,7 @@ impl PathValidator {
         let path = [below, &[&parsed]].concat();
         let Some(issuers) = &ca.issuers else { return checks::check(&path, &self.revocations, purpose, at) };
         let mut first_refusal = None;
-        // CAs can certify each other.
+        // Skip issuers that are already in the chain, because cross-signed CAs can form a cycle.
         let is_new =
             |index: &&usize| path.iter().all(|used| used.as_raw() != &*self.anchors.cas[**index].der);
         for issuer in issuers.iter().filter(is_new) {
@@ -134,8 +134,8 @@ impl PathValidator {
         Err(first_refusal.unwrap_or_else(|| PathError::new(&parsed, below.len(), Defect::Unverified).into()))
     }
 
-    /// Checks that the peer's intermediates in `path` are the first choice: the file comes first, and then
-    /// the order of `sent`. Otherwise a peer could evade a CA's limits with another certificate for it.
+    /// Checks that each intermediate in `path` is the preferred certificate for its CA: from the CA file, or
+    /// else the first in `sent`. Otherwise a peer could evade a CA's constraints by sending another one.
     fn check_precedence(
         &self,
         path: &[X509Certificate<'_>],

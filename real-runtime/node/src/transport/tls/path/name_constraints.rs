@@ -28,7 +28,7 @@ enum Relation {
     OtherType,
     Inside,
     Outside,
-    /// Satisfies neither a permitted nor an excluded subtree.
+    /// The name cannot be compared, so it fails against both a permitted and an excluded subtree.
     Undecidable,
 }
 
@@ -142,7 +142,8 @@ fn before_suffix<'a>(name: &'a str, suffix: &str) -> Option<&'a str> {
     end.eq_ignore_ascii_case(suffix).then_some(start)
 }
 
-/// `None` for a name with a final dot, and for a wildcard that matches names inside and outside of `base`.
+/// Whether the DNS `name` is in the domain `base`. `None` if that is undecidable: for a name with a final
+/// dot, and for a wildcard that matches names both inside and outside of `base`.
 fn is_in_domain(name: &str, base: &str) -> Option<bool> {
     let is_label_boundary = |start: &str| start.is_empty() || start.ends_with('.') || base.starts_with('.');
     if base.is_empty() || before_suffix(name, base).is_some_and(is_label_boundary) {

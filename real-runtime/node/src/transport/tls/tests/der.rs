@@ -51,7 +51,7 @@ pub(super) struct Certificate {
     pub(super) serial: u8,
     pub(super) subject: Name,
     pub(super) key: KeyId,
-    /// In seconds from the time of verification.
+    /// `notBefore` and `notAfter`, in seconds from the time of verification.
     pub(super) validity: [i64; 2],
     pub(super) extensions: Vec<Extension>,
     pub(super) has_key_id: bool,
@@ -75,7 +75,7 @@ pub(super) struct Signing {
 pub(super) struct Crl {
     pub(super) is_version_1: bool,
     pub(super) revoked: Vec<u8>,
-    /// In seconds. The CRL is issued a day before this offset, and is due a day after it.
+    /// Shifts the CRL's dates, in seconds from now: it is issued a day before, and due a day after that time.
     pub(super) time_offset: i64,
     pub(super) extensions: Vec<Extension>,
     pub(super) entry_extensions: Vec<Extension>,
@@ -156,7 +156,7 @@ impl Signing {
         name.encode()
     }
 
-    /// Signs the fields that `fields` builds around the identifier of the signature algorithm.
+    /// Signs the DER fields that `fields` returns, given the encoded identifier of the signature algorithm.
     fn sign(&self, keys: &Keys, key: KeyId, fields: impl FnOnce(Vec<u8>) -> Vec<Vec<u8>>) -> Vec<u8> {
         let algorithm = key.signature_algorithm(self.digest);
         let signed = sequence(&fields(algorithm.clone()));
@@ -176,7 +176,7 @@ impl Certificate {
         self.extensions.retain(|extension| extension.oid != oid);
     }
 
-    /// `issuers_issuer` is the name that an authority key identifier pairs with the serial number.
+    /// Encodes and signs the certificate. `issuers_issuer` is the name for the authority key identifier.
     pub(super) fn encode(&self, issuer: &Self, issuers_issuer: &Name, keys: &Keys, now: i64) -> Vec<u8> {
         let key = tlv(0x80, &key_id(issuer.key));
         let serial =

@@ -9,7 +9,7 @@ use sans_io_sim::Rng;
 /// The name in every end-entity certificate.
 pub(super) const HOST: &str = "broker.lab.example";
 
-/// The owner of the chain.
+/// The kind of peer that presents the certificate chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Peer {
     Client,
@@ -22,7 +22,7 @@ pub(super) struct Chain {
     pub(super) peer: Peer,
     /// The root comes first, and the end-entity certificate last.
     pub(super) levels: Vec<Certificate>,
-    /// A second certificate with the name of one CA.
+    /// A second certificate with the same subject name as one of the chain's CAs.
     pub(super) twin: Option<Twin>,
     pub(super) variations: Vec<(&'static str, usize)>,
 }
@@ -44,7 +44,7 @@ pub(super) struct Encoded {
 impl Chain {
     pub(super) fn generate(seed: u64) -> Self {
         let rng = &mut Rng::from_seed(seed);
-        // Two seeds of every three take the next variation, so that a short run has them all.
+        // Two of every three seeds apply the next of the `VARIATIONS` in turn, so a short run covers all.
         let first =
             (!seed.is_multiple_of(3)).then(|| &VARIATIONS[(seed - seed / 3) as usize % VARIATIONS.len()]);
         let peer = match first.is_some_and(|variation| variation.name.contains("CRL")) {
@@ -73,7 +73,7 @@ impl Chain {
         chain
     }
 
-    /// Decides who supplies each CA, and which CAs have a CRL.
+    /// Decides which CAs are in the CA file, which the peer sends, and which have a CRL.
     fn distribute(&mut self, rng: &mut Rng) {
         let (last, has_crls) = (self.levels.len() - 1, rng.chance(1, 3));
         let (last_in_file, is_arbitrary) = (rng.index(last + 1), rng.chance(1, 6));
@@ -126,7 +126,7 @@ impl Chain {
         }
     }
 
-    /// All certificates with their levels, from the root down.
+    /// All certificates with their depths in the chain, from the root down.
     pub(super) fn certificates(&self) -> Vec<(usize, &Certificate)> {
         let mut all: Vec<_> = self.levels.iter().enumerate().collect();
         if let Some(twin) = &self.twin {
@@ -135,8 +135,8 @@ impl Chain {
         all
     }
 
-    /// The level of the chain's lowest CA in the file, if the file has a CA but no certificate with the name
-    /// of that CA's issuer.
+    /// The depth of the chain's lowest CA in the CA file, if some CA in that file lacks its issuer there.
+    /// OpenSSL then needs `-partial_chain`.
     pub(super) fn partial_chain_anchor(&self) -> Option<usize> {
         let in_file: Vec<_> = self.certificates().into_iter().filter(|(_, ca)| ca.is_in_file).collect();
         let lacks_issuer = |level: usize| level > 0 && in_file.iter().all(|(other, _)| *other != level - 1);

@@ -11,7 +11,7 @@ use std::path::Path;
 pub(super) struct KeyId(pub(super) u8);
 
 impl KeyId {
-    /// A key that no chain uses otherwise. The lower indexes are for the levels of a chain.
+    /// A key that no chain uses otherwise. Each lower index is the key for that depth in a chain.
     pub(super) const SPARE: Self = KeyId(5);
     pub(super) const P384: Self = KeyId(6);
     pub(super) const ED25519: Self = KeyId(7);

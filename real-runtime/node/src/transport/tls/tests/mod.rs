@@ -46,7 +46,7 @@ const CRL: &str = "X509 CRL";
 const SEEDS_MIN: u64 = 300;
 const UNABLE_TO_GET_CRL: u32 = 3;
 
-/// The reasons for which OpenSSL must refuse at least one chain in every [`SEEDS_MIN`].
+/// The OpenSSL errors that must each occur at least once per [`SEEDS_MIN`] seeds, to show coverage.
 const REASONS: &[(u32, &str)] = &[
     (7, "certificate signature"),
     (8, "CRL signature"),
@@ -122,7 +122,7 @@ fn seeds() -> Range<u64> {
     0..if env::var_os("QUORATE_CAMPAIGN").is_some_and(|length| length == "full") { 1000 } else { SEEDS_MIN }
 }
 
-/// Whether we must admit the chain if OpenSSL does. Members cannot use version 1.
+/// Whether our verifier must accept the chain if OpenSSL does. Members cannot use X.509 version 1.
 fn is_ordinary(chain: &Chain) -> bool {
     let is_version_1 = chain.levels.last().is_some_and(|leaf| leaf.version == 1);
     chain.variations.is_empty()
