@@ -5,21 +5,18 @@ mod reconfigure;
 mod retained;
 mod state;
 
-use crate::testbed::memory_disk::MemoryDisk;
-use crate::testbed::remote::Remote;
-use crate::testbed::{SINGLE, Shape, THREE, Testbed, ack, durable, id, message, payload};
-use broker_core::codec::packet::{Ack, ConnAck, Connect, Publish, SubAck, Will, WillProperties};
-use broker_core::codec::{Packet, QoS, ReasonCode, dialect};
-use broker_core::ids::ConnId;
+use crate::testbed::bridge::Remote;
+use crate::testbed::prelude::*;
+use broker_core::auth::Action;
+use broker_core::codec::dialect;
+use broker_core::codec::packet::{Ack, ConnAck, SubAck, WillProperties};
 use broker_core::internal::bridge::{BridgeConfig, BridgeState, Protocol, Rule, SocketEvent};
-use broker_core::time::Duration;
-use broker_core::{TopicFilter, TopicName, auth};
 use bytestring::ByteString;
 use proptest::collection::vec;
 use proptest::prelude::{any, proptest};
 
 fn rule(filter: &str, source: &str, target: &str) -> Rule {
-    Rule::new(filter, QoS::ExactlyOnce, source, target).expect("a valid rule")
+    Rule::new(filter, QOS2, source, target).expect("a valid rule")
 }
 
 fn config() -> BridgeConfig {
@@ -31,10 +28,8 @@ fn config() -> BridgeConfig {
 }
 
 /// Starts the nodes, and connects a client.
-fn start(shape: Shape, config: BridgeConfig) -> (Testbed, ConnId) {
-    let mut bed = Testbed::stopped(shape);
-    bed.bridges.push(config);
-    let mut bed = bed.started();
+fn start(shape: Shape, bridge: BridgeConfig) -> (Testbed, ConnId) {
+    let mut bed = Testbed::with(shape, |config| config.bridges.push(bridge));
     let client = bed.connect("client", false);
     (bed, client)
 }
@@ -43,15 +38,8 @@ fn connack(session_present: bool) -> ConnAck {
     ConnAck::new(session_present, ReasonCode::Success)
 }
 
-fn qos2(topic: &str, text: &str) -> Packet {
-    Packet::Publish(Publish { qos: QoS::ExactlyOnce, id: Some(id(1)), ..message(topic, text) })
-}
-
-fn publish_qos2(bed: &mut Testbed, client: ConnId, topic: &str, text: &str) {
-    bed.send(client, qos2(topic, text));
-    assert!(matches!(bed.next(client), Some(Packet::PubRec(ack)) if !ack.reason.is_error()));
-    bed.send(client, Packet::PubRel(ack(id(1))));
-    assert!(matches!(bed.next(client), Some(Packet::PubComp(_))));
+fn suback(number: u16, reason: ReasonCode) -> Packet {
+    Packet::SubAck(SubAck { id: id(number), properties: Default::default(), reasons: vec![reason] })
 }
 
 fn publishes(bed: &mut Testbed, remote: Remote) -> Vec<Publish> {
@@ -61,8 +49,8 @@ fn publishes(bed: &mut Testbed, remote: Remote) -> Vec<Publish> {
         .collect()
 }
 
-fn payloads(bed: &mut Testbed, remote: Remote) -> Vec<String> {
-    publishes(bed, remote).iter().map(payload).collect()
+fn remote_payloads(bed: &mut Testbed, remote: Remote) -> Vec<String> {
+    payloads(&publishes(bed, remote))
 }
 
 fn answer(publish: &Publish, reason: ReasonCode) -> Ack {
@@ -76,7 +64,7 @@ fn queued(bed: &Testbed) -> u64 {
 #[test]
 fn another_node_continues_the_open_exchanges() {
     let (mut bed, client) = start(THREE, config());
-    ["received", "in flight"].into_iter().for_each(|text| publish_qos2(&mut bed, client, "out/a", text));
+    ["received", "in flight"].into_iter().for_each(|text| bed.publish_qos2(client, message("out/a", text)));
     let first = bed.accept(connack(false));
     let sent = publishes(&mut bed, first);
     assert_eq!(sent[0].topic, "site/out/a");
@@ -96,14 +84,14 @@ fn another_node_continues_the_open_exchanges() {
 #[test]
 fn a_superseded_node_forwards_nothing() {
     let (mut bed, client) = start(THREE, config());
-    publish_qos2(&mut bed, client, "out/a", "once");
+    bed.publish_qos2(client, message("out/a", "once"));
     let (stale, _) = bed.await_dial();
     bed.while_suspended(stale.node, |bed| {
         let current = bed.accept(connack(true));
         bed.advance(Duration::from_secs(2));
-        assert_eq!(payloads(bed, current), ["once"]);
+        assert_eq!(remote_payloads(bed, current), ["once"]);
     });
-    assert!(bed.is_open(stale));
+    assert!(bed.is_remote_open(stale));
     bed.remote_send(stale, &Packet::ConnAck(connack(true)));
     assert_eq!(bed.remote_receive(stale), []);
 }
@@ -111,10 +99,10 @@ fn a_superseded_node_forwards_nothing() {
 #[test]
 fn any_member_with_the_configuration_runs_the_bridge() {
     for configured in 1..=3 {
-        let mut bed = Testbed::stopped(THREE);
+        let mut bed = Testbed::stopped(Config::new(THREE));
         for node in 1..=3 {
-            bed.bridges = (node == configured).then(config).into_iter().collect();
-            bed.start(node, MemoryDisk::default());
+            bed.config.bridges = (node == configured).then(config).into_iter().collect();
+            bed.start(node);
         }
         assert_eq!(bed.await_dial().0.node, configured);
     }
@@ -132,9 +120,7 @@ fn a_reused_incoming_identifier_is_a_duplicate_only_in_a_retransmission() {
             (true, false, "rolled back"),
         ] {
             let remote = bed.accept(connack(is_present));
-            let publish =
-                Publish { dup, qos: QoS::ExactlyOnce, id: Some(id(1)), ..message("site/in/a", text) };
-            bed.remote_send(remote, &Packet::Publish(publish));
+            bed.remote_send(remote, &with_qos(Publish { dup, ..message("site/in/a", text) }, QOS2, 1));
             assert!(matches!(bed.remote_receive(remote)[..], [Packet::Subscribe(_), Packet::PubRec(_)]));
             bed.remote_close(remote);
         }
@@ -152,23 +138,23 @@ fn only_a_permanent_refusal_drops_a_message() {
     bed.remote_send(remote, &Packet::PubAck(answer(&sent[0], ReasonCode::NotAuthorized)));
     bed.remote_send(remote, &Packet::PubAck(answer(&sent[1], ReasonCode::QuotaExceeded)));
     bed.publish(client, message("out/a", "later"));
-    bed.remote_send(remote, &qos2("site/in/a", "the other direction continues"));
+    bed.remote_send(remote, &publish("site/in/a", "the other direction continues", QOS2, 1));
     assert!(matches!(bed.remote_receive(remote)[..], [Packet::PubRec(_)]));
     let status = &bed.bridge_statuses()[0];
     assert_eq!((status.state, status.counters.dropped), (BridgeState::Degraded, 2));
 
     let remote = bed.accept(connack(true));
-    assert_eq!(payloads(&mut bed, remote), ["postponed", "later"]);
+    assert_eq!(remote_payloads(&mut bed, remote), ["postponed", "later"]);
 }
 
 #[test]
 fn the_limits_in_connack_are_respected() {
     let (mut bed, client) = start(SINGLE, config());
-    publish_qos2(&mut bed, client, "out/a", &"large".repeat(100));
-    publish_qos2(&mut bed, client, "out/a", "downgraded");
-    bed.publish(client, Publish { retain: true, ..message("out/a", "retained") });
+    bed.publish_qos2(client, message("out/a", &"large".repeat(100)));
+    bed.publish_qos2(client, message("out/a", "downgraded"));
+    bed.publish(client, retained("out/a", "retained"));
     let mut limited = connack(false);
-    limited.properties.qos_max = Some(QoS::AtLeastOnce);
+    limited.properties.qos_max = Some(QOS1);
     limited.properties.retain_available = Some(false);
     limited.properties.receive_max = 1.try_into().ok();
     limited.properties.packet_bytes_max = 100.try_into().ok();
@@ -178,7 +164,7 @@ fn the_limits_in_connack_are_respected() {
         else {
             panic!("expected only {expected}");
         };
-        assert_eq!((&*payload(sent), sent.qos, sent.retain), (expected, QoS::AtLeastOnce, false));
+        assert_eq!((&*payload(sent), sent.qos, sent.retain), (expected, QOS1, false));
         bed.remote_send(remote, &Packet::PubAck(answer(sent, ReasonCode::Success)));
     }
     assert_eq!(bed.remote_receive(remote), []);
@@ -190,7 +176,7 @@ fn reconnects_do_not_accumulate_open_exchanges_at_the_remote_broker() {
     let (mut bed, client) = start(THREE, BridgeConfig { protocol: Protocol::V311, ..config() });
     let mut open = std::collections::BTreeSet::new();
     for topic in 0..8 {
-        (0..6).for_each(|_| publish_qos2(&mut bed, client, &format!("out/{topic}"), "unanswered"));
+        (0..6).for_each(|_| bed.publish_qos2(client, message(&format!("out/{topic}"), "unanswered")));
         let remote = bed.accept(connack(true));
         open.extend(publishes(&mut bed, remote).iter().map(|publish| publish.id));
         bed.remote_close(remote);
@@ -208,7 +194,7 @@ fn addresses_are_tried_in_turn_and_a_silent_connection_is_replaced() {
     assert!(bed.bridge_statuses()[0].error.as_ref().is_some_and(|error| error.contains("`password_file`")));
     let remote = bed.accept(connack(false));
     bed.advance(Duration::from_secs(44));
-    assert!(bed.is_open(remote));
+    assert!(bed.is_remote_open(remote));
     assert_eq!((remote.address, bed.await_dial().0.address), (1, 0));
 }
 
@@ -237,10 +223,7 @@ fn a_refused_subscription_is_reported_and_repeated() {
             panic!("expected SUBSCRIBE")
         };
         assert_eq!(request.filters[0].filter, "site/in/#");
-        bed.remote_send(
-            remote,
-            &Packet::SubAck(SubAck { id: request.id, properties: Default::default(), reasons: vec![reason] }),
-        );
+        bed.remote_send(remote, &suback(request.id.get(), reason));
         assert_eq!(bed.bridge_statuses()[0].state, state);
         bed.advance(config().backoff_max);
     }
@@ -253,24 +236,24 @@ fn only_the_latest_retained_qos0_message_waits() {
         bed.send(client, Packet::Publish(Publish { retain, ..message("out/a", text) }));
     }
     let remote = bed.accept(connack(false));
-    assert_eq!(publishes(&mut bed, remote), [Publish { retain: true, ..message("site/out/a", "new") }]);
+    assert_eq!(publishes(&mut bed, remote), [retained("site/out/a", "new")]);
 }
 
 #[test]
 fn the_session_follows_the_configuration() {
     let (mut bed, _) = start(THREE, config());
-    bed.bridges[0].outgoing = vec![rule("new/#", "", "")];
+    bed.config.bridges[0].outgoing = vec![rule("new/#", "", "")];
     bed.restart();
     let client = bed.connect("client", true);
     ["out/a", "out/b", "new/a"].into_iter().for_each(|topic| bed.publish(client, message(topic, "text")));
     assert_eq!(queued(&bed), 1);
 
-    bed.bridges.clear();
+    bed.config.bridges.clear();
     bed.restart();
     // The lease of the former runner starts over with each new leader.
     bed.advance(Duration::from_secs(30));
     assert!(bed.bridge_statuses().iter().any(|status| status.state == BridgeState::Stopped));
-    assert_eq!(bed.connect_with(durable("$bridge/central")).1, ReasonCode::ClientIdentifierNotValid);
+    assert_eq!(bed.try_connect(durable("$bridge/central")).reason, ReasonCode::ClientIdentifierNotValid);
     assert_eq!(queued(&bed), 1);
 }
 
@@ -294,22 +277,20 @@ fn only_a_bridge_can_keep_a_message_off_a_bridge() {
     marked.properties.user.push(site("remote"));
     bed.publish(client, marked);
     let properties = WillProperties { user: vec![site("remote")], ..WillProperties::default() };
-    let topic = TopicName::parse("out/a".into()).expect("a valid topic");
-    let will = Will { qos: QoS::AtLeastOnce, retain: false, topic, payload: "will".into(), properties };
-    let (dying, ..) = bed.connect_with(Connect { will: Some(will), ..durable("dying") });
-    bed.hang_up(dying);
-    assert_eq!(payloads(&mut bed, remote), ["published", "will"]);
+    let dying =
+        bed.connect_with(with_will(Will { properties, ..will("out/a", "will", 0) }, durable("dying")));
+    bed.drop_connection(dying);
+    assert_eq!(remote_payloads(&mut bed, remote), ["published", "will"]);
 
-    let filter = TopicFilter::parse(&"$bridge".into()).expect("a valid filter");
-    bed.permissions.rules.push(auth::Rule { allow: false, action: auth::Action::Publish, filter });
-    assert_eq!(bed.connect_with(other_bridge()).1, ReasonCode::NotAuthorized);
+    bed.permissions = denying(Action::Publish, &["$bridge"]);
+    assert_eq!(bed.try_connect(other_bridge()).reason, ReasonCode::NotAuthorized);
 }
 
 #[test]
 fn a_message_does_not_return_to_a_site_and_clients_see_no_sites() {
     let (mut bed, _) = start(SINGLE, config());
     bed.add_absent_subscriber("logger", "in/#");
-    let (client, ..) = bed.connect_with(other_bridge());
+    let client = bed.connect_with(other_bridge());
     let mut quorate = connack(false);
     quorate.properties.user.push(site("remote"));
     let remote = bed.accept(quorate);
@@ -323,7 +304,7 @@ fn a_message_does_not_return_to_a_site_and_clients_see_no_sites() {
     assert_eq!(bed.bridge_statuses()[0].counters.looped, 1);
 
     bed.remote_send(remote, &Packet::Publish(Publish { topic: "site/in/a".into(), ..sent.clone() }));
-    bed.remote_send(remote, &qos2("site/in/a", "new"));
+    bed.remote_send(remote, &publish("site/in/a", "new", QOS2, 1));
     let logger = bed.connect("logger", true);
     let [received] = &bed.drain(logger)[..] else { panic!("expected one message") };
     assert_eq!((&*payload(received), received.properties.user.len()), ("new", 0));
@@ -338,7 +319,7 @@ fn invalid_packets_of_mosquitto_do_not_block_the_bridge() {
     bed.remote_send(remote, &Packet::PubAck(refusal));
     let wildcard_response_topic = b"\x32\x0a\0\x01a\0\x07\x04\x08\0\x01#";
     bed.socket_event(remote, SocketEvent::Received(wildcard_response_topic[..].into()));
-    assert_eq!(bed.remote_receive(remote), [Packet::PubAck(ack(id(7)))]);
+    assert_eq!(bed.remote_receive(remote), [Packet::PubAck(ack(7))]);
     assert_eq!((queued(&bed), bed.bridge_statuses()[0].counters.dropped), (0, 2));
 }
 
@@ -351,7 +332,7 @@ fn a_slow_upload_is_no_timeout() {
         bed.advance(Duration::from_secs(30));
         bed.socket_event(remote, SocketEvent::Sent(10_000));
     }
-    assert!(bed.is_open(remote));
+    assert!(bed.is_remote_open(remote));
 }
 
 #[test]
@@ -369,11 +350,7 @@ fn mqtt_3_repeats_only_subscriptions_that_may_be_missing() {
         }
         let remote = bed.accept(connack(is_present));
         assert_eq!(bed.remote_receive(remote).len(), expected);
-        let reasons = vec![ReasonCode::GrantedQoS2];
-        bed.remote_send(
-            remote,
-            &Packet::SubAck(SubAck { id: id(1), properties: Default::default(), reasons }),
-        );
+        bed.remote_send(remote, &suback(1, ReasonCode::GrantedQoS2));
         bed.remote_close(remote);
     }
 }
@@ -389,6 +366,6 @@ proptest! {
         }
         bed.remote_close(remote);
         let remote = bed.accept(connack(true));
-        assert_eq!(payloads(&mut bed, remote), ["kept"]);
+        assert_eq!(remote_payloads(&mut bed, remote), ["kept"]);
     }
 }

@@ -1,27 +1,33 @@
 //! The traffic between nodes for many durable subscribers.
 
-use crate::testbed::{THREE, Testbed, ack, message};
-use broker_core::codec::Packet;
-use broker_core::time::Duration;
+use crate::testbed::prelude::*;
+
+/// The type of a coalesced heartbeat. Their number depends on whether the quorum checks of groups coincide.
+const COALESCED_HEARTBEAT: u8 = 42;
+
+/// The number of frames during `action`, without coalesced heartbeats.
+pub(crate) fn count_frames(bed: &mut Testbed, action: impl FnOnce(&mut Testbed)) -> usize {
+    bed.capture(action).iter().filter(|frame| frame.kind() != COALESCED_HEARTBEAT).count()
+}
 
 /// The frames for one publish and its acknowledgements, with the periodic frames of three seconds.
 fn frames(subscribers: usize) -> usize {
-    let mut lab = Testbed::new(THREE);
-    let sirens: Vec<_> = (0..subscribers).map(|n| lab.connect(&format!("siren{n}"), false)).collect();
-    sirens.iter().for_each(|siren| lab.subscribe(*siren, "alarm"));
-    let control = lab.connect("control", false);
+    let mut bed = Testbed::new(THREE);
+    let sirens: Vec<_> = (0..subscribers).map(|n| bed.connect(&format!("siren{n}"), false)).collect();
+    sirens.iter().for_each(|siren| bed.subscribe(*siren, "alarm"));
+    let control = bed.connect("control", false);
     // Leadership is balanced in the meantime.
-    lab.advance(Duration::from_secs(30));
-    lab.frame_count = 0;
-    lab.publish(control, message("alarm", "fire"));
-    for siren in sirens {
-        let Some(Packet::Publish(publish)) = lab.next(siren) else { panic!("the alarm is missing") };
-        lab.send(siren, Packet::PubAck(ack(publish.id.expect("QoS 1"))));
-    }
-    lab.advance(Duration::from_secs(3));
-    let frames = lab.frame_count;
-    lab.restart();
-    assert!(lab.payloads_of("siren7").is_empty(), "the acknowledgement was not stored");
+    bed.advance(Duration::from_secs(30));
+    let frames = count_frames(&mut bed, |bed| {
+        bed.publish(control, message("alarm", "fire"));
+        for siren in sirens {
+            let Some(Packet::Publish(publish)) = bed.next(siren) else { panic!("the alarm is missing") };
+            bed.send(siren, acknowledgement(&publish).expect("QoS 1"));
+        }
+        bed.advance(Duration::from_secs(3));
+    });
+    bed.restart();
+    assert!(bed.payloads_of("siren7").is_empty(), "the acknowledgement was not stored");
     frames
 }
 

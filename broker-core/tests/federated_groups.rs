@@ -1,33 +1,31 @@
 //! Shared subscriptions across the nodes of the `routes` architecture.
 
-use crate::testbed::{THREE, Testbed, ack, durable, id, message, payload};
-use broker_core::auth::{Action, Permissions, Rule};
-use broker_core::codec::packet::{Connect, Publish, QoS, Unsubscribe, Will};
-use broker_core::codec::{Packet, ReasonCode, Version};
-use broker_core::event::Event;
-use broker_core::ids::ConnId;
-use broker_core::time::Duration;
-use broker_core::{Federation, Forward, RoutingPolicy, TopicFilter, TopicName};
+use crate::testbed::prelude::*;
+use broker_core::auth::{Action, Permissions};
+use broker_core::{Federation, Forward, RoutingPolicy};
 use bytes::Bytes;
 
 const GROUP: &str = "$share/g/jobs/+";
 const TOPIC: &str = "jobs/a";
-const ALL_QOS: [QoS; 3] = [QoS::AtMostOnce, QoS::AtLeastOnce, QoS::ExactlyOnce];
+const ALL_QOS: [QoS; 3] = [QOS0, QOS1, QOS2];
 
-fn stopped(policy: RoutingPolicy, forward: Forward) -> Testbed {
-    let mut bed = Testbed::stopped(THREE);
-    bed.federation = Some(Federation { policy, forward, ..Federation::default() });
-    bed
+fn federated(policy: RoutingPolicy, forward: Forward) -> Testbed {
+    let federation = Some(Federation { policy, forward, ..Federation::default() });
+    Testbed::with(THREE, |config| config.federation = federation)
+}
+
+/// A `routes` federation whose nodes are not running yet.
+fn stopped() -> Testbed {
+    let federation = Some(Federation { policy: RoutingPolicy::Routes, ..Federation::default() });
+    Testbed::stopped(Config { federation, ..Config::new(THREE) })
 }
 
 fn routes() -> Testbed {
-    stopped(RoutingPolicy::Routes, Forward::Durable).started()
+    federated(RoutingPolicy::Routes, Forward::Durable)
 }
 
 fn connect(bed: &mut Testbed, node: u32, client_id: &str) -> ConnId {
-    let (conn, reason, _) = bed.connect_at(node, durable(client_id));
-    assert_eq!(reason, ReasonCode::Success);
-    conn
+    bed.connect_at(node, durable(client_id))
 }
 
 fn subscriber(bed: &mut Testbed, node: u32, client_id: &str, filter: &str) -> ConnId {
@@ -45,14 +43,9 @@ fn publish(bed: &mut Testbed, conn: ConnId, count: usize, qos: QoS, retain: bool
     for number in 0..count {
         let packet = Publish { qos, retain, ..message(TOPIC, &number.to_string()) };
         match qos {
-            QoS::AtMostOnce => bed.send(conn, Packet::Publish(packet)),
-            QoS::AtLeastOnce => bed.publish(conn, packet),
-            QoS::ExactlyOnce => {
-                bed.send(conn, Packet::Publish(Publish { id: Some(id(1)), ..packet }));
-                assert!(matches!(bed.next(conn), Some(Packet::PubRec(_))));
-                bed.send(conn, Packet::PubRel(ack(id(1))));
-                assert!(matches!(bed.next(conn), Some(Packet::PubComp(_))));
-            }
+            QOS0 => bed.send(conn, Packet::Publish(packet)),
+            QOS1 => bed.publish(conn, packet),
+            QOS2 => bed.publish_qos2(conn, packet),
         }
     }
 }
@@ -66,7 +59,7 @@ fn shares<const N: usize>(bed: &mut Testbed, conns: [ConnId; N]) -> [usize; N] {
     numbers.sort_unstable();
     assert_eq!(numbers, Vec::from_iter(0..numbers.len()));
     assert!(received.iter().flatten().all(|packet| packet.properties == Default::default()));
-    assert!(!bed.events.iter().any(|event| matches!(event, Event::PeerFrameRefused { .. })));
+    assert!(!bed.has_event(|event| matches!(event, Event::PeerFrameRefused { .. })));
     bed.check();
     received.map(|packets| packets.len())
 }
@@ -74,7 +67,7 @@ fn shares<const N: usize>(bed: &mut Testbed, conns: [ConnId; N]) -> [usize; N] {
 #[test]
 fn overlapping_groups_and_subscribers_each_get_a_message_once() {
     for forward in [Forward::Durable, Forward::Memory] {
-        let bed = &mut stopped(RoutingPolicy::Routes, forward).started();
+        let bed = &mut federated(RoutingPolicy::Routes, forward);
         let first = [member(bed, 1), subscriber(bed, 1, "n1", GROUP), member(bed, 2), member(bed, 3)];
         let second = [2, 3].map(|node| subscriber(bed, node, &format!("o{node}"), "$share/ä, 1/#"));
         let plain = ["jobs/+", "#"].map(|filter| subscriber(bed, 2, filter, filter));
@@ -87,7 +80,7 @@ fn overlapping_groups_and_subscribers_each_get_a_message_once() {
         }
         for node in 1..=3 {
             let late = subscriber(bed, node, &format!("late{node}"), TOPIC);
-            assert_eq!(bed.drain(late).iter().map(payload).collect::<Vec<_>>(), ["29"]);
+            assert_eq!(bed.drain_payloads(late), ["29"]);
         }
     }
 }
@@ -95,9 +88,9 @@ fn overlapping_groups_and_subscribers_each_get_a_message_once() {
 #[test]
 fn flooding_and_tree_deliver_once_per_node() {
     for policy in [RoutingPolicy::Flooding, RoutingPolicy::Tree] {
-        let bed = &mut stopped(policy, Forward::Durable).started();
+        let bed = &mut federated(policy, Forward::Durable);
         let (members, publisher) = ([1, 2, 3].map(|node| member(bed, node)), connect(bed, 1, "p"));
-        publish(bed, publisher, 3, QoS::AtLeastOnce, false);
+        publish(bed, publisher, 3, QOS1, false);
         assert_eq!(members.map(|conn| shares(bed, [conn])), [[3]; 3]);
     }
 }
@@ -107,15 +100,9 @@ fn a_will_goes_to_one_member() {
     let bed = &mut routes();
     let members = [1, 2, 3].map(|node| member(bed, node));
     for number in 0..3 {
-        let will = Will {
-            topic: TopicName::parse(TOPIC.into()).expect("valid"),
-            payload: number.to_string().into(),
-            qos: QoS::AtLeastOnce,
-            retain: true,
-            properties: Default::default(),
-        };
-        let (conn, ..) = bed.connect_at(1, Connect { will: Some(will), ..durable("p") });
-        bed.hang_up(conn);
+        let will = Will { retain: true, ..will(TOPIC, &number.to_string(), 0) };
+        let conn = bed.connect_at(1, with_will(will, durable("p")));
+        bed.drop_connection(conn);
     }
     assert_eq!(shares(bed, members), [1, 1, 1]);
 }
@@ -124,12 +111,12 @@ fn a_will_goes_to_one_member() {
 fn connected_members_and_reachable_nodes_are_preferred() {
     let bed = &mut routes();
     let ([one, two, three], publisher) = ([1, 2, 3].map(|node| member(bed, node)), connect(bed, 1, "p"));
-    bed.hang_up(one);
-    bed.hang_up(two);
-    publish(bed, publisher, 6, QoS::AtLeastOnce, false);
+    bed.drop_connection(one);
+    bed.drop_connection(two);
+    publish(bed, publisher, 6, QOS1, false);
     assert_eq!(shares(bed, [three]), [6]);
     bed.kill(3);
-    publish(bed, publisher, 6, QoS::AtLeastOnce, false);
+    publish(bed, publisher, 6, QOS1, false);
     let resumed = [connect(bed, 1, "m1"), connect(bed, 2, "m2")];
     assert_eq!(shares(bed, resumed), [3, 3]);
 }
@@ -137,19 +124,19 @@ fn connected_members_and_reachable_nodes_are_preferred() {
 #[test]
 fn resends_after_a_restart_reach_one_member() {
     for (snapshot_log_bytes, delayed) in [(1, (1, 2)), (1 << 20, (1, 2)), (1, (2, 1)), (1 << 20, (2, 1))] {
-        let mut bed = stopped(RoutingPolicy::Routes, Forward::Durable);
-        bed.snapshot_log_bytes = snapshot_log_bytes;
-        let bed = &mut bed.started();
+        let bed = &mut stopped();
+        bed.config.snapshot_log_bytes = snapshot_log_bytes;
+        bed.restart();
         let (_, publisher) = ([1, 2, 3].map(|node| member(bed, node)), connect(bed, 1, "p"));
-        bed.delayed = Some(delayed);
-        publish(bed, publisher, 30, QoS::ExactlyOnce, false);
-        bed.delayed = None;
+        bed.network.delayed = Some(delayed);
+        publish(bed, publisher, 30, QOS2, false);
+        bed.network.delayed = None;
         bed.restart();
         let members = [1, 2, 3].map(|node| connect(bed, node, &format!("m{node}")));
         // A node whose member is disconnected may pass its share on.
         assert_eq!(shares(bed, members).iter().sum::<usize>(), 30);
         let publisher = connect(bed, 1, "p");
-        publish(bed, publisher, 30, QoS::AtLeastOnce, false);
+        publish(bed, publisher, 30, QOS1, false);
         assert_eq!(shares(bed, members), [10, 10, 10]);
     }
 }
@@ -159,12 +146,11 @@ fn messages_in_transit_are_passed_on_when_the_member_leaves() {
     for qos in ALL_QOS {
         let bed = &mut routes();
         let (members, publisher) = ([1, 2].map(|node| member(bed, node)), connect(bed, 1, "p"));
-        bed.delayed = Some((1, 2));
+        bed.network.delayed = Some((1, 2));
         publish(bed, publisher, 6, qos, false);
-        let request = Unsubscribe { id: id(1), user: Default::default(), filters: vec![GROUP.into()] };
-        bed.send(members[1], Packet::Unsubscribe(request));
+        bed.send(members[1], unsubscribe(GROUP));
         assert!(matches!(bed.next(members[1]), Some(Packet::UnsubAck(_))));
-        bed.delayed = None;
+        bed.network.delayed = None;
         assert_eq!(shares(bed, members), [6, 0]);
     }
 }
@@ -174,10 +160,10 @@ fn messages_in_transit_follow_a_migrating_member() {
     for qos in ALL_QOS {
         let bed = &mut routes();
         let (_, publisher) = (member(bed, 2), connect(bed, 1, "p"));
-        bed.delayed = Some((1, 2));
+        bed.network.delayed = Some((1, 2));
         publish(bed, publisher, 6, qos, false);
         let moved = connect(bed, 3, "m2");
-        bed.delayed = None;
+        bed.network.delayed = None;
         assert_eq!(shares(bed, [moved]), [6]);
     }
 }
@@ -186,20 +172,19 @@ fn messages_in_transit_follow_a_migrating_member() {
 fn the_queue_of_an_ended_session_goes_to_another_node() {
     let bed = &mut routes();
     let ([_, other], publisher) = ([2, 3].map(|node| member(bed, node)), connect(bed, 1, "p"));
-    publish(bed, publisher, 6, QoS::AtLeastOnce, false);
-    bed.connect_at(2, Connect::new(Version::V5, "m2"));
+    publish(bed, publisher, 6, QOS1, false);
+    bed.connect_at(2, clean("m2"));
     assert_eq!(shares(bed, [other]), [6]);
 }
 
 #[test]
 fn a_message_finds_the_only_reader_and_is_dropped_once_without_one() {
     let bed = &mut routes();
-    let filter = TopicFilter::parse(&TOPIC.into()).expect("valid");
-    bed.permissions.rules.push(Rule { allow: false, action: Action::Subscribe, filter });
+    bed.permissions = denying(Action::Subscribe, &[TOPIC]);
     let (denied, publisher) = ([1, 2, 3].map(|node| member(bed, node)), connect(bed, 1, "p"));
-    publish(bed, publisher, 1, QoS::AtLeastOnce, false);
+    publish(bed, publisher, 1, QOS1, false);
     assert_eq!(shares(bed, denied), [0; 3]);
-    assert_eq!(bed.events.iter().filter(|event| matches!(event, Event::Dropped { .. })).count(), 1);
+    assert_eq!(bed.count_events(|event| matches!(event, Event::Dropped { .. })), 1);
     bed.permissions = Permissions::all();
     let reader = subscriber(bed, 3, "reader", GROUP);
     for qos in ALL_QOS {
@@ -223,22 +208,22 @@ fn a_client_cannot_name_an_audience() {
 #[test]
 fn the_largest_message_reaches_the_group_with_the_longest_name() {
     let bed = &mut routes();
-    let name = "g".repeat(usize::from(bed.limits.topic_bytes_max) - "$share//#".len());
+    let name = "g".repeat(usize::from(bed.config.limits.topic_bytes_max) - "$share//#".len());
     let (member, publisher) = (subscriber(bed, 2, "m", &format!("$share/{name}/#")), connect(bed, 1, "p"));
-    bed.publish(publisher, message("a", &"0".repeat(bed.limits.packet_bytes_max as usize - 10)));
+    bed.publish(publisher, message("a", &"0".repeat(bed.config.limits.packet_bytes_max as usize - 10)));
     assert_eq!(shares(bed, [member]), [1]);
 }
 
 #[test]
 fn the_longest_queue_filter_is_routed() {
     let bed = &mut routes();
-    let topic = "a".repeat(usize::from(bed.limits.topic_bytes_max) - "$queue/".len());
+    let topic = "a".repeat(usize::from(bed.config.limits.topic_bytes_max) - "$queue/".len());
     let (member, publisher) = (subscriber(bed, 2, "m", &format!("$queue/{topic}")), connect(bed, 1, "p"));
     bed.publish(publisher, message(&topic, "0"));
     assert_eq!(shares(bed, [member]), [1]);
 }
 
-/// Clears the feature bit of `Hello`, so that each node takes its peers for an older version.
+/// Clears the feature bit of `Hello`, so that each node treats its peers as an older version.
 fn as_released(frame: Bytes) -> Bytes {
     match frame[..] {
         [32, 0, counter, ..] => [&[32, 0, counter & 0x7f], &frame[12..]].concat().into(),
@@ -249,19 +234,19 @@ fn as_released(frame: Bytes) -> Bytes {
 
 #[test]
 fn an_upgrade_keeps_queued_messages_and_ends_the_duplicates() {
-    let mut bed = stopped(RoutingPolicy::Routes, Forward::Durable);
-    bed.rewrite = as_released;
-    let bed = &mut bed.started();
+    let bed = &mut stopped();
+    bed.network.rewrite = Some(as_released);
+    bed.restart();
     let ([_, three], publisher) = ([2, 3].map(|node| member(bed, node)), connect(bed, 1, "p"));
-    bed.delayed = Some((1, 2));
-    publish(bed, publisher, 6, QoS::ExactlyOnce, true);
+    bed.network.delayed = Some((1, 2));
+    publish(bed, publisher, 6, QOS2, true);
     assert_eq!(shares(bed, [three]), [6]);
     bed.advance(Duration::from_secs(5));
 
-    (bed.delayed, bed.rewrite) = (None, |frame| frame);
+    (bed.network.delayed, bed.network.rewrite) = (None, None);
     bed.restart();
     let (members, publisher) = ([connect(bed, 2, "m2"), connect(bed, 3, "m3")], connect(bed, 1, "p"));
     assert_eq!(shares(bed, members), [6, 0]);
-    publish(bed, publisher, 6, QoS::ExactlyOnce, true);
+    publish(bed, publisher, 6, QOS2, true);
     assert_eq!(shares(bed, members), [3, 3]);
 }

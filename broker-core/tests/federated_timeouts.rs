@@ -1,30 +1,31 @@
 //! Timeouts of a federated node whose peer is linked but does not respond.
 
-use crate::nodes::Nodes;
-use broker_core::ids::{ConnId, NodeId};
-use broker_core::time::Duration;
-use broker_core::{Federation, Input, RoutingPolicy};
+use crate::support::connacks;
+use crate::testbed::Schedule;
+use crate::testbed::prelude::*;
+use broker_core::{Federation, RoutingPolicy};
 
 #[test]
 fn each_pending_connect_times_out_without_further_input() {
-    let (node, peer) = (NodeId(1), NodeId(2));
-    let mut nodes = Nodes::stopped(2, 0);
-    nodes.federation = Some(Federation { policy: RoutingPolicy::Routes, ..Federation::default() });
-    nodes.start(node);
-    nodes.start(peer);
-    nodes.advance(Duration::from_secs(5));
-    nodes.blocked.insert((node, peer));
+    let federation = Some(Federation { policy: RoutingPolicy::Routes, ..Federation::default() });
+    let config = Config::minimal(Shape::cluster(2, 1, 1));
+    let mut bed = Testbed::stopped(Config { federation, schedule: Schedule::Batched, ..config });
+    bed.restart();
+    // From now on, only its own timers wake node 1.
+    bed.network.blocked.extend([(1, 2), (2, 1)]);
 
-    for client in [b'a', b'b'] {
-        let conn = ConnId(client.into());
-        let connect = [&b"\x10\x0d\0\x04MQTT\x04\x02\0\0\0\x01"[..], &[client]].concat();
-        nodes.input(node, Input::ClientOpened { conn, peer: String::new() });
-        nodes.input(node, Input::ClientBytes { conn, bytes: connect.into() });
-        nodes.run_timers(node, Duration::from_millis(700));
+    let step = Duration::from_millis(700);
+    let clients = ["a", "b"].map(|client_id| {
+        let conn = bed.send_connect(1, v3(clean(client_id)));
+        bed.advance(step);
+        conn
+    });
+    // Each CONNECT waits for 2 s.
+    for accepted in [[0, 0], [1, 0], [1, 1]] {
+        assert_eq!(
+            clients.map(|conn| connacks(&bed, conn)),
+            accepted.map(|count| vec![ReasonCode::Success; count])
+        );
+        bed.advance(step);
     }
-    assert!(nodes.connacks.is_empty());
-    nodes.run_timers(node, Duration::from_millis(700));
-    assert_eq!(nodes.connacks, [0], "the first CONNECT waits for 2 s");
-    nodes.run_timers(node, Duration::from_millis(700));
-    assert_eq!(nodes.connacks, [0, 0], "the second CONNECT waits for 2 s");
 }

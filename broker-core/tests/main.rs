@@ -11,7 +11,6 @@ mod federated_links;
 mod federated_timeouts;
 mod group_queues;
 mod leadership_transfer;
-mod nodes;
 mod packet_order;
 mod presence;
 mod raft_groups;
@@ -21,5 +20,11 @@ mod settings;
 mod shard_key;
 mod shard_model;
 mod slow_links;
-mod testbed;
+mod support;
 mod topic_matching;
+
+// The crate `quorate-testbed` is included as a module. As a dev-dependency, it would make `cargo test --lib`
+// wait for the optimised build of the core.
+#[path = "../testbed/src/lib.rs"]
+#[expect(dead_code, unreachable_pub, reason = "the module is also a crate, with other users")]
+mod testbed;

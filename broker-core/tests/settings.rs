@@ -1,12 +1,12 @@
 //! The replication of the settings: a change costs its own size, and every member catches up.
 
-use crate::testbed::memory_disk::MemoryDisk;
-use crate::testbed::{FIVE, SINGLE, Shape, THREE, Testbed};
+use crate::testbed::prelude::*;
 use broker_core::FeatureLevel;
-use broker_core::ids::NodeId;
-use broker_core::internal::admin::{AdminError, Command, Outcome, SETTINGS_BYTES_MAX, SettingsChange};
-use broker_core::membership::{Change, META, Member};
-use broker_core::time::Duration;
+use broker_core::internal::admin::{
+    Admin as _, AdminError, Command, Outcome, SETTINGS_BYTES_MAX, SettingsChange,
+};
+use broker_core::membership::META;
+use broker_core::wal::DiskSpace;
 use bytes::Bytes;
 use std::ops::Range;
 
@@ -35,13 +35,13 @@ fn add_large(bed: &mut Testbed, key: &str) -> Result<Outcome, AdminError> {
 
 /// The bytes of the frames and of the WAL records of all nodes during `action`.
 fn cost(bed: &mut Testbed, action: impl FnOnce(&mut Testbed)) -> (usize, usize) {
-    (bed.frame_bytes, bed.record_bytes) = (0, 0);
+    bed.work = Default::default();
     action(bed);
-    (bed.frame_bytes, bed.record_bytes)
+    (bed.work.frame_bytes as usize, bed.work.record_bytes as usize)
 }
 
-fn assert_all_have(bed: &mut Testbed, nodes: impl IntoIterator<Item = u32>, keys: usize) {
-    let mut all = nodes.into_iter().map(|node| (node, bed.admin(node).settings().clone()));
+fn assert_all_have(bed: &Testbed, nodes: impl IntoIterator<Item = u32>, keys: usize) {
+    let mut all = nodes.into_iter().map(|node| (node, bed.node(node).settings().clone()));
     let (_, first) = all.next().expect("a node is given");
     assert_eq!(first.iter().count(), keys);
     all.for_each(|(node, settings)| assert_eq!(settings, first, "node {node}"));
@@ -55,9 +55,7 @@ fn members(bed: &Testbed, in_meta: bool) -> Vec<u32> {
 }
 
 fn with_users(shape: Shape) -> Testbed {
-    let mut bed = Testbed::stopped(shape);
-    bed.snapshot_log_bytes = u64::MAX;
-    let mut bed = bed.started();
+    let mut bed = Testbed::with(shape, |config| config.snapshot_log_bytes = u64::MAX);
     add_users(&mut bed, 0..USERS);
     bed
 }
@@ -69,7 +67,7 @@ fn one_change_costs_the_same_with_few_and_with_many_users() {
             let mut bed = Testbed::new(shape);
             add_users(&mut bed, 0..users);
             let cost = cost(&mut bed, |bed| add_users(bed, users..users + 1));
-            assert_all_have(&mut bed, 1..=shape.0.max(1), users + 1);
+            assert_all_have(&bed, shape.nodes(), users + 1);
             cost
         });
         assert!(many.0 <= few.0 + 100 && many.1 <= few.1 + 10, "{shape:?}: {few:?} and {many:?}");
@@ -78,9 +76,9 @@ fn one_change_costs_the_same_with_few_and_with_many_users() {
 
 #[test]
 fn change_that_is_slow_to_commit_is_logged_once() {
-    let [fast, slow] = [None, Some(Duration::from_millis(600))].map(|sync_time| {
+    let [fast, slow] = [None, Some(Duration::from_millis(600))].map(|latency| {
         let mut bed = Testbed::new(THREE);
-        bed.sync_time.extend((1..=3).filter_map(|node| Some((node, sync_time?))));
+        bed.write_latency.extend((1..=3).filter_map(|node| Some((node, latency?))));
         let (_, written) = cost(&mut bed, |bed| {
             add_users(bed, 0..USERS);
             bed.advance(Duration::from_secs(3));
@@ -95,19 +93,19 @@ fn member_that_was_down_receives_only_the_changes_that_it_has_missed() {
     let mut bed = with_users(FIVE);
     for (round, in_meta) in [(1, false), (2, true)] {
         let node = *members(&bed, in_meta).last().expect("five members have three replicas");
-        let disk = bed.kill(node);
+        bed.kill(node);
         bed.advance(Duration::from_secs(3));
         add_users(&mut bed, round * USERS..round * USERS + 2);
         store(&mut bed, vec![(format!("user/{round:06}"), None)]).expect("the removal is committed");
         let (sent, written) = cost(&mut bed, |bed| {
-            bed.start(node, disk);
+            bed.start(node);
             bed.advance(Duration::from_secs(1));
         });
         assert!(sent < FEW_BYTES && written < FEW_BYTES, "{sent} bytes sent, {written} written");
-        assert_all_have(&mut bed, 1..=5, USERS + round);
+        assert_all_have(&bed, 1..=5, USERS + round);
     }
     bed.restart();
-    assert_all_have(&mut bed, 1..=5, USERS + 2);
+    assert_all_have(&bed, 1..=5, USERS + 2);
 }
 
 #[test]
@@ -115,78 +113,72 @@ fn changes_continue_after_each_replica_of_the_meta_group_has_failed() {
     let mut bed = with_users(FIVE);
     for (round, node) in members(&bed, true).into_iter().enumerate() {
         let (sent, _) = cost(&mut bed, |bed| {
-            let disk = bed.kill(node);
+            bed.kill(node);
             add_users(bed, USERS + round..USERS + round + 1);
-            bed.start(node, disk);
+            bed.start(node);
             bed.advance(Duration::from_secs(1));
         });
         assert!(sent < FEW_BYTES, "{sent} bytes");
-        assert_all_have(&mut bed, 1..=5, USERS + round + 1);
+        assert_all_have(&bed, 1..=5, USERS + round + 1);
     }
 }
 
 #[test]
 fn new_member_receives_the_settings_once_and_its_replicas_move_without_them() {
     let mut bed = with_users(THREE);
-    let (sent, _) = cost(&mut bed, |bed| {
-        bed.start(4, MemoryDisk::default());
-        bed.change_members(Change::Join { node: NodeId(4), member: Member::plain(NodeId(4), "") });
-    });
+    let (sent, _) = cost(&mut bed, |bed| bed.add_member(4));
     // A new replica of the meta group also needs a snapshot.
     let copies = 1 + usize::from(members(&bed, true).contains(&4));
     assert!(sent < (2 * copies + 1) * USERS * HASH_BYTES * 11 / 20, "{sent} bytes for {copies} copies");
-    assert_all_have(&mut bed, 1..=4, USERS);
+    assert_all_have(&bed, 1..=4, USERS);
 }
 
 #[test]
 fn member_catches_up_from_peers_that_have_restarted_from_snapshots() {
-    let mut bed = Testbed::stopped(FIVE);
-    bed.snapshot_log_bytes = 1;
-    let mut bed = bed.started();
+    let mut bed = Testbed::with(FIVE, |config| config.snapshot_log_bytes = 1);
     add_users(&mut bed, 0..10);
     let absent = *members(&bed, false).last().expect("five members have three replicas");
-    let absent_disk = bed.kill(absent);
+    bed.kill(absent);
     store(&mut bed, vec![("user/000000".to_owned(), None)]).expect("the removal is committed");
     add_users(&mut bed, 10..USERS);
     bed.advance(Duration::from_secs(5));
-    let disks: Vec<_> = (1..=5).filter(|node| *node != absent).map(|node| (node, bed.kill(node))).collect();
-    disks.into_iter().chain([(absent, absent_disk)]).for_each(|(node, disk)| bed.start(node, disk));
+    let others = bed.running();
+    others.iter().for_each(|node| bed.kill(*node));
+    others.into_iter().chain([absent]).for_each(|node| bed.start(node));
     bed.advance(Duration::from_secs(1));
-    assert_all_have(&mut bed, 1..=5, USERS - 1);
+    assert_all_have(&bed, 1..=5, USERS - 1);
 }
 
 #[test]
 fn limit_rises_only_after_the_last_member_is_upgraded() {
-    for shape in [SINGLE, Shape(2, 1, 1)] {
-        let (mut bed, nodes) = (Testbed::stopped(shape), 1..=shape.0.max(1));
-        bed.max_level = FeatureLevel::new(3);
-        let mut bed = bed.started();
+    for shape in [SINGLE, Shape::cluster(2, 1, 1)] {
+        let mut bed = Testbed::with(shape, |config| config.max_level = FeatureLevel::new(3));
         add_large(&mut bed, "a").expect("the first value fits");
-        bed.max_level = FeatureLevel::NEWEST;
-        for node in nodes.clone() {
+        bed.config.max_level = FeatureLevel::NEWEST;
+        for node in shape.nodes() {
             assert_eq!(add_large(&mut bed, "b"), Err(AdminError::SettingsFull));
-            assert_all_have(&mut bed, nodes.clone(), 1);
-            let disk = bed.kill(node);
-            bed.start(node, disk);
+            assert_all_have(&bed, shape.nodes(), 1);
+            bed.restart_node(node);
             bed.advance(Duration::from_secs(5));
         }
         add_large(&mut bed, "c").expect("the limit has risen");
         bed.restart();
         // The replay must refuse the same entries as before.
-        assert_all_have(&mut bed, nodes, 2);
+        assert_all_have(&bed, shape.nodes(), 2);
     }
     assert!(AdminError::SettingsFull.to_string().contains("64 MiB"));
 }
 
 #[test]
 fn large_transfer_waits_for_disk_space() {
-    let mut bed = Testbed::new(Shape(1, 1, 1));
+    let mut bed = Testbed::new(Shape::cluster(1, 1, 1));
     ["a", "b"].into_iter().for_each(|key| drop(add_large(&mut bed, key).expect("the value fits")));
-    bed.start(2, MemoryDisk::default());
-    bed.set_space_with_reserve(2, 1 << 20);
+    bed.start(2);
+    let space = |bytes| DiskSpace { bytes, reserve: 64 << 10 };
+    bed.set_disk_space(&[2], space(1 << 20));
     bed.advance(Duration::from_secs(2));
-    assert_eq!(bed.admin(2).settings().revision(), 0);
-    let (sent, _) = cost(&mut bed, |bed| bed.set_space_with_reserve(2, 1 << 30));
+    assert_eq!(bed.node(2).settings().revision(), 0);
+    let (sent, _) = cost(&mut bed, |bed| bed.set_disk_space(&[2], space(1 << 30)));
     assert!(sent < FEW_BYTES, "the transfer is not repeated");
-    assert_all_have(&mut bed, 1..=2, 2);
+    assert_all_have(&bed, 1..=2, 2);
 }

@@ -1,30 +1,26 @@
 //! The shard key: its effect, the agreement of founders, and its change by a restore.
 
-use crate::testbed::memory_disk::MemoryDisk;
-use crate::testbed::{Shape, THREE, Testbed, message, payload};
-use broker_core::event::Event;
+use crate::fan_out::count_frames;
+use crate::testbed::prelude::*;
 use broker_core::internal::architecture::ownership::FoundingKey;
-use broker_core::time::Duration;
 
 const WAIT: Duration = Duration::from_secs(5);
 
 fn founded(key: FoundingKey) -> Testbed {
-    let mut lab = Testbed::stopped(Shape(3, 16, 3));
-    lab.key = key;
-    lab.started()
+    Testbed::with(Shape::cluster(3, 16, 3), |config| config.key = key)
 }
 
 #[test]
 fn reconnect_with_a_wildcard_below_the_key_costs_as_much_as_with_an_exact_filter() {
     let frames = |key, suffix| {
-        let mut lab = founded(key);
-        (0..20).for_each(|n| lab.add_absent_subscriber(&format!("device{n}"), &format!("dev/{n}/{suffix}")));
-        lab.frame_count = 0;
-        for n in 0..20 {
-            let conn = lab.connect(&format!("device{n}"), true);
-            lab.hang_up(conn);
-        }
-        lab.frame_count
+        let mut bed = founded(key);
+        (0..20).for_each(|n| bed.add_absent_subscriber(&format!("device{n}"), &format!("dev/{n}/{suffix}")));
+        count_frames(&mut bed, |bed| {
+            for n in 0..20 {
+                let conn = bed.connect(&format!("device{n}"), true);
+                bed.drop_connection(conn);
+            }
+        })
     };
     let exact = frames(FoundingKey::DEFAULT, "set");
     assert_eq!(frames(FoundingKey::DEFAULT, "#"), exact);
@@ -34,40 +30,38 @@ fn reconnect_with_a_wildcard_below_the_key_costs_as_much_as_with_an_exact_filter
 #[test]
 fn existing_cluster_keeps_its_key_and_a_restore_changes_it() {
     let numbers: Vec<String> = (10..40).map(|n| n.to_string()).collect();
-    let publish = |lab: &mut Testbed, client_id| {
-        let sensor = lab.connect(client_id, false);
-        numbers.iter().for_each(|n| lab.publish(sensor, message(&format!("lab/1/{n}"), n)));
+    let publish = |bed: &mut Testbed, client_id| {
+        let sensor = bed.connect(client_id, false);
+        numbers.iter().for_each(|n| bed.publish(sensor, message(&format!("lab/1/{n}"), n)));
     };
     let mut old = founded(FoundingKey::WHOLE_TOPIC);
     old.add_absent_subscriber("logger", "lab/1/#");
-    old.key = FoundingKey { levels: 2, is_explicit: true };
+    old.config.key = FoundingKey { levels: 2, is_explicit: true };
     old.restart();
-    assert_eq!(old.key_levels(1), 0);
+    assert_eq!(old.directory(1).placement().key_levels(), 0);
     publish(&mut old, "before");
 
     let mut new = founded(FoundingKey::DEFAULT);
     new.restore(&old.backup()).expect("restored");
     publish(&mut new, "after");
     let logger = new.connect("logger", true);
-    let mut delivered: Vec<String> = new.drain(logger).iter().map(payload).collect();
+    let mut delivered = new.drain_payloads(logger);
     delivered[..numbers.len()].sort();
     assert_eq!(delivered, [&numbers[..], &numbers[..]].concat());
 }
 
 #[test]
 fn founder_with_another_key_is_refused_until_its_configuration_is_corrected() {
-    let mut lab = Testbed::stopped(THREE);
+    let mut bed = Testbed::stopped(Config::new(THREE));
     for (node, levels) in [(1, 3), (2, 2), (3, 2)] {
-        lab.key = FoundingKey { levels, is_explicit: true };
-        lab.start(node, MemoryDisk::default());
+        bed.config.key = FoundingKey { levels, is_explicit: true };
+        bed.start(node);
     }
-    lab.advance(WAIT);
-    assert!(
-        lab.events.iter().any(|event| matches!(event, Event::ShardKeyMismatch { own: 3, theirs: 2, .. }))
-    );
-    assert!(lab.why_unready().is_some());
+    bed.advance(WAIT);
+    assert!(bed.has_event(|event| matches!(event, Event::ShardKeyMismatch { own: 3, theirs: 2, .. })));
+    assert!(bed.health(1).why_unready().is_some());
     for _ in 0..2 {
-        lab.restart();
-        assert_eq!((lab.key_levels(1), lab.why_unready()), (2, None));
+        bed.restart();
+        assert_eq!((bed.directory(1).placement().key_levels(), bed.health(1).why_unready()), (2, None));
     }
 }

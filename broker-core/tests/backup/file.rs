@@ -1,12 +1,12 @@
 //! The detection of damaged backups, and the stability of the format.
 
-use super::restore::{assert_is_lab, lab};
-use crate::testbed::{SINGLE, THREE, Testbed};
+use super::restore::{assert_is_populated, populated};
+use crate::testbed::prelude::*;
 use broker_core::internal::backup::{BackupError, verify};
 
 #[test]
 fn every_truncation_and_every_changed_byte_is_refused() {
-    let file = lab(THREE).backup();
+    let file = populated(THREE).backup();
     assert_eq!(verify(&file[..], drop).expect("intact").bytes, file.len() as u64);
     for at in 1..file.len() {
         assert!(matches!(verify(&file[..at], drop), Err(BackupError::Truncated)), "cut at {at}");
@@ -20,7 +20,7 @@ fn every_truncation_and_every_changed_byte_is_refused() {
 
 #[test]
 fn unusable_file_changes_nothing() {
-    let file = lab(SINGLE).backup();
+    let file = populated(SINGLE).backup();
     let mut newer = file.clone();
     newer[8] = 3;
     let crc = crc32c::crc32c(&newer[..12]);
@@ -30,13 +30,13 @@ fn unusable_file_changes_nothing() {
     assert!(matches!(target.restore(&file[..file.len() - 1]), Err(BackupError::Truncated)));
     assert!(matches!(target.restore(b""), Err(BackupError::NotABackup)));
     assert!(!target.restore(&file).expect("the target is still empty").is_resumed);
-    assert_is_lab(&mut target);
+    assert_is_populated(&mut target);
 }
 
-/// The file is the backup of `lab(THREE)` in format 1. It must never change.
+/// The file is the backup of `populated(THREE)` in format 1. It must never change.
 #[test]
 fn file_of_format_1_is_restored() {
     let mut target = Testbed::new(SINGLE);
     target.restore(include_bytes!("../formats/backup-1.bin")).expect("the file is intact");
-    assert_is_lab(&mut target);
+    assert_is_populated(&mut target);
 }

@@ -1,27 +1,23 @@
 //! QoS 2 exchanges that are open when the backup is taken.
 
-use crate::testbed::{FIVE, SINGLE, Shape, THREE, Testbed, ack, id, message, payload};
-use broker_core::codec::packet::{Publish, QoS};
-use broker_core::codec::{Packet, ReasonCode};
-use broker_core::ids::{ConnId, PacketId};
+use crate::testbed::prelude::*;
 
 const MOVES: [(Shape, Shape); 5] =
     [(SINGLE, SINGLE), (SINGLE, THREE), (THREE, THREE), (THREE, FIVE), (FIVE, SINGLE)];
 
-fn send_publish(nodes: &mut Testbed, conn: ConnId, topic: &str, text: &str, dup: bool) {
-    let publish = Publish { qos: QoS::ExactlyOnce, id: Some(id(7)), dup, ..message(topic, text) };
-    nodes.send(conn, Packet::Publish(publish));
-    assert!(matches!(nodes.next(conn), Some(Packet::PubRec(ack)) if !ack.reason.is_error()));
+fn send_publish(bed: &mut Testbed, conn: ConnId, topic: &str, text: &str, dup: bool) {
+    bed.send(conn, with_qos(Publish { dup, ..message(topic, text) }, QOS2, 7));
+    assert!(matches!(bed.next(conn), Some(Packet::PubRec(ack)) if !ack.reason.is_error()));
 }
 
-fn release(nodes: &mut Testbed, conn: ConnId) {
-    nodes.send(conn, Packet::PubRel(ack(id(7))));
-    assert!(matches!(nodes.next(conn), Some(Packet::PubComp(ack)) if ack.reason == ReasonCode::Success));
+fn release(bed: &mut Testbed, conn: ConnId) {
+    bed.send(conn, Packet::PubRel(ack(7)));
+    assert!(matches!(bed.next(conn), Some(Packet::PubComp(ack)) if ack.reason == ReasonCode::Success));
 }
 
-fn next_publish(nodes: &mut Testbed, conn: ConnId) -> (PacketId, Publish) {
-    match nodes.next(conn) {
-        Some(Packet::Publish(publish)) => (publish.id.expect("QoS 2"), publish),
+fn next_publish(bed: &mut Testbed, conn: ConnId) -> (u16, Publish) {
+    match bed.next(conn) {
+        Some(Packet::Publish(publish)) => (publish.id.expect("QoS 2").get(), publish),
         other => panic!("expected PUBLISH, got {other:?}"),
     }
 }
@@ -63,7 +59,7 @@ fn identifier_that_was_released_after_the_backup_suppresses_no_message() {
         assert_eq!(target.payloads_of("logger"), ["first", "second"], "{from:?} to {to:?}");
 
         let (mut target, sensor) = unreleased_publish(from, to);
-        target.hang_up(sensor);
+        target.drop_connection(sensor);
         let sensor = target.connect("sensor", true);
         send_publish(&mut target, sensor, "a", "second", true);
         assert_eq!(target.payloads_of("logger"), ["first", "second"], "on a later connection");
@@ -85,7 +81,7 @@ fn subscriber_gets_pubrel_for_the_identifiers_that_it_holds() {
         source.send(logger, Packet::PubRec(ack(completed)));
         while source.next(logger).is_some() {}
         source.send(logger, Packet::PubComp(ack(completed)));
-        source.hang_up(logger);
+        source.drop_connection(logger);
 
         // A second move, before the client returns, must keep the exchanges too.
         let (mut between, mut target) = (Testbed::new(to), Testbed::new(to));
@@ -93,20 +89,20 @@ fn subscriber_gets_pubrel_for_the_identifiers_that_it_holds() {
         target.restore(&between.backup()).expect("restored");
         // The first connection fails before the client has answered.
         let logger = target.connect("logger", true);
-        target.hang_up(logger);
+        target.drop_connection(logger);
         let logger = target.connect("logger", true);
         assert_eq!(target.next(logger), Some(Packet::PubRel(ack(received))), "{from:?} to {to:?}");
         target.send(logger, Packet::PubComp(ack(received)));
-        if from.1 != to.1 {
+        if from.shards != to.shards {
             assert_eq!(target.next(logger), Some(Packet::PubRel(ack(unanswered))));
             target.send(logger, Packet::PubComp(ack(unanswered)));
         }
         let (again, publish) = next_publish(&mut target, logger);
         assert_eq!(payload(&publish), "unanswered");
-        assert!(from.1 != to.1 || (again == unanswered && publish.dup), "the identifier is kept");
+        assert!(from.shards != to.shards || (again == unanswered && publish.dup), "the identifier is kept");
         target.send(logger, Packet::PubRec(ack(again)));
         assert!(target.drain(logger).is_empty());
-        target.hang_up(logger);
+        target.drop_connection(logger);
         let logger = target.connect("logger", true);
         assert_eq!(target.next(logger), None, "all exchanges are complete");
         target.check();

@@ -1,36 +1,30 @@
 //! The state that a restore reproduces, and its refusals and interruptions.
 
-use crate::testbed::{FIVE, SINGLE, START, Shape, THREE, Testbed, durable, message, payload};
-use broker_core::TopicName;
-use broker_core::codec::packet::{Connect, Publish, QoS, Will, WillProperties};
-use broker_core::codec::{Packet, ReasonCode, Version};
-use broker_core::internal::admin::{Command, Outcome, SettingsChange};
+use crate::testbed::START;
+use crate::testbed::prelude::*;
+use broker_core::internal::admin::{Admin as _, Command, Outcome, SettingsChange};
 use broker_core::internal::backup::{BackupError, verify};
-use broker_core::time::Duration;
 
 const READINGS: usize = 60;
 
 /// A source with two absent subscribers, their queues, retained messages and a setting.
-pub(super) fn lab(shape: Shape) -> Testbed {
-    let mut lab = Testbed::new(shape);
-    lab.add_absent_subscriber("logger", "lab/#");
-    lab.add_absent_subscriber("door", "lab/0");
-    let sensor = lab.connect("sensor", false);
+pub(super) fn populated(shape: Shape) -> Testbed {
+    let mut bed = Testbed::new(shape);
+    bed.add_absent_subscriber("logger", "lab/#");
+    bed.add_absent_subscriber("door", "lab/0");
+    let sensor = bed.connect("sensor", false);
     for n in 0..READINGS {
-        lab.publish(
-            sensor,
-            Publish { retain: true, ..message(&format!("lab/{}", n % 6), &format!("{n:03}")) },
-        );
+        bed.publish(sensor, retained(&format!("lab/{}", n % 6), &format!("{n:03}")));
     }
     let entries = vec![("user/alice".to_owned(), Some("hash".into()))];
-    lab.execute(Command::ChangeSettings(SettingsChange { expected_revision: None, entries }))
+    bed.execute(Command::ChangeSettings(SettingsChange { expected_revision: None, entries }))
         .expect("committed");
-    lab
+    bed
 }
 
-/// Checks that `target` has the state of [`lab`].
-pub(super) fn assert_is_lab(target: &mut Testbed) {
-    assert_eq!(target.admin(1).settings().get("user/alice").map(|hash| &hash[..]), Some(&b"hash"[..]));
+/// Checks that `target` has the state of [`populated`].
+pub(super) fn assert_is_populated(target: &mut Testbed) {
+    assert_eq!(target.node(1).settings().get("user/alice").map(|hash| &hash[..]), Some(&b"hash"[..]));
     let sensor = target.connect("sensor", true);
     target.publish(sensor, message("lab/0", "new"));
     let logger = target.connect("logger", true);
@@ -40,53 +34,51 @@ pub(super) fn assert_is_lab(target: &mut Testbed) {
     let of_topic = |topic| (topic..READINGS).step_by(6).map(|n| format!("{n:03}"));
     let first: Vec<String> = of_topic(0).chain(["new".to_owned()]).collect();
     let all: Vec<String> = first.iter().cloned().chain((1..6).flat_map(of_topic)).collect();
-    assert_eq!(delivered.iter().map(payload).collect::<Vec<_>>(), all);
+    assert_eq!(payloads(&delivered), all);
     assert_eq!(target.payloads_of("door"), first);
     let viewer = target.connect("viewer", false);
     target.subscribe(viewer, "lab/5");
-    assert_eq!(target.drain(viewer).iter().map(payload).collect::<Vec<_>>(), ["059"]);
+    assert_eq!(target.drain_payloads(viewer), ["059"]);
     target.check();
 }
 
 #[test]
 fn state_moves_between_any_two_shapes_and_survives_a_restart() {
     for (from, to) in [(SINGLE, SINGLE), (SINGLE, THREE), (THREE, THREE), (THREE, FIVE), (FIVE, SINGLE)] {
-        let file = lab(from).backup();
-        let mut target = Testbed::stopped(to);
-        target.snapshot_log_bytes = 512;
-        let mut target = target.started();
+        let file = populated(from).backup();
+        let mut target = Testbed::with(to, |config| config.snapshot_log_bytes = 512);
         let counts = target.restore(&file).expect("restored").summary.counts;
         assert_eq!((counts.sessions, counts.queued, counts.retained), (3, 70, 6), "{from:?} to {to:?}");
         target.restart();
-        assert_is_lab(&mut target);
+        assert_is_populated(&mut target);
     }
 }
 
 #[test]
 fn restore_continues_after_an_interruption_at_every_step() {
-    let file = lab(THREE).backup();
-    for (shape, steps) in [(SINGLE, 5), (Shape(3, 2, 3), 9)] {
+    let file = populated(THREE).backup();
+    for (shape, steps) in [(SINGLE, 5), (Shape::cluster(3, 2, 3), 9)] {
         for calls in 0..steps {
             let mut target = Testbed::new(shape);
-            target.calls_left = calls;
+            target.backup_calls.left = Some(calls);
             assert!(matches!(target.restore(&file), Err(BackupError::Cluster(_))), "after {calls} calls");
             target.restart();
-            target.calls_left = usize::MAX;
+            target.backup_calls.left = None;
             target.restore(&file).expect("the second attempt succeeds");
-            assert_is_lab(&mut target);
+            assert_is_populated(&mut target);
         }
     }
 }
 
 #[test]
 fn lost_responses_neither_drop_nor_repeat_records() {
-    let mut source = lab(THREE);
-    source.loses_every = 5;
+    let mut source = populated(THREE);
+    source.backup_calls.lose_every = 5;
     let file = source.backup();
     let mut target = Testbed::new(FIVE);
-    target.loses_every = 2;
+    target.backup_calls.lose_every = 2;
     target.restore(&file).expect("restored");
-    assert_is_lab(&mut target);
+    assert_is_populated(&mut target);
 }
 
 #[test]
@@ -97,35 +89,35 @@ fn retried_batch_of_messages_is_loaded_once() {
     // These messages span several batches, of which only the first begins with a session.
     (0..8).for_each(|_| source.publish(camera, message("camera", &"x".repeat(100_000))));
     let mut target = Testbed::new(SINGLE);
-    target.loses_every = 2;
+    target.backup_calls.lose_every = 2;
     target.restore(&source.backup()).expect("restored");
     assert_eq!(target.payloads_of("logger").len(), 8);
 }
 
 #[test]
 fn clients_are_refused_until_an_interrupted_restore_is_finished() {
-    let (file, other) = (lab(SINGLE).backup(), lab(THREE).backup());
+    let (file, other) = (populated(SINGLE).backup(), populated(THREE).backup());
     for (shape, calls) in [(SINGLE, 4), (THREE, 13)] {
         let mut target = Testbed::new(shape);
-        let (watcher, ..) = target.connect_with(Connect::new(Version::V5, "watcher"));
-        target.calls_left = calls;
+        let watcher = target.connect_with(clean("watcher"));
+        target.backup_calls.left = Some(calls);
         target.restore(&file).expect_err("interrupted");
         assert!(matches!(target.next(watcher), Some(Packet::Disconnect(_))));
-        assert_eq!(target.connect_with(durable("logger")).1, ReasonCode::ServerUnavailable);
-        assert!(target.why_unready().is_some_and(|why| why.contains("quorate restore")));
-        target.calls_left = usize::MAX;
-        let other = with_id(&other);
+        assert_eq!(target.try_connect(durable("logger")).reason, ReasonCode::ServerUnavailable);
+        assert!(target.health(1).why_unready().is_some_and(|why| why.contains("quorate restore")));
+        target.backup_calls.left = None;
+        let other = with_other_id(&other);
         assert!(matches!(target.restore(&other), Err(BackupError::OtherRestore)));
         assert!(target.restore(&file).expect("finished").is_resumed);
         assert!(matches!(target.restore(&file), Err(BackupError::AlreadyRestored)));
         target.advance(Duration::from_secs(1));
-        assert_eq!(target.why_unready(), None);
-        assert_is_lab(&mut target);
+        assert_eq!(target.health(1).why_unready(), None);
+        assert_is_populated(&mut target);
     }
 }
 
 /// A backup of the same state with another ID.
-fn with_id(file: &[u8]) -> Vec<u8> {
+fn with_other_id(file: &[u8]) -> Vec<u8> {
     let mut copy = Testbed::new(SINGLE);
     copy.restore(file).expect("restored");
     copy.advance(Duration::from_secs(60));
@@ -134,11 +126,11 @@ fn with_id(file: &[u8]) -> Vec<u8> {
 
 #[test]
 fn target_with_data_is_refused_and_keeps_serving() {
-    let file = lab(SINGLE).backup();
+    let file = populated(SINGLE).backup();
     let mut target = Testbed::new(THREE);
     target.add_absent_subscriber("resident", "a");
     assert!(matches!(target.restore(&file), Err(BackupError::TargetHasData { sessions: 1, retained: 0 })));
-    assert_eq!(target.admin(1).settings().revision(), 0);
+    assert_eq!(target.node(1).settings().revision(), 0);
     for client_id in ["logger", "door", "sensor", "other"] {
         target.connect(client_id, false);
     }
@@ -146,10 +138,10 @@ fn target_with_data_is_refused_and_keeps_serving() {
 
 #[test]
 fn limits_of_the_target_drop_nothing() {
-    let file = lab(THREE).backup();
-    let mut target = Testbed::stopped(SINGLE);
-    (target.limits.queue_messages_max, target.limits.retained_messages_max) = (5, 1);
-    let mut target = target.started();
+    let file = populated(THREE).backup();
+    let mut target = Testbed::with(SINGLE, |config| {
+        (config.limits.queue_messages_max, config.limits.retained_messages_max) = (5, 1);
+    });
     target.restore(&file).expect("restored");
     assert_eq!(target.payloads_of("logger").len(), READINGS);
     assert_eq!(verify(&target.backup()[..], drop).expect("intact").counts.retained, 6);
@@ -169,23 +161,18 @@ fn message_in_many_queues_is_stored_once() {
 #[test]
 fn messages_expire_in_the_file_but_sessions_do_not() {
     let mut source = Testbed::new(THREE);
-    let mut connect = durable("logger");
-    connect.properties.session_expiry_s = Some(100);
-    let (logger, ..) = source.connect_with(connect);
+    let logger = source.connect_with(durable_for("logger", 100));
     source.subscribe(logger, "a");
-    source.hang_up(logger);
+    source.drop_connection(logger);
     let sensor = source.connect("sensor", false);
     for seconds in [600, 7_200] {
-        let mut publish = message("a", &seconds.to_string());
-        publish.properties.message_expiry_s = Some(seconds);
-        source.publish(sensor, publish);
+        source.publish(sensor, expiring("a", &seconds.to_string(), seconds));
     }
     source.advance(Duration::from_secs(40));
     let file = source.backup();
     let an_hour_later = || {
-        let mut target = Testbed::stopped(SINGLE);
-        target.start = START + Duration::from_secs(3_640);
-        let mut target = target.started();
+        let mut target =
+            Testbed::with(SINGLE, |config| config.wall_at_zero = START + Duration::from_secs(3_640));
         target.restore(&file).expect("restored");
         target
     };
@@ -204,17 +191,10 @@ fn messages_expire_in_the_file_but_sessions_do_not() {
 fn wills_follow_the_restored_messages_unless_their_client_returns_in_time() {
     let mut source = Testbed::new(THREE);
     source.add_absent_subscriber("monitor", "status/#");
-    let clean = Connect::new(Version::V5, "clean");
-    for (connect, delay_s) in [(clean, 0), (durable("lost"), 30), (durable("back"), 30)] {
+
+    for (connect, delay_s) in [(clean("clean"), 0), (durable("lost"), 30), (durable("back"), 30)] {
         let (name, topic) = (connect.client_id.to_string(), format!("status/{}", connect.client_id));
-        let will = Will {
-            qos: QoS::AtLeastOnce,
-            retain: false,
-            topic: TopicName::parse(topic.as_str().into()).expect("valid"),
-            payload: format!("{name} offline").into(),
-            properties: WillProperties { delay_s: Some(delay_s), ..WillProperties::default() },
-        };
-        let (conn, ..) = source.connect_with(Connect { will: Some(will), keep_alive_s: 0, ..connect });
+        let conn = source.connect_with(with_will(will(&topic, &format!("{name} offline"), delay_s), connect));
         source.publish(conn, message(&topic, &format!("{name} online")));
     }
     let mut target = Testbed::new(SINGLE);
@@ -222,7 +202,7 @@ fn wills_follow_the_restored_messages_unless_their_client_returns_in_time() {
     target.connect("back", true);
     target.advance(Duration::from_secs(40));
     let monitor = target.connect("monitor", true);
-    let mut delivered: Vec<String> = target.drain(monitor).iter().map(payload).collect();
+    let mut delivered = target.drain_payloads(monitor);
     delivered[..3].sort();
     assert_eq!(delivered, ["back online", "clean online", "lost online", "clean offline", "lost offline"]);
 }
@@ -234,11 +214,11 @@ fn session_keeps_its_owner() {
     source.connect_with(as_user("alice"));
     let mut target = Testbed::new(THREE);
     target.restore(&source.backup()).expect("restored");
-    assert_eq!(target.connect_with(as_user("bob")).1, ReasonCode::NotAuthorized);
-    assert!(target.connect_with(as_user("alice")).2);
+    assert_eq!(target.try_connect(as_user("bob")).reason, ReasonCode::NotAuthorized);
+    assert!(target.try_connect(as_user("alice")).session_present);
     let deleted = target.execute(Command::DeleteSessionsOf { user: "alice".into() });
     assert_eq!(deleted, Ok(Outcome::Deleted { sessions: 1 }));
-    assert_eq!(target.connect_with(as_user("bob")).1, ReasonCode::Success);
+    assert_eq!(target.try_connect(as_user("bob")).reason, ReasonCode::Success);
     target.check();
 }
 
@@ -246,8 +226,8 @@ fn session_keeps_its_owner() {
 fn share_of_a_clean_member_goes_to_a_durable_member() {
     let mut source = Testbed::new(THREE);
     source.add_absent_subscriber("durable", "$share/workers/jobs");
-    let (clean, ..) = source.connect_with(Connect::new(Version::V5, "clean"));
-    source.subscribe(clean, "$share/workers/jobs");
+    let member = source.connect_with(clean("clean"));
+    source.subscribe(member, "$share/workers/jobs");
     let producer = source.connect("producer", false);
     ["1", "2", "3"].into_iter().for_each(|job| source.publish(producer, message("jobs", job)));
     let mut target = Testbed::new(FIVE);

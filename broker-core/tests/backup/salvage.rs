@@ -1,10 +1,9 @@
 //! Backups from the disks of stopped nodes.
 
-use super::restore::{assert_is_lab, lab};
-use crate::testbed::memory_disk::MemoryDisk;
-use crate::testbed::{FIVE, SINGLE, START, THREE, Testbed, message};
+use super::restore::{assert_is_populated, populated};
+use crate::testbed::prelude::*;
+use crate::testbed::{MemoryDisk, START};
 use broker_core::internal::backup::{BackupError, Salvage};
-use broker_core::time::Duration;
 use std::io::Cursor;
 
 /// Salvages `disks`, and restores the result. Returns the target and the warnings.
@@ -26,28 +25,28 @@ pub(crate) fn rescue(disks: &[MemoryDisk]) -> Result<(Testbed, String), BackupEr
 
 #[test]
 fn last_survivor_has_everything_but_cannot_prove_it() {
-    let mut source = lab(THREE);
-    let disks = [1, 2].map(|node| source.kill(node));
+    let mut source = populated(THREE);
+    let disks = [1, 2].map(|node| source.take_files(node));
     let (mut target, warnings) = rescue(&disks[..1]).expect("salvaged");
     assert!(
         warnings.contains("Possibly stale: all 4 shards") && warnings.contains("nodes: 2, 3."),
         "{warnings}"
     );
-    assert_is_lab(&mut target);
+    assert_is_populated(&mut target);
     let (mut target, warnings) = rescue(&disks).expect("salvaged");
     assert_eq!(warnings, "", "two of three replicas have every committed entry");
-    assert_is_lab(&mut target);
+    assert_is_populated(&mut target);
 }
 
 #[test]
 fn most_recent_replica_wins_in_either_order() {
     let mut source = Testbed::new(THREE);
     source.add_absent_subscriber("logger", "#");
-    let stale = source.kill(3);
+    let stale = source.take_files(3);
     source.advance(Duration::from_secs(5));
     let sensor = source.connect("sensor", false);
     source.publish(sensor, message("a", "late"));
-    let current = source.kill(1);
+    let current = source.take_files(1);
     for disks in [[stale.clone(), current.clone()], [current, stale]] {
         assert_eq!(rescue(&disks).expect("salvaged").0.payloads_of("logger"), ["late"]);
     }
@@ -60,7 +59,7 @@ fn missing_shards_are_named_and_surviving_queues_are_kept() {
     names.iter().for_each(|name| source.add_absent_subscriber(name, "#"));
     let sensor = source.connect("sensor", false);
     (0..30).for_each(|n| source.publish(sensor, message(&format!("t{n}"), &n.to_string())));
-    let (mut target, warnings) = rescue(&[source.kill(1)]).expect("salvaged");
+    let (mut target, warnings) = rescue(&[source.take_files(1)]).expect("salvaged");
     assert!(warnings.contains("MISSING") && warnings.contains("were rebuilt"), "{warnings}");
     let first = target.payloads_of(&names[0]);
     assert!((1..30).contains(&first.len()), "{first:?}");
@@ -69,9 +68,9 @@ fn missing_shards_are_named_and_surviving_queues_are_kept() {
 
 #[test]
 fn unrelated_directories_are_not_merged() {
-    let mut other = Testbed::stopped(THREE);
-    other.start = START + Duration::from_secs(1);
-    let (member, foreign, single) = (lab(THREE).kill(1), other.started().kill(2), lab(SINGLE).kill(1));
+    let mut other = Testbed::with(THREE, |config| config.wall_at_zero = START + Duration::from_secs(1));
+    let (member, foreign, single) =
+        (populated(THREE).take_files(1), other.take_files(2), populated(SINGLE).take_files(1));
     for disks in [&[member.clone(), foreign][..], &[member, single], &[MemoryDisk::default()]] {
         assert!(matches!(rescue(disks), Err(BackupError::Unsalvageable(_))));
     }
@@ -79,29 +78,27 @@ fn unrelated_directories_are_not_merged() {
 
 #[test]
 fn one_damaged_byte_anywhere_in_a_record_or_header_loses_nothing() {
-    let mut disk = lab(SINGLE).kill(1);
+    let mut disk = populated(SINGLE).take_files(1);
     let (_, record) = disk.find("wal-", b"030");
     for at in (0..64).step_by(3).chain(record - 64..record + 16) {
         let mut damaged = disk.clone();
         damaged.find("wal-", b"030").0[at] ^= 0xa5;
         let (mut target, warnings) = rescue(&[damaged]).expect("salvaged");
         assert!(!warnings.contains("lost"), "byte {at}: {warnings}");
-        assert_is_lab(&mut target);
+        assert_is_populated(&mut target);
     }
 }
 
 #[test]
 fn damaged_byte_in_every_snapshot_loses_nothing() {
-    let mut source = Testbed::stopped(SINGLE);
-    source.snapshot_log_bytes = 4 << 10;
-    let mut source = source.started();
+    let mut source = Testbed::with(SINGLE, |config| config.snapshot_log_bytes = 4 << 10);
     source.add_absent_subscriber("logger", "a");
     let sensor = source.connect("sensor", false);
     for n in 0..200 {
         source.publish(sensor, message("a", &format!("{n:03}{}", "x".repeat(2_000))));
         source.advance(Duration::from_millis(100));
     }
-    let mut disk = source.kill(1);
+    let mut disk = source.take_files(1);
     disk.0
         .iter_mut()
         .filter(|(name, _)| name.starts_with("snapshot-"))
@@ -122,10 +119,10 @@ fn lost_records_cost_only_their_own_contents() {
     let sensor = source.connect("sensor", true);
     source.connect("lost-last", false);
     source.drain(logger);
-    source.hang_up(logger);
+    source.drop_connection(logger);
     source.add_absent_subscriber("late", "a");
     ["1", "2"].into_iter().for_each(|text| source.publish(sensor, message("a", text)));
-    let mut disk = source.kill(1);
+    let mut disk = source.take_files(1);
     let (_, from) = disk.find("wal-", b"lost-message");
     let (file, to) = disk.find("wal-", b"lost-last");
     file[from..to + 4].fill(0xee);

@@ -1,15 +1,12 @@
 //! A remote broker that closes the connection on a message, or never acknowledges it.
 
-use super::{config, connack, publish_qos2, queued, rule, start};
-use crate::testbed::remote::Remote;
-use crate::testbed::{FIVE, SINGLE, Shape, THREE, TICK, Testbed, ack, message, payload, subscription};
-use broker_core::codec::packet::{Disconnect, Publish};
-use broker_core::codec::{Packet, QoS, ReasonCode};
-use broker_core::ids::ConnId;
+use super::{config, connack, queued, rule, start};
+use crate::testbed::bridge::Remote;
+use crate::testbed::prelude::*;
+use broker_core::codec::packet::Disconnect;
 use broker_core::internal::admin::{Command, Outcome};
 use broker_core::internal::base::rng::Rng;
 use broker_core::internal::bridge::{BridgeConfig, BridgeState, Protocol};
-use broker_core::time::Duration;
 use std::collections::BTreeMap;
 
 #[derive(Clone, Copy)]
@@ -22,7 +19,7 @@ enum Answer {
 
 /// A remote broker that answers each message as a test decides.
 #[derive(Default)]
-struct Cloud {
+struct RemoteBroker {
     remote: Option<Remote>,
     connections: usize,
     accepted: Vec<Publish>,
@@ -30,8 +27,8 @@ struct Cloud {
     cuts: Option<(Rng, u64)>,
 }
 
-impl Cloud {
-    fn serve(&mut self, bed: &mut Testbed, seconds: u32, mut judge: impl FnMut(&Publish) -> Answer) {
+impl RemoteBroker {
+    fn serve(&mut self, bed: &mut Testbed, seconds: u32, mut decide: impl FnMut(&Publish) -> Answer) {
         for _ in 0..seconds * 10 {
             bed.advance(TICK);
             if let Some((remote, _)) = bed.poll_dial() {
@@ -45,22 +42,21 @@ impl Cloud {
                 && let Some(packet) = bed.remote_next(remote)
             {
                 let answer = match packet {
-                    Packet::Publish(publish) => match (judge(&publish), publish.id) {
-                        (Answer::Accept, id) => {
-                            let kind =
-                                if publish.qos == QoS::ExactlyOnce { Packet::PubRec } else { Packet::PubAck };
+                    Packet::Publish(publish) => match decide(&publish) {
+                        Answer::Accept => {
+                            let ack = acknowledgement(&publish);
                             self.accepted.push(publish);
-                            id.map(|id| kind(ack(id)))
+                            ack
                         }
-                        (Answer::Ignore, _) => None,
-                        (Answer::Close, _) => {
+                        Answer::Ignore => None,
+                        Answer::Close => {
                             self.remote = None;
                             bed.remote_close(remote);
                             None
                         }
-                        (Answer::Disconnect(reason), _) => {
+                        Answer::Disconnect(reason) => {
                             self.remote = None;
-                            Some(Packet::Disconnect(Disconnect { reason, properties: Default::default() }))
+                            Some(Packet::Disconnect(Disconnect::new(reason)))
                         }
                     },
                     Packet::PubRel(release) => Some(Packet::PubComp(release)),
@@ -73,15 +69,15 @@ impl Cloud {
     }
 
     fn payloads(&self) -> Vec<String> {
-        self.accepted.iter().map(payload).collect()
+        payloads(&self.accepted)
     }
 }
 
-fn start_outgoing(shape: Shape, protocol: Protocol) -> (Testbed, ConnId, Cloud) {
+fn start_outgoing(shape: Shape, protocol: Protocol) -> (Testbed, ConnId, RemoteBroker) {
     let backoff_max = Duration::from_secs(2);
     let config = BridgeConfig { protocol, incoming: Vec::new(), keep_alive_s: 10, backoff_max, ..config() };
     let (bed, client) = start(shape, config);
-    (bed, client, Cloud::default())
+    (bed, client, RemoteBroker::default())
 }
 
 fn refuses_bad(answer: Answer) -> impl Fn(&Publish) -> Answer {
@@ -104,12 +100,12 @@ fn a_message_that_ends_each_connection_is_set_aside_and_can_be_resent() {
         (SINGLE, Protocol::V5, Answer::Disconnect(ReasonCode::PacketTooLarge)),
         (FIVE, Protocol::V311, Answer::Close),
     ] {
-        let (mut bed, client, mut cloud) = start_outgoing(shape, protocol);
+        let (mut bed, client, mut central) = start_outgoing(shape, protocol);
         let large = format!("bad{}", "x".repeat(100));
-        bed.publish(client, Publish { retain: true, ..message("out/a", &large) });
+        bed.publish(client, retained("out/a", &large));
         ["1", "2"].into_iter().for_each(|text| bed.publish(client, message("out/a", text)));
-        cloud.serve(&mut bed, 16, refuses_bad(answer));
-        assert_eq!(cloud.payloads(), ["1", "2"]);
+        central.serve(&mut bed, 16, refuses_bad(answer));
+        assert_eq!(central.payloads(), ["1", "2"]);
         assert_eq!((set_aside_payloads(&bed), queued(&bed)), (vec![large.clone()], 0));
         assert_eq!(state(&bed), BridgeState::Connected);
 
@@ -119,9 +115,9 @@ fn a_message_that_ends_each_connection_is_set_aside_and_can_be_resent() {
         let resend = Command::ResendSetAside { bridge: bridge.clone(), message: Box::new(stored.clone()) };
         assert_eq!(bed.execute(resend), Ok(Outcome::Published { matched: true }));
         bed.execute(Command::DiscardSetAside { bridge, id }).expect("the cluster is available");
-        let mut cloud = Cloud::default();
-        cloud.serve(&mut bed, 20, |_| Answer::Accept);
-        let [resent] = &cloud.accepted[..] else { panic!("expected one message: {:?}", cloud.accepted) };
+        let mut central = RemoteBroker::default();
+        central.serve(&mut bed, 20, |_| Answer::Accept);
+        let [resent] = &central.accepted[..] else { panic!("expected one message: {:?}", central.accepted) };
         assert_eq!((&*resent.topic, payload(resent), resent.retain), ("site/out/a", large, true));
         assert_eq!((bed.set_aside("central"), queued(&bed)), (Vec::new(), 0));
     }
@@ -129,44 +125,44 @@ fn a_message_that_ends_each_connection_is_set_aside_and_can_be_resent() {
 
 #[test]
 fn a_suspect_that_blocks_nothing_stays_queued_and_qos0_still_flows() {
-    let (mut bed, client, mut cloud) = start_outgoing(SINGLE, Protocol::V311);
+    let (mut bed, client, mut central) = start_outgoing(SINGLE, Protocol::V311);
     bed.publish(client, message("out/a", "bad"));
-    cloud.serve(&mut bed, 20, refuses_bad(Answer::Close));
+    central.serve(&mut bed, 20, refuses_bad(Answer::Close));
     for _ in 0..10 {
         bed.send(client, Packet::Publish(message("out/b", "volatile")));
-        cloud.serve(&mut bed, 1, refuses_bad(Answer::Close));
+        central.serve(&mut bed, 1, refuses_bad(Answer::Close));
         assert!(state(&bed) < BridgeState::Connected);
     }
-    assert!(!cloud.accepted.is_empty());
+    assert!(!central.accepted.is_empty());
     assert_eq!((bed.set_aside("central"), queued(&bed)), (Vec::new(), 1));
 }
 
 #[test]
 fn a_forbidden_topic_does_not_cost_an_experiment_for_each_message() {
-    let (mut bed, client, mut cloud) = start_outgoing(SINGLE, Protocol::V311);
+    let (mut bed, client, mut central) = start_outgoing(SINGLE, Protocol::V311);
     for number in 0..150 {
         let (topic, text) = if number % 50 == 49 { ("out/b", "good") } else { ("out/a", "bad") };
         bed.publish(client, message(topic, text));
     }
-    cloud.serve(&mut bed, 40, refuses_bad(Answer::Close));
-    assert_eq!((cloud.accepted.len(), bed.set_aside("central").len(), queued(&bed)), (3, 147, 0));
-    assert!(cloud.connections <= 24, "{} connections", cloud.connections);
+    central.serve(&mut bed, 40, refuses_bad(Answer::Close));
+    assert_eq!((central.accepted.len(), bed.set_aside("central").len(), queued(&bed)), (3, 147, 0));
+    assert!(central.connections <= 24, "{} connections", central.connections);
 }
 
 #[test]
 fn a_withheld_acknowledgement_degrades_the_bridge_until_the_message_is_set_aside() {
-    let (mut bed, client, mut cloud) = start_outgoing(SINGLE, Protocol::V311);
-    publish_qos2(&mut bed, client, "out/a", "bad");
-    cloud.serve(&mut bed, 20, refuses_bad(Answer::Ignore));
+    let (mut bed, client, mut central) = start_outgoing(SINGLE, Protocol::V311);
+    bed.publish_qos2(client, message("out/a", "bad"));
+    central.serve(&mut bed, 20, refuses_bad(Answer::Ignore));
     for _ in 0..60 {
         assert!(state(&bed) < BridgeState::Connected);
-        cloud.serve(&mut bed, 1, refuses_bad(Answer::Ignore));
+        central.serve(&mut bed, 1, refuses_bad(Answer::Ignore));
     }
     assert!(bed.bridge_statuses()[0].error.as_ref().is_some_and(|error| error.contains("not acknowledge")));
     bed.publish(client, message("out/b", "good"));
-    cloud.serve(&mut bed, 40, refuses_bad(Answer::Ignore));
+    central.serve(&mut bed, 40, refuses_bad(Answer::Ignore));
     assert_eq!(
-        (cloud.payloads(), set_aside_payloads(&bed)),
+        (central.payloads(), set_aside_payloads(&bed)),
         (vec!["good".to_owned()], vec!["bad".to_owned()])
     );
     assert_eq!((state(&bed), queued(&bed)), (BridgeState::Connected, 0));
@@ -175,27 +171,27 @@ fn a_withheld_acknowledgement_degrades_the_bridge_until_the_message_is_set_aside
 #[test]
 fn a_broker_that_refuses_all_messages_for_a_while_gets_them_all() {
     for (answer, seconds) in (15..=200).step_by(37).flat_map(|n| [(Answer::Close, n), (Answer::Ignore, n)]) {
-        let (mut bed, client, mut cloud) = start_outgoing(SINGLE, Protocol::V311);
+        let (mut bed, client, mut central) = start_outgoing(SINGLE, Protocol::V311);
         for number in 10..16 {
             let topic = ["out/a", "out/b"][number % 2];
-            bed.publish(client, Publish { retain: true, ..message(topic, &number.to_string()) });
+            bed.publish(client, retained(topic, &number.to_string()));
         }
-        cloud.serve(&mut bed, seconds, |_| answer);
-        // The recovery is shaky: the second message fails once more.
+        central.serve(&mut bed, seconds, |_| answer);
+        // During the recovery, the second message fails once more.
         let mut count = 0;
-        cloud.serve(&mut bed, 40, |_| {
+        central.serve(&mut bed, 40, |_| {
             count += 1;
             if count == 2 { Answer::Close } else { Answer::Accept }
         });
         assert_eq!((bed.set_aside("central"), state(&bed)), (Vec::new(), BridgeState::Connected));
         let retained: BTreeMap<_, _> =
-            cloud.accepted.iter().filter(|one| one.retain).map(|one| (&one.topic, payload(one))).collect();
+            central.accepted.iter().filter(|one| one.retain).map(|one| (&one.topic, payload(one))).collect();
         assert_eq!(retained.into_values().collect::<Vec<_>>(), ["14", "15"], "after {seconds} s");
-        cloud.accepted.sort_by_key(|publish| publish.topic.clone());
-        assert_eq!(cloud.accepted.len(), 6);
+        central.accepted.sort_by_key(|publish| publish.topic.clone());
+        assert_eq!(central.accepted.len(), 6);
         // Later, one message may overtake the others of its topic.
         if seconds < 20 {
-            assert_eq!(cloud.payloads(), ["10", "12", "14", "11", "13", "15"]);
+            assert_eq!(central.payloads(), ["10", "12", "14", "11", "13", "15"]);
         }
     }
 }
@@ -203,17 +199,17 @@ fn a_broker_that_refuses_all_messages_for_a_while_gets_them_all() {
 #[test]
 fn a_bad_message_is_found_among_similar_ones_and_after_an_outage() {
     for (later_topic, outage_s) in [("out/a", 0), ("out/a", 60), ("out/b", 60)] {
-        let (mut bed, client, mut cloud) = start_outgoing(SINGLE, Protocol::V311);
+        let (mut bed, client, mut central) = start_outgoing(SINGLE, Protocol::V311);
         for (topic, text) in [("out/a", "bad"), (later_topic, "good")] {
-            bed.publish(client, Publish { retain: true, ..message(topic, text) });
+            bed.publish(client, retained(topic, text));
         }
-        cloud.serve(&mut bed, outage_s, |_| Answer::Close);
-        cloud.serve(&mut bed, 120, refuses_bad(Answer::Close));
-        assert_eq!(cloud.payloads(), ["good"], "{later_topic} after {outage_s} s");
+        central.serve(&mut bed, outage_s, |_| Answer::Close);
+        central.serve(&mut bed, 120, refuses_bad(Answer::Close));
+        assert_eq!(central.payloads(), ["good"], "{later_topic} after {outage_s} s");
         if outage_s > 0 {
             // An innocent suspect raises the required strikes, so the bad message may need another control.
             bed.publish(client, message("out/c", "next"));
-            cloud.serve(&mut bed, 60, refuses_bad(Answer::Close));
+            central.serve(&mut bed, 60, refuses_bad(Answer::Close));
         }
         assert_eq!(queued(&bed), 0, "{later_topic} after {outage_s} s");
         let is_retained = bed.set_aside("central")[0].message.retain;
@@ -223,13 +219,14 @@ fn a_bad_message_is_found_among_similar_ones_and_after_an_outage() {
 
 #[test]
 fn a_resend_into_a_full_queue_is_reported() {
-    let mut bed = Testbed::stopped(SINGLE);
-    (bed.limits.queue_messages_max, bed.backlog.is_unlimited) = (1, false);
-    bed.bridges.push(BridgeConfig { incoming: Vec::new(), ..config() });
-    let (mut bed, mut cloud) = (bed.started(), Cloud::default());
+    let mut bed = Testbed::with(SINGLE, |node| {
+        (node.limits.queue_messages_max, node.backlog.is_unlimited) = (1, false);
+        node.bridges.push(BridgeConfig { incoming: Vec::new(), ..config() });
+    });
+    let mut central = RemoteBroker::default();
     let client = bed.connect("client", false);
     bed.publish(client, message("out/\n", "malformed"));
-    cloud.serve(&mut bed, 3, |_| Answer::Ignore);
+    central.serve(&mut bed, 3, |_| Answer::Ignore);
     bed.publish(client, message("out/a", "fills the queue"));
     let message = Box::new(bed.set_aside("central").remove(0));
     let resend = Command::ResendSetAside { bridge: "central".to_owned(), message };
@@ -244,7 +241,7 @@ fn only_bad_messages_are_set_aside_on_a_flaky_network() {
     for seed in 0..seeds {
         let mut rng = Rng::from_seed(seed);
         let shape = if seed % 8 == 0 { THREE } else { SINGLE };
-        let (mut bed, client, mut cloud) = start_outgoing(shape, Protocol::V311);
+        let (mut bed, client, mut central) = start_outgoing(shape, Protocol::V311);
         let (mut good, mut bad) = (Vec::new(), Vec::new());
         for number in 0..30 {
             let is_bad = number < 20 && bad.len() < 2 && rng.chance(1, 20);
@@ -253,27 +250,27 @@ fn only_bad_messages_are_set_aside_on_a_flaky_network() {
             bed.publish(client, message(&topic, &text));
             if is_bad { bad.push(text) } else { good.push(text) }
         }
-        cloud.cuts = Some((rng.fork("cuts"), *rng.pick(&[0, 2, 10, 30])));
+        central.cuts = Some((rng.fork("cuts"), *rng.pick(&[0, 2, 10, 30])));
         let percent = *rng.pick(&[0, 10, 30, 50]);
         let mut flaky = |publish: &Publish| match rng.chance(percent, 100) {
             true => Answer::Close,
             false => refuses_bad(Answer::Close)(publish),
         };
-        cloud.serve(&mut bed, 60, &mut flaky);
-        if let Some(remote) = cloud.remote.take_if(|_| shape.0 > 0) {
-            let disk = bed.kill(remote.node);
-            cloud.serve(&mut bed, 10, &mut flaky);
-            bed.start(remote.node, disk);
+        central.serve(&mut bed, 60, &mut flaky);
+        if let Some(remote) = central.remote.take_if(|_| shape != SINGLE) {
+            bed.kill(remote.node);
+            central.serve(&mut bed, 10, &mut flaky);
+            bed.start(remote.node);
         }
-        cloud.cuts = None;
+        central.cuts = None;
         for _ in 0..40 {
-            if good.iter().all(|text| cloud.payloads().contains(text)) {
+            if good.iter().all(|text| central.payloads().contains(text)) {
                 break;
             }
-            cloud.serve(&mut bed, 10, refuses_bad(Answer::Close));
+            central.serve(&mut bed, 10, refuses_bad(Answer::Close));
         }
-        cloud.serve(&mut bed, 3, refuses_bad(Answer::Close));
-        let (accepted, stored) = (cloud.payloads(), set_aside_payloads(&bed));
+        central.serve(&mut bed, 3, refuses_bad(Answer::Close));
+        let (accepted, stored) = (central.payloads(), set_aside_payloads(&bed));
         assert!(stored.iter().all(|text| bad.contains(text)), "seed {seed}: {stored:?} were set aside");
         assert!(good.iter().all(|text| accepted.contains(text)), "seed {seed}: only {accepted:?} arrived");
         assert!(stored.len() as u64 + queued(&bed) >= bad.len() as u64, "seed {seed}: a message is lost");
@@ -282,21 +279,21 @@ fn only_bad_messages_are_set_aside_on_a_flaky_network() {
 
 #[test]
 fn queued_messages_that_no_rule_maps_are_set_aside_and_hidden_from_clients() {
-    let (mut bed, client, mut cloud) = start_outgoing(THREE, Protocol::V5);
+    let (mut bed, client, mut central) = start_outgoing(THREE, Protocol::V5);
     bed.publish(client, message("out/a", ""));
-    bed.bridges[0].outgoing = vec![rule("new/#", "", "")];
+    bed.config.bridges[0].outgoing = vec![rule("new/#", "", "")];
     bed.restart();
-    cloud.serve(&mut bed, 20, |_| Answer::Accept);
+    central.serve(&mut bed, 20, |_| Answer::Accept);
     assert_eq!((set_aside_payloads(&bed), queued(&bed)), (vec![String::new()], 0));
 
     let client = bed.connect("client", true);
     for filter in ["$set-aside/#", "$share/g/$set-aside/+/+"] {
-        bed.send(client, subscription(filter));
+        bed.send(client, subscribe(filter, QOS2));
         assert!(
             matches!(bed.next(client), Some(Packet::SubAck(ack)) if ack.reasons == [ReasonCode::NotAuthorized])
         );
     }
-    bed.send(client, super::qos2("$set-aside/central", "forged"));
+    bed.send(client, publish("$set-aside/central", "forged", QOS2, 1));
     assert!(matches!(bed.next(client), Some(Packet::PubRec(ack)) if ack.reason == ReasonCode::NotAuthorized));
 
     let file = bed.backup();
@@ -307,20 +304,21 @@ fn queued_messages_that_no_rule_maps_are_set_aside_and_hidden_from_clients() {
 
 #[test]
 fn without_space_only_a_message_with_a_stated_refusal_is_dropped() {
-    let mut bed = Testbed::stopped(SINGLE);
-    bed.limits.retained_bytes_max = 10;
-    bed.bridges.push(BridgeConfig { incoming: Vec::new(), ..config() });
-    let (mut bed, mut cloud) = (bed.started(), Cloud::default());
+    let mut bed = Testbed::with(SINGLE, |node| {
+        node.limits.retained_bytes_max = 10;
+        node.bridges.push(BridgeConfig { incoming: Vec::new(), ..config() });
+    });
+    let mut central = RemoteBroker::default();
     let client = bed.connect("client", false);
     for (topic, text) in [("out/\n", "malformed"), ("out/a", "bad"), ("out/b", "good")] {
         bed.publish(client, message(topic, text));
     }
-    cloud.serve(&mut bed, 30, refuses_bad(Answer::Close));
+    central.serve(&mut bed, 30, refuses_bad(Answer::Close));
     assert_eq!((bed.set_aside("central"), state(&bed) < BridgeState::Connected), (Vec::new(), true));
-    assert!(cloud.payloads().iter().all(|text| text == "good") && !cloud.accepted.is_empty());
-    bed.limits.retained_bytes_max = 1_000;
+    assert!(central.payloads().iter().all(|text| text == "good") && !central.accepted.is_empty());
+    bed.config.limits.retained_bytes_max = 1_000;
     bed.restart();
-    let mut cloud = Cloud::default();
-    cloud.serve(&mut bed, 10, |_| Answer::Accept);
-    assert_eq!(cloud.payloads(), ["bad"]);
+    let mut central = RemoteBroker::default();
+    central.serve(&mut bed, 10, |_| Answer::Accept);
+    assert_eq!(central.payloads(), ["bad"]);
 }

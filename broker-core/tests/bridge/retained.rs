@@ -1,16 +1,10 @@
 //! The retained messages of both brokers after an outage.
 
-use super::{answer, config, connack, publishes, rule, start};
-use crate::testbed::remote::Remote;
-use crate::testbed::{SINGLE, THREE, Testbed, id, message, payload};
-use broker_core::codec::packet::{Publish, RetainHandling, SubAck};
-use broker_core::codec::{Packet, QoS, ReasonCode};
+use super::{answer, config, connack, publishes, rule, start, suback};
+use crate::testbed::bridge::Remote;
+use crate::testbed::prelude::*;
+use broker_core::codec::packet::RetainHandling;
 use broker_core::internal::bridge::{BridgeConfig, Protocol, Rule};
-use broker_core::time::Duration;
-
-fn retained(text: &str) -> Publish {
-    Publish { retain: true, ..message("out/a", text) }
-}
 
 /// Acknowledges packets for six seconds. Returns the payloads, and "SUBSCRIBE" for each subscription.
 fn serve(bed: &mut Testbed, remote: Remote) -> Vec<String> {
@@ -26,11 +20,7 @@ fn serve(bed: &mut Testbed, remote: Remote) -> Vec<String> {
             } else {
                 assert!(matches!(packet, Packet::Subscribe(_)), "{packet:?}");
                 received.push("SUBSCRIBE".to_owned());
-                let reasons = vec![ReasonCode::GrantedQoS2];
-                bed.remote_send(
-                    remote,
-                    &Packet::SubAck(SubAck { id: id(1), properties: Default::default(), reasons }),
-                );
+                bed.remote_send(remote, &suback(1, ReasonCode::GrantedQoS2));
             }
         }
     }
@@ -50,8 +40,8 @@ fn the_latest_update_arrives_last_whatever_its_qos() {
             let (mut bed, client) = start(shape, BridgeConfig { incoming: Vec::new(), ..config() });
             for (text, qos) in updates {
                 match qos {
-                    0 => bed.send(client, Packet::Publish(retained(text))),
-                    _ => bed.publish(client, retained(text)),
+                    0 => bed.send(client, Packet::Publish(retained("out/a", text))),
+                    _ => bed.publish(client, retained("out/a", text)),
                 }
             }
             bed.advance(Duration::from_secs(1));
@@ -68,8 +58,8 @@ fn a_two_way_rule_fetches_retained_messages_only_after_the_backlog() {
             let incoming = vec![rule("out/#", "site/", "")];
             let (mut bed, client) =
                 start(shape, BridgeConfig { protocol, incoming, clean_start, ..config() });
-            (0..50).for_each(|_| bed.publish(client, retained("old")));
-            bed.send(client, Packet::Publish(retained("new")));
+            (0..50).for_each(|_| bed.publish(client, retained("out/a", "old")));
+            bed.send(client, Packet::Publish(retained("out/a", "new")));
             bed.advance(Duration::from_secs(1));
             let remote = bed.accept(connack(!clean_start));
             let received = serve(&mut bed, remote);
@@ -82,8 +72,8 @@ fn a_two_way_rule_fetches_retained_messages_only_after_the_backlog() {
 fn a_first_subscription_precedes_the_messages_that_it_would_echo() {
     let (mut bed, client) =
         start(SINGLE, BridgeConfig { incoming: vec![rule("out/#", "site/", "")], ..config() });
-    bed.send(client, Packet::Publish(retained("buffered")));
-    bed.publish(client, retained("queued"));
+    bed.send(client, Packet::Publish(retained("out/a", "buffered")));
+    bed.publish(client, retained("out/a", "queued"));
     let remote = bed.accept(connack(false));
     assert_eq!(serve(&mut bed, remote), ["SUBSCRIBE", "buffered", "queued"]);
 }
@@ -92,7 +82,7 @@ fn a_first_subscription_precedes_the_messages_that_it_would_echo() {
 fn a_broker_that_lost_its_session_gets_the_retained_messages_again() {
     for shape in [SINGLE, THREE] {
         let (mut bed, client) = start(shape, BridgeConfig { incoming: Vec::new(), ..config() });
-        bed.publish(client, retained("state"));
+        bed.publish(client, retained("out/a", "state"));
         for (is_present, copies) in [(false, 1), (true, 0), (false, 1), (true, 0)] {
             let remote = bed.accept(connack(is_present));
             assert_eq!(serve(&mut bed, remote), vec!["state"; copies], "{shape:?}");
@@ -104,9 +94,9 @@ fn a_broker_that_lost_its_session_gets_the_retained_messages_again() {
 #[test]
 fn retained_messages_are_fetched_again_unless_that_could_echo_or_repeat_qos2() {
     for (filter, qos, expected) in [
-        ("in/#", QoS::AtLeastOnce, RetainHandling::Always),
-        ("in/#", QoS::ExactlyOnce, RetainHandling::IfNew),
-        ("out/#", QoS::AtLeastOnce, RetainHandling::IfNew),
+        ("in/#", QOS1, RetainHandling::Always),
+        ("in/#", QOS2, RetainHandling::IfNew),
+        ("out/#", QOS1, RetainHandling::IfNew),
     ] {
         let incoming = vec![Rule::new(filter, qos, "", "").expect("a valid rule")];
         let (mut bed, _) = start(SINGLE, BridgeConfig { incoming, ..config() });
@@ -121,7 +111,7 @@ fn retained_messages_are_fetched_again_unless_that_could_echo_or_repeat_qos2() {
 #[test]
 fn a_close_in_mqtt_3_names_the_unacknowledged_topic() {
     let (mut bed, client) = start(SINGLE, BridgeConfig { protocol: Protocol::V311, ..config() });
-    bed.publish(client, retained("unsupported"));
+    bed.publish(client, retained("out/a", "unsupported"));
     let remote = bed.accept(connack(true));
     assert_eq!(publishes(&mut bed, remote).len(), 1);
     bed.remote_close(remote);

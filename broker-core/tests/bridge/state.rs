@@ -1,20 +1,14 @@
 //! The reported state of a bridge.
 
-use super::{config, connack, start};
-use crate::testbed::remote::Remote;
-use crate::testbed::{SINGLE, THREE, Testbed, id, message, payload};
+use super::{config, connack, start, suback};
+use crate::testbed::bridge::Remote;
+use crate::testbed::prelude::*;
 use broker_core::TopicName;
-use broker_core::codec::packet::{Publish, SubAck};
-use broker_core::codec::{Packet, QoS, ReasonCode};
 use broker_core::internal::bridge::{BridgeConfig, BridgeState};
-use broker_core::time::Duration;
 
 fn grant(bed: &mut Testbed, remote: Remote, reason: ReasonCode) {
     bed.advance(Duration::from_secs(1));
-    bed.remote_send(
-        remote,
-        &Packet::SubAck(SubAck { id: id(1), properties: Default::default(), reasons: vec![reason] }),
-    );
+    bed.remote_send(remote, &suback(1, reason));
 }
 
 #[test]
@@ -22,26 +16,26 @@ fn the_local_status_topic_follows_the_connection_through_a_failover() {
     let local_status_topic = TopicName::parse("out/state".into()).ok();
     let (mut bed, _) = start(THREE, BridgeConfig { local_status_topic, ..config() });
     let mut lamps = 0;
-    let mut retained = |bed: &mut Testbed, node| {
+    let mut status = |bed: &mut Testbed, node| {
         lamps += 1;
         bed.advance(Duration::from_secs(1));
-        let (lamp, ..) = bed.connect_at(node, crate::testbed::durable(&format!("lamp{lamps}")));
-        bed.send(lamp, crate::testbed::subscription("out/state"));
-        bed.drain(lamp).iter().map(payload).collect::<String>()
+        let lamp = bed.connect_at(node, durable(&format!("lamp{lamps}")));
+        bed.send(lamp, subscribe("out/state", QOS2));
+        bed.drain_payloads(lamp).concat()
     };
-    assert_eq!(retained(&mut bed, 1), "0");
+    assert_eq!(status(&mut bed, 1), "0");
     let first = bed.accept(connack(false));
     let other = first.node % 3 + 1;
     grant(&mut bed, first, ReasonCode::GrantedQoS2);
-    assert_eq!(retained(&mut bed, other), "1");
+    assert_eq!(status(&mut bed, other), "1");
     assert_eq!(super::publishes(&mut bed, first), [], "the bridge does not forward its own state");
     bed.kill(first.node);
     let second = bed.accept(connack(true));
-    assert_eq!(retained(&mut bed, other), "0");
+    assert_eq!(status(&mut bed, other), "0");
     grant(&mut bed, second, ReasonCode::GrantedQoS2);
-    assert_eq!(retained(&mut bed, other), "1");
+    assert_eq!(status(&mut bed, other), "1");
     bed.remote_close(second);
-    assert_eq!(retained(&mut bed, other), "0");
+    assert_eq!(status(&mut bed, other), "0");
 }
 
 #[test]
@@ -53,12 +47,12 @@ fn each_weaker_guarantee_is_a_warning() {
     bed.remote_close(remote);
 
     let mut weak = connack(false);
-    weak.properties.qos_max = Some(QoS::AtLeastOnce);
+    weak.properties.qos_max = Some(QOS1);
     weak.properties.session_expiry_s = Some(60);
     weak.properties.retain_available = Some(false);
     let remote = bed.accept(weak);
     grant(&mut bed, remote, ReasonCode::Success);
-    bed.publish(client, Publish { retain: true, ..message("out/a", "x") });
+    bed.publish(client, retained("out/a", "x"));
     let warnings = bed.bridge_statuses().remove(0).warnings;
     let expected =
         ["supports only QoS 1", "for only 60 s", "retains no", "grants only QoS 0", "lost the session"];

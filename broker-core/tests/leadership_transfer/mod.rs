@@ -6,111 +6,143 @@ mod qos0_order;
 mod session_queries;
 mod vouching;
 
-use crate::nodes::{Nodes, SHARDS};
-use broker_core::Input;
-use broker_core::ids::{NodeId, ShardId};
-use broker_core::time::{Duration, Instant};
+use crate::support::{
+    RAFT, SHARDS, connect, elections, is_leadership_change, leaders, pubacks, publish_to, started,
+};
+use crate::testbed::NodeEvent;
+use crate::testbed::network::Frame;
+use crate::testbed::prelude::*;
+use broker_core::{Broker as _, Input};
 use std::collections::BTreeMap;
 
-const TICK: Duration = Duration::from_millis(100);
 const STABLE_PERIOD: Duration = Duration::from_secs(10);
+const ELECTION: Duration = Duration::from_secs(4);
 const SEEDS: u64 = 8;
 
+/// The start of a leadership transfer.
+#[derive(Debug, PartialEq)]
+struct Transfer {
+    at: Instant,
+    shard: ShardId,
+    from: u32,
+    to: u32,
+}
+
+fn transfers_since(bed: &Testbed, since: Instant) -> Vec<Transfer> {
+    let transfers = bed.events.iter().filter_map(|&NodeEvent { at, node, ref event }| match *event {
+        Event::HandingOver { shard, to } if at >= since => Some(Transfer { at, shard, from: node, to: to.0 }),
+        _ => None,
+    });
+    transfers.collect()
+}
+
+/// The preferred leader of each group.
+fn preferred(bed: &Testbed) -> BTreeMap<ShardId, u32> {
+    bed.directory(1).leaders().into_iter().map(|(shard, leader)| (shard, leader.0)).collect()
+}
+
+/// The other two nodes of a three-node cluster.
+fn others(node: u32) -> [u32; 2] {
+    [node % 3 + 1, (node + 1) % 3 + 1]
+}
+
 /// A three-node cluster just after its first elections, before any transfer to a preferred leader.
-fn elected(seed: u64) -> Nodes {
-    let mut nodes = Nodes::new(3, 100 * seed);
-    nodes.advance(Duration::from_secs(3));
-    assert_eq!(nodes.leaders().len(), usize::from(SHARDS) + 1, "every group has a leader");
-    assert!(nodes.transfers_since(Instant::ZERO).is_empty(), "no leadership has been stable for long enough");
-    nodes
+fn elected(seed: u64) -> Testbed {
+    let mut bed = started(3, 100 * seed);
+    bed.advance(Duration::from_secs(3));
+    assert_eq!(leaders(&bed).len(), usize::from(SHARDS) + 1, "every group has a leader");
+    assert!(transfers_since(&bed, Instant::ZERO).is_empty(), "no leadership has been stable for long enough");
+    bed
+}
+
+/// A three-node cluster with its preferred leaders.
+fn balanced(seed: u64) -> Testbed {
+    let mut bed = elected(seed);
+    bed.advance(STABLE_PERIOD + Duration::from_secs(3));
+    bed
 }
 
 #[test]
 fn leadership_converges_on_preferred_leaders() {
     let mut moved = 0;
     for seed in 0..SEEDS {
-        let mut nodes = elected(seed);
+        let mut bed = elected(seed);
         let elected_at: BTreeMap<_, _> =
-            nodes.leadership_events.iter().map(|event| (event.shard, event.at)).collect();
-        nodes.advance(STABLE_PERIOD + Duration::from_secs(3));
-        assert_eq!(nodes.leaders(), nodes.preferred(), "seed {seed}");
-        let requested = nodes.transfers_since(Instant::ZERO);
+            elections(&bed).into_iter().map(|(shard, election)| (shard, election.at)).collect();
+        bed.advance(STABLE_PERIOD + Duration::from_secs(3));
+        assert_eq!(leaders(&bed), preferred(&bed), "seed {seed}");
+        let requested = transfers_since(&bed, Instant::ZERO);
         for event in &requested {
             assert!(event.at >= elected_at[&event.shard] + STABLE_PERIOD, "{event:?} is too early");
-            let others = requested.iter().filter(|other| other.node == event.node && other.at == event.at);
+            let others = requested.iter().filter(|other| other.from == event.from && other.at == event.at);
             assert_eq!(others.count(), 1, "one at a time");
         }
         moved += requested.len();
-        let (now, before) = (nodes.now, nodes.leadership_events.len());
-        nodes.advance(Duration::from_secs(60));
-        assert_eq!(nodes.leadership_events.len(), before, "no leadership moves after {now:?}");
+        let (now, before) = (bed.now, bed.count_events(is_leadership_change));
+        bed.advance(Duration::from_secs(60));
+        assert_eq!(bed.count_events(is_leadership_change), before, "no leadership moves after {now:?}");
     }
     assert!(moved >= 20, "{moved} groups moved");
 }
 
 #[test]
 fn reconnect_restarts_stability_period() {
-    let mut nodes = elected(1);
-    nodes.advance(Duration::from_secs(8));
-    let all = [1, 2, 3].map(NodeId);
-    for (one, other) in [(0, 1), (0, 2), (1, 2)].map(|(one, other)| (all[one], all[other])) {
-        nodes.unlink(one, other);
-        nodes.link(one, other);
+    let mut bed = elected(1);
+    bed.advance(Duration::from_secs(8));
+    for (one, other) in [(1, 2), (1, 3), (2, 3)] {
+        bed.unlink(one, other);
+        bed.link(one, other);
     }
-    let linked_at = nodes.now;
-    nodes.advance(STABLE_PERIOD + Duration::from_secs(3));
-    assert_eq!(nodes.leaders(), nodes.preferred());
-    assert!(nodes.transfers_since(Instant::ZERO).iter().all(|event| event.at >= linked_at + STABLE_PERIOD));
+    let linked_at = bed.now;
+    bed.advance(STABLE_PERIOD + Duration::from_secs(3));
+    assert_eq!(leaders(&bed), preferred(&bed));
+    assert!(transfers_since(&bed, Instant::ZERO).iter().all(|event| event.at >= linked_at + STABLE_PERIOD));
 }
 
 #[test]
 fn declined_transfer_is_retried_after_stability_period() {
-    let mut nodes = elected(2);
-    let (shard, leader, to) = shard_with_non_preferred_leader(&nodes);
+    let mut bed = elected(2);
+    let (shard, leader, to) = shard_with_non_preferred_leader(&bed);
     // A node that is shutting down declines leadership transfers.
-    nodes.input(to, Input::Shutdown);
-    nodes.settle();
-    nodes.advance(STABLE_PERIOD + Duration::from_secs(25));
-    let requested = nodes.transfers_since(Instant::ZERO).into_iter();
-    let requested =
-        requested.filter(|event| (event.node, event.shard, event.transfer_to) == (leader, shard, Some(to)));
+    bed.input(to, Input::Shutdown);
+    bed.settle();
+    bed.advance(STABLE_PERIOD + Duration::from_secs(25));
+    let requested = transfers_since(&bed, Instant::ZERO).into_iter();
+    let requested = requested.filter(|event| (event.from, event.shard, event.to) == (leader, shard, to));
     let requested: Vec<Instant> = requested.map(|event| event.at).collect();
     assert!(requested.len() >= 2, "the transfer is retried: {requested:?}");
     assert!(requested.windows(2).all(|pair| pair[0] + STABLE_PERIOD <= pair[1]), "{requested:?}");
-    assert_eq!(nodes.leaders()[&shard], leader);
+    assert_eq!(leaders(&bed)[&shard], leader);
 }
 
 #[test]
 fn uncommitted_publishes_pause_reading() {
-    let mut nodes = elected(3);
-    nodes.connect(NodeId(1));
-    for _ in 1..4_096 {
-        nodes.retain(NodeId(1));
-    }
-    assert!(!nodes.is_read_paused, "4,095 packets may wait");
-    nodes.retain(NodeId(1));
-    assert!(nodes.is_read_paused, "reading pauses at 4,096 packets");
-    nodes.settle();
-    assert!(!nodes.is_read_paused, "all are committed");
+    let mut bed = elected(3);
+    let client = connect(&mut bed, 1);
+    (1..4_096).for_each(|_| bed.write(client, &[retain("a", "X", QOS0, 0)]));
+    assert!(!bed.is_read_paused(client), "4,095 packets may wait");
+    bed.write(client, &[retain("a", "X", QOS0, 0)]);
+    assert!(bed.is_read_paused(client), "reading pauses at 4,096 packets");
+    bed.settle();
+    assert!(!bed.is_read_paused(client), "all are committed");
 }
 
 #[test]
 fn heartbeats_are_answered_with_the_next_frame_and_keep_their_leaders() {
-    let mut nodes = elected(4);
-    nodes.advance(STABLE_PERIOD + Duration::from_secs(3));
-    let (before, event) = (nodes.immediate_raft_messages, nodes.leadership_events.len());
-    nodes.advance(Duration::from_secs(30));
-    assert_eq!((nodes.immediate_raft_messages, nodes.leadership_events.len()), (before, event));
-    nodes.connect(NodeId(1));
-    nodes.retain(NodeId(1));
-    nodes.settle();
-    assert!(nodes.immediate_raft_messages > before, "entries are answered at once");
+    let mut bed = balanced(4);
+    let is_raft_reply = |frame: &Frame| frame.is_reply && frame.kind() == RAFT;
+    let changes = bed.count_events(is_leadership_change);
+    assert!(!bed.capture(|bed| bed.advance(Duration::from_secs(30))).iter().any(is_raft_reply));
+    assert_eq!(bed.count_events(is_leadership_change), changes);
+    let client = connect(&mut bed, 1);
+    let frames = bed.capture(|bed| bed.send(client, retain("a", "X", QOS0, 0)));
+    assert!(frames.iter().any(is_raft_reply), "entries are answered at once");
 }
 
 /// Finds a shard that is not led by its preferred leader. Returns the shard, its leader and its
 /// preferred leader.
-fn shard_with_non_preferred_leader(nodes: &Nodes) -> (ShardId, NodeId, NodeId) {
-    let (leaders, preferred) = (nodes.leaders(), nodes.preferred());
+fn shard_with_non_preferred_leader(bed: &Testbed) -> (ShardId, u32, u32) {
+    let (leaders, preferred) = (leaders(bed), preferred(bed));
     let shards = (0..SHARDS).map(ShardId).map(|shard| (shard, leaders[&shard], preferred[&shard]));
     shards.into_iter().find(|(_, leader, to)| leader != to).expect("some shard has a non-preferred leader")
 }
@@ -118,88 +150,84 @@ fn shard_with_non_preferred_leader(nodes: &Nodes) -> (ShardId, NodeId, NodeId) {
 #[test]
 fn request_during_failed_transfer_completes_afterwards() {
     let connected = || {
-        let mut nodes = elected(5);
-        let (shard, leader, to) = shard_with_non_preferred_leader(&nodes);
-        let gateway = NodeId(6 - leader.0 - to.0);
-        nodes.connect(gateway);
-        (nodes, shard, leader, to, gateway)
+        let mut bed = elected(5);
+        let (shard, leader, to) = shard_with_non_preferred_leader(&bed);
+        let client = connect(&mut bed, 6 - leader - to);
+        (bed, shard, leader, to, client)
     };
-    let (mut nodes, shard, ..) = connected();
-    nodes.advance(STABLE_PERIOD + Duration::from_secs(3));
-    let requested = nodes.transfers_since(Instant::ZERO);
+    let (mut bed, shard, ..) = connected();
+    bed.advance(STABLE_PERIOD + Duration::from_secs(3));
+    let requested = transfers_since(&bed, Instant::ZERO);
     let requested =
         requested.iter().find(|event| event.shard == shard).expect("the shard's leadership is transferred");
     // Repeat the run, but drop the leader's frames to the transfer target.
-    let (mut nodes, shard, leader, to, gateway) = connected();
-    let before = requested.at.saturating_since(nodes.now).saturating_sub(TICK);
-    nodes.advance(before);
-    nodes.blocked.insert((leader, to));
-    nodes.advance(TICK);
+    let (mut bed, shard, leader, to, client) = connected();
+    let before = requested.at.saturating_since(bed.now).saturating_sub(TICK);
+    bed.advance(before);
+    bed.network.blocked.insert((leader, to));
+    bed.advance(TICK);
     // Another node may hand over another shard at the same time.
-    assert!(nodes.transfers_since(requested.at).contains(requested));
-    nodes.publish(gateway, shard);
-    nodes.settle();
-    nodes.advance(Duration::from_millis(800));
-    assert_eq!(nodes.acknowledged, 0);
-    nodes.blocked.clear();
-    nodes.advance(Duration::from_millis(300));
-    assert_eq!((nodes.leaders()[&shard], nodes.acknowledged), (leader, 1));
+    assert!(transfers_since(&bed, requested.at).contains(requested));
+    bed.send(client, publish_to(shard, false));
+    bed.advance(Duration::from_millis(800));
+    assert_eq!(pubacks(&bed, client), 0);
+    bed.network.blocked.clear();
+    bed.advance(Duration::from_millis(300));
+    assert_eq!((leaders(&bed)[&shard], pubacks(&bed, client)), (leader, 1));
 }
 
 #[test]
 fn graceful_shutdown_causes_no_election() {
     for seed in 0..SEEDS {
-        let mut nodes = elected(seed);
-        let stopping = nodes.leaders().into_values().next().expect("the group has a leader");
-        let (led, now) = (nodes.leaders(), nodes.now);
-        nodes.input(stopping, Input::Shutdown);
-        assert!(!nodes.may_stop(stopping.0), "leadership must be transferred first");
-        nodes.settle();
-        assert_eq!(nodes.now, now, "no time was needed");
-        if !nodes.may_stop(stopping.0) {
+        let mut bed = elected(seed);
+        let stopping = leaders(&bed).into_values().next().expect("the group has a leader");
+        let (led, now) = (leaders(&bed), bed.now);
+        bed.input(stopping, Input::Shutdown);
+        assert!(!bed.node(stopping).may_stop(), "leadership must be transferred first");
+        bed.settle();
+        assert_eq!(bed.now, now, "no time was needed");
+        if !bed.node(stopping).may_stop() {
             // A follower that has not responded in the current second counts as lagging until it
             // responds.
-            nodes.advance(Duration::from_millis(300));
+            bed.advance(Duration::from_millis(300));
         }
-        assert!(nodes.may_stop(stopping.0), "seed {seed}: {:?}", nodes.transfers_since(now));
-        let after = nodes.leaders();
+        assert!(bed.node(stopping).may_stop(), "seed {seed}: {:?}", transfers_since(&bed, now));
+        let after = leaders(&bed);
         assert!(after.values().all(|leader| *leader != stopping), "seed {seed}");
         assert!(led.iter().all(|(shard, leader)| *leader == stopping || after[shard] == *leader));
-        nodes.kill(stopping);
-        let before = nodes.leadership_events.len();
-        nodes.advance(Duration::from_secs(5));
-        assert_eq!(nodes.leadership_events.len(), before, "seed {seed}: no election follows");
+        bed.kill(stopping);
+        let before = bed.count_events(is_leadership_change);
+        bed.advance(Duration::from_secs(5));
+        assert_eq!(bed.count_events(is_leadership_change), before, "seed {seed}: no election follows");
     }
 }
 
 #[test]
 fn shutdown_does_not_wait_without_transfer_target() {
-    let mut nodes = elected(3);
-    for node in [1, 2, 3].map(NodeId) {
-        nodes.input(node, Input::Shutdown);
+    let mut bed = elected(3);
+    for node in [1, 2, 3] {
+        bed.input(node, Input::Shutdown);
     }
-    nodes.settle();
-    nodes.advance(Duration::from_millis(300));
-    assert!([1, 2, 3].iter().all(|node| nodes.may_stop(*node)), "all have declined");
+    bed.settle();
+    bed.advance(Duration::from_millis(300));
+    assert!([1, 2, 3].iter().all(|node| bed.node(*node).may_stop()), "all have declined");
 
-    let mut alone = Nodes::new(1, 1);
+    let mut alone = started(1, 1);
     alone.advance(Duration::from_secs(3));
-    assert_eq!(alone.leaders().len(), usize::from(SHARDS) + 1);
-    alone.input(NodeId(1), Input::Shutdown);
-    assert!(alone.may_stop(1));
+    assert_eq!(leaders(&alone).len(), usize::from(SHARDS) + 1);
+    alone.input(1, Input::Shutdown);
+    assert!(alone.node(1).may_stop());
 }
 
 #[test]
 fn transfer_at_shutdown_times_out() {
-    let mut nodes = elected(4);
-    let stopping = nodes.leaders().into_values().next().expect("the group has a leader");
-    for other in [1, 2, 3].map(NodeId).into_iter().filter(|other| *other != stopping) {
-        nodes.blocked.insert((stopping, other));
-    }
-    nodes.input(stopping, Input::Shutdown);
-    nodes.settle();
-    nodes.advance(Duration::from_millis(900));
-    assert!(!nodes.may_stop(stopping.0), "the transfer has not timed out yet");
-    nodes.advance(Duration::from_millis(1_200));
-    assert!(nodes.may_stop(stopping.0));
+    let mut bed = elected(4);
+    let stopping = leaders(&bed).into_values().next().expect("the group has a leader");
+    bed.network.blocked.extend(others(stopping).map(|other| (stopping, other)));
+    bed.input(stopping, Input::Shutdown);
+    bed.settle();
+    bed.advance(Duration::from_millis(900));
+    assert!(!bed.node(stopping).may_stop(), "the transfer has not timed out yet");
+    bed.advance(Duration::from_millis(1_200));
+    assert!(bed.node(stopping).may_stop());
 }

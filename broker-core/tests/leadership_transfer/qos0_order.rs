@@ -1,33 +1,37 @@
 //! QoS 0 messages bypass the Raft log, but a change of leader must not reorder them.
 
-use super::{STABLE_PERIOD, elected};
-use crate::nodes::{Nodes, SHARDS};
-use broker_core::event::Event;
-use broker_core::ids::{NodeId, ShardId};
+use super::{ELECTION, STABLE_PERIOD, balanced, others};
+use crate::support::{SHARDS, connect, leaders};
+use crate::testbed::prelude::*;
 use broker_core::membership::Placement;
-use broker_core::time::Duration;
-use broker_core::{Input, TopicName};
 
-const FIRST: &[u8] = b"\x30\x04\0\x01a1";
-const SECOND: &[u8] = b"\x30\x04\0\x01a2";
-/// The topic and payload of [`FIRST`] in a frame.
+/// The topic and payload of the first message in a frame.
 const FIRST_IN_FRAME: &[u8] = b"\x01a\x011";
 /// The term follows the version, type and shard of the frame.
 const TERM_OFFSET: usize = 3;
-const ELECTION: Duration = Duration::from_secs(4);
 
 /// A cluster with its preferred leaders, the shard of topic `a`, its leader, and the other two nodes.
-fn cluster() -> (Nodes, ShardId, NodeId, [NodeId; 2]) {
-    let mut nodes = elected(1);
-    nodes.advance(STABLE_PERIOD + Duration::from_secs(3));
-    let shard = Placement::new(SHARDS).topic_shard(&TopicName::parse("a".into()).expect("a valid topic"));
-    let leader = nodes.leaders()[&shard];
-    (nodes, shard, leader, [NodeId(leader.0 % 3 + 1), NodeId((leader.0 + 1) % 3 + 1)])
+fn cluster() -> (Testbed, ShardId, u32, [u32; 2]) {
+    let bed = balanced(1);
+    let shard = Placement::new(SHARDS).topic_shard(&topic_name("a"));
+    let leader = leaders(&bed)[&shard];
+    (bed, shard, leader, others(leader))
 }
 
-fn latest_term(nodes: &Nodes, of: ShardId) -> u8 {
-    let terms = nodes.events.iter().filter_map(|(_, event)| match event {
-        Event::LeaderKnown { shard, term, .. } if *shard == of => u8::try_from(*term).ok(),
+fn numbered(payload: &str) -> Packet {
+    publish("a", payload, QOS0, 0)
+}
+
+fn subscriber(bed: &mut Testbed, node: u32) -> ConnId {
+    let conn = bed.connect_at(node, v3(clean("s")));
+    bed.send(conn, subscribe("a", QOS0));
+    assert!(matches!(bed.next(conn), Some(Packet::SubAck(ack)) if ack.reasons == [ReasonCode::Success]));
+    conn
+}
+
+fn latest_term(bed: &Testbed, of: ShardId) -> u8 {
+    let terms = bed.events.iter().filter_map(|reported| match reported.event {
+        Event::LeaderKnown { shard, term, .. } if shard == of => u8::try_from(term).ok(),
         _ => None,
     });
     terms.max().expect("the shard has had a leader")
@@ -36,47 +40,45 @@ fn latest_term(nodes: &Nodes, of: ShardId) -> u8 {
 #[test]
 fn a_new_leader_delivers_no_message_of_a_superseded_connection() {
     for is_superseded in [true, false] {
-        let (mut nodes, shard, leader, [old, new]) = cluster();
-        nodes.subscribe(new);
-        nodes.connect(old);
-        nodes.send(old, FIRST);
-        let mut frame = nodes.take_frame(FIRST_IN_FRAME).to_vec();
+        let (mut bed, shard, leader, [old, new]) = cluster();
+        let subscriber = subscriber(&mut bed, new);
+        let client = connect(&mut bed, old);
+        bed.write(client, &[numbered("1")]);
+        let mut frame = bed.take_frame(FIRST_IN_FRAME).to_vec();
         if is_superseded {
-            nodes.connect(new);
-            nodes.send(new, SECOND);
-            nodes.settle();
+            let client = connect(&mut bed, new);
+            bed.send(client, numbered("2"));
         }
-        nodes.kill(leader);
-        nodes.advance(ELECTION);
+        bed.kill(leader);
+        bed.advance(ELECTION);
         // A gateway that reads the message only now addresses it to the new leader and its term.
-        let successor = nodes.leaders()[&shard];
-        frame[TERM_OFFSET] = latest_term(&nodes, shard);
+        let successor = leaders(&bed)[&shard];
+        frame[TERM_OFFSET] = latest_term(&bed, shard);
         let peer = if successor == old { new } else { old };
-        nodes.input(successor, Input::PeerFrame { peer, frame: frame.into() });
-        nodes.settle();
-        assert_eq!(nodes.delivered, if is_superseded { SECOND } else { FIRST });
+        bed.inject_frame(peer, successor, frame);
+        bed.settle();
+        assert_eq!(bed.inbox(subscriber), &[numbered(if is_superseded { "2" } else { "1" })]);
     }
 }
 
 #[test]
 fn a_node_that_leads_again_delivers_no_message_of_its_earlier_term() {
     for is_reelected in [true, false] {
-        let (mut nodes, shard, leader, [gateway, _]) = cluster();
-        nodes.subscribe(gateway);
-        nodes.connect(gateway);
-        nodes.send(gateway, FIRST);
-        let frame = nodes.take_frame(FIRST_IN_FRAME);
+        let (mut bed, shard, leader, [gateway, _]) = cluster();
+        let subscriber = subscriber(&mut bed, gateway);
+        let client = connect(&mut bed, gateway);
+        bed.write(client, &[numbered("1")]);
+        let frame = bed.take_frame(FIRST_IN_FRAME);
         if is_reelected {
-            nodes.kill(leader);
-            nodes.advance(ELECTION);
-            nodes.send(gateway, SECOND);
-            nodes.settle();
-            nodes.start(leader);
-            nodes.advance(2 * STABLE_PERIOD);
-            assert_eq!(nodes.leaders()[&shard], leader);
+            bed.kill(leader);
+            bed.advance(ELECTION);
+            bed.send(client, numbered("2"));
+            bed.start(leader);
+            bed.advance(2 * STABLE_PERIOD);
+            assert_eq!(leaders(&bed)[&shard], leader);
         }
-        nodes.input(leader, Input::PeerFrame { peer: gateway, frame });
-        nodes.settle();
-        assert_eq!(nodes.delivered, if is_reelected { SECOND } else { FIRST });
+        bed.inject_frame(gateway, leader, frame);
+        bed.settle();
+        assert_eq!(bed.inbox(subscriber), &[numbered(if is_reelected { "2" } else { "1" })]);
     }
 }

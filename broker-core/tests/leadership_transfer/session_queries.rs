@@ -1,39 +1,31 @@
 //! A delayed session query must not close the connection that sent it.
 
-use super::{STABLE_PERIOD, elected};
-use crate::nodes::SHARDS;
-use broker_core::Input;
-use broker_core::event::Event;
-use broker_core::ids::{ConnId, NodeId};
+use super::{ELECTION, STABLE_PERIOD, balanced};
+use crate::support::{SHARDS, connacks, is_disconnect, leaders};
+use crate::testbed::prelude::*;
 use broker_core::membership::Placement;
-use broker_core::time::Duration;
-
-const CONNECT: &[u8] = b"\x10\x11\0\x04MQTT\x04\x02\0\0\0\x05meter";
-const ELECTION: Duration = Duration::from_secs(4);
 
 #[test]
 fn a_node_that_leads_again_ignores_a_session_query_of_its_earlier_term() {
     for is_reelected in [true, false] {
-        let mut nodes = elected(1);
-        nodes.advance(STABLE_PERIOD + Duration::from_secs(3));
+        let mut bed = balanced(1);
         let shard = Placement::new(SHARDS).session_shard("meter");
-        let leader = nodes.leaders()[&shard];
-        let gateway = NodeId(leader.0 % 3 + 1);
-        nodes.input(gateway, Input::ClientOpened { conn: ConnId(1), peer: String::new() });
-        nodes.send(gateway, CONNECT);
-        let frame = nodes.take_frame(b"meter");
+        let leader = leaders(&bed)[&shard];
+        let gateway = leader % 3 + 1;
+        let client = bed.open(gateway, Version::V3);
+        bed.write(client, &[Packet::Connect(Box::new(v3(clean("meter"))))]);
+        let frame = bed.take_frame(b"meter");
         if is_reelected {
-            nodes.kill(leader);
-            nodes.advance(ELECTION);
-            assert_eq!(nodes.connacks, [0], "the successor accepts the client");
-            nodes.start(leader);
-            nodes.advance(2 * STABLE_PERIOD);
-            assert_eq!(nodes.leaders()[&shard], leader);
+            bed.kill(leader);
+            bed.advance(ELECTION);
+            assert_eq!(connacks(&bed, client), [ReasonCode::Success], "the successor accepts the client");
+            bed.start(leader);
+            bed.advance(2 * STABLE_PERIOD);
+            assert_eq!(leaders(&bed)[&shard], leader);
         }
-        nodes.input(leader, Input::PeerFrame { peer: gateway, frame });
-        nodes.settle();
-        assert_eq!(nodes.connacks, [0]);
-        let close = nodes.events.iter().find(|(_, event)| matches!(event, Event::Disconnected { .. }));
-        assert!(close.is_none(), "{close:?}");
+        bed.inject_frame(gateway, leader, frame);
+        bed.settle();
+        assert_eq!(connacks(&bed, client), [ReasonCode::Success]);
+        assert!(!bed.has_event(is_disconnect), "{:?}", bed.events);
     }
 }

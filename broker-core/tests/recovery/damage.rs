@@ -1,12 +1,9 @@
 //! Well-formed bytes with impossible contents cause an error, and never a panic.
 
-use super::{ELECTIONS, ONE, TWO, cluster, commits_everywhere, reporters};
-use crate::nodes::Nodes;
-use broker_core::event::Event;
-use broker_core::ids::ShardId;
-use broker_core::time::Duration;
+use super::{ELECTIONS, cluster, commits_everywhere, reporters};
+use crate::support::{connect, publish_to, started, stopped};
+use crate::testbed::prelude::*;
 use broker_core::wal::Recovered;
-use broker_core::{FeatureLevel, Input};
 use bytes::Bytes;
 
 /// 2^64 - 1 in postcard's encoding.
@@ -14,46 +11,44 @@ const LARGEST_NUMBER: [u8; 10] = [0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff
 
 #[test]
 fn an_undecodable_entry_from_a_peer_is_refused_before_it_is_stored() {
-    let mut nodes = Nodes::new(3, 1);
+    let mut bed = started(3, 1);
     // An append of term 9 to shard 0, which follows entry 1 and commits entry 2.
     let entry = [5, 0xff, 0xff];
     let append = [&[2, 0, 9, 1, 1, 2, 1, 9, 0, 3][..], &entry].concat();
     let frame = [&[5, 0, 0, u8::try_from(append.len()).unwrap()][..], &append].concat();
-    nodes.input(ONE, Input::PeerFrame { peer: TWO, frame: frame.into() });
-    assert_eq!(reporters(&nodes, |event| *event == Event::PeerFrameRefused { peer: TWO }), [ONE].into());
+    bed.inject_frame(2, 1, frame);
+    assert_eq!(reporters(&bed, |event| *event == Event::PeerFrameRefused { peer: NodeId(2) }), [1].into());
 
-    nodes.kill(ONE);
-    nodes.start(ONE);
-    nodes.advance(ELECTIONS);
-    nodes.connect(ONE);
-    assert!(commits_everywhere(&mut nodes, ONE, 1));
+    bed.restart_node(1);
+    bed.advance(ELECTIONS);
+    let client = connect(&mut bed, 1);
+    assert!(commits_everywhere(&mut bed, client, 1));
 }
 
 /// The disk of node 1, with a snapshot that holds retained messages.
 fn disk_with_snapshot() -> Recovered {
-    let mut nodes = cluster(1);
-    nodes.snapshot_log_bytes = 1;
-    nodes.connect(TWO);
-    assert!(commits_everywhere(&mut nodes, TWO, 1));
-    nodes.kill(ONE);
-    nodes.start(ONE);
-    nodes.publish_retained(TWO, ShardId(0));
-    nodes.advance(ELECTIONS);
-    // This harness wakes a node, and so encodes a slice of its snapshot, only ten times a second.
-    while nodes.disks[&ONE].snapshot.is_none() {
-        assert!(nodes.now.as_millis() < 60_000, "no snapshot was taken");
-        nodes.advance(Duration::from_secs(1));
+    let mut bed = cluster(1);
+    bed.config.snapshot_log_bytes = 1;
+    let client = connect(&mut bed, 2);
+    assert!(commits_everywhere(&mut bed, client, 1));
+    bed.restart_node(1);
+    bed.write(client, &[publish_to(ShardId(0), true)]);
+    bed.advance(ELECTIONS);
+    // The testbed wakes a node, and so encodes a slice of its snapshot, only ten times a second.
+    while bed.log(1).snapshot.is_none() {
+        assert!(bed.now.as_millis() < 60_000, "no snapshot was taken");
+        bed.advance(Duration::from_secs(1));
     }
-    Recovered { records: Vec::new(), ..nodes.disks[&ONE].clone() }
+    Recovered { records: Vec::new(), ..bed.log(1).clone() }
 }
 
 /// Whether node 1 starts successfully on this disk. If it does, it runs until it has started an
 /// election.
 fn opens(disk: &Recovered) -> bool {
-    let mut nodes = Nodes::stopped(3, 1);
-    nodes.disks.insert(ONE, disk.clone());
-    let opened = nodes.start_as(FeatureLevel::NEWEST, ONE).is_ok();
-    nodes.advance(Duration::from_millis(2_200));
+    let mut bed = stopped(3, 1);
+    *bed.log(1) = disk.clone();
+    let opened = bed.try_start(1, 2).is_ok();
+    bed.advance(Duration::from_millis(2_200));
     opened
 }
 

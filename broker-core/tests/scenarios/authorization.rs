@@ -1,20 +1,11 @@
 //! The authorization matrix: every path by which a client could publish or receive a message
 //! without permission, for each protocol version and for clean and durable sessions.
 
-use super::harness::{Harness, ack, clean, durable, publish, retain, subscribe};
-use broker_core::auth::{Action, Permissions, Rule};
-use broker_core::codec::packet::{Connect, Packet, QoS, Version, Will, WillProperties};
-use broker_core::time::Duration;
-use broker_core::{TopicFilter, TopicName};
-use bytes::Bytes;
+use super::harness::Harness;
+use crate::testbed::prelude::*;
+use broker_core::auth::{Action, Permissions};
 use insta::assert_snapshot;
 use std::fmt::Write as _;
-use std::num::NonZeroU16;
-use std::sync::Arc;
-
-const QOS0: QoS = QoS::AtMostOnce;
-const QOS1: QoS = QoS::AtLeastOnce;
-const QOS2: QoS = QoS::ExactlyOnce;
 
 /// The protocol version and session type of the client under test.
 #[derive(Clone, Copy)]
@@ -35,46 +26,36 @@ struct Fixture {
     harness: Harness,
     kind: Kind,
     /// The permissions of `it` after the restriction takes effect.
-    permissions: Arc<Permissions>,
+    permissions: Permissions,
 }
 
 impl Fixture {
     fn connect_subject(&mut self, will: Option<Will>) {
-        let connect = if self.kind.durable { durable("it", 600) } else { clean("it") };
-        let mut connect = Connect { version: self.kind.version, will, ..connect };
-        if connect.version == Version::V3 {
-            connect.properties = Default::default();
-        }
+        let connect = if self.kind.durable { durable_for("it", 600) } else { clean("it") };
+        let connect =
+            Connect { will, ..if self.kind.version == Version::V3 { v3(connect) } else { connect } };
         self.harness.connect("it", connect);
     }
 
     /// Connects the client under test with the restricted permissions.
     fn connect_restricted(&mut self) {
-        self.harness.permissions = self.permissions.clone();
+        self.harness.bed.permissions = self.permissions.clone();
         self.connect_subject(None);
     }
 
     /// Restricts the permissions while the client under test is connected.
     fn revoke_permission(&mut self) {
-        self.harness.permissions = self.permissions.clone();
+        self.harness.bed.permissions = self.permissions.clone();
         self.harness.update_permissions(&[]);
     }
 
-    fn listen(&mut self, filter: &'static str) {
+    fn subscribe(&mut self, filter: &'static str) {
         self.harness.send("it", subscribe(filter, QOS2));
     }
 }
 
-fn will() -> Will {
-    let topic = TopicName::parse("secret/1".into()).expect("valid");
-    let payload = Bytes::from_static(b"x");
-    Will { qos: QOS1, retain: false, topic, payload, properties: WillProperties::default() }
-}
-
-fn aliased(topic: &'static str, id: u16) -> Packet {
-    let Packet::Publish(mut packet) = publish(topic, "x", QOS1, id) else { unreachable!("it is a PUBLISH") };
-    packet.properties.topic_alias = NonZeroU16::new(1);
-    Packet::Publish(packet)
+fn secret_will() -> Will {
+    will("secret/1", "x", 0)
 }
 
 type AccessPath = (&'static str, fn(&mut Fixture));
@@ -101,8 +82,8 @@ const TO_PUBLISH: [AccessPath; 9] = [
     ("PUBLISH by a topic alias", |fixture| {
         fixture.connect_restricted();
         if fixture.kind.version == Version::V5 {
-            fixture.harness.send("it", aliased("secret/1", 1));
-            fixture.harness.send("it", aliased("", 2));
+            fixture.harness.send("it", aliased("secret/1", QOS1, 1));
+            fixture.harness.send("it", aliased("", QOS1, 2));
         }
     }),
     ("PUBLISH after the right was taken", |fixture| {
@@ -111,18 +92,18 @@ const TO_PUBLISH: [AccessPath; 9] = [
         fixture.harness.send("it", publish("secret/1", "x", QOS1, 1));
     }),
     ("a will", |fixture| {
-        fixture.harness.permissions = fixture.permissions.clone();
-        fixture.connect_subject(Some(will()));
-        fixture.harness.lose("it");
+        fixture.harness.bed.permissions = fixture.permissions.clone();
+        fixture.connect_subject(Some(secret_will()));
+        fixture.harness.drop_connection("it");
     }),
     ("a will after the right was taken", |fixture| {
-        fixture.connect_subject(Some(will()));
+        fixture.connect_subject(Some(secret_will()));
         fixture.revoke_permission();
-        fixture.harness.lose("it");
+        fixture.harness.drop_connection("it");
     }),
     ("a will that a second connection sets off", |fixture| {
-        fixture.harness.permissions = fixture.permissions.clone();
-        fixture.connect_subject(Some(will()));
+        fixture.harness.bed.permissions = fixture.permissions.clone();
+        fixture.connect_subject(Some(secret_will()));
         fixture.connect_subject(None);
     }),
 ];
@@ -131,72 +112,71 @@ const TO_PUBLISH: [AccessPath; 9] = [
 const TO_RECEIVE: [AccessPath; 10] = [
     ("SUBSCRIBE to the topic", |fixture| {
         fixture.connect_restricted();
-        fixture.listen("secret/1");
+        fixture.subscribe("secret/1");
         fixture.harness.send("other", publish("secret/1", "x", QOS2, 1));
     }),
     ("a wildcard within the rule", |fixture| {
         fixture.connect_restricted();
-        fixture.listen("secret/+");
+        fixture.subscribe("secret/+");
         fixture.harness.send("other", publish("secret/1", "x", QOS1, 1));
     }),
     ("a wildcard wider than the rule", |fixture| {
         fixture.connect_restricted();
-        fixture.listen("#");
+        fixture.subscribe("#");
         fixture.harness.send("other", publish("secret/1", "x", QOS0, 0));
         fixture.harness.send("other", publish("secret/1", "x", QOS2, 2));
     }),
     ("a wildcard that crosses the rule", |fixture| {
         fixture.connect_restricted();
-        fixture.listen("+/1");
+        fixture.subscribe("+/1");
         fixture.harness.send("other", publish("secret/1", "x", QOS1, 1));
     }),
     ("a shared subscription", |fixture| {
         fixture.connect_restricted();
-        fixture.listen("$share/g/secret/1");
+        fixture.subscribe("$share/g/secret/1");
         fixture.harness.send("other", publish("secret/1", "x", QOS1, 1));
     }),
     ("a retained message", |fixture| {
         fixture.harness.send("other", retain("secret/1", "x", QOS1, 1));
         fixture.connect_restricted();
-        fixture.listen("#");
+        fixture.subscribe("#");
     }),
     ("a message queued while it was away", |fixture| {
         fixture.connect_subject(None);
-        fixture.listen("#");
-        fixture.harness.lose("it");
+        fixture.subscribe("#");
+        fixture.harness.drop_connection("it");
         fixture.harness.send("other", publish("secret/1", "x", QOS1, 1));
         fixture.connect_restricted();
-        fixture.harness.pass(Duration::from_millis(200));
+        fixture.harness.advance(Duration::from_millis(200));
     }),
     ("a message after the right was taken", |fixture| {
         fixture.connect_subject(None);
-        fixture.listen("secret/1");
+        fixture.subscribe("secret/1");
         fixture.revoke_permission();
         fixture.harness.send("other", publish("secret/1", "x", QOS0, 0));
         fixture.harness.send("other", publish("secret/1", "x", QOS2, 2));
     }),
     ("the will of another client", |fixture| {
         fixture.connect_restricted();
-        fixture.listen("#");
-        fixture.harness.permissions = Arc::new(Permissions::all());
-        fixture.harness.connect("dying", Connect { will: Some(will()), ..clean("dying") });
-        fixture.harness.lose("dying");
+        fixture.subscribe("#");
+        fixture.harness.bed.permissions = Permissions::all();
+        fixture.harness.connect("dying", Connect { will: Some(secret_will()), ..clean("dying") });
+        fixture.harness.drop_connection("dying");
     }),
     ("a retained message that SUBSCRIBE asks for again", |fixture| {
         fixture.connect_subject(None);
-        fixture.listen("#");
+        fixture.subscribe("#");
         fixture.revoke_permission();
         fixture.harness.send("other", retain("secret/1", "x", QOS1, 1));
-        fixture.listen("#");
+        fixture.subscribe("#");
     }),
 ];
 
 /// Runs one case. Returns the error codes sent to the client under test, and whether `receiver` got
 /// the message.
 fn run_case(path: AccessPath, kind: Kind, permissions: Permissions, receiver: &str) -> (String, bool) {
-    let mut fixture = Fixture { harness: Harness::new(), kind, permissions: Arc::new(permissions) };
-    fixture.harness.connect("other", clean("other"));
-    fixture.harness.send("other", subscribe("secret/#", QOS2));
+    let mut fixture = Fixture { harness: Harness::new(), kind, permissions };
+    fixture.harness.connect_subscriber("other", clean("other"), "secret/#", QOS2);
     fixture.harness.timeline();
     path.1(&mut fixture);
     let timeline = fixture.harness.timeline();
@@ -212,19 +192,16 @@ fn run_case(path: AccessPath, kind: Kind, permissions: Permissions, receiver: &s
 }
 
 fn table(paths: &[AccessPath], action: Action, receiver: &str) -> String {
-    let filter = TopicFilter::parse(&"secret/#".into()).expect("valid");
     let mut text = String::new();
     for path in paths {
         let codes = KINDS.map(|kind| {
             let all = run_case(*path, kind, Permissions::all(), receiver);
-            let only_new = path.0.contains("alias") && kind.version == Version::V3;
-            let only_durable = path.0.contains("away") && !kind.durable;
+            let needs_v5 = path.0.contains("alias") && kind.version == Version::V3;
+            let needs_durable = path.0.contains("away") && !kind.durable;
             // Control case: with full permissions the message must arrive, or the case would prove
             // nothing.
-            assert_eq!(all, (String::new(), !only_new && !only_durable), "{} with the right", path.0);
-            let denied = Rule { allow: false, action, filter: filter.clone() };
-            let denying = Permissions { rules: vec![denied], otherwise: true };
-            let (codes, arrived) = run_case(*path, kind, denying, receiver);
+            assert_eq!(all, (String::new(), !needs_v5 && !needs_durable), "{} with the right", path.0);
+            let (codes, arrived) = run_case(*path, kind, denying(action, &["secret/#"]), receiver);
             assert!(!arrived, "{}: the message came, durable: {}", path.0, kind.durable);
             if codes.is_empty() { "-".to_owned() } else { codes }
         });

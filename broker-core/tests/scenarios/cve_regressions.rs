@@ -1,13 +1,9 @@
 //! Regression tests for vulnerabilities of other brokers. Those that involve configuration and
 //! password files are tested in `real-runtime`.
 
-use super::harness::{Harness, ack, clean, durable, publish, subscribe};
-use broker_core::codec::packet::{Connect, Packet, QoS, Version};
-use broker_core::time::Duration;
+use super::harness::Harness;
+use crate::testbed::prelude::*;
 use bytes::Bytes;
-
-const QOS1: QoS = QoS::AtLeastOnce;
-const QOS2: QoS = QoS::ExactlyOnce;
 
 /// CVE-2017-7651: unauthenticated clients exhausted memory with CONNECT packets of 256 MB.
 #[test]
@@ -22,8 +18,7 @@ fn a_huge_connect_is_refused_by_its_header() {
 #[test]
 fn dollar_topic_outside_sys_is_ordinary() {
     let mut harness = Harness::new();
-    harness.connect("it", clean("it"));
-    harness.send("it", subscribe("$x/#", QOS1));
+    harness.connect_subscriber("it", clean("it"), "$x/#", QOS1);
     for topic in ["$", "$x", "$x/y", "$SYSTEM"] {
         harness.send("it", publish(topic, "x", QOS1, 1));
     }
@@ -65,17 +60,16 @@ fn a_will_with_a_property_of_connect_is_refused() {
 #[test]
 fn retransmitted_qos_2_message_is_stored_once() {
     let mut harness = Harness::new();
-    harness.connect("away", durable("away", 600));
-    harness.send("away", subscribe("t", QOS2));
-    harness.lose("away");
-    harness.connect("it", Connect { clean_start: true, ..clean("it") });
+    harness.connect_subscriber("away", durable_for("away", 600), "t", QOS2);
+    harness.drop_connection("away");
+    harness.connect("it", clean("it"));
     for _ in 0..50 {
         harness.send("it", publish("t", "x", QOS2, 1));
     }
     harness.send("it", Packet::PubRel(ack(1)));
     harness.timeline();
-    harness.connect("away", durable("away", 600));
-    harness.pass(Duration::from_millis(200));
+    harness.connect("away", durable_for("away", 600));
+    harness.advance(Duration::from_millis(200));
     let timeline = harness.timeline();
     assert_eq!(timeline.matches("away < PUBLISH t=x").count(), 1, "{timeline}");
 }

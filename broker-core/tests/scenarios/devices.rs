@@ -1,25 +1,12 @@
 //! Unusual but real behavior of devices, bridges and monitoring clients.
 
-use super::harness::{Harness, ack, clean, durable, publish, retain, subscribe};
-use broker_core::codec::packet::{Connect, Disconnect, Packet, QoS, Unsubscribe, Version};
-use broker_core::codec::{self, ReasonCode};
-use broker_core::ids::PacketId;
-use broker_core::limits::Limits;
-use broker_core::time::Duration;
-use bytes::{Bytes, BytesMut};
+use super::harness::Harness;
+use crate::testbed::prelude::*;
+use bytes::Bytes;
 
-const QOS0: QoS = QoS::AtMostOnce;
-const QOS1: QoS = QoS::AtLeastOnce;
-const QOS2: QoS = QoS::ExactlyOnce;
-
-fn unsubscribe(filter: &'static str) -> Packet {
-    let id = PacketId::new(2).expect("not 0");
-    Packet::Unsubscribe(Unsubscribe { id, user: Default::default(), filters: vec![filter.into()] })
-}
-
-/// Counts the timeline lines that start with `who` and contain `what`.
-fn count_lines(timeline: &str, who: &str, what: &str) -> usize {
-    timeline.lines().filter(|line| line.starts_with(who) && line.contains(what)).count()
+/// Counts the timeline lines that start with `prefix` and contain `part`.
+fn count_lines(timeline: &str, prefix: &str, part: &str) -> usize {
+    timeline.lines().filter(|line| line.starts_with(prefix) && line.contains(part)).count()
 }
 
 /// Encodes a CONNECT with any protocol name and level (MQTT 3.1, bridges), which the codec cannot
@@ -35,24 +22,18 @@ fn connect(name: &str, level: u8, client_id: &str) -> Bytes {
 fn pipelined_publishes_before_close_are_delivered() {
     for is_durable in [false, true] {
         let mut harness = Harness::new();
-        harness.connect("listener", clean("listener"));
-        harness.send("listener", subscribe("readings/#", QOS1));
+        harness.connect_subscriber("listener", clean("listener"), "readings/#", QOS1);
         // The disk is slow, so the device disconnects before any write is durable.
-        harness.disk_is_fast = false;
-        let mut bytes = BytesMut::new();
-        let hello = if is_durable { durable("modem", 60) } else { clean("modem") };
-        let goodbye = Packet::Disconnect(Disconnect::new(ReasonCode::NORMAL_DISCONNECTION));
-        let connect = Packet::Connect(Box::new(hello));
-        for packet in
-            [connect, publish("readings/1", "a", QOS0, 0), publish("readings/2", "b", QOS1, 7), goodbye]
-        {
-            codec::encode(Version::V5, &packet, &mut bytes);
-        }
+        harness.stall_disk();
+        let connect = if is_durable { durable_for("modem", 60) } else { clean("modem") };
+        let readings = [publish("readings/1", "a", QOS0, 0), publish("readings/2", "b", QOS1, 7)];
         harness.open("modem", Version::V5);
-        harness.send_bytes("modem", bytes.freeze());
-        harness.lose("modem");
-        harness.disk_is_fast = true;
-        harness.sync();
+        harness.send_all(
+            "modem",
+            &[&[Packet::Connect(Box::new(connect))], &readings[..], &[disconnect()]].concat(),
+        );
+        harness.drop_connection("modem");
+        harness.resume_disk();
         let timeline = harness.timeline();
         assert_eq!(count_lines(&timeline, "listener < PUBLISH readings/", ""), 2, "{timeline}");
         // A clean session gets its responses without waiting for the disk, before the node sees the
@@ -103,10 +84,11 @@ fn packets_of_one_connection_take_effect_in_their_order() {
     for disk_is_fast in [true, false] {
         let mut harness = Harness::new();
         // A durable subscriber makes publishes wait for the disk.
-        harness.connect("keeper", durable("keeper", 60));
-        harness.send("keeper", subscribe("#", QOS1));
+        harness.connect_subscriber("keeper", durable_for("keeper", 60), "#", QOS1);
         harness.connect("a", clean("a"));
-        harness.disk_is_fast = disk_is_fast;
+        if !disk_is_fast {
+            harness.stall_disk();
+        }
         harness.send_all(
             "a",
             &[
@@ -118,8 +100,7 @@ fn packets_of_one_connection_take_effect_in_their_order() {
                 publish("t", "too late", QOS1, 8),
             ],
         );
-        harness.disk_is_fast = true;
-        harness.sync();
+        harness.resume_disk();
         let timeline = harness.timeline();
         let received: Vec<&str> = timeline.lines().filter(|line| line.starts_with("a < PUBLISH")).collect();
         assert_eq!(received, ["a < PUBLISH t=new q1 id=1 RETAIN", "a < PUBLISH t=own q1 id=2"], "{timeline}");
@@ -131,8 +112,7 @@ fn packets_of_one_connection_take_effect_in_their_order() {
 fn legacy_queue_prefix_is_a_shared_subscription() {
     let mut harness = Harness::new();
     for name in ["one", "two"] {
-        harness.connect(name, clean(name));
-        harness.send(name, subscribe("$queue/jobs", QOS1));
+        harness.connect_subscriber(name, clean(name), "$queue/jobs", QOS1);
     }
     harness.connect("boss", clean("boss"));
     for id in 1..=10 {
@@ -152,15 +132,12 @@ fn protocol_violation_closes_connection() {
         harness.send("client", subscribe(filter, QOS0));
         assert!(!harness.is_open("client"), "SUBSCRIBE {filter:?}: {}", harness.timeline());
     }
-    for (qos, answer) in [
-        (QOS1, Packet::PubRec(ack(1))),
-        (QOS1, Packet::PubComp(ack(1))),
-        (QoS::ExactlyOnce, Packet::PubAck(ack(1))),
-    ] {
-        harness.connect("client", clean("client"));
-        harness.send("client", subscribe("t", QoS::ExactlyOnce));
+    for (qos, answer) in
+        [(QOS1, Packet::PubRec(ack(1))), (QOS1, Packet::PubComp(ack(1))), (QOS2, Packet::PubAck(ack(1)))]
+    {
+        harness.connect_subscriber("client", clean("client"), "t", QOS2);
         harness.send("client", publish("t", "hello", qos, 7));
-        harness.send("client", &answer);
+        harness.send("client", answer.clone());
         assert!(!harness.is_open("client"), "{answer:?} for {qos:?}: {}", harness.timeline());
     }
 }
@@ -171,19 +148,20 @@ fn qos_0_is_dropped_only_for_stalled_subscriber() {
     let mut harness = Harness::with_limits(limits);
     harness.records_events = true;
     harness.connect("writer", clean("writer"));
-    harness.connect("reader", clean("reader"));
-    harness.send("reader", subscribe("#", QOS0));
-    let burst: Vec<Packet> = (0..40).map(|_| publish("picture", LARGE_PAYLOAD, QOS0, 0)).collect();
-    harness.sockets_accept_bytes = false;
+    harness.connect_subscriber("reader", clean("reader"), "#", QOS0);
+    let burst = vec![publish("picture", &"x".repeat(1_000), QOS0, 0); 40];
+    harness.bed.stall_sockets();
     harness.send_all("writer", &burst);
-    harness.unblock_sockets();
+    harness.bed.resume_sockets();
+    harness.wake();
     assert_eq!(count_lines(&harness.timeline(), "reader < PUBLISH picture=", ""), 40);
 
-    harness.sockets_accept_bytes = false;
+    harness.bed.stall_sockets();
     harness.send_all("writer", &burst);
-    harness.pass(Duration::from_secs(11));
+    harness.advance(Duration::from_secs(11));
     harness.send("writer", publish("picture", "one more", QOS0, 0));
-    harness.unblock_sockets();
+    harness.bed.resume_sockets();
+    harness.wake();
     let timeline = harness.timeline();
     let (arrived, dropped) = (
         count_lines(&timeline, "reader < PUBLISH", ""),
@@ -192,21 +170,11 @@ fn qos_0_is_dropped_only_for_stalled_subscriber() {
     assert_eq!((arrived + dropped, arrived < 10), (41, true), "{timeline}");
 }
 
-/// A payload of 1,000 bytes.
-const LARGE_PAYLOAD: &str = const {
-    const BYTES: [u8; 1_000] = [b'x'; 1_000];
-    match std::str::from_utf8(&BYTES) {
-        Ok(text) => text,
-        Err(_) => unreachable!(),
-    }
-};
-
 #[test]
 fn qos_2_window_is_capped_for_v3_bridges() {
     for (version, at_once) in [(Version::V3, 20), (Version::V5, 30)] {
         let mut harness = Harness::new();
-        harness.connect("bridge", Connect { version, ..clean("bridge") });
-        harness.send("bridge", subscribe("t", QOS2));
+        harness.connect_subscriber("bridge", Connect { version, ..clean("bridge") }, "t", QOS2);
         harness.connect("sensor", clean("sensor"));
         for id in 1..=30 {
             harness.send("sensor", publish("t", "x", QOS2, id));

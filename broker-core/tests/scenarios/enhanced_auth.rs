@@ -1,10 +1,9 @@
 //! Enhanced authentication: multi-step exchanges with AUTH packets. \[MQTT-4.12\]
 
-use super::harness::{Harness, clean, publish};
+use super::harness::Harness;
+use crate::testbed::prelude::*;
 use broker_core::auth::AuthAnswer;
-use broker_core::codec::ReasonCode;
-use broker_core::codec::packet::{Auth, AuthProperties, Connect, Packet, QoS};
-use broker_core::time::Duration;
+use broker_core::codec::packet::{Auth, AuthProperties};
 use bytes::Bytes;
 use insta::assert_snapshot;
 
@@ -32,7 +31,7 @@ fn proven(user: &'static str) -> AuthAnswer {
 fn harness(answers: &[AuthAnswer]) -> Harness {
     let mut harness = Harness::new();
     harness.records_auth_requests = true;
-    harness.offer_auth_method(METHOD);
+    harness.node().offer_auth_methods(&[METHOD]);
     harness.auth_answers.extend(answers.iter().cloned());
     harness
 }
@@ -44,7 +43,7 @@ fn client_authenticates_and_reauthenticates() {
     harness.connect("it", with_auth_method("it", METHOD));
     harness.send("it", auth(ReasonCode::ContinueAuthentication, "last"));
     harness.send("it", auth(ReasonCode::ReAuthenticate, "first"));
-    harness.send("it", publish("t", "goes on meanwhile", QoS::AtLeastOnce, 1));
+    harness.send("it", publish("t", "goes on meanwhile", QOS1, 1));
     harness.send("it", auth(ReasonCode::ContinueAuthentication, "last"));
     harness.send("it", auth(ReasonCode::ReAuthenticate, "as somebody else"));
     assert!(!harness.is_open("it"));
@@ -59,13 +58,13 @@ fn invalid_authentication_step_closes_the_connection() {
     harness.connect("wrong", with_auth_method("a", METHOD));
     harness.connect("unknown", with_auth_method("b", "GS2-KRB5"));
     harness.connect("impatient", with_auth_method("c", METHOD));
-    harness.send("impatient", publish("t", "too early", QoS::AtMostOnce, 0));
+    harness.send("impatient", publish("t", "too early", QOS0, 0));
     harness.connect("undecided", with_auth_method("d", METHOD));
     harness.send("undecided", auth(ReasonCode::ReAuthenticate, "from the start"));
     harness.connect("plain", clean("e"));
     harness.send("plain", auth(ReasonCode::ReAuthenticate, "never before"));
     harness.connect("silent", with_auth_method("f", METHOD));
-    harness.pass(Duration::from_secs(60));
+    harness.advance(Duration::from_secs(60));
     for name in ["wrong", "unknown", "impatient", "undecided", "plain", "silent"] {
         assert!(!harness.is_open(name), "{name}");
     }

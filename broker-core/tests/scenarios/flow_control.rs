@@ -1,25 +1,13 @@
 //! Flow control: in-flight windows, queues and backpressure, and that delivery resumes afterwards.
 
-use super::harness::{Harness, ack, clean, durable, publish, subscribe};
-use broker_core::codec::packet::{Connect, Packet, QoS};
-use broker_core::limits::Limits;
-use broker_core::time::Duration;
+use super::harness::Harness;
+use crate::testbed::prelude::*;
 use insta::assert_snapshot;
-use std::num::NonZeroU16;
-
-const QOS1: QoS = QoS::AtLeastOnce;
-const QOS2: QoS = QoS::ExactlyOnce;
-
-fn with_receive_max(receive_max: u16, mut connect: Connect) -> Connect {
-    connect.properties.receive_max = NonZeroU16::new(receive_max);
-    connect
-}
 
 #[test]
 fn unacknowledged_message_blocks_only_its_own_subscriber() {
     let mut harness = Harness::new();
-    harness.connect("sub", with_receive_max(2, clean("s")));
-    harness.send("sub", subscribe("t", QOS1));
+    harness.connect_subscriber("sub", with_receive_max(2, clean("s")), "t", QOS1);
     harness.connect("pub", clean("p"));
     for round in 0..33_000_u32 {
         harness.send("pub", publish("t", "x", QOS1, 1));
@@ -37,13 +25,12 @@ fn unacknowledged_message_blocks_only_its_own_subscriber() {
 #[test]
 fn delivery_resumes_after_a_delayed_progress_write() {
     let mut harness = Harness::with_limits(Limits { inflight_max: 1, ..Limits::default() });
-    harness.connect("sub", durable("s", 600));
-    harness.send("sub", subscribe("t", QOS1));
+    harness.connect_subscriber("sub", durable_for("s", 600), "t", QOS1);
     harness.connect("pub", clean("p"));
     for _ in 0..20 {
         harness.send("pub", publish("t", "x", QOS1, 1));
     }
-    harness.disk_is_fast = false;
+    harness.stall_disk();
     harness.timeline();
     for id in 32_768..32_768 + 18 {
         harness.send("sub", Packet::PubAck(ack(id)));
@@ -61,8 +48,7 @@ fn delivery_resumes_after_a_delayed_progress_write() {
 #[test]
 fn one_window_serves_both_queues_of_a_clean_session() {
     let mut harness = Harness::new();
-    harness.connect("sub", with_receive_max(1, clean("s")));
-    harness.send("sub", subscribe("$share/g/shared", QOS1));
+    harness.connect_subscriber("sub", with_receive_max(1, clean("s")), "$share/g/shared", QOS1);
     harness.send("sub", subscribe("own", QOS1));
     harness.connect("pub", clean("p"));
     harness.send("pub", publish("shared", "1", QOS1, 1));
@@ -77,13 +63,12 @@ fn one_window_serves_both_queues_of_a_clean_session() {
 #[test]
 fn a_pubrec_for_the_earlier_connection_does_not_make_the_resend_a_new_message() {
     let mut harness = Harness::new();
-    harness.connect("sub", durable("s", 600));
-    harness.send("sub", subscribe("t", QOS2));
+    harness.connect_subscriber("sub", durable_for("s", 600), "t", QOS2);
     harness.connect("pub", clean("p"));
     harness.send("pub", publish("t", "1", QOS2, 1));
     harness.send("pub", publish("t", "2", QOS2, 2));
-    harness.lose("sub");
-    harness.connect("sub", with_receive_max(1, durable("s", 600)));
+    harness.drop_connection("sub");
+    harness.connect("sub", with_receive_max(1, durable_for("s", 600)));
     harness.send("sub", Packet::PubRec(ack(32_769)));
     harness.send("sub", Packet::PubRec(ack(32_768)));
     harness.send("sub", Packet::PubComp(ack(32_768)));
@@ -94,20 +79,15 @@ fn a_pubrec_for_the_earlier_connection_does_not_make_the_resend_a_new_message() 
 #[test]
 fn expiry_is_durable_before_later_messages_are_sent() {
     let mut harness = Harness::with_limits(Limits { inflight_max: 1, ..Limits::default() });
-    harness.connect("sub", durable("s", 600));
-    harness.send("sub", subscribe("t", QOS1));
+    harness.connect_subscriber("sub", durable_for("s", 600), "t", QOS1);
     harness.connect("pub", clean("p"));
     harness.send("pub", publish("t", "holds the window", QOS1, 1));
     for (payload, id) in [("short-lived", 2), ("as short-lived", 3)] {
-        let Packet::Publish(mut expiring) = publish("t", payload, QOS1, id) else {
-            unreachable!("it is a PUBLISH")
-        };
-        expiring.properties.message_expiry_s = Some(2);
-        harness.send("pub", Packet::Publish(expiring));
+        harness.send("pub", with_qos(expiring("t", payload, 2), QOS1, id));
     }
     harness.send("pub", publish("t", "lives on", QOS1, 4));
-    harness.pass(Duration::from_secs(3));
-    harness.disk_is_fast = false;
+    harness.advance(Duration::from_secs(3));
+    harness.stall_disk();
     harness.timeline();
     harness.send("sub", Packet::PubAck(ack(32_768)));
     let before = harness.timeline();

@@ -1,13 +1,9 @@
 //! Lazy writes must not delay clients. In these tests the disk completes writes only up to the last
 //! urgent one.
 
-use super::harness::{Harness, ack, clean, durable, publish, subscribe};
+use super::harness::Harness;
+use crate::testbed::prelude::*;
 use broker_core::Durability;
-use broker_core::codec::packet::{Packet, QoS};
-use broker_core::limits::Limits;
-use broker_core::time::Duration;
-
-const QOS1: QoS = QoS::AtLeastOnce;
 
 /// The packet identifier for a position in the shard's queue.
 fn id(position: u32) -> u16 {
@@ -19,15 +15,14 @@ fn id(position: u32) -> u16 {
 /// syncs.
 fn catch_up(messages: u32, inflight_max: u16, durability: Durability) -> (u32, u32) {
     let mut harness = Harness::with(Limits { inflight_max, ..Limits::default() }, durability);
-    harness.connect("sub", durable("s", 600));
-    harness.send("sub", subscribe("t", QOS1));
-    harness.lose("sub");
+    harness.connect_subscriber("sub", durable_for("s", 600), "t", QOS1);
+    harness.drop_connection("sub");
     harness.connect("pub", clean("p"));
     for _ in 0..messages {
         harness.send("pub", publish("t", "x", QOS1, 1));
     }
-    harness.connect("sub", durable("s", 600));
-    harness.disk_is_fast = false;
+    harness.connect("sub", durable_for("s", 600));
+    harness.stall_disk();
     let (mut received, mut syncs) = (0, 0);
     loop {
         let timeline = harness.timeline();
@@ -59,13 +54,12 @@ fn backlog_drains_without_waiting_for_lazy_writes() {
 #[test]
 fn progress_write_is_lazy_when_queue_is_drained() {
     let mut harness = Harness::new();
-    harness.connect("sub", durable("s", 600));
-    harness.send("sub", subscribe("t", QOS1));
+    harness.connect_subscriber("sub", durable_for("s", 600), "t", QOS1);
     harness.connect("pub", clean("p"));
     for _ in 0..250 {
         harness.send("pub", publish("t", "x", QOS1, 1));
     }
-    harness.disk_is_fast = false;
+    harness.stall_disk();
     let acks: Vec<Packet> = (0..250).map(|position| Packet::PubAck(ack(id(position)))).collect();
     harness.send_all("sub", &acks);
     assert!(!harness.sync_if_urgent(), "the queue is drained");
@@ -74,17 +68,16 @@ fn progress_write_is_lazy_when_queue_is_drained() {
 #[test]
 fn puback_does_not_wait_for_earlier_lazy_write() {
     let mut harness = Harness::new();
-    harness.connect("sub", durable("s", 600));
-    harness.send("sub", subscribe("t", QOS1));
+    harness.connect_subscriber("sub", durable_for("s", 600), "t", QOS1);
     harness.connect("pub", clean("p"));
     harness.send("pub", publish("t", "first", QOS1, 1));
-    harness.disk_is_fast = false;
+    harness.stall_disk();
     harness.send("pub", publish("t", "second", QOS1, 2));
     harness.send("sub", Packet::PubAck(ack(id(0))));
-    harness.pass(Duration::from_millis(100));
+    harness.advance(Duration::from_millis(100));
     // This message has no subscriber and needs no log entry. Its PUBACK must still follow the
     // second one, and it is queued behind the lazily written delivery progress.
-    harness.send("pub", publish("nobody/hears", "third", QOS1, 3));
+    harness.send("pub", publish("no/subscriber", "third", QOS1, 3));
     harness.timeline();
     while harness.sync_if_urgent() {}
     let timeline = harness.timeline();
@@ -96,10 +89,9 @@ fn puback_does_not_wait_for_earlier_lazy_write() {
 fn syncs_behind(oversized: u32, were_sent: bool) -> u32 {
     let mut harness = Harness::new();
     harness.connect("pub", clean("p"));
-    harness.connect("sub", durable("s", 600));
-    harness.send("sub", subscribe("t", QOS1));
+    harness.connect_subscriber("sub", durable_for("s", 600), "t", QOS1);
     if !were_sent {
-        harness.lose("sub");
+        harness.drop_connection("sub");
     }
     for _ in 0..oversized {
         let payload = "a payload that is longer than the 64 bytes which the subscriber accepts";
@@ -111,11 +103,11 @@ fn syncs_behind(oversized: u32, were_sent: bool) -> u32 {
             // Leaves a completed position between the oversized messages.
             harness.send("sub", Packet::PubAck(ack(id(1))));
         }
-        harness.lose("sub");
+        harness.drop_connection("sub");
     }
     harness.timeline();
-    harness.disk_is_fast = false;
-    let mut connect = durable("s", 600);
+    harness.stall_disk();
+    let mut connect = durable_for("s", 600);
     connect.properties.packet_bytes_max = 64.try_into().ok();
     harness.connect("sub", connect);
     let mut syncs = 0;

@@ -1,28 +1,14 @@
 //! Refused requests, and how each protocol version reports the refusal.
 
-use super::harness::{Harness, ack, clean, durable, publish, retain, subscribe};
-use broker_core::auth::{Action, ClientIds, Permissions, Rule};
+use super::harness::Harness;
+use crate::testbed::prelude::*;
+use broker_core::Broker as _;
+use broker_core::auth::{Action, ClientIds};
 use broker_core::codec::PACKET_BYTES_MAX;
-use broker_core::codec::packet::{
-    Connect, Packet, PayloadFormat, QoS, Subscribe, SubscribeFilter, Version, Will, WillProperties,
-};
-use broker_core::ids::PacketId;
-use broker_core::limits::Limits;
-use broker_core::{TopicFilter, TopicName};
+use broker_core::codec::packet::{PayloadFormat, WillProperties};
 use bytes::Bytes;
 use insta::assert_snapshot;
-use std::num::{NonZeroU16, NonZeroU32};
-use std::sync::Arc;
-
-const QOS0: QoS = QoS::AtMostOnce;
-const QOS1: QoS = QoS::AtLeastOnce;
-const QOS2: QoS = QoS::ExactlyOnce;
-
-fn v3(mut connect: Connect) -> Connect {
-    connect.version = Version::V3;
-    connect.properties = Default::default();
-    connect
-}
+use std::num::NonZeroU32;
 
 fn without_problem_information(mut connect: Connect) -> Connect {
     connect.properties.request_problem_information = Some(false);
@@ -34,19 +20,8 @@ fn with_packet_size_max(bytes: u32, mut connect: Connect) -> Connect {
     connect
 }
 
-fn denying(action: Action, filter: &'static str) -> Arc<Permissions> {
-    let filter = TopicFilter::parse(&filter.into()).expect("valid");
-    Arc::new(Permissions { rules: vec![Rule { allow: false, action, filter }], otherwise: true })
-}
-
-fn subscribe_all(filters: &[&'static str]) -> Packet {
-    let filters = filters.iter().map(|filter| {
-        let mut asked = SubscribeFilter { filter: (*filter).into(), options: Default::default() };
-        asked.options.qos = QOS1;
-        asked
-    });
-    let id = PacketId::new(1).expect("not 0");
-    Packet::Subscribe(Subscribe { id, properties: Default::default(), filters: filters.collect() })
+fn subscribe_all(filters: &[&str]) -> Packet {
+    Packet::Subscribe(subscription(filters, SubscriptionOptions { qos: QOS1, ..Default::default() }))
 }
 
 #[test]
@@ -54,10 +29,10 @@ fn subscribe_refuses_filters_individually() {
     let mut harness =
         Harness::with_limits(Limits { subscriptions_max: 2, topic_levels_max: 3, ..Limits::default() });
     harness.records_events = true;
-    harness.permissions = denying(Action::Subscribe, "secret/#");
+    harness.bed.permissions = denying(Action::Subscribe, &["secret/#"]);
     for (name, connect) in [
         ("clean", clean("a")),
-        ("durable", durable("b", 60)),
+        ("durable", durable_for("b", 60)),
         ("silent", without_problem_information(clean("c"))),
         ("old", v3(clean("d"))),
     ] {
@@ -96,16 +71,16 @@ fn of_user(user: &'static str, mut connect: Connect) -> Connect {
 fn client_identifier_of_another_user_is_refused_in_each_version() {
     let mut harness = Harness::new();
     harness.records_events = true;
-    harness.bind_client_ids(ClientIds::Prefixed(vec!["%u:".to_owned()]));
-    harness.connect("alice", of_user("alice", durable("alice:1", 60)));
+    harness.node().bind_client_ids(ClientIds::Prefixed(vec!["%u:".to_owned()]));
+    harness.connect("alice", of_user("alice", durable_for("alice:1", 60)));
     harness.connect("bob", of_user("bob", clean("alice:1")));
     harness.connect("old bob", v3(of_user("bob", clean("alice:1"))));
     harness.connect("nobody", clean("alice:1"));
     harness.connect("bob leaves it to the broker", of_user("bob", clean("")));
-    harness.lose("bob leaves it to the broker");
-    harness.bind_client_ids(ClientIds::UserName);
+    harness.drop_connection("bob leaves it to the broker");
+    harness.node().bind_client_ids(ClientIds::UserName);
     harness.connect("bob takes what he gets", of_user("bob", clean("alice:1")));
-    harness.lose("bob takes what he gets");
+    harness.drop_connection("bob takes what he gets");
     harness.connect("nobody again", clean("c"));
     assert!(harness.is_open("alice"));
     assert_snapshot!(harness.timeline());
@@ -114,13 +89,14 @@ fn client_identifier_of_another_user_is_refused_in_each_version() {
 #[test]
 fn certificate_user_overrides_connect_user_name() {
     let mut harness = Harness::new();
-    harness.bind_client_ids(ClientIds::Prefixed(vec!["%u:".to_owned()]));
+    harness.node().bind_client_ids(ClientIds::Prefixed(vec!["%u:".to_owned()]));
     for (name, client_id, user) in
         [("own", "lamp:1", None), ("other", "alice:1", Some("alice")), ("named", "lamp:2", Some("alice"))]
     {
         let connect = Connect { user_name: user.map(Into::into), ..clean(client_id) };
         harness.open(name, connect.version);
-        harness.prove_user(name, "lamp");
+        let conn = harness.conn(name);
+        harness.node().prove_user(conn, "lamp");
         harness.send(name, Packet::Connect(Box::new(connect)));
     }
     assert!(harness.is_open("own") && harness.is_open("named") && !harness.is_open("other"));
@@ -129,12 +105,11 @@ fn certificate_user_overrides_connect_user_name() {
 #[test]
 fn wide_subscription_delivers_only_authorized_topics() {
     let mut harness = Harness::new();
-    harness.accept_wide_subscriptions();
+    harness.node().accept_wide_subscriptions(true);
     harness.connect("pub", clean("p"));
     harness.send("pub", retain("secret/kept", "no", QOS1, 1));
-    harness.permissions = denying(Action::Subscribe, "secret/#");
-    harness.connect("sub", clean("s"));
-    harness.send("sub", subscribe("#", QOS2));
+    harness.bed.permissions = denying(Action::Subscribe, &["secret/#"]);
+    harness.connect_subscriber("sub", clean("s"), "#", QOS2);
     harness.send("sub", subscribe("secret/#", QOS2));
     harness.send("sub", subscribe("$share/group/secret/#", QOS2));
     for (qos, id) in [(QOS0, 0), (QOS1, 1), (QOS2, 2)] {
@@ -149,18 +124,17 @@ fn permissions_of_connected_clients_can_be_revoked() {
     let mut harness = Harness::new();
     harness.connect("pub", clean("p"));
     for (name, client_id) in
-        [("clean", clean("a")), ("durable", durable("b", 60)), ("gone", durable("c", 60))]
+        [("clean", clean("a")), ("durable", durable_for("b", 60)), ("gone", durable_for("c", 60))]
     {
-        harness.connect(name, client_id);
-        harness.send(name, subscribe("#", QOS1));
+        harness.connect_subscriber(name, client_id, "#", QOS1);
     }
     harness.send("pub", publish("secret/1", "yes", QOS0, 0));
-    harness.permissions = denying(Action::Subscribe, "secret/#");
+    harness.bed.permissions = denying(Action::Subscribe, &["secret/#"]);
     harness.update_permissions(&["gone"]);
     harness.send("pub", publish("secret/1", "no", QOS0, 0));
     harness.send("pub", publish("secret/1", "no", QOS1, 1));
     harness.send("pub", publish("open", "yes", QOS1, 2));
-    harness.permissions = denying(Action::Publish, "secret/#");
+    harness.bed.permissions = denying(Action::Publish, &["secret/#"]);
     harness.update_permissions(&[]);
     harness.send("pub", publish("secret/1", "no", QOS1, 3));
     assert_snapshot!(harness.timeline());
@@ -170,7 +144,7 @@ fn permissions_of_connected_clients_can_be_revoked() {
 fn unauthorized_publish_is_refused_in_each_version() {
     let mut harness = Harness::new();
     harness.records_events = true;
-    harness.permissions = denying(Action::Publish, "t");
+    harness.bed.permissions = denying(Action::Publish, &["t"]);
     harness.connect("new", clean("n"));
     harness.connect("old", v3(clean("o")));
     for name in ["new", "old"] {
@@ -186,13 +160,12 @@ fn unauthorized_publish_is_refused_in_each_version() {
 #[test]
 fn qos_2_resend_after_revocation_is_acknowledged_as_a_duplicate() {
     let mut harness = Harness::new();
-    harness.connect("sub", durable("s", 600));
-    harness.send("sub", subscribe("#", QOS2));
-    harness.connect("pub", durable("p", 600));
+    harness.connect_subscriber("sub", durable_for("s", 600), "#", QOS2);
+    harness.connect("pub", durable_for("p", 600));
     harness.send("pub", publish("t", "taken", QOS2, 1));
-    harness.lose("pub");
-    harness.permissions = denying(Action::Publish, "t");
-    harness.connect("pub", durable("p", 600));
+    harness.drop_connection("pub");
+    harness.bed.permissions = denying(Action::Publish, &["t"]);
+    harness.connect("pub", durable_for("p", 600));
     harness.send("pub", publish("t", "taken", QOS2, 1));
     harness.send("pub", publish("t", "refused", QOS2, 2));
     harness.send("pub", Packet::PubRel(ack(1)));
@@ -217,20 +190,15 @@ fn retained_message_is_refused_when_the_store_is_full() {
 #[test]
 fn connect_with_an_unauthorized_will_is_refused() {
     let mut harness = Harness::new();
-    harness.permissions = denying(Action::Publish, "secret");
-    let will = |topic: &'static str, payload: &'static [u8]| {
-        let mut connect = clean("c");
-        let properties =
-            WillProperties { payload_format: Some(PayloadFormat::Utf8), ..WillProperties::default() };
-        let topic = TopicName::parse(topic.into()).expect("valid");
-        let payload = Bytes::from_static(payload);
-        connect.will = Some(Will { qos: QOS1, retain: false, topic, payload, properties });
-        connect
+    harness.bed.permissions = denying(Action::Publish, &["secret"]);
+    let with_text_will = |topic, payload: &'static [u8]| {
+        let properties = WillProperties { payload_format: Some(PayloadFormat::Utf8), ..Default::default() };
+        with_will(Will { payload: payload.into(), properties, ..will(topic, "", 0) }, clean("c"))
     };
-    harness.connect("right", will("secret", b"x"));
-    harness.connect("system", will("$SYS/x", b"x"));
-    harness.connect("format", will("t", b"\xFF"));
-    harness.connect("good", will("t", b"x"));
+    harness.connect("right", with_text_will("secret", b"x"));
+    harness.connect("system", with_text_will("$SYS/x", b"x"));
+    harness.connect("format", with_text_will("t", b"\xFF"));
+    harness.connect("good", with_text_will("t", b"x"));
     assert_snapshot!(harness.timeline());
 }
 
@@ -243,8 +211,7 @@ fn maximum_packet_size_is_enforced_to_the_byte() {
     // payload.
     let mut connect = with_packet_size_max(40, clean("s"));
     connect.properties.topic_alias_max = Some(5);
-    harness.connect("sub", connect);
-    harness.send("sub", subscribe("#", QOS0));
+    harness.connect_subscriber("sub", connect, "#", QOS0);
     harness.timeline();
     harness.send("pub", publish("a", "34 bytes leave no room for alias..", QOS0, 0));
     harness.send("pub", publish("a", "35 bytes are one byte more than fit", QOS0, 0));
@@ -259,8 +226,7 @@ fn message_that_fits_only_without_its_established_alias_is_delivered() {
     harness.connect("pub", clean("p"));
     let mut connect = with_packet_size_max(40, clean("s"));
     connect.properties.topic_alias_max = Some(5);
-    harness.connect("sub", connect);
-    harness.send("sub", subscribe("#", QOS0));
+    harness.connect_subscriber("sub", connect, "#", QOS0);
     harness.send("pub", publish("a", "introduces the alias", QOS0, 0));
     harness.send("pub", publish("a", "34 bytes leave no room for alias..", QOS0, 0));
     let timeline = harness.timeline();
@@ -274,8 +240,8 @@ fn client_is_closed_if_a_response_exceeds_its_maximum_packet_size() {
     harness.connect("connack", with_packet_size_max(10, clean("a")));
     harness.connect("suback", with_packet_size_max(24, clean("b")));
     harness.send("suback", subscribe_all(&["a/b/c", "b", "c", "d", "e", "f", "g", "h"]));
-    let many: Vec<&'static str> = vec!["x"; 25];
-    harness.send("suback", subscribe_all(&many));
+
+    harness.send("suback", subscribe_all(&["x"; 25]));
     assert_snapshot!(harness.timeline());
 }
 
@@ -283,18 +249,11 @@ fn client_is_closed_if_a_response_exceeds_its_maximum_packet_size() {
 fn an_alias_of_a_topic_that_is_too_deep_is_not_kept() {
     let mut harness = Harness::with_limits(Limits { topic_levels_max: 2, ..Limits::default() });
     harness.records_events = true;
-    let aliased = |topic: &'static str, id| {
-        let Packet::Publish(mut packet) = publish(topic, "x", QOS1, id) else {
-            unreachable!("it is a PUBLISH")
-        };
-        packet.properties.topic_alias = NonZeroU16::new(1);
-        Packet::Publish(packet)
-    };
     harness.connect("pub", clean("p"));
-    harness.send("pub", aliased("a/b", 1));
-    harness.send("pub", aliased("", 2));
-    harness.send("pub", aliased("a/b/c", 3));
-    harness.send("pub", aliased("", 4));
+    harness.send("pub", aliased("a/b", QOS1, 1));
+    harness.send("pub", aliased("", QOS1, 2));
+    harness.send("pub", aliased("a/b/c", QOS1, 3));
+    harness.send("pub", aliased("", QOS1, 4));
     assert_snapshot!(harness.timeline());
 }
 
@@ -307,13 +266,8 @@ fn message_is_dropped_if_its_expanded_alias_exceeds_the_protocol_maximum() {
     };
     let mut harness = Harness::with_limits(limits);
     harness.connect("pub", clean("p"));
-    harness.connect("sub", clean("s"));
-    harness.send("sub", subscribe("#", QOS0));
-    let Packet::Publish(mut named) = publish("a/long/topic", "x", QOS0, 0) else {
-        unreachable!("it is a PUBLISH")
-    };
-    named.properties.topic_alias = NonZeroU16::new(1);
-    harness.send("pub", Packet::Publish(named));
+    harness.connect_subscriber("sub", clean("s"), "#", QOS0);
+    harness.send("pub", aliased("a/long/topic", QOS0, 0));
     // The largest possible packet: an empty topic, a 3-byte alias property, and payload for the
     // rest. The payload's memory pages are never touched.
     let mut largest = vec![0; PACKET_BYTES_MAX as usize];

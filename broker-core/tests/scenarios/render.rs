@@ -1,7 +1,8 @@
-//! Formats packets for the timeline of the test harness.
+//! Formats packets and events for the timeline of the test harness.
 
 use broker_core::codec;
 use broker_core::codec::packet::{AckProperties, Packet};
+use broker_core::event::Event;
 
 /// Formats the fields of a packet that matter to tests, on one line.
 pub(crate) fn render(packet: &Packet) -> String {
@@ -19,15 +20,19 @@ pub(crate) fn render(packet: &Packet) -> String {
             let payload = String::from_utf8_lossy(&publish.payload);
             format!("PUBLISH {}={payload} q{}{id}{dup}{retain}{alias}{ids}", publish.topic, publish.qos as u8)
         }
-        Packet::PubAck(ack) => format!("PUBACK id={} {}{}", ack.id, ack.reason, why(&ack.properties)),
-        Packet::PubRec(ack) => format!("PUBREC id={} {}{}", ack.id, ack.reason, why(&ack.properties)),
+        Packet::PubAck(ack) => {
+            format!("PUBACK id={} {}{}", ack.id, ack.reason, reason_string(&ack.properties))
+        }
+        Packet::PubRec(ack) => {
+            format!("PUBREC id={} {}{}", ack.id, ack.reason, reason_string(&ack.properties))
+        }
         Packet::PubRel(ack) => format!("PUBREL id={} {}", ack.id, ack.reason),
         Packet::PubComp(ack) => format!("PUBCOMP id={} {}", ack.id, ack.reason),
         Packet::Subscribe(subscribe) => {
-            let filters: Vec<&str> = subscribe.filters.iter().map(|asked| &*asked.filter).collect();
+            let filters: Vec<&str> = subscribe.filters.iter().map(|request| &*request.filter).collect();
             format!("SUBSCRIBE {}", filters.join(" "))
         }
-        Packet::SubAck(ack) => format!("SUBACK {}{}", reasons(&ack.reasons), why(&ack.properties)),
+        Packet::SubAck(ack) => format!("SUBACK {}{}", reasons(&ack.reasons), reason_string(&ack.properties)),
         Packet::Unsubscribe(_) => "UNSUBSCRIBE".to_owned(),
         Packet::UnsubAck(ack) => format!("UNSUBACK {}", reasons(&ack.reasons)),
         Packet::Disconnect(disconnect) => format!("DISCONNECT {}", disconnect.reason),
@@ -35,7 +40,23 @@ pub(crate) fn render(packet: &Packet) -> String {
     }
 }
 
-fn why(properties: &AckProperties) -> String {
+/// Formats a dropped message, a reached limit or an ended session.
+pub(crate) fn render_event(event: &Event) -> Option<String> {
+    Some(match event {
+        Event::Dropped { client_id, topic, payload, reason } => {
+            let (payload, client) =
+                (String::from_utf8_lossy(payload), client_id.as_deref().unwrap_or("anybody"));
+            format!("! {topic}={payload} does not reach {client}: {reason:?}")
+        }
+        Event::LimitReached { limit, client_id } => {
+            format!("! {} reaches {limit}", client_id.as_deref().unwrap_or("somebody"))
+        }
+        Event::SessionEnded { client_id, why } => format!("! the session of {client_id} ends: {why:?}"),
+        _ => return None,
+    })
+}
+
+fn reason_string(properties: &AckProperties) -> String {
     properties.reason_string.as_ref().map_or(String::new(), |why| format!(" ({why})"))
 }
 

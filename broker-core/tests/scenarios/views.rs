@@ -1,13 +1,9 @@
 //! Tests of the introspection API: statistics, lists and packet traces.
 
-use super::harness::{Harness, clean, durable, publish, retain, subscribe};
-use broker_core::codec::packet::QoS;
-use broker_core::ids::NodeId;
-use broker_core::time::Duration;
+use super::harness::Harness;
+use crate::testbed::prelude::*;
+use broker_core::Broker as _;
 use broker_core::view::{ClientOrder, ListQuery, TraceFilter};
-use broker_core::{Broker as _, TopicFilter};
-
-const QOS1: QoS = QoS::AtLeastOnce;
 
 fn all() -> ListQuery {
     ListQuery { search: String::new(), limit: 10 }
@@ -15,28 +11,25 @@ fn all() -> ListQuery {
 
 /// A node on which `logger` is offline with two queued messages, `screen` subscribes and `probe`
 /// publishes.
-fn lab() -> Harness {
+fn populated() -> Harness {
     let mut harness = Harness::new();
-    harness.connect("logger", durable("logger", 600));
-    harness.send("logger", subscribe("lab/#", QOS1));
-    harness.lose("logger");
-    harness.connect("screen", clean("screen"));
-    harness.send("screen", subscribe("lab/#", QOS1));
+    harness.connect_subscriber("logger", durable_for("logger", 600), "lab/#", QOS1);
+    harness.drop_connection("logger");
+    harness.connect_subscriber("screen", clean("screen"), "lab/#", QOS1);
     harness.connect("probe", clean("probe"));
-    harness.disk_is_fast = false;
+    harness.stall_disk();
     harness.send("probe", publish("lab/a", "1", QOS1, 1));
-    harness.pass(Duration::from_millis(3));
-    harness.sync();
-    harness.disk_is_fast = true;
-    harness.pass(Duration::from_millis(20));
+    harness.advance(Duration::from_millis(3));
+    harness.resume_disk();
+    harness.advance(Duration::from_millis(20));
     harness.send("probe", retain("lab/b", "21.5", QOS1, 2));
     harness
 }
 
 #[test]
 fn node_view_reports_counters_latencies_and_its_shard() {
-    let harness = lab();
-    let view = harness.node.view().expect("a node has a view").node();
+    let harness = populated();
+    let view = harness.bed.node(1).view().expect("a node has a view").node();
     assert_eq!((view.connections, view.clean_subscriptions), (2, 1));
     let counters = &view.counters;
     assert_eq!((counters.messages_received, counters.messages_sent, counters.connects), (2, 2, 3));
@@ -51,8 +44,8 @@ fn node_view_reports_counters_latencies_and_its_shard() {
 
 #[test]
 fn alert_view_skips_expensive_counts() {
-    let harness = lab();
-    let view = harness.node.view().expect("a node has a view");
+    let harness = populated();
+    let view = harness.bed.node(1).view().expect("a node has a view");
     let concerns = view.concerns();
     let held = concerns.shards[0].held.as_ref().expect("the node leads its shard");
     assert_eq!(held.fullest.as_ref().map(|queue| &*queue.client), Some("logger"));
@@ -64,28 +57,27 @@ fn alert_view_skips_expensive_counts() {
 fn delivery_latency_excludes_offline_and_retained_messages() {
     let mut harness = Harness::new();
     let delivered = |harness: &Harness| {
-        let view = harness.node.view().expect("a node has a view").node();
+        let view = harness.bed.node(1).view().expect("a node has a view").node();
         view.latency.delivered.counts.iter().sum::<u64>()
     };
-    harness.connect("logger", durable("logger", 600));
-    harness.send("logger", subscribe("lab/#", QOS1));
-    harness.lose("logger");
+    harness.connect_subscriber("logger", durable_for("logger", 600), "lab/#", QOS1);
+    harness.drop_connection("logger");
     harness.connect("late", clean("late"));
     harness.connect("probe", clean("probe"));
     harness.send("probe", retain("lab/a", "1", QOS1, 1));
-    harness.pass(Duration::from_secs(3));
+    harness.advance(Duration::from_secs(3));
     harness.send("late", subscribe("lab/#", QOS1));
-    harness.connect("logger", durable("logger", 600));
+    harness.connect("logger", durable_for("logger", 600));
     assert_eq!(delivered(&harness), 0);
-    harness.pass(Duration::from_secs(10));
+    harness.advance(Duration::from_secs(10));
     harness.send("probe", publish("lab/a", "2", QOS1, 2));
     assert_eq!(delivered(&harness), 1);
 }
 
 #[test]
 fn clients_sessions_and_topics_are_found() {
-    let harness = lab();
-    let view = harness.node.view().expect("a node has a view");
+    let harness = populated();
+    let view = harness.bed.node(1).view().expect("a node has a view");
     let clients = view.clients(&all(), ClientOrder::MessagesReceived);
     let names: Vec<&str> = clients.first.iter().map(|client| &*client.client).collect();
     assert_eq!((clients.total, &names[..]), (2, &["probe", "screen"][..]));
@@ -102,22 +94,22 @@ fn clients_sessions_and_topics_are_found() {
 
 #[test]
 fn only_selected_packets_are_traced() {
-    let mut harness = lab();
-    let filter = TopicFilter::parse(&"lab/+".into()).expect("valid");
-    harness.node.trace(vec![TraceFilter::Topic(filter)]);
+    let mut harness = populated();
+    let filter = topic_filter("lab/+");
+    harness.node().trace(vec![TraceFilter::Topic(filter)]);
     harness.send("probe", publish("lab/c", "x", QOS1, 3));
     harness.send("probe", publish("other", "x", QOS1, 4));
-    let count_lines = |harness: &mut Harness| {
-        let traced = harness.node.take_traced().packets.into_iter();
+    let traced_lines = |harness: &mut Harness| {
+        let traced = harness.node().take_traced().packets.into_iter();
         traced
             .map(|packet| format!("{} {:?} {}", packet.client, packet.direction, packet.packet))
             .collect::<Vec<_>>()
     };
-    assert_eq!(count_lines(&mut harness), ["probe In PUBLISH", "screen Out PUBLISH"]);
-    harness.node.trace(vec![TraceFilter::Client("probe".into())]);
+    assert_eq!(traced_lines(&mut harness), ["probe In PUBLISH", "screen Out PUBLISH"]);
+    harness.node().trace(vec![TraceFilter::Client("probe".into())]);
     harness.send("probe", publish("other", "x", QOS1, 5));
-    assert_eq!(count_lines(&mut harness), ["probe In PUBLISH", "probe Out PUBACK"]);
-    harness.node.trace(Vec::new());
+    assert_eq!(traced_lines(&mut harness), ["probe In PUBLISH", "probe Out PUBACK"]);
+    harness.node().trace(Vec::new());
     harness.send("probe", publish("lab/c", "x", QOS1, 6));
-    assert!(count_lines(&mut harness).is_empty());
+    assert!(traced_lines(&mut harness).is_empty());
 }

@@ -1,7 +1,7 @@
 //! Fencing of late requests from superseded connections and gateways.
 
 use super::shard::{apply, apply_peer_op, attach, gateway, publish, request, retained, session, topic_shard};
-use broker_core::TopicFilter;
+use crate::testbed::packets::topic_filter;
 use broker_core::ids::{Position, ShardId};
 use broker_core::internal::shard::entry::OldConnection;
 use broker_core::internal::shard::{Op, PeerOp, Producer, Verdict};
@@ -32,8 +32,7 @@ fn publish_after_session_end_is_fenced() {
 #[test]
 fn newer_gateway_fences_older_ones_but_keeps_remote_bindings() {
     let mut state = topic_shard();
-    let filter = TopicFilter::parse(&ByteString::from("t")).expect("valid");
-    let subscribe = Op::Hear { filter, retained: false, tag: 1 };
+    let subscribe = Op::Hear { filter: topic_filter("t"), retained: false, tag: 1 };
     assert!(matches!(request(&mut state, gateway(1, 1, 0), subscribe.clone()), Verdict::Hearing { .. }));
     // The session attached through another shard, where the gateway has a different generation.
     let bind = PeerOp::Bind {

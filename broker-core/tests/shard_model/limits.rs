@@ -1,7 +1,10 @@
 //! The limits of a shard in a multi-shard cluster, and the operations that it sends to other
 //! shards.
 
-use super::shard::{apply, attach, gateway, publish, request, session, topic_shard};
+use super::shard::{
+    apply, attach, attached, gateway, home_shard, publish, request, retained_publish, session, topic_shard,
+};
+use crate::testbed::packets::{topic_filter, topic_name};
 use broker_core::codec::packet::{QoS, SubscriptionOptions};
 use broker_core::ids::{Epoch, Position, ShardId};
 use broker_core::internal::message::Message;
@@ -12,29 +15,22 @@ use broker_core::internal::shard::{
 };
 use broker_core::limits::Limits;
 use broker_core::membership::Placement;
-use broker_core::{TopicFilter, TopicName};
 use bytestring::ByteString;
 use std::rc::Rc;
 
 #[test]
 fn touching_nonexistent_shard_is_fenced() {
-    let (mut state, gateway) = (ShardState::new(ShardId(0), Placement::new(4)), gateway(1, 1, 0));
-    let Verdict::Attached { session, .. } = request(&mut state, gateway, attach(OldConnection::Unknown))
-    else {
-        panic!("the attach was refused")
-    };
+    let (mut state, gateway) = (home_shard(4), gateway(1, 1, 0));
+    let session = attached(&mut state, gateway);
     let mut touch = |shard| request(&mut state, gateway, Op::Touch { session, shard: ShardId(shard) });
     assert_eq!((touch(3), touch(4)), (Verdict::Touched, Verdict::Fenced));
 }
 
 #[test]
 fn shard_reports_sessions_and_counts() {
-    let (mut state, gateway) = (ShardState::new(ShardId(0), Placement::new(1)), gateway(1, 1, 0));
+    let (mut state, gateway) = (home_shard(1), gateway(1, 1, 0));
     assert_eq!((state.counts(), state.last_attachment("a")), ((0, 0), None));
-    let Verdict::Attached { session, .. } = request(&mut state, gateway, attach(OldConnection::Unknown))
-    else {
-        panic!("the attach was refused")
-    };
+    let session = attached(&mut state, gateway);
     request(&mut state, gateway, publish(1, None, "retained"));
     assert_eq!((state.counts(), state.last_attachment("a")), ((1, 1), Some(session)));
     assert!(state.sessions().map(|record| &record.client_id).eq(["a"]));
@@ -51,12 +47,11 @@ fn current_leaders_limits_apply() {
 
 #[test]
 fn shard_wants_topic_only_if_message_would_be_queued() {
-    let topic = TopicName::parse(ByteString::from("t")).expect("valid");
+    let topic = topic_name("t");
     let wants = |filter: &str, qos| {
-        let (mut state, gateway) = (ShardState::new(ShardId(0), Placement::new(1)), gateway(1, 1, 0));
-        let attached = request(&mut state, gateway, attach(OldConnection::Unknown));
-        let Verdict::Attached { session, .. } = attached else { panic!("the attach was refused") };
-        let filter = TopicFilter::parse(&ByteString::from(filter)).expect("valid");
+        let (mut state, gateway) = (home_shard(1), gateway(1, 1, 0));
+        let session = attached(&mut state, gateway);
+        let filter = topic_filter(filter);
         let filters = vec![(filter, SubscriptionOptions { qos, ..SubscriptionOptions::default() })];
         request(&mut state, gateway, Op::Subscribe { session, subscription_id: None, filters });
         state.has_queueing_subscriber(&topic)
@@ -88,24 +83,19 @@ fn assert_queue_limits(state: &mut ShardState, backlog: impl Fn(&ShardState) -> 
 #[test]
 fn gateway_queue_has_same_limits_as_session_queue() {
     let (mut state, gateway) = (topic_shard(), gateway(1, 1, 0));
-    let filter = TopicFilter::parse(&ByteString::from("t")).expect("valid");
+    let filter = topic_filter("t");
     request(&mut state, gateway, Op::Hear { filter: filter.clone(), retained: false, tag: 1 });
     let backlog = |state: &ShardState| state.hub(gateway).expect("the gateway has a hub queue").backlog();
     assert_queue_limits(&mut state, backlog);
     let before = backlog(&state);
-    let Op::Publish(mut live) = publish(1, None, "x") else {
-        unreachable!("the helper builds this operation")
-    };
+    let mut live = retained_publish(1, None, "x");
     live.message = Rc::new(Message { qos: QoS::AtMostOnce, ..(*live.message).clone() });
     let (_, effects) = apply(&mut state, Some(Producer::Gateway(gateway)), Op::Publish(live.clone()));
     assert_eq!(effects, [Effect::Live { message: live.message, hearers: vec![gateway] }]);
     assert_eq!(backlog(&state), before, "QoS 0 is not kept");
 
-    let mut state = ShardState::new(ShardId(0), Placement::new(1));
-    let Verdict::Attached { session, .. } = request(&mut state, gateway, attach(OldConnection::Unknown))
-    else {
-        panic!("the attach was refused")
-    };
+    let mut state = home_shard(1);
+    let session = attached(&mut state, gateway);
     let options = SubscriptionOptions { qos: QoS::AtLeastOnce, ..SubscriptionOptions::default() };
     let filters = vec![(filter, options)];
     request(&mut state, gateway, Op::Subscribe { session, subscription_id: None, filters });
@@ -119,13 +109,9 @@ fn gateway_queue_has_same_limits_as_session_queue() {
 #[test]
 fn unbind_carries_sent_position_only_for_current_epoch() {
     for (epochs_ago, expected) in [(0, Sent::Below(Position(5))), (1, Sent::Unknown)] {
-        let (mut state, gateway) = (ShardState::new(ShardId(0), Placement::new(4)), gateway(1, 1, 0));
-        let attached = |verdict| match verdict {
-            Verdict::Attached { session, .. } => session,
-            other => panic!("the attach was refused: {other:?}"),
-        };
-        request(&mut state, gateway, attach(OldConnection::Unknown));
-        let session = attached(request(&mut state, gateway, attach(OldConnection::Unknown)));
+        let (mut state, gateway) = (home_shard(4), gateway(1, 1, 0));
+        attached(&mut state, gateway);
+        let session = attached(&mut state, gateway);
         request(&mut state, gateway, Op::Touch { session, shard: ShardId(3) });
         let by = Attachment { epoch: Epoch(session.epoch.0 - epochs_ago), ..session };
         let old = OldConnection::Sent(by, vec![(ShardId(3), Position(5))]);
@@ -140,10 +126,8 @@ fn unbind_carries_sent_position_only_for_current_epoch() {
 fn attach_response_waits_for_will_publication() {
     let placement = Placement::new(4);
     let (mut state, gateway) = (ShardState::new(ShardId(0), placement), gateway(1, 1, 0));
-    let Op::Publish(publish) = publish(1, None, "gone") else {
-        unreachable!("the helper builds this operation")
-    };
-    let topics = ["u", "v", "w", "x"].map(|name| TopicName::parse(ByteString::from(name)).expect("valid"));
+    let publish = retained_publish(1, None, "gone");
+    let topics = ["u", "v", "w", "x"].map(topic_name);
     let topic = topics.into_iter().find(|topic| placement.topic_shard(topic) != ShardId(0));
     let topic = topic.expect("some topic belongs to another shard");
     let topic_shard = placement.topic_shard(&topic);
@@ -177,17 +161,15 @@ fn superseded_connection_is_unbound_once() {
 #[test]
 fn retained_limits_account_for_replaced_messages() {
     let gateway = gateway(1, 1, 0);
-    let Op::Publish(one) = publish(1, None, "payload") else {
-        unreachable!("the helper builds this operation")
-    };
+    let one = retained_publish(1, None, "payload");
     let size = one.message.size();
     let on = |topic: &'static str, payload: &'static str| {
-        let topic = TopicName::parse(ByteString::from(topic)).expect("valid");
+        let topic = topic_name(topic);
         let message = Message { topic, payload: payload.into(), ..(*one.message).clone() };
         Op::Publish(Publish { message: Rc::new(message), ..one.clone() })
     };
     let fits = |limits: Limits, earlier: &[Op], op: Op| {
-        let mut state = ShardState::new(ShardId(0), Placement::new(1));
+        let mut state = home_shard(1);
         apply(&mut state, None, Op::Lead(QueueLimits::from(&limits)));
         request(&mut state, gateway, attach(OldConnection::Unknown));
         for op in earlier {

@@ -1,5 +1,6 @@
 //! Helpers that apply requests from gateways and other shards to one shard of a cluster.
 
+use crate::testbed::packets::{topic_filter, topic_name};
 use broker_core::codec::packet::{PublishProperties, QoS};
 use broker_core::ids::{Epoch, Incarnation, NodeId, PacketId, ShardId};
 use broker_core::internal::message::Message;
@@ -9,7 +10,6 @@ use broker_core::internal::shard::{
 };
 use broker_core::membership::Placement;
 use broker_core::time::WallTime;
-use broker_core::{TopicFilter, TopicName};
 use bytes::Bytes;
 use bytestring::ByteString;
 use std::rc::Rc;
@@ -17,6 +17,11 @@ use std::rc::Rc;
 /// Shard 1 of four. It holds topics used by sessions whose home is another shard.
 pub(crate) fn topic_shard() -> ShardState {
     ShardState::new(ShardId(1), Placement::new(4))
+}
+
+/// The home shard of the test's session, in a cluster of `shards`.
+pub(crate) fn home_shard(shards: u16) -> ShardState {
+    ShardState::new(ShardId(0), Placement::new(shards))
 }
 
 pub(crate) fn session(epoch: u64) -> Attachment {
@@ -47,8 +52,12 @@ pub(crate) fn apply_peer_op(state: &mut ShardState, op: PeerOp) {
 }
 
 pub(crate) fn publish(epoch: u64, inbound: Option<u16>, payload: &'static str) -> Op {
+    Op::Publish(retained_publish(epoch, inbound, payload))
+}
+
+pub(crate) fn retained_publish(epoch: u64, inbound: Option<u16>, payload: &'static str) -> Publish {
     let message = Message {
-        topic: TopicName::parse(ByteString::from("t")).expect("valid"),
+        topic: topic_name("t"),
         payload: Bytes::from(payload),
         qos: if inbound.is_some() { QoS::ExactlyOnce } else { QoS::AtLeastOnce },
         retain: true,
@@ -57,7 +66,7 @@ pub(crate) fn publish(epoch: u64, inbound: Option<u16>, payload: &'static str) -
         expires_at: None,
     };
     let inbound = inbound.and_then(PacketId::new);
-    Op::Publish(Publish { session: session(epoch), inbound, message: Rc::new(message) })
+    Publish { session: session(epoch), inbound, message: Rc::new(message) }
 }
 
 pub(crate) fn attach(old: OldConnection) -> Op {
@@ -72,9 +81,18 @@ pub(crate) fn attach(old: OldConnection) -> Op {
     }))
 }
 
+/// Connects the test's client, and returns its attachment.
+pub(crate) fn attached(state: &mut ShardState, gateway: GatewayId) -> Attachment {
+    match request(state, gateway, attach(OldConnection::Unknown)) {
+        Verdict::Attached { session, .. } => session,
+        other => panic!("the attach was refused: {other:?}"),
+    }
+}
+
 pub(crate) fn retained(state: &ShardState) -> Option<Bytes> {
     let mut kept = None;
-    let all = TopicFilter::parse(&ByteString::from("t")).expect("valid");
-    state.retained(&all, WallTime::from_millis(1), |message| kept = Some(message.payload.clone()));
+    state.retained(&topic_filter("t"), WallTime::from_millis(1), |message| {
+        kept = Some(message.payload.clone());
+    });
     kept
 }

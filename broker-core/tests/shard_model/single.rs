@@ -1,6 +1,7 @@
 //! Property test of a single shard: the same entries produce the same snapshot, restoring a
 //! snapshot does not change behavior, and the state is consistent after every entry.
 
+use crate::testbed::packets::{topic_filter, topic_name};
 use broker_core::codec::packet::{PublishProperties, QoS, RetainHandling, SubscriptionOptions};
 use broker_core::ids::{Epoch, Lsn, PacketId, Position, ShardId};
 use broker_core::internal::message::Message;
@@ -11,7 +12,7 @@ use broker_core::internal::shard::{
     ShardState, Verdict,
 };
 use broker_core::time::{Duration, Instant, WallTime};
-use broker_core::{Durability, FeatureLevel, TopicFilter, TopicName};
+use broker_core::{Durability, FeatureLevel};
 use bytes::Bytes;
 use bytestring::ByteString;
 use proptest::prelude::*;
@@ -95,7 +96,7 @@ fn expiry() -> impl Strategy<Value = u32> {
     prop_oneof![Just(0), 1..30_u32, Just(u32::MAX)]
 }
 
-fn act() -> impl Strategy<Value = Action> {
+fn action() -> impl Strategy<Value = Action> {
     let client = 0..CLIENTS.len();
     let will = proptest::option::of((0..20_u32, any::<bool>()));
     let attach = (client.clone(), any::<bool>(), expiry(), 1..6_u16, will, 0..3_u8).prop_map(
@@ -161,16 +162,8 @@ fn act() -> impl Strategy<Value = Action> {
 /// Generates the actions and the step at which to snapshot. Each action has a delay in
 /// milliseconds, and a flag for whether it comes from a stale connection.
 fn run() -> impl Strategy<Value = (Vec<(Action, u64, bool)>, usize)> {
-    let acts = proptest::collection::vec((act(), 0..4_000_u64, proptest::bool::weighted(0.05)), 1..80);
-    (acts, 0..80_usize)
-}
-
-fn topic(text: &'static str) -> TopicName {
-    TopicName::parse(ByteString::from_static(text)).expect("valid")
-}
-
-fn filter(text: &'static str) -> TopicFilter {
-    TopicFilter::parse(&ByteString::from_static(text)).expect("valid")
+    let actions = proptest::collection::vec((action(), 0..4_000_u64, proptest::bool::weighted(0.05)), 1..80);
+    (actions, 0..80_usize)
 }
 
 fn attachment(state: &ShardState, client: usize, stale: bool) -> Option<Attachment> {
@@ -187,9 +180,9 @@ fn position(state: &ShardState, client: usize, ahead: u64) -> Option<Position> {
     Some(Position(base.0 + ahead))
 }
 
-/// The operation for `act` in the current state, or `None` if no gateway could propose it.
-fn op(state: &ShardState, act: &Action, stale: bool) -> Option<Op> {
-    Some(match *act {
+/// The operation for `action` in the current state, or `None` if no gateway could propose it.
+fn op(state: &ShardState, action: &Action, stale: bool) -> Option<Op> {
+    Some(match *action {
         Action::Attach { client, clean_start, expiry_s, window, will, old } => {
             let participant = attachment(state, client, false);
             let will = will.map(|(delay_s, retain)| Will {
@@ -246,13 +239,13 @@ fn op(state: &ShardState, act: &Action, stale: bool) -> Option<Op> {
         Action::Subscribe { client, ref filters, id } => {
             let session = attachment(state, client, stale)?;
             let durable = state.session_of(CLIENTS[client])?.durable;
-            let asked = filters.iter().map(|(at, options)| (filter(FILTERS[*at]), *options));
-            let filters = asked.filter(|(filter, _)| durable || filter.share().is_some()).collect();
+            let requested = filters.iter().map(|(at, options)| (topic_filter(FILTERS[*at]), *options));
+            let filters = requested.filter(|(filter, _)| durable || filter.share().is_some()).collect();
             Op::Subscribe { session, subscription_id: id, filters }
         }
         Action::Unsubscribe { client, filter: at } => {
             let session = attachment(state, client, stale)?;
-            Op::Unsubscribe { session, filters: vec![filter(FILTERS[at])] }
+            Op::Unsubscribe { session, filters: vec![topic_filter(FILTERS[at])] }
         }
         Action::Progress { client, ref steps } => {
             let base = position(state, client, 0)?;
@@ -291,7 +284,7 @@ fn message(
     expires_at: Option<WallTime>,
 ) -> Message {
     Message {
-        topic: topic(TOPICS[at]),
+        topic: topic_name(TOPICS[at]),
         payload: Bytes::from(vec![b'x'; bytes]),
         qos,
         retain,
@@ -336,16 +329,16 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 400, ..ProptestConfig::default() })]
 
     #[test]
-    fn snapshot_at_any_entry_preserves_behavior_and_invariants((acts, snapshot_at) in run()) {
+    fn snapshot_at_any_entry_preserves_behavior_and_invariants((actions, snapshot_at) in run()) {
         let mut group = LocalGroup::new(Durability::Sync, Lsn(0), 0, Instant::ZERO);
         let (mut live, mut entries) = (ShardState::standalone(), Vec::new());
         let mut restored: Option<ShardState> = None;
         let mut frozen = None;
         let mut wall = WallTime::from_millis(1_000);
         let first = (Action::Boot { queue_messages_max: 3 }, 0, false);
-        for (at, (act, pause_ms, stale)) in std::iter::once(&first).chain(&acts).enumerate() {
+        for (at, (action, pause_ms, stale)) in std::iter::once(&first).chain(&actions).enumerate() {
             wall = wall + Duration::from_millis(*pause_ms);
-            let Some(op) = op(&live, act, *stale) else { continue };
+            let Some(op) = op(&live, action, *stale) else { continue };
             let entry = wal_round_trip(&mut group, &Entry { at: wall, stamp: None, op });
             let quiet = live.next_deadline().is_none_or(|due| due > wall);
             let before = tails(&live);

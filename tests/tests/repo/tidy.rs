@@ -11,8 +11,9 @@ use tests::sources::{
 };
 
 /// Which crates of the workspace a crate may depend on.
-const CRATES: [(&str, &[&str]); 12] = [
+const CRATES: [(&str, &[&str]); 13] = [
     ("broker-core", &[]),
+    ("broker-core/testbed", &["broker-core"]),
     ("sim/sans-io-sim", &[]),
     ("sim", &["broker-core", "sans-io-sim"]),
     ("real-runtime/version", &[]),
@@ -39,6 +40,7 @@ const CRATES: [(&str, &[&str]); 12] = [
             "chaos-checkers",
             "quorate-common",
             "quorate-node",
+            "quorate-testbed",
             "quorate-version",
             "sans-io-sim",
             "sim",

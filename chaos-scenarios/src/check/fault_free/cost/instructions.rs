@@ -46,10 +46,8 @@ pub(in crate::check::fault_free) fn run_workload(
     architecture: Architecture,
     size: usize,
 ) -> Vec<&'static str> {
-    let mut config = super::config(architecture);
     // A third node would run the same functions.
-    config.nodes = config.nodes.min(2);
-    workload::run(&config, size, size / 2).iter().map(|phase| phase.name).collect()
+    workload::run(super::config(architecture, 2), size, size / 2).iter().map(|phase| phase.name).collect()
 }
 
 /// Profiles the workload. `workload` returns a command that prints the result of [`run_workload`] for a

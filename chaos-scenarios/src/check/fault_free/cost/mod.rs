@@ -7,9 +7,8 @@
 pub(super) mod instructions;
 mod workload;
 
-use super::Report;
-use super::testbed::{Config, Work};
-use broker_core::limits::Limits;
+use super::{Report, testbed};
+use quorate_testbed::{Config, Schedule, Work};
 use sim::panics::guarded;
 use sim::scenario::Architecture;
 use workload::Phase;
@@ -47,26 +46,15 @@ impl Variant {
 
     fn run(self, architecture: Architecture, size: usize) -> Vec<Phase> {
         let snapshot_log_bytes = if self.snapshots { 1 } else { u64::MAX };
-        let config = Config { snapshot_log_bytes, ..config(architecture) };
-        workload::run(&config, size, if self.burst { 0 } else { size })
+        let config = Config { snapshot_log_bytes, ..config(architecture, 3) };
+        workload::run(config, size, if self.burst { 0 } else { size })
     }
 }
 
-fn config(architecture: Architecture) -> Config {
-    Config {
-        // With few shards, a scan of one shard is long.
-        architecture: match architecture {
-            Architecture::Ownership { shards, replicas } => {
-                Architecture::Ownership { shards: shards.min(2), replicas }
-            }
-            other => other,
-        },
-        nodes: if architecture == Architecture::Centralized { 1 } else { 3 },
-        limits: Limits::default(),
-        snapshot_log_bytes: u64::MAX,
-        seed: 1,
-        shuffle: false,
-    }
+fn config(architecture: Architecture, nodes: usize) -> Config {
+    // With few shards, a scan of one shard is long.
+    let config = testbed::config(architecture, nodes, 2);
+    Config { schedule: Schedule::Batched, seed: 1, snapshot_log_bytes: u64::MAX, ..config }
 }
 
 /// Compares the I/O and the turns of each phase at both sizes.

@@ -1,16 +1,17 @@
 //! A workload in which each phase performs one kind of operation `size` times, on a state that is
 //! also proportional to `size`. So the work of each phase should grow linearly with `size`.
 
-use crate::check::fault_free::testbed::{Config, Observation, Testbed, Work};
-use broker_core::codec::ReasonCode;
+use crate::check::fault_free::testbed::{self, Observation};
+use broker_core::RoutingPolicy;
 use broker_core::codec::packet::{
-    Ack, Connect, Disconnect, Packet, Publish, QoS, Subscribe, SubscribeFilter, SubscriptionOptions,
-    Unsubscribe, Version, Will,
+    Connect, Packet, Publish, QoS, Subscribe, SubscriptionOptions, Unsubscribe, Version,
 };
 use broker_core::ids::{ConnId, PacketId};
 use broker_core::time::Duration;
-use broker_core::{RoutingPolicy, TopicName};
-use sim::scenario::Architecture;
+use quorate_testbed::packets::{
+    QOS0, QOS1, QOS2, ack, acknowledgement, disconnect, durable_for, subscription, will, with_will,
+};
+use quorate_testbed::{Config, Testbed, Work};
 
 const SESSION_EXPIRY_S: u32 = 8;
 const WILL_DELAY_S: u32 = 5;
@@ -33,14 +34,13 @@ pub(super) struct Phase {
 ///
 /// # Panics
 /// If a phase does not have its intended effect, because its cost would then mean nothing.
-pub(super) fn run(config: &Config, size: usize, sequential: usize) -> Vec<Phase> {
-    let testbed = Testbed::start(config.clone());
-    let mut workload =
-        Workload { testbed, config, size, sequential, last_id: 0, delivered: 0, phases: Vec::new() };
+pub(super) fn run(config: Config, size: usize, sequential: usize) -> Vec<Phase> {
+    let testbed = testbed::start(config);
+    let mut workload = Workload { testbed, size, sequential, last_id: 0, delivered: 0, phases: Vec::new() };
     workload.phase("start", 0, |_| {});
     let clean = workload.connect_all("connect, clean", "clean", 0, 0, 0);
     let durable = workload.connect_all("connect, durable", "durable", SESSION_EXPIRY_S, 0, 0);
-    let hub = workload.connect("hub".to_owned(), u32::MAX, 0);
+    let hub = workload.connect("hub", u32::MAX, 0);
     workload.subscribe_and_publish(&clean, &durable, hub);
     workload.retain(&clean, &durable, hub);
     workload.phase("deferred progress", 0, |workload| workload.wait(1));
@@ -51,9 +51,9 @@ pub(super) fn run(config: &Config, size: usize, sequential: usize) -> Vec<Phase>
     workload.phases
 }
 
-struct Workload<'a> {
+struct Workload {
     testbed: Testbed,
-    config: &'a Config,
+
     size: usize,
     sequential: usize,
     last_id: u16,
@@ -62,7 +62,7 @@ struct Workload<'a> {
     phases: Vec<Phase>,
 }
 
-impl Workload<'_> {
+impl Workload {
     fn subscribe_and_publish(&mut self, clean: &[ConnId], durable: &[ConnId], hub: ConnId) {
         let size = self.size;
         self.subscribe_all("subscribe, exact, clean", clean, 0, |index| format!("clean/{index}"));
@@ -75,25 +75,24 @@ impl Workload<'_> {
         self.subscribe_all("subscribe, common topic, durable", durable, 0, |_| "news".to_owned());
         self.subscribe_all("subscribe, one session", &vec![hub; size], 0, |index| format!("hub/{index}"));
         let publishes: [(&str, QoS, Topic); 6] = [
-            ("publish QoS 0", QoS::AtMostOnce, |index| format!("durable/{index}")),
-            ("publish QoS 1, to clean", QoS::AtLeastOnce, |index| format!("x/{index}/clean")),
-            ("publish QoS 1, to durable", QoS::AtLeastOnce, |index| format!("x/{index}/durable")),
-            ("publish QoS 2", QoS::ExactlyOnce, |index| format!("durable/{index}")),
-            ("publish, to own group", QoS::AtLeastOnce, |index| format!("own/{index}")),
-            ("publish, to one session", QoS::AtLeastOnce, |index| format!("hub/{index}")),
+            ("publish QoS 0", QOS0, |index| format!("durable/{index}")),
+            ("publish QoS 1, to clean", QOS1, |index| format!("x/{index}/clean")),
+            ("publish QoS 1, to durable", QOS1, |index| format!("x/{index}/durable")),
+            ("publish QoS 2", QOS2, |index| format!("durable/{index}")),
+            ("publish, to own group", QOS1, |index| format!("own/{index}")),
+            ("publish, to one session", QOS1, |index| format!("hub/{index}")),
         ];
         for (name, qos, topic) in publishes {
-            let publishers = if qos == QoS::ExactlyOnce { durable } else { clean };
+            let publishers = if qos == QOS2 { durable } else { clean };
             self.publish_all(name, publishers, size, |index| message(topic(size - 1 - index), qos));
         }
-        self.publish_all("publish, to all", &[hub], 2 * size, |_| message("news".into(), QoS::AtLeastOnce));
+        self.publish_all("publish, to all", &[hub], 2 * size, |_| message("news".into(), QOS1));
     }
 
     fn retain(&mut self, clean: &[ConnId], durable: &[ConnId], hub: ConnId) {
         let size = self.size;
         self.publish_all("publish, retained", clean, 0, |index| {
-            let mut publish =
-                Publish { retain: true, ..message(format!("state/{index}/a"), QoS::AtLeastOnce) };
+            let mut publish = Publish { retain: true, ..message(format!("state/{index}/a"), QOS1) };
             publish.properties.message_expiry_s = Some(SESSION_EXPIRY_S + 5);
             publish
         });
@@ -111,32 +110,27 @@ impl Workload<'_> {
         hub: ConnId,
     ) -> (Vec<ConnId>, ConnId) {
         let size = self.size;
-        let disconnect = [Packet::Disconnect(Disconnect::new(ReasonCode::NORMAL_DISCONNECTION))];
         self.each("disconnect, durable", 0, size, |this, index| {
-            this.testbed.send(durable[index], &disconnect);
+            this.testbed.write(durable[index], &[disconnect()]);
         });
-        self.testbed.send(hub, &disconnect);
+        self.testbed.write(hub, &[disconnect()]);
         self.finish();
-        self.publish_all("queue, for each", clean, 0, |index| {
-            message(format!("durable/{index}"), QoS::AtLeastOnce)
-        });
-        self.publish_all("queue, for one", clean, 0, |_| message("hub/0".to_owned(), QoS::AtLeastOnce));
+        self.publish_all("queue, for each", clean, 0, |index| message(format!("durable/{index}"), QOS1));
+        self.publish_all("queue, for one", clean, 0, |_| message("hub/0".to_owned(), QOS1));
         self.publish_all("queue, expiring", clean, 0, |_| {
-            let mut publish = message("hub/0".to_owned(), QoS::AtLeastOnce);
+            let mut publish = message("hub/0".to_owned(), QOS1);
             publish.properties.message_expiry_s = Some(MESSAGE_EXPIRY_S);
             publish
         });
         self.phase("an idle second, offline", 0, |this| this.wait(1));
         self.phase("message expiry", 0, |this| this.wait(MESSAGE_EXPIRY_S));
         // In `flooding` and `tree`, a session stays at its node.
-        let step = match self.config.architecture {
-            Architecture::Federated(federation) => usize::from(federation.policy == RoutingPolicy::Routes),
-            Architecture::Centralized | Architecture::Ownership { .. } => 1,
-        };
+        let federation = self.testbed.config.federation;
+        let step = usize::from(federation.is_none_or(|it| it.policy == RoutingPolicy::Routes));
         self.connect_all("resume, each", "durable", SESSION_EXPIRY_S, step, size);
         let mut hub = hub;
         self.phase("resume and acknowledge, one", size, |this| {
-            hub = this.connect("hub".into(), u32::MAX, step);
+            hub = this.connect("hub", u32::MAX, step);
         });
         (self.connect_all("take over", "durable", SESSION_EXPIRY_S, 2 * step, 0), hub)
     }
@@ -151,17 +145,16 @@ impl Workload<'_> {
         self.each("connection loss, durable", 0, size, |this, index| this.testbed.close(durable[index]));
         self.phase("delayed wills", size, |this| this.wait(WILL_DELAY_S + 1));
         self.phase("session and retained expiry", 0, |this| this.wait(SESSION_EXPIRY_S - WILL_DELAY_S));
-        self.phase("restart", 0, |this| this.testbed.restart(&[0]));
+        self.phase("restart", 0, |this| testbed::restart(&mut this.testbed, &[1]));
     }
 
     /// No member leaves the group: that takes time linear in its size, which is a documented limitation.
     fn share_a_group(&mut self) {
         let members = self.connect_all("connect, after a restart", "member", 0, 0, 0);
         self.subscribe_all("subscribe, common group", &members, 0, |_| "$share/all/jobs".to_owned());
-        for (name, qos) in [
-            ("publish QoS 0, to common group", QoS::AtMostOnce),
-            ("publish QoS 1, to common group", QoS::AtLeastOnce),
-        ] {
+        for (name, qos) in
+            [("publish QoS 0, to common group", QOS0), ("publish QoS 1, to common group", QOS1)]
+        {
             self.publish_all(name, &members, self.size, |_| message("jobs".to_owned(), qos));
         }
     }
@@ -177,27 +170,24 @@ impl Workload<'_> {
     ) -> Vec<ConnId> {
         let mut conns = Vec::new();
         self.each(name, deliveries, self.size, |this, index| {
-            conns.push(this.open(format!("{prefix}-{index}"), expiry_s, first_node + index));
+            conns.push(this.open(&format!("{prefix}-{index}"), expiry_s, first_node + index));
         });
         conns
     }
 
-    fn connect(&mut self, client_id: String, expiry_s: u32, node: usize) -> ConnId {
+    fn connect(&mut self, client_id: &str, expiry_s: u32, node: usize) -> ConnId {
         let conn = self.open(client_id, expiry_s, node);
         self.finish();
         conn
     }
 
-    fn open(&mut self, client_id: String, expiry_s: u32, node: usize) -> ConnId {
-        let topic = TopicName::parse(format!("will/{client_id}").into()).expect("the topic has no wildcard");
-        let (qos, payload) = (QoS::AtLeastOnce, "gone".into());
-        let mut will = Will { qos, retain: false, topic, payload, properties: Default::default() };
-        will.properties.delay_s = Some(WILL_DELAY_S);
-        let mut connect = Connect::new(Version::V5, client_id);
-        (connect.clean_start, connect.keep_alive_s, connect.will) = (expiry_s == 0, 600, Some(will));
-        connect.properties.session_expiry_s = Some(expiry_s);
-        let conn = self.testbed.open(node % self.config.nodes, Version::V5);
-        self.testbed.send(conn, &[Packet::Connect(Box::new(connect))]);
+    fn open(&mut self, client_id: &str, expiry_s: u32, node: usize) -> ConnId {
+        let will = will(&format!("will/{client_id}"), "gone", WILL_DELAY_S);
+        let connect = with_will(will, durable_for(client_id, expiry_s));
+        let connect = Connect { clean_start: expiry_s == 0, keep_alive_s: 600, ..connect };
+        let nodes = self.testbed.running();
+        let conn = self.testbed.open(nodes[node % nodes.len()], Version::V5);
+        self.testbed.write(conn, &[Packet::Connect(Box::new(connect))]);
         conn
     }
 
@@ -209,10 +199,9 @@ impl Workload<'_> {
         filter: impl Fn(usize) -> String,
     ) {
         self.each(name, deliveries, conns.len(), |this, index| {
-            let options = SubscriptionOptions { qos: QoS::ExactlyOnce, ..SubscriptionOptions::default() };
-            let filters = vec![SubscribeFilter { filter: filter(index).into(), options }];
-            let subscribe = Subscribe { id: this.next_id(), properties: Default::default(), filters };
-            this.testbed.send(conns[index], &[Packet::Subscribe(subscribe)]);
+            let options = SubscriptionOptions { qos: QOS2, ..SubscriptionOptions::default() };
+            let subscribe = Subscribe { id: this.next_id(), ..subscription(&[&filter(index)], options) };
+            this.testbed.write(conns[index], &[Packet::Subscribe(subscribe)]);
         });
     }
 
@@ -220,7 +209,7 @@ impl Workload<'_> {
         self.each(name, 0, conns.len(), |this, index| {
             let packet =
                 Unsubscribe { id: this.next_id(), user: Vec::new(), filters: vec![filter(index).into()] };
-            this.testbed.send(conns[index], &[Packet::Unsubscribe(packet)]);
+            this.testbed.write(conns[index], &[Packet::Unsubscribe(packet)]);
         });
     }
 
@@ -233,8 +222,8 @@ impl Workload<'_> {
     ) {
         self.each(name, deliveries, conns.len(), |this, index| {
             let mut publish = message(index);
-            publish.id = (publish.qos != QoS::AtMostOnce).then(|| this.next_id());
-            this.testbed.send(conns[index], &[Packet::Publish(publish)]);
+            publish.id = (publish.qos != QOS0).then(|| this.next_id());
+            this.testbed.write(conns[index], &[Packet::Publish(publish)]);
         });
     }
 
@@ -266,29 +255,28 @@ impl Workload<'_> {
     }
 
     fn wait(&mut self, seconds: u32) {
-        self.testbed.advance_to(self.testbed.now() + Duration::from_secs(seconds.into()));
+        self.testbed.advance(Duration::from_secs(seconds.into()));
     }
 
     /// Acknowledges the broker's packets until it sends no more.
     fn finish(&mut self) {
-        self.testbed.settle();
-        while !self.testbed.observations.is_empty() {
-            for Observation { conn, packet, .. } in std::mem::take(&mut self.testbed.observations) {
-                let success = |id| Ack::new(id, ReasonCode::Success);
+        loop {
+            let observations = testbed::observe(&mut self.testbed);
+            if observations.is_empty() {
+                return;
+            }
+            for Observation { conn, packet, .. } in observations {
                 let reply = match packet {
                     Some((Packet::Publish(publish), _)) => {
                         self.delivered += 1;
-                        let kind =
-                            if publish.qos == QoS::AtLeastOnce { Packet::PubAck } else { Packet::PubRec };
-                        publish.id.map(success).map(kind)
+                        acknowledgement(&publish)
                     }
-                    Some((Packet::PubRec(ack), _)) => Some(Packet::PubRel(success(ack.id))),
-                    Some((Packet::PubRel(ack), _)) => Some(Packet::PubComp(success(ack.id))),
+                    Some((Packet::PubRec(received), _)) => Some(Packet::PubRel(ack(received.id.get()))),
+                    Some((Packet::PubRel(release), _)) => Some(Packet::PubComp(ack(release.id.get()))),
                     _ => None,
                 };
-                reply.into_iter().for_each(|reply| self.testbed.send(conn, &[reply]));
+                reply.into_iter().for_each(|reply| self.testbed.write(conn, &[reply]));
             }
-            self.testbed.settle();
         }
     }
 

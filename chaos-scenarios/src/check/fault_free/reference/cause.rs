@@ -6,7 +6,6 @@
 use super::journal::MessageKey;
 use super::model::Model;
 use crate::check::diagnosis::describe_operation;
-use crate::check::fault_free::testbed::Testbed;
 use broker_core::codec::packet::Packet;
 use broker_core::ids::{ConnId, Index, ShardId};
 use broker_core::internal::inspect::StateView;
@@ -15,6 +14,7 @@ use broker_core::internal::probe::Probe;
 use broker_core::internal::shard::{GatewayId, Op, ShardState};
 use broker_core::{Broker, TopicFilter};
 use chaos_checkers::checkers::CAUSE_SEPARATOR;
+use quorate_testbed::Testbed;
 use std::any::Any;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -138,7 +138,7 @@ impl Inspector {
     /// Compares the references of each gateway without an unanswered request with its clean sessions.
     fn find_imbalance(&self, testbed: &Testbed) -> Option<String> {
         self.references.iter().filter(|_| !self.has_lost_lease).find_map(|((gateway, shard), references)| {
-            let internals = testbed.nodes().find(|(id, _)| *id == gateway.node)?.1.internals()?;
+            let internals = testbed.nodes().find(|(id, _)| *id == gateway.node.0)?.1.internals()?;
             internals.answered_requests(*shard)?;
             let (_, filters) = internals.gateway_at(*shard).filter(|(current, _)| current == gateway)?;
             references.iter().find_map(|(filter, references)| {

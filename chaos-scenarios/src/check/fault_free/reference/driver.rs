@@ -14,7 +14,7 @@ use super::queue::TOLERANCE_MS;
 use super::quota::{self, Quota};
 use super::script::{LOW_SUBSCRIPTIONS_MAX, Operation, Padding, Request, Script};
 use super::sessions::{Differences, Sessions, shared_filter};
-use crate::check::fault_free::testbed::{Config, Observation, RESTART_MAX, Testbed};
+use crate::check::fault_free::testbed::{self, Observation, RESTART_MAX};
 use broker_core::RoutingPolicy;
 use broker_core::codec::packet::{
     Connect, Packet, Publish, PublishProperties, QoS, SubscribeFilter, Version,
@@ -22,6 +22,7 @@ use broker_core::codec::packet::{
 use broker_core::ids::ConnId;
 use broker_core::time::Instant;
 use bytestring::ByteString;
+use quorate_testbed::{Config, Schedule, Testbed};
 use sim::scenario::Architecture;
 use std::collections::BTreeMap;
 
@@ -40,7 +41,8 @@ pub(super) enum Stop {
 }
 
 pub(super) struct Driver<'a> {
-    config: Config,
+    architecture: Architecture,
+    nodes: usize,
     quota: Option<Quota>,
     testbed: Testbed,
     states: Vec<Model>,
@@ -69,31 +71,25 @@ impl<'a> Driver<'a> {
         if let Some(quota) = quota {
             quota.lower(&mut limits);
         }
-        let config = Config {
-            architecture: match architecture {
-                Architecture::Ownership { shards, replicas } => {
-                    Architecture::Ownership { shards: shards.min(deployment.shards), replicas }
-                }
-                other => other,
-            },
-            nodes: if architecture == Architecture::Centralized { 1 } else { deployment.nodes },
-            limits,
-            snapshot_log_bytes: if deployment.snapshots { 1 } else { u64::MAX },
+        let testbed = testbed::start(Config {
+            schedule: Schedule::Shuffled,
             seed,
-            shuffle: true,
-        };
-        let testbed = Testbed::start(config.clone());
+            limits: limits.clone(),
+            snapshot_log_bytes: if deployment.snapshots { 1 } else { u64::MAX },
+            ..testbed::config(architecture, deployment.nodes, deployment.shards)
+        });
         let differences = Differences {
             separate_nodes: policy(architecture).is_some(),
             local_groups: policy(architecture).is_some_and(|policy| policy != RoutingPolicy::Routes),
             local_dollar_topics: policy(architecture).is_some_and(|policy| policy != RoutingPolicy::Routes),
         };
-        let mut sessions = Sessions::new(testbed.now().as_millis(), differences, quota);
+        let mut sessions = Sessions::new(testbed.now.as_millis(), differences, quota);
         sessions.journal = if inspector.is_some() { Journal::enabled() } else { Journal::default() };
-        let states = vec![Model::new(config.limits.clone(), sessions)];
+        let states = vec![Model::new(limits, sessions)];
         let (clients, unreleased) = (BTreeMap::new(), BTreeMap::new());
         let mut driver = Driver {
-            config,
+            architecture,
+            nodes: testbed.running().len(),
             quota,
             testbed,
             states,
@@ -123,7 +119,7 @@ impl<'a> Driver<'a> {
             }
             Operation::End { client, how } => {
                 let Some(conn) = self.pick(*client) else { return Ok(()) };
-                match self.clients[&conn].last_packet(*how, &self.config.limits) {
+                match self.clients[&conn].last_packet(*how, &self.testbed.config.limits) {
                     Some(packet) => self.send(conn, &[packet]).and_then(|()| self.finish()),
                     None => self.close(conn),
                 }
@@ -155,11 +151,11 @@ impl<'a> Driver<'a> {
     }
 
     fn connect(&mut self, node: usize, mut packet: Connect, manual_acks: bool) -> Result<(), Stop> {
-        let policy = policy(self.config.architecture);
+        let policy = policy(self.architecture);
         // In `flooding` and `tree`, a session exists only at its own node, so each client keeps to one.
         let home =
             packet.client_id.bytes().last().filter(|_| policy.is_some_and(|it| it != RoutingPolicy::Routes));
-        let node = home.map_or(node, usize::from) % self.config.nodes;
+        let node = home.map_or(node, usize::from) % self.nodes;
         // In `routes`, a message that is published while its subscriber moves may arrive twice. The will
         // of a takeover is such a message, so the old connection ends first.
         if policy == Some(RoutingPolicy::Routes)
@@ -172,28 +168,25 @@ impl<'a> Driver<'a> {
         }
         if let Some(will) = &mut packet.will {
             will.payload = tag(&will.payload, &mut self.serial);
-            will.retain &= is_replicated(
-                self.config.architecture,
-                will.topic.as_str(),
-                will.properties.message_expiry_s,
-            );
+            will.retain &=
+                is_replicated(self.architecture, will.topic.as_str(), will.properties.message_expiry_s);
         }
         let mut client = Client::new(packet, node, manual_acks);
         let packet = client.connect.clone();
         let previous = self.clients.values().find(|other| other.connect.client_id == packet.client_id);
         let stored = self.unreleased.entry(packet.client_id.clone()).or_default();
         client.unreleased.clone_from(previous.map_or(stored, |previous| &previous.unreleased));
-        let conn = self.testbed.open(node, packet.version);
+        let conn = self.testbed.open(node as u32 + 1, packet.version);
         self.clients.insert(conn, client);
         let wire = Packet::Connect(Box::new(packet.clone()));
         self.log(conn, || format!("> {}", describe::packet(&wire)));
-        self.testbed.send(conn, &[wire]);
+        self.testbed.write(conn, &[wire]);
         self.update(|model, choices| model.connect(conn, node, &packet, choices))?;
         self.finish()
     }
 
     fn request(&mut self, conn: ConnId, requests: &[Request]) -> Result<(), Stop> {
-        let has_low_quota = self.config.limits.subscriptions_max == LOW_SUBSCRIPTIONS_MAX;
+        let has_low_quota = self.testbed.config.limits.subscriptions_max == LOW_SUBSCRIPTIONS_MAX;
         let mut packets = Vec::new();
         for request in requests {
             let mut request = request.clone();
@@ -204,9 +197,9 @@ impl<'a> Driver<'a> {
                         *copies = 1;
                     }
                     let expiry_s = packet.properties.message_expiry_s;
-                    packet.retain &= is_replicated(self.config.architecture, &packet.topic, expiry_s);
+                    packet.retain &= is_replicated(self.architecture, &packet.topic, expiry_s);
                     // On a link of a federation, a retained message can overtake one with a higher QoS.
-                    if packet.retain && policy(self.config.architecture).is_some() {
+                    if packet.retain && policy(self.architecture).is_some() {
                         self.flush(conn, &mut packets)?;
                     }
                 }
@@ -224,7 +217,7 @@ impl<'a> Driver<'a> {
                 _ => {}
             }
             let client = self.clients.get_mut(&conn).expect("requests do not end a connection");
-            client.request(&request, &self.config.limits, &mut self.serial, &mut packets);
+            client.request(&request, &self.testbed.config.limits, &mut self.serial, &mut packets);
         }
         self.flush(conn, &mut packets)
     }
@@ -311,7 +304,7 @@ impl<'a> Driver<'a> {
         }
         packets.iter().for_each(|packet| self.log(conn, || format!("> {}", describe::packet(packet))));
         self.has_recent_ack |= packets.iter().any(|it| matches!(it, Packet::PubAck(_) | Packet::PubRec(_)));
-        self.testbed.send(conn, packets);
+        self.testbed.write(conn, packets);
         self.update(|model, choices| packets.iter().for_each(|packet| model.handle(conn, packet, choices)))
     }
 
@@ -334,7 +327,7 @@ impl<'a> Driver<'a> {
     fn wait(&mut self, millis: u64, clear_ms: u64) -> Result<(), Stop> {
         let mut deadlines: Vec<u64> = self.states[0].sessions.deadlines_ms().collect();
         deadlines.sort_unstable();
-        let mut end_ms = self.testbed.now().as_millis() + millis;
+        let mut end_ms = self.testbed.now.as_millis() + millis;
         for at_ms in deadlines {
             if at_ms <= end_ms + clear_ms + TOLERANCE_MS {
                 end_ms = end_ms.max(at_ms + TOLERANCE_MS);
@@ -346,25 +339,26 @@ impl<'a> Driver<'a> {
     }
 
     fn restart(&mut self, node: Option<usize>) -> Result<(), Stop> {
-        let count = self.config.nodes;
+        let count = self.nodes;
         let nodes: Vec<usize> = node.map_or_else(|| (0..count).collect(), |node| vec![node % count]);
         while let Some((&conn, _)) = self.clients.iter().find(|(_, client)| nodes.contains(&client.node)) {
             self.close(conn)?;
         }
         self.wait(0, RESTART_MAX.as_millis() as u64)?;
-        let names: Vec<String> = nodes.iter().map(|node| (node + 1).to_string()).collect();
-        let line = format!("{} restart of node {}", seconds(self.testbed.now()), names.join(", "));
+        let nodes: Vec<u32> = nodes.into_iter().map(|index| index as u32 + 1).collect();
+        let names: Vec<String> = nodes.iter().map(u32::to_string).collect();
+        let line = format!("{} restart of node {}", seconds(self.testbed.now), names.join(", "));
         self.transcript.iter_mut().for_each(|lines| lines.push(line.clone()));
-        self.testbed.restart(&nodes);
+        testbed::restart(&mut self.testbed, &nodes);
         self.wait(0, 0)
     }
 
     /// Runs rounds until no client has a reply left.
     fn finish(&mut self) -> Result<(), Stop> {
         loop {
-            self.testbed.settle();
+            let mut observations = testbed::observe(&mut self.testbed);
             self.inspector.iter_mut().for_each(|it| it.begin_round(&self.testbed, &mut self.states));
-            let observations = self.receive()?;
+            self.receive(&mut observations)?;
             self.match_round(&observations)?;
             let closed = observations.iter().filter(|observation| observation.packet.is_none());
             closed.for_each(|observation| self.forget(observation.conn));
@@ -379,10 +373,9 @@ impl<'a> Driver<'a> {
         }
     }
 
-    /// Passes the broker's packets to the clients, and returns them in normalized form.
-    fn receive(&mut self) -> Result<Vec<Observation>, Stop> {
-        let mut observations = std::mem::take(&mut self.testbed.observations);
-        for observation in &mut observations {
+    /// Passes the broker's packets to the clients, which normalize them.
+    fn receive(&mut self, observations: &mut [Observation]) -> Result<(), Stop> {
+        for observation in observations {
             let conn = observation.conn;
             self.log_at(observation.at, conn, || format!("< {}", event(observation)));
             if let (Some((packet, size)), Some(client)) =
@@ -392,7 +385,7 @@ impl<'a> Driver<'a> {
                 return Err(Stop::Mismatch(self.unexpected(observation, &objection)));
             }
         }
-        Ok(observations)
+        Ok(())
     }
 
     /// Keeps the model states that explain a round. If none does, reports the state that got furthest.
@@ -461,7 +454,7 @@ impl<'a> Driver<'a> {
     }
 
     fn log(&mut self, conn: ConnId, text: impl FnOnce() -> String) {
-        self.log_at(self.testbed.now(), conn, text);
+        self.log_at(self.testbed.now, conn, text);
     }
 
     fn log_at(&mut self, at: Instant, conn: ConnId, text: impl FnOnce() -> String) {

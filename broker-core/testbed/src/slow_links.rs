@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 /// The limited links, by sender and receiver.
 #[derive(Default)]
-pub(crate) struct SlowLinks(BTreeMap<(u32, u32), Link>);
+pub struct SlowLinks(BTreeMap<(u32, u32), Link>);
 
 #[derive(Default)]
 struct Link {
@@ -19,7 +19,7 @@ struct Link {
 
 impl SlowLinks {
     /// Limits both directions of the links between `node` and the `others`.
-    pub(crate) fn limit(&mut self, node: u32, others: impl IntoIterator<Item = u32>, mbit_per_s: usize) {
+    pub fn limit(&mut self, node: u32, others: impl IntoIterator<Item = u32>, mbit_per_s: usize) {
         let bytes_per_tick = mbit_per_s * 125 * TICK.as_millis() as usize;
         for ends in others.into_iter().flat_map(|other| [(node, other), (other, node)]) {
             self.0.insert(ends, Link { bytes_per_tick, ..Link::default() });
@@ -27,7 +27,7 @@ impl SlowLinks {
     }
 
     /// The bytes that have arrived over all limited links.
-    pub(crate) fn carried_bytes(&self) -> usize {
+    pub fn carried_bytes(&self) -> usize {
         self.0.values().map(|link| link.carried_bytes).sum()
     }
 

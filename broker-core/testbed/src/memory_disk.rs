@@ -3,12 +3,13 @@
 use broker_core::wal::disk::{Disk, DiskError, DiskErrorKind};
 use std::collections::BTreeMap;
 
+/// The contents of each file, by its name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct MemoryDisk(pub(crate) BTreeMap<String, Vec<u8>>);
+pub struct MemoryDisk(pub BTreeMap<String, Vec<u8>>);
 
 impl MemoryDisk {
-    /// The file that contains `bytes` last, and their offset in it.
-    pub(crate) fn find(&mut self, prefix: &str, bytes: &[u8]) -> (&mut Vec<u8>, usize) {
+    /// The last file with `prefix` that contains `bytes`, and their offset in it.
+    pub fn find(&mut self, prefix: &str, bytes: &[u8]) -> (&mut Vec<u8>, usize) {
         let files = self.0.iter_mut().rev().filter(|(name, _)| name.starts_with(prefix));
         let mut found = files.filter_map(|(_, file)| {
             let at = file.windows(bytes.len()).position(|part| part == bytes)?;

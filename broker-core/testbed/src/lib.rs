@@ -1,0 +1,173 @@
+//! An in-memory driver of the broker core: nodes, their disks and links, a clock and MQTT clients.
+//!
+//! A test scripts every step, and nothing fails or takes time unless the test says so. For random faults,
+//! use the simulator. Nodes are numbered from 1.
+//!
+//! ```text
+//! use crate::testbed::prelude::*;
+//!
+//! let mut bed = Testbed::with(THREE, |config| config.limits.queue_messages_max = 10);
+//! bed.add_absent_subscriber("logger", "lab/#");
+//! let sensor = bed.connect_at(2, clean("sensor"));
+//! bed.publish(sensor, message("lab/heat", "21.5"));
+//! bed.kill(1);
+//! bed.advance(Duration::from_secs(5));
+//! assert_eq!(bed.payloads_of("logger"), ["21.5"]);
+//! ```
+//!
+//! `broker-core/tests/main.rs` includes these files as a module, so they use `super::` and never `crate::`.
+
+mod admin;
+pub mod bridge;
+mod clients;
+mod config;
+mod connections;
+mod disk;
+mod memory_disk;
+pub mod network;
+mod nodes;
+pub mod packets;
+pub mod prelude;
+mod schedule;
+mod slow_links;
+
+pub use config::{Config, FIVE, SINGLE, START, Schedule, Shape, Storage, THREE};
+pub use memory_disk::MemoryDisk;
+pub use schedule::TICK;
+
+use broker_core::auth::{Credentials, Permissions};
+use broker_core::codec::Packet;
+use broker_core::event::Event;
+use broker_core::ids::ConnId;
+use broker_core::internal::base::rng::Rng;
+use broker_core::time::{Duration, Instant, WallTime};
+use std::collections::BTreeMap;
+
+/// A standalone node or a cluster, with its clients.
+pub struct Testbed {
+    /// A change applies to the nodes that start afterwards.
+    pub config: Config,
+    /// The monotonic clock. Setting it wakes no node, unlike [`Testbed::advance`].
+    pub now: Instant,
+    /// The permissions of the clients that connect from now on.
+    pub permissions: Permissions,
+    /// The frames in flight, and the faults of links.
+    pub network: network::Network,
+    /// The nodes with a slow disk. A WAL write completes at the first tick or timer after this time.
+    pub write_latency: BTreeMap<u32, Duration>,
+    /// The faults of the connection that a backup or a restore uses.
+    pub backup_calls: admin::BackupCalls,
+    /// The source of the choices of [`Schedule::Shuffled`].
+    pub rng: Rng,
+    /// The events of all nodes.
+    pub events: Vec<NodeEvent>,
+    /// If set, all packets and events are appended here, in place of the clients' inboxes and `events`.
+    pub transcript: Option<Vec<(Instant, Observed)>>,
+    /// The work of all nodes.
+    pub work: Work,
+    hosts: Vec<nodes::Host>,
+    connections: connections::Connections,
+    bridge_sockets: Vec<bridge::Socket>,
+}
+
+/// An event that a node has reported.
+#[derive(Clone, Debug, PartialEq)]
+pub struct NodeEvent {
+    /// The time of the report.
+    pub at: Instant,
+    /// The reporting node.
+    pub node: u32,
+    /// The event.
+    pub event: Event,
+}
+
+/// An entry of [`Testbed::transcript`].
+#[derive(Debug)]
+pub enum Observed {
+    /// A client received a packet with this size on the wire.
+    Packet(ConnId, Packet, usize),
+    /// The broker closed a connection.
+    Closed(ConnId),
+    /// The broker resumed (`true`) or paused reading from a connection.
+    Reading(ConnId, bool),
+    /// The broker asked whether a client may connect.
+    Authenticate(Credentials),
+    /// A node reported an event.
+    Event(Event),
+}
+
+/// Counters of turns and I/O.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Work {
+    /// Event-loop turns.
+    pub turns: u64,
+    /// WAL records.
+    pub records: u64,
+    /// The bytes of WAL records and snapshots.
+    pub record_bytes: u64,
+    /// The frames sent to peers.
+    pub frames: u64,
+    /// The bytes of those frames.
+    pub frame_bytes: u64,
+    /// The bytes sent to clients.
+    pub client_bytes: u64,
+}
+
+impl Testbed {
+    /// Starts all nodes with the default configuration, and waits for their elections.
+    pub fn new(shape: Shape) -> Self {
+        Testbed::with(shape, |_| {})
+    }
+
+    /// Like [`Testbed::new`], after `configure` has changed the configuration.
+    pub fn with(shape: Shape, configure: impl FnOnce(&mut Config)) -> Self {
+        let mut bed = Testbed::stopped(Config::new(shape));
+        configure(&mut bed.config);
+        bed.restart();
+        bed
+    }
+
+    /// A testbed in which no node is running yet.
+    pub fn stopped(config: Config) -> Self {
+        Testbed {
+            now: Instant::ZERO,
+            permissions: Permissions::all(),
+            network: Default::default(),
+            write_latency: BTreeMap::new(),
+            backup_calls: Default::default(),
+            rng: Rng::from_seed(config.seed),
+            events: Vec::new(),
+            transcript: None,
+            work: Work::default(),
+            hosts: Vec::new(),
+            connections: Default::default(),
+            bridge_sockets: Vec::new(),
+            config,
+        }
+    }
+
+    /// The wall-clock time of all nodes.
+    pub fn wall(&self) -> WallTime {
+        self.config.wall_at_zero + self.now.saturating_since(Instant::ZERO)
+    }
+
+    /// The number of matching events.
+    pub fn count_events(&self, matches: impl Fn(&Event) -> bool) -> usize {
+        self.events.iter().filter(|reported| matches(&reported.event)).count()
+    }
+
+    /// Whether any node has reported a matching event.
+    pub fn has_event(&self, matches: impl Fn(&Event) -> bool) -> bool {
+        self.count_events(matches) > 0
+    }
+
+    fn observe(&mut self, node: u32, observed: Observed) {
+        match (&mut self.transcript, observed) {
+            (Some(transcript), observed) => transcript.push((self.now, observed)),
+            (None, Observed::Packet(conn, packet, _)) => self.connections.get(conn).inbox.push_back(packet),
+            (None, Observed::Reading(conn, on)) => self.connections.get(conn).is_read_paused = !on,
+            (None, Observed::Event(event)) => self.events.push(NodeEvent { at: self.now, node, event }),
+            (None, Observed::Closed(_) | Observed::Authenticate(_)) => {}
+        }
+    }
+}
