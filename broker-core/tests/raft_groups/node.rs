@@ -1,15 +1,16 @@
-//! A simulated node: its Raft groups, their WAL, and a disk that loses unsynced writes in a crash.
+//! The process of a simulated node: its Raft groups, and their WAL on the simulator's disk.
 
-use super::machine::{SafetyChecker, TestStateMachine};
-use broker_core::ids::{Index, NodeId, ShardId, WriteId};
+use super::machine::{Command, SafetyChecker, TestStateMachine};
+use broker_core::ids::{Lsn, NodeId, ShardId, WriteId};
 use broker_core::internal::raft::{Commit, GroupSetup, RaftGroup, Role};
 use broker_core::internal::replication::NodeLog;
-use broker_core::internal::replication::node_log::Opened;
 use broker_core::limits::GroupLimits;
 use broker_core::membership::Assignment;
-use broker_core::time::Instant;
+use broker_core::time::Instant as NodeTime;
 use broker_core::wal::{Record, Recovered, Snapshot};
-use bytes::Bytes;
+use bytes::{Buf as _, Bytes};
+use sans_io_sim::disk::{Disk, DiskError, PendingSync};
+use sans_io_sim::{Instant, Node};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The WAL size at which the node takes a snapshot.
@@ -18,271 +19,169 @@ const SNAPSHOT_LOG_BYTES: u64 = 3_000;
 /// The number of retained log entries. It is small, so that a lagging replica needs a snapshot.
 const KEPT_ENTRIES_MAX: usize = 20;
 
-/// A disk operation. Operations complete in order.
-#[derive(Clone, Debug)]
-pub(crate) enum DiskJob {
-    Write { id: WriteId, records: Vec<Record> },
-    Snapshot(Snapshot),
+/// The node's two append-only files. Each item has a checksum, a length, an LSN and a body.
+const RECORDS: &str = "records";
+const SNAPSHOTS: &str = "snapshots";
+
+pub(crate) type Assignments = BTreeMap<ShardId, Assignment>;
+
+#[derive(Clone)]
+pub(crate) struct Frame {
+    pub(crate) shard: ShardId,
+    pub(crate) bytes: Bytes,
+}
+
+impl AsRef<[u8]> for Frame {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+pub(crate) struct Replica {
+    pub(crate) group: RaftGroup,
+    pub(crate) machine: TestStateMachine,
 }
 
 /// The in-memory state of a node, which is lost in a crash.
-struct Process {
-    log: NodeLog,
-    groups: BTreeMap<ShardId, RaftGroup>,
-    machines: BTreeMap<ShardId, TestStateMachine>,
-    /// Commands that this node proposed as leader and has not seen applied.
-    proposed: BTreeSet<(ShardId, u64)>,
-    snapshot_pending: bool,
-}
-
-/// A simulated node.
-pub(crate) struct Node {
+pub(crate) struct Process {
     pub(crate) id: NodeId,
-    /// This node's view of each group's replica assignment.
-    view: BTreeMap<ShardId, Assignment>,
+    pub(crate) replicas: BTreeMap<ShardId, Replica>,
     seed: u64,
-    disk: Recovered,
-    /// Disk operations that were submitted but are not yet durable.
-    jobs: VecDeque<DiskJob>,
-    process: Option<Process>,
-    /// The number of snapshots installed from a leader.
-    pub(crate) installs: usize,
-    /// The number of writes that lost records in a crash.
-    pub(crate) losses: usize,
-    /// The number of times that the node joined an existing group as a new replica.
-    pub(crate) joins: usize,
+    log: NodeLog,
+    disk: Disk,
+    /// The syncs in progress, oldest first. The sync of a snapshot has no write ID.
+    syncs: VecDeque<(PendingSync, Option<WriteId>)>,
+    /// Commands that this node proposed as leader and has not seen applied.
+    proposed: BTreeSet<Command>,
 }
 
 /// The output of one event-loop turn.
 #[derive(Default)]
 pub(crate) struct Turn {
-    pub(crate) frames: Vec<(NodeId, ShardId, Bytes)>,
-    /// Groups led by this node whose membership matches their assignment, with the assignment's
-    /// epoch.
-    pub(crate) settled: Vec<(ShardId, u64)>,
-    /// The number of disk operations submitted.
-    pub(crate) disk_jobs: usize,
+    pub(crate) frames: Vec<(Node, Frame)>,
+    /// The number of syncs that have begun.
+    pub(crate) syncs: usize,
+    /// The number of snapshots installed.
+    pub(crate) installs: usize,
 }
 
-impl Node {
-    pub(crate) fn new(id: NodeId, view: BTreeMap<ShardId, Assignment>, seed: u64) -> Self {
-        Node {
-            id,
-            view,
-            seed,
-            disk: Recovered::default(),
-            jobs: VecDeque::new(),
-            process: None,
-            installs: 0,
-            losses: 0,
-            joins: 0,
+pub(crate) fn node_id(node: Node) -> NodeId {
+    NodeId(node.0 as u32)
+}
+
+impl Process {
+    /// Recovers the node's state from `disk`.
+    pub(crate) fn open(node: Node, seed: u64, disk: Disk, now: Instant) -> Self {
+        let [mut records, mut snapshots] =
+            [RECORDS, SNAPSHOTS].map(|file| recover(&disk, file).expect("no I/O error"));
+        let snapshot = snapshots.pop().map(|Record { lsn: upto, body }| {
+            records.retain(|record| record.lsn > upto);
+            Snapshot { upto, chunks: postcard::from_bytes(&body).expect("the snapshot is intact") }
+        });
+        let opened = NodeLog::open(&Recovered { snapshot, records }, NodeTime::from_nanos(now.as_nanos()))
+            .expect("the written log is readable");
+        let (replicas, syncs, proposed) = Default::default();
+        let mut process =
+            Process { id: node_id(node), replicas, seed, log: opened.log, disk, syncs, proposed };
+        process.log.increment_boot_epoch();
+        for (shard, replica) in opened.replicas {
+            process.insert(shard, RaftGroup::open(process.setup(shard), replica, &process.log));
         }
+        process
     }
 
-    pub(crate) fn is_up(&self) -> bool {
-        self.process.is_some()
-    }
-
-    /// Starts the node and recovers its state from disk.
-    pub(crate) fn start(&mut self, checker: &mut SafetyChecker, now: Instant) -> Turn {
-        let Opened { mut log, replicas, .. } =
-            NodeLog::open(&self.disk, now).expect("the written log is readable");
-        log.increment_boot_epoch();
-        let mut process = Process {
-            log,
-            groups: BTreeMap::new(),
-            machines: BTreeMap::new(),
-            proposed: BTreeSet::new(),
-            snapshot_pending: false,
-        };
-        for (shard, replica) in replicas {
-            process.groups.insert(shard, RaftGroup::open(self.setup(shard), replica, &process.log));
-            process.machines.insert(shard, TestStateMachine::default());
-        }
-        self.process = Some(process);
-        self.reconcile_replicas();
-        let installs = self.installs;
-        let turn = self.end_turn(checker, now);
-        self.installs = installs;
-        turn
-    }
-
-    /// Crashes the node. Only the first `kept` unsynced records survive.
-    pub(crate) fn crash(&mut self, mut kept: usize) {
-        self.process = None;
-        for job in std::mem::take(&mut self.jobs) {
-            let DiskJob::Write { records, .. } = job else { continue };
-            let survive = records.len().min(kept);
-            kept -= survive;
-            self.losses += usize::from(survive < records.len());
-            self.disk.records.extend(records.into_iter().take(survive));
-        }
-    }
-
-    /// Completes the oldest disk operation.
-    pub(crate) fn synced(&mut self, checker: &mut SafetyChecker, now: Instant) -> Turn {
-        match self.jobs.pop_front().expect("a disk operation is pending") {
-            DiskJob::Write { id, records } => {
-                self.disk.records.extend(records);
-                if let Some(process) = &mut self.process {
-                    process.log.persisted(id);
-                }
-            }
-            DiskJob::Snapshot(snapshot) => {
-                self.disk.records.retain(|record| record.lsn > snapshot.upto);
-                self.disk.snapshot = Some(snapshot);
-                if let Some(process) = &mut self.process {
-                    process.snapshot_pending = false;
-                }
-            }
-        }
-        self.end_turn(checker, now)
-    }
-
-    pub(crate) fn tick(&mut self, checker: &mut SafetyChecker, now: Instant) -> Turn {
-        let mut settled = Vec::new();
-        for (shard, group) in self.process.iter_mut().flat_map(|process| &mut process.groups) {
-            group.tick();
-            let wanted = &self.view[shard];
-            if group.reconfigure_towards(&wanted.replicas, wanted.epoch) {
-                settled.push((*shard, wanted.epoch));
-            }
-        }
-        Turn { settled, ..self.end_turn(checker, now) }
-    }
-
-    /// Updates the node's view of the assignments.
-    pub(crate) fn learn(&mut self, view: BTreeMap<ShardId, Assignment>) {
-        self.view = view;
-        self.reconcile_replicas();
-    }
-
-    /// Creates the replicas assigned to this node, and removes those whose move elsewhere has
-    /// completed.
-    fn reconcile_replicas(&mut self) {
-        for (shard, assignment) in self.view.clone() {
-            let setup = self.setup(shard);
-            let Some(process) = &mut self.process else { return };
-            let (is_assigned, has) =
-                (assignment.replicas.contains(&self.id), process.groups.contains_key(&shard));
-            if is_assigned && !has {
-                let bootstraps = assignment.epoch == 0 && !process.log.was_replica_removed(shard);
-                let group = if bootstraps {
-                    RaftGroup::bootstrap(setup, &assignment.replicas, Vec::new(), &mut process.log)
+    /// Creates the replicas assigned to this node, and removes those whose move elsewhere has completed.
+    /// Returns the number of replicas that join an existing group.
+    pub(crate) fn reconcile_replicas(&mut self, view: &Assignments) -> usize {
+        let mut joins = 0;
+        for (&shard, assignment) in view {
+            let (is_assigned, setup) = (assignment.replicas.contains(&self.id), self.setup(shard));
+            if is_assigned && !self.replicas.contains_key(&shard) {
+                let group = if assignment.epoch == 0 && !self.log.was_replica_removed(shard) {
+                    RaftGroup::bootstrap(setup, &assignment.replicas, Vec::new(), &mut self.log)
                 } else {
-                    self.joins += 1;
-                    RaftGroup::join(setup, &mut process.log)
+                    joins += 1;
+                    RaftGroup::join(setup, &mut self.log)
                 };
-                process.groups.insert(shard, group);
-                process.machines.insert(shard, TestStateMachine::default());
-            } else if !is_assigned && has && assignment.settled {
-                process.machines.remove(&shard);
-                process.groups.remove(&shard).expect("the replica exists").destroy(&mut process.log);
+                self.insert(shard, group);
+            } else if !is_assigned
+                && assignment.settled
+                && let Some(replica) = self.replicas.remove(&shard)
+            {
+                replica.group.destroy(&mut self.log);
             }
         }
+        joins
     }
 
-    fn setup(&self, shard: ShardId) -> GroupSetup {
-        let limits = GroupLimits { kept_entries_max: KEPT_ENTRIES_MAX, ..GroupLimits::default() };
-        GroupSetup { group: shard, node: self.id, seed: self.seed, limits }
+    /// Returns the groups that this node leads and whose membership matches their assignment.
+    pub(crate) fn tick(&mut self, view: &Assignments) -> Vec<ShardId> {
+        let reached = self.replicas.iter_mut().filter_map(|(shard, Replica { group, .. })| {
+            group.tick();
+            group.reconfigure_towards(&view[shard].replicas, view[shard].epoch).then_some(*shard)
+        });
+        reached.collect()
     }
 
-    pub(crate) fn receive(
-        &mut self,
-        from: NodeId,
-        shard: ShardId,
-        frame: &[u8],
-        checker: &mut SafetyChecker,
-        now: Instant,
-    ) -> Turn {
-        let group = self.process.as_mut().and_then(|process| process.groups.get_mut(&shard));
-        if let Some(group) = group {
-            group.step(from, frame).expect("messages from members are valid");
-        }
-        self.end_turn(checker, now)
-    }
-
-    pub(crate) fn unreachable(&mut self, peer: NodeId) {
-        for group in self.groups() {
-            group.unreachable(peer);
+    pub(crate) fn receive(&mut self, from: Node, frame: &Frame) {
+        if let Some(replica) = self.replicas.get_mut(&frame.shard) {
+            replica.group.step(node_id(from), &frame.bytes).expect("messages from members are valid");
         }
     }
 
-    /// Proposes a command. The node must be the leader.
-    pub(crate) fn propose(
-        &mut self,
-        shard: ShardId,
-        command: u64,
-        checker: &mut SafetyChecker,
-        now: Instant,
-    ) -> Turn {
-        if let Some(process) = &mut self.process {
-            let group = process.groups.get_mut(&shard).expect("the node leads the shard");
-            if group.propose(Bytes::copy_from_slice(&command.to_le_bytes())).is_ok() {
-                process.proposed.insert((shard, command));
-            }
+    pub(crate) fn propose(&mut self, shard: ShardId, command: Command) {
+        if self.group(shard).propose(Bytes::copy_from_slice(&command)).is_ok() {
+            self.proposed.insert(command);
         }
-        self.end_turn(checker, now)
     }
 
-    /// Transfers leadership of `shard` to `to`. The node must be the leader.
-    pub(crate) fn transfer(
-        &mut self,
-        shard: ShardId,
-        to: NodeId,
-        checker: &mut SafetyChecker,
-        now: Instant,
-    ) -> Turn {
-        if let Some(process) = &mut self.process {
-            process.groups.get_mut(&shard).expect("the node leads the shard").transfer_leader(to);
+    /// Completes the oldest sync.
+    pub(crate) fn complete_sync(&mut self) {
+        let (sync, write) = self.syncs.pop_front().expect("a sync is in progress");
+        self.disk.finish_sync(&sync).expect("no I/O error");
+        if let Some(write) = write {
+            self.log.persisted(write);
         }
-        self.end_turn(checker, now)
     }
 
-    /// Whether this node is the leader of `shard`.
     pub(crate) fn leads(&self, shard: ShardId) -> bool {
-        let role = self.process.as_ref().and_then(|process| Some(process.groups.get(&shard)?.role()));
-        matches!(role, Some(Role::Leader { .. }))
+        self.replicas.get(&shard).is_some_and(|replica| matches!(replica.group.role(), Role::Leader { .. }))
     }
 
-    pub(crate) fn applied(&self, shard: ShardId) -> Option<(Index, &TestStateMachine)> {
-        let process = self.process.as_ref()?;
-        Some((process.groups.get(&shard)?.applied(), &process.machines[&shard]))
+    pub(crate) fn group(&mut self, shard: ShardId) -> &mut RaftGroup {
+        &mut self.replicas.get_mut(&shard).expect("the node has a replica").group
     }
 
-    fn groups(&mut self) -> impl Iterator<Item = &mut RaftGroup> {
-        self.process.iter_mut().flat_map(|process| process.groups.values_mut())
-    }
-
-    /// Ends an event-loop turn like a production node: advances every group, applies committed
+    /// Ends an event-loop turn like a production node: advances the groups that have work, applies committed
     /// entries, and submits new WAL records to the disk.
-    pub(crate) fn end_turn(&mut self, checker: &mut SafetyChecker, now: Instant) -> Turn {
-        let mut turn = Turn::default();
-        let Some(process) = &mut self.process else { return turn };
-        for (shard, group) in &mut process.groups {
-            let mut out = Vec::new();
+    pub(crate) fn end_turn(&mut self, checkers: &mut [SafetyChecker], now: Instant) -> Turn {
+        let (mut turn, syncs_before) = (Turn::default(), self.syncs.len());
+        for (&shard, Replica { group, machine }) in &mut self.replicas {
+            if group.is_settled(&self.log) && !group.needs_snapshot() {
+                continue;
+            }
+            let (checker, mut out) = (&mut checkers[usize::from(shard.0)], Vec::new());
             loop {
-                group.advance(&mut process.log, &mut out);
-                let machine = process.machines.get_mut(shard).expect("every group has a state machine");
+                group.advance(&mut self.log, &mut out);
                 while let Some(commit) = group.next_committed() {
                     match commit {
                         Commit::Machine { index, chunks } => {
                             *machine = TestStateMachine::of_chunks(&chunks);
-                            checker.on_snapshot(*shard, index, machine);
-                            self.installs += 1;
+                            checker.on_snapshot(index, machine);
+                            turn.installs += 1;
                         }
                         Commit::Entry { index, term, data } => {
-                            let command = u64::from_le_bytes(data[..].try_into().expect("eight bytes"));
-                            checker.on_applied(*shard, index, term, command);
+                            let command = data[..].try_into().expect("eight bytes");
+                            checker.on_applied(index, term, command);
                             machine.commands.push(command);
-                            if process.proposed.remove(&(*shard, command)) {
-                                checker.on_acknowledged(*shard, command);
+                            if self.proposed.remove(&command) {
+                                checker.acknowledged.push(command);
                             }
                         }
                     }
                 }
                 if let Role::Leader { term } = group.role() {
-                    checker.on_leader(*shard, term, self.id.0);
+                    checker.on_leader(term, self.id);
                 }
                 if group.needs_snapshot() {
                     group.provide_snapshot(&machine.chunks());
@@ -291,21 +190,64 @@ impl Node {
                     break;
                 }
             }
-            turn.frames.extend(out.into_iter().map(|(to, frame)| (to, *shard, frame)));
+            for (to, bytes) in out {
+                turn.frames.push((Node(to.0 as usize), Frame { shard, bytes }));
+            }
         }
-        if let Some(write) = process.log.take_write(now) {
-            self.jobs.push_back(DiskJob::Write { id: write.id, records: write.records });
-            turn.disk_jobs += 1;
+        if let Some(write) = self.log.take_write(NodeTime::from_nanos(now.as_nanos())) {
+            self.append(RECORDS, &write.records, Some(write.id));
         }
-        if !process.snapshot_pending && process.log.log_bytes() >= SNAPSHOT_LOG_BYTES {
-            process.snapshot_pending = true;
-            let replica = |(shard, group): (&ShardId, &RaftGroup)| {
-                (*shard, group.replica(|| process.machines[shard].chunks()))
-            };
-            let replicas = process.groups.iter().map(replica).collect();
-            self.jobs.push_back(DiskJob::Snapshot(process.log.snapshot(replicas)));
-            turn.disk_jobs += 1;
+        if self.log.log_bytes() >= SNAPSHOT_LOG_BYTES && self.syncs.iter().all(|(_, write)| write.is_some()) {
+            let replicas =
+                self.replicas.iter().map(|(shard, it)| (*shard, it.group.replica(|| it.machine.chunks())));
+            let Snapshot { upto, chunks } = self.log.snapshot(replicas.collect());
+            let body = postcard::to_allocvec(&chunks).expect("chunks can be encoded").into();
+            self.append(SNAPSHOTS, &[Record { lsn: upto, body }], None);
         }
-        turn
+        Turn { syncs: self.syncs.len() - syncs_before, ..turn }
     }
+
+    /// Appends `items` to `file`, and begins its sync.
+    fn append(&mut self, file: &str, items: &[Record], write: Option<WriteId>) {
+        let mut bytes = Vec::new();
+        for Record { lsn, body } in items {
+            let item = [&(body.len() as u32).to_be_bytes()[..], &lsn.0.to_be_bytes(), body].concat();
+            bytes.extend_from_slice(&crc32c::crc32c(&item).to_be_bytes());
+            bytes.extend_from_slice(&item);
+        }
+        let written = self.disk.len(file).and_then(|end| self.disk.write_at(file, end, &bytes));
+        let sync = written.and_then(|()| self.disk.begin_sync(file)).expect("no I/O error");
+        self.syncs.push_back((sync, write));
+    }
+
+    fn insert(&mut self, shard: ShardId, group: RaftGroup) {
+        self.replicas.insert(shard, Replica { group, machine: TestStateMachine::default() });
+    }
+
+    fn setup(&self, shard: ShardId) -> GroupSetup {
+        let limits = GroupLimits { kept_entries_max: KEPT_ENTRIES_MAX, ..GroupLimits::default() };
+        GroupSetup { group: shard, node: self.id, seed: self.seed, limits }
+    }
+}
+
+/// Reads the items of `file`, and truncates it at the first item that a power loss has damaged.
+fn recover(disk: &Disk, file: &str) -> Result<Vec<Record>, DiskError> {
+    if !disk.list()?.iter().any(|name| name == file) {
+        disk.create(file, 0)?;
+        disk.sync_dir()?;
+    }
+    let bytes = disk.read_at(file, 0, usize::MAX)?;
+    let (mut rest, mut items) = (&bytes[..], Vec::new());
+    while let Some((header, tail)) = rest.split_at_checked(16)
+        && let (checksum, len, lsn) =
+            ((&header[..4]).get_u32(), (&header[4..]).get_u32(), (&header[8..]).get_u64())
+        && let Some((body, tail)) = tail.split_at_checked(len as usize)
+        && checksum == crc32c::crc32c_append(crc32c::crc32c(&header[4..]), body)
+    {
+        items.push(Record { lsn: Lsn(lsn), body: Bytes::copy_from_slice(body) });
+        rest = tail;
+    }
+    disk.truncate(file, (bytes.len() - rest.len()) as u64)?;
+    disk.sync(file)?;
+    Ok(items)
 }

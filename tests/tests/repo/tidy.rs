@@ -12,7 +12,7 @@ use tests::sources::{
 
 /// Which crates of the workspace a crate may depend on.
 const CRATES: [(&str, &[&str]); 12] = [
-    ("broker-core", &[]),
+    ("broker-core", &["sans-io-sim"]),
     ("sim/sans-io-sim", &[]),
     ("sim", &["broker-core", "sans-io-sim"]),
     ("real-runtime/version", &[]),
