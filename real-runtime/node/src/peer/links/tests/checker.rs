@@ -1,17 +1,17 @@
-//! The invariants of links, from `docs/internals/links.md`. Nodes are named by their index.
+//! The invariants of links, from `docs/internals/links.md`. A violation panics.
 
-use super::network::SocketId;
-use bytes::{Buf as _, BufMut as _, Bytes};
-use sans_io_sim::{Duration, Instant};
+use super::sockets::SocketId;
+use crate::peer::frames::put_header;
+use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
+use sans_io_sim::{Duration, Instant, Node};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::fmt;
 
 /// Maximum number of times per second that a node may dial one peer: the first attempt, five
 /// retries at the shortest backoff delays, and one retry without a delay. Each restart of the peer
 /// allows one more.
 const DIALS_PER_SECOND_MAX: u64 = 7;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug)]
 pub(super) enum Invariant {
     /// A link's `Up` and `Down` events alternate, and frames are delivered only while it is up.
     Alternation,
@@ -30,28 +30,21 @@ pub(super) enum Invariant {
     NoLeak,
 }
 
-#[derive(Debug)]
-pub(super) struct Violation {
-    pub(super) invariant: Invariant,
-    details: String,
-}
-
-impl fmt::Display for Violation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?}: {}", self.invariant, self.details)
-    }
-}
-
-pub(super) type Verdict = Result<(), Violation>;
-
 impl Invariant {
-    pub(super) fn require(self, holds: bool, details: impl FnOnce() -> String) -> Verdict {
-        if holds { Ok(()) } else { Err(Violation { invariant: self, details: details() }) }
+    #[track_caller]
+    pub(super) fn require(self, holds: bool, details: impl FnOnce() -> String) {
+        assert!(holds, "{self:?}: {}", details());
     }
 }
 
-/// A directed link: the indices of a node and its peer.
-pub(super) type Link = (usize, usize);
+/// A directed link: a node and its peer.
+pub(super) type Link = (Node, Node);
+
+/// Each pair of nodes, in both orders.
+pub(super) fn links(nodes: usize) -> Vec<Link> {
+    let all = (0..nodes).flat_map(|node| (0..nodes).map(move |peer| (Node(node), Node(peer))));
+    all.filter(|(node, peer)| node != peer).collect()
+}
 
 /// An uptime period: the time from a link's `Up` event to its `Down` event, as one node sees it.
 #[derive(Debug)]
@@ -77,13 +70,13 @@ pub(super) struct Checker {
 }
 
 impl Checker {
-    pub(super) fn on_dial(&mut self, now: Instant, link: Link, restarts_of_peer: u64) -> Verdict {
+    pub(super) fn on_dial(&mut self, now: Instant, link: Link, restarts_of_peer: u64) {
         let dials = self.dials.entry(link).or_default();
         dials.retain(|at| now.saturating_since(*at) < Duration::from_secs(1));
         dials.push_back(now);
         let holds = dials.len() as u64 <= DIALS_PER_SECOND_MAX + restarts_of_peer;
         Invariant::DialRate
-            .require(holds, || format!("{link:?} was dialled {} times in a second", dials.len()))
+            .require(holds, || format!("{link:?} was dialled {} times in a second", dials.len()));
     }
 
     /// Resets the dial count of `link`, because a membership change has restarted its backoff.
@@ -91,53 +84,48 @@ impl Checker {
         self.dials.remove(&link);
     }
 
-    pub(super) fn on_crash(&mut self, node: usize) {
+    pub(super) fn on_crash(&mut self, node: Node) {
         self.periods.retain(|link, _| link.0 != node);
         self.dials.retain(|link, _| link.0 != node);
     }
 
     /// Records that `link` came up. `sockets` are its outbound and inbound socket, and
     /// `boot_epochs` are the boot epochs at their remote ends.
-    pub(super) fn on_up(
-        &mut self,
-        now: Instant,
-        link: Link,
-        sockets: [SocketId; 2],
-        boot_epochs: [u64; 2],
-    ) -> Verdict {
+    pub(super) fn on_up(&mut self, now: Instant, link: Link, sockets: [SocketId; 2], boot_epochs: [u64; 2]) {
         self.changed_at = now;
         self.last_period += 1;
         let period = Period { number: self.last_period, inbound: sockets[1], sent: 0, received: 0 };
         let was_down = self.periods.insert(link, period).is_none();
-        Invariant::Alternation.require(was_down, || format!("{link:?} is up twice"))?;
+        Invariant::Alternation.require(was_down, || format!("{link:?} is up twice"));
         let are_new = sockets.into_iter().all(|socket| self.paired.insert(socket));
-        Invariant::Pairing.require(are_new, || format!("{link:?} reuses one of {sockets:?}"))?;
+        Invariant::Pairing.require(are_new, || format!("{link:?} reuses one of {sockets:?}"));
         Invariant::Pairing.require(boot_epochs[0] == boot_epochs[1], || {
             format!("{link:?} pairs the boot epochs {boot_epochs:?}")
-        })
+        });
     }
 
     /// Records that `link` went down, and returns its inbound socket.
-    pub(super) fn on_down(&mut self, now: Instant, link: Link) -> Result<SocketId, Violation> {
+    pub(super) fn on_down(&mut self, now: Instant, link: Link) -> SocketId {
         self.changed_at = now;
-        self.period(link)?;
-        Ok(self.periods.remove(&link).expect("the link is up").inbound)
+        self.period(link);
+        self.periods.remove(&link).expect("the link is up").inbound
     }
 
-    /// The next frame to send on `link`, of at least `bytes` bytes. `None` while the link is down.
-    pub(super) fn next_frame(&mut self, link: Link, bytes: usize) -> Option<Vec<u8>> {
+    /// The next frame to send on `link`, with its header and `padding` bytes. `None` while the link is down.
+    pub(super) fn next_frame(&mut self, link: Link, padding: usize) -> Option<Bytes> {
         let period = self.periods.get_mut(&link)?;
-        let mut frame = Vec::new();
+        let mut frame = BytesMut::new();
+        put_header(16 + padding, &mut frame).expect("the frame is short");
         frame.put_u64(period.number);
         frame.put_u64(period.sent);
-        frame.extend_from_slice(&vec![0; bytes]);
+        frame.put_bytes(0, padding);
         period.sent += 1;
-        Some(frame)
+        Some(frame.freeze())
     }
 
-    pub(super) fn on_frame(&mut self, link: Link, mut frame: Bytes) -> Verdict {
+    pub(super) fn on_frame(&mut self, link: Link, mut frame: Bytes) {
         let (sender, sequence) = (frame.get_u64(), frame.get_u64());
-        let period = self.period(link)?;
+        let period = self.period(link);
         let (number, expected) = (period.number, period.received);
         period.received += 1;
         let reader = *self.readers.entry(sender).or_insert(number);
@@ -145,20 +133,18 @@ impl Checker {
             format!(
                 "{link:?} reads frame {sequence} of period {sender} as frame {expected} of period {number}"
             )
-        })
+        });
     }
 
     /// Checks that `link` is up at both ends, and that every frame sent on it has arrived.
-    pub(super) fn at_end(&self, link: Link) -> Verdict {
+    pub(super) fn at_end(&self, link: Link) {
         let (sender, reader) = (self.periods.get(&link), self.periods.get(&(link.1, link.0)));
         let holds = sender.zip(reader).is_some_and(|(sender, reader)| sender.sent == reader.received);
-        Invariant::Convergence.require(holds, || format!("{link:?} ends as {sender:?} and {reader:?}"))
+        Invariant::Convergence.require(holds, || format!("{link:?} ends as {sender:?} and {reader:?}"));
     }
 
-    fn period(&mut self, link: Link) -> Result<&mut Period, Violation> {
-        let details = || format!("{link:?} reports a frame or its end while it is down");
-        self.periods
-            .get_mut(&link)
-            .ok_or_else(|| Violation { invariant: Invariant::Alternation, details: details() })
+    fn period(&mut self, link: Link) -> &mut Period {
+        let period = self.periods.get_mut(&link);
+        period.unwrap_or_else(|| panic!("{:?}: {link:?} has an event while down", Invariant::Alternation))
     }
 }

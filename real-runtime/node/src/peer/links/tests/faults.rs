@@ -1,6 +1,10 @@
 //! The faults of one run. Each seed enables a random subset of the packet faults (swarm testing).
 
-use sans_io_sim::{Duration, Instant, Rng};
+use super::checker::{Link, links};
+use sans_io_sim::fault::{Fault as WorldFault, FaultId, ScheduledFault};
+use sans_io_sim::rng::Span;
+use sans_io_sim::world::WorldConfig;
+use sans_io_sim::{Duration, Instant, Node, Rng};
 
 /// The faults that a scenario allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,7 +36,7 @@ pub(super) enum Fault {
 }
 
 /// The chance of each fault for one packet, in percent.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug)]
 pub(super) struct PacketFaults {
     /// The chance that a packet is delayed. The delay can exceed the handshake timeout, so a later
     /// connection can be established before an earlier one.
@@ -44,18 +48,30 @@ pub(super) struct PacketFaults {
     pub(super) lose_close: u64,
 }
 
-#[derive(Debug)]
+/// One fault of a plan. It targets the link, its first node or a recent connection.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Injection {
+    pub(super) fault: Fault,
+    pub(super) link: Link,
+    pub(super) at: Instant,
+    pub(super) duration: Duration,
+}
+
+#[derive(Clone, Debug)]
 pub(super) struct FaultPlan {
+    pub(super) config: WorldConfig,
     /// No fault has an effect on packets or processes after this time.
     pub(super) end: Instant,
     pub(super) packets: PacketFaults,
-    pub(super) faults: Vec<(Instant, Fault)>,
+    /// The faults, indexed by their IDs in `config`.
+    pub(super) injections: Vec<Injection>,
 }
 
 impl FaultPlan {
-    pub(super) fn draw(set: FaultSet, rng: &mut Rng) -> Self {
+    pub(super) fn draw(seed: u64, nodes: usize, set: FaultSet) -> Self {
         use Fault::{AddressChange, BlackHole, Duplicate, Kill, PowerLoss, Removal, Reset, Stall};
-        let end_ms = rng.between(100, 10_000);
+        let rng = &mut Rng::from_seed(seed).fork("faults");
+        let end = Instant::from_millis(rng.between(100, 10_000));
         let mut percent =
             |max| if set == FaultSet::All && rng.chance(1, 2) { rng.between(1, max) } else { 0 };
         let packets = PacketFaults {
@@ -69,15 +85,40 @@ impl FaultPlan {
             FaultSet::All => &[Kill, PowerLoss, Reset, BlackHole, Stall, Duplicate, AddressChange, Removal],
             FaultSet::Restarts => &[Kill, PowerLoss],
         };
-        let count = rng.between(1, 8);
-        let faults =
-            (0..count).map(|_| (Instant::from_millis(rng.below(end_ms)), *rng.pick(kinds))).collect();
-        FaultPlan { end: Instant::from_millis(end_ms), packets, faults }
+        let mut plan =
+            FaultPlan { config: WorldConfig::new(seed, nodes), end, packets, injections: Vec::new() };
+        for _ in 0..rng.between(1, 8) {
+            let (fault, link) = (*rng.pick(kinds), *rng.pick(&links(nodes)));
+            let at = Instant::from_nanos(rng.between(1, end.as_nanos()));
+            let duration = plan.duration(at, 5_000, rng);
+            plan.injections.push(Injection { fault, link, at, duration });
+            plan.schedule(
+                at,
+                duration,
+                match fault {
+                    Kill => WorldFault::Kill(link.0),
+                    PowerLoss => WorldFault::PowerLoss(link.0),
+                    _ => WorldFault::Custom(format!("{fault:?} {link:?}")),
+                },
+            );
+        }
+        for node in (0..nodes).map(Node) {
+            let starts_at = Instant::ZERO + plan.duration(Instant::ZERO, 1_000, rng);
+            plan.schedule(starts_at, Duration::ZERO, WorldFault::Join(node));
+        }
+        let max = *rng.pick(&[100, 2_000, 20_000, 60_000]);
+        plan.config.client_latency_us = Span { min: *rng.pick(&[1, max / 2, max]), max };
+        plan
     }
 
     /// Draws the duration of a fault that starts at `now`: usually short, and at most `max_ms`.
     pub(super) fn duration(&self, now: Instant, max_ms: u64, rng: &mut Rng) -> Duration {
         let max_us = 1_000 * max_ms / rng.pick(&[1, 1, 10, 100]);
         Duration::from_micros(rng.below(max_us)).min(self.end.saturating_since(now))
+    }
+
+    fn schedule(&mut self, at: Instant, duration: Duration, fault: WorldFault) {
+        let faults = &mut self.config.faults;
+        faults.push(ScheduledFault::new(FaultId(faults.len() as u32), at, duration, fault));
     }
 }

@@ -1,28 +1,30 @@
 //! Deterministic simulation of the link state machine. Real handshakes run over simulated TCP with
 //! fault injection, between the current implementation and models of released versions.
 //!
-//! `QUORATE_LINK_SEEDS` sets the number of seeds per test. A failure prints its seed and the end of
-//! its trace.
+//! `QUORATE_LINK_SEEDS` sets the number of seeds per test. A failure prints its seed, the faults
+//! that remain after shrinking, and the end of the shrunk run's history.
 
 mod checker;
+mod cluster;
 mod endpoint;
 mod faults;
-mod network;
 mod released;
-mod world;
+mod sockets;
 
-use checker::Invariant;
+use cluster::{Scenario, run};
 use endpoint::Program;
-use faults::FaultSet;
-use std::collections::BTreeMap;
+use faults::{FaultPlan, FaultSet};
+use sans_io_sim::search::{Budget, Reducer, Tried};
 use std::env;
 use std::time::Duration;
-use world::{Scenario, World};
 
 /// Upper bound on the time that links need to recover after the last fault. In the worst case, a
 /// connection that took 5 s to dial waits 9 s for the connection in the opposite direction, the
 /// backoff takes 1 s, and two more handshakes with their backoff take 2 s.
 const RECOVERY_MAX: Duration = Duration::from_secs(12);
+
+/// How many lines of a failing run's history are shown, from its end.
+const HISTORY_LINES: usize = 200;
 
 fn seeds(default: u64) -> std::ops::Range<u64> {
     0..env::var("QUORATE_LINK_SEEDS").map_or(default, |text| text.parse().expect("a number of seeds"))
@@ -36,15 +38,32 @@ fn scenario(programs: &'static [Program]) -> Scenario {
 fn campaign(default_seeds: u64, scenarios: &[Scenario]) {
     let mut slowest = Duration::ZERO;
     for (seed, scenario) in seeds(default_seeds).zip(scenarios.iter().cycle()) {
-        match World::new(seed, *scenario).run() {
-            Ok(recovery) => slowest = slowest.max(recovery),
-            Err(violation) => {
-                let trace = World::new(seed, *scenario).trace();
-                panic!("{trace}\nseed {seed} of {scenario:?}\nviolated: {violation}");
-            }
-        }
+        let plan = scenario.plan(seed);
+        let recovery = run(scenario, &plan, None).unwrap_or_else(|violation| {
+            panic!("{}\nseed {seed} of {scenario:?}\nviolated: {violation}", explain(scenario, plan))
+        });
+        slowest = slowest.max(recovery);
     }
     println!("the slowest recovery took {slowest:?}");
+}
+
+/// Removes the faults that a failing run does not need, and describes the remaining run.
+fn explain(scenario: &Scenario, plan: FaultPlan) -> String {
+    let attempt = |plan: &FaultPlan| Tried { events: 1, fails: run(scenario, plan, None).err().map(drop) };
+    let budget = Budget { events: u64::MAX, in_vain: u64::MAX };
+    let mut shrunk = Reducer::new(plan, (), 1, budget, 1, |plan, _| plan, &attempt);
+    shrunk.thin(
+        |plan| plan.config.faults.len(),
+        |plan, removed| {
+            let mut plan = plan.clone();
+            plan.config.faults.drain(removed);
+            plan
+        },
+    );
+    let (plan, mut history) = (shrunk.case, Vec::new());
+    let result = run(scenario, &plan, Some(&mut history));
+    let last = history[history.len().saturating_sub(HISTORY_LINES)..].join("\n");
+    format!("{last}\n{:?}\n{:?}\n{result:?}", plan.packets, plan.config.faults)
 }
 
 #[test]
@@ -81,18 +100,15 @@ fn members_whose_lookups_take_longer_than_the_pairing_timeout_still_link() {
 /// older release reconnect to each other forever.
 #[test]
 fn two_released_programs_reconnect_forever_after_some_faults() {
-    let mut violated = BTreeMap::new();
-    for seed in 0..100 {
-        if let Err(violation) = World::new(seed, scenario(&[Program::TalkBack; 2])).run() {
-            *violated.entry(violation.invariant).or_insert(0) += 1;
-        }
-    }
-    println!("{violated:?}");
-    assert!(violated.contains_key(&Invariant::DialRate), "{violated:?}");
+    let scenario = scenario(&[Program::TalkBack; 2]);
+    let violations: Vec<_> =
+        (0..100).filter_map(|seed| run(&scenario, &scenario.plan(seed), None).err()).collect();
+    assert!(violations.iter().any(|violation| violation.starts_with("DialRate")), "{violations:?}");
 }
 
 #[test]
 fn same_seed_gives_the_same_trace() {
-    let trace = || World::new(1, scenario(&[Program::Current; 3])).trace();
-    assert_eq!(trace(), trace());
+    let scenario = scenario(&[Program::Current; 3]);
+    let trace = |mut history| (run(&scenario, &scenario.plan(1), Some(&mut history)), history);
+    assert_eq!(trace(Vec::new()), trace(Vec::new()));
 }

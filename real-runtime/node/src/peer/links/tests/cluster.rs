@@ -1,0 +1,382 @@
+//! The simulated system: the nodes, the driver of their endpoints, and the final checks.
+
+use super::checker::{Checker, Invariant, Link, links};
+use super::endpoint::{Endpoint, Program};
+use super::faults::{Fault, FaultPlan, FaultSet, Injection};
+use super::sockets::{Socket, SocketId, Sockets};
+use crate::peer::frames::KEEP_ALIVE;
+use crate::peer::links::established::EARLY_BYTES_MAX;
+use crate::peer::links::{Action, CloseReason, ConnectionId, Interest};
+use broker_core::ids::NodeId;
+use broker_core::time::Instant as NodeTime;
+use bytes::Bytes;
+use sans_io_sim::fault::{ClientFault, FaultId};
+use sans_io_sim::parts::Segment;
+use sans_io_sim::world::{
+    ClientEvent, Ending, Exit, FaultPhase, Network, ServerEvent, StreamId, System, World,
+};
+use sans_io_sim::{Duration, Instant, Node, Rng, panics};
+use std::collections::BTreeMap;
+use std::io;
+
+/// How long links must stay up after recovering from the faults. Longer than every connection
+/// timeout.
+const QUIET: Duration = Duration::from_secs(5);
+
+/// Far more connections than a link needs in a run. Each is a client of the simulator.
+const DIALS_PER_LINK_MAX: usize = 50;
+
+/// The acceptor's first byte. It stands in for the SYN-ACK, which the simulator's streams do not report.
+const SYN_ACK: Bytes = Bytes::from_static(&[0]);
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Scenario {
+    /// The implementation that each node runs.
+    pub(super) programs: &'static [Program],
+    pub(super) faults: FaultSet,
+    /// How long each address lookup takes.
+    pub(super) lookup: Duration,
+    /// How long after the last fault a link may still go up or down.
+    pub(super) recovery_max: Duration,
+}
+
+impl Scenario {
+    pub(super) fn plan(&self, seed: u64) -> FaultPlan {
+        let mut plan = FaultPlan::draw(seed, self.programs.len(), self.faults);
+        (plan.config.network, plan.config.clients) =
+            (Network::None, DIALS_PER_LINK_MAX * links(self.programs.len()).len());
+        plan.config.end_at = plan.end + self.recovery_max + QUIET;
+        // The simulator's heal would reset the half-open connections, which the nodes must detect themselves.
+        plan.config.heal_at = plan.config.end_at + QUIET;
+        plan
+    }
+}
+
+pub(super) enum Event {
+    Timer(Node),
+    Resolved(Link, ConnectionId),
+    Readable(SocketId),
+    WriteFailed(SocketId),
+    /// Every link that is up sends a frame.
+    Traffic,
+}
+
+struct Process {
+    endpoint: Box<dyn Endpoint>,
+    /// The socket of each connection. `None` during the address lookup.
+    sockets: BTreeMap<ConnectionId, Option<SocketId>>,
+    timer_at: Option<Instant>,
+}
+
+pub(super) struct Cluster<'a> {
+    scenario: &'a Scenario,
+    plan: &'a FaultPlan,
+    rng: Rng,
+    sockets: Sockets<'a>,
+    processes: Vec<Option<Process>>,
+    checker: Checker,
+    records_actions: bool,
+}
+
+/// Returns the time from the end of the faults to the last link change, or the violation. Fills `history`
+/// with one line for each event.
+pub(super) fn run(
+    scenario: &Scenario,
+    plan: &FaultPlan,
+    history: Option<&mut Vec<String>>,
+) -> Result<Duration, String> {
+    let mut cluster = Cluster {
+        scenario,
+        plan,
+        rng: Rng::from_seed(plan.config.seed).fork("cluster"),
+        sockets: Sockets::new(plan, scenario.programs.iter().any(|program| *program != Program::Current)),
+        processes: scenario.programs.iter().map(|_| None).collect(),
+        checker: Checker::default(),
+        records_actions: history.is_some(),
+    };
+    let mut world = World::new(plan.config.clone());
+    panics::listen();
+    let result = panics::guarded(|| {
+        assert_eq!(world.run(&mut cluster), Ending::TimeUp);
+        cluster.check_end()
+    });
+    if let Some(lines) = history {
+        lines.extend(
+            world.context.history().iter().map(|it| format!("{:>9} us {:?}", it.at.as_micros(), it.event)),
+        );
+    }
+    result
+}
+
+/// ID 0 is reserved for admin clients.
+fn node_id(node: Node) -> NodeId {
+    NodeId(node.0 as u32 + 1)
+}
+
+fn node_of(id: NodeId) -> Node {
+    Node(id.0 as usize - 1)
+}
+
+fn node_time(world: &World<Cluster>) -> NodeTime {
+    NodeTime::from_nanos(world.now().as_nanos())
+}
+
+impl System for Cluster<'_> {
+    type Message = Bytes;
+    type Event = Event;
+    type Record = String;
+
+    fn begin(&mut self, world: &mut World<Self>) {
+        // Frames are in transit when each fault starts.
+        for injection in &self.plan.injections {
+            world.context.schedule(Instant::from_nanos(injection.at.as_nanos() - 1), Event::Traffic);
+        }
+        world.context.schedule(self.plan.end + self.scenario.recovery_max, Event::Traffic);
+    }
+
+    fn start(&mut self, world: &mut World<Self>, node: Node) -> Result<(), Exit> {
+        let peers: Vec<_> =
+            (0..self.processes.len()).map(Node).filter(|it| *it != node).map(node_id).collect();
+        let (program, boot_epoch) = (self.scenario.programs[node.0], world.host(node).epoch().0);
+        let endpoint = program.start(node_id(node), boot_epoch, &peers, self.rng.next_u64());
+        self.processes[node.0] = Some(Process { endpoint, sockets: BTreeMap::new(), timer_at: None });
+        self.run_actions(world, node);
+        Ok(())
+    }
+
+    fn handle_process_event(&mut self, world: &mut World<Self>, _: Node, event: Event) -> Result<(), Exit> {
+        self.handle_event(world, event);
+        Ok(())
+    }
+
+    fn handle_event(&mut self, world: &mut World<Self>, event: Event) {
+        let now = node_time(world);
+        match event {
+            Event::Timer(node) => {
+                let process = self.process(node);
+                if process.timer_at.take_if(|planned| *planned == world.now()).is_some() {
+                    process.endpoint.on_timers(now);
+                    self.run_actions(world, node);
+                }
+            }
+            Event::Resolved(link, id) if self.process(link.0).sockets.contains_key(&id) => {
+                self.process(link.0).endpoint.on_resolved(now, id);
+                let socket = self.sockets.connect(world, link);
+                self.adopt(world, socket, id);
+                self.run_actions(world, link.0);
+            }
+            Event::Resolved(..) => {}
+            Event::Readable(socket) => self.read(world, socket),
+            Event::WriteFailed(socket) => {
+                let node = self.sockets.get(socket).node;
+                let Some(id) = self.sockets.get(socket).owner else { return };
+                let why = CloseReason::Failed(io::ErrorKind::BrokenPipe.into());
+                self.process(node).endpoint.on_closed(now, id, why);
+                self.run_actions(world, node);
+            }
+            Event::Traffic => {
+                links(self.processes.len()).into_iter().for_each(|it| self.send_frame(world, it));
+            }
+        }
+    }
+
+    fn on_server_event(&mut self, world: &mut World<Self>, node: Node, stream: StreamId, event: ServerEvent) {
+        let socket = SocketId { stream, is_dialler: false };
+        match event {
+            ServerEvent::Accepted(_) if self.sockets.draw(world.now(), self.plan.packets.refuse) => {
+                self.sockets.close(world, socket);
+            }
+            ServerEvent::Accepted(_) => {
+                let nonce = self.scenario.programs[node.0].nonce(self.rng.next_u64());
+                let id = self.process(node).endpoint.on_accepted(node_time(world), nonce);
+                self.sockets.write(world, socket, SYN_ACK);
+                self.adopt(world, socket, id);
+            }
+            ServerEvent::Data(bytes) => self.sockets.receive(world.now(), socket, Some(bytes)),
+            ServerEvent::Closed => self.sockets.receive(world.now(), socket, None),
+            _ => return,
+        }
+        self.read(world, socket);
+    }
+
+    fn on_client_event(&mut self, world: &mut World<Self>, _: usize, stream: StreamId, event: ClientEvent) {
+        let socket = SocketId { stream, is_dialler: true };
+        let data = if let ClientEvent::Data(bytes) = event { Some(bytes) } else { None };
+        self.sockets.receive(world.now(), socket, data);
+        self.read(world, socket);
+    }
+
+    fn on_fault(&mut self, world: &mut World<Self>, id: FaultId, phase: FaultPhase) {
+        // Packet faults and the first starts need no work here.
+        let Some(&Injection { fault, link, at, duration }) = self.plan.injections.get(id.0 as usize) else {
+            return;
+        };
+        let (now, node, peer) = (node_time(world), link.0, node_id(link.1));
+        let links = self.processes[node.0].as_mut().and_then(|process| process.endpoint.as_links());
+        match (fault, links, self.sockets.pick_recent()) {
+            (Fault::Removal, Some(links), _) if phase == FaultPhase::Ended => {
+                links.add_member(peer);
+                self.checker.forget_dials(link);
+            }
+            _ if phase == FaultPhase::Ended => {}
+            (Fault::Removal, Some(links), _) => links.remove_member(now, peer),
+            (Fault::AddressChange, Some(links), _) => {
+                links.on_address_changed(now, peer);
+                self.checker.forget_dials(link);
+            }
+            (Fault::Kill | Fault::PowerLoss, ..) => {
+                let Some(process) = self.processes[node.0].take() else { return };
+                process.sockets.into_values().flatten().for_each(|socket| self.sockets.close(world, socket));
+                self.checker.on_crash(node);
+            }
+            (Fault::Stall, ..) => drop(self.sockets.stalls.insert(link, at + duration)),
+            (Fault::Reset, _, Some(stream)) => self.sockets.reset(world, stream),
+            (Fault::BlackHole, _, Some(stream)) => {
+                self.sockets.inject(world, stream, ClientFault::HalfOpen, Duration::ZERO);
+            }
+            (Fault::Duplicate, _, Some(stream)) => self.sockets.duplicate(world, stream),
+            (Fault::Removal | Fault::AddressChange, None, _)
+            | (Fault::Reset | Fault::BlackHole | Fault::Duplicate, _, None) => {}
+        }
+        self.run_actions(world, node);
+    }
+}
+
+impl Cluster<'_> {
+    fn check_end(&mut self) -> Duration {
+        let recovery = self.checker.changed_at.saturating_since(self.plan.end);
+        let is_in_time = recovery <= self.scenario.recovery_max;
+        Invariant::Convergence
+            .require(is_in_time, || format!("a link changed {recovery:?} after the faults"));
+        let nodes = self.processes.len();
+        links(nodes).into_iter().for_each(|link| self.checker.at_end(link));
+        for node in (0..nodes).map(Node) {
+            let open = self.process(node).sockets.len();
+            Invariant::NoLeak
+                .require(open == 2 * (nodes - 1), || format!("node {node} has {open} connections"));
+        }
+        recovery
+    }
+
+    /// Makes `socket` the socket of its node's connection `id`.
+    fn adopt(&mut self, world: &World<Self>, socket: SocketId, id: ConnectionId) {
+        let state = self.sockets.get(socket);
+        let node = state.node;
+        (state.owner, state.boot_epoch) = (Some(id), world.host(node).epoch().0);
+        self.process(node).sockets.insert(id, Some(socket));
+    }
+
+    /// Delivers the data that has arrived at `socket`, as far as its process is willing to read.
+    fn read(&mut self, world: &mut World<Self>, socket: SocketId) {
+        let node = self.sockets.get(socket).node;
+        while let state @ &mut Socket { owner: Some(id), .. } = self.sockets.get(socket)
+            && state.unread.segments() > 0
+        {
+            let endpoint =
+                &mut self.processes[node.0].as_mut().expect("an owned socket has a process").endpoint;
+            let mut bytes_max = match endpoint.interest(id) {
+                _ if state.is_connecting => SYN_ACK.len(),
+                Interest::Paused => break,
+                Interest::Handshake(bytes) => bytes,
+                Interest::Frames | Interest::Liveness => EARLY_BYTES_MAX,
+            };
+            if self.rng.chance(1, 8) {
+                bytes_max = bytes_max.min(1 + self.rng.index(20));
+            }
+            match state.unread.take_part(world.now(), bytes_max, Bytes::split_to) {
+                Some(Segment::Data(_)) if std::mem::take(&mut state.is_connecting) => {
+                    endpoint.on_connected(id, self.scenario.programs[node.0].nonce(self.rng.next_u64()));
+                }
+                Some(Segment::Data(bytes)) => endpoint.on_bytes(node_time(world), id, bytes),
+                Some(_) => endpoint.on_closed(node_time(world), id, CloseReason::Closed),
+                None => break,
+            }
+            self.poll_actions(world, node);
+        }
+        self.run_actions(world, node);
+    }
+
+    fn poll_actions(&mut self, world: &mut World<Self>, node: Node) {
+        while let Some(action) = self.processes[node.0].as_mut().and_then(|it| it.endpoint.poll_action()) {
+            self.run_action(world, node, action);
+        }
+    }
+
+    /// Executes the pending actions of `node` and sets its timer, unless the node is down.
+    fn run_actions(&mut self, world: &mut World<Self>, node: Node) {
+        self.poll_actions(world, node);
+        let Some(process) = &mut self.processes[node.0] else { return };
+        let Some(deadline) = process.endpoint.next_deadline() else { return };
+        let at = Instant::from_nanos(deadline.as_nanos()).max(world.now());
+        if process.timer_at.is_none_or(|planned| at < planned) {
+            process.timer_at = Some(at);
+            world.context.schedule_for(world.process(node), at, Event::Timer(node));
+        }
+    }
+
+    fn run_action(&mut self, world: &mut World<Self>, node: Node, action: Action) {
+        let is_traffic =
+            matches!(action, Action::Send { .. } | Action::KeepAlive { .. } | Action::Frame { .. });
+        if self.records_actions && !is_traffic {
+            world.context.record(format!("node {node}: {action:?}"));
+        }
+        let now = world.now();
+        match action {
+            Action::Dial { id, peer } => self.dial(world, (node, node_of(peer)), id),
+            Action::Send { id, message } => self.write(world, node, id, message.into()),
+            Action::KeepAlive { id } => self.write(world, node, id, Bytes::from_static(&KEEP_ALIVE)),
+            Action::Resume { id } => world.context.schedule(now, Event::Readable(self.socket(node, id))),
+            Action::Release { id, .. } => {
+                let socket = self.process(node).sockets.remove(&id).expect("a connection is released once");
+                socket.into_iter().for_each(|socket| self.sockets.close(world, socket));
+            }
+            Action::Up { peer } => {
+                let ids = self.process(node).endpoint.connections(peer).expect("a link has two connections");
+                let sockets = ids.map(|id| self.socket(node, id));
+                let boot_epochs = sockets.map(|socket| self.sockets.get(socket.remote()).boot_epoch);
+                self.checker.on_up(now, (node, node_of(peer)), sockets, boot_epochs);
+                (0..self.rng.below(4)).for_each(|_| self.send_frame(world, (node, node_of(peer))));
+            }
+            Action::Frame { peer, frame } => self.checker.on_frame((node, node_of(peer)), frame),
+            Action::Down { peer, why } => {
+                let inbound = self.checker.on_down(now, (node, node_of(peer)));
+                let is_in_use = self.sockets.get(inbound.remote()).owner.is_some();
+                let holds = !(matches!(why, CloseReason::Replaced) && is_in_use);
+                Invariant::NoStaleReplacement.require(holds, || format!("node {node} drops {inbound:?}"));
+            }
+            Action::DialFailed { .. } | Action::AcceptFailed { .. } => {}
+        }
+    }
+
+    fn dial(&mut self, world: &mut World<Self>, link @ (node, peer): Link, id: ConnectionId) {
+        self.process(node).sockets.insert(id, None);
+        let resolved_at = world.now() + self.scenario.lookup + self.sockets.delay(world.now(), 2_000);
+        world.context.schedule_for(world.process(node), resolved_at, Event::Resolved(link, id));
+        // Skip the dial rate check for an older release whose peer runs the current version: it
+        // redials whenever the peer dials, so the peer determines its rate.
+        let programs = self.scenario.programs;
+        if programs[node.0] == Program::Current || programs[peer.0] != Program::Current {
+            self.checker.on_dial(world.now(), link, world.host(peer).epoch().0.saturating_sub(1));
+        }
+    }
+
+    fn send_frame(&mut self, world: &mut World<Self>, link: Link) {
+        let padding = if self.rng.chance(1, 10) { EARLY_BYTES_MAX + 100 } else { 0 };
+        let Some(frame) = self.checker.next_frame(link, padding) else { return };
+        let Some(id) = self.process(link.0).endpoint.send_connection(node_id(link.1)) else { return };
+        self.write(world, link.0, id, frame);
+    }
+
+    fn write(&mut self, world: &mut World<Self>, node: Node, id: ConnectionId, bytes: Bytes) {
+        let socket = self.socket(node, id);
+        self.sockets.write(world, socket, bytes);
+    }
+
+    fn socket(&mut self, node: Node, id: ConnectionId) -> SocketId {
+        self.process(node).sockets[&id].expect("the address is resolved")
+    }
+
+    fn process(&mut self, node: Node) -> &mut Process {
+        self.processes[node.0].as_mut().expect("the node runs")
+    }
+}
