@@ -50,7 +50,8 @@ impl<E> EventQueue<E> {
         }
     }
 
-    /// Reserves `count` places in the order of scheduling, for [`EventQueue::schedule_in_place`].
+    /// Reserves `count` sequence numbers, which order simultaneous events, for
+    /// [`EventQueue::schedule_in_place`].
     pub(crate) fn reserve_places(&mut self, count: u64) -> Range<u64> {
         self.scheduled += count;
         self.scheduled - count + 1..self.scheduled + 1

@@ -22,13 +22,13 @@ fn write(path: &Path, text: &str) {
     fs::write(path, text).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
 }
 
-/// `text` with `old` replaced, which must be there.
+/// Replaces the first occurrence of `old`, which must exist.
 fn changed(text: &str, old: &str, new: &str) -> String {
-    assert!(text.contains(old), "`{old}` is not there any more");
+    assert!(text.contains(old), "`{old}` no longer occurs in the example");
     text.replacen(old, new, 1)
 }
 
-/// Runs one test of the project. Returns whether it passed, and what it said.
+/// Runs one test of the project. Returns whether it passed, and its output.
 fn run(project: &Path, test: &str) -> (bool, String) {
     run_with(project, test, &[])
 }
@@ -49,10 +49,10 @@ fn run_with(project: &Path, test: &str, variables: &[(&str, &str)]) -> (bool, St
 }
 
 #[test]
-fn what_the_guide_says_happens() {
+fn the_examples_of_the_guide_print_the_documented_output() {
     let project = Path::new(env!("CARGO_TARGET_TMPDIR")).join("stranger");
-    fs::create_dir_all(project.join("tests")).expect("there is room");
-    fs::create_dir_all(project.join("src")).expect("there is room");
+    fs::create_dir_all(project.join("tests")).expect("the project directory is writable");
+    fs::create_dir_all(project.join("src")).expect("the project directory is writable");
     let manifest = format!(
         "[package]\nname = \"stranger\"\nedition = \"2024\"\n\n[dev-dependencies]\n\
          sans-io-sim = {{ path = '{}' }}\n\n[workspace]\n",
@@ -60,10 +60,10 @@ fn what_the_guide_says_happens() {
     );
     write(&project.join("Cargo.toml"), &manifest);
     write(&project.join("src/lib.rs"), "");
-    // With the same versions nothing needs to be fetched.
+    // With the workspace's lock file, the build needs no download.
     let lock = file("../../Cargo.lock");
     if lock.exists() {
-        fs::copy(&lock, project.join("Cargo.lock")).expect("there is room");
+        fs::copy(&lock, project.join("Cargo.lock")).expect("the project directory is writable");
     }
 
     let guide = read(&file("README.md"));
@@ -71,65 +71,67 @@ fn what_the_guide_says_happens() {
     let code = code.expect("the guide has an example");
     let log = changed(&read(&file("examples/replicated_log.rs")), "fn main() {", "#[test]\nfn log() {");
     write(&project.join("tests/counter.rs"), code);
-    write(&project.join("tests/forgetful.rs"), &changed(code, "disk.sync(\"added\")?;", ""));
+    write(&project.join("tests/unsynced.rs"), &changed(code, "disk.sync(\"added\")?;", ""));
     write(&project.join("tests/log.rs"), &log);
-    let mended = changed(&log, "let kept = counts[1];", "let kept = counts[1].min(self.synced);");
-    write(&project.join("tests/mended.rs"), &mended);
+    let fixed = changed(&log, "let kept = counts[1];", "let kept = counts[1].min(self.synced);");
+    write(&project.join("tests/fixed.rs"), &fixed);
 
-    let (holds, said) = run(&project, "counter");
-    assert!(holds, "{said}");
+    let (passed, printed) = run(&project, "counter");
+    assert!(passed, "{printed}");
     let summary =
         |text: &str| text.lines().find(|line| line.starts_with("2000 runs hold")).map(str::to_owned);
-    let (told, is) =
-        (summary(&guide).expect("the guide says it"), summary(&said).expect("and so does the campaign"));
-    let guide = if updates() { guide.replace(&told, &is) } else { guide };
-    assert!(guide.contains(&is), "UPDATE_DOCS=1 writes into the guide: {is}");
-    let (holds, said) = run(&project, "forgetful");
-    assert!(!holds, "{said}");
-    compare(&guide, &said);
-    let case = said.split_once("SIM_CASE=").and_then(|(_, rest)| rest.split_once(" cargo test"));
+    let (documented, actual) = (
+        summary(&guide).expect("the guide has a summary"),
+        summary(&printed).expect("the campaign prints a summary"),
+    );
+    let guide = if updates() { guide.replace(&documented, &actual) } else { guide };
+    assert!(guide.contains(&actual), "UPDATE_DOCS=1 writes into the guide: {actual}");
+    let (passed, printed) = run(&project, "unsynced");
+    assert!(!passed, "{printed}");
+    compare(&guide, &printed);
+    let case = printed.split_once("SIM_CASE=").and_then(|(_, rest)| rest.split_once(" cargo test"));
     let case = case.expect("the report names its case").0;
     let variables = [("SIM_CASE", case), ("SIM_STEP", "1"), ("SIM_AT", "1ms"), ("SIM_WHY", "1")];
-    let (_, said) = run_with(&project, "forgetful", &variables);
+    let (_, printed) = run_with(&project, "unsynced", &variables);
     for section in ["violated: linearizability", "all steps:", "state at 0.0010 s:", "reseeded at"] {
-        assert!(said.contains(section), "{section:?} is not in:\n{said}");
+        assert!(printed.contains(section), "{section:?} is not in:\n{printed}");
     }
     // The second example takes two more builds and 10,000 unoptimised runs, so only CI runs it.
     if env::var_os("QUORATE_CAMPAIGN").is_none_or(|length| length != "full") {
         return;
     }
-    let (holds, said) = run(&project, "log");
-    assert!(!holds && said.contains("broken: acknowledged entries are durable"), "{said}");
-    let (holds, said) = run(&project, "mended");
-    assert!(holds && said.contains("10000 runs hold"), "{said}");
+    let (passed, printed) = run(&project, "log");
+    assert!(!passed && printed.contains("broken: acknowledged entries are durable"), "{printed}");
+    let (passed, printed) = run(&project, "fixed");
+    assert!(passed && printed.contains("10000 runs hold"), "{printed}");
 }
 
 fn updates() -> bool {
     env::var_os("UPDATE_DOCS").is_some()
 }
 
-/// Holds the account of the failure in the guide against what was said.
-fn compare(guide: &str, said: &str) {
-    let account = said.split_once("violated: ").expect("there is an account").1;
-    let account = account.split("\n\n\n").next().expect("a split has a first part");
-    let project = said.split_once("timeline:   ").and_then(|(_, rest)| rest.split_once("target/sim/"));
-    let project = project.expect("the account names its files").0;
-    let account = format!("violated: {}\n", account.trim_end().replace(project, ""));
-    let (before, rest) = guide.split_once(BEGIN).expect("the guide has a place for it");
-    let (there, after) = rest.split_once(END).expect("and an end");
+/// Compares the failure report in the guide with the report in `printed`.
+fn compare(guide: &str, printed: &str) {
+    let report = printed.split_once("violated: ").expect("the output has a report").1;
+    let report = report.split("\n\n\n").next().expect("a split has a first part");
+    let project = printed.split_once("timeline:   ").and_then(|(_, rest)| rest.split_once("target/sim/"));
+    let project = project.expect("the report names its files").0;
+    let report = format!("violated: {}\n", report.trim_end().replace(project, ""));
+    let (before, rest) = guide.split_once(BEGIN).expect("the guide has the begin marker");
+    let (documented, after) = rest.split_once(END).expect("the guide has the end marker");
     if updates() {
-        write(&file("README.md"), &format!("{before}{BEGIN}{account}{END}{after}"));
+        write(&file("README.md"), &format!("{before}{BEGIN}{report}{END}{after}"));
     } else {
-        assert_eq!(there, account, "UPDATE_DOCS=1 writes this into the guide");
+        assert_eq!(documented, report, "UPDATE_DOCS=1 writes this into the guide");
     }
 }
 
-/// The commands in FINDINGS.md show what it tells of.
+/// The commands in FINDINGS.md reproduce the bugs that it describes.
 #[test]
-fn what_was_found_is_found_again() {
+fn the_documented_findings_are_reproduced() {
     // target/debug/deps/integration-0123456789abcdef, and target/debug/examples/NAME
     let program = env::current_exe().expect("a test has a path");
-    let examples = program.ancestors().nth(2).expect("it is two folders down").join("examples");
+    let examples = program.ancestors().nth(2).expect("the test is two folders deep").join("examples");
     let findings = read(&file("FINDINGS.md"));
     let commands = findings
         .lines()
@@ -137,13 +139,13 @@ fn what_was_found_is_found_again() {
     let mut count = 0;
     for command in commands {
         let (seed, example) =
-            command.split_once(" cargo run --release --example ").expect("it names an example");
+            command.split_once(" cargo run --release --example ").expect("the command names an example");
         let output = Command::new(examples.join(example))
             .envs([("SIM_STRATEGY", "blind"), ("SIM_SEED", seed)])
             .output();
         let output = output.unwrap_or_else(|error| panic!("{example}, which cargo test builds: {error}"));
-        let said = String::from_utf8_lossy(&output.stderr);
-        assert!(!output.status.success() && said.contains(&format!("seed {seed}, shrunk")), "{said}");
+        let printed = String::from_utf8_lossy(&output.stderr);
+        assert!(!output.status.success() && printed.contains(&format!("seed {seed}, shrunk")), "{printed}");
         count += 1;
     }
     assert_eq!(count, 2);

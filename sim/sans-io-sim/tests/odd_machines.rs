@@ -1,48 +1,50 @@
-//! Machines that do what no machine should: the campaign says so, and says what to do.
+//! Machines that break the built-in invariants, and the reports that a campaign gives for them.
 
 use sans_io_sim::{Campaign, Duration, Failure, Halt, Input, Io, Machine, Node, Summary, Trouble};
 use std::sync::atomic::{AtomicU32, Ordering};
 
 /// The misbehaviour of a test machine.
 const PANICS: u8 = 0;
-const DIFFERS: u8 = 1;
-const IS_BUSY: u8 = 2;
-const STAYS_AWAY: u8 = 3;
-const IS_SILENT: u8 = 4;
-const TALKS_TO_ITSELF: u8 = 5;
-const IGNORES_ITS_DISK: u8 = 6;
-const NOTHING: u8 = 7;
+const IS_NONDETERMINISTIC: u8 = 1;
+const LIVELOCKS: u8 = 2;
+const CANNOT_RECOVER: u8 = 3;
+const NEVER_ANSWERS: u8 = 4;
+const SENDS_TO_ITSELF: u8 = 5;
+const IGNORES_DISK_ERRORS: u8 = 6;
+const NO_BUG: u8 = 7;
 
-struct Odd<const WHAT: u8>;
+struct Faulty<const BUG: u8>;
 
-impl<const WHAT: u8> Machine for Odd<WHAT> {
+impl<const BUG: u8> Machine for Faulty<BUG> {
     type Message = u32;
     type Request = u32;
     type Answer = u32;
 
     fn open(io: &mut Io<'_, Self>) -> Result<Self, Halt> {
         let files = io.disk().list()?;
-        if WHAT == STAYS_AWAY && !files.is_empty() {
+        if BUG == CANNOT_RECOVER && !files.is_empty() {
             Err("the file is from another program")?;
         }
         if files.is_empty() {
             io.disk().create("file", 8)?;
             io.disk().sync_dir()?;
         }
-        if WHAT == IS_BUSY {
+        if BUG == LIVELOCKS {
             io.wake_in(Duration::ZERO);
         }
-        Ok(Odd)
+        Ok(Faulty)
     }
 
     fn handle(&mut self, input: Input<Self>, io: &mut Io<'_, Self>) -> Result<(), Halt> {
         static CALLS: AtomicU32 = AtomicU32::new(0);
         match input {
-            Input::Request(_, number) if WHAT == PANICS => panic!("cannot count to {number}"),
-            Input::Request(id, _) if WHAT == DIFFERS => io.answer(id, CALLS.fetch_add(1, Ordering::Relaxed)),
-            Input::Request(..) if WHAT == IS_SILENT => {}
-            Input::Request(_, number) if WHAT == TALKS_TO_ITSELF => io.send(io.node(), number),
-            Input::Request(id, number) if WHAT == IGNORES_ITS_DISK => {
+            Input::Request(_, number) if BUG == PANICS => panic!("cannot count to {number}"),
+            Input::Request(id, _) if BUG == IS_NONDETERMINISTIC => {
+                io.answer(id, CALLS.fetch_add(1, Ordering::Relaxed));
+            }
+            Input::Request(..) if BUG == NEVER_ANSWERS => {}
+            Input::Request(_, number) if BUG == SENDS_TO_ITSELF => io.send(io.node(), number),
+            Input::Request(id, number) if BUG == IGNORES_DISK_ERRORS => {
                 let _ = io.disk().write_at("file", 0, &number.to_le_bytes());
                 let _ = io.disk().sync("file");
                 io.answer(id, number);
@@ -55,18 +57,18 @@ impl<const WHAT: u8> Machine for Odd<WHAT> {
     }
 }
 
-fn campaign<const WHAT: u8>() -> Result<Summary, Box<Failure>> {
-    Campaign::<Odd<WHAT>>::new(|random| random.below(9) as u32)
+fn campaign<const BUG: u8>() -> Result<Summary, Box<Failure>> {
+    Campaign::<Faulty<BUG>>::new(|random| random.below(9) as u32)
         .last(1, Duration::from_millis(50))
         .try_run(0..50)
 }
 
-fn failure<const WHAT: u8>() -> Box<Failure> {
-    campaign::<WHAT>().expect_err("there is something odd about it")
+fn failure<const BUG: u8>() -> Box<Failure> {
+    campaign::<BUG>().expect_err("the machine has a bug")
 }
 
 #[test]
-fn a_panic_is_told_with_its_place() {
+fn a_panic_is_reported_with_its_location() {
     let failure = failure::<PANICS>();
     assert_eq!(failure.promise, "nothing panics");
     assert!(failure.because.contains("panics: cannot count to"), "{failure}");
@@ -74,44 +76,44 @@ fn a_panic_is_told_with_its_place() {
 }
 
 #[test]
-fn a_machine_that_depends_on_something_else_is_no_use() {
-    let failure = failure::<DIFFERS>();
+fn nondeterminism_is_reported_with_the_first_difference() {
+    let failure = failure::<IS_NONDETERMINISTIC>();
     assert_eq!(failure.promise, "the same seed gives the same run");
     assert!(failure.because.contains("The first difference"), "{failure}");
 }
 
 #[test]
-fn a_run_in_which_time_stands_still_ends() {
-    assert_eq!(failure::<IS_BUSY>().promise, "the run comes to an end");
+fn a_livelock_ends_the_run() {
+    assert_eq!(failure::<LIVELOCKS>().promise, "the run comes to an end");
 }
 
 #[test]
-fn a_node_that_does_not_come_back_is_told_with_its_reason() {
-    let failure = failure::<STAYS_AWAY>();
+fn a_node_that_does_not_recover_is_reported_with_its_error() {
+    let failure = failure::<CANNOT_RECOVER>();
     assert_eq!(failure.promise, "every node comes back");
     assert!(failure.because.contains("the file is from another program"), "{failure}");
 }
 
 #[test]
-fn a_node_that_does_not_answer_in_the_end_is_told() {
-    assert_eq!(failure::<IS_SILENT>().promise, "every node answers in the end");
+fn a_node_that_does_not_answer_after_the_heal_is_reported() {
+    assert_eq!(failure::<NEVER_ANSWERS>().promise, "every node answers in the end");
 }
 
 #[test]
 fn a_node_does_not_send_messages_to_itself() {
-    assert_eq!(failure::<TALKS_TO_ITSELF>().promise, "messages go to other nodes");
+    assert_eq!(failure::<SENDS_TO_ITSELF>().promise, "messages go to other nodes");
 }
 
 #[test]
-fn a_machine_that_overlooks_a_crash_is_down_all_the_same() {
-    let summary = campaign::<IGNORES_ITS_DISK>().unwrap_or_else(|failure| panic!("{failure}"));
+fn a_machine_crashes_even_if_it_ignores_the_disk_error() {
+    let summary = campaign::<IGNORES_DISK_ERRORS>().unwrap_or_else(|failure| panic!("{failure}"));
     assert!(summary.faults.contains_key("crash at disk op"), "{summary}");
 }
 
-/// Sends numbers to the next node, and answers with what it has heard.
+/// Sends numbers to the next node, and answers with the numbers that it has received.
 struct Numbers {
     next: u32,
-    heard: Vec<u32>,
+    received: Vec<u32>,
 }
 
 impl Machine for Numbers {
@@ -121,13 +123,13 @@ impl Machine for Numbers {
 
     fn open(io: &mut Io<'_, Self>) -> Result<Self, Halt> {
         io.wake_in(Duration::from_millis(1));
-        Ok(Numbers { next: 0, heard: Vec::new() })
+        Ok(Numbers { next: 0, received: Vec::new() })
     }
 
     fn handle(&mut self, input: Input<Self>, io: &mut Io<'_, Self>) -> Result<(), Halt> {
         match input {
-            Input::Request(id, ()) => io.answer(id, self.heard.clone()),
-            Input::Message(_, number) => self.heard.push(number),
+            Input::Request(id, ()) => io.answer(id, self.received.clone()),
+            Input::Message(_, number) => self.received.push(number),
             Input::Wake if io.node() == Node(0) && self.next < 200 => {
                 io.send(Node(1), self.next);
                 self.next += 1;
@@ -140,10 +142,10 @@ impl Machine for Numbers {
 }
 
 /// The messages that node 1 has received, in runs without faults.
-fn heard(campaign: Campaign<Numbers>) -> Vec<Vec<u32>> {
+fn received(campaign: Campaign<Numbers>) -> Vec<Vec<u32>> {
     let (sender, receiver) = std::sync::mpsc::channel();
     let campaign = campaign.nodes(2).clients(1, 1).troubles(&[]).last((), Duration::from_millis(100));
-    let campaign = campaign.check("is heard", move |history| {
+    let campaign = campaign.check("collects the received messages", move |history| {
         let last = history.last_answers();
         sender.send(last[1].1.clone()).map_err(|error| error.to_string().into())
     });
@@ -154,32 +156,39 @@ fn heard(campaign: Campaign<Numbers>) -> Vec<Vec<u32>> {
 
 #[test]
 fn links_keep_the_order_and_datagrams_do_not() {
-    let over_links = heard(Campaign::new(|_| ()));
-    assert!(over_links.iter().all(|heard| heard.is_sorted() && heard.last() == Some(&199)), "{over_links:?}");
-    let datagrams = heard(Campaign::new(|_| ()).datagrams());
-    let doubled = |heard: &Vec<u32>| (0..200).any(|one| heard.iter().filter(|it| **it == one).count() > 1);
-    assert!(datagrams.iter().any(|heard| !heard.is_sorted()), "none overtook another one");
-    assert!(datagrams.iter().any(|heard| (0..200).any(|one| !heard.contains(&one))), "none was lost");
-    assert!(datagrams.iter().any(doubled), "none came twice");
+    let over_links = received(Campaign::new(|_| ()));
+    assert!(
+        over_links.iter().all(|received| received.is_sorted() && received.last() == Some(&199)),
+        "{over_links:?}"
+    );
+    let datagrams = received(Campaign::new(|_| ()).datagrams());
+    let has_duplicate =
+        |received: &Vec<u32>| (0..200).any(|one| received.iter().filter(|it| **it == one).count() > 1);
+    assert!(datagrams.iter().any(|received| !received.is_sorted()), "no datagram was reordered");
+    assert!(
+        datagrams.iter().any(|received| (0..200).any(|one| !received.contains(&one))),
+        "no datagram was lost"
+    );
+    assert!(datagrams.iter().any(has_duplicate), "no datagram was duplicated");
 }
 
 #[test]
-fn a_single_node_has_no_troubles_of_the_network() {
-    let campaign = Campaign::<Odd<NOTHING>>::new(|_| 0).nodes(1).troubles(&Trouble::NETWORK);
+fn a_single_node_gets_no_network_faults() {
+    let campaign = Campaign::<Faulty<NO_BUG>>::new(|_| 0).nodes(1).troubles(&Trouble::NETWORK);
     let summary = campaign.try_run(0..50).unwrap_or_else(|failure| panic!("{failure}"));
     assert!(summary.faults.is_empty(), "{summary}");
 }
 
-/// Each node counts for itself.
-struct Alone(u32);
+/// A counter that is not replicated.
+struct LocalCounter(u32);
 
-impl Machine for Alone {
+impl Machine for LocalCounter {
     type Message = ();
     type Request = u32;
     type Answer = u32;
 
     fn open(_: &mut Io<'_, Self>) -> Result<Self, Halt> {
-        Ok(Alone(0))
+        Ok(LocalCounter(0))
     }
 
     fn handle(&mut self, input: Input<Self>, io: &mut Io<'_, Self>) -> Result<(), Halt> {
@@ -192,9 +201,9 @@ impl Machine for Alone {
 }
 
 #[test]
-fn two_nodes_that_count_alone_do_not_answer_as_one() {
+fn two_unreplicated_counters_are_not_linearizable() {
     let campaign = |nodes| {
-        let campaign = Campaign::<Alone>::new(|_| 1).nodes(nodes).clients(3, 5).troubles(&[]);
+        let campaign = Campaign::<LocalCounter>::new(|_| 1).nodes(nodes).clients(3, 5).troubles(&[]);
         campaign.linearizable(0, |total: &mut u32, more, answer| {
             *total += more;
             answer.is_none_or(|answer| answer == total)

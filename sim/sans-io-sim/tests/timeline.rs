@@ -62,7 +62,7 @@ fn marks<'a>(timeline: &'a Timeline, kind: &str) -> Vec<&'a Mark> {
 }
 
 /// Blames the first and the second request, in a run that has a third.
-fn second_request_is_guilty() -> Timeline {
+fn blames_the_second_request() -> Timeline {
     timeline(&campaign().check("test", |history| match &history.operations()[..] {
         [first, second, _, ..] => Err(Violation::from("wrong").about([first.id, second.id])),
         _ => Ok(()),
@@ -70,18 +70,18 @@ fn second_request_is_guilty() -> Timeline {
 }
 
 #[test]
-fn the_violation_is_on_the_answer_to_the_last_guilty_request() {
-    let timeline = second_request_is_guilty();
-    let guilty: Vec<_> =
+fn the_violation_is_on_the_answer_to_the_last_named_request() {
+    let timeline = blames_the_second_request();
+    let named: Vec<_> =
         timeline.annotations.guilty_arrows.iter().map(|index| &timeline.arrows[*index]).collect();
-    let [_, first_answer, _, second_answer] = guilty[..] else { panic!("{guilty:?}") };
+    let [_, first_answer, _, second_answer] = named[..] else { panic!("{named:?}") };
     assert!(first_answer.label.starts_with("() → 1 "), "{first_answer:?}");
     assert!(second_answer.label.starts_with("() → 2 "), "{second_answer:?}");
     let [violation] = marks(&timeline, "violation")[..] else { panic!("{:?}", timeline.marks) };
     assert_eq!((violation.lane, Some(violation.at_us)), (second_answer.to, second_answer.arrived_us));
     assert!(
         timeline.arrows.iter().any(|arrow| arrow.sent_us >= violation.at_us),
-        "an innocent request follows"
+        "an unrelated request follows"
     );
 }
 
@@ -97,7 +97,7 @@ fn a_violation_that_names_nothing_is_on_no_lane() {
 
 #[test]
 fn roles_syncs_and_changed_fields_are_drawn() {
-    let timeline = second_request_is_guilty();
+    let timeline = blames_the_second_request();
     let roles: Vec<_> = timeline.spans.iter().filter(|span| span.kind == "role").collect();
     let [follower, leader] = roles[..] else { panic!("{roles:?}") };
     assert_eq!((&*follower.label, &*leader.label), ("follower", "leader"));

@@ -248,8 +248,8 @@ impl<M: Machine> Campaign<M> {
     }
 
     /// Runs the seeds from 0 to `seeds` on all cores. In the environment, `SIM_SEEDS` replaces that
-    /// number, `SIM_SEED` runs a single seed, and `SIM_CASE` the small case in a file that a failure
-    /// has left. `SIM_STRATEGY` replaces the strategy with `blind` or `guided`.
+    /// number, `SIM_SEED` runs a single seed, and `SIM_CASE` the shrunk case in the file that a failure
+    /// has written. `SIM_STRATEGY` replaces the strategy with `blind` or `guided`.
     ///
     /// Three variables add details to the report of a failure: `SIM_STEP=1` prints every
     /// [step](Failure::transitions), `SIM_AT=1.25s` the [state at that time](Failure::state_at), and
@@ -292,7 +292,7 @@ impl<M: Machine> Campaign<M> {
         }
     }
 
-    /// Runs these seeds. Stops at the first failure, and makes it small.
+    /// Runs these seeds. Stops at the first failure, and shrinks it.
     ///
     /// # Errors
     /// The failure.
@@ -317,7 +317,7 @@ impl<M: Machine> Campaign<M> {
             .map_err(|failed| Box::new(self.explain(failed.seed, failed.plan, self.threads)))?;
         // A single run cannot be expected to reach every marker.
         let unreached = || summary.unreached(&self.required_markers).filter(|_| summary.runs > 1);
-        match summary.is_void().or_else(unreached) {
+        match summary.vacuous().or_else(unreached) {
             Some(failure) => Err(Box::new(failure)),
             None => Ok(summary),
         }

@@ -76,8 +76,8 @@ impl Summary {
         (!list.is_empty()).then(|| Failure::general("reachability", &because))
     }
 
-    /// A campaign that tests nothing.
-    pub(super) fn is_void(&self) -> Option<Failure> {
+    /// Reports a vacuous campaign: no request was answered, or no run was decided.
+    pub(super) fn vacuous(&self) -> Option<Failure> {
         if self.runs > 0 && self.undecided == self.runs {
             let because = format!(
                 "the linearizability check ran out of budget in every run, so it found neither a violation \
@@ -85,8 +85,8 @@ impl Summary {
             );
             return Some(Failure::general("the linearizability check decides some run", &because));
         }
-        let void = self.runs > 0 && self.answered == 0;
-        void.then(|| {
+        let is_vacuous = self.runs > 0 && self.answered == 0;
+        is_vacuous.then(|| {
             Failure::general("something is answered", "no request was ever answered, so nothing was tested")
         })
     }

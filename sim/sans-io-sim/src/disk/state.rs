@@ -34,7 +34,7 @@ pub(crate) enum Operation {
     Rename,
 }
 
-/// Is called before each operation, with the file name. Returns whether the host crashes in that call.
+/// A callback before each operation, with the file name. Returns whether the host crashes in that call.
 #[derive(Clone)]
 pub(super) struct Observer(pub(super) Rc<ObserverFn>);
 

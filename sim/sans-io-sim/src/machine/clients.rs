@@ -25,7 +25,7 @@ pub(super) struct Clients<M: Machine> {
     queued: BTreeMap<usize, VecDeque<usize>>,
     /// The clients that choose their own requests.
     stateful: BTreeMap<usize, Box<dyn Client<M>>>,
-    /// The client that waits for each request. The last requests have none.
+    /// The client that waits for each request. The requests of `Campaign::last` have no client.
     waiting: BTreeMap<RequestId, Option<usize>>,
     calls: BTreeMap<RequestId, Call<M>>,
     last_requests_sent: bool,

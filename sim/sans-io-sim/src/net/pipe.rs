@@ -35,14 +35,14 @@ pub struct Pipe<T> {
     /// The number of bytes in `segments`.
     bytes: usize,
     /// The time of the scheduled poll of this pipe.
-    schedule_poll: Option<Instant>,
+    poll_at: Option<Instant>,
     /// Whether the pipe is closed for new segments.
     shut: bool,
 }
 
 impl<T> Default for Pipe<T> {
     fn default() -> Self {
-        Pipe { segments: VecDeque::new(), bytes: 0, schedule_poll: None, shut: false }
+        Pipe { segments: VecDeque::new(), bytes: 0, poll_at: None, shut: false }
     }
 }
 
@@ -117,17 +117,17 @@ impl<T: Payload> Pipe<T> {
     pub fn schedule_poll(&mut self, now: Instant) -> Option<Instant> {
         let (at, _) = self.segments.front()?;
         let at = (*at).max(now);
-        if self.schedule_poll.is_some_and(|planned| planned <= at) {
+        if self.poll_at.is_some_and(|planned| planned <= at) {
             return None;
         }
-        self.schedule_poll = Some(at);
+        self.poll_at = Some(at);
         Some(at)
     }
 
     /// Records that the scheduled poll has happened.
     pub fn polled(&mut self, now: Instant) {
-        if self.schedule_poll.is_some_and(|planned| planned <= now) {
-            self.schedule_poll = None;
+        if self.poll_at.is_some_and(|planned| planned <= now) {
+            self.poll_at = None;
         }
     }
 

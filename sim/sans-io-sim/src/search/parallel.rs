@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc;
 
-/// Calls `perform` for each of `items` on `jobs` threads. Returns the results by the places of
-/// their items. The results end with the first one, in the order of the items, for which `last` is
-/// true. No further item is begun once `goes_on` returns false. `done` is called with each result
-/// as soon as it is there, in no particular order.
+/// Calls `perform` for each of `items` on `jobs` threads. Returns the results by the indexes of
+/// their items. In that order, the results end with the first for which `last` is true. No further
+/// item is started once `goes_on` returns false. `done` is called with each result as soon as it is
+/// available, in no particular order.
 pub fn in_order<T: Sync, R: Send>(
     items: &[T],
     jobs: usize,
@@ -28,25 +28,25 @@ pub fn in_order<T: Sync, R: Send>(
             let (last, perform, goes_on) = (&last, &perform, &goes_on);
             scope.spawn(move || {
                 loop {
-                    let place = next.fetch_add(1, Ordering::Relaxed);
-                    if place >= end.load(Ordering::Relaxed) || !goes_on() {
+                    let index = next.fetch_add(1, Ordering::Relaxed);
+                    if index >= end.load(Ordering::Relaxed) || !goes_on() {
                         return;
                     }
-                    let result = perform(&items[place]);
+                    let result = perform(&items[index]);
                     if last(&result) {
-                        end.fetch_min(place + 1, Ordering::Relaxed);
+                        end.fetch_min(index + 1, Ordering::Relaxed);
                     }
-                    // Nobody receives results any more, because the whole call was given up.
-                    if sender.send((place, result)).is_err() {
+                    // The receiver is gone if `done` has panicked.
+                    if sender.send((index, result)).is_err() {
                         return;
                     }
                 }
             });
         }
         drop(sender);
-        for (place, result) in receiver {
+        for (index, result) in receiver {
             done(&result);
-            results.insert(place, result);
+            results.insert(index, result);
         }
     });
     results.split_off(&end.into_inner());

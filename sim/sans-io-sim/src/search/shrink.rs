@@ -1,20 +1,20 @@
-//! Reduces a failing run. After each cut, what is left runs again. The cut stays if the run still
-//! fails for the same reason.
+//! Shrinks a failing case. A *cut* removes or simplifies a part of the case, and is kept if the case
+//! still fails for the same reason.
 //!
-//! The order of all tries is fixed, and so is the number of events that may be simulated. So the
-//! same run shrinks to the same rest on every machine.
+//! The order of the attempts is fixed, and the budget counts simulated events. A case therefore shrinks
+//! to the same result on every host.
 
 use super::parallel::in_order;
 use std::ops::Range;
 
 /// The maximum number of attempts between two checks of the event budget.
 const BATCH_MAX: usize = 32;
-/// The same at least, so that there is work for all threads.
+/// The minimum number of attempts in a batch, so that all threads have work.
 const BATCH_MIN: usize = 8;
-/// About how many events the tries of a batch may take together.
+/// The approximate number of events in all attempts of a batch.
 const BATCH_EVENTS: u64 = 4_000_000;
 
-/// The result of a try.
+/// The result of one attempt.
 #[derive(Clone, Copy, Debug)]
 pub struct Tried<S> {
     /// The number of events in the run.
@@ -26,10 +26,10 @@ pub struct Tried<S> {
 /// The budget of simulated events.
 #[derive(Clone, Copy, Debug)]
 pub struct Budget {
-    /// In total.
+    /// The limit for all attempts.
     pub events: u64,
-    /// Without a cut that stays. What is left is then small, or each try is so long that waiting
-    /// for the next cut is no use.
+    /// The limit since the last successful cut. At this limit the case is nearly minimal, or each attempt
+    /// is too expensive to continue.
     pub in_vain: u64,
 }
 
@@ -45,21 +45,21 @@ pub struct Reducer<'a, C, S> {
     pub runs: usize,
     /// The remaining budget of events.
     pub left: Budget,
-    /// On how many threads.
+    /// The number of threads.
     pub jobs: usize,
     /// The number of seeds that each cut is tried with. Some failures depend on exact timing, which another
     /// seed can restore after a cut.
     pub seeds: u64,
-    /// The same case with another seed. The number tells which; 0 leaves the case as it is.
+    /// Returns the case with the alternative seed of this number. 0 leaves the case unchanged.
     pub reseed: fn(C, u64) -> C,
     /// Runs a case.
     pub attempt: &'a (dyn Fn(&C) -> Tried<S> + Sync),
-    /// Is called when the case got smaller, with its size and the number of runs.
+    /// The progress callback. It gets the new size and the number of runs after each successful cut.
     pub heard: &'a dyn Fn(&S, usize),
-    /// No more tries are made once this returns false.
+    /// Shrinking is cancelled once this returns false.
     pub goes_on: &'a (dyn Fn() -> bool + Sync),
-    /// The budget in vain at the beginning of each search.
-    in_vain: u64,
+    /// The initial value of [`Budget::in_vain`], which each successful cut restores.
+    unsuccessful_events_max: u64,
 }
 
 impl<'a, C: Send + Sync, S: Send> Reducer<'a, C, S> {
@@ -85,23 +85,22 @@ impl<'a, C: Send + Sync, S: Send> Reducer<'a, C, S> {
             attempt,
             heard: &|_, _| {},
             goes_on: &|| true,
-            in_vain: budget.in_vain,
+            unsuccessful_events_max: budget.in_vain,
         }
     }
 
-    /// Whether no more tries may be made.
+    /// Whether the budget is exhausted, or shrinking is cancelled.
     pub fn is_over(&self) -> bool {
         self.left.events == 0 || self.left.in_vain == 0 || !(self.goes_on)()
     }
 
-    /// From now on each cut is tried with `seeds` seeds, and as much may be simulated in vain as at
-    /// the beginning.
+    /// Tries each further cut with `seeds` seeds, and restores the budget for unsuccessful attempts.
     pub fn try_harder(&mut self, seeds: u64) {
-        (self.seeds, self.left.in_vain) = (seeds, self.in_vain);
+        (self.seeds, self.left.in_vain) = (seeds, self.unsuccessful_events_max);
     }
 
-    /// Makes the first of `cuts` after which the case still fails. Returns its place. `cut` returns
-    /// `None` where there is nothing to cut.
+    /// Applies the first of `cuts` after which the case still fails, and returns its index. `cut` returns
+    /// `None` if a cut does not apply.
     pub fn first<X: Sync>(&mut self, cuts: &[X], cut: impl Fn(&C, &X) -> Option<C> + Sync) -> Option<usize> {
         self.first_with(self.seeds, cuts, cut)
     }
@@ -114,17 +113,17 @@ impl<'a, C: Send + Sync, S: Send> Reducer<'a, C, S> {
         cut: impl Fn(&C, &X) -> Option<C> + Sync,
     ) -> Option<usize> {
         let tries: Vec<(usize, u64)> =
-            (0..cuts.len()).flat_map(|place| (0..seeds).map(move |seed| (place, seed))).collect();
+            (0..cuts.len()).flat_map(|index| (0..seeds).map(move |seed| (index, seed))).collect();
         let batch = usize::try_from(BATCH_EVENTS / self.events.max(1)).unwrap_or(BATCH_MAX);
         for tries in tries.chunks(batch.clamp(BATCH_MIN, BATCH_MAX)) {
             if self.is_over() {
                 return None;
             }
             let (case, attempt, reseed) = (&self.case, self.attempt, self.reseed);
-            let attempt_one = |(place, seed): &(usize, u64)| {
-                let rest = reseed(cut(case, &cuts[*place])?, *seed);
-                let tried = attempt(&rest);
-                Some((rest, tried))
+            let attempt_one = |(index, seed): &(usize, u64)| {
+                let smaller = reseed(cut(case, &cuts[*index])?, *seed);
+                let tried = attempt(&smaller);
+                Some((smaller, tried))
             };
             let fails =
                 |tried: &Option<(C, Tried<S>)>| tried.as_ref().is_some_and(|(_, it)| it.fails.is_some());
@@ -133,18 +132,18 @@ impl<'a, C: Send + Sync, S: Send> Reducer<'a, C, S> {
             self.left.events = self.left.events.saturating_sub(events);
             self.left.in_vain = self.left.in_vain.saturating_sub(events);
             self.runs += tried.values().flatten().count();
-            if let Some((place, Some((rest, Tried { fails: Some(size), events })))) = tried.pop_last() {
-                (self.case, self.size, self.events) = (rest, size, events);
-                self.left.in_vain = self.in_vain;
+            if let Some((index, Some((smaller, Tried { fails: Some(size), events })))) = tried.pop_last() {
+                (self.case, self.size, self.events) = (smaller, size, events);
+                self.left.in_vain = self.unsuccessful_events_max;
                 (self.heard)(&self.size, self.runs);
-                return Some(tries[place].0);
+                return Some(tries[index].0);
             }
         }
         None
     }
 
-    /// Removes as many things as possible: first all, then halves, quarters and single ones
-    /// (Zeller's delta debugging). `count` tells how many there are, and `without` leaves some out.
+    /// Removes as many items as possible: first all, then halves, quarters and single items (Zeller's delta
+    /// debugging). `count` returns the number of items, and `without` returns the case without a range.
     pub fn thin(&mut self, count: impl Fn(&C) -> usize, without: impl Fn(&C, Range<usize>) -> C + Sync) {
         let mut length = count(&self.case);
         while length > 0 {
@@ -155,7 +154,7 @@ impl<'a, C: Send + Sync, S: Send> Reducer<'a, C, S> {
                 let cut = |case: &C, at: &usize| Some(without(case, *at..(*at + length).min(whole)));
                 match self.first(&cuts, cut) {
                     // The items after the removed ones have moved to their index.
-                    Some(place) => from = cuts[place],
+                    Some(index) => from = cuts[index],
                     None => break,
                 }
             }

@@ -61,7 +61,7 @@ impl<E> From<StreamPoll> for Event<E> {
 pub struct Context<E, R> {
     pub(super) queue: EventQueue<Event<E>>,
     pub(super) schedule: Vec<ScheduledFault>,
-    /// The unused places in the queue for the events of [`Context::add_fault`].
+    /// The unused sequence numbers of the queue that are reserved for the events of [`Context::add_fault`].
     places: Range<u64>,
     pub(super) seed: u64,
     /// Whether the heal has begun. From then on no fault starts.

@@ -52,7 +52,7 @@ impl NodeView {
         self.tainted || !self.dirty.is_empty()
     }
 
-    /// Whether a kill or a failed sync has left changes volatile, which the process may take for durable.
+    /// Whether a kill or a failed sync has left changes volatile, which the process may assume to be durable.
     pub(super) fn has_stranded_changes(&self) -> bool {
         self.tainted || !self.inherited.is_empty()
     }

@@ -56,7 +56,7 @@ impl<M: Machine> Campaign<M> {
 
     /// Shrinks and explains the failing `plan` of `seed`.
     pub(super) fn explain(&self, seed: u64, plan: Plan<M::Request>, jobs: usize) -> Failure {
-        if let Some(failure) = self.differs(seed, &plan) {
+        if let Some(failure) = self.find_nondeterminism(seed, &plan) {
             return failure;
         }
         let outcome = self.perform(&plan, false);
@@ -83,7 +83,7 @@ impl<M: Machine> Campaign<M> {
     }
 
     /// Reports the first difference between repetitions of a run, if they differ.
-    fn differs(&self, seed: u64, plan: &Plan<M::Request>) -> Option<Failure> {
+    fn find_nondeterminism(&self, seed: u64, plan: &Plan<M::Request>) -> Option<Failure> {
         let hash = self.perform(plan, false).hash;
         (0..REPETITIONS).find(|_| self.perform(plan, false).hash != hash)?;
         let mut message = format!("two runs of seed {seed} differ, so {NONDETERMINISM}");

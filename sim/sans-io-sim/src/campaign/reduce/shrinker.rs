@@ -81,7 +81,7 @@ struct Shrinker<'a, M: Machine> {
 }
 
 impl<M: Machine> Shrinker<'_, M> {
-    /// Removes faults and requests until no more can go.
+    /// Removes faults and requests until none can be removed.
     fn remove(&mut self) {
         while !self.reducer.is_over() {
             let before = self.reducer.size;
@@ -104,7 +104,7 @@ impl<M: Machine> Shrinker<'_, M> {
                     rest
                 },
             );
-            self.hurry();
+            self.shorten_run();
             if self.reducer.size == before {
                 return;
             }
@@ -124,7 +124,7 @@ impl<M: Machine> Shrinker<'_, M> {
     }
 
     /// Heals earlier, or runs the whole plan in a fraction of its time.
-    fn hurry(&mut self) {
+    fn shorten_run(&mut self) {
         let divisors = [16, 4, 2];
         self.reducer.first_with(1, &divisors, |plan, divisor| {
             cuts::healed_at(plan, Instant::from_nanos(plan.heal_at.as_nanos() / divisor))

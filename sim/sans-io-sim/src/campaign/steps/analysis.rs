@@ -1,7 +1,7 @@
 //! Links the events of a failing run: each output to its invocation, and each message to its handling.
 
 use super::format::{self, TEXT_MAX, duration, shorten};
-use super::strike;
+use super::trigger;
 use crate::fault::{Fault, FaultId, PointKind, Restart, ScheduledFault, Trigger};
 use crate::host::Node;
 use crate::machine::{Event, Fields, Machine, Outcome, Record, RequestId, Stimulus, Violation};
@@ -183,14 +183,14 @@ impl<'a, M: Machine> Analysis<'a, M> {
         (age > DELAY_NOTABLE).then_some(age)
     }
 
-    /// Describes the record at `index`. A fault gets its duration and the point at which it struck.
+    /// Describes the record at `index`. A fault gets its duration and the point that triggered it.
     pub(in crate::campaign) fn describe_record(&self, index: usize) -> String {
         match &self.records[index].what {
             Event::FaultBegan { id, fault } => {
                 let length = self.fault_end(index).filter(|_| lasts(fault));
                 let length = length.map(|end| duration(end.saturating_since(self.records[index].at)));
                 let length = length.map(|length| format!(" ({length})")).unwrap_or_default();
-                format!("fault {id}{length}: {fault}{}", self.strike(*id, fault))
+                format!("fault {id}{length}: {fault}{}", self.trigger_site(*id, fault))
             }
             Event::Down { node, why: why @ (StopReason::Killed | StopReason::PowerLost) } => {
                 let verb = if *why == StopReason::Killed { "is killed" } else { "loses power" };
@@ -237,7 +237,7 @@ impl<'a, M: Machine> Analysis<'a, M> {
     /// The place of the crash in the `Down` record at `index`, with a leading comma. Empty if unknown.
     pub(super) fn crash_site(&self, index: usize) -> String {
         if let Some((id, fault)) = self.crashing_fault(index) {
-            return self.strike(id, fault);
+            return self.trigger_site(id, fault);
         }
         // The only other crashes are those inside the node's code, which end at its last point there.
         let Event::Down { node, why: StopReason::Killed | StopReason::PowerLost } = self.records[index].what
@@ -249,17 +249,17 @@ impl<'a, M: Machine> Analysis<'a, M> {
         let in_call = self.outcome.points.iter().filter(|(at, point)| *at == call.at && point.node == node);
         let last = in_call.take_while(|(_, point)| point.kind != PointKind::Stop).last();
         let last = last.filter(|_| call.state.is_none());
-        last.map(|(_, point)| format!(", {}", strike::interruption(point))).unwrap_or_default()
+        last.map(|(_, point)| format!(", {}", trigger::interruption(point))).unwrap_or_default()
     }
 
-    /// The point at which a triggered fault struck, with a leading comma. Empty for a timed fault.
-    fn strike(&self, id: FaultId, fault: &Fault) -> String {
+    /// The point that triggered a fault, with a leading comma. Empty for a timed fault.
+    fn trigger_site(&self, id: FaultId, fault: &Fault) -> String {
         let scheduled = self.faults.iter().find(|scheduled| scheduled.id == id);
         let Some(ScheduledFault { trigger: Trigger::On(trigger), .. }) = scheduled else {
             return String::new();
         };
-        let point = strike::fired(trigger, &self.outcome.points).map(|index| &self.outcome.points[index].1);
-        point.map(|point| format!(", {}", strike::describe(trigger, fault, point))).unwrap_or_default()
+        let point = trigger::fired(trigger, &self.outcome.points).map(|index| &self.outcome.points[index].1);
+        point.map(|point| format!(", {}", trigger::describe(trigger, fault, point))).unwrap_or_default()
     }
 
     /// The log lines that the violation's message seems to quote: for each number in the message, the
@@ -295,7 +295,7 @@ impl<'a, M: Machine> Analysis<'a, M> {
     }
 
     /// The first `Applied` record of each index whose entry contains the text of request `id`. Empty unless
-    /// that text has a name and occurs in no other request.
+    /// that text starts with a type or variant name, and occurs in no other request.
     pub(super) fn applied_indexes(&self, id: RequestId) -> Vec<(u64, usize)> {
         let operations = self.outcome.history.operations();
         let texts: Vec<_> = operations.iter().map(|it| (it.id, format!("{:?}", it.request))).collect();

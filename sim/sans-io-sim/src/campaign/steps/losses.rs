@@ -1,4 +1,4 @@
-//! Relates the data that a power loss undid to the outputs that had promised that data.
+//! Relates the data that a power loss undid to the outputs that depended on that data.
 
 use super::analysis::Analysis;
 use crate::disk::DataLoss;

@@ -5,11 +5,11 @@ mod cause;
 pub(super) mod format;
 mod losses;
 mod relevance;
-mod strike;
+mod trigger;
 
 pub(super) use analysis::{Analysis, disk_event};
 pub(super) use cause::cause;
-pub(super) use strike::fired;
+pub(super) use trigger::fired;
 
 use crate::machine::{Event, Machine, RequestId, Stimulus};
 use crate::time::Instant;

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The number of steps in a report. Only faults can exceed it.
 const STEPS_MAX: usize = 25;
-/// The number of steps besides the required ones that a report has room for at least.
+/// The minimum number of optional steps in a report.
 const OPTIONAL_STEPS_MIN: usize = 12;
 /// A run with at most this many events is shown in full.
 const SHORT_RUN: usize = 16;

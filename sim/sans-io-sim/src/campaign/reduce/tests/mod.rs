@@ -122,5 +122,5 @@ fn why_points_at_the_power_loss_whose_outcome_is_random() {
     let why = campaign.why(&failure).expect("the run fails");
     assert!(why.decisive_steps.iter().any(|step| step.event == "fault f1: node 0 loses power"), "{why}");
     assert!(register::campaign(Bug::None, 1).why(&failure).is_none());
-    assert!(campaign.why(&Failure::general("no run", "the campaign is void")).is_none());
+    assert!(campaign.why(&Failure::general("no run", "the campaign is vacuous")).is_none());
 }

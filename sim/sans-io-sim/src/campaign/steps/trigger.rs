@@ -1,4 +1,4 @@
-//! Locates and describes the injection points at which faults struck.
+//! Locates and describes the injection points at which faults were triggered.
 
 use super::format::duration;
 use crate::fault::{Fault, Point, PointKind, PointTrigger};
