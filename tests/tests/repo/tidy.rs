@@ -12,7 +12,7 @@ use tests::sources::{
 
 /// Which crates of the workspace a crate may depend on.
 const CRATES: [(&str, &[&str]); 13] = [
-    ("broker-core", &[]),
+    ("broker-core", &["sans-io-sim"]),
     ("broker-core/testbed", &["broker-core"]),
     ("sim/sans-io-sim", &[]),
     ("sim", &["broker-core", "sans-io-sim"]),
