@@ -1,6 +1,8 @@
 //! Tests that `docs/reference/events.md` lists every log event of the code, with the right area and level.
 
-use real_runtime::config::LOG_AREAS;
+#![cfg(not(madsim))]
+
+use quorate_common::config::LOG_AREAS;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
@@ -17,23 +19,23 @@ fn events_doc_lists_every_log_event() {
     for folder in ["src", "admin/src", "common/src", "loadgen/src", "node/src"] {
         read_folder(&root.join(folder), &mut logged);
     }
-    assert!(logged.len() > 60, "the lines are found");
+    assert!(logged.len() > 60, "the log events are found");
     for (area, _, name) in &logged {
         assert!(LOG_AREAS.contains(&area.as_str()), "{name}: `{area}` is not in config::LOG_AREAS");
     }
-    let page = fs::read_to_string(root.join("../docs/reference/events.md")).expect("it is in the repository");
-    let told = entries(&page);
-    let missing: Vec<_> = logged.difference(&told).collect();
+    let page = fs::read_to_string(root.join("../docs/reference/events.md")).expect("the file exists");
+    let documented = entries(&page);
+    let missing: Vec<_> = logged.difference(&documented).collect();
     assert!(missing.is_empty(), "docs/reference/events.md has no entry for {missing:#?}");
-    let gone: Vec<_> = told.difference(&logged).collect();
-    assert!(gone.is_empty(), "docs/reference/events.md tells of lines that nothing logs: {gone:#?}");
+    let obsolete: Vec<_> = documented.difference(&logged).collect();
+    assert!(obsolete.is_empty(), "docs/reference/events.md lists events that nothing logs: {obsolete:#?}");
 }
 
 #[test]
 fn events_doc_lists_every_alert() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let page = fs::read_to_string(root.join("../docs/reference/events.md")).expect("it is in the repository");
-    let rules = fs::read_to_string(root.join("admin/src/alerts/rules.rs")).expect("it is in the repository");
+    let page = fs::read_to_string(root.join("../docs/reference/events.md")).expect("the file exists");
+    let rules = fs::read_to_string(root.join("admin/src/alerts/rules.rs")).expect("the file exists");
     let alerts: Vec<&str> =
         rules.split(" add(\"").skip(1).filter_map(|rest| rest.split('"').next()).collect();
     assert!(alerts.len() > 5, "the alerts are found");
@@ -61,13 +63,13 @@ fn entries(page: &str) -> BTreeSet<Entry> {
 }
 
 fn read_folder(folder: &Path, logged: &mut BTreeSet<Entry>) {
-    for entry in fs::read_dir(folder).expect("it is there") {
-        let path = entry.expect("it is there").path();
-        let name = path.file_name().and_then(|name| name.to_str()).expect("names are text");
+    for entry in fs::read_dir(folder).expect("the folder is readable") {
+        let path = entry.expect("the folder is readable").path();
+        let name = path.file_name().and_then(|name| name.to_str()).expect("the name is UTF-8");
         if path.is_dir() && !["bench", "tests"].contains(&name) {
             read_folder(&path, logged);
         } else if name.ends_with(".rs") && name != "tests.rs" {
-            let text = fs::read_to_string(&path).expect("it is text");
+            let text = fs::read_to_string(&path).expect("the file is UTF-8");
             let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
             LEVELS.iter().for_each(|level| logged.extend(lines_of(&path, code, level)));
         }
@@ -76,8 +78,8 @@ fn read_folder(folder: &Path, logged: &mut BTreeSet<Entry>) {
 
 /// Finds the log macro calls of `level` in `code`. Each must start with `name:` and `target:`.
 fn lines_of(path: &Path, code: &str, level: &str) -> Vec<Entry> {
-    let begins = format!("{level}!(");
-    let calls = code.split(&begins).skip(1);
+    let prefix = format!("{level}!(");
+    let calls = code.split(&prefix).skip(1);
     let entry = |call: &str| {
         let mut words = call.split('"');
         let labels = [words.next()?.trim(), words.next()?, words.next()?, words.next()?];

@@ -1,360 +1,324 @@
 //! A cluster of real `quorate serve` processes on this machine.
 
-use crate::broker::quorate_binary;
-use crate::process::{Finished, Process};
+use crate::{Finished, Process, Workdir, free_address, poll_until};
 use broker_core::TopicName;
-use broker_core::ids::ShardId;
 use broker_core::internal::architecture::ownership::FoundingKey;
 use broker_core::membership::Placement;
-use chaos_scenarios::run::engines::loopback::{CLIENTS_PORT, MEMBERS_PORT, free_net, host_of};
+use chaos_scenarios::run::engines::loopback::{CLIENTS_PORT, MEMBERS_PORT, host_of};
 use std::collections::BTreeMap;
-use std::env;
-use std::fmt::Write as _;
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::thread;
-use std::time::{Duration, Instant};
-use tempfile::TempDir;
+use std::ops::Deref;
+use std::path::Path;
 
-/// The timeout for a node's start, and for the elections of a cluster.
-const LIMIT: Duration = Duration::from_secs(30);
+/// The default of `cluster.shards`.
+const SHARDS: u16 = 16;
 
-/// The maximum number of nodes in a test.
-const NODES_MAX: u8 = 9;
-
-/// The defaults of `cluster.shards` and `cluster.replicas`.
-const SHAPE: (u16, u8) = (16, 3);
-
-/// The cluster settings that tests vary.
-#[derive(Clone, Debug)]
-pub struct Settings {
-    /// The executable of the nodes.
-    pub binary: PathBuf,
-    /// The loopback /24 of the cluster. The last byte of an address is the node's number.
-    pub net: Ipv4Addr,
-    /// `cluster.shards` and `cluster.replicas`.
-    pub shape: (u16, u8),
-    /// The options of `[storage]`.
-    pub storage: &'static str,
-    /// The options of `[limits]`.
-    pub limits: &'static str,
-    /// Whether peer links use TLS.
-    pub encrypted: bool,
+/// The settings of a [`Cluster`]. Options that are not set keep the defaults of `quorate`.
+pub struct ClusterBuilder {
+    founders: u8,
+    dir: Workdir,
+    name: &'static str,
+    shards: Option<u16>,
+    cluster_options: String,
+    config: String,
+    network: Option<Ipv4Addr>,
+    has_tls: bool,
+    is_standalone: bool,
 }
 
-impl Default for Settings {
-    /// This build's executable with default settings, on an unused loopback network.
-    fn default() -> Self {
-        let storage = "segment_bytes = 1048576\nsnapshot_log_bytes = 4194304\n";
-        let limits = "connections_max = 900\n";
-        Settings {
-            binary: binary(),
-            net: free_net(NODES_MAX),
-            shape: SHAPE,
-            storage,
-            limits,
-            encrypted: false,
-        }
-    }
-}
-
-/// A cluster. Dropping it kills all nodes.
-pub struct Cluster {
-    folder: TempDir,
-    settings: Settings,
-    processes: BTreeMap<u8, Option<Process>>,
-    placement: Placement,
-}
-
-impl Cluster {
-    /// Starts a cluster with the given number of nodes, and waits until each knows a leader for every shard.
-    ///
-    /// # Panics
-    /// If it is not ready in time.
-    pub fn start(nodes: u8) -> Self {
-        Cluster::found(nodes, Settings::default())
+impl ClusterBuilder {
+    /// Runs the nodes in an existing directory, with its executable.
+    pub fn dir(self, dir: &Workdir) -> Self {
+        ClusterBuilder { dir: dir.clone(), ..self }
     }
 
-    /// As [`Cluster::start`], with these settings.
-    ///
-    /// # Panics
-    /// If it is not ready in time.
-    pub fn found(nodes: u8, settings: Settings) -> Self {
-        let mut cluster = Cluster::new(settings);
-        let nodes: Vec<u8> = (1..=nodes).collect();
-        nodes.iter().for_each(|node| cluster.configure(*node, &nodes, ""));
-        cluster.start_all();
+    /// Sets `cluster.name`, which is otherwise `lab`.
+    pub fn name(self, name: &'static str) -> Self {
+        ClusterBuilder { name, ..self }
+    }
+
+    /// Sets `cluster.shards`.
+    pub fn shards(self, shards: u16) -> Self {
+        ClusterBuilder { shards: Some(shards), ..self }
+    }
+
+    /// Sets further options of the `[cluster]` section.
+    pub fn cluster_options(self, options: &str) -> Self {
+        ClusterBuilder { cluster_options: options.to_owned(), ..self }
+    }
+
+    /// Sets the rest of each configuration: top-level options, then sections. `{node}` stands for the
+    /// node's number, and `{mqtt}`, `{http}` and `{https}` for its addresses.
+    pub fn config(self, config: &str) -> Self {
+        ClusterBuilder { config: config.to_owned(), ..self }
+    }
+
+    /// Gives node N the default ports on host N of a loopback /24, in place of free ports of 127.0.0.1.
+    pub fn network(self, network: Ipv4Addr) -> Self {
+        ClusterBuilder { network: Some(network), ..self }
+    }
+
+    /// Enables TLS on peer links and adds a TLS listener, with the certificates `certs/node-N.crt`.
+    pub fn tls(self) -> Self {
+        ClusterBuilder { has_tls: true, ..self }
+    }
+
+    /// Omits the `[cluster]` section if there is only one node.
+    pub fn standalone_if_single(self) -> Self {
+        ClusterBuilder { is_standalone: self.founders == 1, ..self }
+    }
+
+    /// Writes the configurations of the founders, without starting them.
+    pub fn build(self) -> Cluster {
+        self.dir.write("secret", "a secret of one test run\n");
+        let mut cluster = Cluster { nodes: BTreeMap::new(), settings: self };
+        cluster.configure_founders();
         cluster
     }
 
-    /// A cluster without nodes.
-    ///
-    /// # Panics
-    /// If its temporary directory cannot be created.
-    pub fn new(settings: Settings) -> Self {
-        let folder = tempfile::tempdir().expect("a temporary directory can be created");
-        fs::write(folder.path().join("secret"), "a secret of one test run\n")
-            .expect("the test owns the file");
-        let placement = Placement::new(settings.shape.0).with_key_levels(FoundingKey::DEFAULT.levels);
-        Cluster { folder, settings, processes: BTreeMap::new(), placement }
+    /// Starts the founders, and waits until they are ready.
+    pub fn start(self) -> Cluster {
+        let mut cluster = self.build();
+        cluster.start_all();
+        cluster
+    }
+}
+
+/// Nodes numbered from 1, each with the file `N.toml` and the data directory `N` in a shared [`Workdir`].
+/// Dropping the cluster kills them.
+pub struct Cluster {
+    nodes: BTreeMap<u8, Node>,
+    settings: ClusterBuilder,
+}
+
+struct Node {
+    process: Option<Process>,
+    mqtt: SocketAddr,
+    peers: SocketAddr,
+    http: SocketAddr,
+    https: SocketAddr,
+}
+
+impl Deref for Cluster {
+    type Target = Workdir;
+
+    fn deref(&self) -> &Workdir {
+        &self.settings.dir
+    }
+}
+
+impl Cluster {
+    /// The configuration for tests with traffic: frequent snapshots, and the log lines that name leaders.
+    pub const FOR_TRAFFIC: &str = "log.level = 'debug'\nlimits.connections_max = 900\n\
+                                   storage.segment_bytes = 1048576\nstorage.snapshot_log_bytes = 4194304\n";
+
+    /// Begins the settings of a cluster with this number of founders.
+    pub fn builder(founders: u8) -> ClusterBuilder {
+        ClusterBuilder {
+            founders,
+            dir: Workdir::new(),
+            name: "lab",
+            shards: None,
+            cluster_options: String::new(),
+            config: String::new(),
+            network: None,
+            has_tls: false,
+            is_standalone: false,
+        }
     }
 
-    /// Starts every node that does not run, and waits until each knows a leader for every shard.
-    ///
-    /// # Panics
-    /// If they are not ready in time.
-    pub fn start_all(&mut self) {
-        let down: Vec<u8> = self.nodes().filter(|node| self.processes[node].is_none()).collect();
-        down.iter().for_each(|node| self.start_node(*node));
-        down.iter().for_each(|node| self.await_ready(*node));
+    /// Starts three founders with [`Cluster::FOR_TRAFFIC`].
+    pub fn of_three() -> Self {
+        Cluster::builder(3).config(Cluster::FOR_TRAFFIC).start()
     }
 
-    /// Sets the executable for all nodes that start from now on.
-    pub fn install(&mut self, binary: &Path) {
-        binary.clone_into(&mut self.settings.binary);
-    }
-
-    /// Starts a joining node, with the running nodes as its contacts and `more` in its `[cluster]` section.
-    /// The node still needs `quorate members join` to become a member.
-    ///
-    /// # Panics
-    /// If it does not listen in time.
-    pub fn start_joiner(&mut self, node: u8, more: &str) {
-        let seeds: Vec<u8> = self.running().collect();
-        self.configure(node, &seeds, &format!("joins = true\n{more}"));
-        self.start_node(node);
-    }
-
-    /// Runs `quorate members` with the configuration of `node` until it exits.
-    ///
-    /// # Panics
-    /// If it does not end in time.
-    pub fn members(&self, node: u8, arguments: &[&str]) -> Finished {
-        self.members_by(&self.configuration(node), arguments)
-    }
-
-    /// Like [`Cluster::members`], with a text replacement in the configuration.
-    ///
-    /// # Panics
-    /// If it does not end in time.
-    pub fn members_with(&self, node: u8, what: &str, by: &str) -> Finished {
-        let text = fs::read_to_string(self.configuration(node)).expect("the file exists");
-        assert!(text.contains(what), "{what} is in {text}");
-        let path = self.folder.path().join("other.toml");
-        fs::write(&path, text.replace(what, by)).expect("the folder is writable");
-        self.members_by(&path, &[])
-    }
-
-    fn members_by(&self, configuration: &Path, arguments: &[&str]) -> Finished {
-        let mut command = Command::new(&self.settings.binary);
-        command.args(["members", "--config"]).arg(configuration).args(arguments);
-        Process::start("quorate members", &mut command).finish(LIMIT)
-    }
-
-    /// The directory with the configurations and data of all nodes.
-    pub fn folder(&self) -> &Path {
-        self.folder.path()
-    }
-
-    /// The numbers of all nodes that were ever configured.
+    /// The numbers of all nodes.
     pub fn nodes(&self) -> impl Iterator<Item = u8> + use<> {
-        self.processes.keys().copied().collect::<Vec<_>>().into_iter()
+        Vec::from_iter(self.nodes.keys().copied()).into_iter()
     }
 
     /// The numbers of the running nodes.
     pub fn running(&self) -> impl Iterator<Item = u8> + use<> {
-        let running = self.processes.iter().filter(|(_, process)| process.is_some());
-        running.map(|(node, _)| *node).collect::<Vec<_>>().into_iter()
+        Vec::from_iter(self.nodes().filter(|node| self.nodes[node].process.is_some())).into_iter()
     }
 
-    /// The peer address of a node.
-    pub fn members_address(&self, node: u8) -> SocketAddr {
-        (host_of(self.settings.net, node), MEMBERS_PORT).into()
+    /// The MQTT addresses of the running nodes.
+    pub fn addresses(&self) -> Vec<SocketAddr> {
+        self.running().map(|node| self.address(node)).collect()
     }
 
     /// The MQTT address of a node.
     pub fn address(&self, node: u8) -> SocketAddr {
-        (host_of(self.settings.net, node), CLIENTS_PORT).into()
+        self.nodes[&node].mqtt
+    }
+
+    /// The address of a node's listener for other members.
+    pub fn peer_address(&self, node: u8) -> SocketAddr {
+        self.nodes[&node].peers
+    }
+
+    /// The address that `{http}` stands for.
+    pub fn http_address(&self, node: u8) -> SocketAddr {
+        self.nodes[&node].http
+    }
+
+    /// The address that `{https}` stands for.
+    pub fn https_address(&self, node: u8) -> SocketAddr {
+        self.nodes[&node].https
+    }
+
+    /// The process of a running node.
+    #[track_caller]
+    pub fn process(&mut self, node: u8) -> &mut Process {
+        self.slot(node).as_mut().expect("the node is running")
+    }
+
+    /// Takes the process of a running node. The cluster then counts the node as stopped.
+    #[track_caller]
+    pub fn take(&mut self, node: u8) -> Process {
+        self.slot(node).take().expect("the node is running")
+    }
+
+    /// Runs `quorate members` with the configuration of `node`.
+    pub fn members(&self, node: u8, line: &str) -> Finished {
+        self.run(&format!("members --config {node}.toml {line}"))
+    }
+
+    /// Sets the executable for all processes that start from now on.
+    pub fn install(&mut self, binary: &Path) {
+        binary.clone_into(&mut self.settings.dir.binary);
     }
 
     /// Starts a stopped node, and waits until it listens.
-    ///
-    /// # Panics
-    /// On a timeout.
     pub fn start_node(&mut self, node: u8) {
-        let mut command = Command::new(&self.settings.binary);
-        command.args(["serve", "--config"]).arg(self.configuration(node));
-        let mut process = Process::start(format!("node {node}"), &mut command);
-        let is_listening = |line: &str| line.starts_with("listening peers ").then_some(());
-        process.expect("listening peers ADDR:PORT", LIMIT, is_listening);
-        self.processes.insert(node, Some(process));
+        let (mut process, _) = self.serve_node(node);
+        if !self.settings.is_standalone {
+            process.await_output("listening peers ");
+        }
+        assert!(self.slot(node).replace(process).is_none(), "node {node} was already running");
     }
 
-    /// Waits until a node that was started knows a leader for every shard.
-    ///
-    /// # Panics
-    /// On a timeout.
+    /// Waits until a started member knows a leader for every shard.
+    #[track_caller]
     pub fn await_ready(&mut self, node: u8) {
-        let process = self.place(node).as_mut().expect("the process is running");
-        process.expect("cluster ready", LIMIT, |line| (line == "cluster ready").then_some(()));
+        if !self.settings.is_standalone {
+            self.process(node).expect_line("cluster ready");
+        }
+    }
+
+    /// Starts the stopped `nodes`, and waits until they are ready.
+    pub fn start_nodes(&mut self, nodes: &[u8]) {
+        nodes.iter().for_each(|node| self.start_node(*node));
+        nodes.iter().for_each(|node| self.await_ready(*node));
+    }
+
+    /// Starts all stopped nodes, and waits until they are ready.
+    pub fn start_all(&mut self) {
+        self.start_nodes(&Vec::from_iter(self.nodes().filter(|node| self.nodes[node].process.is_none())));
+    }
+
+    /// Starts a joining node, with the running nodes as its contacts and with further `[cluster]` options.
+    /// The node still needs `quorate members join` to become a member.
+    pub fn start_joiner(&mut self, node: u8, options: &str) {
+        self.configure(node, &Vec::from_iter(self.running()), &format!("joins = true\n{options}"));
+        self.start_node(node);
     }
 
     /// Kills a node with SIGKILL.
-    ///
-    /// # Panics
-    /// If it does not run.
-    pub fn kill_9(&mut self, node: u8) {
-        self.place(node).take().expect("the process is running").kill_9();
+    pub fn kill(&mut self, node: u8) {
+        self.take(node).kill();
+    }
+
+    /// Kills all running nodes with SIGKILL.
+    pub fn kill_all(&mut self) {
+        self.running().for_each(|node| self.kill(node));
     }
 
     /// Kills a node with SIGKILL, and deletes its data.
-    ///
-    /// # Panics
-    /// If it does not run.
-    pub fn lose(&mut self, node: u8) {
-        self.kill_9(node);
-        fs::remove_dir_all(self.folder.path().join(node.to_string())).expect("the node has a data directory");
+    pub fn wipe(&mut self, node: u8) {
+        self.kill(node);
+        fs::remove_dir_all(self.path(&node.to_string())).expect("the node has a data directory");
     }
 
     /// Stops a node gracefully.
-    ///
-    /// # Panics
-    /// If it does not run, or does not exit cleanly.
     pub fn stop(&mut self, node: u8) {
-        let finished = self.place(node).take().expect("the process is running").stop(LIMIT);
-        assert!(finished.status.success(), "{finished:?}");
+        self.take(node).stop();
     }
 
     /// Stops all running nodes gracefully, at the same time.
-    ///
-    /// # Panics
-    /// If a node does not exit cleanly.
     pub fn stop_all(&mut self) {
-        self.processes.values().flatten().for_each(Process::ask_to_end);
-        for process in self.processes.values_mut().filter_map(Option::take) {
-            let finished = process.finish(LIMIT);
-            assert!(finished.status.success(), "{finished:?}");
-        }
+        self.running().for_each(|node| self.process(node).terminate());
+        self.running().for_each(|node| _ = self.take(node).finish().assert_success());
     }
 
-    /// The number of lines with `text` that a running node has printed.
-    ///
-    /// # Panics
-    /// If it does not run.
-    pub fn said(&mut self, node: u8, text: &str) -> usize {
-        self.place(node).as_mut().expect("the process is running").said(text)
-    }
-
-    /// Waits until a node has printed a line with `text`. Earlier output counts too.
-    ///
-    /// # Panics
-    /// On a timeout.
-    pub fn await_line(&mut self, node: u8, text: &str) -> String {
-        let process = self.place(node).as_mut().expect("the process is running");
-        let wanted = |line: &str| line.contains(text).then(|| line.to_owned());
-        let heard = process.lines().iter().find_map(|line| wanted(line));
-        heard.unwrap_or_else(|| process.expect(text, LIMIT, wanted))
-    }
-
-    /// The leader of the shard of `topic`, according to the nodes' logs. Waits until that leader is a running
-    /// node.
-    ///
-    /// # Panics
-    /// On a timeout.
+    /// Waits until the latest leader of the shard of `topic` is a running node. Needs the log level `debug`.
     pub fn leader_of(&mut self, topic: &str) -> u8 {
-        let shard = self.placement.topic_shard(&TopicName::parse(topic.into()).expect("a topic"));
-        let end = Instant::now() + LIMIT;
-        loop {
-            match self.latest_leader(shard) {
-                Some(leader) if self.place(leader).is_some() => return leader,
-                other => assert!(Instant::now() < end, "shard {shard} is led by {other:?}"),
-            }
-            // The leader is known only from the logs, so poll them.
-            thread::sleep(Duration::from_millis(10));
-        }
-    }
-
-    /// The leader of the latest term that any node has logged.
-    fn latest_leader(&mut self, shard: ShardId) -> Option<u8> {
-        let running = self.processes.values_mut().flatten();
-        let known = running.flat_map(|process| process.lines().iter().filter_map(|line| leader_known(line)));
-        let of_shard = known.filter(|known| known.shard == shard.0);
-        of_shard.max_by_key(|known| known.term).map(|known| known.leader)
-    }
-
-    /// The process id of a node.
-    ///
-    /// # Panics
-    /// If it does not run.
-    pub fn pid(&self, node: u8) -> u32 {
-        self.processes[&node].as_ref().expect("the process is running").pid()
-    }
-
-    fn place(&mut self, node: u8) -> &mut Option<Process> {
-        self.processes.get_mut(&node).expect("the node has been started")
-    }
-
-    /// The path of a node's configuration file.
-    pub fn configuration(&self, node: u8) -> PathBuf {
-        self.folder.path().join(format!("{node}.toml"))
-    }
-
-    /// Writes the configuration of a node, with these members and `more` in its `[cluster]` section.
-    /// Registers the node without starting it.
-    ///
-    /// # Panics
-    /// If it runs.
-    pub fn configure(&mut self, node: u8, members: &[u8], more: &str) {
-        assert!(!matches!(self.processes.insert(node, None), Some(Some(_))), "node {node} runs");
-        let folder = self.folder.path().display();
-        let Settings { shape, storage, limits, encrypted, .. } = self.settings;
-        let (tls, ca) = if encrypted { self.certify(node) } else { Default::default() };
-        // `more` may override the shard and replica counts.
-        let shape = match shape {
-            SHAPE => String::new(),
-            (shards, replicas) => format!("shards = {shards}\nreplicas = {replicas}\n"),
+        let shards = self.settings.shards.unwrap_or(SHARDS);
+        let placement = Placement::new(shards).with_key_levels(FoundingKey::DEFAULT.levels);
+        let shard = placement.topic_shard(&TopicName::parse(topic.into()).expect("the topic is valid"));
+        let running = Vec::from_iter(self.running());
+        let latest = || {
+            let processes = self.nodes.values_mut().filter_map(|node| node.process.as_mut());
+            let known = processes.flat_map(|process| process.lines().filter_map(leader_known));
+            known.filter(|known| known.shard == shard.0).max_by_key(|known| known.term)
         };
-        let mut text = format!(
-            "listen = [\"{}\"]\ndata = \"{folder}/{node}\"\n\
-             [log]\nlevel = \"debug\"\n\
-             [limits]\n{limits}\
-             [storage]\n{storage}\
-             {tls}[cluster]\n{ca}name = \"kill\"\nnode = {node}\nsecret_file = \"{folder}/secret\"\nlisten = \"{}\"\n\
-             {shape}{more}members = [",
-            self.address(node),
-            self.members_address(node)
-        );
-        for member in members {
-            let address = self.members_address(*member);
-            write!(text, "{{ node = {member}, address = \"{address}\" }}, ")
-                .expect("writing to a string cannot fail");
+        let found = poll_until(latest, |known| known.is_some_and(|known| running.contains(&known.leader)));
+        found.expect("a leader is known").leader
+    }
+
+    /// Kills all nodes, and configures the founders with new addresses. Their data stays.
+    pub fn configure_founders(&mut self) {
+        self.nodes.clear();
+        let founders = Vec::from_iter(1..=self.settings.founders);
+        founders.iter().for_each(|node| self.configure(*node, &founders, ""));
+    }
+
+    /// Writes the configuration of a node, with these `members` and further `[cluster]` options.
+    pub fn configure(&mut self, node: u8, members: &[u8], options: &str) {
+        members.iter().chain([&node]).for_each(|member| self.allocate_addresses(*member));
+        let Node { mqtt, peers, http, https, .. } = self.nodes[&node];
+        let ClusterBuilder { name, shards, cluster_options, config, .. } = &self.settings;
+        let mut text = format!("listen = ['{mqtt}']\ndata = '{node}'\n{config}\n");
+        text = text.replace("{node}", &node.to_string());
+        for (placeholder, address) in [("{mqtt}", mqtt), ("{http}", http), ("{https}", https)] {
+            text = text.replace(placeholder, &address.to_string());
         }
-        text.push_str("]\n");
-        fs::write(self.configuration(node), text).expect("the folder is writable");
+        if !self.settings.is_standalone {
+            let member = |node: &u8| format!("{{ node = {node}, address = '{}' }}", self.peer_address(*node));
+            text += &format!(
+                "[cluster]\nname = '{name}'\nnode = {node}\nlisten = '{peers}'\nsecret_file = 'secret'\n\
+                 members = [{}]\n{cluster_options}\n{options}\n",
+                Vec::from_iter(members.iter().map(member)).join(", ")
+            );
+            text.extend(shards.map(|shards| format!("shards = {shards}\n")));
+        }
+        if self.settings.has_tls {
+            self.succeed(&format!("certs certs node-{node},{}", peers.ip()));
+            text += &format!(
+                "ca = 'certs/ca.crt'\n[tls]\nlisten = ['127.0.0.1:0']\n\
+                 certificate = 'certs/node-{node}.crt'\nkey = 'certs/node-{node}.key'\n"
+            );
+        }
+        self.write(&format!("{node}.toml"), text);
+    }
+
+    fn allocate_addresses(&mut self, node: u8) {
+        let network = self.settings.network;
+        let address = |port| network.map_or_else(free_address, |net| (host_of(net, node), port).into());
+        self.nodes.entry(node).or_insert_with(|| {
+            let [mqtt, peers, http, https] = [CLIENTS_PORT, MEMBERS_PORT, 9883, 9884].map(address);
+            Node { process: None, mqtt, peers, http, https }
+        });
+    }
+
+    fn slot(&mut self, node: u8) -> &mut Option<Process> {
+        &mut self.nodes.get_mut(&node).expect("the node is configured").process
     }
 }
 
-impl Cluster {
-    /// Issues a certificate for a node with `quorate certs`. Returns its `[tls]` section, and the `[cluster]`
-    /// option that enables TLS on peer links.
-    fn certify(&self, node: u8) -> (String, String) {
-        let folder = self.folder.path().join("certs");
-        let mut command = Command::new(&self.settings.binary);
-        let names = format!("{node},{}", self.members_address(node).ip());
-        command.arg("certs").arg(&folder).arg(names);
-        let made = Process::start("quorate certs", &mut command).finish(LIMIT);
-        assert!(made.status.success(), "{made:?}");
-        let folder = folder.display();
-        let pair = format!("certificate = \"{folder}/{node}.crt\"\nkey = \"{folder}/{node}.key\"");
-        let listen = SocketAddr::from((host_of(self.settings.net, node), 8883));
-        (format!("[tls]\nlisten = [\"{listen}\"]\n{pair}\n"), format!("ca = \"{folder}/ca.crt\"\n"))
-    }
-}
-
-/// Parses a log line that names a shard's leader.
-#[derive(Debug, PartialEq, Eq)]
+/// The fields of a log line that names a shard's leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct LeaderKnown {
     shard: u16,
     leader: u8,
@@ -369,14 +333,6 @@ fn leader_known(line: &str) -> Option<LeaderKnown> {
         leader: field("leader")?.parse().ok()?,
         term: field("term")?.parse().ok()?,
     })
-}
-
-/// The `quorate` under test.
-pub fn binary() -> PathBuf {
-    match env::var_os("BROKER_UNDER_TEST") {
-        Some(path) if Path::new(&path).is_absolute() => PathBuf::from(path),
-        _ => quorate_binary().to_owned(),
-    }
 }
 
 #[cfg(test)]

@@ -1,17 +1,56 @@
-//! Helpers for the integration tests: packet generators, supervised child processes, brokers and clusters,
-//! real MQTT clients, and a minimal client that exposes every packet.
+//! The harness of the integration tests.
+//!
+//! | to | use |
+//! |---|---|
+//! | run `quorate` commands and single nodes in a temporary directory | [`Workdir`] |
+//! | start, kill and restart the members of a cluster | [`Cluster`] |
+//! | test MQTT behaviour that any broker must have | [`Broker`] |
+//! | run any other program | [`Process`] |
+//! | speak MQTT, packet by packet | [`Client`] |
+//! | check for lost and duplicated messages while nodes fail | [`workload::Workload`] |
+//! | wait for a condition | [`eventually`], [`poll_until`] |
+//!
+//! The harness panics on an unexpected error and after [`TIMEOUT`], unless a function returns a `Result`.
 
-pub mod broker;
-pub mod clients;
-pub mod cluster;
+mod binaries;
+mod broker;
+mod client;
+mod cluster;
+pub mod external_clients;
+pub mod http;
 pub mod installed;
-pub mod link;
 pub mod mutate;
 pub mod numbered;
 pub mod oracle;
 pub mod packets;
-pub mod process;
+mod ports;
+mod process;
 pub mod small_disk;
 pub mod sources;
-pub mod stage;
+pub mod tls;
+mod wait;
 pub mod wire;
+mod workdir;
+pub mod workload;
+
+pub use binaries::{bench_binary, binary_under_test, chaos_binary, quorate_binary};
+pub use broker::Broker;
+pub use client::{
+    Client, ConnectExt, Endpoint, PACKET_ID, ack, connack, dial, is_admitted, is_connection_lost,
+    is_unavailable, qos1, return_code, v3, v5,
+};
+pub use cluster::{Cluster, ClusterBuilder};
+pub use ports::{free_address, free_hosts, free_port_range};
+pub use process::{Finished, Process, run, run_with_input, send_signal, succeed};
+pub use wait::{TIMEOUT, eventually, poll_until, poll_within};
+pub use workdir::{SERVE, Workdir, await_ready};
+
+/// Whether the tests run at full length, as in CI.
+pub fn is_full_campaign() -> bool {
+    std::env::var_os("QUORATE_CAMPAIGN").is_some_and(|length| length == "full")
+}
+
+/// The number in the environment variable `name`, or `default` if the variable is not set.
+pub fn number_from_env(name: &str, default: u64) -> u64 {
+    std::env::var(name).map_or(default, |text| text.parse().expect(name))
+}

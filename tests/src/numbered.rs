@@ -1,9 +1,9 @@
 //! A publisher and a subscriber of numbered messages, and a check that compares the acknowledged numbers with
 //! the received ones. Both clients have persistent sessions, and resume them as MQTT specifies. \[MQTT-4.4\]
 
-use crate::link::Link;
-use broker_core::codec::packet::{Ack, Connect, Publish, Subscribe, SubscribeFilter, SubscriptionOptions};
-use broker_core::codec::{Packet, QoS, ReasonCode, Version};
+use crate::{Client, ConnectExt as _, ack};
+use broker_core::codec::packet::{Connect, Publish};
+use broker_core::codec::{Packet, QoS, Version};
 use broker_core::ids::PacketId;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
@@ -23,7 +23,6 @@ const END: &str = "end";
 #[derive(Debug)]
 pub struct Publisher {
     version: Version,
-    client_id: &'static str,
     topic: &'static str,
     qos: QoS,
     has_session: bool,
@@ -31,13 +30,13 @@ pub struct Publisher {
     next_number: u64,
     next_id: u16,
     /// The unacknowledged messages, in the order of sending.
-    open: VecDeque<Open>,
+    in_flight: VecDeque<InFlight>,
     acknowledged: BTreeSet<u64>,
 }
 
 /// A message in flight.
 #[derive(Clone, Copy, Debug)]
-struct Open {
+struct InFlight {
     id: PacketId,
     /// `None` for the last message.
     number: Option<u64>,
@@ -46,53 +45,49 @@ struct Open {
 }
 
 impl Publisher {
-    /// A publisher that has sent nothing yet; `qos` is 1 or 2.
-    pub fn new(version: Version, client_id: &'static str, topic: &'static str, qos: QoS) -> Self {
+    /// A publisher that has sent nothing yet. Its client identifier is the topic, and `qos` is 1 or 2.
+    pub fn new(version: Version, topic: &'static str, qos: QoS) -> Self {
         Publisher {
             version,
-            client_id,
             topic,
             qos,
             has_session: false,
             has_ended: false,
             next_number: 0,
             next_id: 1,
-            open: VecDeque::new(),
+            in_flight: VecDeque::new(),
             acknowledged: BTreeSet::new(),
         }
     }
 
-    /// Resumes the session at `address`, and publishes until `go_on` returns false. Then publishes the last
+    /// Resumes the session at `address`, and publishes until `continues` returns false. Then publishes the last
     /// message, and waits for all acknowledgements. Calls `acknowledged` for each message.
     ///
     /// # Errors
-    /// If the connection ends ([`Link::was_lost`]) or the broker violates the protocol. After a lost
+    /// If the connection ends ([`is_connection_lost`](crate::is_connection_lost)) or the broker violates the protocol. After a lost
     /// connection, the client can run again.
     pub fn run(
         &mut self,
         address: SocketAddr,
-        mut go_on: impl FnMut() -> bool,
+        mut continues: impl FnMut() -> bool,
         mut acknowledged: impl FnMut(),
     ) -> io::Result<()> {
-        let (mut link, answer) = Link::open(address, persistent(self.version, self.client_id))?;
-        if self.has_session && !answer.session_present {
-            return Err(io::Error::other(format!("the session of {} is gone", self.client_id)));
-        }
+        let mut client = resume(address, self.version, self.topic, self.has_session)?;
         self.has_session = true;
-        let again: Vec<Packet> = self.open.iter().map(|open| self.packet(*open, true)).collect();
-        link.send(&again)?;
+        let resent: Vec<Packet> = self.in_flight.iter().map(|message| self.packet(*message, true)).collect();
+        client.try_send(&resent)?;
         loop {
             let mut new = Vec::new();
-            while self.open.len() < WINDOW && !self.has_ended {
-                self.has_ended = !go_on();
+            while self.in_flight.len() < WINDOW && !self.has_ended {
+                self.has_ended = !continues();
                 new.push(self.publish_next());
             }
-            link.send(&new)?;
-            if self.open.is_empty() {
+            client.try_send(&new)?;
+            if self.in_flight.is_empty() {
                 return Ok(());
             }
-            if let Some(release) = self.answered(&link.receive()?, &mut acknowledged)? {
-                link.send(&[release])?;
+            if let Some(release) = self.on_acknowledgement(&client.try_receive()?, &mut acknowledged)? {
+                client.try_send(&[release])?;
             }
         }
     }
@@ -117,61 +112,79 @@ impl Publisher {
         self.next_number
     }
 
+    /// Asserts that all messages are acknowledged, and that `subscriber` has no [`violations`].
+    pub fn assert_delivered(&self, subscriber: &NumberedSubscriber) {
+        let found = violations(self.qos, self.sent(), &self.acknowledged, subscriber.received(self.topic));
+        assert!(
+            found.is_empty(),
+            "{} to {}, {} sent: {found:#?}",
+            self.topic,
+            subscriber.client_id,
+            self.sent()
+        );
+        assert_eq!(self.acknowledged.len() as u64, self.sent(), "all messages are acknowledged at the end");
+    }
+
     fn publish_next(&mut self) -> Packet {
-        let is_free = |id: &u16| self.open.iter().all(|open| open.id.get() != *id);
-        let in_turn = (self.next_id..=IDENTIFIERS).chain(1..self.next_id);
+        let is_free = |id: &u16| self.in_flight.iter().all(|message| message.id.get() != *id);
+        let candidates = (self.next_id..=IDENTIFIERS).chain(1..self.next_id);
         let id =
-            in_turn.into_iter().find(is_free).expect("there are more identifiers than messages in flight");
+            candidates.into_iter().find(is_free).expect("there are more identifiers than messages in flight");
         self.next_id = id % IDENTIFIERS + 1;
         let number = (!self.has_ended).then_some(self.next_number);
         self.next_number += u64::from(number.is_some());
-        let open = Open { id: PacketId::new(id).expect("the identifier is not 0"), number, received: false };
-        self.open.push_back(open);
-        self.packet(open, false)
+        let message =
+            InFlight { id: PacketId::new(id).expect("the identifier is not 0"), number, received: false };
+        self.in_flight.push_back(message);
+        self.packet(message, false)
     }
 
-    fn packet(&self, open: Open, dup: bool) -> Packet {
-        if open.received {
-            return Packet::PubRel(Ack::new(open.id, ReasonCode::Success));
+    fn packet(&self, message: InFlight, dup: bool) -> Packet {
+        if message.received {
+            return Packet::PubRel(ack(message.id));
         }
-        let payload = open.number.map_or_else(|| END.to_owned(), |number| number.to_string());
+        let payload = message.number.map_or_else(|| END.to_owned(), |number| number.to_string());
         Packet::Publish(Publish {
             dup,
             qos: self.qos,
-            id: Some(open.id),
+            id: Some(message.id),
             ..Publish::new(self.topic, payload)
         })
     }
 
     /// Handles an acknowledgement. Returns the PUBREL that a PUBREC requires.
-    fn answered(&mut self, packet: &Packet, acknowledged: &mut impl FnMut()) -> io::Result<Option<Packet>> {
-        let unexpected = || io::Error::other(format!("{} did not expect {packet:?}", self.client_id));
+    fn on_acknowledgement(
+        &mut self,
+        packet: &Packet,
+        acknowledged: &mut impl FnMut(),
+    ) -> io::Result<Option<Packet>> {
+        let unexpected = || io::Error::other(format!("{} did not expect {packet:?}", self.topic));
         let (Packet::PubAck(ack) | Packet::PubRec(ack) | Packet::PubComp(ack)) = packet else {
             return Err(unexpected());
         };
-        let place = self.open.iter().position(|open| open.id == ack.id).ok_or_else(unexpected)?;
-        match (packet, self.qos, self.open[place].received) {
+        let index = self.in_flight.iter().position(|message| message.id == ack.id).ok_or_else(unexpected)?;
+        match (packet, self.qos, self.in_flight[index].received) {
             (Packet::PubRec(ack), QoS::ExactlyOnce, _) if !ack.reason.is_error() => {
-                self.open[place].received = true;
-                Ok(Some(self.packet(self.open[place], false)))
+                self.in_flight[index].received = true;
+                Ok(Some(self.packet(self.in_flight[index], false)))
             }
             (Packet::PubAck(ack), QoS::AtLeastOnce, _) if !ack.reason.is_error() => {
-                self.complete(place, acknowledged);
+                self.complete(index, acknowledged);
                 Ok(None)
             }
             // Packet Identifier Not Found also completes the exchange: an earlier PUBREL arrived, and its
             // PUBCOMP was lost.
             (Packet::PubComp(_), QoS::ExactlyOnce, true) => {
-                self.complete(place, acknowledged);
+                self.complete(index, acknowledged);
                 Ok(None)
             }
             _ => Err(unexpected()),
         }
     }
 
-    fn complete(&mut self, place: usize, acknowledged: &mut impl FnMut()) {
-        let open = self.open.remove(place).expect("the message is in flight");
-        self.acknowledged.extend(open.number);
+    fn complete(&mut self, index: usize, acknowledged: &mut impl FnMut()) {
+        let message = self.in_flight.remove(index).expect("the message is in flight");
+        self.acknowledged.extend(message.number);
         acknowledged();
     }
 }
@@ -181,47 +194,32 @@ impl Publisher {
 pub struct NumberedSubscriber {
     version: Version,
     client_id: &'static str,
-    subscribed: bool,
+
     /// The identifiers of received QoS 2 messages that await PUBREL. \[MQTT-4.3.3-2\]
-    taken: BTreeSet<PacketId>,
+    unreleased: BTreeSet<PacketId>,
     received: BTreeMap<String, Vec<u64>>,
     ended: BTreeSet<String>,
 }
 
 impl NumberedSubscriber {
-    /// A subscriber that has not subscribed yet.
-    pub fn new(version: Version, client_id: &'static str) -> Self {
-        let (taken, received, ended) = Default::default();
-        NumberedSubscriber { version, client_id, subscribed: false, taken, received, ended }
-    }
-
-    /// Subscribes to `topics` and disconnects.
-    ///
-    /// # Errors
-    /// If the connection ends, or the broker does not grant QoS 2.
-    pub fn subscribe(&mut self, address: SocketAddr, topics: &[&str]) -> io::Result<()> {
-        let (mut link, _) = Link::open(address, persistent(self.version, self.client_id))?;
-        let options = SubscriptionOptions { qos: QoS::ExactlyOnce, ..SubscriptionOptions::default() };
-        let filters = topics.iter().map(|topic| SubscribeFilter { filter: (*topic).into(), options });
-        let id = PacketId::new(1).expect("the identifier is not 0");
-        let subscribe = Subscribe { id, properties: Default::default(), filters: filters.collect() };
-        link.send(&[Packet::Subscribe(subscribe)])?;
-        match link.receive()? {
-            Packet::SubAck(answer)
-                if answer.reasons.iter().all(|reason| *reason == ReasonCode::GrantedQoS2) =>
-            {
-                self.subscribed = true;
-                Ok(())
-            }
-            other => Err(io::Error::other(format!("SUBSCRIBE was answered with {other:?}"))),
-        }
+    /// Subscribes to `filters`, and disconnects. Retries while the broker is unavailable.
+    pub fn subscribe(
+        address: SocketAddr,
+        version: Version,
+        client_id: &'static str,
+        filters: &[&str],
+    ) -> Self {
+        let connect = Connect::new(version, client_id).durable();
+        Client::when_available(address, &connect).accepted().subscribe_at(QoS::ExactlyOnce, filters);
+        let (unreleased, received, ended) = Default::default();
+        NumberedSubscriber { version, client_id, unreleased, received, ended }
     }
 
     /// Resumes the session at `address`, and receives until `publishers` publishers have sent their last
     /// message. Calls `received` for each PUBLISH.
     ///
     /// # Errors
-    /// If the connection ends ([`Link::was_lost`]) or the broker violates the protocol. After a lost
+    /// If the connection ends ([`is_connection_lost`](crate::is_connection_lost)) or the broker violates the protocol. After a lost
     /// connection, the client can run again.
     pub fn run(
         &mut self,
@@ -229,21 +227,17 @@ impl NumberedSubscriber {
         publishers: usize,
         mut received: impl FnMut(),
     ) -> io::Result<()> {
-        let (mut link, answer) = Link::open(address, persistent(self.version, self.client_id))?;
-        if self.subscribed && !answer.session_present {
-            return Err(io::Error::other(format!("the session of {} is gone", self.client_id)));
-        }
+        let mut client = resume(address, self.version, self.client_id, true)?;
         while self.ended.len() < publishers {
-            match link.receive()? {
+            match client.try_receive()? {
                 Packet::Publish(publish) => {
                     received();
-                    if let Some(answer) = self.take(&publish)? {
-                        link.send(&[answer])?;
-                    }
+                    self.record(&publish)?;
+                    client.try_acknowledge(&publish)?;
                 }
                 Packet::PubRel(release) => {
-                    self.taken.remove(&release.id);
-                    link.send(&[Packet::PubComp(Ack::new(release.id, ReasonCode::Success))])?;
+                    self.unreleased.remove(&release.id);
+                    client.try_send(&[Packet::PubComp(ack(release.id))])?;
                 }
                 other => {
                     return Err(io::Error::other(format!("{} did not expect {other:?}", self.client_id)));
@@ -258,9 +252,10 @@ impl NumberedSubscriber {
         self.received.get(topic).map_or(&[], Vec::as_slice)
     }
 
-    fn take(&mut self, publish: &Publish) -> io::Result<Option<Packet>> {
-        let again = publish.qos == QoS::ExactlyOnce && publish.id.is_some_and(|id| !self.taken.insert(id));
-        if !again {
+    fn record(&mut self, publish: &Publish) -> io::Result<()> {
+        let is_duplicate =
+            publish.qos == QoS::ExactlyOnce && publish.id.is_some_and(|id| !self.unreleased.insert(id));
+        if !is_duplicate {
             let text = String::from_utf8_lossy(&publish.payload);
             if text == END {
                 self.ended.insert(publish.topic.to_string());
@@ -270,20 +265,17 @@ impl NumberedSubscriber {
                 self.received.entry(publish.topic.to_string()).or_default().push(number);
             }
         }
-        let ack = publish.id.map(|id| Ack::new(id, ReasonCode::Success));
-        Ok(match publish.qos {
-            QoS::AtMostOnce => None,
-            QoS::AtLeastOnce => ack.map(Packet::PubAck),
-            QoS::ExactlyOnce => ack.map(Packet::PubRec),
-        })
+        Ok(())
     }
 }
 
-/// A CONNECT that resumes or creates a persistent session.
-fn persistent(version: Version, client_id: &'static str) -> Connect {
-    let mut connect = Connect { clean_start: false, ..Connect::new(version, client_id) };
-    connect.properties.session_expiry_s = (version == Version::V5).then_some(u32::MAX);
-    connect
+/// Connects to a persistent session. Fails if the session `must_exist`, and the broker has lost it.
+fn resume(address: SocketAddr, version: Version, client_id: &str, must_exist: bool) -> io::Result<Client> {
+    let client = Client::try_connect(address, Connect::new(version, client_id).durable())?;
+    if must_exist && !client.answer.session_present {
+        return Err(io::Error::other(format!("the session of {client_id} is gone")));
+    }
+    Ok(client)
 }
 
 /// Describes the violations in `received`: an acknowledged number is missing, a number was never sent, first
@@ -318,13 +310,13 @@ mod tests {
     #[test]
     fn each_kind_of_violation_is_reported() {
         let acknowledged = BTreeSet::from([0, 1, 2]);
-        let judge = |qos, received: &[u64]| violations(qos, 4, &acknowledged, received);
-        assert!(judge(QoS::ExactlyOnce, &[0, 1, 2, 3]).is_empty());
-        assert!(judge(QoS::ExactlyOnce, &[0, 1, 2]).is_empty(), "3 was not acknowledged");
-        assert!(judge(QoS::AtLeastOnce, &[0, 1, 0, 1, 2]).is_empty(), "QoS 1 may be duplicated");
-        assert_eq!(judge(QoS::ExactlyOnce, &[0, 1, 1, 2]), ["1 was received twice"]);
-        assert_eq!(judge(QoS::AtLeastOnce, &[0, 2]), ["1 was acknowledged but never received"]);
-        assert_eq!(judge(QoS::AtLeastOnce, &[0, 2, 1]), ["1 was first received after 2"]);
-        assert_eq!(judge(QoS::AtLeastOnce, &[0, 1, 2, 4]), ["4 was received but never sent"]);
+        let check = |qos, received: &[u64]| violations(qos, 4, &acknowledged, received);
+        assert!(check(QoS::ExactlyOnce, &[0, 1, 2, 3]).is_empty());
+        assert!(check(QoS::ExactlyOnce, &[0, 1, 2]).is_empty(), "3 was not acknowledged");
+        assert!(check(QoS::AtLeastOnce, &[0, 1, 0, 1, 2]).is_empty(), "QoS 1 may be duplicated");
+        assert_eq!(check(QoS::ExactlyOnce, &[0, 1, 1, 2]), ["1 was received twice"]);
+        assert_eq!(check(QoS::AtLeastOnce, &[0, 2]), ["1 was acknowledged but never received"]);
+        assert_eq!(check(QoS::AtLeastOnce, &[0, 2, 1]), ["1 was first received after 2"]);
+        assert_eq!(check(QoS::AtLeastOnce, &[0, 1, 2, 4]), ["4 was received but never sent"]);
     }
 }

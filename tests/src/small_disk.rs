@@ -1,17 +1,14 @@
 //! A small tmpfs for a broker, in a private mount namespace. It needs neither root nor an unmount.
 
-use crate::installed::runs;
-use crate::process::Process;
-use std::io::{self, Write as _};
+use crate::Process;
+use crate::installed::{report_skipped, runs};
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
+
 use tempfile::{TempDir, tempdir};
 
-/// The timeout for the mount.
-const LIMIT: Duration = Duration::from_secs(20);
 /// The lifetime in seconds of the process that holds the mount, in case the test is killed.
-const LIFE: &str = "600";
+const LIFETIME_S: &str = "600";
 
 /// A small file system. Dropping it removes it.
 pub struct SmallDisk {
@@ -28,17 +25,19 @@ impl SmallDisk {
     /// If mounting is allowed but fails.
     pub fn mount(megabytes: u32) -> Option<Self> {
         if !runs("unshare", &["-rm", "mount", "-t", "tmpfs", "none", "/tmp"]) {
-            // No package fixes this, so CI does not fail. The test harness would capture `eprintln!`.
-            writeln!(io::stderr(), "SKIPPED: this system does not allow mounting a file system")
-                .expect("standard error is open");
+            // No package fixes this, so CI does not fail.
+            report_skipped("this system does not allow mounting a file system");
             return None;
         }
         let folder = tempdir().expect("a temporary directory can be created");
         let script = "mount -t tmpfs -o size=$1m none \"$0\" && echo mounted && exec sleep $2";
         let mut command = Command::new("unshare");
-        command.args(["-rm", "sh", "-c", script]).arg(folder.path()).args([&megabytes.to_string(), LIFE]);
-        let mut holder = Process::start("disk", &mut command);
-        holder.expect("mounted", LIMIT, |line| (line == "mounted").then_some(()));
+        command
+            .args(["-rm", "sh", "-c", script])
+            .arg(folder.path())
+            .args([&megabytes.to_string(), LIFETIME_S]);
+        let mut holder = Process::start(&mut command);
+        holder.expect_line("mounted");
         Some(SmallDisk { folder, holder })
     }
 

@@ -1,51 +1,28 @@
 //! Each architecture on real processes: a message that one node accepts reaches the clients of another, even
 //! if either node is killed meanwhile.
 
-use broker_core::codec::packet::{
-    Ack, Connect, Publish, Subscribe, SubscribeFilter, SubscribeProperties, SubscriptionOptions,
-};
-use broker_core::codec::{Packet, QoS, ReasonCode, Version};
-use broker_core::ids::PacketId;
+use broker_core::codec::Packet;
+use broker_core::codec::packet::Publish;
 use chaos_scenarios::check::architectures;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use tests::cluster::{Cluster, Settings};
-use tests::installed::has_loopback_network;
-use tests::link::Link;
+use tests::{Client, Cluster, ConnectExt as _, qos1, v5};
 
 /// The number of messages in a batch.
-const SOME: u16 = 50;
+const BATCH_LEN: u16 = 50;
 /// The maximum number of probe messages while a route is being established.
 const ATTEMPTS: u32 = 5_000;
 
 #[test]
 fn acknowledged_messages_survive_a_kill_of_either_node() {
-    if !has_loopback_network() {
-        return;
-    }
     for name in ["flooding", "routes", "single-log"] {
-        let mut cluster = Cluster::new(Settings::default());
-        for node in 1..=3 {
-            cluster.configure(node, &[1, 2, 3], &format!("architecture = \"{name}\"\n"));
-        }
-        cluster.start_all();
-        let mut reader = connect(cluster.address(2), "reader");
-        subscribe(&mut reader);
-        // Federated architectures send SUBACK before the other nodes know the subscription.
-        let mut writer = connect(cluster.address(1), "writer");
-        await_route(&mut writer, &mut reader);
-
-        cluster.kill_9(2);
-        publish(&mut writer, "while the reader's node is dead");
-        cluster.start_node(2);
-        cluster.await_ready(2);
+        let (mut cluster, mut writer) = publish_while_node_2_is_down(name);
         let mut reader = connect(cluster.address(2), "reader");
         take_all(&mut reader, name, "while the reader's node is dead");
 
         publish(&mut writer, "before the writer's node dies");
-        cluster.kill_9(1);
-        cluster.start_node(1);
-        cluster.await_ready(1);
+        cluster.kill(1);
+        cluster.start_all();
         take_all(&mut reader, name, "before the writer's node dies");
         cluster.stop_all();
     }
@@ -53,23 +30,7 @@ fn acknowledged_messages_survive_a_kill_of_either_node() {
 
 #[test]
 fn a_tree_drops_messages_for_a_dead_node_and_recovers_after_its_restart() {
-    if !has_loopback_network() {
-        return;
-    }
-    let mut cluster = Cluster::new(Settings::default());
-    for node in 1..=3 {
-        cluster.configure(node, &[1, 2, 3], "architecture = \"tree\"\n");
-    }
-    cluster.start_all();
-    let mut reader = connect(cluster.address(2), "reader");
-    subscribe(&mut reader);
-    let mut writer = connect(cluster.address(1), "writer");
-    await_route(&mut writer, &mut reader);
-
-    cluster.kill_9(2);
-    publish(&mut writer, "while the reader's node is dead");
-    cluster.start_node(2);
-    cluster.await_ready(2);
+    let (mut cluster, mut writer) = publish_while_node_2_is_down("tree");
     let mut reader = connect(cluster.address(2), "reader");
     let topics = await_route(&mut writer, &mut reader);
     assert!(!topics.contains("lab/while the reader's node is dead"), "{topics:?}");
@@ -87,26 +48,31 @@ fn the_limitations_of_each_architecture_are_documented() {
     }
 }
 
-fn connect(address: SocketAddr, client_id: &str) -> Link {
-    let mut connect = Connect::new(Version::V5, client_id.to_owned());
-    (connect.clean_start, connect.properties.session_expiry_s) = (false, Some(3_600));
-    Link::open(address, connect).expect("the broker accepts the client").0
+/// Subscribes at node 2, kills it, publishes at node 1, and restarts node 2. Returns the publisher.
+fn publish_while_node_2_is_down(architecture: &str) -> (Cluster, Client) {
+    let options = format!("architecture = '{architecture}'");
+    let mut cluster = Cluster::builder(3).config(Cluster::FOR_TRAFFIC).cluster_options(&options).start();
+    let mut reader = connect(cluster.address(2), "reader");
+    reader.subscribe("lab/#");
+    // Federated architectures send SUBACK before the other nodes know the subscription.
+    let mut writer = connect(cluster.address(1), "writer");
+    await_route(&mut writer, &mut reader);
+
+    cluster.kill(2);
+    publish(&mut writer, "while the reader's node is dead");
+    cluster.start_all();
+    (cluster, writer)
 }
 
-fn subscribe(reader: &mut Link) {
-    let options = SubscriptionOptions { qos: QoS::AtLeastOnce, ..SubscriptionOptions::default() };
-    let filters = vec![SubscribeFilter { filter: "lab/#".into(), options }];
-    let id = PacketId::new(1).expect("the identifier is not 0");
-    let subscribe = Subscribe { id, properties: SubscribeProperties::default(), filters };
-    reader.send(&[Packet::Subscribe(subscribe)]).expect("the connection is open");
-    assert!(matches!(reader.receive(), Ok(Packet::SubAck(_))), "an answer");
+fn connect(address: SocketAddr, client_id: &str) -> Client {
+    Client::connect(address, v5(client_id).durable_for(3_600)).buffered()
 }
 
 /// Publishes probes until one arrives, and returns the received topics.
-fn await_route(writer: &mut Link, reader: &mut Link) -> BTreeSet<String> {
+fn await_route(writer: &mut Client, reader: &mut Client) -> BTreeSet<String> {
     for _ in 0..ATTEMPTS {
         publish(writer, "first");
-        let topics = heard(reader);
+        let topics = take_topics(reader);
         if !topics.is_empty() {
             return topics;
         }
@@ -115,65 +81,32 @@ fn await_route(writer: &mut Link, reader: &mut Link) -> BTreeSet<String> {
 }
 
 /// Acknowledges all messages that have arrived so far, and returns their topics.
-fn heard(reader: &mut Link) -> BTreeSet<String> {
-    reader.send(&[Packet::PingReq]).expect("the connection is open");
-    let mut topics = BTreeSet::new();
-    loop {
-        match reader.receive().expect("the broker responds") {
-            Packet::Publish(publish) => {
-                acknowledge(reader, &publish);
-                topics.insert(publish.topic.to_string());
-            }
-            Packet::PingResp => return topics,
-            _ => {}
-        }
-    }
+fn take_topics(reader: &mut Client) -> BTreeSet<String> {
+    let take = |packet| {
+        let Packet::Publish(message) = packet else { panic!("unexpected {packet:?}") };
+        message
+    };
+    let messages: Vec<Publish> = reader.received_so_far().into_iter().map(take).collect();
+    messages.iter().for_each(|message| reader.try_acknowledge(message).expect("the connection is open"));
+    messages.iter().map(|message| message.topic.to_string()).collect()
 }
 
-/// Publishes some messages below a topic, and waits until all are acknowledged.
-fn publish(writer: &mut Link, what: &str) {
-    for number in 0..SOME {
-        let publish = Publish::new(format!("lab/{what}"), number.to_string().into_bytes());
-        let id = PacketId::new(number + 1);
-        writer
-            .send(&[Packet::Publish(Publish { qos: QoS::AtLeastOnce, id, ..publish })])
-            .expect("the connection is open");
-    }
-    for _ in 0..SOME {
-        match writer.receive().expect("the broker responds") {
-            Packet::PubAck(ack) => assert!(!ack.reason.is_error(), "{}", ack.reason),
-            other => panic!("{other:?}"),
-        }
-    }
+/// Publishes a batch of messages to a topic, and waits until all are acknowledged.
+fn publish(writer: &mut Client, level: &str) {
+    let messages = (0..BATCH_LEN).map(|number| qos1(&format!("lab/{level}"), number.to_string()));
+    writer.publish_batches(BATCH_LEN, messages).expect("the connection is open");
 }
 
 /// Receives until all messages below a topic have arrived.
-fn take_all(reader: &mut Link, architecture: &str, what: &str) {
-    let mut left: BTreeSet<String> = (0..SOME).map(|number| number.to_string()).collect();
+fn take_all(reader: &mut Client, architecture: &str, level: &str) {
+    let mut left: BTreeSet<String> = (0..BATCH_LEN).map(|number| number.to_string()).collect();
     while !left.is_empty() {
-        let message = take(reader);
-        if *message.topic == *format!("lab/{what}") {
+        let message = reader.take_message();
+        if *message.topic == *format!("lab/{level}") {
             left.remove(std::str::from_utf8(&message.payload).expect("a number"));
         } else {
             let is_earlier = matches!(&*message.topic, "lab/first" | "lab/while the reader's node is dead");
             assert!(is_earlier, "{architecture}: {}", message.topic);
         }
-    }
-}
-
-/// Receives and acknowledges the next message.
-fn take(reader: &mut Link) -> Publish {
-    loop {
-        if let Packet::Publish(publish) = reader.receive().expect("a message") {
-            acknowledge(reader, &publish);
-            return publish;
-        }
-    }
-}
-
-fn acknowledge(reader: &mut Link, publish: &Publish) {
-    if let Some(id) = publish.id {
-        let ack = Packet::PubAck(Ack::new(id, ReasonCode::Success));
-        reader.send(&[ack]).expect("the connection is open");
     }
 }

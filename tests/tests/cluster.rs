@@ -1,111 +1,95 @@
 //! Three real nodes: a message published at one is delivered at another, and a session resumes at a third
 //! when its node is killed.
 
-use broker_core::codec::packet::{
-    Ack, ConnAck, Connect, Publish, Subscribe, SubscribeFilter, SubscriptionOptions,
-};
+use broker_core::codec::packet::{Connect, Publish};
 use broker_core::codec::{Packet, QoS, ReasonCode, Version};
 use broker_core::ids::PacketId;
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
 use std::net::SocketAddr;
-use std::thread;
-use std::time::{Duration, Instant};
-use tests::cluster::{Cluster, Settings};
-use tests::installed::has_loopback_network;
-use tests::link::Link;
-
-/// The time for which a client retries its connection.
-const LIMIT: Duration = Duration::from_secs(30);
-
-/// The delay between two connection attempts.
-const AGAIN_AFTER: Duration = Duration::from_millis(50);
+use tests::{Client, Cluster, ConnectExt as _, ack, qos1, v5};
 
 #[test]
 fn a_session_resumes_at_another_node_when_its_own_is_killed() {
-    if !has_loopback_network() {
-        return;
-    }
-    resume_at_another_node(Cluster::start(3));
+    resume_at_another_node(Cluster::of_three());
 }
 
 #[test]
 fn a_cluster_with_tls_links_serves_clients_and_operators() {
-    if !has_loopback_network() {
-        return;
-    }
-    let mut cluster = Cluster::found(3, Settings { encrypted: true, ..Settings::default() });
-    let shown = cluster.members(1, &[]);
+    let mut cluster = Cluster::builder(3).config(Cluster::FOR_TRAFFIC).tls().start();
+    let shown = cluster.members(1, "");
     assert!(
         shown.status.success() && shown.lines.iter().any(|line| line == "everything is where it should be"),
         "{shown:?}"
     );
     // A member without TLS gets an error that names the missing option.
-    let in_the_clear = cluster.members_with(1, "ca = ", "# ca = ");
-    assert!(!in_the_clear.status.success(), "{in_the_clear:?}");
-    cluster.await_line(1, "the peer does not use TLS, but this member does; set `cluster.ca`");
+    cluster.write("other.toml", cluster.read("1.toml").replace("ca = ", "# ca = "));
+    let plaintext = cluster.run("members --config other.toml");
+    assert!(!plaintext.status.success(), "{plaintext:?}");
+    cluster.process(1).await_output("the peer does not use TLS, but this member does; set `cluster.ca`");
     resume_at_another_node(cluster);
 }
 
 /// A subscriber's node is killed with QoS 1 and QoS 2 messages in flight.
 fn resume_at_another_node(mut cluster: Cluster) {
-    let mut publisher = open(cluster.address(1), &Connect::new(Version::V3, "publisher")).0;
-    let (mut subscriber, answer) = open(cluster.address(2), &durable("subscriber"));
-    assert!(!answer.session_present);
-    subscribe(&mut subscriber, 1, "room/#");
+    let mut publisher = connect(cluster.address(1), &Connect::new(Version::V3, "publisher"));
+    let mut subscriber = connect(cluster.address(2), &v5("subscriber").durable());
+    assert!(!subscriber.answer.session_present);
+    subscriber.subscribe_at(QoS::ExactlyOnce, &["room/#"]);
 
     for (number, qos) in [(1, QoS::AtLeastOnce), (2, QoS::ExactlyOnce)] {
         publish(&mut publisher, number, qos);
-        let received = next_publish(&mut subscriber);
+        let received = subscriber.take_message();
         assert_eq!((received.payload.as_ref(), received.qos), (number.to_string().as_bytes(), qos));
-        acknowledge(&mut subscriber, &received);
+        if let (QoS::ExactlyOnce, Some(id)) = (qos, received.id) {
+            assert_eq!(subscriber.receive(), Packet::PubRel(ack(id)));
+            subscriber.send(Packet::PubComp(ack(id)));
+        }
     }
 
     // For each QoS, one message is in flight at the kill, and one is published while the client is offline.
     publish(&mut publisher, 3, QoS::AtLeastOnce);
-    let unacknowledged = next_publish(&mut subscriber);
+    let unacknowledged = subscriber.next_message();
     publish(&mut publisher, 4, QoS::ExactlyOnce);
-    let unreleased = next_publish(&mut subscriber);
-    send(&mut subscriber, Packet::PubRec(ack(&unreleased)));
-    assert!(matches!(receive(&mut subscriber), Packet::PubRel(release) if Some(release.id) == unreleased.id));
-    cluster.kill_9(2);
+    let unreleased = subscriber.next_message();
+    subscriber.await_release(unreleased.id.expect("QoS 2 has a packet identifier"));
+    cluster.kill(2);
     publish(&mut publisher, 5, QoS::AtLeastOnce);
     publish(&mut publisher, 6, QoS::ExactlyOnce);
 
-    let (mut subscriber, answer) = open(cluster.address(3), &durable("subscriber"));
-    assert!(answer.session_present);
+    let mut subscriber = connect(cluster.address(3), &v5("subscriber").durable());
+    assert!(subscriber.answer.session_present);
     // A QoS 1 message whose acknowledgement is not committed yet may be redelivered with DUP=1; a QoS 2
     // message may not. A first delivery after a crash may have DUP=1 too, because the log does not record
     // whether it was sent.
-    let mut again = BTreeMap::new();
+    let mut resumed = BTreeMap::new();
     let mut is_released = false;
-    while !(["3", "5", "6"].iter().all(|number| again.contains_key(*number)) && is_released) {
-        match receive(&mut subscriber) {
+    while !(["3", "5", "6"].iter().all(|number| resumed.contains_key(*number)) && is_released) {
+        match subscriber.receive() {
             Packet::Publish(publish) => {
-                acknowledge_first(&mut subscriber, &publish);
-                again.insert(payload(&publish), (publish.dup, publish.id));
+                subscriber.try_acknowledge(&publish).expect("the connection is open");
+                resumed.insert(payload(&publish), (publish.dup, publish.id));
             }
             Packet::PubRel(release) => {
-                complete(&mut subscriber, &release);
+                subscriber.send(Packet::PubComp(ack(release.id)));
                 is_released |= Some(release.id) == unreleased.id;
             }
             other => panic!("{other:?} was not expected"),
         }
     }
-    assert_eq!(again["3"], (true, unacknowledged.id), "DUP=1 and the same identifier");
+    assert_eq!(resumed["3"], (true, unacknowledged.id), "DUP=1 and the same identifier");
     assert!(
-        !again.contains_key("2") && !again.contains_key("4"),
-        "a received QoS 2 message was redelivered: {again:?}"
+        !resumed.contains_key("2") && !resumed.contains_key("4"),
+        "a received QoS 2 message was redelivered: {resumed:?}"
     );
-    assert!(again.get("1").is_none_or(|(dup, _)| *dup), "{again:?}");
+    assert!(resumed.get("1").is_none_or(|(dup, _)| *dup), "{resumed:?}");
     publish(&mut publisher, 7, QoS::AtLeastOnce);
     loop {
-        match receive(&mut subscriber) {
+        match subscriber.receive() {
             Packet::Publish(publish) => {
                 assert_eq!(payload(&publish), "7", "no message is delivered twice on one connection");
                 break;
             }
-            Packet::PubRel(release) => complete(&mut subscriber, &release),
+            Packet::PubRel(release) => subscriber.send(Packet::PubComp(ack(release.id))),
             other => panic!("{other:?} was not expected"),
         }
     }
@@ -113,130 +97,43 @@ fn resume_at_another_node(mut cluster: Cluster) {
 
 #[test]
 fn a_client_that_moves_closes_its_old_connection() {
-    if !has_loopback_network() {
-        return;
-    }
-    let cluster = Cluster::start(3);
-    let (mut old, _) = open(cluster.address(1), &durable("mover"));
-    let (mut new, answer) = open(cluster.address(2), &durable("mover"));
-    assert!(answer.session_present);
-    match receive(&mut old) {
-        Packet::Disconnect(goodbye) => assert_eq!(goodbye.reason, ReasonCode::SessionTakenOver),
+    let cluster = Cluster::of_three();
+    let mut old = connect(cluster.address(1), &v5("mover").durable());
+    let mut new = connect(cluster.address(2), &v5("mover").durable());
+    assert!(new.answer.session_present);
+    match old.receive() {
+        Packet::Disconnect(disconnect) => assert_eq!(disconnect.reason, ReasonCode::SessionTakenOver),
         other => panic!("{other:?} was not expected"),
     }
-    subscribe(&mut new, 1, "room/#");
+    new.subscribe_at(QoS::ExactlyOnce, &["room/#"]);
 }
 
-/// Connects, and retries while the session's shard is unavailable.
 #[test]
 fn sys_topics_of_all_nodes_are_delivered_at_any_node() {
-    if !has_loopback_network() {
-        return;
-    }
-    let cluster = Cluster::start(3);
-    let (mut subscriber, _) = open(cluster.address(2), &Connect::new(Version::V5, "subscriber"));
-    ask_for(&mut subscriber, 1, "$SYS/brokers/+/version");
-    let mut heard_of = BTreeSet::new();
-    while heard_of.len() < 3 {
-        // Retained messages may arrive before SUBACK.
-        let Packet::Publish(told) = receive(&mut subscriber) else { continue };
-        assert_eq!(payload(&told), concat!("quorate ", env!("CARGO_PKG_VERSION")));
-        assert_eq!(told.qos, QoS::AtMostOnce);
-        heard_of.insert(told.topic);
+    let cluster = Cluster::of_three();
+    let mut subscriber = connect(cluster.address(2), &v5("subscriber")).buffered();
+    subscriber.subscribe_at(QoS::ExactlyOnce, &["$SYS/brokers/+/version"]);
+    let mut topics = BTreeSet::new();
+    while topics.len() < 3 {
+        let message = subscriber.next_message();
+        assert_eq!(payload(&message), concat!("quorate ", env!("CARGO_PKG_VERSION")));
+        assert_eq!(message.qos, QoS::AtMostOnce);
+        topics.insert(message.topic);
     }
     let expected: Vec<String> = (1..=3).map(|node| format!("$SYS/brokers/{node}/version")).collect();
-    assert!(heard_of.iter().eq(expected.iter()), "{heard_of:?}");
+    assert!(topics.iter().eq(expected.iter()), "{topics:?}");
 }
 
-fn open(address: SocketAddr, connect: &Connect) -> (Link, ConnAck) {
-    let end = Instant::now() + LIMIT;
-    loop {
-        match Link::open(address, connect.clone()) {
-            Ok(opened) => return opened,
-            Err(error) if Link::was_sent_away(&error) && Instant::now() < end => thread::sleep(AGAIN_AFTER),
-            Err(error) => panic!("{address}: {error}"),
-        }
-    }
-}
-
-fn durable(client_id: &'static str) -> Connect {
-    let mut connect = Connect { clean_start: false, ..Connect::new(Version::V5, client_id) };
-    connect.properties.session_expiry_s = Some(u32::MAX);
-    connect
-}
-
-fn subscribe(link: &mut Link, id: u16, filter: &str) {
-    ask_for(link, id, filter);
-    match receive(link) {
-        Packet::SubAck(answer) => assert_eq!(answer.reasons, [ReasonCode::GrantedQoS2]),
-        other => panic!("SUBSCRIBE was answered with {other:?}"),
-    }
-}
-
-fn ask_for(link: &mut Link, id: u16, filter: &str) {
-    let options = SubscriptionOptions { qos: QoS::ExactlyOnce, ..SubscriptionOptions::default() };
-    let filters = vec![SubscribeFilter { filter: filter.into(), options }];
-    let id = PacketId::new(id).expect("the identifier is not 0");
-    send(link, Packet::Subscribe(Subscribe { id, properties: Default::default(), filters }));
+fn connect(address: SocketAddr, connect: &Connect) -> Client {
+    Client::when_available(address, connect).accepted()
 }
 
 /// Publishes `number` to the topic for its QoS, and waits for the acknowledgement.
-fn publish(link: &mut Link, number: u16, qos: QoS) {
-    let id = PacketId::new(number).expect("the identifier is not 0");
+fn publish(client: &mut Client, number: u16, qos: QoS) {
     let topic = format!("room/{}", u8::from(qos == QoS::ExactlyOnce));
-    send(link, Packet::Publish(Publish { qos, id: Some(id), ..Publish::new(topic, number.to_string()) }));
-    loop {
-        match receive(link) {
-            Packet::PubRec(ack) if ack.id == id => {
-                send(link, Packet::PubRel(Ack::new(id, ReasonCode::Success)));
-            }
-            Packet::PubAck(ack) | Packet::PubComp(ack) if ack.id == id => return,
-            other => panic!("{other:?} was not expected"),
-        }
-    }
-}
-
-fn next_publish(link: &mut Link) -> Publish {
-    match receive(link) {
-        Packet::Publish(publish) => publish,
-        other => panic!("{other:?} was not expected"),
-    }
+    client.publish_message(Publish { qos, id: PacketId::new(number), ..qos1(&topic, number.to_string()) });
 }
 
 fn payload(publish: &Publish) -> String {
     String::from_utf8_lossy(&publish.payload).into_owned()
-}
-
-fn ack(publish: &Publish) -> Ack {
-    Ack::new(publish.id.expect("QoS 1 and 2 have a packet identifier"), ReasonCode::Success)
-}
-
-/// Sends only the first acknowledgement of a delivery: PUBACK or PUBREC.
-fn acknowledge_first(link: &mut Link, publish: &Publish) {
-    match publish.qos {
-        QoS::ExactlyOnce => send(link, Packet::PubRec(ack(publish))),
-        _ => send(link, Packet::PubAck(ack(publish))),
-    }
-}
-
-/// Completes the exchange of a delivery.
-fn acknowledge(link: &mut Link, publish: &Publish) {
-    acknowledge_first(link, publish);
-    if publish.qos == QoS::ExactlyOnce {
-        assert!(matches!(receive(link), Packet::PubRel(release) if Some(release.id) == publish.id));
-        send(link, Packet::PubComp(ack(publish)));
-    }
-}
-
-fn complete(link: &mut Link, release: &Ack) {
-    send(link, Packet::PubComp(Ack::new(release.id, ReasonCode::Success)));
-}
-
-fn send(link: &mut Link, packet: Packet) {
-    link.send(&[packet]).expect("the connection is open");
-}
-
-fn receive(link: &mut Link) -> Packet {
-    let packet: io::Result<Packet> = link.receive();
-    packet.expect("the connection is open")
 }

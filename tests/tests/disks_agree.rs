@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 const OPTIONS: WalOptions = WalOptions { node: NodeId(1), data_id: DataId(1), segment_bytes: 8192 };
 
 /// Opens the log, runs random appends, syncs and snapshots, and closes it.
-fn live<D: Disk>(disk: D, mut rng: Rng) -> (Recovered, String, BTreeMap<String, Vec<u8>>) {
+fn exercise<D: Disk>(disk: D, mut rng: Rng) -> (Recovered, String, BTreeMap<String, Vec<u8>>) {
     let (mut wal, recovered) = Wal::open(disk, OPTIONS).unwrap();
     let report = wal.report().to_string();
     for _ in 0..30 {
@@ -46,10 +46,10 @@ fn the_same_operations_leave_the_same_bytes_on_the_real_and_the_simulated_disk()
         let simulated = SimDisk::new(Rng::from_seed(seed));
         // A real disk reports its free space, and only then does the log allocate its reserve file.
         simulated.set_capacity(Some(1 << 30));
-        for life in ["first", "second", "third"] {
-            let rng = Rng::from_seed(seed).fork(life);
-            let real = live(FileDisk::open(folder.path()).unwrap(), rng.clone());
-            assert!(real == live(simulated.clone(), rng), "seed {seed}, process {life}");
+        for boot in ["first", "second", "third"] {
+            let rng = Rng::from_seed(seed).fork(boot);
+            let real = exercise(FileDisk::open(folder.path()).unwrap(), rng.clone());
+            assert!(real == exercise(simulated.clone(), rng), "seed {seed}, process {boot}");
         }
     }
 }

@@ -203,7 +203,7 @@ fn kept() -> BTreeMap<String, Vec<Vec<Bytes>>> {
 }
 
 fn mosquitto_databases() -> Vec<Vec<Bytes>> {
-    let files = files_in(&root().join("real-runtime/tests/mosquitto/databases"), "db");
+    let files = files_in(&root().join("tests/tests/mosquitto/databases"), "db");
     files.iter().map(|path| vec![fs::read(path).expect("readable").into()]).collect()
 }
 

@@ -4,27 +4,14 @@
 //! `chaos-scenarios/tests/documents/promised.rs` does the same for `chaos`.
 
 use crate::fixtures::releases::RELEASES;
-use broker_core::codec::packet::{
-    Connect, Subscribe, SubscribeFilter, SubscribeProperties, SubscriptionOptions,
-};
-use broker_core::codec::{Packet, Version};
-use broker_core::ids::PacketId;
-use chaos_scenarios::run::engines::loopback::{free_net, host_of};
+use broker_core::codec::QoS;
 use chaos_scenarios::run::engines::torture::Recipe;
 use std::collections::BTreeSet;
 use std::fs;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
-use tempfile::{TempDir, tempdir};
-use tests::broker::quorate_binary;
 use tests::installed::has_loopback_network;
-use tests::link::Link;
-use tests::process::{Finished, Process};
-
-/// The timeout for each step.
-const LIMIT: Duration = Duration::from_secs(30);
+use tests::{Client, Finished, Process, Workdir, free_hosts, free_port_range, quorate_binary, v5};
 
 fn data(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/9b8caab/programs").join(name)
@@ -32,24 +19,20 @@ fn data(name: &str) -> PathBuf {
 
 /// Runs `quorate` until it exits.
 fn run(arguments: &[&str]) -> Finished {
-    Process::start("quorate", Command::new(quorate_binary()).args(arguments)).finish(LIMIT)
+    tests::run(Command::new(quorate_binary()).args(arguments))
 }
 
 /// Starts `quorate` with a configuration in which `{dir}` and `{host}` are replaced.
-fn serve(config: &str, host: &str) -> (Process, TempDir) {
-    let folder = tempdir().expect("a temporary directory can be created");
+fn serve(config: &str, host: &str) -> (Process, Workdir) {
+    let dir = Workdir::new();
     let text = fs::read_to_string(data(config)).expect("the fixture exists");
-    let text = text.replace("{dir}", &folder.path().display().to_string()).replace("{host}", host);
-    let path = folder.path().join("quorate.toml");
-    fs::write(&path, text).expect("the folder is writable");
-    fs::write(folder.path().join("secret"), "a secret of some length\n").expect("the folder is writable");
-    fs::write(folder.path().join("passwords"), "").expect("the folder is writable");
-    let mut command = Command::new(quorate_binary());
-    (Process::start("quorate", command.args(["serve", "--config"]).arg(path)), folder)
-}
-
-fn expect_line(process: &mut Process, line: &str) {
-    process.expect(line, LIMIT, |said| (said == line).then_some(()));
+    dir.write(
+        "quorate.toml",
+        text.replace("{dir}", &dir.root().display().to_string()).replace("{host}", host),
+    );
+    dir.write("secret", "a secret of some length\n");
+    dir.write("passwords", "");
+    (dir.start("serve --config quorate.toml"), dir)
 }
 
 #[test]
@@ -85,9 +68,8 @@ fn every_released_option_is_still_in_its_section() {
 
 #[test]
 fn a_node_accepts_released_options_and_publishes_released_sys_topics() {
-    let (mut node, _folder) = serve("alone.toml", "");
-    let address: SocketAddr = node
-        .expect("listening mqtt ADDR:PORT", LIMIT, |line| line.strip_prefix("listening mqtt ")?.parse().ok());
+    let (mut node, _dir) = serve("alone.toml", "");
+    let mut reader = Client::connect(node.address(), v5("reader")).buffered();
     let mut names = BTreeSet::from([
         "bytes/received",
         "bytes/sent",
@@ -101,27 +83,13 @@ fn a_node_accepts_released_options_and_publishes_released_sys_topics() {
         "uptime",
         "version",
     ]);
-    let (mut link, _) =
-        Link::open(address, Connect::new(Version::V5, "reader")).expect("the broker accepts the client");
-    let subscribe = Subscribe {
-        id: PacketId::new(1).expect("the identifier is not 0"),
-        properties: SubscribeProperties::default(),
-        filters: vec![SubscribeFilter {
-            filter: "$SYS/brokers/1/#".into(),
-            options: SubscriptionOptions::default(),
-        }],
-    };
-    link.send(&[Packet::Subscribe(subscribe)]).expect("the connection is open");
+    reader.subscribe_at(QoS::AtMostOnce, &["$SYS/brokers/1/#"]);
     while !names.is_empty() {
-        if let Packet::Publish(told) = link.receive().expect("the node publishes its $SYS topics") {
-            let name =
-                told.topic.strip_prefix("$SYS/brokers/1/").expect("the topic matches the subscription");
-            names.remove(name);
-        }
+        let topic = reader.next_message().topic;
+        names.remove(topic.strip_prefix("$SYS/brokers/1/").expect("the topic matches the subscription"));
     }
-    drop(link);
-    let finished = node.stop(LIMIT);
-    assert_eq!(finished.status.code(), Some(0), "{finished:?}");
+    drop(reader);
+    node.stop();
 }
 
 #[test]
@@ -129,13 +97,13 @@ fn a_member_accepts_released_options_and_lists_its_cluster() {
     if !has_loopback_network() {
         return;
     }
-    let host = host_of(free_net(1), 1).to_string();
-    let (mut node, folder) = serve("member.toml", &host);
+    let [host] = free_hosts().map(|host| host.to_string());
+    let (mut node, dir) = serve("member.toml", &host);
     for line in [format!("listening mqtt {host}:1883"), format!("listening peers {host}:7001")] {
-        expect_line(&mut node, &line);
+        node.expect_line(&line);
     }
-    expect_line(&mut node, "cluster ready");
-    let config = folder.path().join("quorate.toml").display().to_string();
+    node.expect_line("cluster ready");
+    let config = dir.path("quorate.toml").display().to_string();
     let shown = run(&["members", "--config", &config]);
     let words: Vec<Vec<&str>> = shown.lines.iter().map(|line| line.split_whitespace().collect()).collect();
     assert_eq!(
@@ -152,18 +120,12 @@ fn a_member_accepts_released_options_and_lists_its_cluster() {
 
 #[test]
 fn quorate_dev_prints_its_node_lines() {
-    let folder = tempdir().expect("a temporary directory can be created");
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("there is a free port");
-    let port = listener.local_addr().expect("the socket is bound").port().min(65_000).to_string();
-    drop(listener);
-    let mut command = Command::new(quorate_binary());
-    command.args(["dev", "--nodes", "1", "--port", &port, "--data"]).arg(folder.path().join("dev"));
-    let mut dev = Process::start("quorate dev", &mut command);
+    let (dir, port) = (Workdir::new(), free_port_range().start);
+    let mut dev = dir.start(&format!("dev --nodes 1 --port {port} --data dev"));
     let start = format!("node 1 mqtt 127.0.0.1:{port} pid ");
-    dev.expect(&start, LIMIT, |line| line.strip_prefix(&start)?.parse::<u32>().ok());
-    expect_line(&mut dev, "cluster ready");
-    let finished = dev.stop(LIMIT);
-    assert_eq!(finished.status.code(), Some(0), "{finished:?}");
+    dev.expect(&start, |line| line.strip_prefix(&start)?.parse::<u32>().ok());
+    dev.expect_line("cluster ready");
+    dev.stop();
 }
 
 #[test]

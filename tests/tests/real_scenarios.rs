@@ -7,8 +7,8 @@ use chaos_scenarios::run::engines::conformance::{SCRIPTS, difference, promised};
 use chaos_scenarios::run::engines::process::{self, AbortOn, ProcessOptions};
 use sim::history::{History, What};
 use std::thread;
-use tests::broker::quorate_binary;
 use tests::installed::has_loopback_network;
+use tests::quorate_binary;
 
 const SEED: u64 = 1;
 
@@ -18,12 +18,12 @@ fn real_nodes_agree_with_the_simulator_on_the_conformance_scripts() {
     if !has_loopback_network() {
         return;
     }
-    let means =
+    let options =
         ProcessOptions::find(Some(quorate_binary()), AbortOn::Nothing).expect("the executable exists");
     // The runs are mostly idle, so they run concurrently.
     thread::scope(|scope| {
         for script in &SCRIPTS {
-            scope.spawn(|| play(script, &means));
+            scope.spawn(|| play(script, &options));
         }
     });
 }
@@ -43,9 +43,9 @@ fn the_first_seeds_of_a_campaign_have_packet_loss_small_disks_and_restarts_in_a_
     }
 }
 
-fn play(script: &ScenarioFamily, means: &ProcessOptions) {
+fn play(script: &ScenarioFamily, options: &ProcessOptions) {
     let scenario = Engine::Process.adapted(script.scenario(SEED)).expect("every engine supports the scripts");
-    let real = process::perform(&scenario, false, means);
+    let real = process::perform(&scenario, false, options);
     let trial = trial::judge(script, &scenario, &real);
     assert!(trial.crash.is_none() && trial.broken.is_empty(), "{trial:#?}");
     assert!(reports_leaders(&real.history), "{}: the nodes' logs could not be parsed", script.name);

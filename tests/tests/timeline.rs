@@ -13,37 +13,36 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 use tempfile::tempdir;
-use tests::installed::{runs, skip};
-use tests::process::Process;
+use tests::Process;
+use tests::installed::are_installed;
 
 /// The timeout for a browser to start, render and exit.
-const LIMIT: Duration = Duration::from_secs(60);
+const BROWSER_TIMEOUT: Duration = Duration::from_secs(60);
 /// The colour of a violation in the page's light theme.
-const BAD: [u8; 3] = [0xc3, 0x14, 0x1c];
+const VIOLATION_COLOUR: [u8; 3] = [0xc3, 0x14, 0x1c];
 
 #[test]
 fn a_browser_renders_the_violation() {
-    if !runs("chromium", &["--version"]) {
-        skip("Chromium is not installed");
+    if !are_installed(&["chromium"]) {
         return;
     }
     let folder = tempdir().expect("a temporary directory can be created");
     let page = folder.path().join("timeline.html");
-    let (text, verdict) = a_page();
+    let (text, verdict) = failure_page();
     fs::write(&page, text).expect("the file is writable");
     let dom = browse(folder.path(), &page, "--dump-dom").join("\n");
-    let root = dom.lines().find(|line| line.contains("<html")).expect("the page has a closing tag");
+    let root = dom.lines().find(|line| line.contains("<html")).expect("the page has an html element");
     assert!(root.contains(r#"data-state="drawn""#), "{root}");
     assert!(root.contains(r#"data-violations="1""#) && !root.contains(r#"data-arrows="0""#), "{root}");
     assert!(dom.contains(&verdict), "{verdict:?} is not on the page");
     let picture = folder.path().join("page.png");
     browse(folder.path(), &page, &format!("--screenshot={}", picture.display()));
-    let bad = count(&picture, BAD);
+    let bad = count(&picture, VIOLATION_COLOUR);
     assert!(bad > 2_000, "only {bad} pixels mark the violation");
 }
 
 /// The timeline page of a run that fails with a seeded bug, and its verdict.
-fn a_page() -> (String, String) {
+fn failure_page() -> (String, String) {
     let family = families::find("qos2-replay").expect("the scenario exists");
     let seeds = (0..100).map(|seed| Case::of(family, seed, SeededBug::EarlyAcknowledgement));
     let small = seeds.into_iter().find_map(|case| shrink::shrink(&case, 2, &|_, _| {}));
@@ -56,8 +55,8 @@ fn a_page() -> (String, String) {
     (report.page(), verdict)
 }
 
-/// Runs the browser on the page with the option `what`, and returns its output.
-fn browse(folder: &Path, page: &Path, what: &str) -> Vec<String> {
+/// Runs the browser on the page with the option `option`, and returns its output.
+fn browse(folder: &Path, page: &Path, option: &str) -> Vec<String> {
     let mut command = Command::new("chromium");
     // Chromium's sandbox does not work as root, and the page is trusted.
     command.args([
@@ -68,10 +67,8 @@ fn browse(folder: &Path, page: &Path, what: &str) -> Vec<String> {
         "--window-size=1500,950",
     ]);
     command.arg(format!("--user-data-dir={}", folder.join("profile").display()));
-    command.arg(what).arg(format!("file://{}", page.display()));
-    let finished = Process::start("chromium", &mut command).finish(LIMIT);
-    assert!(finished.status.success(), "{}", finished.status);
-    finished.lines
+    command.arg(option).arg(format!("file://{}", page.display()));
+    Process::start(&mut command).with_timeout(BROWSER_TIMEOUT).finish().assert_success().lines
 }
 
 /// The number of pixels with this colour in a PNG file.

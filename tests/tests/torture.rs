@@ -9,9 +9,9 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
 use tempfile::{NamedTempFile, tempdir};
-use tests::broker::{chaos_binary, quorate_binary};
 use tests::installed::{has_loopback_network, runs, skip};
 use tests::sources::{files_in, read, root};
+use tests::{chaos_binary, quorate_binary};
 
 const SERVE: &str = "quorate serve --listen {host}:1883 --data {dir}/data";
 
@@ -68,8 +68,8 @@ fn a_failed_start_is_reported_with_the_brokers_output() {
     }
     // The configuration is read before any port is bound, so the broker never accepts a connection.
     let start = "quorate serve --listen {host}:1883 --config /dev/null/quorate.toml";
-    let words = run(start, 0, true).expect_err("the broker cannot start");
-    assert!(words.contains("before it listened") && words.contains("/dev/null/quorate.toml"), "{words}");
+    let error = run(start, 0, true).expect_err("the broker cannot start");
+    assert!(error.contains("before it listened") && error.contains("/dev/null/quorate.toml"), "{error}");
 }
 
 #[test]

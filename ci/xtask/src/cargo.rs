@@ -219,7 +219,7 @@ pub(crate) fn fuzz_tests() -> Command {
 }
 
 pub(crate) fn make_fixtures_test() -> Command {
-    ignored_test("fixtures::making::make_fixtures")
+    ignored_test("fixtures::create::make_fixtures")
 }
 
 pub(crate) fn rolling_upgrade_test() -> Command {

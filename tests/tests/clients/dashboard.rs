@@ -1,8 +1,8 @@
 //! The dashboard in a real browser. The tests are the Node scripts in `tests/dashboard`.
 
 use std::process::Command;
-use tests::broker::quorate_binary;
-use tests::installed::{has_loopback_network, runs, skip};
+use tests::installed::{are_installed, has_loopback_network, skip};
+use tests::quorate_binary;
 use tests::sources::root;
 
 /// The directory of Debian's Node modules.
@@ -10,7 +10,7 @@ const MODULES: &str = "/usr/share/nodejs";
 
 #[test]
 fn every_action_takes_effect_on_real_nodes_and_shows_html_as_text() {
-    if !has_browser() || !has_loopback_network() {
+    if !are_installed(&["chromium", "node"]) || !has_loopback_network() {
         return;
     }
     if !node().args(["-e", "require('mqtt')"]).output().is_ok_and(|output| output.status.success()) {
@@ -22,14 +22,9 @@ fn every_action_takes_effect_on_real_nodes_and_shows_html_as_text() {
 
 #[test]
 fn every_mock_cluster_state_is_displayed() {
-    if has_browser() {
+    if are_installed(&["chromium", "node"]) {
         assert_succeeds(node().arg("scenes.test.mjs"));
     }
-}
-
-fn has_browser() -> bool {
-    (runs("chromium", &["--version"]) && runs("node", &["--version"]))
-        || skip("Chromium or Node is not installed")
 }
 
 fn node() -> Command {

@@ -1,20 +1,15 @@
 //! Interoperability with `mosquitto_pub` and `mosquitto_sub`.
 
 use std::collections::BTreeSet;
-use std::fs;
-use std::thread;
 use std::time::Duration;
+use std::{fs, thread};
 use tempfile::tempdir;
-use tests::broker::Broker;
-use tests::clients::{Subscriber, VERSIONS, have_mosquitto, leave_session, publish};
+use tests::Broker;
+use tests::external_clients::{Subscriber, VERSIONS, have_mosquitto, leave_session, publish};
 
 /// Runs `test` for both versions of the protocol against one broker, if mosquitto's clients are installed.
 fn with_both_versions(test: impl Fn(&Broker, &str)) {
-    if !have_mosquitto() {
-        return;
-    }
-    let data = tempdir().expect("a temporary directory can be created");
-    let broker = Broker::start(data.path());
+    let Some(broker) = have_mosquitto().then(Broker::start) else { return };
     for version in VERSIONS {
         test(&broker, version);
     }
@@ -76,12 +71,12 @@ fn a_retained_message_waits_for_subscribers_until_it_is_cleared() {
 #[test]
 fn wildcards_match_as_specified() {
     with_both_versions(|broker, version| {
-        let hears =
+        let subscribe =
             |filter: &str| Subscriber::start(broker, version, &["-t", filter, "-t", "end", "-q", "1"]);
         let root = format!("{version}/w");
-        let mut one_level = hears(&format!("{root}/+/x"));
-        let mut below = hears(&format!("{root}/#"));
-        let mut everything = hears("#");
+        let mut one_level = subscribe(&format!("{root}/+/x"));
+        let mut below = subscribe(&format!("{root}/#"));
+        let mut everything = subscribe("#");
         let all = [root.clone(), format!("{root}/a/x"), format!("{root}/a/y"), format!("{root}//x")];
         for topic in &all {
             publish(broker, version, &["-t", &format!("$hidden/{topic}"), "-q", "1", "-m", "m"]);
@@ -120,7 +115,7 @@ fn a_persistent_session_receives_its_offline_queue() {
             let of_qos = found.iter().filter(|message| message.starts_with(&format!("{topic} {qos} ")));
             assert!(of_qos.eq(&expected), "{version}: {found:?}");
         }
-        subscriber.kill_9();
+        subscriber.kill();
 
         // Acknowledged messages are not delivered again.
         publish(broker, version, &["-t", &topic, "-q", "1", "-m", "5"]);
@@ -135,7 +130,7 @@ fn a_will_is_sent_for_a_client_that_dies_and_not_for_one_that_leaves() {
         let mut witness = Subscriber::start(broker, version, &["-t", &topic, "-q", "2"]);
         let will = ["-t", "unused", "--will-topic", &topic, "--will-qos", "2", "--will-payload"];
         leave_session(broker, version, &[&will[..], &["left", "-i", "leaver"]].concat());
-        Subscriber::start(broker, version, &[&will[..], &["died"]].concat()).kill_9();
+        Subscriber::start(broker, version, &[&will[..], &["died"]].concat()).kill();
         assert_eq!(witness.next_message(), format!("{topic} 2 0 died"));
     });
 }
@@ -144,21 +139,8 @@ fn a_will_is_sent_for_a_client_that_dies_and_not_for_one_that_leaves() {
 fn a_shared_subscription_gives_each_message_to_one_member() {
     with_both_versions(|broker, version| {
         let member = |name: &str| {
-            let end = format!("{version}/end");
-            Subscriber::start(
-                broker,
-                version,
-                &[
-                    "-i",
-                    &format!("{version}-{name}"),
-                    "-q",
-                    "1",
-                    "-t",
-                    &format!("$share/g/{version}/jobs/+"),
-                    "-t",
-                    &end,
-                ],
-            )
+            let options = format!("-i {version}-{name} -q 1 -t $share/g/{version}/jobs/+ -t {version}/end");
+            Subscriber::start(broker, version, &Vec::from_iter(options.split(' ')))
         };
         let mut members = [member("a"), member("b")];
         let count = 20;
@@ -173,20 +155,16 @@ fn a_shared_subscription_gives_each_message_to_one_member() {
             let own = std::iter::repeat_with(|| member.next_message())
                 .take_while(|message| !message.ends_with("end"));
             jobs.extend(own);
-            assert!(jobs.len() > before, "{version}: every member has work");
+            assert!(jobs.len() > before, "{version}: each member receives jobs");
         }
-        assert_eq!(jobs.len(), count, "{version}: no job twice");
-        assert_eq!(jobs.into_iter().collect::<BTreeSet<_>>().len(), count, "{version}: no job lost");
+        assert_eq!(jobs.len(), count, "{version}: no job is delivered twice");
+        assert_eq!(jobs.into_iter().collect::<BTreeSet<_>>().len(), count, "{version}: no job is lost");
     });
 }
 
 #[test]
 fn properties_of_version_5_reach_the_subscriber() {
-    if !have_mosquitto() {
-        return;
-    }
-    let data = tempdir().expect("a temporary directory can be created");
-    let broker = Broker::start(data.path());
+    let Some(broker) = have_mosquitto().then(Broker::start) else { return };
     let format = "%t|%p|%R|%D|%C|%F|%E|%P";
     let mut subscriber =
         Subscriber::start_with_format(&broker, "mqttv5", format, &["-t", "props", "-q", "1"]);
@@ -214,11 +192,7 @@ fn properties_of_version_5_reach_the_subscriber() {
 
 #[test]
 fn a_topic_alias_stands_for_the_topic_of_an_earlier_message() {
-    if !have_mosquitto() {
-        return;
-    }
-    let data = tempdir().expect("a temporary directory can be created");
-    let broker = Broker::start(data.path());
+    let Some(broker) = have_mosquitto().then(Broker::start) else { return };
     let mut subscriber = Subscriber::start(&broker, "mqttv5", &["-t", "aliased", "-q", "1"]);
     let alias = ["-D", "publish", "topic-alias", "3"];
     let arguments = [&["-t", "aliased", "-q", "1", "-m", "again", "--repeat", "3"][..], &alias].concat();
@@ -230,11 +204,7 @@ fn a_topic_alias_stands_for_the_topic_of_an_earlier_message() {
 
 #[test]
 fn a_message_that_expired_while_its_subscriber_was_away_is_not_delivered() {
-    if !have_mosquitto() {
-        return;
-    }
-    let data = tempdir().expect("a temporary directory can be created");
-    let broker = Broker::start(data.path());
+    let Some(broker) = have_mosquitto().then(Broker::start) else { return };
     let session = ["-i", "sleeper", "-t", "expiring", "-q", "1"];
     leave_session(&broker, "mqttv5", &session);
     let expiry = ["-D", "publish", "message-expiry-interval", "1"];
@@ -252,8 +222,8 @@ fn a_payload_that_fills_the_largest_packet_arrives_whole() {
         let topic = "big";
         // The fixed header, the topic, the packet identifier, and the length of no properties in
         // version 5.
-        let around = 4 + 2 + topic.len() + 2 + usize::from(version == "mqttv5");
-        let payload = vec![b'x'; (1 << 20) - around];
+        let overhead = 4 + 2 + topic.len() + 2 + usize::from(version == "mqttv5");
+        let payload = vec![b'x'; (1 << 20) - overhead];
         let folder = tempdir().expect("a temporary directory can be created");
         let file = folder.path().join("payload");
         fs::write(&file, &payload).expect("the folder is writable");

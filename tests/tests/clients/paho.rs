@@ -3,13 +3,11 @@
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
-use tempfile::tempdir;
-use tests::broker::Broker;
-use tests::clients::python_with_paho;
-use tests::process::Process;
+use tests::external_clients::python_with_paho;
+use tests::{Broker, Process};
 
 /// The timeout for all cases together. Each case also has its own timeouts.
-const LIMIT: Duration = Duration::from_secs(240);
+const SUITE_TIMEOUT: Duration = Duration::from_secs(240);
 
 #[test]
 fn paho_speaks_version_3_1_1() {
@@ -24,15 +22,14 @@ fn paho_speaks_version_5_0() {
 /// Runs all cases for `version`, of which there must be `count`.
 fn run_cases(version: &str, count: usize) {
     let Some(python) = python_with_paho() else { return };
-    let data = tempdir().expect("a temporary directory can be created");
-    let broker = Broker::start(data.path());
+    let broker = Broker::start();
     let address = broker.address();
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/run.py");
     let mut command = Command::new(python);
     // -B: no compiled files beside the sources.
     command.arg("-B").arg(script);
     command.args([&address.ip().to_string(), &address.port().to_string(), version]);
-    let finished = Process::start("paho", &mut command).finish(LIMIT);
+    let finished = Process::start(&mut command).with_timeout(SUITE_TIMEOUT).finish();
     let last = finished.lines.last().map(String::as_str);
     assert_eq!(last, Some(format!("{count} cases, 0 failed").as_str()), "{}", finished.lines.join("\n"));
     assert!(finished.status.success(), "{}", finished.status);

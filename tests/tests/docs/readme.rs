@@ -11,27 +11,17 @@
 //! | "Replay a failure", word for word | `guide/mod.rs` |
 //! | nothing is lost when a node is killed | `cluster_kill9.rs`, which also prints the times |
 
-use broker_core::codec::packet::{Connect, Publish};
-use broker_core::codec::{Packet, QoS, Version};
-use broker_core::ids::PacketId;
+use broker_core::codec::{QoS, Version};
 use broker_core::limits::Limits;
-use std::io::{self, Write as _};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
-use tests::broker::{Broker, quorate_binary};
-use tests::clients::have_mosquitto;
-use tests::cluster::{Cluster, Settings};
-use tests::installed::{has_loopback_network, runs, skip};
-use tests::link::Link;
+use tests::external_clients::have_mosquitto;
+use tests::installed::{are_installed, report_skipped, runs};
 use tests::numbered::{NumberedSubscriber, Publisher};
-use tests::process::Process;
+use tests::{Broker, Client, Cluster, Process, eventually, qos1, quorate_binary, succeed, v5};
 
 const README: &str = include_str!("../../../README.md");
-
-/// The timeout for each step.
-const LIMIT: Duration = Duration::from_secs(60);
 
 /// Fails unless the README contains `words`, wherever its lines break.
 fn assert_claims(words: &str) {
@@ -68,16 +58,13 @@ fn one_node_speaks_every_version_of_mqtt() {
     if !have_mosquitto() {
         return;
     }
-    let data = tempfile::tempdir().expect("a temporary directory can be created");
-    let broker = Broker::start(data.path());
+    let broker = Broker::start();
     let port = broker.address().port().to_string();
     for version in ["mqttv31", "mqttv311", "mqttv5"] {
         let run = |program: &str, arguments: &[&str]| {
             let mut command = Command::new(program);
             command.args(["-h", "127.0.0.1", "-p", &port, "-V", version, "-q", "2", "-t", version]);
-            let finished = Process::start(program, command.args(arguments)).finish(LIMIT);
-            assert!(finished.status.success(), "{command:?}: {finished:?}");
-            finished.lines
+            succeed(command.args(arguments)).lines
         };
         run("mosquitto_sub", &["-c", "-i", version, "-E"]);
         run("mosquitto_pub", &["-m", "21.5"]);
@@ -87,7 +74,7 @@ fn one_node_speaks_every_version_of_mqtt() {
 
 /// Publishes the numbers below `count` and an end marker, and waits for all acknowledgements.
 fn publish(address: SocketAddr, topic: &'static str, qos: QoS, count: u64) {
-    let (mut publisher, mut numbers) = (Publisher::new(Version::V5, topic, topic, qos), 0..count);
+    let (mut publisher, mut numbers) = (Publisher::new(Version::V5, topic, qos), 0..count);
     publisher.run(address, || numbers.next().is_some(), || {}).expect("every message is acknowledged");
     assert_eq!(publisher.acknowledged().len() as u64, count);
 }
@@ -95,21 +82,17 @@ fn publish(address: SocketAddr, topic: &'static str, qos: QoS, count: u64) {
 #[test]
 fn any_two_of_three_disks_hold_every_acknowledged_message() {
     const COUNT: u64 = 50;
-    if !has_loopback_network() {
-        return;
-    }
     assert_claims("with three machines, on at least two of them");
-    let mut cluster = Cluster::found(3, Settings { storage: "", limits: "", ..Settings::default() });
+    let mut cluster = Cluster::builder(3).start();
     for (absent, topics) in [(1, ["1/a", "1/b"]), (2, ["2/a", "2/b"]), (3, ["3/a", "3/b"])] {
-        let mut subscriber = NumberedSubscriber::new(Version::V5, &topics[0][..1]);
-        subscriber.subscribe(cluster.address(absent), &topics).expect("the subscription is granted");
+        let mut subscriber =
+            NumberedSubscriber::subscribe(cluster.address(absent), Version::V5, &topics[0][..1], &topics);
         publish(cluster.address(absent), topics[0], QoS::AtLeastOnce, COUNT);
         publish(cluster.address(absent), topics[1], QoS::ExactlyOnce, COUNT);
-        cluster.nodes().for_each(|node| cluster.kill_9(node));
+        cluster.kill_all();
 
         let others: Vec<u8> = cluster.nodes().filter(|node| *node != absent).collect();
-        others.iter().for_each(|node| cluster.start_node(*node));
-        others.iter().for_each(|node| cluster.await_ready(*node));
+        cluster.start_nodes(&others);
         subscriber.run(cluster.address(others[0]), topics.len(), || {}).expect("all messages arrive");
         for topic in topics {
             assert_eq!(subscriber.received(topic), Vec::from_iter(0..COUNT), "without node {absent}");
@@ -118,36 +101,20 @@ fn any_two_of_three_disks_hold_every_acknowledged_message() {
     }
 }
 
-/// Publishes the numbers below `count` with QoS 1, in batches that need few syncs.
-fn publish_in_batches(address: SocketAddr, topic: &'static str, count: u64) {
-    let (mut link, _) =
-        Link::open(address, Connect::new(Version::V5, "sensor")).expect("the broker accepts the client");
-    for numbers in Vec::from_iter(0..count).chunks(1_000) {
-        let packet = |(number, id): (&u64, u16)| {
-            let publish = Publish::new(topic, number.to_string());
-            Packet::Publish(Publish { qos: QoS::AtLeastOnce, id: PacketId::new(id), ..publish })
-        };
-        link.send(&Vec::from_iter(numbers.iter().zip(1..).map(packet))).expect("the connection is open");
-        for _ in numbers {
-            let answer = link.receive();
-            assert!(matches!(&answer, Ok(Packet::PubAck(ack)) if !ack.reason.is_error()), "{answer:?}");
-        }
-    }
-}
-
 #[test]
 fn a_queue_keeps_as_many_messages_as_the_readme_says() {
-    let data = tempfile::tempdir().expect("a temporary directory can be created");
-    let broker = Broker::start(data.path());
-    let mut subscriber = NumberedSubscriber::new(Version::V5, "absent");
-    subscriber.subscribe(broker.address(), &["lab/#"]).expect("the subscription is granted");
+    let broker = Broker::start();
+    let mut subscriber = NumberedSubscriber::subscribe(broker.address(), Version::V5, "absent", &["lab/#"]);
     assert_claims("(by default, [until the disk is nearly full]");
     let count = u64::from(Limits::default().queue_messages_max) + 1_000;
-    publish_in_batches(broker.address(), "lab/kept", count);
+    // Large batches need few syncs.
+    let messages = (0..count).map(|number| qos1("lab/kept", number.to_string()));
+    Client::connect(broker.address(), v5("sensor"))
+        .publish_batches(1_000, messages)
+        .expect("the connection is open");
     publish(broker.address(), "lab/kept", QoS::AtLeastOnce, 0);
-    broker.kill_9();
 
-    let broker = Broker::start(data.path());
+    let broker = broker.crash_and_restart();
     subscriber.run(broker.address(), 1, || {}).expect("the queue is delivered");
     assert!(subscriber.received("lab/kept").iter().copied().eq(0..count), "a queued message is missing");
 }
@@ -155,14 +122,14 @@ fn a_queue_keeps_as_many_messages_as_the_readme_says() {
 /// Runs in a network namespace of its own, where the default ports are free.
 #[test]
 fn the_cluster_example_works_without_any_option() {
-    if !have_mosquitto() || !(runs("curl", &["--version"]) || skip("curl is not installed")) {
+    if !have_mosquitto() || !are_installed(&["curl"]) {
         return;
     }
     if !runs("unshare", &["-rn", "ip", "link", "set", "lo", "up"]) {
-        // No package fixes this, so CI does not fail. The test harness would capture `eprintln!`.
-        let skipped = "SKIPPED: this system allows no network namespace; dev.rs runs the same on other ports";
-        writeln!(io::stderr(), "{skipped}").expect("standard error is open");
-        return;
+        // No package fixes this, so CI does not fail.
+        return report_skipped(
+            "this system allows no network namespace; dev.rs runs the same on other ports",
+        );
     }
     let (_, section) = README.split_once("\n## Run a cluster\n").expect("the README has the section");
     let mut blocks = section.split("```console\n").skip(1).filter_map(|rest| rest.split("```").next());
@@ -172,15 +139,14 @@ fn the_cluster_example_works_without_any_option() {
     let folder = tempfile::tempdir().expect("a temporary directory can be created");
     let mut unshare = Command::new("unshare");
     unshare.args(["-rn", "sh", "-c", "ip link set lo up && exec \"$0\""]).arg(quorate_binary());
-    let mut quorate = Process::start("quorate", unshare.current_dir(folder.path()));
+    let mut quorate = Process::start(unshare.current_dir(folder.path()));
     let namespace = quorate.pid().to_string();
     let mut dashboard = None;
     for shown in output.expect("the first block starts the cluster").lines() {
         let (start, shown_pid) = shown.split_once(" pid ").unwrap_or((shown, ""));
         // Nodes come up in any order.
-        let wanted = |line: &str| line.starts_with(start).then(|| line.to_owned());
-        let heard = quorate.lines().iter().find_map(|line| wanted(line));
-        let line = heard.unwrap_or_else(|| quorate.expect(start, LIMIT, wanted));
+        let line = quorate.await_output(start);
+        assert!(line.starts_with(start), "{line}");
         match line.split_once(" pid ") {
             Some((_, pid)) => {
                 commands = commands.replace(&format!("-9 {shown_pid}\n"), &format!("-9 {pid}\n"));
@@ -194,41 +160,27 @@ fn the_cluster_example_works_without_any_option() {
 
     let run = |command: &str| {
         let mut nsenter = Command::new("nsenter");
-        nsenter.args([
-            "--preserve-credentials",
-            "--user",
-            "--net",
-            "--target",
-            &namespace,
-            "sh",
-            "-c",
-            command,
-        ]);
-        let finished = Process::start(command, &mut nsenter).finish(LIMIT);
-        assert!(finished.status.success(), "{command}: {finished:?}");
-        finished.lines
+        nsenter.args(["--preserve-credentials", "--user", "--net", "--target", &namespace]);
+        succeed(nsenter.args(["sh", "-c", command])).lines
     };
     let page = run(&format!("curl -sSf --noproxy '*' {}", dashboard.expect("the README names it")));
     assert!(page.concat().contains("<html"), "{page:?}");
     for step in commands.split("$ ").skip(1) {
         let (command, expected) = step.split_once('\n').expect("a command has a line");
         if let Some(pid) = command.strip_prefix("kill -9 ") {
-            assert!(quorate.said(&format!(" pid {pid}")) > 0, "{pid} is not a node of this cluster");
+            assert!(quorate.count_lines(&format!(" pid {pid}")) > 0, "{pid} is not a node of this cluster");
         }
         assert_eq!(run(command), Vec::from_iter(expected.lines()), "{command}");
     }
 
     assert_claims("Node 2 restarts automatically. Ctrl-C in the first terminal stops the cluster.");
-    while quorate.said("node 2 mqtt ") < 2 {
-        quorate.expect("node 2 again", LIMIT, |_| Some(()));
-    }
-    let pids: Vec<String> = (quorate.lines().iter())
+    eventually(|| quorate.count_lines("node 2 mqtt ") >= 2);
+    let pids: Vec<String> = (quorate.lines())
         .filter(|line| line.starts_with("node ") && line.contains(" mqtt "))
         .filter_map(|line| Some(line.split_once(" pid ")?.1.to_owned()))
         .collect();
     run(&format!("kill -INT {namespace}"));
-    let finished = quorate.finish(LIMIT);
-    assert!(finished.status.success(), "{finished:?}");
+    quorate.finish().assert_success();
     for pid in pids {
         assert!(!Path::new("/proc").join(&pid).exists(), "the node with pid {pid} still runs");
     }

@@ -12,11 +12,9 @@ use page::{Action, Example, Page, Step};
 use shell::{Shell, TIMEOUT, read_log};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::thread;
-use std::time::{Duration, Instant};
-use tests::broker::{chaos_binary, quorate_binary};
 use tests::installed::skip;
 use tests::sources::{files_in, read, relative, root, rust_files};
+use tests::{chaos_binary, poll_within, quorate_binary, succeed};
 
 /// Words in commands, each with the external program that it needs.
 const EXTERNAL_PROGRAMS: [(&str, &str); 14] = [
@@ -151,9 +149,7 @@ fn assert_in_help(program: &Path, arguments: &[&str], place: &str) {
 }
 
 fn stdout_of(program: &Path, arguments: &[&str]) -> String {
-    let output = Command::new(program).args(arguments).output().expect("the program starts");
-    assert!(output.status.success(), "{} {arguments:?}: {output:?}", program.display());
-    String::from_utf8(output.stdout).expect("the output is UTF-8")
+    succeed(Command::new(program).args(arguments)).stdout
 }
 
 fn guide_pages() -> Vec<PathBuf> {
@@ -211,7 +207,8 @@ fn run_step(shell: &mut Shell, action: &Action, place: &str) {
             let logs: Vec<PathBuf> = examples.iter().map(|example| shell.start(&example.command)).collect();
             for (example, log) in examples.iter().zip(logs) {
                 assert!(!example.output.is_empty(), "{place}: show a line that proves the start");
-                wait_until(place, || compare(example, &read_log(&log)));
+                let observe = || (place, compare(example, &read_log(&log)).err());
+                poll_within(TIMEOUT, observe, |(_, mismatch)| mismatch.is_none());
             }
         }
         Action::Check { file, text } => {
@@ -223,10 +220,9 @@ fn run_step(shell: &mut Shell, action: &Action, place: &str) {
         Action::Setup(command) => {
             run(command, 0);
         }
-        Action::Await(command) => wait_until(place, || match shell.run(command) {
-            (0, _) => Ok(()),
-            (status, output) => Err(format!("`{command}` exits with {status}:\n{output}")),
-        }),
+        Action::Await(command) => {
+            poll_within(TIMEOUT, || (place, command, shell.run(command)), |(.., (status, _))| *status == 0);
+        }
         // Verified by `other_jobs_read_the_blocks_that_are_left_to_them`.
         Action::RunBy { .. } => {}
     }
@@ -236,13 +232,5 @@ fn compare(example: &Example, output: &str) -> Result<(), String> {
     match example.missing_line(output) {
         None => Ok(()),
         Some(line) => Err(format!("`{}` does not print {line:?}:\n{output}", example.command)),
-    }
-}
-
-fn wait_until(place: &str, mut condition: impl FnMut() -> Result<(), String>) {
-    let deadline = Instant::now() + TIMEOUT;
-    while let Err(cause) = condition() {
-        assert!(Instant::now() < deadline, "{place}: after {TIMEOUT:?}, {cause}");
-        thread::sleep(Duration::from_millis(100));
     }
 }

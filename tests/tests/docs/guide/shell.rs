@@ -11,9 +11,9 @@ use std::sync::mpsc::{self, Receiver};
 use std::time::Duration;
 use std::{env, fs, thread};
 use tempfile::TempDir;
-use tests::broker::{chaos_binary, quorate_binary};
 use tests::installed::runs;
 use tests::sources::{files_in, root};
+use tests::{chaos_binary, quorate_binary};
 
 /// The timeout of one command or condition. Generous, because other tests share the CPU.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(180);

@@ -1,0 +1,244 @@
+//! Publishers and subscribers of numbered messages that run in the background, and fail over between the
+//! nodes of a cluster.
+
+use crate::numbered::{NumberedSubscriber, Publisher};
+use crate::{Cluster, is_connection_lost, is_unavailable};
+use broker_core::codec::{QoS, Version};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::SocketAddr;
+use std::sync::mpsc::{self, Receiver, Sender};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard};
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
+
+/// The timeout for an acknowledgement or a failover.
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(60);
+
+const RECONNECT_DELAY: Duration = Duration::from_millis(50);
+
+/// The first node, protocol version, topic and QoS of a publisher.
+pub type PublisherSpec = (u8, Version, &'static str, QoS);
+
+/// The first node, protocol version, name and filter of a subscriber, and the publishers that it matches.
+pub type SubscriberSpec = (u8, Version, &'static str, &'static str, &'static [usize]);
+
+/// A publisher has received an acknowledgement, or a subscriber a message.
+#[derive(Clone, Copy, Debug)]
+pub struct Progress {
+    /// The index of the client. Publishers come first.
+    pub client: usize,
+    /// The node that the client is connected to.
+    pub node: u8,
+}
+
+/// Running clients. Dropping the workload makes them stop.
+pub struct Workload {
+    shared: Arc<Shared>,
+    progress: Receiver<Progress>,
+    publishers: Vec<JoinHandle<Publisher>>,
+    subscribers: Vec<(JoinHandle<NumberedSubscriber>, &'static [usize])>,
+}
+
+struct Shared {
+    state: Mutex<State>,
+    changed: Condvar,
+    progress: Sender<Progress>,
+}
+
+#[derive(Default)]
+struct State {
+    /// The nodes that clients may connect to.
+    nodes: BTreeMap<u8, SocketAddr>,
+    clients: Vec<ClientState>,
+    is_finishing: bool,
+    is_dropped: bool,
+}
+
+#[derive(Default)]
+struct ClientState {
+    node: u8,
+    progress_count: u64,
+    last_progress: Option<Instant>,
+    longest_pause: Duration,
+}
+
+impl Workload {
+    /// Creates the subscriptions at node 2, and starts all clients.
+    pub fn start(cluster: &Cluster, publishers: &[PublisherSpec], subscribers: &[SubscriberSpec]) -> Self {
+        let first_nodes = publishers.iter().map(|spec| spec.0).chain(subscribers.iter().map(|spec| spec.0));
+        let state = Mutex::new(State {
+            nodes: cluster.nodes().map(|node| (node, cluster.address(node))).collect(),
+            clients: first_nodes.map(|node| ClientState { node, ..ClientState::default() }).collect(),
+            ..State::default()
+        });
+        let (sender, progress) = mpsc::channel();
+        let shared = Arc::new(Shared { state, changed: Condvar::new(), progress: sender });
+        let subscribe = |(client, &(_, version, name, filter, sources)): (usize, &SubscriberSpec)| {
+            let mut subscriber = NumberedSubscriber::subscribe(cluster.address(2), version, name, &[filter]);
+            let shared = shared.clone();
+            let thread = thread::spawn(move || {
+                shared.fail_over(client, |at| subscriber.run(at, sources.len(), || shared.record(client)));
+                subscriber
+            });
+            (thread, sources)
+        };
+        let publish = |(client, &(_, version, topic, qos)): (usize, &PublisherSpec)| {
+            let (mut publisher, shared) = (Publisher::new(version, topic, qos), shared.clone());
+            thread::spawn(move || {
+                let continues = || !shared.state().is_finishing;
+                shared.fail_over(client, |at| publisher.run(at, continues, || shared.record(client)));
+                publisher
+            })
+        };
+        let subscribers = (publishers.len()..).zip(subscribers).map(subscribe).collect();
+        let publishers = publishers.iter().enumerate().map(publish).collect();
+        Workload { shared, progress, publishers, subscribers }
+    }
+
+    /// Lets clients connect to a node.
+    pub fn add_node(&self, cluster: &Cluster, node: u8) {
+        self.shared.state().nodes.insert(node, cluster.address(node));
+        self.shared.changed.notify_all();
+    }
+
+    /// Keeps clients from connecting to a node. Existing connections stay.
+    pub fn remove_node(&self, node: u8) {
+        self.shared.state().nodes.remove(&node);
+    }
+
+    /// The current node of a client.
+    pub fn node_of(&self, client: usize) -> u8 {
+        self.shared.state().clients[client].node
+    }
+
+    /// The number of acknowledgements or messages that a client has received.
+    pub fn progress_count(&self, client: usize) -> u64 {
+        self.shared.state().clients[client].progress_count
+    }
+
+    /// Discards earlier reports, so that [`Workload::await_progress`] sees only new progress.
+    pub fn discard_progress(&self) {
+        self.progress.try_iter().for_each(drop);
+    }
+
+    /// Passes reports of progress to `is_done`, until it returns true.
+    #[track_caller]
+    pub fn await_progress(&self, mut is_done: impl FnMut(Progress) -> bool) {
+        let deadline = Instant::now() + FAILOVER_TIMEOUT;
+        loop {
+            let timeout = deadline.checked_duration_since(Instant::now());
+            let progress = timeout.and_then(|timeout| self.progress.recv_timeout(timeout).ok());
+            if is_done(progress.expect("the clients make the expected progress in time")) {
+                return;
+            }
+        }
+    }
+
+    /// Waits until the publishers together have received `count` new acknowledgements.
+    #[track_caller]
+    pub fn await_acknowledgements(&self, mut count: u64) {
+        self.discard_progress();
+        self.await_progress(|progress| {
+            count -= u64::from(progress.client < self.publishers.len());
+            count == 0
+        });
+    }
+
+    /// Waits until every client makes new progress, at another node than `except`.
+    #[track_caller]
+    pub fn await_all_clients(&self, except: Option<u8>) {
+        self.discard_progress();
+        let mut clients = BTreeSet::new();
+        self.await_progress(|progress| {
+            clients.extend((Some(progress.node) != except).then_some(progress.client));
+            clients.len() == self.publishers.len() + self.subscribers.len()
+        });
+    }
+
+    /// Lets the publishers end, and waits until the subscribers have received their last messages.
+    pub fn finish(mut self) -> Outcome {
+        self.shared.state().is_finishing = true;
+        let publishers = self.publishers.drain(..).map(|thread| thread.join().expect("the publisher ends"));
+        let publishers = publishers.collect();
+        let join =
+            |(thread, sources): (JoinHandle<_>, _)| (thread.join().expect("the subscriber ends"), sources);
+        let subscribers = self.subscribers.drain(..).map(join).collect();
+        let longest_pauses = self.shared.state().clients.iter().map(|client| client.longest_pause).collect();
+        Outcome { publishers, subscribers, longest_pauses }
+    }
+}
+
+impl Drop for Workload {
+    fn drop(&mut self) {
+        let mut state = self.shared.state();
+        (state.is_finishing, state.is_dropped) = (true, true);
+        self.shared.changed.notify_all();
+    }
+}
+
+impl Shared {
+    /// Calls `run` with the address of one node after another, until it succeeds.
+    fn fail_over(&self, client: usize, mut run: impl FnMut(SocketAddr) -> io::Result<()>) {
+        let mut first = self.state().clients[client].node;
+        loop {
+            let has_no_node = |state: &mut State| state.nodes.is_empty() && !state.is_dropped;
+            let waited = self.changed.wait_timeout_while(self.state(), FAILOVER_TIMEOUT, has_no_node);
+            let (mut state, _) = waited.expect("the mutex is not poisoned");
+            let next = state.nodes.range(first..).chain(&state.nodes).next().filter(|_| !state.is_dropped);
+            let Some((&node, &address)) = next else {
+                let is_dropped = state.is_dropped;
+                drop(state);
+                return assert!(is_dropped, "no node is available for client {client}");
+            };
+            state.clients[client].node = node;
+            drop(state);
+            match run(address) {
+                Ok(()) => return,
+                Err(error) if is_connection_lost(&error) || is_unavailable(&error) => first = node + 1,
+                Err(error) => panic!("client {client} at node {node}: {error}"),
+            }
+            thread::sleep(RECONNECT_DELAY);
+        }
+    }
+
+    fn record(&self, client: usize) {
+        let (state, now) = (&mut self.state().clients[client], Instant::now());
+        let pause = state.last_progress.replace(now).map_or(Duration::ZERO, |last| now - last);
+        state.longest_pause = state.longest_pause.max(pause);
+        state.progress_count += 1;
+        // The receiver is gone if the test has failed.
+        let _ = self.progress.send(Progress { client, node: state.node });
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().expect("the mutex is not poisoned")
+    }
+}
+
+/// The clients of a finished [`Workload`].
+pub struct Outcome {
+    /// The publishers, in the order of their specifications.
+    pub publishers: Vec<Publisher>,
+    /// Each subscriber, with the publishers that it matches.
+    pub subscribers: Vec<(NumberedSubscriber, &'static [usize])>,
+    /// For each client, the longest time without progress.
+    pub longest_pauses: Vec<Duration>,
+}
+
+impl Outcome {
+    /// Applies [`Publisher::assert_delivered`] to each subscriber, and returns the number of messages.
+    pub fn assert_delivered(&self) -> u64 {
+        for (subscriber, sources) in &self.subscribers {
+            sources.iter().for_each(|source| self.publishers[*source].assert_delivered(subscriber));
+        }
+        self.publishers.iter().map(Publisher::sent).sum()
+    }
+}
+
+/// Formats the median and the maximum of `times`.
+pub fn median_and_maximum(mut times: Vec<Duration>) -> String {
+    times.sort_unstable();
+    let Some(longest) = times.last() else { return "(no samples)".to_owned() };
+    format!("{} ms (median), {} ms (longest)", times[times.len() / 2].as_millis(), longest.as_millis())
+}

@@ -1,0 +1,154 @@
+//! Bridges and alerts while the members of a cluster fail and change.
+
+use super::{Central, Webhook, runner};
+use std::collections::BTreeMap;
+use tests::installed::has_loopback_network;
+use tests::{Cluster, Process, Workdir, await_ready, eventually, free_hosts, is_full_campaign};
+
+fn table(central: &Central, filter: &str) -> String {
+    format!("[[bridge]]\nname = 'central'\naddress = '{}'\nout = ['{filter}']\n", central.address)
+}
+
+/// Configures one founder for each of the `tables`.
+fn configure(dir: &Workdir, tables: &[&str]) -> Cluster {
+    let cluster = Cluster::builder(tables.len() as u8).dir(dir).shards(2).build();
+    (1..).zip(tables).for_each(|(node, tables)| dir.append(&format!("{node}.toml"), tables));
+    cluster
+}
+
+#[test]
+fn definitions_reach_all_members_once_the_cluster_has_raised_its_level() {
+    let (dir, webhook) = (Workdir::new(), Webhook::start());
+    let central = Central::start(&dir, "");
+    let bridge = format!("bridges set central --address {} --out lab/# --config 1.toml", central.address);
+    let destination = format!("alerts destinations set chat --webhook {} --config 1.toml", webhook.url);
+    let mut cluster = configure(&dir, &[""; 3]);
+    cluster.start_nodes(&[1, 2]);
+    for set in [&bridge, &destination] {
+        dir.run(set).assert_error(1, "upgrade and start all members");
+    }
+    cluster.start_all();
+    eventually(|| dir.run(&bridge).status.success());
+    central.expect_forwarding(&dir, "3.toml", "first");
+    assert!(dir.succeed(&destination).contains("travel unencrypted"));
+
+    let first = runner(&dir, "1.toml");
+    cluster.stop(first);
+    let other = format!("{}.toml", first % 3 + 1);
+    central.expect_forwarding(&dir, &other, "second");
+    assert_eq!(dir.succeed(&format!("alerts destinations test --config {other}")), "chat: delivered\n");
+    assert!(
+        dir.succeed(&format!("bridges remove central --yes --config {other}"))
+            .contains("deleted its session")
+    );
+    eventually(|| dir.json(&format!("bridges --config {other}"))["total"] == 0);
+}
+
+#[test]
+fn members_with_different_files_lose_no_message_and_no_alert() {
+    if !is_full_campaign() {
+        return;
+    }
+    let (dir, webhook) = (Workdir::new(), Webhook::start());
+    let central = Central::start(&dir, "");
+    let (wide, hook) = (table(&central, "lab/#"), format!("[alerts]\nwebhook = '{}'\n", webhook.url));
+    let narrow = table(&central, "lab/b");
+    let mut cluster = configure(&dir, &["", &wide, &hook]);
+    cluster.start_all();
+    assert_eq!(runner(&dir, "1.toml"), 2);
+    dir.append("3.toml", &narrow);
+    dir.succeed("config reload --config 1.toml");
+    // Node 1 reports this alert, and has no destination.
+    let text = webhook.await_alert("settings_differ", "bridge central");
+    assert!(text.contains("is missing on node 1") && text.contains("`quorate bridges set central"), "{text}");
+
+    cluster.kill(2);
+    webhook.await_alert("node_down", "node 2");
+    dir.succeed("publish lab/a queued --qos 1 --config 3.toml");
+    let bridges = dir.succeed("bridges --config 1.toml");
+    assert!(bridges.contains("node 3 stands by"), "{bridges}");
+    dir.succeed("bridges set central --from-file 2.toml --config 1.toml");
+    central.await_message("queued");
+}
+
+#[test]
+fn a_member_without_a_replica_runs_the_bridge_of_its_file() {
+    if !is_full_campaign() {
+        return;
+    }
+    let dir = Workdir::new();
+    let central = Central::start(&dir, "");
+    let _cluster = Cluster::builder(2).dir(&dir).shards(2).cluster_options("replicas = 1").start();
+    // Only one of the two nodes has the session's shard.
+    for node in [1, 2] {
+        let (config, without) = (format!("{node}.toml"), dir.read(&format!("{node}.toml")));
+        dir.write(&config, &(without.clone() + &table(&central, "lab/#")));
+        dir.succeed("config reload --config 1.toml");
+        assert_eq!(runner(&dir, &config), node);
+        central.expect_forwarding(&dir, &config, &format!("from-{node}"));
+        dir.write(&config, &without);
+    }
+}
+
+#[test]
+fn replicated_definitions_outlive_all_founders() {
+    replace_all_founders(false);
+}
+
+#[test]
+fn tables_in_files_outlive_all_founders() {
+    replace_all_founders(true);
+}
+
+/// Replaces the founders through invitations, and then kills each successor in turn.
+fn replace_all_founders(uses_files: bool) {
+    if !is_full_campaign() || !has_loopback_network() {
+        return;
+    }
+    let (dir, webhook) = (Workdir::new(), Webhook::start());
+    dir.set_password("north", "SECRET");
+    dir.write("input", "SECRET");
+    let central = Central::start(&dir, "password_file = 'passwords'\nallow_anonymous = true");
+    let login = format!("user = 'north'\npassword_file = '{}'", dir.path("input").display());
+    let tables = format!("{}{login}\n[alerts]\nwebhook = '{}'\n", table(&central, "lab/#"), webhook.url);
+    let hosts = free_hosts::<6>();
+    let host = |node: usize| hosts[node - 1];
+    let config = |node: usize| format!("lab/node-{node}/quorate.toml");
+    let serve = |node: usize| dir.start(&format!("serve --config {}", config(node)));
+    dir.prepare("", &hosts[..3]);
+    for node in 1..=3 {
+        // A replacement moves one replica a second.
+        dir.replace(&config(node), "[cluster]\n", "[cluster]\nshards = 2\n");
+        dir.append(&config(node), if uses_files { &tables } else { "" });
+    }
+    let mut nodes: BTreeMap<usize, Process> = (1..=3).map(|node| (node, serve(node))).collect();
+    await_ready(nodes.values_mut());
+    if !uses_files {
+        dir.write("tables.toml", &tables);
+        for set in ["bridges set central", "alerts destinations set alerts.webhook"] {
+            let output = dir.succeed(&format!("{set} --from-file tables.toml --config {}", config(1)));
+            assert!(!output.contains("note:"), "{output}");
+        }
+    }
+
+    for (old, new) in [(1, 4), (2, 5), (3, 6)] {
+        nodes.remove(&old).expect("a founder").kill();
+        // One run reuses the founders' addresses. In the other, none is left for the last join.
+        let token = dir.succeed(&format!("invite lab {}", host(if uses_files { old } else { new })));
+        let via = if uses_files || old < 3 { String::new() } else { format!(" --via {}", host(4)) };
+        let join = format!("join --folder lab/node-{new} --replace {old} {}{via}", token.trim());
+        nodes.entry(new).or_insert(dir.start(&join)).expect_line("cluster ready");
+        eventually(|| {
+            let members = dir.run(&format!("members --config {}", config(new))).stdout;
+            members.contains(&format!("\n{new} ")) && !members.contains(&format!("\n{old} "))
+        });
+        central.expect_forwarding(&dir, &config(new), &format!("after-{old}"));
+    }
+    dir.write("input", "no longer valid");
+    for (killed, other) in [(4, 5), (5, 6), (6, 4)] {
+        nodes.remove(&killed).expect("a successor").kill();
+        central.expect_forwarding(&dir, &config(other), &format!("without-{killed}"));
+        webhook.await_alert("node_down", &format!("node {killed}"));
+        nodes.entry(killed).or_insert(serve(killed)).expect_line("cluster ready");
+    }
+}

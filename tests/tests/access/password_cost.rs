@@ -1,0 +1,79 @@
+//! Tests the CPU and memory cost of password checks.
+
+use super::{ACCEPTED, BAD_LOGIN, configure, login, start_cluster};
+use std::os::unix::net::UnixStream;
+use tests::{TIMEOUT, Workdir, eventually, http};
+
+/// Reads the metric `quorate_password_cache_NAME` through the admin socket of `node`.
+fn cache_metric(dir: &Workdir, node: u8, name: &str) -> usize {
+    let socket = UnixStream::connect(dir.path(&format!("{node}/admin.sock"))).expect("the node listens");
+    socket.set_read_timeout(Some(TIMEOUT)).expect("the timeout is valid");
+    http::metric(&http::get(socket, "/metrics"), &format!("quorate_password_cache_{name}"))
+        .expect("the metric exists")
+}
+
+#[test]
+fn one_password_check_serves_all_members_through_a_rolling_restart() {
+    let dir = Workdir::new();
+    let nodes = start_cluster(&dir, "");
+    assert_eq!(login(nodes[0].1, "c", "alice", "one"), ACCEPTED);
+    assert_eq!(cache_metric(&dir, 1, "misses_total"), 1);
+    eventually(|| cache_metric(&dir, 2, "users") == 1);
+    let mut restarted = Vec::new();
+    for (node, (process, _)) in (1..).zip(nodes) {
+        process.kill();
+        let (mut process, address) = dir.serve_node(node);
+        process.expect_line("cluster ready");
+        eventually(|| cache_metric(&dir, node, "users") == 1);
+        assert_eq!(login(address, "c", "alice", "one"), ACCEPTED);
+        assert_eq!(cache_metric(&dir, node, "misses_total"), 0);
+        restarted.push(process);
+    }
+}
+
+#[test]
+fn member_that_reloads_later_refuses_the_old_password_and_gets_the_new_tag() {
+    let dir = Workdir::new();
+    let [(mut first, one), (mut second, two), _third] = start_cluster(&dir, "");
+    dir.succeed_with_input("users add bob --stdin --config 1.toml", "two");
+    assert_eq!(login(one, "c", "alice", "one"), ACCEPTED);
+    eventually(|| cache_metric(&dir, 2, "users") == 1);
+    dir.succeed_with_input("passwd --stdin passwords-1 alice", "new");
+    first.hang_up();
+    first.expect_log("reloaded the password file");
+    assert_eq!(login(one, "c", "alice", "new"), ACCEPTED);
+    // Once bob's tag has arrived, node 2 has skipped the new tag of alice.
+    assert_eq!(login(one, "d", "bob", "two"), ACCEPTED);
+    eventually(|| cache_metric(&dir, 2, "users") == 2);
+
+    dir.write("passwords-2", dir.read("passwords-1"));
+    second.hang_up();
+    second.expect_log("reloaded the password file");
+    assert_eq!(login(two, "c", "alice", "one"), BAD_LOGIN);
+    eventually(|| cache_metric(&dir, 2, "users") == 2);
+    let misses = cache_metric(&dir, 2, "misses_total");
+    assert_eq!(login(two, "c", "alice", "new"), ACCEPTED);
+    assert_eq!(cache_metric(&dir, 2, "misses_total"), misses);
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn password_checks_return_their_memory() {
+    let dir = Workdir::new();
+    configure(&dir, 1, "");
+    dir.succeed_with_input("passwd --stdin passwords-1 alice", "one");
+    let (node, address) = dir.serve_node(1);
+    let resident_kib = || -> u64 {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid())).expect("the node runs");
+        let value = status.split_whitespace().skip_while(|word| *word != "RssAnon:").nth(1);
+        value.and_then(|value| value.parse().ok()).expect("a size")
+    };
+    let before = resident_kib();
+    std::thread::scope(|scope| {
+        for _ in 0..6 {
+            scope.spawn(|| assert_eq!(login(address, "c", "alice", "wrong"), BAD_LOGIN));
+        }
+    });
+    let after = resident_kib();
+    assert!(after < before + (18 << 10), "a buffer of 19 MiB remains: {before} KiB, then {after} KiB");
+}

@@ -1,0 +1,83 @@
+//! Tests `quorate config reload`, and the sessions of users who leave the password file.
+
+use super::{ACCEPTED, configure, login, resume};
+use tests::{Client, ConnectExt as _, Workdir, eventually, is_admitted, v3};
+
+#[test]
+fn reload_reports_the_effect_of_each_changed_option() {
+    let dir = Workdir::new();
+    configure(&dir, 1, "allow_anonymous = true");
+    let (_node, address) = dir.serve_node(1);
+    assert!(dir.succeed("config reload --config 1.toml").ends_with("node 1: no option has changed\n"));
+    dir.succeed("limits set bytes_per_second_max 0 --config 1.toml");
+    let options = "allow_anonymous = true\n[limits]\nreceive_max = 7\n[log]\nlevel = 'debug'\n[protection]\n\
+                   connections_per_address_max = 1\nbytes_per_second_max = 9\n";
+    configure(&dir, 1, &format!("{options}[[acl]]\naccess = 'allow'\naction = 'all'\nfilter = 'a'\n"));
+    let expected = "node 1: reloaded the passwords\nnode 1: acl took effect\n\
+                    node 1: limits.receive_max needs a restart\nnode 1: log.level took effect\n\
+                    node 1: protection.bytes_per_second_max is overridden; see `quorate limits list`\n\
+                    node 1: protection.connections_per_address_max took effect\n";
+    assert_eq!(dir.succeed("config reload --config 1.toml"), expected);
+    let mut client = Client::connect(address, v3("a"));
+    assert!(!is_admitted(address, "b"));
+
+    configure(&dir, 1, options);
+    let failed = dir.run("config reload --config 1.toml");
+    assert_eq!(failed.status.code(), Some(1));
+    let remaining =
+        "node 1: acl was not applied\nnode 1: limits.receive_max needs a restart\nnode 1: error: ";
+    assert!(failed.stdout.contains(remaining), "{failed:?}");
+    assert_eq!([client.try_subscribe("a"), client.try_subscribe("b")], [1, 0x80]);
+}
+
+#[test]
+fn user_who_left_the_password_file_loses_the_sessions_despite_client_certificates() {
+    let dir = Workdir::new();
+    dir.succeed_with_input("passwd --stdin passwords-1 old", "one");
+    dir.succeed_with_input("passwd --stdin passwords-1 new", "two");
+    dir.succeed("certs certs broker,127.0.0.1");
+    let tls = "certificate = 'certs/broker.crt'\nkey = 'certs/broker.key'\nclient_ca = 'certs/ca.crt'";
+    configure(&dir, 1, &format!("[tls]\nlisten = ['127.0.0.1:0']\n{tls}\n"));
+    let (mut node, address) = dir.serve_node(1);
+    assert_eq!(resume(address, "logger", ("old", "one")).connack(), [0, ACCEPTED]);
+    assert_ne!(login(address, "logger", "new", "two"), ACCEPTED);
+    dir.succeed("passwd --delete passwords-1 old");
+    node.hang_up();
+    node.expect_log("deleted the sessions of a removed user");
+    assert_eq!(login(address, "logger", "new", "two"), ACCEPTED);
+}
+
+#[test]
+fn user_who_was_removed_during_a_restart_releases_a_contested_client_identifier() {
+    let dir = Workdir::new();
+    dir.succeed_with_input("passwd --stdin passwords-1 old", "one");
+    dir.succeed_with_input("passwd --stdin passwords-1 new", "two");
+    configure(&dir, 1, "");
+    let (node, address) = dir.serve_node(1);
+    assert_eq!(resume(address, "logger", ("old", "one")).connack(), [0, ACCEPTED]);
+    node.kill();
+    dir.succeed("passwd --delete passwords-1 old");
+    let (_node, address) = dir.serve_node(1);
+    eventually(|| login(address, "logger", "new", "two") == ACCEPTED);
+}
+
+#[test]
+fn users_and_rules_can_move_from_the_files_to_the_replicated_settings() {
+    let dir = Workdir::new();
+    dir.succeed_with_input("passwd --stdin passwords-1 alice", "one");
+    configure(&dir, 1, "[[acl]]\naccess = 'allow'\naction = 'all'\nfilter = 'old'\n");
+    let (_node, address) = dir.serve_node(1);
+    dir.succeed_with_input("users passwd alice --stdin --config 1.toml", "two");
+    dir.succeed("acl add allow all new --config 1.toml");
+    assert!(!dir.succeed("config reload --config 1.toml").contains("warning"));
+
+    dir.write("passwords-1", "");
+    configure(&dir, 1, "");
+    let report = dir.succeed("config reload --config 1.toml");
+    assert!(
+        report.contains("acl took effect") && report.contains("`quorate users list`): alice"),
+        "{report}"
+    );
+    let mut alice = Client::connect(address, v3("a").login(("alice", "two")));
+    assert_eq!(["old", "new"].map(|filter| alice.try_subscribe(filter)), [0x80, 1]);
+}

@@ -1,0 +1,58 @@
+//! Smoke tests for the `bench` binary. They check its output tables, but not performance.
+
+#![cfg(target_os = "linux")]
+
+use std::process::Command;
+use tests::installed::has_loopback_network;
+use tests::{bench_binary, is_full_campaign};
+
+/// Runs one round, and returns the rows of the table without its header.
+fn rows(arguments: &[&str]) -> Vec<Vec<String>> {
+    let mut command = Command::new(bench_binary());
+    let output = command.args(["--rounds", "1"]).args(arguments).output().expect("the bench binary starts");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let cells = |row: &str| row.split_terminator('|').map(|cell| cell.trim().to_owned()).collect();
+    let text = String::from_utf8(output.stdout).expect("the output is UTF-8");
+    text.lines().filter_map(|line| line.strip_prefix('|')).skip(2).map(cells).collect()
+}
+
+/// `bench --cores` fails unless each of its 1,000 subscribers gets every message in order.
+#[test]
+fn a_busy_node_delivers_everything_with_one_thread_and_with_two() {
+    let rows = rows(&["--cores"]);
+    assert_eq!(rows.iter().map(|row| &row[0]).collect::<Vec<_>>(), ["one thread", "two threads"]);
+    for row in rows {
+        let deliveries = row[1].split(' ').next().and_then(|median| median.parse::<f64>().ok());
+        assert!(deliveries.is_some_and(|deliveries| deliveries > 0.0), "{row:?}");
+    }
+}
+
+/// `bench --backlog` fails unless every reading arrives, in order for its topic.
+#[test]
+fn a_backlog_is_delivered_after_a_restart() {
+    let rows = rows(&["--backlog", "3001", "--only", "one node"]);
+    assert_eq!(rows.iter().map(|row| &row[0]).collect::<Vec<_>>(), ["3001, one node"]);
+}
+
+/// `bench --lab` fails on a missing message, a wrong presence state, or a disconnect at a healthy node. Its
+/// faults last for half a minute, so only the full campaign runs it.
+#[test]
+fn a_secured_lab_survives_a_crash_a_hung_disk_and_a_rolling_restart() {
+    if !is_full_campaign() || !has_loopback_network() {
+        return;
+    }
+    // The deadline suits a busy host. Devices must still be served while each fault lasts.
+    let rows = rows(&["--lab", "60", "--settle", "2", "--deadline", "60"]);
+    let phases: Vec<_> = rows.iter().map(|row| (&*row[0], row[3] != "0")).collect();
+    let [login, kill, (hung_disk, _), restart, audit] = phases[..] else { panic!("{rows:?}") };
+    assert_eq!([login, audit], [("first logins", false), ("retained state", false)]);
+    assert_eq!([kill, restart], [("`kill -9`", true), ("rolling restart", true)], "devices have moved");
+    assert_eq!(hung_disk, "hung disk");
+}
+
+/// `bench --storm` fails unless every device resumes its session and receives a message.
+#[test]
+fn devices_resume_their_sessions_in_a_reconnect_storm() {
+    let rows = rows(&["--storm", "50", "--only", "wildcard", "--settle", "0"]);
+    assert_eq!(rows.iter().map(|row| &row[0]).collect::<Vec<_>>(), ["wildcard, `dev/N/#`"]);
+}

@@ -1,0 +1,96 @@
+//! Tests the replacement of a member that has lost its data, and the change of a member's address.
+
+use std::fs;
+use std::net::SocketAddr;
+use tests::{Client, Cluster, Process, free_address, v3};
+
+/// Starts three members, and stores a retained message.
+fn start() -> (Cluster, [Process; 3]) {
+    let mut cluster = Cluster::builder(3).shards(2).start();
+    Client::connect(cluster.address(1), v3("sensor")).publish_retained("kept", "21.5");
+    let nodes = [1, 2, 3].map(|node| cluster.take(node));
+    (cluster, nodes)
+}
+
+/// Waits until `node` serves, and returns its MQTT address.
+fn ready(node: &mut Process) -> SocketAddr {
+    let address = node.address();
+    node.expect_line("cluster ready");
+    address
+}
+
+fn assert_has_the_message(address: SocketAddr) {
+    let mut client = Client::connect(address, v3("reader"));
+    client.subscribe("kept");
+    assert_eq!(client.next_payload("kept"), "21.5");
+}
+
+const REPLACE: &str = "join --replace 3 --config 3.toml";
+const ADVICE: &str = "`quorate join --replace 3 --config FILE`";
+
+#[test]
+fn empty_member_is_replaced_with_the_command_that_the_errors_name() {
+    let (cluster, [mut first, _second, third]) = start();
+    assert!(cluster.run(REPLACE).error(1).starts_with("cannot replace node 3"), "the node runs");
+    cluster.run("join --replace 2 --config 3.toml").assert_error(2, "configures node 3, not node 2");
+    third.kill();
+    fs::remove_dir_all(cluster.path("3")).expect("the path can be removed");
+    let mut empty = cluster.start("serve --config 3.toml");
+    empty.expect_log(ADVICE);
+    first.expect_log(ADVICE);
+    empty.kill();
+
+    let mut successor = cluster.start(REPLACE);
+    successor.expect_line("node 4 takes the place of node 3; 3.toml now configures node 4");
+    let address = ready(&mut successor);
+    cluster.succeed("members --config 1.toml --wait");
+    assert_has_the_message(address);
+    cluster.run(REPLACE).assert_error(2, "quorate serve --config 3.toml");
+    successor.kill();
+    ready(&mut cluster.start("serve --config 3.toml"));
+}
+
+#[test]
+fn interrupted_replacement_of_a_damaged_member_is_repeated_and_keeps_its_data() {
+    let (cluster, [_first, _second, third]) = start();
+    third.kill();
+
+    let segment = cluster.path("3/wal-0000000000000001");
+    let mut bytes = fs::read(&segment).expect("a segment");
+    bytes[20] ^= 1;
+    fs::write(&segment, &bytes).expect("the file is writable");
+    let refused = cluster.run("serve --config 3.toml");
+    refused.assert_error(1, ADVICE);
+
+    // A file in place of the subdirectory stops the command after the cluster has committed.
+    let kept = cluster.path("3/replaced-node-3");
+    fs::write(&kept, "").expect("the file is writable");
+    cluster.run(REPLACE).assert_error(1, "repeat this command");
+    fs::remove_file(&kept).expect("the path can be removed");
+    assert!(cluster.succeed(&format!("{REPLACE} --no-serve")).contains("node 4 takes the place of node 3"));
+    assert_eq!(fs::read(kept.join("wal-0000000000000001")).expect("kept"), bytes);
+    assert_has_the_message(ready(&mut cluster.start("serve --config 3.toml")));
+}
+
+#[test]
+fn member_keeps_its_id_and_data_at_a_new_address() {
+    let (cluster, [mut first, second, third]) = start();
+    // Nodes 1 and 2 can become ready before node 3 has linked with both.
+    first.expect_log("the cluster raised its feature level");
+    let [taken, old, new] =
+        &[cluster.peer_address(1), cluster.peer_address(3), free_address()].map(|it| it.to_string());
+    let refused = cluster.run(&format!("members --config 1.toml address 3 {taken}"));
+    refused.assert_error(1, "node 1 is already a member at this address");
+    third.kill();
+    cluster.succeed(&format!("members --config 1.toml address 3 {new}"));
+    cluster.replace("3.toml", old, new);
+    let mut third = cluster.start("serve --config 3.toml");
+    assert_has_the_message(ready(&mut third));
+    let table = cluster.succeed("members --config 1.toml");
+    assert!(table.contains(&format!("\n3     {new} ")) && !table.contains(old), "{table}");
+
+    // Node 1 restarts with the old address in its configuration, and needs node 3 for a quorum.
+    first.kill();
+    second.kill();
+    assert_has_the_message(ready(&mut cluster.start("serve --config 1.toml")));
+}
