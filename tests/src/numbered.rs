@@ -60,12 +60,12 @@ impl Publisher {
         }
     }
 
-    /// Resumes the session at `address`, and publishes until `continues` returns false. Then publishes the last
-    /// message, and waits for all acknowledgements. Calls `acknowledged` for each message.
+    /// Resumes the session at `address`, and publishes until `continues` returns false. Then publishes the
+    /// last message, and waits for all acknowledgements. Calls `acknowledged` for each message.
     ///
     /// # Errors
-    /// If the connection ends ([`is_connection_lost`](crate::is_connection_lost)) or the broker violates the protocol. After a lost
-    /// connection, the client can run again.
+    /// If the connection ends ([`is_connection_lost`](crate::is_connection_lost)) or the broker violates the
+    /// protocol. After a lost connection, the client can run again.
     pub fn run(
         &mut self,
         address: SocketAddr,
@@ -219,8 +219,8 @@ impl NumberedSubscriber {
     /// message. Calls `received` for each PUBLISH.
     ///
     /// # Errors
-    /// If the connection ends ([`is_connection_lost`](crate::is_connection_lost)) or the broker violates the protocol. After a lost
-    /// connection, the client can run again.
+    /// If the connection ends ([`is_connection_lost`](crate::is_connection_lost)) or the broker violates the
+    /// protocol. After a lost connection, the client can run again.
     pub fn run(
         &mut self,
         address: SocketAddr,

@@ -150,7 +150,8 @@ impl Process {
         self.reap().unwrap_or_else(|error| panic!("cannot kill `{}`: {error}", self.name));
     }
 
-    /// Sends SIGTERM, and asserts that the process exits with status 0.
+    /// Sends SIGTERM, and asserts that the process exits with status 0. A node waits up to 5 s for
+    /// open connections, so drop its clients first.
     #[track_caller]
     pub fn stop(self) -> Finished {
         self.terminate();

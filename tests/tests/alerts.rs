@@ -210,6 +210,7 @@ fn damaged_snapshot_is_a_warning_and_an_alert_that_is_retried() {
         assert!(Instant::now() < deadline, "no snapshot is written");
         client.publish_retained("filler", &"x".repeat(8_000));
     }
+    drop(client);
     node.stop();
     let snapshot = data.join(snapshots(&data).into_iter().max().expect("a snapshot"));
     let mut bytes = fs::read(&snapshot).expect("the file is readable");

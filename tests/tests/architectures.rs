@@ -24,6 +24,7 @@ fn acknowledged_messages_survive_a_kill_of_either_node() {
         cluster.kill(1);
         cluster.start_all();
         take_all(&mut reader, name, "before the writer's node dies");
+        drop((reader, writer));
         cluster.stop_all();
     }
 }
@@ -34,6 +35,7 @@ fn a_tree_drops_messages_for_a_dead_node_and_recovers_after_its_restart() {
     let mut reader = connect(cluster.address(2), "reader");
     let topics = await_route(&mut writer, &mut reader);
     assert!(!topics.contains("lab/while the reader's node is dead"), "{topics:?}");
+    drop((reader, writer));
     cluster.stop_all();
 }
 

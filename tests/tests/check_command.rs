@@ -63,7 +63,8 @@ fn store_a_message(serve: &mut Command) {
 fn cluster() -> String {
     let address = free_address();
     format!(
-        "[cluster]\nname = 'lab'\nnode = 1\nlisten = '{address}'\nmembers = [{{ node = 1, address = '{address}' }}]\n"
+        "[cluster]\nname = 'lab'\nnode = 1\nlisten = '{address}'\n\
+         members = [{{ node = 1, address = '{address}' }}]\n"
     )
 }
 

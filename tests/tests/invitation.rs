@@ -13,7 +13,8 @@ fn new_host_joins_with_a_token() {
     let hosts = free_hosts::<4>();
     let (_, peer_port) = dir.prepare("", &hosts[..3]);
     let mut members = Vec::from([1, 2, 3].map(|node| {
-        // Change settings that the new node must inherit: no client CA, a client identifier prefix, and a limit.
+        // Change settings that the new node must inherit: no client CA, a client identifier prefix, and a
+        // limit.
         let file = format!("lab/node-{node}/quorate.toml");
         let text = dir.read(&file).replace("client_ca = \"./ca.crt\"\n", "");
         dir.write(&file, format!("client_id_prefixes = ['%u:']\n{text}\n[limits]\nsubscriptions_max = 7\n"));

@@ -113,8 +113,8 @@ impl Rounds {
     }
 }
 
-/// Calls `run` with the broker of each round that `takes_part` selects, until it succeeds. Every client uses the
-/// last broker.
+/// Calls `run` with the broker of each round that `takes_part` selects, until it succeeds. Every client uses
+/// the last broker.
 fn retry_each_round(
     rounds: &Rounds,
     takes_part: impl Fn(u64) -> bool,

@@ -67,7 +67,8 @@ fn change_members(cluster: &mut Cluster, workload: &Workload) {
 
     // Two requests are refused: one that would leave too few members, and one with a wrong cluster secret.
     let refused = cluster.members(2, "leave 2");
-    let error = "quorate: 2 serving members would remain, but each shard needs 3 replicas; add a member first, or replace this one";
+    let error = "quorate: 2 serving members would remain, but each shard needs 3 replicas; \
+                 add a member first, or replace this one";
     assert_eq!((refused.status.code(), &refused.lines[..]), (Some(1), &[error.to_owned()][..]));
     cluster.write("wrong", "another secret of some length");
     cluster.write("other.toml", cluster.read("2.toml").replace("'secret'", "'wrong'"));

@@ -72,9 +72,9 @@ fn nearly_valid_input_breaks_no_parser() {
         .env(INSIDE, "1")
         .output()
         .expect("a shell");
-    let (said, failed) = (String::from_utf8_lossy(&ended.stdout), String::from_utf8_lossy(&ended.stderr));
-    assert!(ended.status.success(), "{said}{failed}");
-    println!("{said}");
+    let (stdout, stderr) = (String::from_utf8_lossy(&ended.stdout), String::from_utf8_lossy(&ended.stderr));
+    assert!(ended.status.success(), "{stdout}{stderr}");
+    println!("{stdout}");
 }
 
 /// A parser, and whether it accepts this input.
@@ -165,9 +165,9 @@ impl Fuzz {
         while self.end.map_or(inputs < INPUTS, |end| Instant::now() < end) {
             for (target, accepted) in self.targets.iter().zip(&mut accepted) {
                 let input = mutant(&target.corpus, &mut rng);
-                let told = OnPanic { target: target.name, input: &input };
+                let report_on_panic = OnPanic { target: target.name, input: &input };
                 let is_accepted = (target.parse)(&input, self.folder.path());
-                drop(told);
+                drop(report_on_panic);
                 *accepted += u64::from(is_accepted);
             }
             inputs += 1;

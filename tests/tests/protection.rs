@@ -8,12 +8,13 @@ fn connections_per_address_are_limited() {
     let dir = Workdir::new();
     let (mut node, address) = dir.serve("[protection]\nconnections_per_address_max = 2");
     let first = Client::connect(address, v3("1"));
-    let _second = Client::connect(address, v3("2"));
+    let second = Client::connect(address, v3("2"));
     assert!(!is_admitted(address, "3"));
     node.expect_log("connections_per_address_max");
     drop(first);
     // The connection slot is freed once the node notices the disconnect.
     eventually(|| is_admitted(address, "3"));
+    drop(second);
     node.stop();
 }
 
@@ -21,7 +22,8 @@ fn connections_per_address_are_limited() {
 fn memory_limit_rejects_publishes_and_new_clients() {
     let dir = Workdir::new();
     let (mut node, address) = dir.serve(
-        "[limits]\nretained_bytes_max = 4000000000\n[protection]\nmemory_max_mib = 100\n[storage]\nsnapshot_log_bytes = 4000000000",
+        "[limits]\nretained_bytes_max = 4000000000\n[protection]\nmemory_max_mib = 100\n\
+         [storage]\nsnapshot_log_bytes = 4000000000",
     );
     let mut bystander = Client::connect(address, v3("bystander"));
     let mut greedy = Client::connect(address, v3("greedy"));
@@ -35,6 +37,7 @@ fn memory_limit_rejects_publishes_and_new_clients() {
     node.expect_log("memory usage has reached the limit");
     assert!(!is_admitted(address, "new"));
     bystander.ping();
+    drop((bystander, greedy));
     node.stop();
 }
 

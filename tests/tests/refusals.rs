@@ -28,7 +28,8 @@ fn refusal_of_data(dir: &Workdir) -> String {
 /// The configuration of a cluster's only member.
 fn only_member(address: SocketAddr) -> String {
     format!(
-        "[cluster]\nname = 'lab'\nnode = 1\nlisten = '{address}'\nmembers = [{{ node = 1, address = '{address}' }}]"
+        "[cluster]\nname = 'lab'\nnode = 1\nlisten = '{address}'\n\
+         members = [{{ node = 1, address = '{address}' }}]"
     )
 }
 
@@ -144,8 +145,8 @@ fn foreign_file_is_reported_and_left_unchanged() {
 fn newer_format_is_reported_and_left_unchanged() {
     let dir = dir_with_data();
     edit_segment(&dir, |bytes| {
-        // The header per docs/reference/wal-format.md: the version is at offset 8, and the checksum of the first
-        // 64 bytes at offset 12.
+        // The header per docs/reference/wal-format.md: the version is at offset 8, and the checksum of the
+        // first 64 bytes at offset 12.
         bytes[8..12].copy_from_slice(&99_u32.to_le_bytes());
         bytes[12..16].fill(0);
         let checksum = crc32c::crc32c(&bytes[..64]);

@@ -67,6 +67,7 @@ fn clients_are_refused_before_file_descriptors_run_out() {
     clients.pop();
     // The node notices after a moment that these connections have ended.
     eventually(|| is_admitted(address, "late"));
+    // The clients keep their sockets open, so this also tests the timeout of a shutdown.
     let finished = broker.stop();
     assert!(!finished.stderr.contains("Too many open files"), "{finished:?}");
 }
@@ -203,6 +204,7 @@ fn users_have_client_identifiers_of_their_own() {
     let mut writer = Client::connect(address, v3("bob:1").login(bob));
     writer.publish("a", "hello");
     assert_eq!(reader.next_payload("a"), "hello", "the session of alice is unaffected");
+    drop((reader, writer));
     broker.stop();
 
     let (_broker, address) = dir.serve(&format!("{PASSWORDS}user_name_as_client_id = true"));
@@ -239,6 +241,7 @@ fn sighup_reloads_password_file_and_ignores_an_invalid_one() {
     dir.write("passwords", good);
     broker.hang_up();
     broker.expect_log("reloaded the password file");
+    drop(alice);
     broker.stop();
 }
 
@@ -297,6 +300,7 @@ fn reload_revokes_permissions_of_connected_clients() {
     let mut alice = alice.buffered();
     alice.publish("open", "still connected");
     alice.next_payload("open");
+    drop(alice);
     broker.stop();
 }
 

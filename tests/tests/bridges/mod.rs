@@ -27,12 +27,7 @@ fn two_clusters_lose_and_repeat_nothing() {
     let options = format!("address = '{first}'\nfallback_addresses = ['{second}', '{third}']");
     let mut local = start(&Workdir::new(), Cluster::FOR_TRAFFIC, &options);
     let (near, far) = (addresses(&local), addresses(&remote));
-    let flows = [
-        Flow::start("out/1", AtLeastOnce, &near, &far),
-        Flow::start("out/2", ExactlyOnce, &near, &far),
-        Flow::start("in/1", AtLeastOnce, &far, &near),
-        Flow::start("in/2", ExactlyOnce, &far, &near),
-    ];
+    let flows = start_flows(&near, &far);
     kill_runner(&mut local, &flows);
 
     let connected_to = await_connected(&local)["address"].clone();
@@ -78,12 +73,7 @@ fn bridge_to_mosquitto(protocol: &str) {
     let config = Cluster::FOR_TRAFFIC.replace("connections_max = 900", "receive_max = 65535");
     let mut local = start(&dir, &config, &options);
     let near = addresses(&local);
-    let flows = [
-        Flow::start("out/1", AtLeastOnce, &near, &far),
-        Flow::start("out/2", ExactlyOnce, &near, &far),
-        Flow::start("in/1", AtLeastOnce, &far, &near),
-        Flow::start("in/2", ExactlyOnce, &far, &near),
-    ];
+    let flows = start_flows(&near, &far);
     kill_runner(&mut local, &flows);
     partition(&local, &wan, &flows);
     flows.into_iter().for_each(Flow::finish);
@@ -133,6 +123,17 @@ fn start(dir: &Workdir, config: &str, options: &str) -> Cluster {
     cluster
 }
 
+/// Starts flows of QoS 1 and QoS 2 in both directions.
+fn start_flows(near: &[SocketAddr], far: &[SocketAddr]) -> [Flow; 4] {
+    [
+        Flow::start("out/1", AtLeastOnce, near, far),
+        Flow::start("out/2", ExactlyOnce, near, far),
+        Flow::start("in/1", AtLeastOnce, far, near),
+        Flow::start("in/2", ExactlyOnce, far, near),
+    ]
+}
+
+/// Kills the node that runs the bridge, and restarts it once another node has taken over.
 fn kill_runner(cluster: &mut Cluster, flows: &[Flow]) {
     flows.iter().for_each(Flow::await_deliveries);
     let node = await_connected(cluster)["node"].as_u64().expect("a node runs the bridge");

@@ -78,7 +78,8 @@ impl Fuzz {
         let packet_bytes_max = *rng.pick(&[16, 64, 1_000, 1 << 20, u32::MAX]);
         let sizes: Vec<_> = (0..8).map(|_| rng.between(1, 40) as usize).collect();
 
-        let told = OnPanic { seed: self.seed, number: self.streams, version, stream: stream.clone() };
+        let report_on_panic =
+            OnPanic { seed: self.seed, number: self.streams, version, stream: stream.clone() };
         let whole = frames(packet_bytes_max, std::slice::from_ref(&stream));
         let chunks = cut(&stream, &sizes);
         assert_eq!(frames(packet_bytes_max, &chunks), whole, "in chunks of {sizes:?}");
@@ -86,7 +87,7 @@ impl Fuzz {
         for frame in whole.0 {
             results.push(look_at(version, &frame, rng));
         }
-        drop(told);
+        drop(report_on_panic);
 
         self.streams += 1;
         results.extend(whole.1.map(Err));

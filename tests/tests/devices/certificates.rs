@@ -1,7 +1,7 @@
 //! Certificates and TLS clients of OpenSSL, and the certificates of `quorate certs`.
 
 use super::dir_with_users;
-use std::fs::{self};
+use std::fs;
 use std::net::SocketAddr;
 use std::process::Command;
 use tests::installed::{are_installed, skip};
@@ -79,7 +79,8 @@ fn listener_tables_accept_version_1_and_need_a_common_name_only_for_the_user() {
     let (mut node, named) = serve_tls(
         &dir,
         &format!(
-            "{table}authentication = 'certificate'\n{table}authentication = 'none'\nrequire_certificate = true"
+            "{table}authentication = 'certificate'\n\
+             {table}authentication = 'none'\nrequire_certificate = true"
         ),
     );
     let addresses = [named, node.address_of("mqtts")];

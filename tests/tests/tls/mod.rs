@@ -35,7 +35,8 @@ fn start(dir: &Workdir) -> (Process, SocketAddr) {
 #[test]
 fn client_certificate_replaces_password_and_determines_acl_user() {
     let dir = configure(
-        "user_name_as_client_id = true\npassword_file = \"passwords\"\n[[acl]]\nuser = \"lamp\"\naccess = \"allow\"\n\
+        "user_name_as_client_id = true\npassword_file = \"passwords\"\n\
+         [[acl]]\nuser = \"lamp\"\naccess = \"allow\"\n\
          action = \"all\"\nfilter = \"%c/#\"\n",
     );
     dir.write("passwords", "");
@@ -62,6 +63,7 @@ fn client_certificate_replaces_password_and_determines_acl_user() {
     assert_eq!(seen, ["0", "1", "2"]);
     let answer = connack(encrypt(dir.root(), address, None), v3("c").login(("lamp", "")));
     assert_eq!(answer, [0, 4], "neither a certificate nor a password");
+    drop(lamp);
     broker.stop();
 }
 
@@ -82,6 +84,7 @@ fn handshake_failures_are_logged_with_their_cause() {
     // certificate.
     let _ = nobody.flush();
     broker.expect_log("the peer sent no certificate, but this listener requires one");
+    drop((plain, trusts_others, nobody));
     broker.stop();
 }
 
@@ -107,6 +110,7 @@ fn a_new_certificate_is_used_without_a_restart() {
     broker.hang_up();
     broker.expect_log("cannot reload the certificates; the previous ones stay in effect");
     encrypt(dir.root(), address, Some("lamp")).flush().expect("the previous certificate is served");
+    drop((lamp, late));
     broker.stop();
 }
 
