@@ -48,7 +48,7 @@ const DRAIN_ROUNDS_MAX: u32 = 1_000;
 struct Work {
     frames: u64,
     frame_bytes: u64,
-    /// The writes that need an immediate fsync. The other writes share a later one.
+    /// The number of WAL writes that need an immediate fsync. The other writes share a later fsync.
     syncs: u64,
     written_bytes: u64,
 }
@@ -261,7 +261,7 @@ impl Load {
         let acknowledged = self.acknowledged.get_mut(&conn).expect("a subscriber");
         let mut bytes = BytesMut::with_capacity(4 * messages);
         if let Some(inbox) = self.inboxes.get_mut(&conn) {
-            // The identifier precedes the empty property list and the payload.
+            // The packet identifier precedes the empty property list and the payload.
             let id_end = self.packet_bytes - PAYLOAD.len() - 1;
             for packet in inbox.chunks(self.packet_bytes) {
                 bytes.put_slice(&[0x40, 2, packet[id_end - 2], packet[id_end - 1]]);
@@ -305,17 +305,17 @@ fn main() -> ExitCode {
         "fan-in" => (MANY, 1),
         "fan-out" => (1, MANY),
         other => {
-            eprintln!("{other} is no shape: point, single, kept, fan-in or fan-out");
+            eprintln!("{other} is not a valid SHAPE; use point, single, kept, fan-in or fan-out");
             return ExitCode::from(2);
         }
     };
     let qos = if qos == "0" { QoS::AtMostOnce } else { QoS::AtLeastOnce };
     let Ok(rounds) = rounds.parse::<u32>() else {
-        eprintln!("{rounds} is no number of rounds");
+        eprintln!("{rounds} is not a valid number of rounds");
         return ExitCode::from(2);
     };
     let Ok(nodes) = nodes.first().map_or(Ok(1), |nodes| nodes.parse()) else {
-        eprintln!("{nodes:?} is no number of nodes");
+        eprintln!("{nodes:?} is not a valid number of nodes");
         return ExitCode::from(2);
     };
     let mut load = Load::new(qos, nodes, is_durable);

@@ -16,7 +16,8 @@ use std::ops::Range;
 const LIMIT: usize = 40;
 const WAIT: Duration = Duration::from_secs(5);
 
-/// Nodes with an absent logger, and the connection of a sensor, which is not on node 1.
+/// Starts nodes with an offline durable subscriber, "logger". Also returns the connection of a publisher,
+/// which is not on node 1.
 fn with_logger(shape: Shape, overflow: Overflow) -> (Testbed, ConnId) {
     let mut bed = Testbed::with(shape, |config| {
         (config.limits.queue_messages_max, config.backlog.overflow) = (LIMIT as u32, overflow);
@@ -154,7 +155,8 @@ fn snapshot_that_takes_many_turns_to_decode_is_installed_once() {
         let (mut bed, sensor) = with_logger(Shape::cluster(3, 1, 3), Overflow::DropNewest);
         bed.kill(1);
         bed.advance(WAIT);
-        // These stay in the snapshot, and each takes a turn. Only the logger's messages need segments.
+        // These retained messages are stored in the snapshot, and decoding each takes one event-loop turn.
+        // Only the logger's queued messages are stored in segment files.
         for number in 0..30 {
             let image = message(&format!("images/{number}"), &"x".repeat(130_000));
             bed.publish(sensor, Publish { retain: true, ..image });
@@ -199,7 +201,7 @@ fn leader_repairs_a_corrupt_page_during_delivery() {
 fn single_node_stops_at_a_corrupt_page_and_a_salvage_loses_only_that_page() {
     let (mut bed, sensor) = with_logger(SINGLE, Overflow::DropNewest);
     publish_readings(&mut bed, sensor, 0..200);
-    // Until a snapshot replaces them, the WAL records are a second copy.
+    // Wait for a snapshot to replace the WAL records, which hold a second copy of the messages.
     bed.advance(WAIT);
     corrupt(&mut bed, 1, "reading 0020");
     assert_eq!(logged(&mut bed), readings(0..20));
@@ -255,7 +257,7 @@ fn absent_session_is_full_across_shards_until_it_returns() {
 
 #[test]
 fn remaining_replica_is_repaired_before_the_others_are_given_up() {
-    // A file without any intact copy must not block the change.
+    // A segment file that is lost on all replicas must not block the reduction to one replica.
     for is_one_lost in [false, true] {
         let (mut bed, sensor) = with_logger(Shape::cluster(3, 1, 3), Overflow::DropNewest);
         publish_readings(&mut bed, sensor, 0..200);

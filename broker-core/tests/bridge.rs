@@ -250,7 +250,7 @@ fn the_session_follows_the_configuration() {
 
     bed.config.bridges.clear();
     bed.restart();
-    // The lease of the former runner starts over with each new leader.
+    // Wait out the lease of the node that last ran the bridge. Each new shard leader restarts that lease.
     bed.advance(Duration::from_secs(30));
     assert!(bed.bridge_statuses().iter().any(|status| status.state == BridgeState::Stopped));
     assert_eq!(bed.try_connect(durable("$bridge/central")).reason, ReasonCode::ClientIdentifierNotValid);

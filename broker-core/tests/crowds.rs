@@ -1,4 +1,4 @@
-//! Crowds of clean sessions. A single node is the reference for a cluster.
+//! Tests with many clean sessions. A cluster must behave like a single node.
 
 use crate::testbed::prelude::*;
 
@@ -13,7 +13,8 @@ fn state(topic: &str) -> Publish {
     retained(topic, topic)
 }
 
-/// The number of messages, and of subscriptions, in the hub queues of all replicas of `node`.
+/// The number of messages and of subscriptions in the shards' queues for clean sessions (hub queues), summed
+/// over all replicas of `node`.
 fn hub_totals(bed: &Testbed, node: u32) -> (u64, u32) {
     let states = bed.node(node).shard_states();
     let hubs = || states.iter().flat_map(|state| state.gateways().filter_map(|gateway| state.hub(gateway)));
@@ -172,7 +173,7 @@ fn queue_limits_apply_to_live_messages_behind_retained_ones_and_to_repeated_subs
         });
         retain_states(&mut bed);
         let (panel, sensor) = (crowd(&mut bed, 1, 1)[0], bed.connect("sensor", true));
-        // The second round shows that the credit of the first has ended.
+        // Retained messages raise the queue limit for a while. The second round shows that this has ended.
         for _ in 0..2 {
             bed.send(panel, subscribe("lab/#", QOS2));
             bed.advance(Duration::from_secs(1));

@@ -10,13 +10,13 @@ pub(crate) fn count_frames(bed: &mut Testbed, action: impl FnOnce(&mut Testbed))
     bed.capture(action).iter().filter(|frame| frame.kind() != COALESCED_HEARTBEAT).count()
 }
 
-/// The frames for one publish and its acknowledgements, with the periodic frames of three seconds.
+/// Counts the frames between nodes for one publish and its PUBACKs, plus three seconds of periodic frames.
 fn frames(subscribers: usize) -> usize {
     let mut bed = Testbed::new(THREE);
     let sirens: Vec<_> = (0..subscribers).map(|n| bed.connect(&format!("siren{n}"), false)).collect();
     sirens.iter().for_each(|siren| bed.subscribe(*siren, "alarm"));
     let control = bed.connect("control", false);
-    // Leadership is balanced in the meantime.
+    // Wait until the shard leaders are balanced across the nodes.
     bed.advance(Duration::from_secs(30));
     let frames = count_frames(&mut bed, |bed| {
         bed.publish(control, message("alarm", "fire"));

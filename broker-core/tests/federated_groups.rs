@@ -133,7 +133,7 @@ fn resends_after_a_restart_reach_one_member() {
         bed.network.delayed = None;
         bed.restart();
         let members = [1, 2, 3].map(|node| connect(bed, node, &format!("m{node}")));
-        // A node whose member is disconnected may pass its share on.
+        // A node may forward an offline group member's messages to another node, so check only the sum.
         assert_eq!(shares(bed, members).iter().sum::<usize>(), 30);
         let publisher = connect(bed, 1, "p");
         publish(bed, publisher, 30, QOS1, false);

@@ -20,7 +20,7 @@ fn each_pending_connect_times_out_without_further_input() {
         bed.advance(step);
         conn
     });
-    // Each CONNECT waits for 2 s.
+    // Each CONNECT is accepted only after it has waited 2 s for the unresponsive peer.
     for accepted in [[0, 0], [1, 0], [1, 1]] {
         assert_eq!(
             clients.map(|conn| connacks(&bed, conn)),

@@ -47,7 +47,8 @@ impl Layout {
         bed.network.delayed = Some((self.remote, self.gateway));
     }
 
-    /// Queues commands for the absent device, and wakes it while the frames of their leader are delayed.
+    /// Queues `count` messages for the offline client, and reconnects it while the frames from the leader of
+    /// their shard are delayed.
     fn wake_with_commands(&self, bed: &mut Testbed, count: usize) -> ConnId {
         bed.add_absent_subscriber(&self.client_id, &self.far);
         let operator = bed.connect("operator", false);
@@ -159,7 +160,7 @@ fn retained_messages_follow_the_suback_and_precede_later_responses() {
             let (mut bed, layout) = settled(shape);
             retain_states(&mut bed, &[&layout.near, &layout.far], qos);
             let panel = layout.connect(&mut bed, is_durable);
-            // The second subscription finds the session's queues open.
+            // Subscribe twice: the second time, the session already has its queues in the shards.
             for _ in 0..2 {
                 layout.delay(&mut bed);
                 bed.send_together([(panel, subscribe("+/+", QOS2)), (panel, reading("log"))]);

@@ -1,9 +1,10 @@
-//! The presence pattern: a retained will "offline", and a retained "online" after each connect.
+//! The presence pattern: a device has the retained will message "offline", and publishes a retained "online"
+//! after each connect.
 
 use crate::testbed::prelude::*;
 use std::collections::BTreeMap;
 
-/// The devices with an even number return.
+/// The number of devices. Those with an even number reconnect after they lose their node.
 const DEVICES: usize = 16;
 
 fn topic(device: usize) -> String {
@@ -28,7 +29,7 @@ fn with_devices(shape: Shape) -> Testbed {
     bed
 }
 
-/// Lets another client write the topics of the devices that will stay away.
+/// Lets another client publish to the status topics of the devices that will not reconnect.
 fn write_before_loss(bed: &mut Testbed, earlier_by: Duration) {
     bed.advance(Duration::from_secs(60));
     let operator = bed.connect_at(2, clean("operator"));
@@ -48,7 +49,7 @@ fn wills_sent(bed: &Testbed) -> usize {
     bed.count_events(|event| matches!(event, Event::WillSent { .. }))
 }
 
-/// Waits until all wills are sent, for at most `bound` after `since`.
+/// Waits until all will messages are published, for at most `bound` after `since`.
 fn await_wills(bed: &mut Testbed, since: Instant, bound: Duration) {
     while wills_sent(bed) < DEVICES {
         assert!(bed.now < since + bound, "{} wills after {bound:?}", wills_sent(bed));
@@ -93,7 +94,8 @@ fn assert_presence(bed: &mut Testbed) {
 
 #[test]
 fn devices_that_move_after_a_kill_stay_online() {
-    // Two of five members may exchange only lease renewals.
+    // `error_ms` is the error in the estimated time of the node's failure. It is larger with five members,
+    // because two of them may exchange no frames except lease renewals.
     for (shape, error_ms) in [(THREE, 300), (FIVE, 1_700)] {
         let mut bed = with_devices(shape);
         write_before_loss(&mut bed, Duration::from_millis(error_ms));
@@ -108,7 +110,8 @@ fn devices_that_move_after_a_kill_stay_online() {
 
 #[test]
 fn devices_that_move_after_a_partition_stay_online() {
-    // The partition that heals outlasts the gateway's lease, but not that of a newly elected leader.
+    // If the partition heals, it does so after the gateway's lease has expired at the old shard leaders, but
+    // before it expires at a newly elected leader.
     for heals in [true, false] {
         let mut bed = with_devices(THREE);
         write_before_loss(&mut bed, Duration::from_millis(300));
@@ -119,7 +122,7 @@ fn devices_that_move_after_a_partition_stay_online() {
         if heals {
             bed.advance_to(lost_at + Duration::from_millis(10_400));
             bed.rejoin(1);
-            // These requests carry the gateway's new ID, which ends the old connections.
+            // These CONNECTs tell the shards the gateway's new ID, so the shards detach its old connections.
             for number in 0..DEVICES {
                 bed.try_connect_at(1, clean(&format!("visitor-{number}")));
             }
@@ -194,7 +197,7 @@ fn will_behind_a_broken_link_is_superseded_but_a_punctual_will_is_not() {
         if !link_delay.is_zero() {
             bed.isolate(1);
         }
-        // The write is under way at the same time as the wills.
+        // The retained publish "newer" races with the will messages of these devices.
         devices.into_iter().for_each(|device| bed.close(device));
         bed.now = bed.now + Duration::from_millis(5);
         bed.advance(link_delay);

@@ -1,4 +1,5 @@
-//! The replication of the settings: a change costs its own size, and every member catches up.
+//! The replication of cluster settings: the traffic and WAL writes of a change depend on the size of that
+//! change alone, and every member catches up.
 
 use crate::testbed::prelude::*;
 use broker_core::FeatureLevel;
@@ -13,7 +14,7 @@ use std::ops::Range;
 /// The size of a stored Argon2id hash.
 const HASH_BYTES: usize = 110;
 const USERS: usize = 3_000;
-/// A tenth of the size of all users.
+/// A tenth of the total size of all users' password hashes.
 const FEW_BYTES: usize = USERS * HASH_BYTES / 10;
 
 fn store(bed: &mut Testbed, entries: Vec<(String, Option<Bytes>)>) -> Result<Outcome, AdminError> {
@@ -28,7 +29,7 @@ fn add_users(bed: &mut Testbed, numbers: Range<usize>) {
     store(bed, entries.collect()).expect("the change is committed");
 }
 
-/// Stores a value of 3/4 of the limit of feature level 3.
+/// Stores a setting that takes 3/4 of the size limit for all settings at feature level 3.
 fn add_large(bed: &mut Testbed, key: &str) -> Result<Outcome, AdminError> {
     store(bed, vec![(key.to_owned(), Some(vec![b'v'; SETTINGS_BYTES_MAX / 4 * 3].into()))])
 }
@@ -163,7 +164,7 @@ fn limit_rises_only_after_the_last_member_is_upgraded() {
         }
         add_large(&mut bed, "c").expect("the limit has risen");
         bed.restart();
-        // The replay must refuse the same entries as before.
+        // Replaying the log after the restart must again refuse the entries that exceeded the old size limit.
         assert_all_have(&bed, shape.nodes(), 2);
     }
     assert!(AdminError::SettingsFull.to_string().contains("64 MiB"));

@@ -78,7 +78,11 @@ fn large_message_crosses_each_link_once_and_other_shards_are_served_meanwhile() 
         assert!(matches!(delivery, Packet::Publish(publish) if publish.payload.len() == bytes));
         bed.advance(Duration::from_secs(10));
         assert_undisturbed(&bed);
-        assert_eq!(bed.network.slow_links.carried_bytes() / bytes, 4, "a request, two appends and a push");
+        assert_eq!(
+            bed.network.slow_links.carried_bytes() / bytes,
+            4,
+            "the payload crosses links four times: to the leader, two followers and a gateway"
+        );
     }
 }
 
@@ -135,7 +139,7 @@ fn restarted_member_gets_entries_snapshots_and_segments_once() {
         let (absent, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
         bed.add_absent_subscriber("archive", "picture");
         let camera = bed.connect_at(leader, durable("camera"));
-        // A leader keeps entries only while they are smaller than a snapshot.
+        // A leader keeps log entries for a lagging follower only while they are smaller than a snapshot.
         bed.publish(camera, Publish::new("picture", vec![7_u8; MIB - 100]));
         bed.kill(absent);
         for _ in 0..8 {

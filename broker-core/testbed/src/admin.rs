@@ -19,7 +19,7 @@ use std::task::{Context, Poll, Waker};
 pub struct BackupCalls {
     /// The number of calls after which the connection fails for good.
     pub left: Option<usize>,
-    /// Every call with a multiple of this number takes effect, but its response is lost. 0 loses none.
+    /// Every nth call takes effect, but its response is lost. With 0, no response is lost.
     pub lose_every: usize,
     count: usize,
 }

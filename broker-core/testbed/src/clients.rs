@@ -1,4 +1,5 @@
-//! MQTT exchanges from a client's side. These methods settle, and wait for the broker's response.
+//! MQTT exchanges from a client's side. These methods run the nodes until they are idle (`settle`), and wait
+//! for the broker's response.
 
 use super::packets::{QOS1, QOS2, ack, acknowledgement, durable, payloads, subscribe, with_qos};
 use super::{TICK, Testbed};

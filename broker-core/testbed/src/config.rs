@@ -49,7 +49,7 @@ pub enum Schedule {
     /// Inputs are queued, and the nodes take turns to handle all of theirs. Timers fire at their deadlines.
     /// A write that is not urgent completes only when nothing else is left to do.
     Batched,
-    /// Like `Batched`, but the seed picks the next node and the size of its turn.
+    /// Like `Batched`, but the seed picks the next node and the number of inputs that it handles.
     Shuffled,
 }
 
@@ -70,7 +70,7 @@ pub struct Config {
     pub shape: Shape,
     /// The order in which nodes run.
     pub schedule: Schedule,
-    /// Whether a due timer waits for the next `advance`. Otherwise a batched schedule fires it in `settle`.
+    /// Whether a due timer waits for the next `advance`. Otherwise `Schedule::Batched` fires it in `settle`.
     pub defers_timers: bool,
     /// The contents of the disks.
     pub storage: Storage,

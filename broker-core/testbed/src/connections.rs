@@ -1,4 +1,4 @@
-//! The sockets of clients. These methods do not settle, so a test can make several things happen at once.
+//! The sockets of clients. These methods do not call `settle`, so a test can cause simultaneous events.
 
 use super::{Observed, Testbed};
 use broker_core::Input;

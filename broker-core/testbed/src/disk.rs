@@ -14,7 +14,7 @@ pub(super) struct Disk {
     /// The contents under [`Storage::Files`]. While the node runs, `wal` owns them.
     files: MemoryDisk,
     pub(super) wal: Option<Wal<MemoryDisk>>,
-    /// The writes that are part of the contents, but not yet reported as durable.
+    /// The writes that are already in `log` or `files`, but not yet reported to the node as durable.
     pending: VecDeque<Write>,
 }
 

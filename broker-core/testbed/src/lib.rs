@@ -45,7 +45,7 @@ use std::collections::BTreeMap;
 
 /// A standalone node or a cluster, with its clients.
 pub struct Testbed {
-    /// A change applies to the nodes that start afterwards.
+    /// The configuration. A change applies to the nodes that start afterwards.
     pub config: Config,
     /// The monotonic clock. Setting it wakes no node, unlike [`Testbed::advance`].
     pub now: Instant,
@@ -53,7 +53,7 @@ pub struct Testbed {
     pub permissions: Permissions,
     /// The frames in flight, and the faults of links.
     pub network: network::Network,
-    /// The nodes with a slow disk. A WAL write completes at the first tick or timer after this time.
+    /// The write latency of each node with a slow disk. A write completes at the next tick or timer after it.
     pub write_latency: BTreeMap<u32, Duration>,
     /// The faults of the connection that a backup or a restore uses.
     pub backup_calls: admin::BackupCalls,
@@ -63,7 +63,7 @@ pub struct Testbed {
     pub events: Vec<NodeEvent>,
     /// If set, all packets and events are appended here, in place of the clients' inboxes and `events`.
     pub transcript: Option<Vec<(Instant, Observed)>>,
-    /// The work of all nodes.
+    /// The counters of event-loop turns and I/O, summed over all nodes.
     pub work: Work,
     hosts: Vec<nodes::Host>,
     connections: connections::Connections,

@@ -16,7 +16,7 @@ pub struct Network {
     pub blocked: BTreeSet<(u32, u32)>,
     /// The link whose frames stay in flight.
     pub delayed: Option<(u32, u32)>,
-    /// The delay starts with the first frame of at least this size.
+    /// The `delayed` link holds frames back from the first frame of at least this size on.
     pub delayed_from_bytes: usize,
     /// The links with a limited rate. They need a stepwise schedule.
     pub slow_links: SlowLinks,
@@ -34,7 +34,7 @@ pub struct Frame {
     pub to: u32,
     /// The encoded frame.
     pub bytes: Bytes,
-    /// Whether the arrival of another frame caused it. Only a stepwise schedule can tell.
+    /// Whether this frame was sent in reaction to another frame. Only `Schedule::Stepwise` sets this.
     pub is_reply: bool,
 }
 

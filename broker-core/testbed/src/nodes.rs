@@ -150,7 +150,8 @@ impl Testbed {
                     self.observe(node, Observed::Closed(conn));
                 }
             }
-            // Clients keep writing. Their bytes count as read before the pause.
+            // A read pause is only recorded: test clients keep writing, as if their bytes had been read
+            // before the pause.
             Output::ReadClient { conn, on } => self.observe(node, Observed::Reading(conn, on)),
             Output::Authenticate { conn, credentials } => {
                 self.observe(node, Observed::Authenticate(credentials));

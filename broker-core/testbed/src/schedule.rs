@@ -18,7 +18,7 @@ impl Testbed {
         }
     }
 
-    /// Gives a node a turn, and settles.
+    /// Runs one event-loop turn of a node, and then all nodes until they are idle.
     pub fn wake(&mut self, node: u32) {
         self.input(node, Input::Wake);
         self.settle();

@@ -12,7 +12,7 @@ struct Link {
     bytes_per_tick: usize,
     /// The bytes that may still arrive in this tick.
     credit: usize,
-    /// Whether a frame waits for more credit. It holds up all later frames.
+    /// Whether a frame is too large for the remaining `credit` of bytes. It holds up all later frames.
     is_blocked: bool,
     carried_bytes: usize,
 }

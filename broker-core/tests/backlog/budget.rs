@@ -4,11 +4,11 @@ use super::{LIMIT, WAIT, logged, spread, with_logger};
 use crate::testbed::prelude::*;
 use broker_core::internal::backlog::Overflow;
 
-/// The free space below which the limits apply in a testbed.
+/// The free disk space below which the queue limits apply in a testbed.
 const MARGIN: u64 = 1 << 30;
 const BYTES_MAX: u64 = 64_000;
 
-/// Nodes with `queue_bytes_max` of about 64 images, and the connection of a camera.
+/// Starts nodes whose queues hold about 64 test messages, and returns them with a publisher's connection.
 fn with_viewers(shape: Shape, viewers: &[&str]) -> (Testbed, ConnId) {
     let mut bed = Testbed::with(shape, |config| config.limits.queue_bytes_max = BYTES_MAX);
     viewers.iter().for_each(|viewer| bed.add_absent_subscriber(viewer, &format!("{viewer}/#")));
@@ -29,7 +29,7 @@ fn connected_client_that_acknowledges_nothing_is_full_across_shards() {
         spread(&mut bed, sensor, LIMIT);
         bed.set_free_space(MARGIN / 2);
         spread(&mut bed, sensor, 10);
-        // A client that crashes in a loop gains nothing either.
+        // Reconnecting does not let the client's queue grow beyond its limit either.
         bed.drop_connection(logger);
         logger = bed.connect("logger", true);
         spread(&mut bed, sensor, 10);
@@ -46,7 +46,8 @@ fn queues_below_their_limit_stop_growing_in_the_order_of_their_size() {
         let sizes = [("large", 50), ("medium", 10), ("modest", 8), ("small", 0)];
         let (mut bed, camera) = with_viewers(shape, &sizes.map(|(viewer, _)| viewer));
         sizes.iter().for_each(|(viewer, count)| send_images(&mut bed, camera, viewer, *count));
-        // The thresholds are above all queues, about 15 images, and about 4.
+        // As free space falls, the size at which a queue stops growing is first above all queues, then about
+        // 15 messages, then about 4.
         for free_bytes in [2 * MARGIN, MARGIN / 2, MARGIN / 4] {
             bed.set_free_space(free_bytes);
             sizes.iter().for_each(|(viewer, _)| send_images(&mut bed, camera, viewer, 1));
@@ -78,8 +79,8 @@ fn every_node_names_the_largest_queue_before_any_message_is_dropped() {
             bed.set_free_space(MARGIN + headroom);
             bed.advance(WAIT);
             for node in shape.nodes() {
-                let usage = bed.health(node).backlog.expect("the disk bounds the queues");
-                let largest = usage.largest_queue.as_ref().expect("the backlog is not small");
+                let usage = bed.health(node).backlog.expect("the health report includes the backlog");
+                let largest = usage.largest_queue.as_ref().expect("the largest queue is reported");
                 assert_eq!((&*largest.client, largest.messages), ("archive", 70));
                 assert!(percents.contains(&usage.percent), "{usage:?}");
             }

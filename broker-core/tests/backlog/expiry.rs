@@ -1,4 +1,4 @@
-//! Expired messages leave their queues before their turn.
+//! Expired messages are removed from their queues without waiting until they are due for delivery.
 
 use super::{LIMIT, WAIT, files, logged, publish_readings, readings, with_logger};
 use crate::testbed::prelude::*;
@@ -36,14 +36,15 @@ fn expired_messages_free_their_files_after_a_restart() {
     for shape in [SINGLE, THREE] {
         let (mut bed, sensor) = with_logger(shape, Overflow::DropNewest);
         publish_readings(&mut bed, sensor, 0..1);
-        // The gap is longer than the span, and reaches into the packed slots.
+        // The expired messages exceed the send window (`span`), and reach into the compactly stored (packed)
+        // part of the queue.
         publish_expiring(&mut bed, sensor, 1_400, 20);
         publish_readings(&mut bed, sensor, 1..3);
         bed.restart();
         assert!(files(&mut bed, 1).len() > 100);
         bed.advance(5 * WAIT);
         bed.check();
-        assert_eq!(files(&mut bed, 1).len(), 1, "the first reading is compacted");
+        assert_eq!(files(&mut bed, 1).len(), 1, "compaction leaves one segment file");
         assert_eq!(logged(&mut bed), readings(0..3));
     }
 }

@@ -41,7 +41,7 @@ fn resent_publish_is_not_delivered_twice() {
         let (mut target, sensor) = unreleased_publish(from, to);
         send_publish(&mut target, sensor, "a", "first", true);
         release(&mut target, sensor);
-        // The identifier is free again, on every topic and also for a retransmission.
+        // After PUBREL the packet identifier can be reused, on every topic and also with the DUP flag.
         for topic in ["a", "b", "c", "d"] {
             send_publish(&mut target, sensor, topic, topic, true);
             release(&mut target, sensor);
@@ -83,7 +83,7 @@ fn subscriber_gets_pubrel_for_the_identifiers_that_it_holds() {
         source.send(logger, Packet::PubComp(ack(completed)));
         source.drop_connection(logger);
 
-        // A second move, before the client returns, must keep the exchanges too.
+        // A second backup and restore, before the client reconnects, must keep the open QoS 2 exchanges too.
         let (mut between, mut target) = (Testbed::new(to), Testbed::new(to));
         between.restore(&source.backup()).expect("restored");
         target.restore(&between.backup()).expect("restored");

@@ -7,7 +7,7 @@ use broker_core::internal::backup::{BackupError, verify};
 
 const READINGS: usize = 60;
 
-/// A source with two absent subscribers, their queues, retained messages and a setting.
+/// A broker to back up, with two offline subscribers, their queues, retained messages and a setting.
 pub(super) fn populated(shape: Shape) -> Testbed {
     let mut bed = Testbed::new(shape);
     bed.add_absent_subscriber("logger", "lab/#");
@@ -86,7 +86,7 @@ fn retried_batch_of_messages_is_loaded_once() {
     let mut source = Testbed::new(SINGLE);
     source.add_absent_subscriber("logger", "camera");
     let camera = source.connect("camera", false);
-    // These messages span several batches, of which only the first begins with a session.
+    // These messages fill several restore batches, and only the first batch begins with their session.
     (0..8).for_each(|_| source.publish(camera, message("camera", &"x".repeat(100_000))));
     let mut target = Testbed::new(SINGLE);
     target.backup_calls.lose_every = 2;

@@ -177,7 +177,7 @@ fn a_broker_that_refuses_all_messages_for_a_while_gets_them_all() {
             bed.publish(client, retained(topic, &number.to_string()));
         }
         central.serve(&mut bed, seconds, |_| answer);
-        // During the recovery, the second message fails once more.
+        // While the remote broker recovers, it closes the connection once more, on the second message.
         let mut count = 0;
         central.serve(&mut bed, 40, |_| {
             count += 1;
@@ -189,7 +189,7 @@ fn a_broker_that_refuses_all_messages_for_a_while_gets_them_all() {
         assert_eq!(retained.into_values().collect::<Vec<_>>(), ["14", "15"], "after {seconds} s");
         central.accepted.sort_by_key(|publish| publish.topic.clone());
         assert_eq!(central.accepted.len(), 6);
-        // Later, one message may overtake the others of its topic.
+        // After a longer outage, the bridge may send a later message first, to probe the remote broker.
         if seconds < 20 {
             assert_eq!(central.payloads(), ["10", "12", "14", "11", "13", "15"]);
         }
@@ -207,7 +207,8 @@ fn a_bad_message_is_found_among_similar_ones_and_after_an_outage() {
         central.serve(&mut bed, 120, refuses_bad(Answer::Close));
         assert_eq!(central.payloads(), ["good"], "{later_topic} after {outage_s} s");
         if outage_s > 0 {
-            // An innocent suspect raises the required strikes, so the bad message may need another control.
+            // After it has wrongly suspected a message, the bridge needs more failures to blame one. So it
+            // may need another good message, as proof that the remote broker works.
             bed.publish(client, message("out/c", "next"));
             central.serve(&mut bed, 60, refuses_bad(Answer::Close));
         }
@@ -233,7 +234,8 @@ fn a_resend_into_a_full_queue_is_reported() {
     assert_eq!(bed.execute(resend), Ok(Outcome::Published { matched: false }));
 }
 
-/// The network cuts connections at random times and on random messages, and in a cluster the runner is killed.
+/// The network cuts connections at random times and on random messages. In a cluster, the node that runs the
+/// bridge is also killed.
 #[test]
 fn only_bad_messages_are_set_aside_on_a_flaky_network() {
     #[expect(clippy::disallowed_methods, reason = "the variable selects only the number of seeds")]

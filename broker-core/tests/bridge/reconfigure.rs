@@ -1,4 +1,4 @@
-//! Bridges that change at run time, and members that differ in them.
+//! Bridges that are reconfigured at run time, and cluster members with different bridge configurations.
 
 use super::{config, connack, queued, remote_payloads, rule};
 use crate::support::is_disconnect;
@@ -16,7 +16,7 @@ fn reconfigure(bed: &mut Testbed, node: u32, bridge: Option<(usize, BridgeConfig
     bed.wake(node);
 }
 
-/// Lets all nodes poll each other for the bridge, once a second.
+/// Lets all nodes exchange their reports on the bridge, to elect the node that runs it, once a second.
 fn poll(bed: &mut Testbed, times: usize) {
     for _ in 0..times {
         let nodes = bed.running();
@@ -70,7 +70,8 @@ fn a_removed_bridge_stops_silently_and_keeps_its_queue() {
 fn a_member_without_a_replica_runs_the_bridge_and_updates_its_filters() {
     let mut bed = Testbed::new(FIVE);
     let client = bed.connect("client", false);
-    // Two of the five nodes lack the session's shard. Each node first replaces its predecessor's filter.
+    // Each node runs the bridge in turn, and first replaces the topic filter of the previous node. Two of the
+    // five nodes have no replica of the shard that holds the bridge's session.
     for node in 1..=5 {
         reconfigure(&mut bed, node, Some((0, with_out(&format!("first/{node}")))));
         poll(&mut bed, 4);
@@ -96,7 +97,7 @@ fn a_member_with_narrower_rules_leaves_the_bridge_to_the_others() {
         reconfigure(&mut bed, narrow, Some((0, BridgeConfig { outgoing: vec![rule], ..config() })));
         let client = bed.connect_at(narrow, durable("client"));
         bed.publish(client, message("out/a", "before"));
-        // The first case fails over before any poll.
+        // With `narrow` = 2, node 1 dies before the members have exchanged any report on the bridge.
         poll(&mut bed, narrow as usize - 2);
         bed.kill(1);
         poll(&mut bed, 30);

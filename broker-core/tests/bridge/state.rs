@@ -62,7 +62,7 @@ fn each_weaker_guarantee_is_a_warning() {
     bed.remote_close(remote);
     bed.accept(connack(true));
     bed.advance(Duration::from_secs(1));
-    assert_eq!(bed.bridge_statuses()[0].warnings, warnings[3..], "these outlast their connection");
+    assert_eq!(bed.bridge_statuses()[0].warnings, warnings[3..], "these warnings survive a reconnect");
 }
 
 #[test]

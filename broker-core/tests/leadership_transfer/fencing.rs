@@ -50,7 +50,7 @@ fn the_messages_queued_for_an_abandoned_subscribe_are_released() {
         placement.all().find(|shard| !session_voters.contains(&led_by[shard])).expect("all nodes lead");
     let topic_leader = led_by[&shard];
     let mut outsiders = (1..=5).filter(|node| !session_voters.contains(node));
-    let gateway = outsiders.find(|node| *node != topic_leader).expect("two nodes lack that replica");
+    let gateway = outsiders.find(|node| *node != topic_leader).expect("two nodes lack the session's shard");
     let client = connect(&mut bed, gateway);
     bed.send(client, publish_to(shard, true));
     // The lease with the session's shard expires while the SUBSCRIBE to `#` is unanswered. The lease

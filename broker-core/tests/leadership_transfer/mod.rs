@@ -136,7 +136,7 @@ fn heartbeats_are_answered_with_the_next_frame_and_keep_their_leaders() {
     assert_eq!(bed.count_events(is_leadership_change), changes);
     let client = connect(&mut bed, 1);
     let frames = bed.capture(|bed| bed.send(client, retain("a", "X", QOS0, 0)));
-    assert!(frames.iter().any(is_raft_reply), "entries are answered at once");
+    assert!(frames.iter().any(is_raft_reply), "followers acknowledge log entries at once");
 }
 
 /// Finds a shard that is not led by its preferred leader. Returns the shard, its leader and its
@@ -185,7 +185,7 @@ fn graceful_shutdown_causes_no_election() {
         bed.input(stopping, Input::Shutdown);
         assert!(!bed.node(stopping).may_stop(), "leadership must be transferred first");
         bed.settle();
-        assert_eq!(bed.now, now, "no time was needed");
+        assert_eq!(bed.now, now, "the transfer must not wait for a timer");
         if !bed.node(stopping).may_stop() {
             // A follower that has not responded in the current second counts as lagging until it
             // responds.

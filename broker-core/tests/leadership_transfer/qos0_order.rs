@@ -51,7 +51,7 @@ fn a_new_leader_delivers_no_message_of_a_superseded_connection() {
         }
         bed.kill(leader);
         bed.advance(ELECTION);
-        // A gateway that reads the message only now addresses it to the new leader and its term.
+        // Simulate a gateway that reads the PUBLISH only now: its frame names the new leader's term.
         let successor = leaders(&bed)[&shard];
         frame[TERM_OFFSET] = latest_term(&bed, shard);
         let peer = if successor == old { new } else { old };

@@ -26,7 +26,7 @@ fn subscriber_gateway_acknowledges_only_for_current_leader() {
     let answers: Vec<_> = (0..10).map(|term| delegate(&mut bed, term, leader)).collect();
     let right = answers.iter().filter(|answer| **answer == [(publisher, UNLOGGED_ANSWER)]).count();
     let wrong = answers.iter().filter(|answer| **answer == [(leader, DELEGATION_DECLINED)]).count();
-    assert_eq!((right, wrong), (1, 9), "a leader has one term: {answers:?}");
+    assert_eq!((right, wrong), (1, 9), "only the current term is accepted: {answers:?}");
 }
 
 #[test]
@@ -59,5 +59,5 @@ fn publisher_gateway_accepts_only_current_leaders_term() {
         bed.inject_frame(leader, gateway, frame);
         pubacks(&bed, client) == 2
     };
-    assert_eq!((0..10).filter(is_accepted).count(), 1, "a leader has one term");
+    assert_eq!((0..10).filter(is_accepted).count(), 1, "only the current term is accepted");
 }

@@ -222,7 +222,7 @@ impl System for Cluster {
         let mut process = Process::open(node, self.seed, world.host(node).disk.clone(), world.now());
         self.summary.joins += process.reconcile_replicas(&self.views[node.0]);
         self.processes[node.0] = Some(process);
-        // The snapshots of the first turn come from the node's own disk.
+        // Snapshots in the first turn come from the node's own disk, so do not count them as installs.
         let installs = self.summary.installs;
         self.turn(world, node, |_| {});
         self.summary.installs = installs;

@@ -18,7 +18,7 @@ const FAULTS_MS: u64 = 12_000;
 /// The time within which the replicas must converge after the faults.
 const CONVERGENCE_MS_MAX: u64 = 60_000;
 
-/// The first runs, which two tests need.
+/// The summaries of the first 40 seeds, computed once because two tests need them.
 static FIRST_RUNS: LazyLock<Vec<Summary>> = LazyLock::new(|| (0..40).map(run).collect());
 
 /// The world of one seed, with its fault schedule.
@@ -57,8 +57,8 @@ fn plan(seed: u64, nodes: usize) -> WorldConfig {
     config
 }
 
-/// The start and duration of consecutive periods, from the first elections to the heal. In one of three
-/// calls there are none, so that each run lacks some kinds of fault (swarm testing).
+/// Draws the start and duration of consecutive fault periods, from the first elections until all faults end.
+/// One call in three returns none, so that each run lacks some kinds of fault (swarm testing).
 fn periods(rng: &mut Rng, min_ms: u64, max_ms: u64) -> Vec<(u64, u64)> {
     let first = rng.chance(2, 3).then(|| (rng.between(1_500, 4_000), rng.between(min_ms, max_ms)));
     let next = |(at, duration): &(u64, u64)| Some((at + duration, rng.between(min_ms, max_ms)));

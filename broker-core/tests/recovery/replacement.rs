@@ -19,7 +19,8 @@ fn a_replica_without_a_snapshot_does_not_count_towards_the_quorum() {
         bed.advance(ELECTIONS);
         bed.request_change(Change::Replace { old: NodeId(2), new: NodeId(NEW), address: String::new() });
         let health = bed.health(NEW);
-        // The first move is assigned, but has not begun. Its group keeps its leader and loses its quorum.
+        // The first replica move is assigned, but has not begun. Kill a follower of that Raft group, so that
+        // the group keeps its leader but loses its quorum.
         let leader = health.groups[0].leader.expect("the group has a leader");
         bed.kill(if leader.0 == 1 { 3 } else { 1 });
         if restarts {

@@ -28,7 +28,7 @@ fn qos() -> impl Strategy<Value = QoS> {
     prop_oneof![Just(QOS0), Just(QOS1), Just(QOS2)]
 }
 
-/// Packet identifiers at the start of both ranges that the node assigns from.
+/// Packet identifiers that the node assigns early: from 1 (gateway queues) and from 32768 (shard queues).
 fn id() -> impl Strategy<Value = u16> {
     prop_oneof![1..6_u16, 32_768..32_774_u16]
 }

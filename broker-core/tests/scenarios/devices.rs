@@ -185,7 +185,7 @@ fn qos_2_window_is_capped_for_v3_bridges() {
             assert_eq!(
                 count_lines(&harness.timeline(), "bridge < PUBLISH", ""),
                 0,
-                "it may still hold the message"
+                "a QoS 2 message occupies the window until PUBCOMP"
             );
             harness.send("bridge", Packet::PubComp(ack(id)));
             assert_eq!(

@@ -11,7 +11,7 @@ fn unacknowledged_message_blocks_only_its_own_subscriber() {
     harness.connect("pub", clean("p"));
     for round in 0..33_000_u32 {
         harness.send("pub", publish("t", "x", QOS1, 1));
-        let id = u16::try_from(round % 32_767 + 1).expect("an identifier of the lower range");
+        let id = u16::try_from(round % 32_767 + 1).expect("the packet identifier is below 32768");
         if id > 1 {
             harness.send("sub", Packet::PubAck(ack(id)));
         }
@@ -39,7 +39,7 @@ fn delivery_resumes_after_a_delayed_progress_write() {
     assert!(held_back.contains("id=32785"), "{held_back}");
     assert!(
         !held_back.contains("id=32786"),
-        "it is past what may be sent before progress is on disk:\n{held_back}"
+        "this message must wait until the delivery progress is on disk:\n{held_back}"
     );
     harness.sync();
     assert_snapshot!(harness.timeline());

@@ -1,13 +1,13 @@
-//! Lazy writes must not delay clients. In these tests the disk completes writes only up to the last
-//! urgent one.
+//! WAL writes that are not urgent (lazy writes) must not delay clients. In these tests the disk completes
+//! writes only up to the last urgent one.
 
 use super::harness::Harness;
 use crate::testbed::prelude::*;
 use broker_core::Durability;
 
-/// The packet identifier for a position in the shard's queue.
+/// The packet identifier of the message at this index of the session's queue in the shard.
 fn id(position: u32) -> u16 {
-    u16::try_from(32_768 + position % 32_767).expect("an identifier of the upper range")
+    u16::try_from(32_768 + position % 32_767).expect("the packet identifier fits in a u16")
 }
 
 /// Reconnects a client to a backlog of `messages` and acknowledges each one immediately. Returns
@@ -100,7 +100,7 @@ fn syncs_behind(oversized: u32, were_sent: bool) -> u32 {
     harness.send("pub", publish("t", "small", QOS1, 1));
     if were_sent {
         if oversized > 2 {
-            // Leaves a completed position between the oversized messages.
+            // Acknowledge one message, so that the queue has a gap between the oversized messages.
             harness.send("sub", Packet::PubAck(ack(id(1))));
         }
         harness.drop_connection("sub");

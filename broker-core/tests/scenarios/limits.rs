@@ -16,7 +16,7 @@ fn an_acknowledged_qos_2_resend_does_not_block_later_publishes() {
         }
         harness.drop_connection("pub");
         harness.connect("pub", durable_for("p", 600));
-        // The PUBREC of the refused publish waits for this one to be synced.
+        // Stall the sync of another publish, so that the PUBREC of the refused publish has to wait behind it.
         if is_outcome_pending {
             harness.stall_disk();
         }

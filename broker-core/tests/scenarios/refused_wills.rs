@@ -1,4 +1,4 @@
-//! A will takes effect only if its CONNECT is accepted, however slow the disk is.
+//! A will message takes effect only if its CONNECT is accepted, however slow the disk is.
 
 use super::harness::Harness;
 use crate::testbed::prelude::*;

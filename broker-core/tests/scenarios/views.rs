@@ -35,7 +35,7 @@ fn node_view_reports_counters_latencies_and_its_shard() {
     assert_eq!((counters.messages_received, counters.messages_sent, counters.connects), (2, 2, 3));
     let latency = |latency: &broker_core::view::Latency| latency.counts.iter().sum::<u64>();
     assert_eq!((latency(&view.latency.acknowledged), latency(&view.latency.delivered)), (2, 2));
-    assert_eq!(view.latency.acknowledged.sum_us, 3_000, "the first waited for the disk");
+    assert_eq!(view.latency.acknowledged.sum_us, 3_000, "the first publish waited for the disk");
     let [shard] = &view.shards[..] else { panic!("a standalone node has one shard") };
     let held = shard.held.as_ref().expect("the node leads its shard");
     assert_eq!((shard.leader, held.sessions, held.away), (Some(NodeId(1)), 3, 1));

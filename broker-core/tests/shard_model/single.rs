@@ -71,7 +71,7 @@ enum Action {
         queue_messages_max: u32,
     },
     Tick,
-    /// Enables the queues of groups.
+    /// Raises the feature level, which gives shared subscriptions their own queues.
     Upgrade,
 }
 

@@ -57,7 +57,7 @@ impl<E> EventQueue<E> {
         self.scheduled - count + 1..self.scheduled + 1
     }
 
-    /// Schedules `event` as if that had happened when `place` was reserved.
+    /// Schedules `event` with the reserved sequence number `place`, which orders simultaneous events.
     pub(crate) fn schedule_in_place(&mut self, place: u64, at: Instant, event: E) {
         assert!(at > self.now, "an event in a reserved place must be in the future");
         self.later.extend(self.soon.drain(..).chain([Entry { at, number: place, event }]).map(Reverse));

@@ -61,7 +61,7 @@ fn marks<'a>(timeline: &'a Timeline, kind: &str) -> Vec<&'a Mark> {
     timeline.marks.iter().filter(|mark| mark.kind == kind).collect()
 }
 
-/// Blames the first and the second request, in a run that has a third.
+/// The timeline of a violation that names the first two requests, in a run that has a third.
 fn blames_the_second_request() -> Timeline {
     timeline(&campaign().check("test", |history| match &history.operations()[..] {
         [first, second, _, ..] => Err(Violation::from("wrong").about([first.id, second.id])),

@@ -72,8 +72,8 @@ impl World {
         moves: Option<usize>,
     ) -> InProgress {
         let this = &mut self.clients[client];
-        // The number depends only on the script, because final states of different runs are
-        // compared by it.
+        // The message number depends only on the script, because final states of different runs are compared
+        // by it.
         this.numbers += 1;
         let topic = TopicName::parse(ByteString::from(topic)).expect("valid");
         let record = self.history.published.len();
@@ -306,8 +306,8 @@ impl World {
                 let published = &mut self.history.published[publishing.record];
                 let shard = self.shards.placement.topic_shard(&published.topic);
                 if publishing.received {
-                    // Only a gateway that saw the PUBLISH knows its shard. Otherwise release in all
-                    // touched shards.
+                    // Only a gateway that saw the PUBLISH knows its shard. Any other gateway sends the PUBREL
+                    // to all shards that the session has used.
                     let knows = self.rng.chance(1, 2) && conn.touched.contains(shard) && published.sends == 1;
                     let shards: Vec<ShardId> =
                         if knows { vec![shard] } else { conn.touched.iter().collect() };

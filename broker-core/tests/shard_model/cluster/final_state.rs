@@ -96,9 +96,9 @@ impl World {
         }
     }
 
-    /// Checks that each will was published exactly once, or never if it was discarded or its
-    /// connection is still open. Also checks that an older will never overwrites a client's
-    /// retained "online" message.
+    /// Checks that each will message was published exactly once, or never if it was discarded or its
+    /// connection is still open. Also checks that an older will message never overwrites a client's retained
+    /// "online" message.
     fn check_wills(&self) {
         let seen = &self.shards.seen;
         let watcher =

@@ -38,8 +38,8 @@ pub(super) struct Subscribed {
 #[derive(Debug)]
 pub(super) enum Holder {
     Session(Incarnation),
-    /// A gateway's queue for clean sessions (its hub), with the start position in each shard and
-    /// the tag of the subscription's retained messages.
+    /// A gateway's queue for clean sessions (its hub queue), with the subscription's start index in each
+    /// shard, and the number (tag) that marks the retained messages queued for this subscription.
     Hub(GatewayId, BTreeMap<ShardId, Position>, u64),
 }
 

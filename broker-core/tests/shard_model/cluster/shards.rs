@@ -16,17 +16,18 @@ use broker_core::{Durability, TopicFilter};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A message in a gateway's queue for clean sessions: its number, and its retained-message tag.
+/// A message in a gateway's queue for clean sessions: its number and, for a retained message, the number
+/// (tag) of the subscription that requested it.
 pub(super) type HubMessage = (u64, Option<u64>);
 
-/// Every message that was ever queued, by position, and the wills of all attachments.
+/// Every message that was ever queued, by queue index, and the will message of each connection.
 #[derive(Default)]
 pub(super) struct Seen {
     pub(super) queued: BTreeMap<(Incarnation, ShardId), Vec<u64>>,
     pub(super) hubs: BTreeMap<(GatewayId, ShardId), Vec<HubMessage>>,
-    /// The message number of each attachment's will.
+    /// The message number of the will message of each connection (attachment).
     pub(super) wills: BTreeMap<Attachment, u64>,
-    /// Attachments whose DISCONNECT discarded the will.
+    /// The connections (attachments) whose DISCONNECT discarded the will message.
     pub(super) discarded: BTreeSet<Attachment>,
 }
 
@@ -37,7 +38,7 @@ pub(super) struct Shards {
     pub(super) clock: WallTime,
     logs: Vec<LocalGroup<()>>,
     entries: Vec<Vec<Entry>>,
-    /// The latest frozen copy of each shard's state, and the snapshot that it must encode to.
+    /// The latest point-in-time copy of each shard's state, and the snapshot chunks that it must encode to.
     frozen: BTreeMap<ShardId, (ShardSnapshotEncoder, Vec<Bytes>)>,
 }
 

@@ -52,7 +52,7 @@ pub(super) struct World {
     pub(super) slots: Vec<usize>,
     /// Responses that leaders have yet to send: shard, gateway and request sequence number.
     pub(super) pending_responses: Vec<(ShardId, GatewayId, u64)>,
-    /// Evictions that have not been reported to their gateway yet.
+    /// Connections that a shard has evicted, and whose gateway has not been notified yet.
     pub(super) notices: Vec<Attachment>,
     /// Crashed gateways that a shard has not dropped yet.
     pub(super) lost: Vec<(ShardId, GatewayId)>,
@@ -287,7 +287,7 @@ impl World {
             None => return,
             Some(Pending::Message { message, .. }) => {
                 let index = usize::try_from(position.0).expect("small");
-                assert_eq!(number(message), seen[index], "a position keeps its message");
+                assert_eq!(number(message), seen[index], "the message at a queue index never changes");
             }
             Some(Pending::Release | Pending::Done) => {}
         }

@@ -46,7 +46,7 @@ pub(crate) fn campaign(bug: Option<Bug>) -> Campaign<Store> {
             let expected = request.execute(register);
             answer.is_none_or(|answer| *answer == expected)
         })
-        // `Io::applied` checks State Machine Safety, the third of these properties in figure 3.
+        // Two safety properties of the Raft paper's figure 3. `Io::applied` checks State Machine Safety.
         .invariant_with("election safety", BTreeMap::new(), election_safety)
         .invariant_with("leader completeness", Vec::new(), leader_completeness)
         .eventually("every node applies the leader's log", RECOVERY_MAX, converged)
@@ -91,7 +91,7 @@ fn leader_completeness(
         }
     }
     for (node, store) in leaders(cluster) {
-        // By the Log Matching Property, the last entry committed before this term implies the others.
+        // By the Log Matching Property, it suffices to check the last entry committed before this term.
         if let Some((EntryId { index, term }, committed_in)) =
             commits.iter().copied().rfind(|(_, committed_in)| *committed_in < store.term())
             && !store.storage.contains(EntryId { index, term })

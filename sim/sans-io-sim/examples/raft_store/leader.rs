@@ -11,9 +11,9 @@ pub(crate) struct Leader {
     /// The latest heartbeat round, and the wall-clock time at which it began.
     pub(crate) round: Round,
     pub(crate) round_wall_ms: u64,
-    /// The wall-clock time at which the last promptly confirmed round began.
+    /// The wall-clock time at the start of the last heartbeat round that a majority confirmed promptly.
     pub(crate) confirmed_wall_ms: u64,
-    /// Reads that wait for the confirmation of their round, oldest first.
+    /// Reads that wait until a majority confirms their heartbeat round, oldest first.
     pub(crate) reads: VecDeque<Read>,
 }
 
@@ -24,9 +24,9 @@ pub(crate) struct Progress {
     pub(crate) next: Index,
     /// The last entry known to be replicated. It never decreases within a term.
     pub(crate) matched: Index,
-    /// The latest round that the follower has replied to.
+    /// The latest heartbeat round that the follower has replied to.
     pub(crate) round: Round,
-    /// The round in which the unanswered batch or snapshot was sent. At most one is in flight.
+    /// The heartbeat round in which the unanswered batch or snapshot was sent. At most one is in flight.
     pub(crate) in_flight: Option<Round>,
 }
 
@@ -40,7 +40,7 @@ pub(crate) struct Caller {
 pub(crate) struct Read {
     pub(crate) caller: Caller,
     pub(crate) key: Key,
-    /// The first round that began after the read arrived.
+    /// The first heartbeat round that began after the read arrived.
     pub(crate) round: Round,
 }
 

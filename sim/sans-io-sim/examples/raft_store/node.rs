@@ -150,7 +150,7 @@ impl Store {
         }
         let stale = term < self.term();
         match body {
-            // The term of the refusal makes the sender step down.
+            // The refusal carries this node's newer term, which makes the sender step down.
             Body::RequestVote { .. } if stale => self.send(from, Body::Vote { granted: false }, io),
             Body::Append { .. } | Body::InstallSnapshot { .. } if stale => {
                 self.send(from, Body::Rejected { next: Index::MAX, round: 0 }, io);
@@ -218,7 +218,7 @@ impl Store {
     }
 
     fn on_request_vote(&mut self, from: Node, last: EntryId, io: &mut Io<'_, Self>) -> Result<(), Halt> {
-        // §5.4.1: a majority of such votes proves that the candidate has every committed entry.
+        // §5.4.1: vote only for an up-to-date log, so that the winner has every committed entry.
         let up_to_date = last >= self.storage.last() || self.bug == Some(Bug::VoteWithoutLogCheck);
         if up_to_date && self.storage.voted_for().is_none() {
             self.storage.save_vote(self.term(), Some(from))?;

@@ -11,7 +11,7 @@ const BATCH_MAX: usize = 4;
 /// The number of applied entries that triggers a snapshot. It is small so that short runs compact.
 const SNAPSHOT_INTERVAL: Index = 10;
 
-/// The leader's side.
+/// The leader's side of log replication.
 impl Store {
     /// Appends an entry to the leader's log and starts to replicate it.
     pub(super) fn propose(
@@ -27,7 +27,7 @@ impl Store {
         self.advance_commit(io)
     }
 
-    /// Begins a new round. The replies confirm leadership and reveal lost batches.
+    /// Begins a new heartbeat round. The replies confirm leadership and reveal lost batches.
     pub(super) fn send_heartbeats(&mut self, io: &mut Io<'_, Self>) {
         let Role::Leader(leader) = &mut self.role else { return };
         leader.round += 1;
@@ -105,7 +105,7 @@ impl Store {
     }
 }
 
-/// The follower's side.
+/// The follower's side of log replication.
 impl Store {
     pub(super) fn on_append(
         &mut self,
@@ -120,7 +120,7 @@ impl Store {
             self.send(leader, Body::Rejected { next: self.retry_index(prev), round }, io);
             return Ok(());
         }
-        // Only a conflict deletes entries: this message may end before entries already acknowledged.
+        // Truncate only on a conflict: a delayed append may end before already acknowledged entries.
         if self.bug == Some(Bug::TruncateWithoutConflict) {
             self.storage.truncate_after(prev.index)?;
         }
@@ -164,7 +164,7 @@ impl Store {
     }
 }
 
-/// Both sides.
+/// Code that both leaders and followers use.
 impl Store {
     fn append_durably(&mut self, entries: &[Entry], io: &mut Io<'_, Self>) -> Result<(), Halt> {
         self.storage.append(entries)?;

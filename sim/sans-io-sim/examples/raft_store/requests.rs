@@ -16,7 +16,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// after a heartbeat, so it would be safe on a clock that neither jumps nor drifts far.
 const LEASE_MS: u64 = 60;
 
-/// The node that the client asked.
+/// Request handling on the node that received the client's request.
 impl Store {
     /// Passes a request to the leader. Without a known leader, the request waits for an election.
     pub(super) fn submit(
@@ -58,7 +58,7 @@ impl Store {
     }
 }
 
-/// The leader.
+/// Request handling on the leader.
 impl Store {
     /// Starts a read or a write. A deposed leader drops the request, and the caller retries.
     pub(super) fn serve(
@@ -80,7 +80,7 @@ impl Store {
 
     fn start_read(&mut self, caller: Caller, key: Key, io: &mut Io<'_, Self>) {
         let Role::Leader(leader) = &mut self.role else { return };
-        // Another leader may have been elected unnoticed. Only a round that begins now rules that out.
+        // Another leader may have been elected unnoticed. Only a new heartbeat round rules that out.
         let skip_confirmation = match self.bug {
             Some(Bug::StaleRead) => true,
             Some(Bug::WallClockLease) => io.wall_ms() < leader.confirmed_wall_ms + LEASE_MS,
@@ -110,7 +110,7 @@ impl Store {
     }
 }
 
-/// Every node.
+/// Applying committed requests, which every node does.
 impl Store {
     /// Applies a committed entry, and answers its caller if this node proposed it.
     pub(super) fn apply(&mut self, entry: Entry, io: &mut Io<'_, Self>) {

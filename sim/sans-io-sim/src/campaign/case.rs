@@ -18,7 +18,7 @@ const FILE_BYTES_MAX: u64 = 16 << 20;
 /// The fields that all versions share.
 #[derive(Deserialize)]
 struct Header {
-    /// Version 1 has no such field.
+    /// The version of the file format. `None` in version 1, which has no such field.
     version: Option<u64>,
     /// The test that wrote the file.
     test: String,
@@ -53,7 +53,8 @@ enum SendTime {
     AfterNs(u64),
 }
 
-/// Version 1 selects and retimes the faults and requests of the seed's blind plan. Times are in nanoseconds.
+/// A case file of format version 1. It selects and retimes the faults and requests that the seed generates
+/// without guided search. Times are in nanoseconds.
 #[derive(Deserialize)]
 struct CaseV1 {
     run_seed: u64,
@@ -168,7 +169,7 @@ impl<M: Machine> Campaign<M> {
         }
     }
 
-    /// The plan in the case of one of this campaign's failures.
+    /// Parses the plan from the case file `text` of a failure, which must come from this campaign.
     pub(super) fn plan_of_case(&self, text: &str) -> Plan<M::Request> {
         self.parse_case(text).unwrap_or_else(|error| panic!("the failure is from another campaign: {error}"))
     }

@@ -21,7 +21,7 @@ pub(super) enum Decision {
     Undecided,
 }
 
-/// Invariants.
+/// Methods that add and evaluate invariants.
 impl<M: Machine> Campaign<M> {
     /// Adds an invariant over the history of a run.
     #[must_use]
@@ -49,7 +49,7 @@ impl<M: Machine> Campaign<M> {
         initial: S,
         step: impl Fn(&mut S, &M::Request, Option<&M::Answer>) -> bool + Sync + 'static,
     ) -> Self {
-        // In a model of a whole store, the last change may be to an unrelated key.
+        // Prefer to report the write that invalidated the answer: the last write may be to an unrelated key.
         self.linearizable_with(
             |_| (),
             initial,
@@ -99,7 +99,7 @@ impl<M: Machine> Campaign<M> {
         self
     }
 
-    /// Adds a bounded-liveness check: `condition` must become true at most `within` after the heal.
+    /// Adds a bounded-liveness check: `condition` must become true at most `within` after all faults end.
     #[must_use]
     pub fn eventually(
         mut self,

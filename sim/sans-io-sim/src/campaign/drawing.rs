@@ -7,8 +7,8 @@ use crate::machine::{Event, Machine, Operation, Outcome, RequestId};
 use crate::timeline::{Annotations, Arrow, Cause, Lane, Mark, Span, StateUpdate, Timeline};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The number of messages between nodes, of routine marks and of state changes that a page holds. The
-/// latest ones are kept, and so are all steps.
+/// The maximum number of messages, of routine events and of state changes on a timeline page. The latest ones
+/// are kept, and so are all events that the failure report lists as steps.
 const ITEMS_MAX: usize = 10_000;
 /// The length of a label, in characters.
 const LABEL_MAX: usize = 200;
@@ -80,7 +80,7 @@ struct Drawing<'a, M: Machine> {
     clients: Vec<usize>,
 }
 
-/// Identifies a span that has not ended yet.
+/// Identifies a period on the timeline (a fault, a downtime or a role) that has not ended yet.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum OpenSpan {
     Fault(FaultId),
@@ -102,7 +102,8 @@ impl<M: Machine> Drawing<'_, M> {
         self.clients.binary_search(&client).expect("every client of an operation has a lane")
     }
 
-    /// The step of a record or a message. The handling of a message takes precedence over its sending.
+    /// The index of the report's step that shows a history record or a message. For a message, the step that
+    /// handles it takes precedence over the step that sends it.
     fn step(&self, source: Source) -> Option<usize> {
         self.steps.iter().rposition(|step| step.of == source)
     }
@@ -293,7 +294,7 @@ impl<M: Machine> Drawing<'_, M> {
         let states = self.outcome.states.iter();
         let mut states: Vec<_> =
             states.filter_map(|change| Some((change.at, change.node, change.fields.as_deref()?))).collect();
-        // The last omitted state of each node stays, as the basis for the later ones.
+        // Keep each node's last state before the cutoff, because later states are shown as differences to it.
         let omitted = &states[..states.len().saturating_sub(ITEMS_MAX)];
         let bases: BTreeMap<Node, _> = omitted.iter().map(|(at, node, _)| (*node, *at)).collect();
         notes.extend(keep_latest(&mut states, "state changes", |(at, node, _)| bases.get(node) != Some(at)));

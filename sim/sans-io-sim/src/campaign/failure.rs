@@ -27,14 +27,14 @@ pub struct Failure {
     pub seed: Option<u64>,
     /// The name of the violated invariant.
     pub invariant: &'static str,
-    /// The same as `invariant`, except that built-in invariants have their names of release `0726505`.
+    /// The same as `invariant`, except that built-in invariants keep the names they had in release `0726505`.
     pub promise: &'static str,
     /// The message of the check that failed.
     pub because: String,
-    /// The system's side of the failure, in sentences: lost data, disk errors, crashes, changes of roles,
+    /// The likely causes of the failure, in sentences: lost data, disk errors, crashes, changes of roles,
     /// late messages and diverging replicas.
     pub cause: Vec<String>,
-    /// The most relevant steps. They include every fault of the run.
+    /// The events that are most relevant to the failure, as text. They include every fault of the run.
     pub steps: Vec<String>,
     /// The sizes of the run before and after shrinking.
     pub reduced: String,
@@ -46,7 +46,7 @@ pub struct Failure {
     pub(super) case: String,
     /// The time at which the violation became visible.
     pub(super) seen_at: Instant,
-    /// The second line of each step, which may be empty.
+    /// For each of `steps`, a second line with the node's state or its changes. It may be empty.
     details: Vec<String>,
     /// The number of events that `steps` leaves out.
     hidden: usize,
@@ -66,7 +66,7 @@ impl Failure {
         self.recording.state_at(at)
     }
 
-    /// A failure that has no run.
+    /// A failure of the campaign as a whole, which no single run caused.
     pub(super) fn general(invariant: &'static str, because: &str) -> Self {
         Failure {
             seed: None,
@@ -147,7 +147,7 @@ impl Failure {
     }
 }
 
-/// The name that released programs expect in [`Failure::promise`].
+/// The name that `invariant` had in release `0726505`, which [`Failure::promise`] keeps for compatibility.
 fn released_name(invariant: &'static str) -> &'static str {
     let renamed = [
         (BuiltIn::NoPanic.name(), "nothing panics"),

@@ -1,4 +1,4 @@
-//! Generates the plan of a blind run from a seed.
+//! Generates a run's requests and faults from a seed alone, without coverage feedback (blind search).
 
 use super::Campaign;
 use crate::fault::{Fault, FaultId, ScheduledFault};
@@ -11,7 +11,7 @@ use crate::time::{Duration, Instant};
 const FAULTS_MAX: u64 = 6;
 
 impl<M: Machine> Campaign<M> {
-    /// The blind plan of `seed`.
+    /// The requests and faults that `seed` generates without coverage feedback.
     pub(super) fn plan(&self, seed: u64) -> Plan<M::Request> {
         let root = Rng::from_seed(seed);
         let mut rng = root.fork("requests");

@@ -163,8 +163,8 @@ impl<M: Machine> Campaign<M> {
         self
     }
 
-    /// Sets the longest time from the start of a run to the heal; the default is 4 s. The durations of
-    /// faults scale with it, and a request times out after an eighth of it.
+    /// Sets the longest time from the start of a run until all faults end (the heal); the default is 4 s. The
+    /// durations of faults scale with it, and a request times out after an eighth of it.
     #[must_use]
     pub fn fault_period(mut self, period: Duration) -> Self {
         (self.fault_period, self.setup.request_timeout) = (period, period / 8);

@@ -130,7 +130,7 @@ fn an_exclusive_fault_ends_the_earlier_exclusive_faults() {
     assert_eq!(ends.collect::<Vec<_>>(), [(0, 5), (1, 5), (2, 52), (3, 55)]);
 }
 
-/// Panics after the requests 0 to 5 in a row. Another request jams it until the next restart.
+/// Panics after the requests 0 to 5 in a row. Any other request blocks that sequence until the next restart.
 struct CombinationLock(Option<usize>);
 
 impl Machine for CombinationLock {

@@ -50,7 +50,7 @@ struct Unsynced {
 #[derive(Clone, Copy, Debug)]
 enum Medium {
     Zeros,
-    /// At this position in `old`.
+    /// The sector's contents on the medium are saved at this position in `SimFile::old`.
     Saved(usize),
 }
 

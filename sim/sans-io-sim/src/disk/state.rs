@@ -57,7 +57,7 @@ pub(super) struct State {
     pub(super) syncs_fail: bool,
     pub(super) crash_after: Option<u64>,
     pub(super) crashed: bool,
-    /// Set by the call that the crash interrupts. An interrupted write stores a prefix of its
+    /// Whether the injected crash has just interrupted a call. An interrupted write stores a prefix of its
     /// bytes.
     pub(super) just_cut: bool,
     pub(super) counters: DiskCounters,

@@ -52,12 +52,12 @@ pub struct Point {
 }
 
 impl Point {
-    /// A point that involves only `node`.
+    /// An injection point that involves only `node`.
     pub fn new(kind: PointKind, label: impl Into<Label>, node: Node) -> Self {
         Point { kind, label: label.into(), node, peer: None }
     }
 
-    /// Adds the other node.
+    /// Sets the peer: the other node of the message or link fault.
     #[must_use]
     pub fn with_peer(self, peer: Node) -> Self {
         Point { peer: Some(peer), ..self }

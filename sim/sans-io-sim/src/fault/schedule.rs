@@ -5,7 +5,7 @@ use crate::host::Node;
 use crate::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 
-/// A fault with its start condition and its duration. The heal ends it at the latest.
+/// A fault with its start condition and its duration. It ends early if the run's fault period ends first.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ScheduledFault {
@@ -66,33 +66,33 @@ impl From<PointTrigger> for Trigger {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct PointTrigger {
-    /// The kind of point.
+    /// The kind of injection point that fires the trigger.
     pub kind: PointKind,
-    /// The label that the point must have. `None` matches every label.
+    /// The label that the injection point must have. `None` matches every label.
     pub label: Option<Label>,
-    /// The node at which the point must be reached. `None` matches every node.
+    /// The node that must reach the injection point. `None` matches every node.
     pub node: Option<Node>,
-    /// Earlier points do not match.
+    /// Injection points before this time do not fire the trigger.
     pub not_before: Instant,
-    /// The number of matching points that pass before the trigger fires.
+    /// The number of matching injection points to skip before the trigger fires.
     pub skip: u32,
-    /// The time from the point to the start of the fault.
+    /// The time from the injection point to the start of the fault.
     pub delay: Duration,
-    /// Whether the fault numbers its nodes relative to the point: 0 is the point's node, 1 is its peer
-    /// if it has one, and the remaining nodes follow.
+    /// Whether the fault numbers its nodes relative to the injection point: 0 is the point's node, 1 is its
+    /// peer if it has one, and the remaining nodes follow.
     pub relative: bool,
 }
 
 impl PointTrigger {
-    /// Fires at the first point of this kind.
+    /// A trigger that fires at the first injection point of this kind.
     pub fn new(kind: PointKind) -> Self {
         let (not_before, delay) = (Instant::ZERO, Duration::ZERO);
         PointTrigger { kind, label: None, node: None, not_before, skip: 0, delay, relative: false }
     }
 
-    /// Fires at the `point` that is reached at time `at`, after the `earlier` points. The trigger becomes
-    /// active halfway from the previous similar point, so it tolerates the largest shift in either
-    /// direction.
+    /// A trigger for the injection `point` that a run reached at time `at`, after the `earlier` points. It
+    /// becomes active halfway between the previous matching point and `at`, so that it still selects this
+    /// point if the timing shifts in either direction.
     pub(crate) fn pinned(at: Instant, point: &Point, earlier: &[(Instant, Point)]) -> Self {
         let trigger = PointTrigger::new(point.kind).label(point.label).node(point.node);
         let mut similar =
@@ -103,37 +103,37 @@ impl PointTrigger {
         trigger.not_before(Instant::from_nanos(not_before)).skip(skip as u32)
     }
 
-    /// Matches only points with this label.
+    /// Matches only injection points with this label.
     #[must_use]
     pub fn label(self, label: impl Into<Label>) -> Self {
         PointTrigger { label: Some(label.into()), ..self }
     }
 
-    /// Matches only points at this node.
+    /// Matches only injection points at this node.
     #[must_use]
     pub fn node(self, node: Node) -> Self {
         PointTrigger { node: Some(node), ..self }
     }
 
-    /// Ignores points before `at`.
+    /// Ignores injection points before `at`.
     #[must_use]
     pub fn not_before(self, at: Instant) -> Self {
         PointTrigger { not_before: at, ..self }
     }
 
-    /// Lets `count` matching points pass first.
+    /// Skips the first `count` matching injection points.
     #[must_use]
     pub fn skip(self, count: u32) -> Self {
         PointTrigger { skip: count, ..self }
     }
 
-    /// Starts the fault `delay` after the point.
+    /// Starts the fault `delay` after the injection point.
     #[must_use]
     pub fn delay(self, delay: Duration) -> Self {
         PointTrigger { delay, ..self }
     }
 
-    /// Makes the fault's node numbers relative to the point.
+    /// Makes the fault's node numbers relative to the injection point: 0 is the node that reached it.
     #[must_use]
     pub fn relative(self) -> Self {
         PointTrigger { relative: true, ..self }

@@ -8,9 +8,9 @@ const MILLION: u128 = 1_000_000;
 /// The clocks of one node.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
-    /// World time at the anchor.
+    /// The simulator's time when this clock was last restarted or changed its rate.
     world: Instant,
-    /// The node's monotonic time at the anchor.
+    /// The node's monotonic time at the simulator's time `world`.
     local: Instant,
     ppm: i32,
     wall_ms: i64,

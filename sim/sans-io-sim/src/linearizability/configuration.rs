@@ -8,7 +8,7 @@ use super::model::{INITIAL_STATE, Model, OperationId, OutOfBudget, StateId};
 use super::types::Operation;
 use std::rc::Rc;
 
-/// The real-time order of one partition. Completed operations are numbered first, by completion
+/// The real-time order of the operations on one key. Completed operations are numbered first, by completion
 /// time; incomplete operations follow, by invocation time.
 pub(super) struct Intervals {
     /// For each operation, its index in the caller's history.
@@ -55,7 +55,8 @@ impl Intervals {
     }
 }
 
-/// A completed operation that was invoked and has not changed the state yet.
+/// An operation in progress at this point of the search: it is invoked, completes later, and has not changed
+/// the model's state yet.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Pending {
     pub(super) id: OperationId,
@@ -69,7 +70,7 @@ pub(super) struct Pending {
 #[derive(Clone, Default)]
 pub(super) struct UsedSet {
     bits: Rc<[u64]>,
-    /// The number of members. After an intersection, the smaller of the two counts.
+    /// The number of operations in the set. After an intersection, the smaller count of the two operands.
     pub(super) count: u32,
 }
 
@@ -104,10 +105,10 @@ impl UsedSet {
 /// Everything about a partial linearization that affects how it can continue.
 #[derive(Clone)]
 pub(super) struct Configuration {
-    /// The first operation to complete that is not linearized. At the end, [`Intervals::completed`].
+    /// The earliest-completing operation that is not linearized yet. At the end, [`Intervals::completed`].
     pub(super) due: OperationId,
     pub(super) state: StateId,
-    /// Sorted by id, so the due operation is first.
+    /// The operations in progress, sorted by id, so `due` is first.
     pub(super) pending: Rc<[Pending]>,
     pub(super) used: UsedSet,
 }
@@ -117,7 +118,7 @@ pub(super) struct Configuration {
 pub(super) enum Move {
     /// Linearizes an operation that changes the state.
     Apply(OperationId),
-    /// Passes the completion of the due operation, which is satisfied.
+    /// Moves past the next operation to complete, which was already valid without changing the state.
     Pass,
 }
 
@@ -155,8 +156,9 @@ impl Configuration {
         Self::normalized(self.due, self.due + 1, state, pending, used, intervals, model).map(Some)
     }
 
-    /// Advances `due` to the next operation that is not linearized, adds the operations invoked on the
-    /// way, and marks the satisfied ones. `pending` covers the completions before `admitted`.
+    /// Advances `due` to the next operation that is not linearized, adds the operations invoked on the way,
+    /// and sets their `is_satisfied`. `pending` already includes the operations that were invoked before
+    /// operation `admitted - 1` completed.
     fn normalized<S: Clone + Ord>(
         mut due: OperationId,
         admitted: OperationId,
@@ -180,7 +182,7 @@ impl Configuration {
         }
         for operation in &mut pending {
             if operation.is_satisfied {
-                // Makes the step budget a bound on the total length of all pending lists.
+                // Charge a step, so that the step budget also bounds the length of all `pending` lists.
                 model.charge_step()?;
             } else {
                 operation.is_satisfied = model.step(state, operation.id)? == Some(state);
@@ -194,7 +196,8 @@ impl Configuration {
         if (self.due, self.state) != (other.due, other.state) || !self.used.is_subset(&other.used) {
             return false;
         }
-        // A satisfied operation can stand in for both an unsatisfied and a linearized one.
+        // An operation with `is_satisfied` may be applied later or skipped, so it covers both cases in
+        // `other`: still pending, or already linearized.
         let mut theirs = other.pending.iter().peekable();
         self.pending.iter().all(|ours| match theirs.next_if(|theirs| theirs.id == ours.id) {
             Some(theirs) => ours.is_satisfied || !theirs.is_satisfied,

@@ -103,8 +103,9 @@ pub fn check_by_key<I, O, K: Ord, S: Clone + Ord>(
     report
 }
 
-/// Decides one partition. Tracking every set of incomplete operations that leads to a state is
-/// exponential, so two approximations come first. Each is trusted in its sound direction only.
+/// Checks the operations on one key. Tracking every set of incomplete operations that leads to a state is
+/// exponential, so two approximations come first: one that may miss a valid order, and one that may find an
+/// invalid order. Each is trusted only where it cannot err.
 fn decide<S: Clone + Ord>(
     intervals: &Intervals,
     model: &mut Model<'_, S>,
@@ -115,7 +116,7 @@ fn decide<S: Clone + Ord>(
     if under.is_exact {
         return Ok(Verdict::Violation(under.conflict));
     }
-    // If this search runs out of configurations, the exact search may still find an order.
+    // If this approximation exceeds its budget, ignore it: the exact search may still find an order.
     let over = search(Merge::Intersect).unwrap_or(None);
     if over.as_ref().is_some_and(|over| over.conflict.operation == under.conflict.operation) {
         return Ok(Verdict::Violation(under.conflict));

@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 /// The number of a model state.
 pub(super) type StateId = u32;
-/// The number of an operation in its partition.
+/// The number of an operation among the operations on its key.
 pub(super) type OperationId = u32;
 
 pub(super) const INITIAL_STATE: StateId = 0;
@@ -60,7 +60,7 @@ impl<'a, S: Clone + Ord> Model<'a, S> {
         &self.states[id as usize]
     }
 
-    /// Whether the operation is valid in the state. Free of charge, for explaining a verdict.
+    /// Whether the operation is valid in the state. This only explains a verdict, so it uses no budget.
     pub(super) fn accepts(&self, state: StateId, operation: OperationId) -> bool {
         (self.apply)(&mut self.state(state).clone(), operation)
     }

@@ -18,17 +18,18 @@ use std::rc::Rc;
 
 /// The steps spent on reordering after a dead end, before incomplete operations are tried.
 const FIRST_QUANTUM_STEPS: u64 = 1_024;
-/// A queue whose share of a round is smaller waits for a later round.
+/// The minimum step budget of a task queue in one round. A queue that would get less waits for a later round.
 const SHARE_STEPS_MIN: u64 = 32;
 
-/// How to treat configurations that differ only in incomparable sets of used incomplete operations.
+/// How to merge two configurations that differ only in the set of incomplete operations that they have
+/// applied, when neither set contains the other.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Merge {
-    /// Keeps the smallest set. An order that this search finds is valid, but it may miss one.
+    /// Keeps the smaller set of applied operations. Any order found is valid, but the search may miss one.
     KeepSmallest,
-    /// Keeps the intersection. This search misses no order, but may find an invalid one.
+    /// Keeps the intersection of the sets. The search misses no order, but may find an invalid one.
     Intersect,
-    /// Keeps every set. Exact.
+    /// Keeps every set of applied operations, so the search is exact.
     KeepAll,
 }
 
@@ -40,19 +41,19 @@ pub(super) struct DeadEnd<S> {
 }
 
 type NodeId = usize;
-/// The visited nodes of one due operation.
+/// The visited search nodes that have the same next operation to complete (`due`).
 type Visited = BTreeMap<(StateId, Rc<[Pending]>), Vec<NodeId>>;
 
 struct Node {
     configuration: Configuration,
     origin: Option<(NodeId, Move)>,
-    /// The configuration is exactly the parent's plus one operation before the same due operation.
+    /// Whether this node only applies one more operation than its parent, without advancing `due`.
     is_detour: bool,
     /// A later node has replaced this node.
     is_superseded: bool,
 }
 
-/// The untried alternatives of a node. The greatest task is the furthest, and then the oldest.
+/// The untried moves from a search node. The heap yields the node furthest in the history, then the oldest.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Task {
     due: OperationId,
@@ -69,9 +70,10 @@ pub(super) struct Search<'a, 'm, S> {
     nodes_max: usize,
     nodes: Vec<Node>,
     visited: Vec<Visited>,
-    /// Tasks by *level*: the number of incomplete operations that their results have used.
+    /// The tasks, indexed by *level*: the number of incomplete operations applied after the task's move.
     queues: Vec<BinaryHeap<Task>>,
-    /// The furthest node; of several, the first with the lowest level.
+    /// The search node that got furthest in the history; of several, the first with the fewest incomplete
+    /// operations applied.
     best: NodeId,
     is_exact: bool,
 }
@@ -98,7 +100,7 @@ impl<'a, 'm, S: Clone + Ord> Search<'a, 'm, S> {
                 return Ok(Some(DeadEnd { conflict: self.conflict(), is_exact: self.is_exact }));
             };
             if self.merge == Merge::Intersect {
-                // This search is expected to be exhaustive, and small sets first cause the fewest revisits.
+                // Expect an exhaustive search. Trying few incomplete operations first minimizes revisits.
                 self.work_on(lowest, u64::MAX)?;
             } else if self.round(quantum)? {
                 quantum = FIRST_QUANTUM_STEPS;
@@ -115,8 +117,9 @@ impl<'a, 'm, S: Clone + Ord> Search<'a, 'm, S> {
 
     /// Tries to get past the furthest dead end, and returns whether that succeeded.
     ///
-    /// The remedy may be another order long ago, or several incomplete operations now. Exhausting either
-    /// kind first can take exponential time, so the levels share the steps, by distance from the best node.
+    /// The fix may be to reorder much earlier operations, or to apply several incomplete operations now.
+    /// Exhausting either option first can take exponential time, so all task queues share the step budget.
+    /// The closer a queue is to the best node's number of incomplete operations, the more steps it gets.
     fn round(&mut self, quantum: u64) -> Result<bool, OutOfBudget> {
         let focus = self.nodes[self.best].configuration.used.count as usize;
         let reach = usize::try_from((quantum / SHARE_STEPS_MIN).isqrt()).unwrap_or(usize::MAX);
@@ -130,7 +133,7 @@ impl<'a, 'm, S: Clone + Ord> Search<'a, 'm, S> {
         Ok(false)
     }
 
-    /// Runs tasks of one level for about `steps`. Returns whether the search got further.
+    /// Runs the tasks in `queues[level]` for about `steps`. Returns whether the search got further.
     fn work_on(&mut self, level: usize, steps: u64) -> Result<bool, OutOfBudget> {
         let (furthest, until) = (self.furthest(), self.model.steps().saturating_add(steps));
         while self.furthest() == furthest && self.model.steps() < until {
@@ -178,8 +181,8 @@ impl<'a, 'm, S: Clone + Ord> Search<'a, 'm, S> {
         Ok(None)
     }
 
-    /// The parent's state, if the node only adds an incomplete operation that satisfied no pending
-    /// operation. A move that overwrites the effect of that operation is better made from the parent.
+    /// The model state of the parent node, if `node` only adds an incomplete operation whose effect no
+    /// pending operation observed. A move that overwrites that effect is better made from the parent.
     fn state_before_unobserved_operation(&self, node: NodeId) -> Option<StateId> {
         let Node { configuration, origin, is_detour, .. } = &self.nodes[node];
         let parent = &self.nodes[origin.filter(|_| *is_detour)?.0].configuration;
@@ -214,7 +217,7 @@ impl<'a, 'm, S: Clone + Ord> Search<'a, 'm, S> {
         Ok(reached)
     }
 
-    /// Stores a configuration, unless a visited node covers it.
+    /// Stores a configuration as a search node, unless a visited node makes it redundant.
     fn insert(
         &mut self,
         mut configuration: Configuration,
@@ -286,7 +289,7 @@ impl<'a, 'm, S: Clone + Ord> Search<'a, 'm, S> {
         last: Move,
         result: &Configuration,
     ) -> Result<bool, OutOfBudget> {
-        // The moves after the candidate, last first.
+        // The moves that follow `candidate`, the move that might be deferred, in reverse order.
         let mut later = vec![last];
         while let Node { origin: Some((parent, candidate)), is_detour: true, .. } = self.nodes[node] {
             if self.can_defer(parent, candidate, &later, result)? {

@@ -84,11 +84,11 @@ pub enum Verdict<S> {
 pub struct Conflict<S> {
     /// The operation that cannot be linearized.
     pub operation: usize,
-    /// The last operation of the prefix that changed the state. `None` if no operation did.
+    /// The last operation that changed the state, in the longest valid order found, if there is one.
     pub last_change: Option<usize>,
-    /// The operation of the prefix since which the model rejects the output: for a stale read, the
-    /// write that replaced the value. `None` if the output fits no state of the prefix.
+    /// The operation after which the model rejects the output of `operation`: for a stale read, the write
+    /// that replaced the value. `None` if the output fits no state in the longest valid order found.
     pub invalidated_by: Option<usize>,
-    /// The state of the model after the prefix.
+    /// The state of the model after the longest valid order found.
     pub state: S,
 }

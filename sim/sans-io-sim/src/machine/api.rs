@@ -108,7 +108,7 @@ impl<M: Machine> fmt::Debug for Input<M> {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId(pub u32);
 
-/// The first id of the requests that each node gets after the heal.
+/// The first id of the final requests, which [`Campaign::last`](crate::Campaign::last) sends to each node.
 const LAST_REQUESTS_START: u32 = 1 << 31;
 
 impl RequestId {

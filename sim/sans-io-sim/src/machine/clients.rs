@@ -62,12 +62,12 @@ impl<M: Machine> Clients<M> {
         self.queued.keys().copied().collect()
     }
 
-    /// Whether every node has answered its last request.
+    /// Whether every node has answered its final request (see `Campaign::last`).
     pub(super) fn are_done(&self) -> bool {
         self.last_requests_sent && self.waiting.is_empty()
     }
 
-    /// Reports a last request that has no answer.
+    /// Reports a final request (see `Campaign::last`) that has no answer.
     pub(super) fn unanswered(&self) -> Option<Finding> {
         let id = *self.waiting.keys().find(|id| id.is_last())?;
         let message = format!(
@@ -93,7 +93,7 @@ impl<M: Machine> Driver<'_, M> {
     }
 
     pub(super) fn send_next_request(&mut self, world: &mut World<Self>, client: usize) {
-        // The second half of the settle time is free of requests.
+        // Clients stop halfway between the end of the faults and the final requests, so the nodes can settle.
         if world.now() > self.plan.heal_at + self.setup.settle / 2 {
             return;
         }

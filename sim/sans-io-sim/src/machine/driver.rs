@@ -21,7 +21,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-/// The time that each node has to answer its last request.
+/// The time that each node has to answer the final request of `Campaign::last`.
 pub(super) const LAST_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 type ClientFactory<M> = Box<dyn Fn(usize) -> Box<dyn Client<M>> + Sync>;
@@ -30,10 +30,10 @@ type ClientFactory<M> = Box<dyn Fn(usize) -> Box<dyn Client<M>> + Sync>;
 pub(crate) struct Setup<M: Machine> {
     pub(crate) nodes: usize,
     pub(crate) network: Network,
-    /// The newest program version.
+    /// The newest software version that a node can run.
     pub(crate) version: u32,
     pub(crate) request_timeout: Duration,
-    /// The time from the heal to the last requests.
+    /// The time from the end of all faults to the final requests of `Campaign::last`.
     pub(crate) settle: Duration,
     pub(crate) last_request: Option<M::Request>,
     pub(crate) config: Option<Box<dyn Any + Sync>>,
@@ -57,13 +57,13 @@ pub(crate) struct RunOptions {
 pub(crate) struct Outcome<M: Machine> {
     pub(crate) history: History<M>,
     pub(crate) hash: TraceHash,
-    /// Empty without [`RunOptions::explain`].
+    /// The events of the trace. Empty without [`RunOptions::explain`].
     pub(crate) trace: Vec<TraceEvent>,
-    /// Empty without [`RunOptions::explain`].
+    /// The changes of the nodes' states. Empty without [`RunOptions::explain`].
     pub(crate) states: Vec<StateChange>,
-    /// Empty without [`RunOptions::explain`].
+    /// The calls into the machines. Empty without [`RunOptions::explain`].
     pub(crate) invocations: Vec<Invocation>,
-    /// Empty without [`RunOptions::keep_points`] or [`RunOptions::explain`].
+    /// The injection points reached. Empty without [`RunOptions::keep_points`] or [`RunOptions::explain`].
     pub(crate) points: Vec<(Instant, Point)>,
     /// The `buggify` points that returned true.
     pub(crate) buggified: Vec<&'static str>,
@@ -334,7 +334,7 @@ impl<M: Machine> Driver<'_, M> {
         }
     }
 
-    /// Ends the run. The first finding counts.
+    /// Ends the run with a violated invariant. Only the first violation is kept.
     pub(super) fn fail(&mut self, world: &mut World<Self>, finding: Finding) {
         self.finding.get_or_insert(finding);
         world.end_run();

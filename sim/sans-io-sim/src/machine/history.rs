@@ -144,7 +144,7 @@ pub struct Operation<'a, M: Machine> {
 }
 
 impl<M: Machine> History<M> {
-    /// Flattens the engine's history into the released record type.
+    /// Converts the engine's history into the public [`Record`] type.
     pub(super) fn from_engine(history: world::History<Event<M>>) -> Self {
         let records = history.into_iter().map(|entry| {
             let what = match entry.event {

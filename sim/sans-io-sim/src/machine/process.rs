@@ -36,7 +36,7 @@ pub(super) struct Process<M: Machine> {
     /// The asynchronous syncs in progress, in the order of their completion.
     syncs: VecDeque<(Instant, SyncId, Result<PendingSync, DiskError>)>,
     role: &'static str,
-    /// The latest result of [`Machine::describe`], in a run that is explained.
+    /// The latest result of [`Machine::describe`]. It is recorded only to explain a failure.
     fields: Option<Arc<Fields>>,
 }
 
@@ -166,7 +166,7 @@ impl<M: Machine> Driver<'_, M> {
         let busy = process.busy_until.saturating_since(world.now());
         let role = machine.role();
         if std::mem::replace(&mut process.role, role) != role {
-            // A role that is reached before a sync is visible to invariants at once.
+            // Record the new role without waiting for a blocking sync, because invariants see it at once.
             self.outputs.push(Output { after: Duration::ZERO, action: Action::Role(role) });
             world.probe().reach(Point::new(PointKind::Role, role, node));
         }

@@ -9,10 +9,10 @@ const FIRST_TIMEOUT: Duration = Duration::from_millis(200);
 /// The last retransmission always arrives, so a stall lasts at most 6.2 s. That exceeds the timeout
 /// of a link.
 const RETRANSMISSIONS_MAX: u32 = 5;
-/// The interval at which the fate of one packet is drawn while a stream flows.
+/// While a stream flows, the simulator decides once per this interval whether a packet is lost.
 const PACKET_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The delay that retransmissions add to one packet. `is_lost` draws the fate of each attempt.
+/// The delay that retransmissions add to one packet. `is_lost` decides whether each attempt is lost.
 pub fn retransmission_delay(mut is_lost: impl FnMut() -> bool) -> Duration {
     let attempts = (0..RETRANSMISSIONS_MAX).take_while(|_| is_lost());
     attempts.map(|attempt| FIRST_TIMEOUT * (1 << attempt)).sum()

@@ -1,4 +1,4 @@
-//! Searches for failing runs, minimizes them and finds their decisive moments, for any kind of system.
+//! Searches for failing runs of any system, shrinks them, and finds when a failure became likely.
 
 mod parallel;
 mod runner;

@@ -28,8 +28,8 @@ pub struct Tried<S> {
 pub struct Budget {
     /// The limit for all attempts.
     pub events: u64,
-    /// The limit since the last successful cut. At this limit the case is nearly minimal, or each attempt
-    /// is too expensive to continue.
+    /// The limit on events since the case last shrank. At this limit the case is nearly minimal, or each
+    /// attempt is too expensive to continue.
     pub in_vain: u64,
 }
 
@@ -153,7 +153,7 @@ impl<'a, C: Send + Sync, S: Send> Reducer<'a, C, S> {
                 let cuts: Vec<usize> = (from..whole).step_by(length).collect();
                 let cut = |case: &C, at: &usize| Some(without(case, *at..(*at + length).min(whole)));
                 match self.first(&cuts, cut) {
-                    // The items after the removed ones have moved to their index.
+                    // Continue at the same index, which now holds the items that followed the removed ones.
                     Some(index) => from = cuts[index],
                     None => break,
                 }

@@ -28,7 +28,7 @@ pub struct Timeline {
     pub replay: String,
     /// The version of the program that was run.
     pub commit: Option<String>,
-    /// The effect of shrinking.
+    /// The sizes of the run before and after shrinking, as text.
     pub reduced: Option<String>,
     /// The start of the run.
     pub from_us: u64,
@@ -71,7 +71,7 @@ pub struct Lane {
     pub kind: &'static str,
 }
 
-/// A condition that lasts.
+/// A period on the timeline, such as a fault, a downtime or a role.
 #[derive(Clone, Debug, Serialize)]
 pub struct Span {
     /// The affected lanes. Empty for all lanes.
@@ -103,7 +103,7 @@ pub struct Arrow {
     pub label: String,
     /// The full description.
     pub detail: String,
-    /// The index of the message in [`Timeline::causes`].
+    /// The index in [`Timeline::causes`] of the step that shows this message.
     pub cause: Option<usize>,
 }
 

@@ -32,7 +32,7 @@ pub struct WorldConfig {
     pub trace_events_max: u64,
     /// The run ends as a livelock if it averages more events in a simulated second.
     pub events_per_second_max: u64,
-    /// From this time on, all random streams continue as under another seed.
+    /// A time and a seed: from that time on, all random streams are reseeded with that seed.
     pub reseed: Option<(Instant, u64)>,
     /// Whether to keep the events of the trace, and not only their hash.
     pub keep_trace: bool,

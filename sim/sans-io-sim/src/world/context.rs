@@ -19,7 +19,7 @@ use std::ops::Range;
 pub struct ProcessId {
     /// The node.
     pub node: Node,
-    /// The start.
+    /// The boot epoch, which counts the node's process starts.
     pub epoch: BootEpoch,
 }
 
@@ -64,7 +64,7 @@ pub struct Context<E, R> {
     /// The unused sequence numbers of the queue that are reserved for the events of [`Context::add_fault`].
     places: Range<u64>,
     pub(super) seed: u64,
-    /// Whether the heal has begun. From then on no fault starts.
+    /// Whether the fault period has ended (the heal). From then on no fault starts.
     pub(super) healing: bool,
     pub(super) healed: bool,
     heal_at: Instant,
@@ -166,8 +166,8 @@ impl<E, R> Context<E, R> {
         self.queue.schedule(self.heal_at, Event::Heal);
     }
 
-    /// Adds a timed fault during the run. A run that has this fault at the end of its schedule from the
-    /// start is identical, unless the fault acts before it starts, as an upgrade or a join does.
+    /// Adds a timed fault during the run. The run is the same as if the fault had been last in the initial
+    /// schedule. The exceptions are upgrades and joins, which affect their node before they start.
     ///
     /// # Panics
     /// If `from` is not in the future, or before [`Context::schedule_faults`].

@@ -21,7 +21,7 @@ pub struct World<S: System> {
     pub(super) streams: Streams,
     pub(super) probe: Probe,
     pub(super) ending: Option<Ending>,
-    /// The latest exclusive faults, each with its start.
+    /// The latest `exclusive` faults, with their start times. The next exclusive fault ends them.
     pub(super) exclusive: Vec<(Instant, FaultId)>,
     events: u64,
 }

@@ -24,7 +24,7 @@ pub(super) struct NodeSlot<E> {
     pub(super) running: Option<BootEpoch>,
     /// The program version of the latest process.
     pub(super) version: u32,
-    /// The older version of each upgrade that has not ended, including those that have not started.
+    /// For each upgrade fault that has not ended, started or not, the version that the node runs before it.
     pub(super) upgrades: BTreeMap<FaultId, u32>,
     /// The node waits for its [`Fault::Join`].
     pub(super) absent: bool,
@@ -179,7 +179,7 @@ impl<S: System> World<S> {
             return;
         }
         self.halt(system, process.node, reason);
-        // The fault whose end was to restart the process may have ended during the delay.
+        // A fault normally restarts the process when it ends, but it may have ended before this delayed exit.
         if supervised || !self.context.faults().will_restart(process.node) {
             self.schedule_restart(process.node);
         }

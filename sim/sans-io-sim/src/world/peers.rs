@@ -23,7 +23,7 @@ pub(super) struct PeerNetwork<M> {
     next_datagram: u64,
     /// The random stream of each pair of sender and receiver.
     routes: BTreeMap<(Node, Node), RngStream>,
-    /// The seed of the routes that have not been used yet.
+    /// The seed for the random streams in `routes`, which are created on first use.
     seed: u64,
 }
 

@@ -131,7 +131,7 @@ impl<S: System> World<S> {
                 self.streams.for_each(of_client, |stream, path| stream.reset(&mut self.context.queue, path));
             }
             ClientFault::HalfOpen => self.streams.for_each(of_client, |stream, _| stream.black_holed = true),
-            // These act only through the faults of the path.
+            // These faults need no action here: streams read their effect from the client's `PathFaults`.
             ClientFault::Latency { .. }
             | ClientFault::Stall { .. }
             | ClientFault::SlowReader { .. }

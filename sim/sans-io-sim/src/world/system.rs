@@ -104,7 +104,7 @@ pub trait System: Sized {
     /// All faults have ended, and the nodes that are down are about to start.
     fn on_healed(&mut self, world: &mut World<Self>) {}
 
-    /// The system's own random streams must continue as under `seed`.
+    /// Reseeds the system's own random streams with `seed`. See `WorldConfig::reseed`.
     fn reseed(&mut self, seed: u64) {}
 }
 

@@ -24,7 +24,7 @@ struct Triggers {
     /// The node whose code a trigger has interrupted, and whether that node loses power.
     interrupted: Option<(Node, bool)>,
     points: Option<Vec<(Instant, Point)>>,
-    /// False from the heal on.
+    /// Whether injection points can trigger faults. False once the fault period has ended.
     enabled: bool,
     online: Option<Online>,
 }
@@ -99,12 +99,12 @@ impl Probe {
         Probe { state: is_needed.then(|| Rc::new(RefCell::new(triggers))) }
     }
 
-    /// Whether a point can have an effect. If not, a caller can skip the work of labelling it.
+    /// Whether reporting an injection point can have an effect. If not, a caller need not build its label.
     pub fn is_enabled(&self) -> bool {
         self.with(|triggers| triggers.enabled).unwrap_or(false)
     }
 
-    /// Reports a point that is reached outside a node's code, or after that code has finished.
+    /// Reports an injection point that is reached outside a node's code, or after that code has finished.
     pub fn reach(&self, point: Point) {
         self.with(|triggers| triggers.reach(point, false));
     }
@@ -125,7 +125,7 @@ impl Probe {
         });
     }
 
-    /// Reports the calls on a node's disk as points.
+    /// Reports the calls on a node's disk as injection points.
     pub(super) fn watch_disk(&self, node: Node, disk: &Disk) {
         let Some(state) = self.state.clone() else { return };
         disk.observe(move |operation, file| {
@@ -138,15 +138,15 @@ impl Probe {
         });
     }
 
-    /// Lets `injector` extend a schedule whose faults have the ids `0..scheduled`. The run must keep its
-    /// points.
+    /// Lets `injector` add faults to a schedule whose faults have the ids `0..scheduled`. The run must have
+    /// `WorldConfig::keep_points` set.
     pub(crate) fn set_injector(&self, injector: Rc<RefCell<dyn Injector>>, scheduled: usize) {
         let online = Online { injector, first_index: scheduled, added: Vec::new() };
         self.with(|triggers| triggers.online = Some(online)).expect("the run keeps its points");
     }
 
-    /// The injector's faults from index `from` of the schedule on. A run that has them in its schedule
-    /// from the start is identical to this run.
+    /// The faults that the injector added, from index `from` of the schedule on. Scheduling them in advance
+    /// reproduces this run.
     pub(crate) fn injected(&self, from: usize) -> Vec<ScheduledFault> {
         let added = |online: &Online| online.added[from - online.first_index..].to_vec();
         self.with(|triggers| triggers.online.as_ref().map(added)).flatten().unwrap_or_default()

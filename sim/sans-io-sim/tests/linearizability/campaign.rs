@@ -133,7 +133,7 @@ impl Machine for Intractable {
     }
 }
 
-/// A run is intractable if its last amount is not a multiple of 4.
+/// A campaign whose check exceeds its budget in each run whose last added amount is not a multiple of 4.
 fn intractable(amount: fn(&mut Rng) -> u64) -> Campaign<Intractable> {
     let campaign = Campaign::new(amount).nodes(1).clients(25, 1).fault_classes(&[]);
     campaign.last(0, Duration::from_secs(60)).linearizable(0, |total: &mut u64, amount, answer| {

@@ -51,7 +51,7 @@ impl Specification for Object {
         let mut next = state.clone();
         match step(&mut next, *command, output.as_ref()) {
             true => (true, next),
-            // This checker linearizes every operation, so a disabled incomplete one has no effect.
+            // `todc-utils` linearizes every operation, so a rejected incomplete one must be a no-op.
             false => (output.is_none(), state.clone()),
         }
     }

@@ -49,7 +49,8 @@ fn an_incomplete_write_takes_effect_once_and_only_after_its_invocation() {
 fn the_choice_among_incomplete_operations_with_the_same_sum_is_revised() {
     let mut calls: Vec<Call> = [1, 2, 3].map(|amount| incomplete(0, Add(amount), 0)).into();
     calls.extend([completed(0, Read, (1, 2), &[3]), completed(0, Write(0), (3, 4), &[])]);
-    // The first read saw 1 + 2 or 3, so the second can see 1, 2 or 3, but not 1 + 3.
+    // The first read returned 3, so either the additions 1 and 2 or the addition 3 took effect before it.
+    // After the write of 0, the remaining additions can sum to 1, 2 or 3, but never to 4.
     for (total, is_valid) in [(1, true), (3, true), (4, false)] {
         calls.push(completed(0, Read, (5, 6), &[total]));
         assert_eq!(check_each_key(&calls).verdict == Verdict::Linearizable, is_valid, "{total}");

@@ -39,7 +39,7 @@ pub(super) enum Action {
     WallJump,
     ClockRate,
     FailSync,
-    /// A fault of this class with the parameters of blind search.
+    /// A fault of this class, with the same random parameters as in blind (unguided) search.
     Any(FaultClass),
 }
 
@@ -190,9 +190,9 @@ pub(super) enum Length {
     Short,
     /// Up to a few timeouts: 30 to 250 ms by default.
     Medium,
-    /// 0.25 to 1 s by default.
+    /// A fault that lasts 0.25 to 1 s with the default fault period.
     Long,
-    /// 1 to 4 s by default.
+    /// A fault that lasts 1 to 4 s with the default fault period.
     VeryLong,
 }
 

@@ -1,4 +1,4 @@
-//! The feedback between runs: how often each site is reached, and which run reached each feature.
+//! Coverage feedback: how often each injection site is reached, and which run reached each feature.
 
 use super::observer::{Log, Position, Visit};
 use super::site::{Site, combine, hash_text};
@@ -14,9 +14,9 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
-/// A site that few runs reach gets up to this many times the share of a common site.
+/// An injection site that few runs reach gets up to this many times as many faults as a common site.
 const RARITY_MAX: u64 = 4;
-/// A feature that is reached later than this leaves too little of the run to mutate.
+/// A coverage feature first reached after this percentage of a run is ignored: too little is left to mutate.
 const PROGRESS_PERCENT_MAX: u64 = 90;
 const TOURNAMENT_SIZE: usize = 6;
 
@@ -49,7 +49,7 @@ impl Input {
     }
 }
 
-/// A run that can be repeated up to any of its positions.
+/// An earlier run that a mutation can replay up to any injection point.
 struct Parent {
     input: Input,
     injections: Vec<(u64, Injection)>,
@@ -96,7 +96,7 @@ fn loss_feature(loss: &DataLoss) -> u64 {
     combine(kind, hash_text(Label::of_file(file).as_str()))
 }
 
-/// A position in a run of the corpus, from which a mutation continues differently.
+/// An injection point in a run of the corpus. A mutation replays the run up to there, and then diverges.
 #[derive(Clone)]
 pub(super) struct Branch {
     parent: Arc<Parent>,
@@ -104,12 +104,12 @@ pub(super) struct Branch {
 }
 
 impl Branch {
-    /// The parent's injections before the branch.
+    /// The faults that the original run injected before the point at which the mutation diverges.
     pub(super) fn injections(&self) -> impl Iterator<Item = (u64, Injection)> {
         self.parent.injections.iter().take_while(|(index, _)| *index < self.position.index).cloned()
     }
 
-    /// The parent's input, with new draws for the requests that cannot affect the run before the branch.
+    /// The original run's input, in which the requests that were sent after the branch point may be redrawn.
     pub(super) fn input(&self, nodes: usize, rng: &mut Rng) -> Input {
         let mut input = self.parent.input.clone();
         let mut later = Vec::new();
@@ -119,7 +119,7 @@ impl Branch {
             later.extend(of_client.iter_mut().skip(sent.count()));
         }
         if rng.chance(3, 4) {
-            // The time of each client's next request may already be in the event queue.
+            // Keep the time of each client's next request, because it may already be in the event queue.
             let next: Vec<When> =
                 later.chunk_by(|a, b| a.client == b.client).map(|slots| slots[0].when).collect();
             workload::redraw(&mut later, self.position.at, input.heal_at, nodes, rng);
@@ -130,7 +130,7 @@ impl Branch {
         input
     }
 
-    /// The percentage of the requests or of the fault period, whichever is higher, before `position`.
+    /// The run's progress at `position`: the percentage of its requests or fault period, whichever is higher.
     fn progress(parent: &Parent, position: Position) -> u64 {
         let sent = parent.sent.partition_point(|(at, _)| *at <= position.at);
         let requests = 100 * sent / parent.input.requests.len().max(1);
@@ -138,11 +138,11 @@ impl Branch {
     }
 }
 
-/// How often the runs so far have reached each site.
+/// How often the runs so far have reached each injection site.
 #[derive(Clone, Default)]
 pub(super) struct Frequencies {
     runs: u64,
-    /// For each kind of point, the sum over all runs of the number of distinct sites.
+    /// For each kind of injection point, the number of distinct sites in a run, summed over all runs.
     distinct: BTreeMap<PointKind, u64>,
     /// For each site, the number of runs that reached it and the number of occurrences.
     sites: BTreeMap<Site, (u64, u64)>,
@@ -157,9 +157,9 @@ impl Frequencies {
         if self.runs == 0 { 3 * kinds.len() as u64 } else { distinct.div_ceil(self.runs) }
     }
 
-    /// The share of a run's injections, out of [`Frequencies::ONE`], for one visit. Each of the
-    /// `sites_per_run` sites gets the same share, which is divided among its occurrences, so a rare site
-    /// gets as many faults as a heartbeat.
+    /// The fraction of a run's injections, scaled by [`Frequencies::ONE`], that one occurrence of an
+    /// injection site gets. Each of the `sites_per_run` sites gets the same fraction, divided among its
+    /// occurrences, so a rare event gets as many faults as a frequent one such as a heartbeat.
     pub(super) fn share(&self, Visit { site, count, .. }: Visit, sites_per_run: u64) -> u64 {
         let (runs, occurrences) = self.sites.get(&site).copied().unwrap_or_default();
         let expected = (occurrences / runs.max(1)).max(count / 2).max(1);
@@ -180,7 +180,7 @@ pub(crate) struct Corpus {
 struct Feature {
     /// The number of runs that reached the feature, including the mutations that repeated `branch`.
     runs: u64,
-    /// The run that reached the feature with the most requests and time left.
+    /// Where to mutate from: the run that reached the feature with the most requests and time left.
     branch: Branch,
     progress: u64,
 }
@@ -215,7 +215,7 @@ impl Corpus {
         }
     }
 
-    /// Picks a feature by a tournament that favours rare features.
+    /// Picks a run and a point to mutate from, by a tournament that favours rare coverage features.
     pub(super) fn pick(&self, rng: &mut Rng) -> Option<Branch> {
         let entrants = if self.features.is_empty() { 0 } else { TOURNAMENT_SIZE };
         let winner = (0..entrants).map(|_| rng.pick(&self.features)).min_by_key(|feature| feature.runs)?;

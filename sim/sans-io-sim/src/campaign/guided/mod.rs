@@ -24,11 +24,11 @@ use nemesis::Nemesis;
 use std::cell::RefCell;
 use std::rc::Rc;
 
-/// A block has 2,048 seeds.
+/// The corpus is updated after every 32 seeds, and emptied after every 2,048.
 pub(super) const SCHEDULE: Schedule = Schedule::generations(32, 64);
-/// The share of runs with a blind plan, whose few faults leave the system mostly undisturbed.
+/// The share of runs without guidance (blind runs), whose few faults leave the system mostly undisturbed.
 const BLIND_PERCENT: u64 = 6;
-/// The share of the other runs that mutate a run of the corpus.
+/// The share of the guided runs that mutate a run of the corpus.
 const MUTATION_PERCENT: u64 = 20;
 
 /// A run, with the plan that replays it.
@@ -39,7 +39,7 @@ pub(super) struct Explored<M: Machine> {
 }
 
 impl<M: Machine> Campaign<M> {
-    /// Runs the blind plan of `seed`.
+    /// Runs `seed` with random faults and no coverage feedback.
     pub(super) fn run_blind(&self, seed: u64) -> Explored<M> {
         let plan = self.plan(seed);
         Explored { outcome: self.perform(&plan, false), plan, coverage: None }

@@ -14,9 +14,9 @@ use crate::world::{Injection, Injector};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// The maximum number of sites at which a run repeats an injection.
+/// The maximum number of injection sites at which a run repeats a fault whenever the site recurs.
 const RULES_MAX: usize = 2;
-/// The injection that follows a branch happens at one of this many distinct sites.
+/// After a mutation diverges from its parent run, it injects a fault within this many distinct sites.
 const BRANCH_WINDOW: u64 = 8;
 
 pub(super) struct Nemesis {
@@ -27,11 +27,11 @@ pub(super) struct Nemesis {
     observer: Observer,
     /// The injections of the parent run that are still to be repeated, each with the index of its point.
     prefix: VecDeque<(u64, Injection)>,
-    /// The index of the point at which this run leaves its parent. The policy applies from there on.
+    /// The index of the injection point at which this run stops replaying its parent and follows `policy`.
     branch_index: Option<u64>,
     /// The end of each active injection.
     active_until: Vec<Instant>,
-    /// The faults whose effects add up, each with its end.
+    /// The injected faults whose effects would add up (see `is_additive`), with their end times.
     additive: Vec<(Instant, Fault)>,
     /// No injection starts before this time.
     quiet_until: Instant,
@@ -44,9 +44,9 @@ pub(super) struct Nemesis {
 /// A pending injection that follows an earlier one.
 struct Chain {
     after: Instant,
-    /// Restricts the injection to the points of one node.
+    /// Restricts the injection to the injection points of one node.
     node: Option<Node>,
-    /// The number of distinct sites that pass before the injection.
+    /// The number of distinct injection sites to skip before the fault is injected.
     skip: u64,
     passed: Vec<Site>,
 }
@@ -135,7 +135,7 @@ impl Nemesis {
         Some(self.inject(at, point, target, action, length))
     }
 
-    /// Draws a crash that is aimed at the unsynced changes of the point's node.
+    /// Draws a crash of the node at `point`, to test the loss of that node's unsynced disk changes.
     fn crash_of_unsynced(&mut self, point: &Point, visit: Visit) -> Option<Action> {
         let node = Some(self.observer.node(point.node)).filter(|node| node.is_dirty())?;
         match point.kind {
@@ -184,7 +184,7 @@ impl Nemesis {
                 .chance(self.policy.rate * self.frequencies.share(visit, self.policy.sites), Frequencies::ONE)
     }
 
-    /// Returns the faults of `action` and of its companions, and plans the next injection.
+    /// Returns the faults of `action` and of any actions combined with it, and plans the next injection.
     fn inject(
         &mut self,
         at: Instant,
@@ -241,7 +241,7 @@ impl Nemesis {
         actions
     }
 
-    /// The time from the point to the fault. With the smallest delay, the node finishes its current input.
+    /// Draws the delay from `point` to the fault. 0 interrupts the node; 1 ns lets it finish its input.
     fn delay(&mut self, point: &Point) -> Duration {
         match self.rng.below(20) {
             0..2 if !self.policy.is_rolling => Length::Short.duration(self.limits.period, &mut self.rng),
@@ -251,13 +251,13 @@ impl Nemesis {
         }
     }
 
-    /// A crash within a disk call belongs to a fault class of its own.
+    /// Whether a crash may interrupt the node at `point`. In a disk call, that needs `CrashesAtDisk` enabled.
     fn may_interrupt(&self, point: &Point) -> bool {
         !matches!(point.kind, PointKind::DiskWrite | PointKind::DiskSync | PointKind::DiskRename)
             || self.limits.classes.contains(&FaultClass::CrashesAtDisk)
     }
 
-    /// A node other than `node`, usually the other end of the point's message.
+    /// Picks a node other than `node`: usually the other end of the message at the injection point.
     fn peer(&mut self, point: &Point, node: Node) -> Node {
         let nodes = self.limits.nodes;
         match point.peer.into_iter().chain([point.node]).find(|end| *end != node && end.0 < nodes) {

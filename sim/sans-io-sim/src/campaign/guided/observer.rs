@@ -15,7 +15,7 @@ pub(super) struct Position {
     pub(super) at: Instant,
 }
 
-/// One occurrence of a site.
+/// One occurrence of an injection site in a run.
 #[derive(Clone, Copy)]
 pub(super) struct Visit {
     pub(super) position: Position,
@@ -31,7 +31,7 @@ pub(super) struct Log {
     pub(super) injections: Vec<(u64, Injection)>,
     /// The kind and the number of occurrences of each site.
     pub(super) sites: BTreeMap<Site, (PointKind, u64)>,
-    /// The first position at which each feature was reached.
+    /// The position in the run at which each coverage feature was first reached.
     pub(super) features: BTreeMap<u64, Position>,
     /// The starts of processes.
     pub(super) starts: Vec<(Node, Position)>,

@@ -25,11 +25,11 @@ const ROLLING_ACTIONS: [(Action, u64); 5] = [
 pub(super) struct Policy {
     /// The enabled actions, each with its usual duration.
     pub(super) actions: Vec<(Action, Length)>,
-    /// The kinds of point at which these actions are injected.
+    /// The kinds of injection point at which `actions` are injected.
     pub(super) kinds: &'static [PointKind],
-    /// The expected number of distinct sites of these kinds.
+    /// The expected number of distinct injection sites of `kinds` in a run.
     pub(super) sites: u64,
-    /// Whether each injection ends the previous one, like a change of priorities in PCT.
+    /// Whether each injection ends the previous one, so that one fault moves from node to node.
     pub(super) is_rolling: bool,
     /// Whether injections begin only after the first answer, when the system has state to lose.
     pub(super) waits_for_answer: bool,
@@ -43,9 +43,9 @@ pub(super) struct Policy {
     pub(super) overlap_max: usize,
     /// The probability that another injection follows soon after an injection.
     pub(super) chain_percent: u64,
-    /// The usual style of such a chain.
+    /// The usual timing and target of a follow-up injection (see `chain_percent`).
     pub(super) chain_style: ChainStyle,
-    /// The probability that an injection is repeated at later occurrences of its site.
+    /// The probability that a fault is injected again whenever the run reaches the same injection site.
     pub(super) repeat_percent: u64,
     /// The probability that an injection has a second action on the same node.
     pub(super) pair_percent: u64,
@@ -56,11 +56,11 @@ pub(super) struct Policy {
     pub(super) quiet_percent: u64,
     /// The probability of a power loss when a node sends or answers while it has unsynced changes.
     pub(super) unsynced_percent: u64,
-    /// The same, for changes that a kill or a failed sync has left unsynced.
+    /// Like `unsynced_percent`, for changes that a kill or a failed sync has left unsynced.
     pub(super) stranded_percent: u64,
 }
 
-/// The relation of an injection to its predecessor in a chain.
+/// The timing and target of a follow-up injection, relative to the injection before it.
 #[derive(Clone, Copy, Default)]
 pub(super) struct ChainStyle {
     /// Whether the injection waits for the end of its predecessor, and so hits the recovery.
@@ -81,7 +81,7 @@ impl Policy {
         }
     }
 
-    /// One action that moves from node to node.
+    /// A policy with a single fault action, which moves from node to node.
     fn rolling(action: Action, frequencies: &Frequencies, rng: &mut Rng) -> Self {
         let (kinds, sites) = draw_kinds(false, frequencies, rng);
         Policy {
@@ -99,7 +99,7 @@ impl Policy {
         }
     }
 
-    /// Several actions, which may overlap.
+    /// A policy with several fault actions, which may overlap.
     fn mixed(limits: &Limits, frequencies: &Frequencies, rng: &mut Rng) -> Self {
         let mut allowed = limits.actions();
         // Half of the runs have either no network faults, or only network faults.
@@ -143,7 +143,7 @@ impl Policy {
         (action, if self.is_rolling || rng.chance(3, 5) { usual } else { Length::draw(action, rng) })
     }
 
-    /// The style of the next link of a chain.
+    /// Draws the timing and target of the next follow-up injection.
     pub(super) fn next_chain_style(&self, rng: &mut Rng) -> ChainStyle {
         if self.is_rolling || rng.chance(3, 4) { self.chain_style } else { ChainStyle::draw(self.sites, rng) }
     }
@@ -157,7 +157,8 @@ impl ChainStyle {
     }
 }
 
-/// Draws a set of kinds that the system reaches, and returns it with its expected number of sites.
+/// Draws kinds of injection point that the system reaches, and returns them with their expected number of
+/// distinct sites in a run.
 fn draw_kinds(with_disk: bool, frequencies: &Frequencies, rng: &mut Rng) -> (&'static [PointKind], u64) {
     let disk = u64::from(with_disk);
     let sets: [(&'static [PointKind], u64); 6] = [

@@ -3,9 +3,9 @@
 use crate::fault::{Label, Point, PointKind};
 use crate::rng::mix;
 
-/// A hash of a point's kind and label, of the previous point on the same node, and of whether the node has
-/// unsynced changes. The previous point separates, for example, a reply that follows a sync from a
-/// reply to a heartbeat.
+/// Identifies an injection site. It hashes an injection point's kind and label, the previous point on the
+/// same node, and whether the node has unsynced changes. The previous point distinguishes, for example, a
+/// reply that follows a sync from a reply to a heartbeat.
 pub(super) type Site = u64;
 
 pub(super) fn combine(a: u64, b: u64) -> u64 {
@@ -19,11 +19,11 @@ pub(super) fn hash_text(text: &str) -> u64 {
 /// The state of a node, as far as its injection points reveal it.
 #[derive(Clone, Default)]
 pub(super) struct NodeView {
-    /// The hash of the kind and label of the latest point.
+    /// The hash of the kind and label of the node's latest injection point.
     previous: u64,
     /// The files with unsynced changes. The directory is `.`.
     dirty: Vec<Label>,
-    /// The file of a sync that has begun. The node's next point shows whether it has completed.
+    /// The file of a sync that has begun. The node's next injection point shows whether it completed.
     syncing: Option<Label>,
     /// A fault makes syncs fail.
     syncs_fail: bool,
@@ -42,7 +42,7 @@ impl NodeView {
         self.role ^ u64::from(self.is_down)
     }
 
-    /// A hash of the kind and label of the latest point.
+    /// A hash of the kind and label of the node's latest injection point.
     pub(super) fn latest_event(&self) -> u64 {
         self.previous
     }
@@ -77,7 +77,7 @@ impl NodeView {
         }
         let event = combine(hash_text(label), point.kind as u64 + 1);
         let previous = std::mem::replace(&mut self.previous, event);
-        // An arrival is not caused by the previous point of its node.
+        // An incoming message or request is not caused by the node's previous event, so ignore that event.
         let is_arrival = matches!(point.kind, PointKind::Receive | PointKind::Request);
         let context = if is_arrival { 0 } else { previous };
         let site = combine(context, event) ^ u64::from(self.is_dirty());

@@ -8,7 +8,7 @@ use crate::time::{Duration, Instant};
 /// The sender, time and destination of one request.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RequestSlot {
-    /// The index of the request's content in the blind plan.
+    /// The index of the request's content among the requests that the campaign's workload generated.
     pub(super) index: usize,
     pub(super) client: usize,
     pub(super) when: When,

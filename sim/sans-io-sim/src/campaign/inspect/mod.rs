@@ -1,4 +1,4 @@
-//! Closer looks at a failure: every step, the state at a time, and the decisive moment.
+//! Details of a failing run: every step, the state at a given time, and when the failure became likely.
 
 mod options;
 mod transitions;

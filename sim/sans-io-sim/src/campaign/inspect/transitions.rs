@@ -7,7 +7,7 @@ use crate::time::Instant;
 use std::fmt;
 use std::sync::Arc;
 
-/// The number of inputs that become transitions. The states are kept for all inputs.
+/// The maximum number of node inputs that are listed as a [`Transition`]. States are kept for all inputs.
 const INVOCATIONS_MAX: usize = 100_000;
 
 /// One step of a run: an input of a node with its effects, a fault, or an event of a client.
@@ -87,7 +87,7 @@ impl Recording {
         if let Event::Down { node, .. } = record.what {
             self.updates.push((record.at, node, None));
         }
-        // A change of a link appears when the node handles it, and a crash with the fault that caused it.
+        // Skip duplicates: a link change is listed when the node handles it, and a crash with its fault.
         let is_duplicate = matches!(record.what, Event::Link { .. }) || run.crashing_fault(index).is_some();
         if !is_duplicate && run.invocation_of_record(index).is_none() {
             let event = run.describe_record(index);

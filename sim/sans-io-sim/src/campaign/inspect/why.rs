@@ -1,11 +1,11 @@
-//! The moment that decided the failure of a machine.
+//! Reports when a run's failure became likely, measured by reseeding the run at different times.
 
 use super::transitions::Transition;
 use crate::campaign::steps::format::seconds;
 use crate::search::{Chance, decisive_window};
 use std::fmt;
 
-/// The length of the bar for a certain failure.
+/// The length in characters of the chart's bar for a failure rate of 100 %.
 const BAR_MAX: usize = 40;
 /// The number of steps that `Display` prints.
 const STEPS_MAX: usize = 12;
@@ -14,16 +14,16 @@ const STEPS_MAX: usize = 12;
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Why {
-    /// How often the run still fails with other random numbers from each moment on.
+    /// For each sampled time, how often the run still fails if it is reseeded at that time.
     pub chances: Vec<Chance>,
-    /// The steps during which that chance jumps, or else rises to certainty. Empty if it does neither.
+    /// The steps during which the failure rate jumps, or else reaches 100 %. Empty if it does neither.
     pub decisive_steps: Vec<Transition>,
 }
 
 impl Why {
     pub(in crate::campaign) fn new(chances: Vec<Chance>, steps: &[Transition]) -> Self {
         let decisive_steps = window(&chances).map_or_else(Vec::new, |(before, after)| {
-            // A random draw that is no step itself, such as a latency, shows in the step that follows.
+            // Include at least one step: a random draw, such as a latency, shows only in the next step.
             let [from, until] =
                 [before, after].map(|chance| steps.partition_point(|step| step.at < chance.from));
             steps[from..until.max(from + 1).min(steps.len())].to_vec()

@@ -6,11 +6,11 @@ use crate::machine::{Event, Machine, Outcome, Plan, RequestId, When};
 use crate::time::{Duration, Instant};
 use std::collections::BTreeMap;
 
-/// A triggered fault becomes a timed one at the next multiple of this time. If the failure survives that
-/// shift, it does not depend on the exact point.
+/// A fault that an injection point triggers is rescheduled to the next multiple of this time. If the run
+/// still fails, the failure does not depend on the exact injection point.
 const TIME_GRID_NANOS: u64 = 5_000_000;
 
-/// A plan is not compressed into less time. Its events would overlap, which makes a report harder to read.
+/// Shrinking does not compress a plan into less time, because overlapping events are harder to read.
 const RETIMED_MIN: Instant = Instant::from_millis(100);
 
 /// The start and the absolute node numbers of each fault that started in a run.
@@ -33,15 +33,15 @@ pub(super) fn as_performed<M: Machine>(plan: &Plan<M::Request>, outcome: &Outcom
     plan.requests
         .retain_mut(|request| asked.get(&request.id).map(|at| request.when = When::At(*at)).is_some());
     let started = started(outcome);
-    // A join or an upgrade affects its node before it starts.
+    // Keep joins and upgrades that never started: until then their node is absent or runs an older version.
     plan.faults.retain(|it| {
         started.contains_key(&it.id) || matches!(it.fault, Fault::Join(_) | Fault::Upgrade { .. })
     });
     plan
 }
 
-/// Ties each trigger to the occurrence of its point that fired. Removing earlier faults and requests then
-/// does not move the fault to another node or to a much later time.
+/// Pins each fault's trigger to the exact injection point at which it fired. Removing earlier faults and
+/// requests then does not move the fault to another node or to a much later time.
 pub(super) fn pinned<M: Machine>(plan: &Plan<M::Request>, outcome: &Outcome<M>) -> Plan<M::Request> {
     let (mut plan, started) = (plan.clone(), started(outcome));
     for scheduled in &mut plan.faults {
@@ -65,7 +65,7 @@ fn earliest(scheduled: &mut ScheduledFault) -> &mut Instant {
     }
 }
 
-/// Moves the heal to `heal_at`, if that is earlier.
+/// Moves the end of all faults (the heal) to `heal_at`, if that is earlier.
 pub(super) fn healed_at<R: Clone>(plan: &Plan<R>, heal_at: Instant) -> Option<Plan<R>> {
     let mut rest = Plan { heal_at, ..plan.clone() };
     rest.faults.retain_mut(|scheduled| *earliest(scheduled) < heal_at);
@@ -118,7 +118,7 @@ pub(super) fn shorter(scheduled: &ScheduledFault) -> Vec<ScheduledFault> {
     durations.map(|duration| ScheduledFault { duration, ..scheduled.clone() }).collect()
 }
 
-/// A timed version of a triggered fault.
+/// Converts a fault that an injection point triggers into one that starts at a fixed time.
 pub(super) fn timed(scheduled: &ScheduledFault, started: &Started) -> Option<ScheduledFault> {
     let (at, fault) = started.get(&scheduled.id).filter(|_| matches!(scheduled.trigger, Trigger::On(_)))?;
     let at = Instant::from_nanos((at.as_nanos() + 1).next_multiple_of(TIME_GRID_NANOS));

@@ -19,7 +19,7 @@ const DETERMINISM: &str = "the same seed gives the same run";
 const NONDETERMINISM: &str =
     "the machine uses a clock, threads, randomness of its own, or the order of a HashMap";
 
-/// The resolution of [`Campaign::why`]: the intervals of each pass, and the runs for each moment.
+/// The resolution of [`Campaign::why`]: the time intervals in each pass, and the reruns at each sampled time.
 const WHY_INTERVALS: u64 = 12;
 const WHY_RUNS: usize = 20;
 

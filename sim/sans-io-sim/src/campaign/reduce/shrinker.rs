@@ -10,7 +10,8 @@ use crate::world::StopReason;
 /// The number of events that shrinking may simulate: a few seconds of unoptimized code. A limit in events
 /// keeps the result deterministic.
 const BUDGET: Budget = Budget { events: 450_000, in_vain: 300_000 };
-/// A cut changes the timing of the whole run, so the second round tries each cut with several seeds.
+/// The seeds per shrinking attempt in each round. A removal changes the run's timing, and another seed may
+/// restore the failure.
 const SEEDS: [u64; 2] = [1, 16];
 
 /// The shortest time from the start of the last fault to the heal.
@@ -38,7 +39,8 @@ pub(super) fn shrink<M: Machine>(
     perform: Perform<'_, M>,
     fails: &(dyn Fn(&Outcome<M>) -> bool + Sync),
 ) -> (Plan<M::Request>, usize) {
-    // A trigger can interrupt a node just before the heal, and then its fault is missing from the history.
+    // A crash triggered just before the heal is recorded after it, without its fault. Reject shrunk runs with
+    // such a crash, unless the original run has one.
     let tolerates_late_crash = crashes_after_heal(&perform(&plan, false));
     let fails =
         |outcome: &Outcome<M>| (tolerates_late_crash || !crashes_after_heal(outcome)) && fails(outcome);
@@ -53,7 +55,7 @@ pub(super) fn shrink<M: Machine>(
         shrinker.reducer.try_harder(seeds);
         shrinker.remove();
     }
-    // Simplification has its own budget, because removal may have used up all of the first.
+    // Simplifying faults gets a new event budget, because removing them may have used up the first budget.
     shrinker.reducer.left.events = BUDGET.events / 4;
     shrinker.reducer.try_harder(1);
     shrinker.simplify();

@@ -88,7 +88,8 @@ impl<'a, M: Machine> Analysis<'a, M> {
             let last_named = records.iter().rfind(|record| record.what.request().is_some_and(is_named));
             let quoted = || analysis.quoted_logs().into_iter().max().map(|index| &records[index]);
             let named_at = last_named.or_else(quoted).map_or(outcome.end, |record| record.at);
-            // A later fault that survived shrinking is part of the cause: a check may name only a lost write.
+            // If a fault after the named requests survived shrinking, the violation needs it, so explain the
+            // whole run. For example, a check may name only the write that a later power loss undid.
             let is_later_fault =
                 |record: &Record<M>| record.at > named_at && matches!(record.what, Event::FaultBegan { .. });
             analysis.seen_at = if records.iter().any(is_later_fault) { outcome.end } else { named_at };
@@ -96,7 +97,7 @@ impl<'a, M: Machine> Analysis<'a, M> {
         analysis
     }
 
-    /// The invocation that produced the trace event at `index`, if the event is an output of a node.
+    /// The call into a node that produced the trace event at `index`, if the event is an output of a node.
     pub(in crate::campaign) fn invocation_of_trace(&self, index: usize) -> Option<usize> {
         let event = &self.outcome.trace[index];
         if !matches!(event.kind, "send" | "answer" | "synced" | "sync failed" | "write failed") {
@@ -239,7 +240,7 @@ impl<'a, M: Machine> Analysis<'a, M> {
         if let Some((id, fault)) = self.crashing_fault(index) {
             return self.trigger_site(id, fault);
         }
-        // The only other crashes are those inside the node's code, which end at its last point there.
+        // A crash without a fault record happened inside a call into the node, at its last injection point.
         let Event::Down { node, why: StopReason::Killed | StopReason::PowerLost } = self.records[index].what
         else {
             return String::new();
@@ -262,8 +263,8 @@ impl<'a, M: Machine> Analysis<'a, M> {
         point.map(|point| format!(", {}", trigger::describe(trigger, fault, point))).unwrap_or_default()
     }
 
-    /// The log lines that the violation's message seems to quote: for each number in the message, the
-    /// line that contains it and shares the most numbers with the message. Empty if requests are named.
+    /// The log lines that the violation's message seems to quote: for each number in the message, the line
+    /// that contains it and shares the most numbers with the message. Empty if the violation names requests.
     pub(super) fn quoted_logs(&self) -> Vec<usize> {
         if !self.violation.requests.is_empty() || self.outcome.finding.is_some() {
             return Vec::new();
@@ -345,7 +346,7 @@ pub(in crate::campaign) fn disk_event(event: &TraceEvent) -> Option<String> {
     })
 }
 
-/// Whether the end of a fault is the end of its effect, and is not visible as a restart.
+/// Whether a report should show when `fault` ends: its effect stops then, and no restart shows that.
 pub(super) fn lasts(fault: &Fault) -> bool {
     let is_permanent = matches!(
         fault,

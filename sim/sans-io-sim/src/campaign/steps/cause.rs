@@ -1,5 +1,5 @@
-//! Summarizes the system's side of a failure: lost data, disk errors, crashes, changes of the top role,
-//! late messages and diverging replicas.
+//! Summarizes the likely causes of a failure: lost data, disk errors, crashes, changes of leadership (the top
+//! role), late messages and diverging replicas.
 
 use super::analysis::{Analysis, disk_event, lasts};
 use super::format::{self, TEXT_MAX, duration, seconds, shorten};
@@ -74,7 +74,7 @@ fn disk_errors<M: Machine>(run: &Analysis<'_, M>) -> Vec<String> {
     sentences.collect()
 }
 
-/// The changes that each power loss undid, and the output that had depended on them.
+/// Describes the disk changes that each power loss undid, and any output that had depended on them.
 fn data_losses<M: Machine>(run: &Analysis<'_, M>) -> Vec<String> {
     let sentences = events(run).filter_map(|(index, at, event)| {
         let Event::Down { node, .. } = event else { return None };
@@ -92,7 +92,7 @@ fn data_losses<M: Machine>(run: &Analysis<'_, M>) -> Vec<String> {
     sentences.collect()
 }
 
-/// The crashes and restarts, and their position relative to the conflicting requests.
+/// Describes the crashes and restarts, and whether they fell between the requests that the violation names.
 fn crashes<M: Machine>(run: &Analysis<'_, M>) -> Option<String> {
     let (mut items, mut times, mut errors) = (Vec::new(), Vec::new(), BTreeSet::new());
     for (index, at, event) in events(run) {
@@ -164,7 +164,7 @@ fn state_losses<M: Machine>(run: &Analysis<'_, M>) -> Vec<String> {
     sentences.collect()
 }
 
-/// A named request that is in the replicated log more than once.
+/// Describes a request that the violation names, if the replicated log contains it more than once.
 fn repeated_request<M: Machine>(run: &Analysis<'_, M>) -> Option<String> {
     run.violation.requests.iter().rev().take(ITEMS_MAX).find_map(|id| {
         let indexes: Vec<String> =
@@ -174,7 +174,8 @@ fn repeated_request<M: Machine>(run: &Analysis<'_, M>) -> Option<String> {
     })
 }
 
-/// `Between request 3 and request 7`, if all `times` are between the first and the last named request.
+/// The phrase `Between request 3 and request 7`, for the first and the last request that the violation names.
+/// `None` if both are the same, or if any of `times` precedes the first request.
 fn between_requests<M: Machine>(run: &Analysis<'_, M>, times: &[Instant]) -> Option<String> {
     let (first, last) = (run.violation.requests.first()?, run.violation.requests.last()?);
     let asked_at = run.records.iter().find(|record| record.what.request() == Some(*first))?.at;
@@ -198,7 +199,7 @@ fn other_faults<M: Machine>(run: &Analysis<'_, M>) -> Option<String> {
     (!items.is_empty()).then(|| format!("Faults: {}.", list(&items, "; ")))
 }
 
-/// The nodes that gained the top role, and whether several nodes have it at the violation.
+/// Describes which nodes gained the top role (such as leader), and whether several have it at the violation.
 fn role_changes<M: Machine>(run: &Analysis<'_, M>) -> Option<String> {
     let top = run.top_role?;
     let (mut gains, mut holders): (Vec<String>, Vec<Node>) = (Vec::new(), Vec::new());

@@ -23,7 +23,7 @@ pub(in crate::campaign) fn duration(duration: Duration) -> String {
     }
 }
 
-/// `1 fault`, `2 faults`.
+/// Formats a count with its noun, as in `1 fault` or `2 faults`.
 pub(in crate::campaign) fn counted(count: usize, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
@@ -38,7 +38,7 @@ pub(in crate::campaign) fn shorten(text: &str, max: usize) -> String {
     chars[..half].iter().chain(&['.'; 3]).chain(&chars[chars.len() - half..]).collect()
 }
 
-/// `term: 2; leader: node 1`.
+/// Formats a node's fields, as in `term: 2; leader: node 1`.
 pub(in crate::campaign) fn fields<'a>(
     fields: impl IntoIterator<Item = &'a (&'static str, String)>,
 ) -> String {
@@ -59,7 +59,7 @@ pub(in crate::campaign) fn differences<'a>(
     all.filter(|(_, old, new)| old != new).collect()
 }
 
-/// `term: 1 -> 2`. Long values lose the list items that they have in common at their start.
+/// Formats a field's change, as in `term: 1 -> 2`. Long lists are shown without their common prefix.
 pub(in crate::campaign) fn change(name: &str, old: &str, new: &str) -> String {
     if old == MISSING {
         return format!("{name}: {}", shorten(new, VALUE_MAX));

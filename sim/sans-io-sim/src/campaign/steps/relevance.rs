@@ -12,9 +12,9 @@ use crate::world::StopReason;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The number of steps in a report. Only faults can exceed it.
+/// The maximum number of steps in a report, unless its faults leave too little room for other steps.
 const STEPS_MAX: usize = 25;
-/// The minimum number of optional steps in a report.
+/// The number of optional steps that a report has room for, however many faults it must show.
 const OPTIONAL_STEPS_MIN: usize = 12;
 /// A run with at most this many events is shown in full.
 const SHORT_RUN: usize = 16;
@@ -175,7 +175,7 @@ impl<M: Machine> Scores<'_, M> {
         }
     }
 
-    /// Like [`Scores::chain`], but only for the first message.
+    /// Scores an invocation that handled a message. Unlike [`Scores::chain`], this ignores its causes.
     fn raise_handling(&mut self, index: usize, score: i32) {
         if self.run.handled(index).is_some() {
             let bonus = if self.run.notable_delay(index).is_some() { 2 * DECAY } else { 0 };
@@ -183,7 +183,7 @@ impl<M: Machine> Scores<'_, M> {
         }
     }
 
-    /// Whether the `Role` record at `index` ends the top role of a running process.
+    /// Whether the `Role` record at `index` shows a running process losing the top role, such as leader.
     fn ends_top_role(&self, index: usize) -> bool {
         let (run, invocations) = (self.run, &self.run.outcome.invocations);
         let Some(call) = run.invocation_of_record(index) else { return false };
@@ -239,7 +239,7 @@ impl<M: Machine> Scores<'_, M> {
                 }
             }
         }
-        // The first application of the highest index is the latest decision of the cluster.
+        // Show the cluster's latest progress: the first node that applied the highest log index.
         let applied = run.records.iter().enumerate().filter_map(|(place, record)| match record.what {
             Event::Applied { index, .. } if record.at <= run.seen_at => Some((index, Reverse(place))),
             _ => None,
@@ -267,8 +267,8 @@ impl<M: Machine> Scores<'_, M> {
         }
     }
 
-    /// Scores the last messages of different kinds that each crashed process handled. They stand in for the
-    /// lost state of a machine that describes no fields.
+    /// Scores the last message of each kind that a crashed process handled. If a machine does not implement
+    /// `describe`, these messages are the only hint at the state that it lost.
     fn last_inputs(&mut self) {
         let run = self.run;
         for (index, record) in run.records.iter().enumerate().filter(|(_, record)| record.at <= run.seen_at) {

@@ -23,7 +23,7 @@ use std::io;
 /// timeout.
 const QUIET: Duration = Duration::from_secs(5);
 
-/// Far more connections than a link needs in a run. Each is a client of the simulator.
+/// Far more connections than a link needs in a run. Each connection uses one simulated client.
 const DIALS_PER_LINK_MAX: usize = 50;
 
 /// The acceptor's first byte. It stands in for the SYN-ACK, which the simulator's streams do not report.
@@ -46,7 +46,8 @@ impl Scenario {
         (plan.config.network, plan.config.clients) =
             (Network::None, DIALS_PER_LINK_MAX * links(self.programs.len()).len());
         plan.config.end_at = plan.end + self.recovery_max + QUIET;
-        // The simulator's heal would reset the half-open connections, which the nodes must detect themselves.
+        // The simulator resets half-open connections at `heal_at`. Move that time past the end of the run,
+        // because the nodes must detect such connections themselves.
         plan.config.heal_at = plan.config.end_at + QUIET;
         plan
     }
@@ -127,7 +128,7 @@ impl System for Cluster<'_> {
     type Record = String;
 
     fn begin(&mut self, world: &mut World<Self>) {
-        // Frames are in transit when each fault starts.
+        // Send frames just before each fault starts, so that the fault hits frames in transit.
         for injection in &self.plan.injections {
             world.context.schedule(Instant::from_nanos(injection.at.as_nanos() - 1), Event::Traffic);
         }
@@ -207,7 +208,7 @@ impl System for Cluster<'_> {
     }
 
     fn on_fault(&mut self, world: &mut World<Self>, id: FaultId, phase: FaultPhase) {
-        // Packet faults and the first starts need no work here.
+        // Ignore the faults that are not in `injections`: packet faults, and the nodes' first starts.
         let Some(&Injection { fault, link, at, duration }) = self.plan.injections.get(id.0 as usize) else {
             return;
         };

@@ -48,7 +48,7 @@ pub(super) struct PacketFaults {
     pub(super) lose_close: u64,
 }
 
-/// One fault of a plan. It targets the link, its first node or a recent connection.
+/// One planned fault. It targets `link`, the first node of `link`, or a recent connection.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Injection {
     pub(super) fault: Fault,

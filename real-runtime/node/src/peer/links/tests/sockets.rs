@@ -1,5 +1,5 @@
-//! The sockets of the nodes, on the simulator's streams. The dialler of each connection is a client of its
-//! own, so that a client fault affects exactly one connection.
+//! The sockets of the nodes, built on the simulator's byte streams. Each connection is dialled by a separate
+//! simulated client, so that a client fault affects exactly one connection.
 
 use super::checker::Link;
 use super::cluster::{Cluster, Event};
@@ -38,7 +38,7 @@ pub(super) struct Socket {
     pub(super) unread: Pipe<Bytes>,
     /// The FIN or reset for this socket is lost, so the socket stays half open.
     misses_close: bool,
-    /// That FIN or reset has arrived, or would have arrived by now.
+    /// The remote end's FIN or reset has arrived, or would have arrived by now if it had not been lost.
     is_remote_closed: bool,
 }
 
@@ -190,7 +190,7 @@ impl<'a> Sockets<'a> {
         if is_delayed { self.plan.duration(now, max_ms, &mut self.rng) } else { Duration::ZERO }
     }
 
-    /// Draws the fate of the packet that `from` has just sent.
+    /// Randomly decides which fault, if any, hits the packet that `from` has just sent.
     fn inject_packet_fault(&mut self, world: &mut World<Cluster>, from: SocketId) {
         let now = world.now();
         if now >= self.plan.end || self.connections[from.stream.0].is_black_hole {
