@@ -19,7 +19,7 @@ fn events_doc_lists_every_log_event() {
     for folder in ["src", "admin/src", "common/src", "loadgen/src", "node/src"] {
         read_folder(&root.join(folder), &mut logged);
     }
-    assert!(logged.len() > 60, "the log events are found");
+    assert!(logged.len() > 60, "too few log events were found in the sources");
     for (area, _, name) in &logged {
         assert!(LOG_AREAS.contains(&area.as_str()), "{name}: `{area}` is not in config::LOG_AREAS");
     }
@@ -38,7 +38,7 @@ fn events_doc_lists_every_alert() {
     let rules = fs::read_to_string(root.join("admin/src/alerts/rules.rs")).expect("the file exists");
     let alerts: Vec<&str> =
         rules.split(" add(\"").skip(1).filter_map(|rest| rest.split('"').next()).collect();
-    assert!(alerts.len() > 5, "the alerts are found");
+    assert!(alerts.len() > 5, "too few alerts were found");
     for alert in alerts {
         assert!(
             page.contains(&format!("\n| `{alert}` | ")),

@@ -49,11 +49,12 @@ fn fresh_binary(name: &str) -> PathBuf {
         let folder = build_folder();
         // The profiles `dev` and `test` write to `debug`. Other profiles write to a folder of their own name.
         let profile = folder.file_name().filter(|name| *name != "debug").unwrap_or("test".as_ref());
-        // With a test target, the dependencies have the features of `cargo test`, and are not
-        // built again.
+        // Naming a test target makes cargo select the same features as `cargo test`, so the dependencies are
+        // not rebuilt.
         cargo.args(["build", "--quiet", "--bin", name, "--test", "odd_machines"]);
         cargo.arg("--profile").arg(profile).current_dir(crate::sources::root());
-        // Cargo sets these for a test. The build script of `ring` runs again if they change.
+        // Remove the variables that cargo sets for a test. They would make the build script of `ring` run
+        // again.
         for (name, _) in env::vars_os() {
             let prefixes = ["CARGO_PKG_", "CARGO_MANIFEST_", "OUT_DIR"];
             if name.to_str().is_some_and(|name| prefixes.iter().any(|prefix| name.starts_with(prefix))) {

@@ -312,7 +312,12 @@ impl Client {
     pub fn subscribe_at(&mut self, qos: QoS, filters: &[&str]) {
         let options = SubscriptionOptions { qos, ..SubscriptionOptions::default() };
         let granted = self.subscribe_with(None, &Vec::from_iter(filters.iter().map(|it| (*it, options))));
-        assert_eq!(granted, vec![qos as u8; filters.len()], "{} subscribes to {filters:?}", self.name);
+        assert_eq!(
+            granted,
+            vec![qos as u8; filters.len()],
+            "wrong SUBACK codes for the subscription of {} to {filters:?}",
+            self.name
+        );
     }
 
     /// Subscribes, and asserts that QoS 1 is granted.
@@ -361,7 +366,7 @@ impl Client {
     pub fn publish_message(&mut self, message: Publish) {
         let (topic, unreleased) =
             (message.topic.clone(), message.id.filter(|_| message.qos == QoS::ExactlyOnce));
-        assert!(self.offer(message), "{}: the message on {topic} is refused", self.name);
+        assert!(self.offer(message), "{}: the broker refused the publish to {topic}", self.name);
         unreleased.into_iter().for_each(|id| self.release(id));
     }
 

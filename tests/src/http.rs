@@ -86,7 +86,7 @@ impl MockServer {
         let serve = Arc::new(move |mut stream: TcpStream| {
             let request = Message::read(&stream)?;
             let (status, body) = respond(request.path());
-            // The test may have ended.
+            // Sending fails if the test has ended and dropped the receiver.
             sender.send(request).map_err(io::Error::other)?;
             let headers = "Content-Type: text/html; charset=utf-8\r\nConnection: close";
             write!(

@@ -62,6 +62,6 @@ pub fn skip_on_this_system(reason: &str) {
 
 /// Reports that a test is skipped for a reason that CI accepts too.
 pub fn report_skipped(reason: &str) {
-    // The test harness would capture `eprintln!`.
+    // Write to standard error directly, because the test harness would capture `eprintln!`.
     writeln!(io::stderr(), "SKIPPED: {reason}").expect("standard error is open");
 }

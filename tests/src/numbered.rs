@@ -122,7 +122,11 @@ impl Publisher {
             subscriber.client_id,
             self.sent()
         );
-        assert_eq!(self.acknowledged.len() as u64, self.sent(), "all messages are acknowledged at the end");
+        assert_eq!(
+            self.acknowledged.len() as u64,
+            self.sent(),
+            "some messages are still unacknowledged at the end"
+        );
     }
 
     fn publish_next(&mut self) -> Packet {
@@ -312,7 +316,10 @@ mod tests {
         let acknowledged = BTreeSet::from([0, 1, 2]);
         let check = |qos, received: &[u64]| violations(qos, 4, &acknowledged, received);
         assert!(check(QoS::ExactlyOnce, &[0, 1, 2, 3]).is_empty());
-        assert!(check(QoS::ExactlyOnce, &[0, 1, 2]).is_empty(), "3 was not acknowledged");
+        assert!(
+            check(QoS::ExactlyOnce, &[0, 1, 2]).is_empty(),
+            "message 3 was not acknowledged, so it may be missing"
+        );
         assert!(check(QoS::AtLeastOnce, &[0, 1, 0, 1, 2]).is_empty(), "QoS 1 may be duplicated");
         assert_eq!(check(QoS::ExactlyOnce, &[0, 1, 1, 2]), ["1 was received twice"]);
         assert_eq!(check(QoS::AtLeastOnce, &[0, 2]), ["1 was acknowledged but never received"]);

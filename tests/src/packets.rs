@@ -56,7 +56,7 @@ pub fn publish(version: Version) -> impl Strategy<Value = Publish> {
             dup: dup && delivered_again,
             qos,
             retain,
-            // An alias may stand for the topic.
+            // A PUBLISH with a topic alias may have an empty topic.
             topic: if properties.topic_alias.is_some() && retain { ByteString::new() } else { topic },
             id: delivered_again.then_some(id),
             properties,

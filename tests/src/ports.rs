@@ -29,7 +29,8 @@ pub fn free_port_range() -> Range<u16> {
     (10_240..32_768).step_by(RANGE_LEN.into()).find_map(reserve).expect("a range of ports is free")
 }
 
-/// Does not listen, because a child that another thread is spawning would briefly keep the port busy.
+/// Checks that `port` is free. It binds without listening, because a child process that another thread is
+/// spawning would inherit a listening socket and briefly keep the port busy.
 fn can_bind(port: u16) -> io::Result<()> {
     let socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
     socket.set_reuse_address(true)?;

@@ -13,7 +13,7 @@ const LIFETIME_S: &str = "600";
 /// A small file system. Dropping it removes it.
 pub struct SmallDisk {
     folder: TempDir,
-    /// Holds the mount.
+    /// The process that keeps the mount namespace alive.
     holder: Process,
 }
 
@@ -25,7 +25,7 @@ impl SmallDisk {
     /// If mounting is allowed but fails.
     pub fn mount(megabytes: u32) -> Option<Self> {
         if !runs("unshare", &["-rm", "mount", "-t", "tmpfs", "none", "/tmp"]) {
-            // No package fixes this, so CI does not fail.
+            // No package can lift this restriction, so the test is skipped even in CI.
             report_skipped("this system does not allow mounting a file system");
             return None;
         }

@@ -43,7 +43,7 @@ pub fn is_test_module(path: &Path) -> bool {
 pub fn sources() -> Vec<PathBuf> {
     let mut files: Vec<PathBuf> = CRATES.iter().flat_map(|name| rust_files(&root().join(name))).collect();
     files.retain(|path| !read(path).starts_with("// @generated"));
-    assert!(files.len() > 50, "the sources are found");
+    assert!(files.len() > 50, "too few source files were found");
     files
 }
 

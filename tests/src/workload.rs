@@ -17,10 +17,11 @@ const FAILOVER_TIMEOUT: Duration = Duration::from_secs(60);
 
 const RECONNECT_DELAY: Duration = Duration::from_millis(50);
 
-/// The first node, protocol version, topic and QoS of a publisher.
+/// A publisher: the node that it first connects to, its protocol version, topic and QoS.
 pub type PublisherSpec = (u8, Version, &'static str, QoS);
 
-/// The first node, protocol version, name and filter of a subscriber, and the publishers that it matches.
+/// A subscriber: the node that it first connects to, its protocol version, name and filter, and the indices
+/// of the publishers whose topics match.
 pub type SubscriberSpec = (u8, Version, &'static str, &'static str, &'static [usize]);
 
 /// A publisher has received an acknowledgement, or a subscriber a message.

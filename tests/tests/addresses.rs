@@ -28,7 +28,7 @@ fn node_waits_for_unavailable_listen_address() {
     broker
         .expect_log(&format!("cannot listen on {listen} yet: this host does not have the address; retrying"));
     assert_eq!(broker.stop().stdout, "");
-    assert!(!dir.path("quorate-data").exists(), "no data directory is created");
+    assert!(!dir.path("quorate-data").exists(), "the node must not create a data directory");
 }
 
 #[test]

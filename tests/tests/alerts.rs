@@ -207,7 +207,7 @@ fn damaged_snapshot_is_a_warning_and_an_alert_that_is_retried() {
     client.publish_retained("kept", "21.5");
     let deadline = Instant::now() + TIMEOUT + Duration::from_secs(30);
     while snapshots(&data).is_empty() {
-        assert!(Instant::now() < deadline, "no snapshot is written");
+        assert!(Instant::now() < deadline, "timed out waiting for a snapshot");
         client.publish_retained("filler", &"x".repeat(8_000));
     }
     drop(client);

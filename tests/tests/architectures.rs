@@ -79,7 +79,7 @@ fn await_route(writer: &mut Client, reader: &mut Client) -> BTreeSet<String> {
             return topics;
         }
     }
-    panic!("no probe arrives");
+    panic!("no probe message reached the subscriber");
 }
 
 /// Acknowledges all messages that have arrived so far, and returns their topics.
@@ -99,7 +99,7 @@ fn publish(writer: &mut Client, level: &str) {
     writer.publish_batches(BATCH_LEN, messages).expect("the connection is open");
 }
 
-/// Receives until all messages below a topic have arrived.
+/// Receives until a whole batch of messages has arrived on the topic `lab/{level}`.
 fn take_all(reader: &mut Client, architecture: &str, level: &str) {
     let mut left: BTreeSet<String> = (0..BATCH_LEN).map(|number| number.to_string()).collect();
     while !left.is_empty() {

@@ -70,7 +70,7 @@ fn every_workload_counts_all_messages_and_leaves_nothing_behind() {
             break message;
         }
     };
-    assert_eq!(&*fresh.payload, b"0", "no session is left");
+    assert_eq!(&*fresh.payload, b"0", "the benchmark must not leave a session behind");
 }
 
 #[test]

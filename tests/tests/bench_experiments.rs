@@ -41,12 +41,16 @@ fn a_secured_lab_survives_a_crash_a_hung_disk_and_a_rolling_restart() {
     if !is_full_campaign() || !has_loopback_network() {
         return;
     }
-    // The deadline suits a busy host. Devices must still be served while each fault lasts.
+    // The long `--deadline` allows for a busy host. Devices must still be served while each fault lasts.
     let rows = rows(&["--lab", "60", "--settle", "2", "--deadline", "60"]);
     let phases: Vec<_> = rows.iter().map(|row| (&*row[0], row[3] != "0")).collect();
     let [login, kill, (hung_disk, _), restart, audit] = phases[..] else { panic!("{rows:?}") };
     assert_eq!([login, audit], [("first logins", false), ("retained state", false)]);
-    assert_eq!([kill, restart], [("`kill -9`", true), ("rolling restart", true)], "devices have moved");
+    assert_eq!(
+        [kill, restart],
+        [("`kill -9`", true), ("rolling restart", true)],
+        "a kill and a restart must make devices reconnect"
+    );
     assert_eq!(hung_disk, "hung disk");
 }
 

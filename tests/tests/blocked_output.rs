@@ -7,7 +7,8 @@ use std::os::unix::net::{UnixDatagram, UnixStream};
 use std::process::Stdio;
 use tests::{Client, Process, TIMEOUT, Workdir, eventually, free_address, v3};
 
-/// Starts a node whose standard output and error are a full socket, and returns its reading end.
+/// Starts a node whose standard output and error go to a socket with a full buffer. Also returns the socket's
+/// reading end.
 fn start_blocked(dir: &Workdir, config: &str) -> (Process, UnixStream) {
     let (reader, mut writer) = UnixStream::pair().expect("a socket pair");
     writer.set_nonblocking(true).expect("a socket");
@@ -31,7 +32,8 @@ fn node_serves_and_stops_while_stdout_stderr_and_systemd_are_blocked() {
     let (dir, address) = (Workdir::new(), free_address());
     let notify = dir.path("notify");
     let _systemd = UnixDatagram::bind(&notify).expect("a socket");
-    // A send also fails at the limit of the sender's buffer, so each datagram gets a new sender.
+    // Fill the receiver's queue. Each datagram uses a new socket, because a send also fails when the sender's
+    // own buffer is full.
     let send = || {
         let sender = UnixDatagram::unbound()?;
         sender.set_nonblocking(true)?;

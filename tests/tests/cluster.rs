@@ -76,7 +76,11 @@ fn resume_at_another_node(mut cluster: Cluster) {
             other => panic!("{other:?} was not expected"),
         }
     }
-    assert_eq!(resumed["3"], (true, unacknowledged.id), "DUP=1 and the same identifier");
+    assert_eq!(
+        resumed["3"],
+        (true, unacknowledged.id),
+        "a redelivery must have DUP=1 and its original packet identifier"
+    );
     assert!(
         !resumed.contains_key("2") && !resumed.contains_key("4"),
         "a received QoS 2 message was redelivered: {resumed:?}"
@@ -86,7 +90,7 @@ fn resume_at_another_node(mut cluster: Cluster) {
     loop {
         match subscriber.receive() {
             Packet::Publish(publish) => {
-                assert_eq!(payload(&publish), "7", "no message is delivered twice on one connection");
+                assert_eq!(payload(&publish), "7", "a message was delivered twice on one connection");
                 break;
             }
             Packet::PubRel(release) => subscriber.send(Packet::PubComp(ack(release.id))),

@@ -38,7 +38,7 @@ fn new_host_joins_with_a_token() {
     assert_eq!(dir.read("quorate-node/cluster-secret"), secret);
     assert!(dir.read("quorate-node/passwords").contains("alice"));
     assert!(dir.read("quorate-node/quorate.toml").contains("filter = \"%u/#\""));
-    assert!(own.join("monitoring-token").exists(), "the new node has the monitoring token");
+    assert!(own.join("monitoring-token").exists(), "the new node must inherit the monitoring token");
     let admin_token = own.join("admin-token").metadata().expect("the new node has the admin token");
     assert_eq!(std::os::unix::fs::MetadataExt::mode(&admin_token) & 0o777, 0o600);
     let configuration = dir.read("quorate-node/quorate.toml");
@@ -84,5 +84,5 @@ fn new_host_joins_with_a_token() {
     successor
         .expect_line("node 5 joins; to restart it later, run `quorate serve --config quorate.toml` in new");
     successor.expect_line("cluster ready");
-    assert!(!dir.path("data").exists(), "each node keeps its data in its own folder");
+    assert!(!dir.path("data").exists(), "each node must keep its data in its own directory");
 }

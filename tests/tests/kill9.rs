@@ -87,7 +87,7 @@ struct Rounds {
 
 #[derive(Clone, Copy, Default)]
 struct State {
-    /// The number of brokers that have been started.
+    /// The number of times that the broker has been started.
     round: u64,
     address: Option<SocketAddr>,
     is_last: bool,
@@ -98,7 +98,7 @@ impl Rounds {
         !self.state.lock().expect("the mutex is not poisoned").is_last
     }
 
-    /// The first broker after that of `round`.
+    /// Waits until the broker has been restarted after `round`, and returns its new state.
     fn after(&self, round: u64) -> Option<State> {
         let state = self.state.lock().expect("the mutex is not poisoned");
         let waited = self.changed.wait_timeout_while(state, TIMEOUT, |state| state.round <= round);
@@ -113,8 +113,8 @@ impl Rounds {
     }
 }
 
-/// Calls `run` with the broker of each round that `takes_part` selects, until it succeeds. Every client uses
-/// the last broker.
+/// Calls `run` with the broker process of each round that `takes_part` selects, until it succeeds. The final
+/// round, whose broker is not killed, is never skipped.
 fn retry_each_round(
     rounds: &Rounds,
     takes_part: impl Fn(u64) -> bool,

@@ -47,14 +47,14 @@ fn change_members(cluster: &mut Cluster, workload: &Workload) {
     let address = cluster.peer_address(4);
     let (moved, lines) = change(cluster, 1, &format!("join 4 {address}"));
     assert_eq!(lines[0], "node 4 joins");
-    assert_eq!(moved, REPLICAS / 4, "the fourth node's share, as in the core's test of the rebalancing plan");
+    assert_eq!(moved, REPLICAS / 4, "exactly a quarter of the replicas must move to the fourth node");
     cluster.await_ready(4);
     workload.add_node(cluster, 4);
     let after = table(&cluster.members(4, ""));
     assert_eq!(after[&4], row(cluster, 4, "serves", moved, "12.8"));
     let held = |table: &BTreeMap<u8, Row>, node: u8| table[&node].replicas;
     let given: usize = (1..=3).map(|node| held(&before, node) - held(&after, node)).sum();
-    assert_eq!(given, moved, "replicas moved only to the fourth node: {after:?}");
+    assert_eq!(given, moved, "replicas must move only to the fourth node: {after:?}");
     workload.await_all_clients(None);
 
     // Node 1 is drained: its clients move, and it holds no replica.

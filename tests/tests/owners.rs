@@ -20,18 +20,21 @@ fn assert_only_the_owner_resumes(here: SocketAddr, there: SocketAddr) {
         for (version, user) in [(Version::V5, Some("bob")), (Version::V3, Some("bob")), (Version::V5, None)] {
             let answer = connect(there, version, "door", user).answer;
             assert_eq!(answer.reason, ReasonCode::NotAuthorized, "{user:?} {when}");
-            assert!(!format!("{answer:?}").contains("alice"), "the refusal names the owner: {answer:?}");
+            assert!(
+                !format!("{answer:?}").contains("alice"),
+                "the refusal must not name the owner: {answer:?}"
+            );
         }
     };
     assert_others_are_refused("while alice is connected");
     let mut publisher = connect(there, Version::V5, "publisher", None).accepted();
     publisher.publish("lab/door", "1");
-    assert_eq!(alice.next_payload("lab/door"), "1", "alice's connection is not affected");
+    assert_eq!(alice.next_payload("lab/door"), "1", "alice's connection must not be affected");
     drop(alice);
     publisher.publish("lab/door", "2");
     assert_others_are_refused("while alice is offline");
     let mut alice = connect(there, Version::V5, "door", Some("alice"));
-    assert_eq!(alice.connack(), [1, 0], "the session is unchanged");
+    assert_eq!(alice.connack(), [1, 0], "alice's session must still exist");
     assert_eq!([(); 2].map(|()| alice.next_payload("lab/door")), ["1", "2"]);
 }
 

@@ -77,7 +77,7 @@ fn nearly_valid_input_breaks_no_parser() {
     println!("{stdout}");
 }
 
-/// A parser, and whether it accepts this input.
+/// Runs a parser, and returns whether it accepts the input.
 type Parser = fn(&[Bytes], &Path) -> bool;
 
 struct Target {
@@ -109,7 +109,10 @@ impl Fuzz {
             target("frames of operators", of(&["Question", "Answer"]), operators_frame),
             target("entries of a shard", of(&["Entry"]), |input, _| {
                 let is_accepted = local::check_entry(FeatureLevel::NEWEST, &input[0]).is_ok();
-                assert!(!is_accepted || local::decode_entry(&input[0]).is_ok(), "accepted, but undecodable");
+                assert!(
+                    !is_accepted || local::decode_entry(&input[0]).is_ok(),
+                    "the entry passes validation but cannot be decoded"
+                );
                 is_accepted
             }),
             target("snapshots of a shard", of(&["ShardState"]), |input, _| {
@@ -181,7 +184,7 @@ impl Fuzz {
     }
 }
 
-/// The golden bytes of each kind, from all versions.
+/// The stored sample encodings of each type from `broker-core/tests/formats`, for all versions.
 fn kept() -> BTreeMap<String, Vec<Vec<Bytes>>> {
     let mut kinds: BTreeMap<String, Vec<Vec<Bytes>>> = BTreeMap::new();
     for file in ["9b8caab.txt", "level-2.txt", "level-3.txt", "level-4.txt"] {
@@ -241,7 +244,7 @@ fn log_file() -> Vec<Bytes> {
     let (mut wal, _) = Wal::open(disk.clone(), OPTIONS).expect("an empty disk opens");
     let records =
         (1..9).map(|lsn| Record { lsn: Lsn(lsn), body: Bytes::from(vec![lsn as u8; 40 * lsn as usize]) });
-    wal.append(&records.collect::<Vec<_>>()).expect("room");
+    wal.append(&records.collect::<Vec<_>>()).expect("the disk has space");
     wal.sync().expect("a disk that works");
     let mut disk = disk;
     let name = disk.list().expect("a disk that works").remove(0);
@@ -258,7 +261,7 @@ fn read_log(input: &[Bytes], _: &Path) -> bool {
 
 fn written(folder: &Path, bytes: &[u8]) -> PathBuf {
     let path = folder.join("file");
-    // Truncating an existing file would make ext4 flush it.
+    // Remove the file first, because truncating an existing file would make ext4 flush it.
     if path.exists() {
         fs::remove_file(&path).expect("removable");
     }

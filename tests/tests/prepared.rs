@@ -63,7 +63,8 @@ fn a_message_crosses_the_nodes_of_each_architecture() {
         let (mut reader, mut writer) =
             (deployment.connect(count - 1, "reader"), deployment.connect(0, "writer"));
         reader.subscribe("alice/a");
-        // Routes and the tree take effect after SUBACK, so publish until the reader finishes.
+        // With `routes` and `tree`, a subscription reaches other nodes only after SUBACK, so keep publishing
+        // until the reader has a message.
         std::thread::scope(|scope| {
             let reading = scope.spawn(|| assert_eq!(reader.next_payload("alice/a"), name));
             while !reading.is_finished() {
@@ -92,7 +93,8 @@ fn routes_gives_each_message_to_one_member_of_a_group() {
             (deployment.connect(index, &format!("m{index}")), format!("alice/ready/{index}"));
         member.subscribe("alice/end");
         member.subscribe("$share/g/alice/jobs");
-        // A retained message goes to every node, behind the advertisements of the subscriptions.
+        // A retained message reaches every node after the subscriptions that were advertised before it. Its
+        // arrival shows that the writer's node knows them.
         writer.subscribe(&ready);
         member.publish_retained(&ready, "ready");
         assert_eq!(writer.next_payload(&ready), "ready");

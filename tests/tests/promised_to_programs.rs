@@ -149,7 +149,7 @@ fn the_version_is_the_second_word_and_the_commit_follows() {
     let rest = line.strip_prefix(concat!("quorate ", env!("CARGO_PKG_VERSION"))).expect(&line);
     let git_dir = concat!("--git-dir=", env!("CARGO_MANIFEST_DIR"), "/../.git");
     let is_commit = |name: &str| tests::installed::runs("git", &[git_dir, "cat-file", "commit", name]);
-    // `HEAD` may have moved since the build.
+    // `HEAD` may have moved since the build, so only check that the version names an existing commit.
     let commit = rest.strip_prefix(" (").and_then(|rest| rest.strip_suffix(')'));
     assert_eq!(commit.is_some_and(is_commit), is_commit("HEAD"), "{line}");
 }

@@ -41,7 +41,11 @@ fn limits_and_audit_use_the_proxied_client_address() {
     let line = b"PROXY TCP4 192.0.2.8 192.0.2.1 51000 1883\r\n";
     // Another client of the same proxy has its own limit.
     let second = Client::connect(forward(address, line), v3("second"));
-    assert_eq!(connack(dial(address), v3("direct")), [0, 0], "other addresses need no header");
+    assert_eq!(
+        connack(dial(address), v3("direct")),
+        [0, 0],
+        "a client that is not a proxy needs no PROXY header"
+    );
     // A second connection of the first client exceeds the per-address limit.
     let refused = forward(address, &header(7));
     node.expect_log("192.0.2.7:51000");

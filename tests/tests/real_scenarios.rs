@@ -28,7 +28,7 @@ fn real_nodes_agree_with_the_simulator_on_the_conformance_scripts() {
     });
 }
 
-/// A campaign of a few minutes must reach these faults.
+/// Even a campaign of a few minutes on real processes must inject these faults.
 #[test]
 fn the_first_seeds_of_a_campaign_have_packet_loss_small_disks_and_restarts_in_a_row() {
     let scenarios = process::tasks(0, 12).into_iter().map(|task| task.story.scenario(task.seed));
@@ -39,7 +39,10 @@ fn the_first_seeds_of_a_campaign_have_packet_loss_small_disks_and_restarts_in_a_
     {
         let is_reached =
             |faults: &Vec<&str>| faults.iter().filter(|name| names.contains(name)).count() >= least;
-        assert!(faults.iter().any(is_reached), "no run has {least} of {names:?}");
+        assert!(
+            faults.iter().any(is_reached),
+            "no scenario has at least {least} faults of the kinds {names:?}"
+        );
     }
 }
 
@@ -51,7 +54,10 @@ fn play(script: &ScenarioFamily, options: &ProcessOptions) {
     assert!(reports_leaders(&real.history), "{}: the nodes' logs could not be parsed", script.name);
     let simulated = Engine::Des.perform(&script.scenario(SEED), false);
     if let Some((here, there)) = difference(&promised(&real.history), &promised(&simulated.history)) {
-        panic!("{}: real nodes give\n  {here}\nand the simulator\n  {there}", script.name);
+        panic!(
+            "{}: the histories differ; on real nodes:\n  {here}\nin the simulator:\n  {there}",
+            script.name
+        );
     }
 }
 

@@ -31,7 +31,10 @@ const ADVICE: &str = "`quorate join --replace 3 --config FILE`";
 #[test]
 fn empty_member_is_replaced_with_the_command_that_the_errors_name() {
     let (cluster, [mut first, _second, third]) = start();
-    assert!(cluster.run(REPLACE).error(1).starts_with("cannot replace node 3"), "the node runs");
+    assert!(
+        cluster.run(REPLACE).error(1).starts_with("cannot replace node 3"),
+        "a running node must not be replaced"
+    );
     cluster.run("join --replace 2 --config 3.toml").assert_error(2, "configures node 3, not node 2");
     third.kill();
     fs::remove_dir_all(cluster.path("3")).expect("the path can be removed");
@@ -62,13 +65,14 @@ fn interrupted_replacement_of_a_damaged_member_is_repeated_and_keeps_its_data() 
     let refused = cluster.run("serve --config 3.toml");
     refused.assert_error(1, ADVICE);
 
-    // A file in place of the subdirectory stops the command after the cluster has committed.
+    // Make the command fail after the cluster has committed the replacement: a file blocks the subdirectory
+    // for the old data.
     let kept = cluster.path("3/replaced-node-3");
     fs::write(&kept, "").expect("the file is writable");
     cluster.run(REPLACE).assert_error(1, "repeat this command");
     fs::remove_file(&kept).expect("the path can be removed");
     assert!(cluster.succeed(&format!("{REPLACE} --no-serve")).contains("node 4 takes the place of node 3"));
-    assert_eq!(fs::read(kept.join("wal-0000000000000001")).expect("kept"), bytes);
+    assert_eq!(fs::read(kept.join("wal-0000000000000001")).expect("the old WAL is kept"), bytes);
     assert_has_the_message(ready(&mut cluster.start("serve --config 3.toml")));
 }
 

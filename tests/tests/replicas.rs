@@ -27,7 +27,7 @@ fn a_prepared_cluster_of_five_keeps_serving_when_two_nodes_fail() {
         "{output}"
     );
 
-    // The files stay as they were prepared. The listener without TLS is for the test's client.
+    // Use the prepared configurations unchanged. `--listen` adds a plaintext listener for the test's client.
     let start = |(node, host)| {
         dir.start_in(
             &format!("lab/node-{node}"),

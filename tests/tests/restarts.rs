@@ -21,10 +21,10 @@ use tokio::time::timeout;
 /// The default number of restarts.
 const RESTARTS: u64 = 6;
 
-/// The time for all links to reconnect, from the restarted member's first answer to an operator.
+/// The time limit for all links to reconnect, from the restarted member's first response to a status query.
 const RELINK_MAX: Duration = Duration::from_secs(5);
 
-/// The timeout for a member's answer.
+/// The timeout for a member's response to a status query.
 const ANSWER_MAX: Duration = Duration::from_secs(60);
 
 const PUBLISHERS: [PublisherSpec; 2] =
@@ -63,7 +63,8 @@ fn restart(cluster: &mut Cluster, workload: &Workload, rng: &mut Rng) -> (Durati
     }
     let started = Instant::now();
     cluster.start_node(node);
-    // A node listens before its event loop can answer. That delay does not count against the links.
+    // A node listens before its event loop can respond. Wait for its first response, so that this delay is
+    // not counted as reconnection time.
     lost_members(cluster, node);
     let answered = Instant::now();
     loop {
@@ -72,7 +73,7 @@ fn restart(cluster: &mut Cluster, workload: &Workload, rng: &mut Rng) -> (Durati
         if missing.is_empty() {
             break;
         }
-        // Members do not announce their links to operators.
+        // Poll, because a member sends no notification when a link is established.
         thread::sleep(Duration::from_millis(10));
     }
     let times = (answered.elapsed(), started.elapsed());
@@ -83,7 +84,7 @@ fn restart(cluster: &mut Cluster, workload: &Workload, rng: &mut Rng) -> (Durati
     times
 }
 
-/// Each node with each member that it has no link with.
+/// The pairs of a node and a member to which it has no link.
 fn missing_links(cluster: &Cluster) -> Vec<(u8, NodeId)> {
     cluster
         .nodes()

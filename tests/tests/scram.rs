@@ -14,7 +14,7 @@ use tests::{Client, ConnectExt as _, Workdir, connack, dial, v3};
 const METHOD: &str = "SCRAM-SHA-256";
 
 fn sign(key: &[u8], text: &[u8]) -> [u8; 32] {
-    let mac = Hmac::<Sha256>::new_from_slice(key).expect("any length");
+    let mac = Hmac::<Sha256>::new_from_slice(key).expect("HMAC accepts a key of any length");
     mac.chain_update(text).finalize().into_bytes().into()
 }
 
@@ -43,7 +43,9 @@ pub(crate) fn log_in_over(
     };
     let first = auth.properties.data.expect("a salt");
     let first = str::from_utf8(&first).expect("text");
-    let part = |name: &str| first.split(',').find_map(|part| part.strip_prefix(name)).expect("a part");
+    let part = |name: &str| {
+        first.split(',').find_map(|part| part.strip_prefix(name)).expect("the attribute is present")
+    };
     let (nonce, salt) = (part("r="), STANDARD.decode(part("s=")).expect("base64"));
     let mut salted = [0; 32];
     pbkdf2_hmac::<Sha256>(password.as_bytes(), &salt, part("i=").parse().expect("a number"), &mut salted);
@@ -63,7 +65,7 @@ pub(crate) fn log_in_over(
 #[test]
 fn clients_that_queue_for_a_password_check_are_all_admitted() {
     let dir = Workdir::with_users(&[("alice", "pencil")]);
-    // The queue takes much longer than a new socket may be idle before it is parked.
+    // With one password check at a time, clients wait long enough for the node to park their idle sockets.
     let options = "[auth]\nchecks_at_once_max = 1\n[limits]\nconnect_timeout_ms = 30000\n";
     let (_node, address) = dir.serve(&format!("password_file = 'passwords'\n{options}"));
     let log_in = |number| {

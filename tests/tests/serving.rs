@@ -46,7 +46,10 @@ fn clients_are_refused_before_file_descriptors_run_out() {
     let address = broker.address();
     let mut clients = Vec::new();
     let refused = loop {
-        assert!(clients.len() < 200, "more connections than files");
+        assert!(
+            clients.len() < 200,
+            "the node accepted more connections than its limit on open files allows"
+        );
         let client = Client::handshake(address, v3(&format!("client {}", clients.len())));
         match client.connack() {
             [0, 0] => clients.push(client),
@@ -139,7 +142,7 @@ fn acknowledged_messages_survive_a_kill() {
         address = broker.address();
     }
     let mut reader = Client::connect(address, v3("reader").durable());
-    assert_eq!(reader.connack(), [1, 0], "the session is present");
+    assert_eq!(reader.connack(), [1, 0], "the session must still exist");
     for round in 0..3 {
         assert_eq!(reader.next_payload("a"), format!("message {round}"));
     }
@@ -157,7 +160,7 @@ fn write_failure_stops_node_and_keeps_acknowledged_messages() {
     let mut writer = Client::connect(address, v3("writer"));
     writer.publish("a", "small");
     writer.send(Packet::Publish(qos1("a", "x".repeat(700_000))));
-    assert_eq!(writer.await_close(), [], "the publish is not acknowledged");
+    assert_eq!(writer.await_close(), [], "the publish must not be acknowledged");
     let finished = broker.finish();
     assert_eq!(finished.status.code(), Some(1));
     let error = finished.stderr.lines().last().expect("the node prints an error");
@@ -184,7 +187,7 @@ fn password_file_and_acl_are_enforced() {
     assert_eq!(code(None), 5, "not authorized");
     let mut reader = Client::connect(address, v3("reader").login(("alice", "one")));
     reader.subscribe("of/alice/#");
-    assert_eq!(reader.try_subscribe("of/#"), 0x80, "the filter is wider than the rule");
+    assert_eq!(reader.try_subscribe("of/#"), 0x80, "a filter wider than the access rule must be refused");
     let mut writer = Client::connect(address, v3("writer").login(("alice", "one")));
     writer.publish("of/bob/x", "denied");
     writer.publish("of/alice/x", "allowed");
@@ -203,14 +206,18 @@ fn users_have_client_identifiers_of_their_own() {
     broker.expect_log("a client of user `bob` may not use the client identifier `alice:1`");
     let mut writer = Client::connect(address, v3("bob:1").login(bob));
     writer.publish("a", "hello");
-    assert_eq!(reader.next_payload("a"), "hello", "the session of alice is unaffected");
+    assert_eq!(reader.next_payload("a"), "hello", "alice's session must not be affected");
     drop((reader, writer));
     broker.stop();
 
     let (_broker, address) = dir.serve(&format!("{PASSWORDS}user_name_as_client_id = true"));
     Client::connect(address, v3("one").durable().login(alice));
-    assert_eq!(connack(address, v3("another").durable().login(alice)), [1, 0], "the same session");
-    assert_eq!(connack(address, v3("alice").durable().login(bob)), [0, 0], "bob gets another session");
+    assert_eq!(
+        connack(address, v3("another").durable().login(alice)),
+        [1, 0],
+        "the same user must resume the same session"
+    );
+    assert_eq!(connack(address, v3("alice").durable().login(bob)), [0, 0], "bob must get a separate session");
 }
 
 #[test]
@@ -222,7 +229,11 @@ fn sighup_reloads_password_file_and_ignores_an_invalid_one() {
 
     dir.set_password("bob", "two");
     dir.set_password("alice", "three");
-    assert_eq!((code(("bob", "two")), code(("alice", "one"))), (4, 0), "the file is read only at SIGHUP");
+    assert_eq!(
+        (code(("bob", "two")), code(("alice", "one"))),
+        (4, 0),
+        "the password file must not be reloaded before SIGHUP"
+    );
     broker.hang_up();
     broker.expect_log("reloaded the password file");
     assert_eq!((code(("bob", "two")), code(("alice", "one")), code(("alice", "three"))), (0, 4, 0));

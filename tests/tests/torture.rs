@@ -44,7 +44,7 @@ fn quorate_violates_no_invariant() {
     for run in runs {
         let trial = run.join().expect("the run does not panic").expect("the scenario runs");
         assert!(trial.broken.is_empty() && trial.crash.is_none(), "{trial:#?}");
-        assert!(trial.messages > 20, "{} {}: {} messages", trial.story, trial.seed, trial.messages);
+        assert!(trial.messages > 20, "{} seed {}: only {} messages", trial.story, trial.seed, trial.messages);
         kills += trial.faults.get("kill").copied().unwrap_or(0);
     }
     assert!(kills > 3, "the broker was killed only {kills} times");

@@ -136,8 +136,8 @@ struct RollingUpgrade<'a> {
 }
 
 impl RollingUpgrade<'_> {
-    /// Upgrades each node. Returns how long the cluster then took to rise from `old_level`, or `None` if that
-    /// is still the newest level.
+    /// Upgrades each node. Returns how long the cluster then took to raise its feature level from
+    /// `old_level`, or `None` if that is still the newest one.
     fn run(&mut self, order: [u8; 3], old_level: FeatureLevel) -> Option<Duration> {
         self.await_publishers();
         for node in order {
@@ -149,7 +149,8 @@ impl RollingUpgrade<'_> {
             self.binaries.insert(node, binary_under_test());
             self.restart(node, killed, "replaced");
         }
-        // A node logs the new level only if it is running when the level rises. No node has restarted since.
+        // A node logs the new feature level only if it is running when the cluster raises it, so check before
+        // the next restart.
         let rose_in = (old_level < FeatureLevel::NEWEST).then(|| {
             let start = Instant::now();
             await_level(self.cluster, FeatureLevel::NEWEST);
@@ -212,6 +213,6 @@ fn check(publisher: &Publisher, subscriber: &NumberedSubscriber, report: &mut Re
     assert_eq!(
         publisher.acknowledged().len() as u64,
         publisher.sent(),
-        "all messages are acknowledged at the end"
+        "some messages are still unacknowledged at the end"
     );
 }

@@ -19,7 +19,8 @@ const BURST: (usize, usize) = (30, 600_000);
 /// messages.
 const LIMITS: &str =
     "[limits]\nconnections_max = 900\nretained_bytes_max = 67108864\nqueue_bytes_max = 67108864\n";
-/// The memory that these limits, `storage.queue_bytes_max` (64 MiB) and the program itself may use.
+/// The bound on the broker's memory: 64 MiB each for the two byte limits in `LIMITS`,
+/// `storage.queue_bytes_max` and the process itself.
 const MEMORY_KIB_MAX: u64 = (64 + 64 + 64 + 64) * 1024;
 
 #[test]

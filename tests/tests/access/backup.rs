@@ -100,7 +100,7 @@ fn users_beyond_the_limit_of_one_change_are_restored_and_listed() {
     dir.succeed_with_input("passwd --stdin passwords-2 gone", "one");
     let line = dir.read("passwords-2");
     let hash = line.strip_prefix("gone:").expect("the only user");
-    // 4.6 MB in total.
+    // Long user names make the password file 4.6 MB in total.
     let name = |number: usize| format!("{number:04}{}", "n".repeat(4_000));
     dir.write(
         "passwords-1",

@@ -1,4 +1,5 @@
-//! Tests that changes reach every member, and that differing files raise an alert.
+//! Tests that changes to the access settings reach every member, and that an alert fires if the members'
+//! password files differ.
 
 use super::{ACCEPTED, BAD_LOGIN, NOT_AUTHORIZED, UNAVAILABLE, login, resume, start_cluster};
 use tests::{ConnectExt as _, Workdir, connack, eventually, return_code, v3};

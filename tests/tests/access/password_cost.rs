@@ -42,7 +42,8 @@ fn member_that_reloads_later_refuses_the_old_password_and_gets_the_new_tag() {
     first.hang_up();
     first.expect_log("reloaded the password file");
     assert_eq!(login(one, "c", "alice", "new"), ACCEPTED);
-    // Once bob's tag has arrived, node 2 has skipped the new tag of alice.
+    // Members share cached password checks as HMAC tags. Once node 2 has cached bob's tag, it has also
+    // received and ignored the earlier tag for alice's new password.
     assert_eq!(login(one, "d", "bob", "two"), ACCEPTED);
     eventually(|| cache_metric(&dir, 2, "users") == 2);
 
@@ -75,5 +76,8 @@ fn password_checks_return_their_memory() {
         }
     });
     let after = resident_kib();
-    assert!(after < before + (18 << 10), "a buffer of 19 MiB remains: {before} KiB, then {after} KiB");
+    assert!(
+        after < before + (18 << 10),
+        "a 19 MiB hashing buffer was not freed: resident memory grew from {before} to {after} KiB"
+    );
 }

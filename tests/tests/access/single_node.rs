@@ -33,7 +33,11 @@ fn new_password_and_removal_end_connections_and_survive_a_restart() {
     assert_eq!(dir.json("users remove bob --yes --config 1.toml")["deleted_sessions"], 1);
     bob.await_close();
     dir.run("users remove bob --yes --config 1.toml").assert_error(1, "no user");
-    assert_eq!(login(address, "b", "alice", "new"), ACCEPTED, "the client identifier is free");
+    assert_eq!(
+        login(address, "b", "alice", "new"),
+        ACCEPTED,
+        "removing a user must free that user's client identifier"
+    );
 
     let log = node.stop().stderr + &dir.read("audit.log");
     assert!(log.contains("DELETE /api/v1/user") && !log.contains("bob's secret"), "{log}");
@@ -134,7 +138,7 @@ fn lifting_a_rate_limit_resumes_a_throttled_client() {
     let mut sensor = Client::connect(address, v3("a"));
     dir.succeed("limits set bytes_per_second_max 1 --config 1.toml");
     node.expect_log("an admin request succeeded");
-    // At this rate, the client would be paused for an hour.
+    // At the limit of 1 byte per second, this publish would pause the client for an hour.
     sensor.send(Packet::Publish(qos1("t", "x".repeat(3_600))));
     node.expect_log("bytes_per_second_max");
     dir.succeed("limits unset bytes_per_second_max --config 1.toml");

@@ -8,7 +8,7 @@ use tests::{Client, Cluster, ConnectExt as _, connack, poll_until, v3};
 const HOSTILE: &str = "<img/src=x>\u{1b}[2J&id=../#";
 const ESCAPED: &str = "<img/src=x>\\u{1b}[2J&id=../#";
 
-/// Runs a command at node 1, until its result covers all nodes.
+/// Repeats a command at node 1 until its result covers all nodes, and returns its output.
 fn text(nodes: &Cluster, line: &str) -> String {
     let is_complete =
         |stdout: &str| !stdout.contains("incomplete") && !stdout.contains("\"is_complete\":false");
@@ -78,7 +78,11 @@ fn commands_act_on_the_whole_cluster() {
     assert_eq!(text(&nodes, "retained delete lab/+ --yes"), "deleted 6 retained messages\n");
     assert_eq!(paged(&nodes, "retained?", "text"), json!(["-21.5"]));
     assert_eq!(text(&nodes, &format!("sessions delete {HOSTILE} --yes")), "deleted 1 session\n");
-    assert_eq!(connack(nodes.address(2), v3(HOSTILE).durable()), [0, 0], "no session is present");
+    assert_eq!(
+        connack(nodes.address(2), v3(HOSTILE).durable()),
+        [0, 0],
+        "the deleted session must not be resumed"
+    );
     sensor.ping();
 
     let has_all_nodes = |history: &Value| {

@@ -6,7 +6,7 @@ use std::net::{SocketAddr, TcpStream};
 use tests::tls::encrypt;
 use tests::{Client, Cluster, dial, v3};
 
-/// More than the slots of a listener.
+/// The number of stalled connections, which exceeds the connection limit of an HTTP listener.
 const CROWD: usize = 135;
 
 fn send(address: SocketAddr, bytes: &[u8]) -> TcpStream {

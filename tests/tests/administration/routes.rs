@@ -168,7 +168,7 @@ fn every_route_checks_the_credential_and_the_origin_and_records_writes() {
         },
     );
     assert!(!audit.contains("secret-payload") && !audit.contains("0123456789abcdef"), "{audit}");
-    assert!(audit.contains("\"suppressed\""), "the flood of refusals is limited: {audit}");
+    assert!(audit.contains("\"suppressed\""), "the audit log must rate-limit refused requests: {audit}");
 }
 
 #[test]

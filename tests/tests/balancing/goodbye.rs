@@ -41,19 +41,23 @@ fn drain_and_stop() {
     let daemon = ServiceDaemon::new().expect("a daemon");
     let [listeners, members] = ["_mqtt._tcp.local.", "_quorate._tcp.local."]
         .map(|service| daemon.browse(service).expect("the daemon runs"));
-    // Without a goodbye, a record would outlive this deadline: its TTL is at least two minutes.
+    // Unless the node withdraws it (an mDNS goodbye), a record outlives this deadline: its TTL is at least
+    // two minutes.
     let deadline = Instant::now() + TIMEOUT;
     for events in [&listeners, &members] {
         let mut ports = BTreeSet::new();
         while ports.len() < 2 {
-            if let ServiceEvent::ServiceResolved(service) = events.recv_deadline(deadline).expect("announced")
+            if let ServiceEvent::ServiceResolved(service) =
+                events.recv_deadline(deadline).expect("the service is announced")
             {
                 ports.insert(service.get_port());
             }
         }
     }
     let next_removed = |events: &mdns_sd::Receiver<ServiceEvent>| loop {
-        if let ServiceEvent::ServiceRemoved(_, name) = events.recv_deadline(deadline).expect("a goodbye") {
+        if let ServiceEvent::ServiceRemoved(_, name) =
+            events.recv_deadline(deadline).expect("the record is withdrawn")
+        {
             return name;
         }
     };

@@ -52,7 +52,7 @@ impl Flow {
         Flow { progress, publisher, subscriber }
     }
 
-    /// Waits until the source has acknowledged further messages.
+    /// Waits until the source broker has acknowledged further messages.
     pub(super) fn await_acknowledgements(&self) {
         let before = self.progress.acknowledged.load(SeqCst);
         eventually_across_bridge(|| self.progress.acknowledged.load(SeqCst) > before + 5);

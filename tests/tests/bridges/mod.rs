@@ -78,7 +78,8 @@ fn bridge_to_mosquitto(protocol: &str) {
     partition(&local, &wan, &flows);
     flows.into_iter().for_each(Flow::finish);
 
-    // mosquitto acknowledges before it saves. So it is killed after a save, with only unanswered messages in flight.
+    // mosquitto acknowledges messages before it saves them. To lose none, cut the link and make it save
+    // before the kill, so that only unacknowledged messages are in flight.
     eventually_across_bridge(|| status(&local)["queued_messages"] == 0);
     wan.set_cut(true);
     let flows =
@@ -94,8 +95,9 @@ fn bridge_to_mosquitto(protocol: &str) {
     broker.stop();
 }
 
-/// mosquitto 2.0.11 lets new messages overtake a backlog that exceeds its window, for any subscriber. The
-/// window is `max_inflight_messages` in MQTT 3, and the bridge's `limits.receive_max` in MQTT 5.0.
+/// The configuration of the remote mosquitto. Version 2.0.11 reorders messages when a subscriber's backlog
+/// exceeds its in-flight window, so the window must be large. It is `max_inflight_messages` in MQTT 3, and
+/// the bridge's `limits.receive_max` in MQTT 5.0.
 fn mosquitto_config(plain: SocketAddr, tls: SocketAddr, protocol: &str) -> String {
     let window = if protocol == "5.0" { "" } else { "max_inflight_messages 0\n" };
     let (port, tls_port) = (plain.port(), tls.port());
@@ -150,7 +152,7 @@ fn partition(cluster: &Cluster, wan: &Wan, flows: &[Flow]) {
     wan.set_cut(true);
     eventually_across_bridge(|| nodes_with("quorate_alert_active{alert=\"bridge_down\"} 1") > 0);
     assert!(status(cluster)["queued_messages"].as_u64() > Some(0));
-    // Both sides keep serving their own clients.
+    // During the partition, the brokers at both ends of the bridge keep serving their own clients.
     flows.iter().for_each(Flow::await_acknowledgements);
     thread::sleep(until.saturating_duration_since(Instant::now()));
     wan.set_cut(false);

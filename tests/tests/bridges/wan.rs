@@ -16,7 +16,7 @@ impl Wan {
         self.is_cut.store(is_cut, Ordering::SeqCst);
     }
 
-    /// Returns an address that leads to `target`.
+    /// Starts a proxy for `target`, and returns the proxy's address.
     pub(super) fn proxy(&self, target: SocketAddr) -> SocketAddr {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let (address, wan) = (listener.local_addr().expect("the socket is bound"), self.clone());
@@ -34,7 +34,8 @@ impl Wan {
         address
     }
 
-    /// A connection that has lost bytes stays silent, and does not pass its end on.
+    /// Forwards bytes from `from` to `to`. Once the partition has dropped any bytes, nothing more is
+    /// forwarded, not even the end of the stream.
     fn copy(&self, mut from: &TcpStream, mut to: &TcpStream) -> io::Result<()> {
         to.set_nodelay(true)?;
         let (mut buffer, mut is_dead) = ([0; 16 << 10], false);

@@ -61,10 +61,10 @@ fn a_retained_message_waits_for_subscribers_until_it_is_cleared() {
         assert_eq!(
             late.next_message(),
             format!("{other} 1 1 too"),
-            "the cleared topic has no retained message"
+            "the cleared topic must have no retained message"
         );
         publish(broker, version, &["-t", &topic, "-m", "end"]);
-        assert_eq!(late.next_message(), format!("{topic} 0 0 end"), "no other message arrived in between");
+        assert_eq!(late.next_message(), format!("{topic} 0 0 end"), "an unexpected message arrived first");
     });
 }
 
@@ -155,10 +155,10 @@ fn a_shared_subscription_gives_each_message_to_one_member() {
             let own = std::iter::repeat_with(|| member.next_message())
                 .take_while(|message| !message.ends_with("end"));
             jobs.extend(own);
-            assert!(jobs.len() > before, "{version}: each member receives jobs");
+            assert!(jobs.len() > before, "{version}: a group member received no message");
         }
-        assert_eq!(jobs.len(), count, "{version}: no job is delivered twice");
-        assert_eq!(jobs.into_iter().collect::<BTreeSet<_>>().len(), count, "{version}: no job is lost");
+        assert_eq!(jobs.len(), count, "{version}: a message was duplicated or lost");
+        assert_eq!(jobs.into_iter().collect::<BTreeSet<_>>().len(), count, "{version}: a message was lost");
     });
 }
 
@@ -185,7 +185,7 @@ fn properties_of_version_5_reach_the_subscriber() {
     let message = subscriber.next_message();
     let fields: Vec<&str> = message.split('|').collect();
     assert_eq!(fields[..6], ["props", "hello", "answers", "c-7", "text/plain", "1"], "{message}");
-    let expiry: u32 = fields[6].parse().expect("the rest of the expiry interval");
+    let expiry: u32 = fields[6].parse().expect("the remaining expiry interval is a number");
     assert!((990..=1000).contains(&expiry), "{message}");
     assert_eq!(fields[7], "first 1:x", "{message}");
 }
@@ -220,8 +220,8 @@ fn a_message_that_expired_while_its_subscriber_was_away_is_not_delivered() {
 fn a_payload_that_fills_the_largest_packet_arrives_whole() {
     with_both_versions(|broker, version| {
         let topic = "big";
-        // The fixed header, the topic, the packet identifier, and the length of no properties in
-        // version 5.
+        // The fixed header, the topic with its length, the packet identifier, and in MQTT 5.0 one byte for
+        // the Property Length.
         let overhead = 4 + 2 + topic.len() + 2 + usize::from(version == "mqttv5");
         let payload = vec![b'x'; (1 << 20) - overhead];
         let folder = tempdir().expect("a temporary directory can be created");

@@ -195,7 +195,7 @@ fn connect_properties() {
         (BOTH, "10 [ 'MQTT' 05 02 0000 [ 2b 00 ] 'c' ]", MALFORMED),
         (BOTH, "10 [ 'MQTT' 05 02 0000 [ ff 7f ] 'c' ]", MALFORMED),
         (BOTH, "10 [ 'MQTT' 05 02 0000 [ 9100 00000001 ] 'c' ]", MALFORMED),
-        // Lengths.
+        // Truncated properties, and wrong or malformed Property Lengths.
         (BOTH, "10 [ 'MQTT' 05 02 0000 [ 11 0000 ] 'c' ]", MALFORMED),
         (BOTH, "10 [ 'MQTT' 05 02 0000 [ 11 ] 'c' ]", MALFORMED),
         (BOTH, "10 [ 'MQTT' 05 02 0000 [ 26 'k' ] 'c' ]", MALFORMED),
@@ -585,7 +585,7 @@ fn first_packet(version: Version, bytes: &[u8], chunk: usize) -> Result<Option<P
         framer.push(Bytes::copy_from_slice(part));
         if let Some(frame) = framer.next_frame().map_err(|error| error.reason)? {
             let packet = decode(version, frame).map_err(|error| error.reason)?;
-            assert_eq!(framer.held_bytes(), 0, "one packet a row");
+            assert_eq!(framer.held_bytes(), 0, "a row must hold only one packet");
             return Ok(Some(packet));
         }
     }

@@ -41,7 +41,7 @@ fn nearly_valid_streams_break_nothing() {
         "only {} distinct rejection reasons",
         fuzz.refusals.len()
     );
-    assert!(seconds.is_some() || fuzz.accepted > STREAMS / 2, "only {} accepted", fuzz.accepted);
+    assert!(seconds.is_some() || fuzz.accepted > STREAMS / 2, "only {} packets were accepted", fuzz.accepted);
 }
 
 /// The number in this environment variable, if it is set.
@@ -82,7 +82,7 @@ impl Fuzz {
             OnPanic { seed: self.seed, number: self.streams, version, stream: stream.clone() };
         let whole = frames(packet_bytes_max, std::slice::from_ref(&stream));
         let chunks = cut(&stream, &sizes);
-        assert_eq!(frames(packet_bytes_max, &chunks), whole, "in chunks of {sizes:?}");
+        assert_eq!(frames(packet_bytes_max, &chunks), whole, "framing differs in chunks of {sizes:?}");
         let mut results = Vec::new();
         for frame in whole.0 {
             results.push(look_at(version, &frame, rng));
@@ -165,16 +165,20 @@ fn frames(packet_bytes_max: u32, chunks: &[Bytes]) -> (Vec<Frame>, Option<Decode
 
 /// Decodes a frame, and checks the properties that hold for every packet.
 fn look_at(version: Version, frame: &Frame, rng: &mut Rng) -> Result<(), DecodeError> {
-    // Neither may panic, whatever the frame.
+    // Neither of these two functions may panic on any frame.
     let (named, connect) = (answer_version(frame), decode_connect(frame.clone()));
     assert!(connect.is_err() || named == connect.ok().map(|connect| connect.version));
 
     let packet = decode(version, frame.clone())?;
     let bytes = written(version, &packet);
     assert!(bytes.len() <= frame.packet_bytes(), "the encoded packet is longer than the original");
-    assert!(footprint(&packet) <= 1_024 + 32 * frame.packet_bytes(), "takes {} bytes", footprint(&packet));
+    assert!(
+        footprint(&packet) <= 1_024 + 32 * frame.packet_bytes(),
+        "the decoded packet uses too much memory: {} bytes",
+        footprint(&packet)
+    );
     let again = Frame::whole(&bytes).and_then(|frame| decode(version, frame));
-    assert_eq!(again.as_ref(), Ok(&packet), "written as {bytes:02x?}");
+    assert_eq!(again.as_ref(), Ok(&packet), "the packet changed in a round trip through {bytes:02x?}");
     assert_eq!(written(version, &packet), bytes);
     check_fit(version, packet.clone(), rng);
     check_in_3_1_1(&packet);
@@ -214,7 +218,7 @@ fn check_in_3_1_1(packet: &Packet) {
     );
 }
 
-/// The memory of a packet's lists, whose length the sender controls.
+/// The memory that a decoded packet's lists use. The sender controls their length.
 fn footprint(packet: &Packet) -> usize {
     match packet {
         Packet::Connect(connect) => {

@@ -16,7 +16,7 @@ const TLS: &str = "[tls]\nlisten = ['127.0.0.1:0']\ncertificate = 'broker.crt'\n
 /// A CONNECT without a client identifier, and a DISCONNECT.
 const SESSION: &[u8] = b"\x10\x0c\0\x04MQTT\x04\x02\0\x3c\0\0\xe0\0";
 
-/// A directory with a version 1 CA. `None` if OpenSSL is missing or too new to create one.
+/// A directory with an X.509 version 1 CA certificate. `None` if OpenSSL is missing or too new to create one.
 fn with_openssl_ca(key: &str) -> Option<Workdir> {
     let dir = are_installed(&["openssl"]).then(Workdir::new)?;
     if issue(&dir, "ca", key, "-signkey ca.key") != X509Version::V1 {
@@ -31,7 +31,7 @@ fn openssl(dir: &Workdir, arguments: &str) -> Command {
     dir.program("openssl", arguments)
 }
 
-/// Issues `NAME.crt` with the usual recipe, and returns its version.
+/// Issues `NAME.crt` with the OpenSSL commands that are commonly used, and returns its X.509 version.
 fn issue(dir: &Workdir, name: &str, key: &str, signing: &str) -> X509Version {
     succeed(&mut openssl(
         dir,
@@ -163,7 +163,8 @@ fn version_1_certificates_get_the_full_path_validation() {
         assert_eq!(logs_in(&dir, address, "device", &options), refusal.is_none(), "{issuer} {signing}");
         refusal.into_iter().for_each(|cause| node.expect_log(cause));
     }
-    // The path of this certificate is valid, so only the check of the handshake signature can refuse it.
+    // This certificate has a valid chain but a weak key, so only the check of the handshake signature can
+    // refuse it.
     issue(&dir, "weak", "rsa:1024", BY_CA);
     for version in ["-tls1_2", "-tls1_3"] {
         assert!(!logs_in(&dir, address, "weak", &format!("{version} -cipher DEFAULT:@SECLEVEL=0")));

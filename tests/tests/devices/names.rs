@@ -103,7 +103,7 @@ fn rule_for_all_topics_grants_only_the_own_bridge_state() {
             assert!(connack(address, with_will(login("c", user), topic))[1] >= 0x80);
         }
     }
-    // The wills of the first two bridges would have come first.
+    // If the will messages of the first two bridges had been published, they would arrive before these.
     assert_eq!([admin.next_message().payload, admin.next_message().payload], ["1", "0"]);
 }
 

@@ -105,7 +105,7 @@ fn the_dashboard_names_the_node_that_is_down() {
     let mut dev = dir.start(&format!("dev --no-restart --port {} --data dev", free_port_range().start));
     let nodes = await_nodes(&mut dev);
     let page = dev.expect("the dashboard", |line| line.strip_prefix("dashboard ").map(str::to_owned));
-    // The dashboard must show this within a few seconds.
+    // Asserts that the dashboard shows the `expected` texts within a few seconds.
     let shows = |expected: &[&str]| {
         let script = root().join("tests/dashboard/check.mjs");
         let output =

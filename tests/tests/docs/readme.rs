@@ -126,7 +126,7 @@ fn the_cluster_example_works_without_any_option() {
         return;
     }
     if !runs("unshare", &["-rn", "ip", "link", "set", "lo", "up"]) {
-        // No package fixes this, so CI does not fail.
+        // No package can lift this restriction, so the test is skipped even in CI.
         return report_skipped(
             "this system allows no network namespace; dev.rs runs the same on other ports",
         );
@@ -163,7 +163,8 @@ fn the_cluster_example_works_without_any_option() {
         nsenter.args(["--preserve-credentials", "--user", "--net", "--target", &namespace]);
         succeed(nsenter.args(["sh", "-c", command])).lines
     };
-    let page = run(&format!("curl -sSf --noproxy '*' {}", dashboard.expect("the README names it")));
+    let page =
+        run(&format!("curl -sSf --noproxy '*' {}", dashboard.expect("the README has the dashboard's URL")));
     assert!(page.concat().contains("<html"), "{page:?}");
     for step in commands.split("$ ").skip(1) {
         let (command, expected) = step.split_once('\n').expect("a command has a line");

@@ -36,7 +36,7 @@ fn node_runs_from_the_environment_and_prints_no_secret() {
         ("SITE", "north".to_owned()),
         ("NODE", "7".to_owned()),
         ("PEERS", free_address().to_string()),
-        // Kubernetes sets this variable for a service named `quorate`.
+        // Kubernetes sets this variable for a service named `quorate`. The node must tolerate it.
         ("QUORATE_PORT", "tcp://127.0.0.1:1883".to_owned()),
     ];
     let secrets = [

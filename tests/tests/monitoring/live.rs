@@ -49,7 +49,7 @@ fn all_nodes_and_commands_count_the_same_shards_without_a_quorum() {
         replicas.iter().filter(|replica| replica["node"].as_u64() >= Some(4)).count() == 2
     };
     let lost = shards(&nodes).iter().filter(is_on_both).count();
-    assert!((2..8).contains(&lost), "the placement must spare some shards: {lost}");
+    assert!((2..8).contains(&lost), "2 to 7 shards must have replicas on both nodes 4 and 5, but {lost} do");
     nodes.kill(4);
     nodes.kill(5);
     for node in 1..=3 {

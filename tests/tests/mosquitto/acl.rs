@@ -68,7 +68,7 @@ fn generated_acl_files_give_the_same_decisions() {
     assert_eq!(
         covered.len(),
         2 * (FILTERS.len() + 1),
-        "each request is both granted and denied: {covered:?}"
+        "the generated ACL files must both grant and deny each request: {covered:?}"
     );
 }
 
@@ -108,7 +108,8 @@ fn names_with_wildcards_get_their_own_rules_but_no_patterns() {
         [("c", "a"), ("c", "a#b"), ("c", "a+b"), ("c+", "a"), ("#c", "a")].map(|(id, user)| {
             let mut client = connect(install.address, V5, id, Some(user), false);
             let topics: Vec<String> = accepted_topics(&mut client, &["pub/a", "$x/a", "own", "d/a/b"]);
-            // Until the broker has seen this close, the identifier belongs to this user.
+            // Wait for the broker to close the connection. Until then, no other user may use this client
+            // identifier.
             client.disconnect();
             topics.join(" ")
         })

@@ -21,7 +21,7 @@ fn overlapping_topics_keep_their_prefixes_and_the_highest_qos() {
     let _node = install.start_quorate("mqtt");
     let mut remote = accept_bridge(listener);
     let mut sensor = connect(install.address, V3, "sensor", None, false);
-    // A retained message does not depend on whether the bridge has subscribed yet.
+    // The first message is retained, so it is forwarded even if the bridge has not subscribed yet.
     let first = Publish { retain: true, ..qos1("a b/c", "x") };
     for (sent, topic, qos) in [
         (first, "a b/c", AtLeastOnce),

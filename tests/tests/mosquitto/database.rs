@@ -34,7 +34,8 @@ fn exactly_once(payload: &str) -> Publish {
     Publish { qos: QoS::ExactlyOnce, ..qos1("lab/a", payload) }
 }
 
-/// Leaves a retained message, two queues in different orders, and open QoS 2 exchanges.
+/// Stores a retained message, two offline sessions with queued messages in different orders, and unfinished
+/// QoS 2 exchanges.
 fn populate(address: SocketAddr) {
     let [mut sensor, mut logger, mut display] =
         ["sensor", "logger", "display"].map(|id| connect(address, V3, id, None, true));
@@ -176,8 +177,8 @@ fn properties_options_owners_and_expiry_are_kept() {
     let next = logger.next_message();
     assert_eq!((next.payload, next.retain, next.properties.subscription_ids), ("22".into(), true, vec![7]));
 
-    let database =
-        Database::parse(fs::read(install.path("mosquitto.db")).expect("saved").into()).expect("intact");
+    let database = Database::parse(fs::read(install.path("mosquitto.db")).expect("the file exists").into())
+        .expect("it can be parsed");
     let counts_after = |hours: u64| {
         let now = WallTime::from_millis(real_runtime::wall_time().as_millis() + hours * 3_600_000);
         let options = Options {

@@ -69,7 +69,7 @@ fn generated_files_give_the_same_decisions() {
         let mosquitto = install.start_mosquitto();
         let expected = decisions(install.address);
         mosquitto.stop();
-        // A `subscribeLiteral` denial with wildcards has no counterpart.
+        // Quorate cannot express a `subscribeLiteral` denial with wildcards, so the import needs this flag.
         let flag = if denies_subscriptions { " --accept-wider-access" } else { "" };
         install.import_with(&format!("--mosquitto-version {}{flag}", if is_2_1 { "2.1" } else { "2.0" }));
         let _node = install.start_quorate("mqtt");
@@ -80,7 +80,8 @@ fn generated_files_give_the_same_decisions() {
             let similar = expected.iter().filter(|(key, _)| key.0 == user && (key.1 != "publish") == is_read);
             let reachable: BTreeSet<_> = similar.flat_map(|(_, topics)| topics.clone()).collect();
             assert!(actual.is_subset(&reachable), "{actual:?} exceeds {reachable:?}; {context}");
-            // The reported differences: denials also apply to wider filters, and defaults omit `$x`.
+            // No access may be lost, apart from two differences that the import reports: a denial also
+            // applies to wider filters, and default access excludes topics that start with `$`.
             if !(denies_subscriptions && WILDCARDS.contains(&request)) {
                 let defaults = &file["defaultACLAccess"];
                 let has_default = defaults[if is_read { "subscribe" } else { "publishClientSend" }] == true;
@@ -90,7 +91,10 @@ fn generated_files_give_the_same_decisions() {
             outcomes.extend(TOPICS.map(|topic| (is_read, topic, reachable.contains(topic))));
         }
     }
-    assert!(outcomes.len() >= 4 * (TOPICS.len() - 1), "topics are both granted and denied: {outcomes:?}");
+    assert!(
+        outcomes.len() >= 4 * (TOPICS.len() - 1),
+        "the generated files must both grant and deny the topics: {outcomes:?}"
+    );
 }
 
 #[test]

@@ -1,4 +1,5 @@
-//! `quorate import-mosquitto`, also against a real mosquitto. The guide's test replaces one by a cluster.
+//! Tests `quorate import-mosquitto`, partly by comparison with a real mosquitto. The migration to a cluster
+//! is tested with the guide's examples.
 
 mod acl;
 mod bridges;
@@ -25,7 +26,7 @@ fn connect(address: SocketAddr, version: Version, id: &str, user: Option<&str>, 
     Client::handshake(address, if is_durable { connect.durable_for(1 << 16) } else { connect }).buffered()
 }
 
-/// Acts as the remote broker of an MQTT 3.1.1 bridge, with a session for it.
+/// Accepts an MQTT 3.1.1 bridge's connection as its remote broker, and answers with Session Present.
 fn accept_bridge(listener: TcpListener) -> Client {
     let (sender, accepted) = mpsc::channel();
     thread::spawn(move || sender.send(listener.accept()));

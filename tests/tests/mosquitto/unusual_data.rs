@@ -1,4 +1,4 @@
-//! Unusual contents of `mosquitto.db` cost only themselves, and every imported session can be resumed.
+//! The import skips only the invalid items of `mosquitto.db`, and every imported session can be resumed.
 
 use super::connect;
 use super::installation::{HASH, Installation, assert_has};

@@ -19,7 +19,7 @@ const EXEMPT: [&str; 3] = [
     // These read from the kernel, or from processes that they started.
     "real-runtime/loadgen/src/experiments/",
     "real-runtime/loadgen/src/proc_stats.rs",
-    // Reads the database in steps, under a limit of its own.
+    // This file reads mosquitto's database in chunks, and enforces its own size limit.
     "real-runtime/src/commands/import_mosquitto/persistence.rs",
 ];
 

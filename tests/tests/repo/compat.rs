@@ -13,17 +13,17 @@ const CRATES: [(&str, &str); 5] = [
     ("real-runtime/node", "quorate_node"),
 ];
 
-/// Files that use released paths on purpose.
+/// Files that deliberately use the module paths of earlier releases.
 const EXEMPT: [&str; 2] = ["tests/tests/released_program.rs", "tests/tests/repo/compat.rs"];
 
-/// The deprecated type that has an implementation, and therefore a test, of its own.
+/// The only deprecated type that is more than an alias or wrapper, so its own test may name it.
 const TESTED: &str = "topic::RetainedStore";
 
 #[test]
 fn no_code_uses_a_former_or_hidden_path() {
     let forbidden: Vec<(String, String)> =
         CRATES.iter().flat_map(|(dir, name)| forbidden_paths(dir, name)).collect();
-    assert!(forbidden.len() > 100, "the former paths are found");
+    assert!(forbidden.len() > 100, "too few deprecated paths were found in `compat`");
 
     let mut uses = Vec::new();
     for file in sources().iter().map(|path| relative(path)) {
@@ -46,7 +46,8 @@ fn no_code_uses_a_former_or_hidden_path() {
     assert!(uses.is_empty(), "use the current name, from the facade or `internal`:\n{}", uses.join("\n"));
 }
 
-/// A method call has no path to search for, so the compiler has to report it.
+/// A text search cannot find calls of compatibility methods, so they must be `#[deprecated]` for the compiler
+/// to report them.
 #[test]
 fn wrappers_are_deprecated() {
     for (dir, _) in CRATES {
@@ -70,7 +71,8 @@ fn wrappers_are_deprecated() {
 /// directory may contain.
 fn forbidden_paths(dir: &str, name: &str) -> Vec<(String, String)> {
     let source = |file: &str| {
-        // A facade has the former modules, and the crate that defines an item has its former names.
+        // Either file may be missing: only a facade crate has old module paths (`compat/modules.rs`), and
+        // only the crate that defines an item has its old names (`compat/names.rs`).
         let path = root().join(dir).join("src").join(file);
         if path.exists() { read(&path) } else { String::new() }
     };
@@ -92,7 +94,7 @@ fn forbidden_paths(dir: &str, name: &str) -> Vec<(String, String)> {
     if let Some((_, rest)) = source("lib.rs").split_once("#[doc(hidden)]\npub use quorate_node::{") {
         forbidden.extend(first_words(rest).map(|module| anywhere(format!("{name}::{}", module.trim()))));
     }
-    // The entry for `a::b` is called `a_b`. Its own items have an indentation of four spaces.
+    // The old names of module `a::b` are in `mod a_b`, whose direct items are indented by four spaces.
     for entry in source("compat/names.rs").split("\npub(crate) mod ").skip(1) {
         let module = word_after(entry, "").expect("a module has a name");
         let parent = module.replace('_', "::");
@@ -154,6 +156,6 @@ fn expand(prefix: &str, text: &str, found: &mut Vec<String>) -> usize {
 fn use_lists_are_expanded() {
     let found = paths("use a::{b::{C, D as E},\n    f};\nlet x = g::h::<u8>();");
     for path in ["a::b::C", "a::b::D", "a::f", "g::h::"] {
-        assert!(found.iter().any(|found| found == path), "{path} in {found:?}");
+        assert!(found.iter().any(|found| found == path), "{path} is missing from {found:?}");
     }
 }

@@ -53,7 +53,8 @@ fn real_runtime_has_no_import_cycle() {
 #[test]
 fn the_simulation_engine_has_no_import_cycle() {
     let graph = sibling_imports(&modules_of("sim/sans-io-sim"), &[]);
-    // The methods of `World` and of the machine driver are spread over the files of one folder each.
+    // Check only top-level modules: the methods of `World`, and those of the machine driver, are each spread
+    // over the files of one folder, which may import each other.
     let top_level: Graph = graph.into_iter().filter(|(module, _)| !module.contains("::")).collect();
     assert!(top_level["world"].contains("net"), "the imports of `world` were not found");
     let cycles = cycles(&top_level);
@@ -91,7 +92,7 @@ fn modules_of(package: &str) -> Modules {
 }
 
 fn sibling_imports(modules: &Modules, groups: &[&str]) -> Graph {
-    // The modules that contain `path`, outermost first. A group does not contain its files.
+    // The modules that contain `path`, outermost first. A grouping folder (see `CORE_GROUPS`) is left out.
     let ancestors = |path: &[String]| {
         let depth = (1..=path.len()).take_while(|depth| modules.contains_key(&path[..*depth])).count();
         let mut names: Vec<String> = (1..=depth).map(|depth| path[..depth].join("::")).collect();

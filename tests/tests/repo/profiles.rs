@@ -1,4 +1,5 @@
-//! The properties of the build profiles on which `ci/count` and `ci/size` rely, as they measure the test build.
+//! Checks the build profile settings that `ci/count` and `ci/size` rely on, since they measure the test
+//! build.
 
 use tests::sources::{read, root, rust_files};
 
@@ -21,14 +22,17 @@ fn tests_compile_the_core_with_the_release_settings() {
 fn a_release_build_optimises_only_the_listed_packages() {
     let release = table("profile.release");
     assert!(release.iter().any(|line| line == "opt-level = 0"), "{release:?}");
-    assert!(!release.iter().any(|line| line.starts_with("debug ")), "use the profile `profiling`");
+    assert!(
+        !release.iter().any(|line| line.starts_with("debug ")),
+        "debug info belongs in the profile `profiling`"
+    );
 }
 
 #[test]
 fn optimised_crates_have_no_debug_assertions() {
     for package in ["broker-core", "chaos-scenarios/checkers", "sim", "sim/sans-io-sim"] {
         for file in rust_files(&root().join(package).join("src")) {
-            let advice = "the campaigns skip debug assertions; use `assert!` or an audit";
+            let advice = "simulations run without debug assertions; use `assert!` or a simulator audit hook";
             assert!(!read(&file).contains("debug_assert"), "{}: {advice}", file.display());
         }
     }

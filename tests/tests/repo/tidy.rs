@@ -144,7 +144,7 @@ fn modules_of_the_core_import_only_lower_layers() {
         seen.insert(module);
     }
     let expected: BTreeSet<String> = layer_of.keys().map(|name| (*name).to_owned()).collect();
-    assert_eq!(seen, expected, "the table of layers lists exactly the existing modules");
+    assert_eq!(seen, expected, "`LAYERS` must list exactly the existing modules");
 }
 
 #[test]
@@ -175,7 +175,7 @@ fn replication_code_cannot_reach_the_clients() {
             assert!(!names_gateway, "{name} names the Gateway; pass it the Turn instead");
         }
     }
-    assert!(seen > entry_points.len(), "imports of the Gateway are recognised");
+    assert!(seen > entry_points.len(), "this check found too few imports of `Gateway`");
 }
 
 #[test]
@@ -191,7 +191,7 @@ fn the_program_can_be_installed_by_its_name() {
     let own = read(&root().join("real-runtime/quorate/Cargo.toml"));
     assert!(!own.contains("[workspace]"), "only a workspace member uses the lock file and the patches");
     assert!(own.contains("version.workspace = true"));
-    assert!(own.contains("path = \"../src/main.rs\""), "both packages build the same program");
+    assert!(own.contains("path = \"../src/main.rs\""), "both packages must build the same main.rs");
     let main = read(&root().join("real-runtime/src/main.rs"));
     let is_path = |word: &&str| word.contains("::");
     let paths: Vec<&str> = main.split([' ', '(', '\n']).filter(is_path).collect();
@@ -205,7 +205,7 @@ fn the_program_can_be_installed_by_its_name() {
 
 #[test]
 fn no_source_has_a_marker_for_unfinished_work() {
-    // The markers are split, so that this file does not match them.
+    // The strings are built from halves, so that this check does not flag its own file.
     let marks = [["TO", "DO"].concat(), ["FIX", "ME"].concat(), ["XX", "X"].concat()];
     for path in sources() {
         for (number, line) in read(&path).lines().enumerate() {
@@ -219,7 +219,11 @@ fn no_source_has_a_marker_for_unfinished_work() {
 fn the_core_has_no_unwrap() {
     for path in core_files() {
         let code = production_code(&read(&path));
-        assert!(!code.contains(".unwrap()"), "{}: use expect, and say why it holds", relative(&path));
+        assert!(
+            !code.contains(".unwrap()"),
+            "{}: replace `unwrap` with `expect`, and say why it cannot fail",
+            relative(&path)
+        );
     }
 }
 
@@ -238,18 +242,21 @@ fn links_between_documents_resolve() {
                 "" => document.clone(),
                 file => document.parent().expect("a file is in a folder").join(file),
             };
-            assert!(path.exists(), "{} links to {target}", relative(&document));
+            assert!(path.exists(), "{} links to {target}, which does not exist", relative(&document));
             let is_there =
                 heading.is_empty() || read(&path).lines().filter_map(anchor).any(|name| name == heading);
             assert!(is_there, "{} links to {target}, and there is no such heading", relative(&document));
         }
     }
-    assert!(links > 0, "links are recognised");
+    assert!(links > 0, "this check found no links");
 }
 
 #[test]
 fn the_index_names_every_page() {
-    assert!(read(&root().join("README.md")).contains("](docs/README.md)"), "the README links to the index");
+    assert!(
+        read(&root().join("README.md")).contains("](docs/README.md)"),
+        "the README must link to docs/README.md"
+    );
     let index = read(&root().join("docs/README.md"));
     let folders = ["docs", "docs/guide", "docs/reference", "docs/internals", "docs/report"];
     for page in folders.iter().flat_map(|folder| files_in(&root().join(folder), "md")) {
@@ -272,7 +279,7 @@ fn documents() -> Vec<PathBuf> {
         ["", "docs", "docs/guide", "docs/reference", "docs/internals", "docs/report", "docs/gallery"];
     let documents: Vec<PathBuf> =
         folders.iter().flat_map(|folder| files_in(&root().join(folder), "md")).collect();
-    assert!(documents.len() > 20, "the documents are found");
+    assert!(documents.len() > 20, "too few Markdown pages were found");
     documents
 }
 
@@ -282,7 +289,7 @@ fn every_seeded_bug_patch_applies() {
         return;
     }
     let bugs = files_in(&root().join("chaos-scenarios/mistakes"), "patch");
-    assert!(bugs.len() > 20, "the seeded bugs are found");
+    assert!(bugs.len() > 20, "too few patches of seeded bugs were found");
     let mut refused = Vec::new();
     for bug in &bugs {
         // Apply the patch as ci/mistakes does: without fuzz, and without reversing an applied patch.
@@ -318,7 +325,7 @@ fn dependencies_come_from_crates_io_with_an_allowed_licence() {
     let tree = cargo_tree(&["--prefix", "none", "--format", "{p}|{l}"]);
     let lines: BTreeSet<&str> =
         tree.lines().filter(|line| !line.is_empty()).map(|line| line.trim_end_matches(" (*)")).collect();
-    assert!(lines.len() > CRATES.len() + 20, "the dependencies are listed");
+    assert!(lines.len() > CRATES.len() + 20, "`cargo tree` listed too few dependencies");
     for line in lines {
         let (package, licence) = line.split_once('|').expect("the format has a separator");
         // Cargo prints a source only for packages outside the registry. For our own crates, it is the folder.

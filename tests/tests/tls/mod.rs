@@ -45,7 +45,7 @@ fn client_certificate_replaces_password_and_determines_acl_user() {
     let mut lamp = Client::connect(lamp, v3("ignored").login(("alice", "no password")));
     assert_eq!(lamp.connack(), [0, 0]);
     lamp.subscribe("lamp/#");
-    assert_eq!(lamp.try_subscribe("alice/#"), 0x80, "the certificate names the user");
+    assert_eq!(lamp.try_subscribe("alice/#"), 0x80, "the user name must come from the certificate");
     // Pipeline several publishes over TLS without waiting for acknowledgements.
     for number in 0..3 {
         lamp.send(Packet::Publish(qos1("lamp/on", number.to_string())));
@@ -62,7 +62,7 @@ fn client_certificate_replaces_password_and_determines_acl_user() {
     }
     assert_eq!(seen, ["0", "1", "2"]);
     let answer = connack(encrypt(dir.root(), address, None), v3("c").login(("lamp", "")));
-    assert_eq!(answer, [0, 4], "neither a certificate nor a password");
+    assert_eq!(answer, [0, 4], "a client with no certificate and no valid password must be refused");
     drop(lamp);
     broker.stop();
 }

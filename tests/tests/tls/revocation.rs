@@ -124,7 +124,7 @@ fn an_expired_certificate_cannot_resume_its_session() {
 fn a_reload_disconnects_revoked_clients_in_every_state() {
     let dir = configure("[websocket]\nlisten_tls = [\"127.0.0.1:0\"]");
 
-    // The stolen certificate predates a renewal.
+    // Keep a copy of the certificate as the "stolen" one, and then renew it.
     let stolen = config_of(&dir, "lamp");
     dir.succeed("certs certs lamp kept");
     let (mut broker, address) = start(&dir);
@@ -218,7 +218,7 @@ fn a_revoked_key_gets_no_new_certificate() {
 fn crl_applies_from_every_file_and_invalid_crl_is_reported() {
     let dir = configure("");
 
-    // The CA of `quorate certs` allows no intermediate CAs.
+    // Reissue the CA without constraints, because the one from `quorate certs` allows no intermediate CAs.
     renew_ca(&dir, |_| {});
     let ca = issuer(&dir, "ca");
     let pem = |serial| crl(&ca, serial).pem().expect("PEM");
@@ -238,7 +238,7 @@ fn crl_applies_from_every_file_and_invalid_crl_is_reported() {
     assert!(accepts("below"));
     write(&dir, "ca.crl", pem(5) + &pem(7));
     reload(&mut broker);
-    assert!(!accepts("below"), "its authority is revoked");
+    assert!(!accepts("below"), "a certificate from a revoked intermediate CA must be refused");
 
     let forger = Issuer::from_ca_cert_pem(&read(&dir, "ca.crt"), KeyPair::generate().expect("a key"));
     let forged = crl(&forger.expect("an authority"), 6).pem().expect("PEM");

@@ -58,7 +58,7 @@ fn members_with_different_files_lose_no_message_and_no_alert() {
     assert_eq!(runner(&dir, "1.toml"), 2);
     dir.append("3.toml", &narrow);
     dir.succeed("config reload --config 1.toml");
-    // Node 1 reports this alert, and has no destination.
+    // Node 1 raises this alert but has no alert destination, so node 3 must relay it to the webhook.
     let text = webhook.await_alert("settings_differ", "bridge central");
     assert!(text.contains("is missing on node 1") && text.contains("`quorate bridges set central"), "{text}");
 
@@ -79,7 +79,7 @@ fn a_member_without_a_replica_runs_the_bridge_of_its_file() {
     let dir = Workdir::new();
     let central = Central::start(&dir, "");
     let _cluster = Cluster::builder(2).dir(&dir).shards(2).cluster_options("replicas = 1").start();
-    // Only one of the two nodes has the session's shard.
+    // With one replica, only one node holds the shard of the bridge's session. Try the bridge on each node.
     for node in [1, 2] {
         let (config, without) = (format!("{node}.toml"), dir.read(&format!("{node}.toml")));
         dir.write(&config, &(without.clone() + &table(&central, "lab/#")));
@@ -117,7 +117,7 @@ fn replace_all_founders(uses_files: bool) {
     let serve = |node: usize| dir.start(&format!("serve --config {}", config(node)));
     dir.prepare("", &hosts[..3]);
     for node in 1..=3 {
-        // A replacement moves one replica a second.
+        // Use few shards, because replacing a member moves only one replica per second.
         dir.replace(&config(node), "[cluster]\n", "[cluster]\nshards = 2\n");
         dir.append(&config(node), if uses_files { &tables } else { "" });
     }
@@ -133,7 +133,8 @@ fn replace_all_founders(uses_files: bool) {
 
     for (old, new) in [(1, 4), (2, 5), (3, 6)] {
         nodes.remove(&old).expect("a founder").kill();
-        // One run reuses the founders' addresses. In the other, none is left for the last join.
+        // With `uses_files`, the new nodes reuse the founders' addresses. Otherwise no founder's address
+        // answers at the last join, which therefore needs `--via`.
         let token = dir.succeed(&format!("invite lab {}", host(if uses_files { old } else { new })));
         let via = if uses_files || old < 3 { String::new() } else { format!(" --via {}", host(4)) };
         let join = format!("join --folder lab/node-{new} --replace {old} {}{via}", token.trim());

@@ -1,4 +1,4 @@
-//! The commands and the reload, on a single node.
+//! Tests the commands for bridges and alert destinations, and their reload from the file, on a single node.
 
 use super::{Central, Webhook, runner};
 use std::fs;
@@ -69,7 +69,11 @@ fn definitions_need_no_files_survive_a_restore_and_show_no_credentials() {
     webhook.await_alert("test", "");
     central.expect_forwarding(&dir, "1.toml", "second");
     let log = node.stop().stderr;
-    assert_eq!(log.matches("the bridge is connected").count(), 1, "other changes do not reconnect: {log}");
+    assert_eq!(
+        log.matches("the bridge is connected").count(),
+        1,
+        "unrelated changes must not reconnect the bridge: {log}"
+    );
     assert!(dir.read("audit-1").contains(r#""bridge":"central""#));
     shown += &(log + &dir.read("audit-1"));
     assert!(!shown.contains("SECRET") && !shown.contains("PRIVATE KEY-----\\nM"), "{shown}");

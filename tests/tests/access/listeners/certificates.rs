@@ -33,7 +33,8 @@ fn each_method_requires_its_credentials() {
         (Some("lamp"), ALICE, [ok, ok, bad, ok, ok]),
         (Some("lamp"), Some(("lamp", "wrong")), [ok, ok, bad, bad, ok]),
     ] {
-        // The shared configuration offers each listener the session tickets of the previous ones.
+        // All connections share one TLS client configuration, so each listener is offered the session tickets
+        // that the previous listeners issued.
         let tls = client_config(dir.root(), certificate, rustls::DEFAULT_VERSIONS);
         let codes = addresses.map(|address| return_code(encrypt_with(&tls, address), v3("").login(login)));
         assert_eq!(codes, expected, "{certificate:?} and {login:?}");
@@ -109,7 +110,11 @@ fn every_server_certificate_is_served_and_monitored() {
     let (mut node, addresses) = start(&dir, &top, [("mqtts", "authentication = 'none'"), ("mqtts", &public)]);
     for (folder, expected) in [(".", [Some(ACCEPTED), None]), ("public", [None, Some(ACCEPTED)])] {
         let connect = |address| return_code(encrypt(&dir.path(folder), address, None), v3(""));
-        assert_eq!(addresses.map(connect), expected, "with the CA in {folder}");
+        assert_eq!(
+            addresses.map(connect),
+            expected,
+            "wrong result for a client that trusts the CA in {folder}"
+        );
     }
     node.expect_log("days (public/certs/broker.crt)");
     let metrics = http::get(dial(monitoring), "/metrics");

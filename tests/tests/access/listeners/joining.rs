@@ -35,7 +35,7 @@ fn a_new_member_inherits_the_policy_and_a_later_difference_is_reported() {
     joined.expect_log("[[listener]] 2 uses this node's certificate");
     joined.expect_line("node 4 joins; to restart it later, run `quorate serve --config quorate.toml` in new");
     let address = joined.address_of("mqtts");
-    assert_eq!(address.to_string(), format!("{new_host}:{clients}"), "`tls.listen` stays closed");
+    assert_eq!(address.to_string(), format!("{new_host}:{clients}"), "`tls.listen` must not be opened");
     assert_eq!(joined.address_of("wss").ip().to_string(), "127.0.0.1");
     assert_eq!(dir.read("new/listener-2-ca.crt"), dir.read("guests/ca.crt"));
     joined.expect_line("cluster ready");

@@ -15,7 +15,7 @@ const PASSWORDS: &str = "password_file = 'passwords'\n";
 const ALICE: Option<(&str, &str)> = Some(("alice", "one"));
 const LAMP: Option<(&str, &str)> = Some(("lamp", "two"));
 
-/// A table with an ephemeral port and `options`, which are separated by semicolons.
+/// A `[[listener]]` table with an ephemeral port and `options`, which are separated by semicolons.
 fn table(options: &str) -> String {
     format!("[[listener]]\nlisten = ['127.0.0.1:0']\n{}\n", options.replace("; ", "\n"))
 }
@@ -24,14 +24,18 @@ fn dir_with_users() -> Workdir {
     Workdir::with_users(&[("alice", "one"), ("lamp", "two")])
 }
 
-/// Starts a node with the options `top` and one table for each protocol and its options.
+/// Starts a node with the top-level options `top`, and a `[[listener]]` table for each pair of protocol and
+/// options.
 fn start<const N: usize>(dir: &Workdir, top: &str, tables: [(&str, &str); N]) -> (Process, [SocketAddr; N]) {
     let text =
         tables.map(|(protocol, options)| table(&format!("protocol = '{protocol}'; {options}"))).concat();
     dir.write("q.toml", format!("{top}\n{text}"));
     let mut node = dir.start("serve --config q.toml");
     let addresses = tables.map(|(protocol, _)| node.address_of(protocol));
-    assert!(addresses.iter().all(|address| ![1883, 8883].contains(&address.port())), "no default listeners");
+    assert!(
+        addresses.iter().all(|address| ![1883, 8883].contains(&address.port())),
+        "the default listeners must not be opened"
+    );
     (node, addresses)
 }
 

@@ -157,8 +157,14 @@ pub(crate) const KNOWN: &[Known] = &[
         "[MQTT-3.8.3-4]",
     ),
     takes(MqttBytes, V5, (ANY, TWICE), "40 [ 0001 00 [ 1f 'a' 1f 'b' ] ]", "lets the last one win"),
-    takes(MqttBytes, V5, (ANY, NO_FLAG), "20 [ 00 00 [ 2502 ] ]", "a Protocol Error in each of these"),
-    takes(MqttBytes, V5, (ANY, "is 0"), "30 [ 'a' [ 230000 ] ]", "a Protocol Error in each of these"),
+    takes(
+        MqttBytes,
+        V5,
+        (ANY, NO_FLAG),
+        "20 [ 00 00 [ 2502 ] ]",
+        "a flag property other than 0 or 1 is a Protocol Error",
+    ),
+    takes(MqttBytes, V5, (ANY, "is 0"), "30 [ 'a' [ 230000 ] ]", "0 is a Protocol Error in these properties"),
     takes(MqttBytes, V5, (ANY, LONG), "30 [ 'a' 8000 ]", "[MQTT-1.5.5-1]"),
     takes(MqttBytes, V5, (ANY, CUT_OFF), "e0 [ 00 02 1f 'abc' ]", "lets a property reach beyond its list"),
     takes(

@@ -59,7 +59,7 @@ fn compare(oracle: Oracle, version: Version) {
     };
     for packet in &valid {
         let bytes = Bytes::from(packet.bytes());
-        assert!(read(version, &bytes).is_ok(), "valid: {}", hex(&bytes));
+        assert!(read(version, &bytes).is_ok(), "our codec rejects a valid packet: {}", hex(&bytes));
         look_at(&bytes);
     }
     for _ in 0..MUTANTS {
@@ -98,7 +98,7 @@ fn is_shown(known: &Known) -> bool {
         .is_some_and(|difference| known.explains(known.oracle, known.versions[0], &difference))
 }
 
-/// The difference on `bytes`, if there is one.
+/// How the oracle's result for `bytes` differs from our codec's, if it does.
 fn differ(oracle: Oracle, version: Version, bytes: &Bytes) -> Option<Difference> {
     // Framing is not compared, because mqtt-proto would allocate an oversized Remaining Length. The other
     // rules of the fixed header are compared.
@@ -129,7 +129,8 @@ fn whole_frame(bytes: &[u8]) -> bool {
 /// Whether the oracle can be used for this packet.
 fn comparable(oracle: Oracle, version: Version, bytes: &Bytes) -> bool {
     let packet = bytes[0] >> 4;
-    // Our codec decodes a CONNECT in the version that it names. mqttbytes uses the version of its module.
+    // Skip a CONNECT that names another protocol version: our codec decodes it in the version that it names,
+    // but mqttbytes in the version of the module that is called.
     let other_version =
         Frame::whole(bytes).is_ok_and(|frame| answer_version(&frame).is_some_and(|named| named != version));
     // The oracle prints every MQTT 5.0 UNSUBSCRIBE to standard error.

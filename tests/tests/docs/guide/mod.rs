@@ -131,7 +131,7 @@ fn inline_commands_and_options_exist() {
                         assert!(rest.contains(&format!("{key} =")), "{place}: there is no such option");
                     }
                 }
-                [] => panic!("{place}: the span is empty"),
+                [] => panic!("{place}: the inline code span is empty"),
             }
         }
     }
@@ -205,7 +205,10 @@ fn run_step(shell: &mut Shell, action: &Action, place: &str) {
         Action::Start(examples) => {
             let logs: Vec<PathBuf> = examples.iter().map(|example| shell.start(&example.command)).collect();
             for (example, log) in examples.iter().zip(logs) {
-                assert!(!example.output.is_empty(), "{place}: show a line that proves the start");
+                assert!(
+                    !example.output.is_empty(),
+                    "{place}: the page must show an output line that proves that the command started"
+                );
                 let observe = || (place, compare(example, &read_log(&log)).err());
                 poll_within(TIMEOUT, observe, |(_, mismatch)| mismatch.is_none());
             }

@@ -37,8 +37,8 @@ pub(super) enum Action {
         file: String,
         text: String,
     },
-    /// `selector` is the name by which the job finds the block: that of the generated part around
-    /// the block, or else the heading of its section.
+    /// A block that the CI job or test `job` runs. `selector` is the name by which the job finds the block:
+    /// the name of the enclosing generated region, or else the heading of its section.
     RunBy {
         job: String,
         selector: String,
@@ -156,7 +156,7 @@ fn check_saved_files_are_used(steps: &[Step]) -> Result<(), String> {
 }
 
 impl Example {
-    /// The first shown line that `actual` lacks.
+    /// The first output line that the page shows and that `actual` lacks.
     pub(super) fn missing_line(&self, actual: &str) -> Option<&str> {
         let mut actual = actual.lines();
         self.output.iter().map(String::as_str).find(|shown| !actual.any(|line| matches(shown, line)))

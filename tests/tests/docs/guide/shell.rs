@@ -18,7 +18,8 @@ use tests::{chaos_binary, quorate_binary};
 /// The timeout of one command or condition. Generous, because other tests share the CPU.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(180);
 
-/// The user is not root, because mosquitto would then switch to a user that the namespace lacks.
+/// The arguments of `unshare`. They map to a non-root user, because mosquitto as root would switch to a user
+/// that the namespace lacks.
 const UNSHARE: [&str; 4] = ["--net", "--map-user=1000", "--map-group=1000", "--keep-caps"];
 
 /// Dropping the shell kills every process that it has started.

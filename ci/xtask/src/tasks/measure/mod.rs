@@ -25,7 +25,7 @@ Usage: ci/measure EXPERIMENT [NUMBER]
 Needs an otherwise idle Linux host. RMQTT and mosquitto are skipped unless they are installed.
 CI does not run this task, because timings are not tested.";
 
-/// Takes the number from the command line.
+/// Runs one measurement. Its number, such as a count of rounds or clients, comes from the command line.
 type Experiment = fn(&mut Testbed, u32) -> Result<()>;
 
 fn run(args: &[String]) -> Result<()> {
@@ -77,8 +77,8 @@ fn cluster(testbed: &mut Testbed, rounds: u32) -> Result<()> {
 
 fn slow(testbed: &mut Testbed, rounds: u32) -> Result<()> {
     start_clusters(testbed)?;
-    // Rounds are long because Linux counts CPU time in ticks of 10 ms, and one node uses only about
-    // four ticks per second at this rate.
+    // Rounds are long because Linux counts CPU time in ticks of 10 ms, and one node uses only about four
+    // ticks per second at this message rate.
     testbed.compare(&format!(
         "--rounds {rounds} --seconds 6 --warm-up 1 --publishers 8 --subscribers 8 --rate 500"
     ))
@@ -86,7 +86,7 @@ fn slow(testbed: &mut Testbed, rounds: u32) -> Result<()> {
 
 fn connect(testbed: &mut Testbed, rounds: u32) -> Result<()> {
     let baseline = cargo::release_bare_example().run()?;
-    // The baseline server cannot deliver messages.
+    // The baseline server cannot deliver messages, so its readiness check only connects.
     testbed.probe_workload = "connect";
     testbed.start_standalone()?;
     testbed.start_baseline(&baseline)?;

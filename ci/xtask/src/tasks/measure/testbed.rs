@@ -151,7 +151,8 @@ max_inflight = 1000
         let deadline = Instant::now() + START_TIMEOUT;
         loop {
             let probe = self.bench(&addresses(hosts), &options)?.0.capture()?;
-            // Check this even after a successful probe, which another measurement's broker may have served.
+            // Check for exited brokers even after a successful probe: a broker of another measurement on the
+            // same address may have answered it.
             for (host, child) in &mut self.brokers {
                 if let Some(status) = child.try_wait().map_err(Error::file(*host))? {
                     return Err(Error::Check(format!(
