@@ -23,6 +23,8 @@ fn assert_holds(kind: &str, seeds: Range<u64>) {
 #[test]
 fn every_architecture_matches_the_reference_model() {
     assert_holds("reference", 0..short_or_full(15, 60));
+    // A member of a group changes its QoS, and is then taken over with an unsent message.
+    assert_holds("reference", 796..797);
 }
 
 #[test]

@@ -157,7 +157,7 @@ impl Model {
     pub(super) fn close(&mut self, conn: ConnId, choices: &mut Choices) {
         self.sessions.journal.request(|| format!("the loss of connection {conn}"));
         if let Some(client_id) = self.connections.remove(&conn).and_then(|connection| connection.client_id) {
-            self.sessions.detach(&client_id, choices);
+            self.sessions.detach(&client_id, false, choices);
         }
     }
 
@@ -317,7 +317,7 @@ impl Model {
             self.sessions.note(|| Note::will_removed(&will, text));
         }
         self.connection(conn).client_id = None;
-        self.sessions.detach(client_id, choices);
+        self.sessions.detach(client_id, false, choices);
     }
 
     /// Ends a connection from the broker's side.
@@ -327,7 +327,7 @@ impl Model {
             connection.responses.push(Packet::Disconnect(Disconnect::new(reason)));
         }
         if let Some(client_id) = connection.client_id.take() {
-            self.sessions.detach(&client_id, choices);
+            self.sessions.detach(&client_id, reason == ReasonCode::SessionTakenOver, choices);
         }
     }
 

@@ -210,12 +210,17 @@ impl Sessions {
     }
 
     /// Ends the connection of a session.
-    pub(super) fn detach(&mut self, client_id: &ByteString, choices: &mut Choices) {
+    pub(super) fn detach(&mut self, client_id: &ByteString, is_takeover: bool, choices: &mut Choices) {
         let now_ms = self.now_ms;
         let session = self.get(client_id);
         session.offline_since_ms = Some(now_ms);
         session.queue.rewind();
-        self.take_back_unsent(client_id, choices);
+        // After a takeover the member is still connected. It may keep its shared messages, with the options
+        // that its subscription had when they were assigned.
+        let may_keep = is_takeover && session.queue.deliveries.iter().any(|it| it.group.is_some());
+        if !may_keep || choices.pick(&[false, true]) == Some(&false) {
+            self.take_back_unsent(client_id, choices);
+        }
         self.advance_to(now_ms, choices);
     }
 
