@@ -59,7 +59,7 @@ pub mod markers {
 }
 
 pub mod probe {
-    pub use crate::probe::{FrameView, ItemView, Probe};
+    pub use crate::probe::{FrameView, Probe};
 }
 
 pub mod raft {

@@ -57,14 +57,19 @@ fn the_page_about_chaos_shows_what_its_commands_print() {
         let skipped = printed.lines().count().saturating_sub(lines);
         let _ = writeln!(text, "$ cargo run --release --bin chaos -- {arguments}");
         text.push_str(if skipped > 0 { "...\n" } else { "" });
-        printed.lines().skip(skipped).for_each(|line| {
-            let _ = writeln!(text, "{line}");
-        });
+        // The README shows the numbered records, and the other violations repeat the first.
+        let is_elided = |line: &str| {
+            line.get(4..6) == Some(". ") || line.starts_with("invariant ") || line.starts_with("also ")
+        };
+        for line in printed.lines().skip(skipped).map(|line| if is_elided(line) { "..." } else { line }) {
+            if !(matches!(line, "" | "...") && text.ends_with("...\n")) {
+                let _ = writeln!(text, "{line}");
+            }
+        }
     };
     show("run --scenario queued-at-crash --seeded-bug early-acknowledgement --from 5 --until-failure", 1);
     show("shrink queued-at-crash 5 --seeded-bug early-acknowledgement", usize::MAX);
-    show("why target/findings/queued-at-crash-5/run.json", usize::MAX);
-    show("replay target/findings/queued-at-crash-5/run.json --seeded-bug none", usize::MAX);
+    show("why target/findings/queued-at-crash-5/run.json --points 5", 23);
     text.push_str("```\n");
     assert!(text.contains("first: queued-at-crash 5:"), "the page shrinks another seed than it finds");
     assert!(text.contains("the failure is decided between"), "the page shows no decisive moment");

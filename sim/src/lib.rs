@@ -51,7 +51,7 @@ mod trace;
 mod world_config;
 
 #[doc(hidden)]
-pub use markers::{ProbeRecord, Reach};
+pub use markers::{Observer, Reach};
 pub use opener::{Opener, Production};
 #[doc(hidden)]
 pub use run::{ObservedRun, run_guided, run_measured, run_observed, run_probed};

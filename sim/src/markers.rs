@@ -1,9 +1,8 @@
 //! The simulator's side of the core's markers and buggify points.
 
-mod probes;
+mod observer;
 
-pub(crate) use probes::ProbeLog;
-pub use probes::ProbeRecord;
+pub use observer::Observer;
 
 use crate::scenario::FaultKind;
 use broker_core::ids::NodeId;
@@ -16,6 +15,7 @@ use sans_io_sim::world::FaultPhase;
 use std::any::Any;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 /// How often a run reached each marker, and took the rare path at each buggify point.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,11 +61,21 @@ pub(crate) struct CoreHooks {
     enabled: RefCell<BTreeMap<FaultId, EnabledPoint>>,
     /// The first audit that has failed since [`CoreHooks::take_failed_audit`], as a sentence.
     failed_audit: RefCell<Option<String>>,
-    /// Present while a failed run is repeated for its diagnosis.
-    pub(crate) probes: RefCell<Option<ProbeLog>>,
+    /// The time of the event that the node is handling.
+    now: Cell<Instant>,
+    /// Present while a failed run is repeated for its account.
+    observer: Option<Rc<RefCell<dyn Observer>>>,
 }
 
 impl CoreHooks {
+    pub(crate) fn with_observer(observer: Rc<RefCell<dyn Observer>>) -> Self {
+        CoreHooks { observer: Some(observer), ..CoreHooks::default() }
+    }
+
+    pub(crate) fn on_start(&self, node: NodeId) {
+        self.observer.iter().for_each(|observer| observer.borrow_mut().on_start(node));
+    }
+
     /// Attributes the following markers and buggify points to `node`.
     pub(crate) fn enter(&self, node: NodeId) {
         self.node.set(Some(node));
@@ -74,9 +84,7 @@ impl CoreHooks {
 
     /// Sets the time of the following probes.
     pub(crate) fn set_time(&self, now: Instant) {
-        if let Some(log) = &mut *self.probes.borrow_mut() {
-            log.now = now;
-        }
+        self.now.set(now);
     }
 
     pub(crate) fn take_latest(&self) -> Vec<Marker> {
@@ -130,12 +138,20 @@ impl Hooks for CoreHooks {
     }
 
     fn is_recording(&self) -> bool {
-        self.probes.borrow().is_some()
+        self.observer.is_some()
     }
 
     fn record(&self, probe: Box<dyn Any>) {
-        if let (Some(log), Some(node)) = (&mut *self.probes.borrow_mut(), self.node.get()) {
-            log.push(node, *probe.downcast::<Probe>().expect("the macro `probe!` reports only this type"));
+        if let Some((observer, node)) = self.observer.as_ref().zip(self.node.get()) {
+            let probe = probe.downcast::<Probe>().expect("the macro `probe!` reports only this type");
+            observer.borrow_mut().on_probe(self.now.get(), node, *probe);
+        }
+    }
+
+    fn record_state(&self, state: &dyn Any) {
+        if let Some((observer, node)) = self.observer.as_ref().zip(self.node.get()) {
+            let state = state.downcast_ref().expect("the macro `probe!` shows only the states of shards");
+            observer.borrow_mut().on_state(self.now.get(), node, state);
         }
     }
 

@@ -4,7 +4,7 @@ use crate::backup::target_scenario;
 use crate::client::Store;
 use crate::context::{CoreTime, SimContext};
 use crate::history::{BackupEvent, FaultId, History, NodeDown, Packet, Record, RestoreRun, What};
-use crate::markers::{CoreHooks, ProbeLog, ProbeRecord, Reach};
+use crate::markers::{CoreHooks, Observer, Reach};
 use crate::measure::{Environment, Measurements};
 use crate::nemesis::Nemesis;
 use crate::opener::{Opener, Production};
@@ -18,6 +18,7 @@ use broker_core::internal::markers::install;
 use broker_core::time::Instant;
 use sans_io_sim::world::{Ending, Entry, HistoryEvent, Run, TraceHash, World};
 use sans_io_sim::{Node, StopReason};
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
@@ -172,17 +173,15 @@ pub fn run_guided(mut scenario: Scenario, opener: &dyn Opener, options: RunOptio
     ObservedRun { scenario, outcome, reach }
 }
 
-/// Like [`run`], and records the probes of all cores. The probes do not change the run.
+/// Like [`run`], and passes the probes of all cores to `observer`. The probes do not change the run.
 pub fn run_probed(
     scenario: &Scenario,
     opener: &dyn Opener,
     options: RunOptions,
-) -> (Outcome, Vec<ProbeRecord>) {
-    let hooks = Rc::new(CoreHooks::default());
-    hooks.probes.replace(Some(ProbeLog::new()));
-    let (outcome, ..) =
-        simulate(scenario, opener, options, Extras { hooks: hooks.clone(), ..Extras::default() });
-    (outcome, hooks.probes.take().map(|log| log.records).unwrap_or_default())
+    observer: Rc<RefCell<dyn Observer>>,
+) -> Outcome {
+    let hooks = Rc::new(CoreHooks::with_observer(observer));
+    simulate(scenario, opener, options, Extras { hooks, ..Extras::default() }).0
 }
 
 /// Runs `scenario` in `environment`, to [measure](crate::measure) its performance.

@@ -80,6 +80,7 @@ impl<'a> System for BrokerSystem<'a> {
         self.hooks.enter(self.id(node));
         self.hooks.set_time(world.context.core_now());
         let id = self.id(node);
+        self.hooks.on_start(id);
         if let Some(copy) = self.restores.get(&id) {
             copy.restore(&world.host_mut(node).0.disk).map_err(|error| Exit::Error(error.to_string()))?;
             self.restores.remove(&id);

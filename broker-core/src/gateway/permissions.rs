@@ -7,7 +7,6 @@ use crate::api::Connected;
 use crate::auth::{Decision, Permissions, login_name};
 use crate::base::ids::ConnId;
 use crate::codec::ReasonCode;
-use crate::probe::Probe;
 use crate::shard::{Attachment, Owner, ReadRules};
 use bytestring::ByteString;
 use std::sync::Arc;
@@ -82,7 +81,6 @@ impl Gateway {
             self.close(id, ReasonCode::NotAuthorized, "the client's authorization to connect was revoked");
             return;
         };
-        probe!(Probe::PermissionsChanged { conn: id, permissions: permissions.clone() });
         if let Some(decision) = self.successors.decision_mut(id) {
             *decision = Decision::Allowed(permissions.clone());
         }

@@ -5,7 +5,7 @@ use std::any::Any;
 use std::cell::RefCell;
 use std::rc::Rc;
 
-/// The simulator's side of markers and buggify points. The methods must not call into the core.
+/// The simulator's side of markers and buggify points. The methods must not change the core.
 pub trait Hooks {
     /// The core has reached `marker`.
     fn reach(&self, marker: Marker);
@@ -27,6 +27,11 @@ pub trait Hooks {
     /// The core has taken the step `probe`. The value is a `Probe`, whose type belongs to a higher layer.
     fn record(&self, probe: Box<dyn Any>) {
         drop(probe);
+    }
+
+    /// The core shows a `ShardState` that it holds now.
+    fn record_state(&self, state: &dyn Any) {
+        let _ = state;
     }
 }
 
@@ -65,6 +70,10 @@ pub(crate) fn probe<P: Any>(step: impl FnOnce() -> Option<P>) {
             hooks.record(Box::new(probe));
         }
     });
+}
+
+pub(crate) fn probe_state(state: &dyn Any) {
+    HOOKS.with_borrow(|hooks| hooks.iter().for_each(|hooks| hooks.record_state(state)));
 }
 
 pub(crate) fn audit(check: impl FnOnce() -> Result<(), String>) {

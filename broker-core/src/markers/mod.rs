@@ -71,6 +71,6 @@ mod names;
 #[cfg(feature = "simulation")]
 pub use hooks::{Hooks, Installed, install};
 #[cfg(feature = "simulation")]
-pub(crate) use hooks::{audit, is_buggified, probe, reach};
+pub(crate) use hooks::{audit, is_buggified, probe, probe_state, reach};
 #[cfg(feature = "simulation")]
 pub use names::{BuggifyPoint, Marker};

@@ -47,7 +47,6 @@ pub use session::migration::MigrationChunk;
 pub use session::owner::{Claim, Owner};
 pub use session::read_rules::ReadRules;
 pub use shard_set::ShardSet;
-pub(crate) use shared_subscriptions::Reassignment;
 pub(crate) use shared_subscriptions::peers::Presence;
 pub(crate) use shared_subscriptions::queues::is_subqueue;
 pub use snapshot::SnapshotError;

@@ -25,12 +25,6 @@ pub(super) struct GroupMember {
     pub(super) subscription: Subscription,
 }
 
-/// The choice of a new recipient for a message, for a probe. `to` is `None` if no member can take the message.
-pub(crate) struct Reassignment {
-    pub(crate) message: Rc<Message>,
-    pub(crate) to: Option<Incarnation>,
-}
-
 /// Whether a delivery of an ended session may go to another member. A QoS 2 message that may have been sent
 /// must not. \[MQTT-4.8.2-5\]
 pub(super) fn may_reassign(qos: QoS, maybe_sent: bool) -> bool {

@@ -90,7 +90,7 @@ impl Case {
     /// Runs the case and judges the run.
     pub fn trial(&self) -> Trial {
         let run = sim::run_observed(self.scenario.clone(), &self.mistake, RunOptions::default());
-        trial::judge_observed(self.story, &run, &self.mistake)
+        trial::judge_observed(self.story, &run)
     }
 }
 

@@ -3,9 +3,8 @@
 
 pub mod case;
 #[doc(hidden)]
-pub mod diagnosis;
-#[doc(hidden)]
 pub mod fault_free;
+pub(crate) mod operations;
 pub mod trial;
 
 #[doc(hidden)]

@@ -3,7 +3,6 @@
 #[doc(hidden)]
 pub use crate::compat::names::trial::*;
 
-use crate::check::diagnosis::{self, Diagnosis};
 use crate::generate::families::ScenarioFamily;
 use broker_core::time::Instant;
 use chaos_checkers::checkers::{self, CONVERGES, Verdict, Violation, state};
@@ -12,7 +11,7 @@ use chaos_checkers::model::Model;
 use chaos_checkers::situations;
 use serde::{Deserialize, Serialize};
 use sim::scenario::Scenario;
-use sim::{ObservedRun, Opener, Outcome, Production, RunOptions, TraceHash};
+use sim::{ObservedRun, Outcome, Production, RunOptions, TraceHash};
 use std::collections::BTreeMap;
 
 /// The result of a run. Two runs of the same family and seed have the same result.
@@ -147,29 +146,8 @@ impl Trial {
         self.ranked().into_iter().next()?
     }
 
-    /// Repeats a failed run of `scenario` on a simulated cluster to find the stage that failed. The cause
-    /// is appended to the message of [`Trial::finding`], and replaces the context of all violations.
-    /// Without a diagnosis, nothing changes.
-    #[doc(hidden)]
-    pub fn diagnose(&mut self, scenario: &Scenario, opener: &dyn Opener) -> Option<Diagnosis> {
-        // A violation in the internal state already names its cause, unless it involves two nodes.
-        let needs_cause =
-            |it: &&ViolatedInvariant| !state::is_safety(it.number) || diagnosis::is_disagreement(&it.because);
-        // The diagnosis follows a message through one cluster.
-        let first = self.finding().filter(needs_cause).filter(|_| scenario.bridge_count() == 0)?.number;
-        let ranked = self.ranked().into_iter().flatten();
-        let violations: Vec<_> = ranked.map(|violated| (violated.name, &violated.because)).collect();
-        let diagnosis = diagnosis::diagnose(scenario, opener, self.trace, &violations)?;
-        for ViolatedInvariant { number, because, .. } in &mut self.broken {
-            because.what.truncate(because.statement().len());
-            if *number == first {
-                because.what.extend([checkers::CAUSE_SEPARATOR, &diagnosis.cause]);
-            }
-        }
-        Some(diagnosis)
-    }
-
-    /// The time at which the root cause became visible. For a crash, that is the end of the run.
+    /// The time that the root cause is reported at: a missed deadline, or a record of its evidence, such as
+    /// the acknowledgement of a lost message. For a crash, that is the end of the run.
     pub fn seen_at(&self) -> Instant {
         let end = Instant::from_millis(self.simulated_ms);
         self.finding().map_or(end, |broken| broken.because.at)
@@ -195,15 +173,13 @@ impl Trial {
 
 /// Runs `story` with `seed` and judges the run.
 pub fn run(story: &ScenarioFamily, seed: u64) -> Trial {
-    judge_observed(story, &story.run(seed, story.mistake), &story.mistake)
+    judge_observed(story, &story.run(seed, story.mistake))
 }
 
 /// Like [`judge`], and adds the markers and buggify points that the run reached to its situations.
-/// A failed run is repeated on the cores of `opener` for its diagnosis.
-pub(crate) fn judge_observed(family: &ScenarioFamily, run: &ObservedRun, opener: &dyn Opener) -> Trial {
+pub(crate) fn judge_observed(family: &ScenarioFamily, run: &ObservedRun) -> Trial {
     let mut trial = judge(family, &run.scenario, &run.outcome);
     trial.situations.extend(situations::markers::reached(run));
-    trial.diagnose(&run.scenario, opener);
     trial
 }
 

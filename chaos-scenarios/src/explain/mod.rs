@@ -1,7 +1,10 @@
-//! Explains a run. [`shrink`] minimizes a failure, [`why`] finds the moment that decides it, and
-//! [`report`] presents it as text or as a timeline.
+//! Explains a run. [`shrink`] minimizes a failure, [`why`] finds the moment that decides it, `account`
+//! follows its subject through the nodes, and [`report`] presents it as text or as a timeline.
 
+#[doc(hidden)]
+pub mod account;
 pub mod diagram;
+mod established;
 #[doc(hidden)]
 pub mod labels;
 pub mod report;

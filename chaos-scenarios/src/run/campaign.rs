@@ -14,7 +14,8 @@ pub mod result_file;
 
 pub use summary::Summary;
 
-use crate::check::trial::{self, Ending, Trial};
+use crate::check::trial::{Ending, Trial};
+use crate::explain::account;
 use crate::generate::families::{self, ScenarioFamily};
 use crate::run::regressions;
 use chaos_checkers::situations;
@@ -83,7 +84,7 @@ fn known(concerned: impl Fn(&ScenarioFamily) -> bool) -> Vec<Task> {
 
 /// Executes all runs on `jobs` threads. Calls `done` for each run when it ends, in no particular order.
 pub fn run(tasks: &[Task], jobs: usize, done: impl FnMut(&Trial)) -> Summary {
-    run_by(tasks, jobs, |task| trial::run(task.story, task.seed), done)
+    run_by(tasks, jobs, |task| account::run(task.story, task.seed, None), done)
 }
 
 /// Like [`run`], but `perform` makes each run.
@@ -186,6 +187,7 @@ fn summary(tasks: &[Task], trials: BTreeMap<usize, Trial>) -> Summary {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::check::trial;
 
     /// The indexes and seeds of the runs that are made if a seed ending in 3 or 8 is the last.
     fn places_run(jobs: usize) -> Vec<(usize, u64)> {

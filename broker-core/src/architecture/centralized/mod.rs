@@ -30,6 +30,7 @@ use crate::codec::packet::{QoS, SubscriptionOptions};
 use crate::gateway::inbound::acknowledge::Answer;
 use crate::gateway::{Gateway, Intent, LeaderTotals};
 use crate::message::Message;
+use crate::probe::Probe;
 use crate::replication::{Committed, LocalGroup, Receipt};
 use crate::shard::admin::AdminOp;
 use crate::shard::backlog::BacklogOp;
@@ -281,7 +282,10 @@ impl Centralized {
         while let Some(commit) = self.group.next_commit() {
             let mut effects = std::mem::take(&mut self.effects);
             let verdict = commit.entry.map(|entry| {
+                probe!(state: &self.state);
                 let verdict = self.state.apply(&entry, &mut effects);
+                probe!(Probe::applied(None, &entry, &verdict));
+                probe!(state: &self.state);
                 if let Some(changes) = &mut self.member_changes {
                     member_changes::record(&entry.op, &effects, &self.state, changes);
                 }

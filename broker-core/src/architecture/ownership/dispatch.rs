@@ -95,15 +95,7 @@ impl Ownership {
         match frame {
             Frame::Raft { shard, message } => self.on_raft_message(from, shard, &message, gateway.turn()),
             Frame::LeaderAnnouncement { shard, term } => {
-                let before = self.leaders.get(shard);
                 self.on_leader_announced(from, shard, term, gateway, &mut out);
-                probe!(Probe::LeaderAnnounced {
-                    group: shard,
-                    from,
-                    term,
-                    before,
-                    after: self.leaders.get(shard)
-                });
             }
             Frame::Admin(frame) => self.on_admin_frame(from, *frame, gateway, &mut out),
             Frame::Answer { .. }

@@ -286,8 +286,7 @@ impl ShardReplica {
                     if let Some(proposed_at) = arrived_at.filter(|_| self.led_term == Some(term)) {
                         cx.turn.note_replicated(proposed_at);
                     }
-                    probe!(Probe::Applied { shard: self.shard, index, term, data: data.clone() });
-                    self.apply(term, &data, cx);
+                    self.apply(index, term, &data, cx);
                     self.clock.entry(arrived_at, self.state.time(), cx.turn.now());
                 }
             }
@@ -345,12 +344,16 @@ impl ShardReplica {
         } else {
             self.incoming.take(index)
         };
+        probe!(state: &self.state);
     }
 
-    fn apply(&mut self, term: Term, data: &[u8], cx: &mut NodeContext<'_>) {
+    fn apply(&mut self, index: Index, term: Term, data: &[u8], cx: &mut NodeContext<'_>) {
         let entry = local::decode_entry(data).expect("the entry was validated before it was stored");
         let mut effects = std::mem::take(&mut self.effects);
+        probe!(state: &self.state);
         let verdict = self.state.apply(&entry, &mut effects);
+        probe!(Probe::applied(Some(index), &entry, &verdict));
+        probe!(state: &self.state);
         // Every replica logs why a message was dropped, so that the event survives the loss of any
         // one node. Only the replica that proposed the entry counts it in the metrics.
         let counts = self.led_term == Some(term);

@@ -399,9 +399,7 @@ impl Gateway {
         probe!(Probe::Connected {
             conn: id,
             client_id: connected.client_id.clone(),
-            session: connected.session,
-            durable: connected.durable,
-            permissions: connected.permissions.clone()
+            session: connected.session
         });
         let event = Event::Connected {
             conn: id,

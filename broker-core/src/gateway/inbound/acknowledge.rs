@@ -7,7 +7,6 @@ use crate::codec::packet::{Ack, AckProperties, Packet, SubAck, UnsubAck};
 use crate::gateway::client::Client;
 use crate::gateway::connect::refusal::ConnRefusal;
 use crate::gateway::connection::ConnState;
-use crate::probe::Probe;
 use crate::replication::ResponseKind;
 use bytestring::ByteString;
 
@@ -30,11 +29,6 @@ impl Client<'_> {
             Answer::Reason(reason) => (reason, Vec::new()),
             Answer::Reasons(reasons) => (ReasonCode::Success, reasons),
         };
-        probe!(match *response_kind {
-            ResponseKind::PubAck(id) | ResponseKind::PubRec(id) =>
-                Some(Probe::PublishAnswered { conn: self.id, id, reason }),
-            _ => None,
-        });
         match *response_kind {
             ResponseKind::PubAck(id) => {
                 self.release_receive_quota();

@@ -118,7 +118,7 @@ impl Client<'_> {
             connected.awaiting_pubrel.insert(packet);
         }
         let message = Rc::new(build_message(publish, topic, connected.client_id.clone(), wall));
-        probe!(Probe::PublishAccepted { conn: id, message: message.clone(), wall });
+        probe!(Probe::PublishAccepted { conn: id, payload: message.payload.clone() });
         let is_peer = self.conn.is_peer;
         let receipt = acknowledged.map(|(packet, qos)| match is_peer {
             true => Receipt::new(id, response_kind(packet, qos)),

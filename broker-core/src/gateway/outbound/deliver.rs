@@ -426,13 +426,7 @@ impl Client<'_> {
         }
         head.with_topic_encoding(encoding).encode(version, self.conn.send_buffer.packet());
         self.conn.send_buffer.payload(&message.payload);
-        probe!(Probe::Written {
-            conn: self.id,
-            message: message.clone().into(),
-            id,
-            is_resend: maybe_sent,
-            wall: self.shared.turn.wall
-        });
+        probe!(Probe::Written { conn: self.id, payload: message.payload.clone() });
         self.traffic().publishes_sent += 1;
         self.conn.counters.messages_sent += 1;
         self.conn.note_qos(options.qos);

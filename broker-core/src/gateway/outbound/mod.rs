@@ -171,7 +171,7 @@ impl Gateway {
         let routes = self.fan_out.routes(&self.conns, message, (shard, path));
         let matched = routes.len() > 0;
         probe!(Probe::Matched {
-            message: message.clone(),
+            payload: message.payload.clone(),
             conns: routes.as_slice().iter().map(|route| route.conn).collect()
         });
         let mut live = if is_owned { LiveMessage::owned(message) } else { LiveMessage::borrowed(message) };
@@ -274,9 +274,7 @@ impl Gateway {
         };
         let cursor = connected.cursors.get_mut(shard);
         if let Some(cache) = cursor.and_then(|cursor| cursor.cache.as_mut()) {
-            let count = items.len() as u64;
             cache.push(first, end, items);
-            probe!(Probe::QueueCached { shard, session, first, count, next: cache.next() });
             client.schedule_delivery();
         }
     }

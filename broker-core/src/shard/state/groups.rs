@@ -6,7 +6,6 @@ use crate::codec::packet::QoS;
 use crate::message::audience::GroupCopy;
 use crate::shard::entry::QueueLimits;
 use crate::shard::queue::Queued;
-use crate::shard::shared_subscriptions::Reassignment;
 use crate::shard::shared_subscriptions::dispatch::Dispatcher;
 use crate::shard::shared_subscriptions::peers::Target;
 use crate::shard::verdict::Effect;
@@ -59,7 +58,6 @@ impl Topics {
         let path = declined_by.and_then(|_| GroupCopy::of(&message)).map(|copy| copy.path);
         let target = Target { group: group.clone(), path: Some(path.unwrap_or_default()) };
         if let Some(peer) = self.shared.pick_peer(&target, &message, &self.participants) {
-            probe!(Reassignment { message: message.clone(), to: Some(peer.session) });
             return self.participants.enqueue(peer, offset, &mut self.messages, limits, effects);
         }
         let member = match declined_by {
@@ -68,7 +66,6 @@ impl Topics {
             Some(_) => self.shared.pick_reader(group, &message.topic, declined_by, &self.participants),
             None => self.shared.pick_member(group, &message.topic, &self.participants),
         };
-        probe!(Reassignment { message: message.clone(), to: member.as_ref().map(|member| member.session) });
         let Some(member) = member else { return false };
         let recipient = member.recipient(&message, group);
         if recipient.qos == QoS::AtMostOnce {

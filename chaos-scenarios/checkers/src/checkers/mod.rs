@@ -98,9 +98,9 @@ pub const CONVERGES: u8 = 38;
 /// Separates the message of a violation from the events of its run that may explain it.
 pub(crate) const CONTEXT_SEPARATOR: &str = "; context: ";
 
-/// Separates the message of a violation from the cause that the diagnosis has found.
+/// Separates the message of a violation from the observations inside the broker.
 #[doc(hidden)]
-pub const CAUSE_SEPARATOR: &str = "; cause: ";
+pub const CAUSE_SEPARATOR: &str = "; observed: ";
 
 /// The checkers that report a missing or duplicated message. That is a symptom of many faults.
 #[doc(hidden)]

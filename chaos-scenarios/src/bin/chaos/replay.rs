@@ -4,6 +4,7 @@ use super::print::print;
 use super::{case, engine, file};
 use chaos_scenarios::check::case::{Case, commit};
 use chaos_scenarios::check::trial;
+use chaos_scenarios::explain::account::Account;
 use chaos_scenarios::explain::report::{self, Report};
 use chaos_scenarios::generate::scenario_file::shell_argument;
 use chaos_scenarios::run::engines::{Engine, subprocess};
@@ -27,7 +28,9 @@ pub(crate) fn replay(options: &ArgMatches) -> Result<u8, String> {
     let strict = options.get_flag("strict");
     let family = if strict { &case.story.without_excuses() } else { case.story };
     let mut judged = trial::judge(family, &case.scenario, &first);
-    let diagnosis = (engine == Engine::Des).then(|| judged.diagnose(&case.scenario, &case.mistake)).flatten();
+    let account = (engine == Engine::Des)
+        .then(|| Account::attach(&mut judged, &case.scenario, &first, &case.mistake))
+        .flatten();
     let (replay, commit) = (command(options, engine, &case), commit());
     let report = Report {
         scenario: &case.scenario,
@@ -38,7 +41,8 @@ pub(crate) fn replay(options: &ArgMatches) -> Result<u8, String> {
         commit: commit.as_deref(),
     };
     if let Some(file) = options.get_one::<String>("timeline") {
-        std::fs::write(file, report.page()).map_err(|error| format!("cannot write {file}: {error}"))?;
+        std::fs::write(file, report.page_with(account.as_ref()))
+            .map_err(|error| format!("cannot write {file}: {error}"))?;
     }
     if options.get_flag("payloads") {
         let lines = first.history.records.iter().map(|record| format!("{record:#}\n"));
@@ -46,7 +50,7 @@ pub(crate) fn replay(options: &ArgMatches) -> Result<u8, String> {
     } else if options.get_flag("history") {
         print(&report::history(&first))?;
     }
-    print(&report.text_with(diagnosis.as_ref()))?;
+    print(&report.text_with(account.as_ref()))?;
     let status = match again {
         Some((trace, lines)) if trace != first.trace => {
             let difference = subprocess::first_difference(&lines_of(first.events.as_deref()), &lines);

@@ -4,8 +4,8 @@ use super::interrupt;
 use super::part::Recorder;
 use super::progress::{Progress, bar, timed_bar};
 use super::summary::{self, Origin};
-use chaos_scenarios::check::case::Case;
-use chaos_scenarios::check::trial::{self, Ending, Trial};
+use chaos_scenarios::check::trial::{Ending, Trial};
+use chaos_scenarios::explain::account;
 use chaos_scenarios::run::campaign::{self, Summary, Task};
 #[cfg(not(madsim))]
 use chaos_scenarios::run::engines::process::{self, AbortOn};
@@ -112,10 +112,7 @@ fn run_in_simulator(
     recorder: &mut Recorder,
 ) -> Result<Summary, String> {
     let bar = bar(tasks.len() as u64);
-    let perform = |task: &Task| match super::seeded_bug(options) {
-        Some(bug) => Case::of(task.story, task.seed, bug).trial(),
-        None => trial::run(task.story, task.seed),
-    };
+    let perform = |task: &Task| account::run(task.story, task.seed, super::seeded_bug(options));
     let checked = super::check::architecture(options);
     let perform = |task: &Task| match checked.filter(|_| !task.regression) {
         Some(architecture) => super::check::after(perform(task), architecture),

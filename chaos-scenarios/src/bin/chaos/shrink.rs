@@ -4,6 +4,7 @@ use super::print::{note, print};
 use super::{case, interrupt, jobs};
 use chaos_scenarios::check::case::{Case, commit};
 use chaos_scenarios::check::trial::{self, Ending};
+use chaos_scenarios::explain::account::Account;
 use chaos_scenarios::explain::report::Report;
 use chaos_scenarios::explain::shrink::{Shrunk, Size, shrink_while};
 use chaos_scenarios::generate::scenario_file::{shell_argument, to_toml};
@@ -68,11 +69,14 @@ fn write(shrunk: &Shrunk, reduced: &str, folder: &Path) -> Result<(String, Endin
         let trial = trial::judge(case.story, &case.scenario, &outcome);
         (outcome, trial)
     };
-    let (mut outcome, mut trial) = perform(EVENTS_DRAWN);
+    // A run that is cut short counts as a livelock, so only a run that crashes anyway may be cut.
+    let events_max =
+        if shrunk.cause.promise.is_none() { EVENTS_DRAWN } else { RunOptions::default().events_max };
+    let (mut outcome, mut trial) = perform(events_max);
     if trial.cause().as_ref() != Some(&shrunk.cause) {
         (outcome, trial) = perform(RunOptions::default().events_max);
     }
-    let diagnosis = trial.diagnose(&case.scenario, &case.mistake);
+    let account = Account::attach(&mut trial, &case.scenario, &outcome, &case.mistake);
     let (replay, commit) = (format!("chaos replay {}", shell_argument(&file)), commit());
     let report = Report {
         scenario: &case.scenario,
@@ -82,9 +86,9 @@ fn write(shrunk: &Shrunk, reduced: &str, folder: &Path) -> Result<(String, Endin
         replay: &replay,
         commit: commit.as_deref(),
     };
-    let text = report.text_with(diagnosis.as_ref());
+    let text = report.text_with(account.as_ref());
     write_file(&folder.join("report.txt"), &text)?;
-    write_file(&folder.join("timeline.html"), &report.page())?;
+    write_file(&folder.join("timeline.html"), &report.page_with(account.as_ref()))?;
     Ok((text, trial.ending()))
 }
 

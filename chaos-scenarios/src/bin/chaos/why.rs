@@ -3,12 +3,16 @@
 use super::print::print;
 use super::{case, jobs};
 use broker_core::time::Instant;
-use chaos_scenarios::explain::why::{Chance, Why, decisive, why as measure};
+use chaos_scenarios::check::case::Case;
+use chaos_scenarios::explain::why::{
+    Chance, Conclusion, DECIDED_PERCENT, Why, expected_runs, why as measure,
+};
 use clap::ArgMatches;
 use indicatif::ProgressBar;
 use sim::RunOptions;
 use sim::history::What;
 use std::fmt::Write as _;
+use std::ops::Range;
 
 /// The length of a bar for a probability of one.
 const BAR: usize = 40;
@@ -19,7 +23,7 @@ pub(crate) fn why(options: &ArgMatches) -> Result<u8, String> {
     let case = case(options)?;
     let number = |name: &str| options.get_one::<u64>(name).copied().unwrap_or(1).max(1);
     let runs = usize::try_from(number("runs")).map_err(|error| error.to_string())?;
-    let bar = ProgressBar::new(2 * (number("points") + 1) * runs as u64);
+    let bar = ProgressBar::new(expected_runs(number("points"), runs));
     let found = measure(&case, number("points"), runs, jobs(options)?, &|| bar.inc(1));
     bar.finish_and_clear();
     let Why { because, seen_at, chances } =
@@ -31,31 +35,56 @@ pub(crate) fn why(options: &ArgMatches) -> Result<u8, String> {
         let bar = "█".repeat(failed * BAR / runs);
         let _ = writeln!(text, "{:>20}   {:>3} % {bar}", seconds(*from), failed * 100 / runs);
     }
-    let _ = writeln!(text, "{:>20}   the violation becomes visible", seconds(seen_at));
-    match decisive(&chances) {
-        None => text.push_str("no single moment decides the failure\n"),
-        Some((before, after)) => {
-            let _ = writeln!(
-                text,
-                "\nthe failure is decided between {} and {}, during these events:",
-                seconds(before.from),
-                seconds(after.from)
-            );
-            let history = case.perform(RunOptions::default()).history;
-            let is_decisive = |at: Instant| at > before.from && at <= after.from;
-            let records = history.records.iter().filter(|record| is_decisive(record.at));
-            let records: Vec<_> =
-                records.filter(|record| !matches!(record.what, What::PeerUp { .. })).collect();
-            for record in records.iter().take(RECORDS_MAX) {
-                let _ = writeln!(text, "  {record}");
-            }
-            if records.len() > RECORDS_MAX {
-                let _ = writeln!(text, "  and {} more", records.len() - RECORDS_MAX);
-            }
-        }
-    }
+    let _ = writeln!(text, "{:>20}   the violation is established", seconds(seen_at));
+    let window = |before: Chance, after: Chance| {
+        format!("between {} and {}", seconds(before.from), seconds(after.from))
+    };
+    let rise = |before: Chance, after: Chance| {
+        format!("from {} of {} runs to {} of {}", before.failed, before.runs, after.failed, after.runs)
+    };
+    text.push('\n');
+    let _ = match Conclusion::of(&chances) {
+        Conclusion::Decided(before, after) => write!(
+            text,
+            "the failure is decided {}: the failures rise {}\n\
+             the records of this window follow; a delay that is drawn in it can end later\n{}",
+            window(before, after),
+            rise(before, after),
+            records(&case, before.from..after.from)
+        ),
+        Conclusion::Insignificant(before, after) => writeln!(
+            text,
+            "the measurements support no window: {} the failures rise {}, which sampling noise can \
+             explain; try more --runs",
+            window(before, after),
+            rise(before, after)
+        ),
+        Conclusion::Always => writeln!(
+            text,
+            "no moment decides the failure: at least {DECIDED_PERCENT} % of the runs fail, even if they are \
+             reseeded at the start"
+        ),
+        Conclusion::Never => writeln!(
+            text,
+            "the measurements support no window: fewer than {DECIDED_PERCENT} % of the runs fail, even if \
+             they are reseeded at the last moment"
+        ),
+    };
     print(&text)?;
     Ok(0)
+}
+
+/// The records of `window`, one per line. A reseeding affects the events at its own time.
+fn records(case: &Case, window: Range<Instant>) -> String {
+    let history = case.perform(RunOptions::default()).history;
+    let records = history.records.iter().filter(|record| window.contains(&record.at));
+    let records = records.filter(|record| !matches!(record.what, What::PeerUp { .. }));
+    let mut lines: Vec<String> = records.map(|record| format!("  {record}\n")).collect();
+    if lines.len() > RECORDS_MAX {
+        let omitted = RECORDS_MAX / 2..lines.len() - RECORDS_MAX / 2;
+        lines.splice(omitted.clone(), [format!("  ({} more)\n", omitted.len())]);
+    }
+    if lines.is_empty() { "  (none)\n".to_owned() } else { lines.concat() }
 }
 
 fn seconds(at: Instant) -> String {

@@ -3,8 +3,9 @@
 mod causes;
 mod timeline;
 
+use super::account::Account;
+use super::established::established_at;
 use super::labels::label;
-use crate::check::diagnosis::Diagnosis;
 use crate::check::trial::{Ending, Trial};
 use broker_core::time::Instant;
 use chaos_checkers::checkers;
@@ -41,9 +42,9 @@ impl Report<'_> {
         self.text_with(None)
     }
 
-    /// Like [`Report::text`], with the cause and the steps of a diagnosis after the records.
+    /// Like [`Report::text`], with the steps inside the broker after the records.
     #[doc(hidden)]
-    pub fn text_with(&self, diagnosis: Option<&Diagnosis>) -> String {
+    pub fn text_with(&self, account: Option<&Account>) -> String {
         let Report { scenario, outcome, trial, .. } = self;
         let mut text = self.first_line();
         // Writing to a string cannot fail.
@@ -70,11 +71,12 @@ impl Report<'_> {
             text.push('\n');
             text.push_str(&self.account());
         }
-        if let Some(cause) = trial.finding().and_then(|finding| finding.because.diagnosed_cause()) {
-            let _ = writeln!(text, "\ncause: {cause}");
-        }
-        for (at, step) in diagnosis.iter().flat_map(|diagnosis| &diagnosis.steps) {
-            let _ = writeln!(text, "      {}  {step}", seconds(*at));
+        if let Some(account) = account {
+            let _ = write!(
+                text,
+                "
+{account}"
+            );
         }
         if let Some(crash) = trial.crash.as_ref().filter(|_| trial.finding().is_some()) {
             let _ = writeln!(text, "\nthe broker crashed afterwards: {crash}");
@@ -113,6 +115,10 @@ impl Report<'_> {
             // Writing to a string cannot fail.
             let _ = writeln!(text, "{:>4}. {}  {what}", number + 1, seconds(record.at));
         }
+        if self.trial.finding().is_some() {
+            let (at, clause) = self.established();
+            let _ = writeln!(text, "      {}  {clause}", seconds(at));
+        }
         text
     }
 
@@ -121,7 +127,23 @@ impl Report<'_> {
     /// # Panics
     /// If the outcome has no events.
     pub fn page(&self) -> String {
-        timeline::page(self)
+        self.page_with(None)
+    }
+
+    /// Like [`Report::page`], with the summary and the losses of an account.
+    #[doc(hidden)]
+    pub fn page_with(&self, account: Option<&Account>) -> String {
+        timeline::page(self, account)
+    }
+
+    /// The time at which the finding became a violation, and a clause that says so.
+    fn established(&self) -> (Instant, &'static str) {
+        let history = &self.outcome.history;
+        let at = established_at(self.scenario, history, self.trial);
+        match history.records.last().is_some_and(|end| end.at == at) {
+            true => (at, "the run ends, which establishes the violation"),
+            false => (at, "the violation is established"),
+        }
     }
 
     /// The name of the run, for a page. It has no seed if the run was reduced, because the seed may
@@ -183,39 +205,38 @@ fn counted(count: usize, what: &str) -> String {
 
 /// The scenario's connects, steps and faults in chronological order.
 fn schedule(scenario: &Scenario) -> String {
-    let mut lines: Vec<(Instant, String)> = Vec::new();
+    // A step that follows an event has no time, and is listed last.
+    let mut lines: Vec<(Option<Instant>, String)> = Vec::new();
     for (place, client) in scenario.clients.iter().enumerate() {
         let Some(at) = client.connect_at else { continue };
         let works = client.workload.as_ref().map_or("", |_| ", and runs a random workload");
         let node = client.nodes.first().map_or(String::new(), |node| format!(" to node {node}"));
-        lines.push((at, format!("c{place} connects{node} as '{}'{works}", client.client_id)));
+        lines.push((Some(at), format!("c{place} connects{node} as '{}'{works}", client.client_id)));
     }
     for step in &scenario.steps {
         let (at, when) = match step.when {
-            When::At(at) => (at, String::new()),
-            When::After { step, milestone, delay_ms } => (
-                scenario.phases.heal_at(),
-                format!(", {delay_ms} ms after step {} was {milestone:?}", step.0),
-            ),
-            When::Received { client, count, delay_ms } => (
-                scenario.phases.heal_at(),
-                format!(", {delay_ms} ms after {client} received its message number {count}"),
-            ),
+            When::At(at) => (Some(at), String::new()),
+            When::After { step, milestone, delay_ms } => {
+                (None, format!(", {delay_ms} ms after step {} was {milestone:?}", step.0))
+            }
+            When::Received { client, count, delay_ms } => {
+                (None, format!(", {delay_ms} ms after {client} received its message number {count}"))
+            }
         };
         lines.push((at, format!("{} {}{when}", step.client, step.action)));
     }
     for fault in &scenario.faults {
         let until = seconds(fault.until).trim_start().to_owned();
         lines.push((
-            fault.from,
+            Some(fault.from),
             format!("fault {}, until {until}: {}", fault.id, describe_fault(&fault.kind)),
         ));
     }
-    lines.sort_by_key(|(at, _)| *at);
+    lines.sort_by_key(|(at, _)| (at.is_none(), *at));
     let mut text = String::new();
     let more = lines.len().saturating_sub(SCHEDULE_MAX);
     for (at, line) in lines.iter().take(SCHEDULE_MAX) {
-        let _ = writeln!(text, "  {} {line}", seconds(*at));
+        let _ = writeln!(text, "  {:9} {line}", at.map(seconds).unwrap_or_default());
     }
     if more > 0 {
         let _ = writeln!(text, "  and {more} more; `chaos shrink` removes the irrelevant ones");

@@ -1,6 +1,7 @@
 //! Draws a run as an HTML timeline of packets, frames and faults.
 
 use super::{Report, causes};
+use crate::explain::account::{Account, Loss};
 use crate::explain::labels;
 use crate::explain::wire::Framing;
 use broker_core::event::Event;
@@ -19,7 +20,7 @@ const NAMES: &str = "c0 is the first client, p3.1 is the second message of clien
                      fault. docs/reference/invariants.md lists the invariants by number.";
 
 /// The page of a run.
-pub(super) fn page(report: &Report<'_>) -> String {
+pub(super) fn page(report: &Report<'_>, account: Option<&Account>) -> String {
     let events = report.outcome.events.as_deref().expect("the events of the trace were kept");
     let model = Model::new(report.scenario, &report.outcome.history);
     let places = causes::of(&model, report.trial);
@@ -29,6 +30,20 @@ pub(super) fn page(report: &Report<'_>) -> String {
     arrows.extend(drawing.between_nodes(events));
     let mut annotations = Annotations::default();
     annotations.notes.push(NAMES.to_owned());
+    annotations.guilty_arrows = drawing.evidence(&arrows);
+    let mut marks = drawing.marks(events);
+    if let Some(account) = account {
+        annotations.explanation.clone_from(&account.summary);
+        marks.extend(account.losses().filter_map(|(at, node, loss, text)| {
+            let (kind, label) = match loss {
+                Loss::UnsyncedWrite => ("loss", "unsynced write lost"),
+                Loss::Write => ("event", "write lost"),
+                Loss::Frame => ("event", "frame lost"),
+            };
+            let (lane, label, detail) = (drawing.lanes.node(node)?, label.to_owned(), text.to_owned());
+            Some(Mark { lane, at_us: micros(at), kind, label, detail, cause: None })
+        }));
+    }
     let timeline = Timeline {
         title: report.title(),
         verdict: report.verdict(),
@@ -41,7 +56,7 @@ pub(super) fn page(report: &Report<'_>) -> String {
         lanes: drawing.lanes.all(report),
         spans: drawing.spans(end),
         arrows,
-        marks: drawing.marks(events),
+        marks,
         causes: places.iter().map(|place| cause(report.scenario, model.record(*place))).collect(),
         annotations,
     };
@@ -109,6 +124,16 @@ impl Drawing<'_> {
     /// The position of a record among the causes.
     fn cause(&self, place: RecordIndex) -> Option<usize> {
         self.places.iter().position(|cause| *cause == place)
+    }
+
+    /// The indexes of the packets that the violation cites as its evidence.
+    fn evidence(&self, arrows: &[Arrow]) -> Vec<usize> {
+        let cited = self.report.trial.finding().map_or(&[][..], |finding| &finding.because.causes);
+        let is_cited = |arrow: &Arrow| {
+            arrow.from.min(arrow.to) < self.lanes.clients.len()
+                && arrow.cause.is_some_and(|cause| cited.contains(&self.places[cause]))
+        };
+        (0..arrows.len()).filter(|index| is_cited(&arrows[*index])).collect()
     }
 
     fn records(&self) -> impl Iterator<Item = (RecordIndex, &Record)> {
@@ -258,14 +283,24 @@ impl Drawing<'_> {
 
     fn marks(&self, events: &[TraceEvent]) -> Vec<Mark> {
         let mut marks = Vec::new();
-        for event in events.iter().filter(|event| event.kind == "persisted") {
-            let lane = event.numbers.first().and_then(|ix| usize::try_from(*ix).ok());
+        // The last WAL record of each node's writes. A restarted node reuses the numbers of its writes.
+        let mut last_records = BTreeMap::new();
+        for event in events {
+            let (host, lsn) = match (event.kind, &event.numbers[..]) {
+                ("persist", &[host, write, lsn, _]) => {
+                    last_records.insert((host, write), lsn);
+                    continue;
+                }
+                ("persisted", &[host, write]) => (host, last_records.get(&(host, write))),
+                _ => continue,
+            };
+            let label = lsn.map_or("synced".to_owned(), |lsn| format!("synced to record {lsn}"));
             marks.push(Mark {
-                lane: self.lanes.clients.len() + lane.unwrap_or(0),
+                lane: self.lanes.clients.len() + usize::try_from(host).unwrap_or(0),
                 at_us: micros(event.at),
                 kind: "disk",
-                label: "on disk".to_owned(),
-                detail: "this write and all earlier ones are synced".to_owned(),
+                detail: format!("the WAL is {label}"),
+                label,
                 cause: None,
             });
         }
@@ -294,9 +329,9 @@ impl Drawing<'_> {
         marks
     }
 
-    /// The mark of the violation.
+    /// The mark of the violation, at the time at which it is established.
     fn violation(&self) -> Option<Mark> {
-        let at = self.report.trial.seen_at();
+        let (at, clause) = self.report.established();
         let client = self.report.trial.finding().and_then(|finding| finding.because.client);
         let panicked = self.records().find_map(|(_, record)| match &record.what {
             What::NodeDown { node, why: NodeDown::Panicked(_) } => self.lanes.node(*node),
@@ -310,7 +345,7 @@ impl Drawing<'_> {
             at_us: micros(at),
             kind: "violation",
             label: self.report.verdict(),
-            detail: self.report.because(),
+            detail: format!("{clause}:\n{}", self.report.because()),
             cause: None,
         })
     }

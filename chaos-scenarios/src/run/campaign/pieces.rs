@@ -4,7 +4,8 @@
 use super::checkpoints::{Checkpoints, PIECE_RUNS};
 use super::manifest::Manifest;
 use super::{Summary, Task};
-use crate::check::trial::{self, Trial};
+use crate::check::trial::Trial;
+use crate::explain::account;
 use std::io;
 use std::path::Path;
 
@@ -40,6 +41,6 @@ pub fn run_while(
     let manifest = &Manifest::of_this_build()?;
     let checkpoints =
         Checkpoints { directory: folder, piece_runs: PIECE_RUNS, manifest, saves_failures: false };
-    let perform = |task: &Task| trial::run(task.story, task.seed);
+    let perform = |task: &Task| account::run(task.story, task.seed, None);
     checkpoints.run(tasks, jobs, perform, goes_on, done, |piece| found(piece.runs))
 }

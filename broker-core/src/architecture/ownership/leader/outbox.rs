@@ -4,7 +4,6 @@ use super::pending_answers::Condition;
 use super::{LeaderContext, ShardLeader};
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
 use crate::base::ids::{NodeId, ShardId};
-use crate::probe::Probe;
 use crate::raft::RaftGroup;
 use crate::shard::{Entry, Op, PeerOp, Producer, ShardState, Stamp};
 use std::collections::BTreeMap;
@@ -50,12 +49,6 @@ impl ShardLeader {
         op: PeerOp,
         cx: &mut LeaderContext<'_>,
     ) {
-        probe!(Probe::ForwardHandled {
-            shard: self.shard,
-            from,
-            sequence,
-            applied: cx.state.last_sequence(Producer::Shard(from))
-        });
         let senders = self.forwarders.entry(from).or_default();
         let sent = senders
             .extract_if(.., |(node, _)| *node == sender)

@@ -23,7 +23,6 @@ use crate::probe::Probe;
 use contacts::Contacts;
 use frame::push_batch::PushBatch;
 use frame::{Frame, Frames, OutgoingFrame};
-use frame_view::frame_above_level;
 use handshake::PeerHandshake;
 use link::{Links, SlowMembers};
 use piggyback::PiggybackQueue;
@@ -184,7 +183,6 @@ impl Peers {
                 is_link_up: *to == self.own || self.is_up(*to),
                 frame
             }));
-            probe!(frame_above_level(*to, frame, self.level_of(*to), level));
             if supports_batches {
                 self.piggyback.pacer.observe(frame, turn.now());
             }

@@ -12,7 +12,6 @@ use crate::base::time::Instant;
 use crate::codec::packet::{RetainHandling, SubscriptionOptions};
 use crate::gateway::Gateway;
 use crate::gateway::hub::DeliveryPath;
-use crate::probe::Probe;
 use crate::shard::{GatewayId, Op};
 use crate::topic::TopicFilter;
 use std::ops::RangeToInclusive;
@@ -212,7 +211,6 @@ impl ShardClient {
     ) {
         let now = gateway.now();
         let stream = self.stream(shard);
-        probe!(Probe::HubCursor { shard, gateway: stream.gateway, next: stream.hub_next });
         let (same, Some(mut next)) = (stream.gateway == from, stream.hub_next) else { return };
         if !same {
             return;

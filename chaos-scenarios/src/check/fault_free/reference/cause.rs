@@ -5,8 +5,8 @@
 
 use super::journal::MessageKey;
 use super::model::Model;
-use crate::check::diagnosis::describe_operation;
 use crate::check::fault_free::testbed::Testbed;
+use crate::check::operations::describe_operation;
 use broker_core::codec::packet::Packet;
 use broker_core::ids::{ConnId, Index, ShardId};
 use broker_core::internal::inspect::StateView;

@@ -1,0 +1,222 @@
+//! Follows the frames and the requests of a subject between gateways and leaders.
+
+use super::faults;
+use super::recording::{Observation, Recording};
+use super::step::{
+    Loss, RequestId, Role, Step, Time, describe_request, describe_verdict, list, published_by,
+};
+use super::subject::Subject;
+use broker_core::ids::{Incarnation, NodeId};
+use broker_core::internal::probe::{FrameView, Probe};
+use broker_core::internal::shard::{Attachment, Op, Verdict};
+use broker_core::time::Instant;
+use chaos_checkers::model::Model;
+use sim::history::{Tag, What};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The sender, the receiver and the description of a frame.
+type Transfer = (NodeId, NodeId, String);
+
+pub(super) struct Frames<'a> {
+    subject: &'a Subject,
+    sessions: BTreeSet<Incarnation>,
+    /// The subject's requests.
+    pub(super) requests: BTreeSet<RequestId>,
+    /// The requests without a final answer, each with the time at which it was first sent.
+    open: BTreeMap<RequestId, Instant>,
+    /// The frames to other nodes, each with whether the link was up.
+    sent: Vec<(Transfer, bool, Step)>,
+    arrivals: BTreeMap<Transfer, Vec<Instant>>,
+}
+
+impl<'a> Frames<'a> {
+    pub(super) fn new(recording: &'a Recording) -> Self {
+        let subject = &recording.subject;
+        let sessions = recording.observations.iter().filter_map(|(.., observation)| match observation {
+            Observation::Probe(Probe::Connected { client_id, session, .. }) => {
+                subject.clients.contains(&**client_id).then_some(session.incarnation)
+            }
+            _ => None,
+        });
+        Frames {
+            subject,
+            sessions: sessions.collect(),
+            requests: BTreeSet::new(),
+            open: BTreeMap::new(),
+            sent: Vec::new(),
+            arrivals: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn on_sent(
+        &mut self,
+        at: Instant,
+        (from, to): (NodeId, NodeId),
+        is_link_up: bool,
+        frame: &FrameView,
+    ) {
+        let Some(step) = self.step(at, (from, to), frame) else { return };
+        if let Some(request) = step.request.filter(|request| self.requests.insert(*request)) {
+            self.open.insert(request, at);
+        }
+        if from != to {
+            self.sent.push(((from, to, step.text.clone()), is_link_up, step));
+        }
+    }
+
+    pub(super) fn on_received(
+        &mut self,
+        at: Instant,
+        (from, to): (NodeId, NodeId),
+        frame: &FrameView,
+    ) -> Option<Step> {
+        let step = self.step(at, (from, to), frame)?;
+        let is_final = |it: &Verdict| !matches!(it, Verdict::OutOfTurn { .. } | Verdict::AnsweredBefore);
+        if let Some(request) = step.request.filter(|_| frame.verdict.as_ref().is_some_and(is_final)) {
+            self.open.remove(&request);
+        }
+        self.arrivals.entry((from, to, step.text.clone())).or_default().push(at);
+        let sender = if from == to { "itself".to_owned() } else { format!("node {from}") };
+        Some(Step { node: Some(to), text: format!("node {to} receives from {sender} {}", step.text), ..step })
+    }
+
+    /// The step of a frame that concerns the subject, with a noun phrase as its text.
+    fn step(&self, at: Instant, ends: (NodeId, NodeId), frame: &FrameView) -> Option<Step> {
+        let subject = self.subject;
+        let request = frame.request.map(|(gateway, sequence)| (frame.shard, gateway, sequence));
+        let items =
+            frame.items.iter().filter_map(|(payload, position)| Some((subject.message(payload)?, position)));
+        let published = frame.op.as_ref().and_then(published_by).filter(|tag| subject.follows(*tag));
+        let messages: Vec<Tag> = items.clone().map(|(tag, _)| tag).chain(published).collect();
+        let is_followed = request.is_some_and(|request| self.requests.contains(&request));
+        let role = self.role(at, ends, frame, !messages.is_empty(), is_followed)?;
+
+        let mut details: Vec<String> = frame.op.iter().map(|op| describe_request(op, request)).collect();
+        details.extend(frame.verdict.iter().zip(request).map(|(verdict, (_, gateway, sequence))| {
+            format!("{} for request {sequence} of gateway {gateway}", describe_verdict(verdict))
+        }));
+        details.extend(
+            items.map(|(tag, position)| {
+                position.map_or(tag.to_string(), |it| format!("{tag} at position {it}"))
+            }),
+        );
+        if messages.is_empty() {
+            details.extend(frame.number.map(|(name, value)| format!("{name} {value}")));
+            details.extend(frame.session.map(|session| format!("epoch {}", session.epoch)));
+        }
+        let details = if details.is_empty() { String::new() } else { format!(" ({})", list(details)) };
+        let text = format!("the {} frame of shard {}{details}", frame.kind, frame.shard);
+        Some(Step { messages, request, shard: Some(frame.shard), ..Step::new(at, Some(ends.0), role, text) })
+    }
+
+    /// `None` if the frame does not concern the subject.
+    fn role(
+        &self,
+        at: Instant,
+        (from, to): (NodeId, NodeId),
+        frame: &FrameView,
+        has_message: bool,
+        is_followed: bool,
+    ) -> Option<Role> {
+        let subject = self.subject;
+        let is_own = |session: Attachment| self.sessions.contains(&session.incarnation);
+        let is_to_gateway = frame.kind.contains("Push")
+            || matches!(
+                frame.kind,
+                "Answer" | "FeedStart" | "SessionResponse" | "LeaderAnnouncement" | "Evicted" | "Yield"
+            );
+        let gateway = if is_to_gateway { to } else { from };
+        if has_message {
+            let is_for_subject = frame.session.map_or(subject.nodes.contains(&to), is_own);
+            return (!is_to_gateway || is_for_subject).then_some(Role::Own);
+        }
+        if let Some(verdict) = &frame.verdict {
+            let role = if *verdict == Verdict::Applied { Role::Routine } else { Role::Context };
+            return is_followed.then_some(if subject.messages.is_empty() { role } else { Role::Detail });
+        }
+        let names_client = frame.session.is_some_and(is_own)
+            || frame.client_id.as_deref().is_some_and(|id| subject.clients.contains(id))
+            || frame.op.as_ref().is_some_and(|op| match op {
+                Op::Attach(attach) | Op::AttachAs { attach, .. } => {
+                    subject.clients.contains(&*attach.client_id)
+                }
+                op => session_of(op).is_some_and(is_own) || op.progress().any(|(session, _)| is_own(session)),
+            });
+        let is_relevant = if let Some(stream) = subject.stream {
+            let is_of_stream =
+                matches!(frame.kind, "LeaderAnnouncement" | "OpenConnections" | "HubFeed" | "HubPush");
+            stream == (gateway, frame.shard)
+                && frame.kind != "Forward"
+                && (subject.clients.is_empty() || names_client || is_of_stream)
+        } else if subject.messages.is_empty() {
+            // The requests of clean sessions name no session.
+            names_client
+                || subject.nodes.contains(&gateway)
+                    && matches!(frame.op, Some(Op::Hear { .. } | Op::Unhear { .. }))
+        } else {
+            // The frames that start and end the delivery to the subscriber.
+            names_client && matches!(frame.kind, "Feed" | "FeedStart" | "Evicted" | "Yield")
+                || subject.has_clean_session(gateway) && frame.kind == "HubFeed"
+        };
+        let is_routine = subject.stream.is_none()
+            && (frame.kind == "Push" || frame.op.as_ref().is_some_and(|op| op.progress().next().is_some()));
+        (is_relevant && at >= subject.since).then_some(if is_routine { Role::Routine } else { Role::Context })
+    }
+
+    /// The steps of the frames that were sent and have not arrived by `until`, or not on the same link.
+    pub(super) fn undelivered(&self, model: &Model<'_>, until: Instant) -> Vec<Step> {
+        let steps = self.sent.iter().filter_map(|(transfer, is_link_up, step)| {
+            let (from, to, frame) = (transfer.0, transfer.1, &transfer.2);
+            let arrival =
+                self.arrivals.get(transfer).and_then(|times| times.iter().find(|at| **at >= step.at));
+            let interruption = faults::next(model, step.at, |what| match *what {
+                What::NodeDown { node, .. } => node == to,
+                What::PeerDown { node, peer } => (node, peer) == (to, from),
+                _ => false,
+            });
+            let interruption =
+                interruption.filter(|it| it.at <= until && arrival.is_none_or(|at| it.at < *at));
+            let sends = format!("node {from} sends to node {to} {frame}");
+            let describe = |record| faults::describe(model, record, step.at, &[from, to]);
+            let (is_loss, text) = if !is_link_up {
+                (true, format!("node {from} discards {frame}, because it has no link to node {to}"))
+            } else if let Some(stop) = faults::stop_before(model, to, step.at) {
+                (true, format!("{sends}, after {}", describe(stop)))
+            } else if let Some(record) = interruption {
+                (true, format!("{sends}, which does not arrive before {}", describe(record)))
+            } else if arrival.is_none() {
+                (false, format!("{sends}, which node {to} has not handled by {}", Time(until)))
+            } else {
+                return None;
+            };
+            Some(Step { text, loss: is_loss.then_some(Loss::Frame), ..step.clone() })
+        });
+        steps.collect()
+    }
+
+    /// The oldest request without a final answer at `until` whose gateway still exists, and its first
+    /// sending.
+    pub(super) fn unanswered(&self, model: &Model<'_>, until: Instant) -> Option<(RequestId, Instant)> {
+        let open = self.open.iter().filter(|((shard, gateway, _), sent_at)| {
+            let is_successor =
+                |other: &RequestId| other.0 == *shard && other.1.node == gateway.node && other.1 > *gateway;
+            faults::next_stop(model, gateway.node, **sent_at).is_none_or(|stop| stop.at > until)
+                && !self.requests.iter().any(is_successor)
+        });
+        open.map(|(request, sent_at)| (*request, *sent_at)).min_by_key(|(_, sent_at)| *sent_at)
+    }
+}
+
+/// The connection that a client's request names.
+fn session_of(op: &Op) -> Option<Attachment> {
+    match op {
+        Op::Publish(publish) | Op::PublishAgain { publish, .. } => Some(publish.session),
+        Op::Detach(detach) => Some(detach.session),
+        Op::Release { session, .. }
+        | Op::Subscribe { session, .. }
+        | Op::Unsubscribe { session, .. }
+        | Op::Touch { session, .. }
+        | Op::AskTaken { session, .. } => Some(*session),
+        _ => None,
+    }
+}

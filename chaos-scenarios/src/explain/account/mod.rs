@@ -1,0 +1,200 @@
+//! The account of a violation: the path through the nodes of the messages, the session or the request that
+//! the violation names.
+//!
+//! The failed run is repeated with the core's probes switched on. The account lists observations, names no
+//! cause, and never changes a verdict. Three rules keep it true:
+//!
+//! - A statement about a shard's state is read from the replica itself, never from a replay of its log, and
+//!   ends with the replica's process.
+//! - A write counts as lost only if a recovery or a later write shows that.
+//! - The account ends when the violation is established, and says nothing about later times.
+//!
+//! Federations, bridged sites and the other engines have no account.
+
+mod faults;
+mod frames;
+mod path;
+mod recording;
+mod replicas;
+mod step;
+mod subject;
+#[cfg(test)]
+mod tests;
+mod writes;
+
+pub(super) use step::Loss;
+
+use super::established::established_at;
+use crate::check::trial::{self, Trial};
+use crate::generate::families::ScenarioFamily;
+use crate::generate::seeded_bugs::SeededBug;
+use broker_core::ids::NodeId;
+use broker_core::time::Instant;
+use chaos_checkers::checkers::CAUSE_SEPARATOR;
+use chaos_checkers::model::Model;
+use path::Path;
+use recording::Recording;
+use sim::scenario::{Architecture, Scenario};
+use sim::{Opener, Outcome, RunOptions};
+use std::cell::RefCell;
+use std::fmt;
+use std::rc::Rc;
+use step::{Role, Step, Time};
+use subject::Subject;
+
+/// The number of steps in a report, not counting the context before the subject's first step.
+const STEPS_MAX: usize = 24;
+const EARLIER_STEPS_MAX: usize = 2;
+/// The number of steps of later context, for a message and for another subject.
+const CONTEXT_STEPS_MAX: (usize, usize) = (6, 12);
+/// The number of losses that the summary names.
+const LOSSES_MAX: usize = 3;
+
+/// The observations about the subject of a violation.
+#[derive(Clone, Debug)]
+pub struct Account {
+    /// The selected steps, in chronological order.
+    steps: Vec<Step>,
+    /// The number of steps that were not selected.
+    omitted: usize,
+    /// The last sighting of the subject, the losses, and the final state.
+    pub(super) summary: Vec<String>,
+}
+
+/// Like [`trial::run`], and appends the summary of a failed run to its finding. `bug` replaces the family's
+/// seeded bug.
+pub fn run(family: &ScenarioFamily, seed: u64, bug: Option<SeededBug>) -> Trial {
+    let bug = bug.unwrap_or(family.mistake);
+    let run = family.run(seed, bug);
+    let mut trial = trial::judge_observed(family, &run);
+    Account::attach(&mut trial, &run.scenario, &run.outcome, &bug);
+    trial
+}
+
+impl Account {
+    /// Repeats the failed run `outcome` on the cores of `opener`. The summary is appended to the message of
+    /// [`Trial::finding`], and replaces the context of all violations. Without an account, nothing changes.
+    pub fn attach(
+        trial: &mut Trial,
+        scenario: &Scenario,
+        outcome: &Outcome,
+        opener: &dyn Opener,
+    ) -> Option<Account> {
+        let finding = trial.finding()?.number;
+        let account = Account::of(trial, scenario, outcome, opener)?;
+        for violated in &mut trial.broken {
+            violated.because.what.truncate(violated.because.statement().len());
+            if violated.number == finding && !account.summary.is_empty() {
+                violated.because.what.extend([CAUSE_SEPARATOR, &account.summary.join("; ")]);
+            }
+        }
+        Some(account)
+    }
+
+    fn of(trial: &Trial, scenario: &Scenario, outcome: &Outcome, opener: &dyn Opener) -> Option<Account> {
+        // The trace of a livelock is too long to keep.
+        let is_endless = outcome.stats.events > RunOptions::default().events_max;
+        if is_endless
+            || scenario.bridge_count() > 0
+            || matches!(scenario.architecture, Architecture::Federated(_))
+        {
+            return None;
+        }
+        let model = Model::new(scenario, &outcome.history);
+        let violation = &trial.finding()?.because;
+        let mut subject = Subject::of(&model, violation, None)?;
+        let until = established_at(scenario, &outcome.history, trial);
+        let record = |subject| {
+            let recording = Rc::new(RefCell::new(Recording::new(subject, until)));
+            let options = RunOptions { events: true, ..RunOptions::default() };
+            let repeated = sim::run_probed(scenario, opener, options, recording.clone());
+            let recording = Rc::into_inner(recording).expect("the run has ended").into_inner();
+            Some(recording).zip(repeated.events).filter(|_| repeated.trace == trial.trace)
+        };
+        // Only the probes tell which client a session belongs to.
+        if subject.clients.is_empty() && violation.statement().contains("Attachment") {
+            let client = record(subject)?.0.client_of_attachment(violation.statement());
+            subject = Subject::of(&model, violation, client.as_deref())?;
+        }
+        let (recording, trace) = record(subject)?;
+        let path = Path::follow(&model, &recording, &trace);
+        (!path.steps.is_empty()).then(|| Account::abridge(path, &recording.subject))
+    }
+
+    fn abridge(path: Path, subject: &Subject) -> Account {
+        let Path { steps, unanswered, final_state } = path;
+        let mut summary = Vec::new();
+        for message in &subject.messages {
+            let mut sightings = steps.iter().rev().filter(|step| step.messages.contains(&message.tag));
+            let last = sightings.next();
+            // A late write says less than the entry or the frame before it.
+            if last.is_some_and(|step| step.role == Role::Detail) {
+                let earlier = sightings.find(|step| step.role == Role::Own).filter(|it| it.node.is_some());
+                summary.extend(earlier.map(|step| format!("{} was seen {}", message.tag, step.sentence())));
+            }
+            summary.extend(last.map(|step| format!("{} was last seen {}", message.tag, step.sentence())));
+        }
+        summary.extend(unanswered);
+        let losses = steps.iter().filter(|step| step.loss.is_some() && step.role == Role::Own);
+        let losses: Vec<_> =
+            losses.filter(|step| !summary.iter().any(|it| it.ends_with(&step.sentence()))).collect();
+        summary.extend(ends(&losses, LOSSES_MAX).map(|step| format!("loss {}", step.sentence())));
+        if losses.len() > LOSSES_MAX {
+            summary.push(format!("{} further losses", losses.len() - LOSSES_MAX));
+        }
+        summary.extend(final_state);
+
+        let indexes = |is_wanted: &dyn Fn(&Step) -> bool| -> Vec<usize> {
+            (0..steps.len()).filter(|index| is_wanted(&steps[*index])).collect()
+        };
+        let later = |role| indexes(&|step| step.at >= subject.since && step.role == role);
+        let last = |indexes: &[usize], count: usize| indexes[indexes.len().saturating_sub(count)..].to_vec();
+        let mut selected: Vec<usize> = ends(&later(Role::Own), STEPS_MAX).copied().collect();
+        let context = later(Role::Context);
+        match subject.messages.is_empty() {
+            true => selected.extend(last(&context, CONTEXT_STEPS_MAX.1)),
+            false => selected.extend(ends(&context, CONTEXT_STEPS_MAX.0)),
+        }
+        // Details after the last sighting of a message belong to other messages.
+        let end = steps.iter().rposition(|step| !step.messages.is_empty()).unwrap_or(0);
+        let details = later(Role::Detail).into_iter().filter(|index| *index <= end);
+        selected.extend(details.take(STEPS_MAX.saturating_sub(selected.len())));
+        selected.extend(last(&indexes(&|step| step.at < subject.since), EARLIER_STEPS_MAX));
+        selected.sort_unstable();
+        let omitted = steps.len() - selected.len();
+        Account { steps: selected.into_iter().map(|index| steps[index].clone()).collect(), omitted, summary }
+    }
+
+    /// The time, the node, the kind and the description of each selected loss.
+    pub(super) fn losses(&self) -> impl Iterator<Item = (Instant, NodeId, Loss, &str)> {
+        self.steps.iter().filter_map(|step| Some((step.at, step.node?, step.loss?, &*step.text)))
+    }
+}
+
+/// At most `count` items: a third from the start, and the rest from the end.
+fn ends<T>(items: &[T], count: usize) -> impl Iterator<Item = &T> {
+    let (head, tail) = items.split_at(items.len().min(count / 3));
+    head.iter().chain(&tail[items.len().saturating_sub(count)..])
+}
+
+impl fmt::Display for Account {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.omitted {
+            0 => writeln!(f, "inside the broker:")?,
+            omitted => writeln!(
+                f,
+                "inside the broker ({} of {} steps):",
+                self.steps.len(),
+                self.steps.len() + omitted
+            )?,
+        }
+        for step in &self.steps {
+            writeln!(f, "{:>15}  {}", Time(step.at).to_string(), step.text)?;
+            step.changes.iter().try_for_each(|change| writeln!(f, "{:19}{change}", ""))?;
+        }
+        if !self.summary.is_empty() {
+            writeln!(f, "\nobserved:")?;
+        }
+        self.summary.iter().try_for_each(|sentence| writeln!(f, "  - {sentence}"))
+    }
+}

@@ -1,0 +1,198 @@
+//! Describes how each applied entry changes the facts about the subject, and the facts that remain at the
+//! end.
+
+use super::faults;
+use super::recording::{Fact, FactKind, Recording};
+use super::step::{
+    KEEPS, Role, Step, Time, describe_request, describe_verdict, nodes, published_by, request_of,
+};
+use broker_core::event::Event;
+use broker_core::ids::{Index, NodeId, ShardId};
+use broker_core::internal::shard::{Entry, Op, Verdict};
+use broker_core::time::{Instant, WallTime};
+use chaos_checkers::model::Model;
+use sim::history::{Tag, What};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The facts of one replica at one moment.
+#[derive(Clone, Copy)]
+pub(super) struct Reading<'a> {
+    pub(super) at: Instant,
+    pub(super) node: NodeId,
+    pub(super) shard: ShardId,
+    /// The shard's own clock.
+    pub(super) time: WallTime,
+    pub(super) facts: &'a [Fact],
+}
+
+pub(super) struct Replicas<'a> {
+    recording: &'a Recording,
+    latest: BTreeMap<(ShardId, NodeId), Reading<'a>>,
+    /// For the text and the changes of each applied entry, the nodes that applied it with this result.
+    applied_by: BTreeMap<(String, Vec<String>), Vec<NodeId>>,
+}
+
+impl<'a> Replicas<'a> {
+    pub(super) fn new(recording: &'a Recording) -> Self {
+        Replicas { recording, latest: BTreeMap::new(), applied_by: BTreeMap::new() }
+    }
+
+    /// Stores a reading, and returns the replica's previous facts.
+    fn replace(&mut self, reading: Reading<'a>) -> &'a [Fact] {
+        self.latest.insert((reading.shard, reading.node), reading).map_or(&[], |previous| previous.facts)
+    }
+
+    /// Handles a reading that follows no entry. Only a standalone node has a step for it: a member applies
+    /// its log again after a restart, so its first state is not the one that it has recovered.
+    pub(super) fn on_reading(&mut self, reading: Reading<'a>, is_cluster: bool) -> Option<Step> {
+        let before = self.replace(reading);
+        (!is_cluster && before != reading.facts).then(|| {
+            let text = format!("node {} has recovered its state", reading.node);
+            let mut step = self.step(before, reading, text, ["has", "lacks"], |_| false);
+            step.messages.retain(|tag| reading.facts.iter().any(|fact| fact.kind == FactKind::Message(*tag)));
+            step
+        })
+    }
+
+    /// Handles the reading after an entry. `is_followed` says whether the entry's request is the subject's.
+    pub(super) fn on_applied(
+        &mut self,
+        reading: Reading<'a>,
+        (index, entry, verdict): (Option<Index>, &Entry, &Verdict),
+        is_followed: bool,
+    ) -> Option<Step> {
+        let (subject, before) = (&self.recording.subject, self.replace(reading));
+        let Reading { node, shard, facts, .. } = reading;
+        let published = published_by(&entry.op).filter(|tag| subject.follows(*tag));
+        // These entries matter even if they change nothing, so their steps also list unchanged facts.
+        let is_shown = |fact: &Fact| match (&entry.op, fact.kind) {
+            (Op::Lead(_) | Op::Boot(_), FactKind::Session) => {
+                subject.messages.is_empty() && fact.deadline.is_some()
+            }
+            (Op::Lead(_) | Op::Boot(_), _) => fact.deadline.is_some(),
+            (Op::GatewayLost(gateway), FactKind::Session) => subject.nodes.contains(&gateway.node),
+            (_, FactKind::Session) => false,
+            (_, FactKind::Message(tag)) => published == Some(tag),
+            (_, FactKind::Routing | FactKind::PacketId) => published.is_some(),
+        };
+        if before == facts && published.is_none() && !is_followed && !facts.iter().any(is_shown) {
+            return None;
+        }
+        let request = request_of(shard, entry);
+        let name = index.map_or("an entry".to_owned(), |index| format!("entry {index} of shard {shard}"));
+        let result = if *verdict == Verdict::Applied {
+            String::new()
+        } else {
+            format!(": {}", describe_verdict(verdict))
+        };
+        let text = format!("{name} ({}){result}", describe_request(&entry.op, request));
+        let mut step = Step { request, ..self.step(before, reading, text, ["adds", "removes"], is_shown) };
+        if let Some(tag) = published {
+            step.messages.push(tag);
+            step.role = Role::Own;
+        } else if step.role == Role::Detail {
+            // Only a packet identifier has changed, as it does in each later exchange of the publisher.
+            let is_exchange = entry.op.publish().is_some() || matches!(entry.op, Op::Release { .. });
+            step.role = if is_exchange { Role::Routine } else { Role::Context };
+        }
+        // Other replicas apply the same entry, and so does a restarted replica.
+        let nodes = self.applied_by.entry((step.text.clone(), step.changes.clone())).or_default();
+        let is_first = nodes.is_empty() || index.is_none();
+        if !nodes.contains(&node) {
+            nodes.push(node);
+        }
+        is_first.then_some(step)
+    }
+
+    /// Completes the text of a step from [`Replicas::on_applied`] with the nodes that applied its entry.
+    pub(super) fn name_nodes(&self, step: &mut Step) {
+        step.text = match self.applied_by.get(&(step.text.clone(), step.changes.clone())).map(Vec::as_slice) {
+            Some([only]) => format!("node {only} applies {}", step.text),
+            Some([first, later @ ..]) => {
+                format!("node {first} (later {}) applies {}", nodes(later), step.text)
+            }
+            _ => return,
+        };
+    }
+
+    /// The step from the facts `before` to those of `after`. `verbs` introduce a new and a missing fact.
+    fn step(
+        &self,
+        before: &[Fact],
+        after: Reading<'_>,
+        text: String,
+        verbs: [&str; 2],
+        is_shown: impl Fn(&Fact) -> bool,
+    ) -> Step {
+        let subject = &self.recording.subject;
+        let mut step =
+            Step { shard: Some(after.shard), ..Step::new(after.at, Some(after.node), Role::Routine, text) };
+        let missing = before.iter().filter(|old| after.facts.iter().all(|new| new.name != old.name));
+        let missing = missing.map(|fact| (fact, format!("{} {}", verbs[1], fact.name)));
+        let present = after.facts.iter().filter_map(|fact| {
+            let left = fact
+                .deadline
+                .map(|at| format!(", {:.1} s left", at.saturating_since(after.time).as_secs_f64()));
+            let verb = match before.iter().find(|old| old.name == fact.name) {
+                None => verbs[0],
+                Some(old) if old != fact => "now has",
+                Some(_) => is_shown(fact).then_some(KEEPS)?,
+            };
+            Some((fact, format!("{verb} {fact}{}", left.unwrap_or_default())))
+        });
+        for (fact, change) in missing.chain(present) {
+            step.role = step.role.min(match fact.kind {
+                FactKind::Message(_) => Role::Own,
+                FactKind::Session | FactKind::PacketId if subject.messages.is_empty() => Role::Own,
+                FactKind::PacketId if after.at >= subject.since => Role::Detail,
+                FactKind::Session | FactKind::Routing | FactKind::PacketId => Role::Context,
+            });
+            if let FactKind::Message(tag) = fact.kind {
+                step.messages.push(tag);
+            }
+            step.changes.push(change);
+        }
+        step
+    }
+
+    /// Describes the replicas of `shards` that still exist at the end: their facts about the messages
+    /// `pending`, or about the sessions if the subject has no message.
+    pub(super) fn final_state(
+        &self,
+        model: &Model<'_>,
+        shards: &BTreeSet<ShardId>,
+        pending: &[(Tag, ShardId)],
+    ) -> Vec<String> {
+        let Recording { subject, until, .. } = self.recording;
+        let mut states: BTreeMap<(ShardId, String), Vec<NodeId>> = BTreeMap::new();
+        for &Reading { at, node, shard, facts, .. } in
+            self.latest.values().filter(|it| shards.contains(&it.shard))
+        {
+            let end = faults::next(model, at, |what| match *what {
+                What::NodeDown { node: other, .. } => other == node,
+                What::Broker { node: other, event: Event::ReplicaGivenUp { shard: removed } } => {
+                    (other, removed) == (node, shard)
+                }
+                _ => false,
+            });
+            let tags = pending.iter().filter(|(_, reached)| *reached == shard).map(|(tag, _)| *tag);
+            let shown = facts.iter().filter(|fact| match fact.kind {
+                FactKind::Message(tag) => pending.contains(&(tag, shard)),
+                FactKind::Routing => tags.clone().next().is_some(),
+                FactKind::Session | FactKind::PacketId => subject.messages.is_empty(),
+            });
+            let absent =
+                tags.clone().filter(|tag| facts.iter().all(|fact| fact.kind != FactKind::Message(*tag)));
+            let absent = absent.filter(|_| !subject.clients.is_empty());
+            let absent = absent.map(|tag| format!("no {tag} in a queue for {}", subject.client_names()));
+            let parts = absent.chain(shown.map(Fact::to_string)).collect::<Vec<_>>().join("; ");
+            if end.is_none_or(|end| end.at > *until) && !parts.is_empty() {
+                states.entry((shard, parts)).or_default().push(node);
+            }
+        }
+        let sentence = |((shard, parts), holders): (_, Vec<_>)| {
+            format!("at {}, shard {shard} on {} has: {parts}", Time(*until), nodes(&holders))
+        };
+        states.into_iter().map(sentence).collect()
+    }
+}

@@ -1,0 +1,124 @@
+//! One observation of an account, and the phrases that several kinds of step share.
+
+use crate::check::operations::{describe_operation, variant};
+use broker_core::ids::{NodeId, ShardId};
+use broker_core::internal::shard::{Entry, GatewayId, Op, Verdict};
+use broker_core::time::Instant;
+use sim::history::Tag;
+use std::fmt::{self, Display};
+
+/// A gateway's request: the shard, the gateway and the sequence number.
+pub(super) type RequestId = (ShardId, GatewayId, u64);
+
+/// The verb of a fact that a step leaves unchanged.
+pub(super) const KEEPS: &str = "keeps";
+/// A longer verdict is shown without its fields.
+const VERDICT_CHARS_MAX: usize = 40;
+
+/// The importance of a step, the highest first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Role {
+    /// A step of the subject itself.
+    Own,
+    /// Another step of the subject's sessions, nodes or shards.
+    Context,
+    /// A step of the subject that is reported only if the report has room.
+    Detail,
+    /// A step of a request that is reported only if the request is unanswered.
+    Routine,
+}
+
+/// The thing that a step has destroyed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::explain) enum Loss {
+    /// A write that a recovery lacks, and whose sync had not completed.
+    UnsyncedWrite,
+    /// A write that a recovery lacks although it was synced, or that another leader's entries have replaced.
+    Write,
+    Frame,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Step {
+    pub(super) at: Instant,
+    /// `None` for a client's step.
+    pub(super) node: Option<NodeId>,
+    pub(super) role: Role,
+    pub(super) loss: Option<Loss>,
+    /// A clause in the present tense.
+    pub(super) text: String,
+    /// The step's effects on a shard's state, as predicates.
+    pub(super) changes: Vec<String>,
+    /// The subject's messages that were seen in this step.
+    pub(super) messages: Vec<Tag>,
+    /// The request that was seen in this step.
+    pub(super) request: Option<RequestId>,
+    /// A step with a shard is reported only if the subject has reached that shard.
+    pub(super) shard: Option<ShardId>,
+}
+
+impl Step {
+    pub(super) fn new(at: Instant, node: Option<NodeId>, role: Role, text: String) -> Self {
+        Step {
+            at,
+            node,
+            role,
+            loss: None,
+            text,
+            changes: Vec::new(),
+            messages: Vec::new(),
+            request: None,
+            shard: None,
+        }
+    }
+
+    /// The step on one line, to follow a verb.
+    pub(super) fn sentence(&self) -> String {
+        let changes = self.changes.iter().filter(|change| !change.starts_with(KEEPS));
+        let changes = changes.fold(String::new(), |text, change| text + ", " + change);
+        format!("at {}: {}{changes}", Time(self.at), self.text)
+    }
+}
+
+/// Displays a time in seconds.
+pub(super) struct Time(pub(super) Instant);
+
+impl Display for Time {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:.3} s", self.0.as_nanos() as f64 / 1e9)
+    }
+}
+
+pub(super) fn list(items: impl IntoIterator<Item = impl ToString>) -> String {
+    items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(", ")
+}
+
+/// For example "node 1" or "nodes 1, 2".
+pub(super) fn nodes(nodes: &[NodeId]) -> String {
+    format!("node{} {}", if nodes.len() == 1 { "" } else { "s" }, list(nodes))
+}
+
+/// The message that an operation publishes, which may be a will.
+pub(super) fn published_by(op: &Op) -> Option<Tag> {
+    match op {
+        Op::Peer(op) => Tag::parse(&op.will()?.0.payload),
+        op => Tag::parse(&op.publish()?.message.payload),
+    }
+}
+
+/// For example "p0.3, Publish, request 5 of gateway 1.1.0".
+pub(super) fn describe_request(op: &Op, request: Option<RequestId>) -> String {
+    let request = request.map(|(_, gateway, sequence)| format!("request {sequence} of gateway {gateway}"));
+    let message = published_by(op).map(|tag| tag.to_string());
+    list(message.into_iter().chain([describe_operation(op)]).chain(request))
+}
+
+pub(super) fn describe_verdict(verdict: &Verdict) -> String {
+    Some(format!("{verdict:?}"))
+        .filter(|text| text.len() <= VERDICT_CHARS_MAX)
+        .unwrap_or_else(|| variant(verdict))
+}
+
+pub(super) fn request_of(shard: ShardId, entry: &Entry) -> Option<RequestId> {
+    entry.stamp.and_then(|stamp| Some((shard, stamp.producer.gateway()?, stamp.sequence)))
+}

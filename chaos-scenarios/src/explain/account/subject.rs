@@ -1,0 +1,144 @@
+//! Reads from a violation which messages, clients and nodes its account follows.
+
+use super::step::{Role, list};
+use broker_core::TopicName;
+use broker_core::event::Event;
+use broker_core::ids::{ConnId, NodeId, ShardId};
+use broker_core::time::Instant;
+use chaos_checkers::checkers::Violation;
+use chaos_checkers::model::Model;
+use sim::history::{Packet, Qos, Tag, What};
+use std::collections::BTreeSet;
+use std::str::FromStr;
+
+/// The number of messages that an account follows.
+const MESSAGES_MAX: usize = 2;
+
+pub(super) struct FollowedMessage {
+    pub(super) tag: Tag,
+    pub(super) topic: TopicName,
+    pub(super) retain: bool,
+}
+
+/// The things that a violation is about.
+pub(super) struct Subject {
+    pub(super) messages: Vec<FollowedMessage>,
+    /// The named client, the members and the filter of a named shared subscription, and the owners of wills.
+    pub(super) clients: BTreeSet<String>,
+    /// The connections of these clients.
+    pub(super) conns: BTreeSet<ConnId>,
+    /// The nodes of these connections.
+    pub(super) nodes: BTreeSet<NodeId>,
+    /// The nodes of those connections whose session may be a clean session.
+    clean_nodes: BTreeSet<NodeId>,
+    /// The packet identifiers of the QoS 2 exchanges, each with its publisher.
+    pub(super) packet_ids: BTreeSet<(String, u16)>,
+    /// A gateway's node and a shard, if the violation is about the protocol between the two.
+    pub(super) stream: Option<(NodeId, ShardId)>,
+    /// The time of the first message, or else of the first record that the violation cites.
+    pub(super) since: Instant,
+}
+
+impl Subject {
+    /// `None` if the violation names nothing that can be followed. `client` replaces the named client.
+    pub(super) fn of(model: &Model<'_>, violation: &Violation, client: Option<&str>) -> Option<Self> {
+        let text = violation.statement();
+        let cited = || violation.causes.iter().map(|index| &model.record(*index).what);
+        let mut tags: Vec<Tag> = violation.message.into_iter().collect();
+        let named = text.split([' ', ',']).filter_map(|word| Tag::parse(word.as_bytes()));
+        tags.extend(named.filter(|tag| Some(*tag) != violation.message));
+        if tags.is_empty() {
+            tags.extend(cited().rev().find_map(|what| match what {
+                What::Sent { packet: Packet::Publish(publish), .. }
+                | What::Received { packet: Packet::Publish(publish), .. } => publish.tag(),
+                _ => None,
+            }));
+        }
+        let published: Vec<_> =
+            tags.iter().filter_map(|tag| model.published.get(tag)).take(MESSAGES_MAX).collect();
+
+        let mut clients: BTreeSet<String> =
+            client.or_else(|| named_client(model, violation)).map(str::to_owned).into_iter().collect();
+        clients.extend(published.iter().filter_map(|it| Some(it.will_of.and(it.client_id)?.to_owned())));
+        for life in &model.lives {
+            let filters = model.subs_of(life.no).iter().map(|sub| sub.options.filter.to_string());
+            for filter in filters.filter(|filter| filter.starts_with("$share/") && text.contains(filter)) {
+                clients.extend([life.client_id.to_owned(), filter]);
+            }
+        }
+        let conns = clients.iter().filter_map(|client| model.by_client_id.get(&**client)).flatten();
+        let conns: BTreeSet<ConnId> = conns.copied().collect();
+
+        let qos2 = published.iter().filter(|it| it.qos == Qos::ExactlyOnce && it.will_of.is_none());
+        let releases = cited().filter_map(|what| match what {
+            What::Sent { conn, packet: Packet::PubRel(ack), .. } => Some((*conn, ack.id)),
+            _ => None,
+        });
+        let packet_ids = qos2.map(|it| (it.first().conn, it.first().id)).chain(releases);
+        let packet_ids =
+            packet_ids.filter_map(|(conn, id)| Some((model.conns[&conn].client_id()?.to_owned(), id)));
+
+        let stream =
+            number_after(text, "the gateway of node ").zip(number_after(text, "the leader of shard "));
+        let is_rejection =
+            |what: &What| matches!(what, What::Broker { event: Event::PeerFrameRefused { .. }, .. });
+        if published.is_empty() && clients.is_empty() && stream.is_none() && !cited().any(is_rejection) {
+            return None;
+        }
+        let first = published.iter().map(|it| it.first().place).min().or(violation.causes.first().copied());
+        let clean = conns.iter().map(|conn| &model.conns[conn]);
+        let clean =
+            clean.filter(|conn| conn.connect.is_some_and(|(.., connect)| connect.session_expiry_s == 0));
+        Some(Subject {
+            messages: published
+                .iter()
+                .map(|it| FollowedMessage { tag: it.tag, topic: it.topic.clone(), retain: it.retain })
+                .collect(),
+            nodes: conns.iter().map(|conn| model.conns[conn].node).collect(),
+            clean_nodes: clean.map(|conn| conn.node).collect(),
+            clients,
+            conns,
+            packet_ids: packet_ids.collect(),
+            stream: stream.map(|(node, shard)| (NodeId(node), ShardId(shard))),
+            // The state monitor cites no record at which the disagreement began.
+            since: first.filter(|_| stream.is_none()).map_or(Instant::ZERO, |index| model.at(index)),
+        })
+    }
+
+    /// The role of a step of the subject's session: its own step, unless the subject is a message.
+    pub(super) fn session_role(&self) -> Role {
+        if self.messages.is_empty() { Role::Own } else { Role::Context }
+    }
+
+    pub(super) fn has_clean_session(&self, node: NodeId) -> bool {
+        self.clean_nodes.contains(&node)
+    }
+
+    pub(super) fn client_names(&self) -> String {
+        list(self.clients.iter().map(|client| format!("'{client}'")))
+    }
+
+    pub(super) fn follows(&self, tag: Tag) -> bool {
+        self.messages.iter().any(|message| message.tag == tag)
+    }
+
+    /// The tag in `payload`, if its message is followed.
+    pub(super) fn message(&self, payload: &[u8]) -> Option<Tag> {
+        Tag::parse(payload).filter(|tag| self.follows(*tag))
+    }
+}
+
+/// The first client that the statement names, or else the client that observed the violation.
+fn named_client<'a>(model: &Model<'a>, violation: &Violation) -> Option<&'a str> {
+    let text = violation.statement();
+    // A topic follows the word "on", and may equal a client identifier.
+    let position = |id: &str| {
+        text.match_indices(&format!("'{id}'")).map(|(at, _)| at).find(|at| !text[..*at].ends_with(" on "))
+    };
+    let named = model.by_client_id.keys().filter_map(|id| Some((position(id)?, *id))).min();
+    named.map(|(_, id)| id).or_else(|| model.conns.get(&violation.conn?)?.client_id())
+}
+
+fn number_after<T: FromStr>(text: &str, prefix: &str) -> Option<T> {
+    text.split_once(prefix)?.1.split(|letter: char| !letter.is_ascii_digit()).next()?.parse().ok()
+}

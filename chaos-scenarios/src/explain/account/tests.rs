@@ -1,0 +1,254 @@
+//! Checks accounts against runs with a known cause: an early acknowledgement, and nodes that lose or damage
+//! one kind of frame.
+
+use super::Account;
+use crate::check::case::Case;
+use crate::check::trial::{self, Ending, Trial};
+use crate::explain::established::established_at;
+use crate::explain::report::Report;
+use crate::explain::why::{Conclusion, why};
+use crate::generate::families;
+use crate::generate::scenario_file::ScenarioFile;
+use crate::generate::seeded_bugs::SeededBug;
+use broker_core::ids::NodeId;
+use broker_core::internal::architecture::ownership::describe_frame;
+use broker_core::time::Instant;
+use broker_core::wal::Recovered;
+use broker_core::{Broker, FeatureLevel, Input, Output, Setup};
+use bytes::Bytes;
+use sim::history::{Qos, Subscription, Version};
+use sim::scenario::{Action, ClientSpec, PublishSpec, Scenario, When};
+use sim::{Opener, Outcome, Production, RunOptions};
+
+/// Opens cores that replace the incoming frames whose description starts with `kind`.
+#[derive(Clone, Copy)]
+struct Tampering {
+    kind: &'static str,
+    /// `None` drops the frame.
+    replacement: Option<&'static [u8]>,
+}
+
+struct TamperingBroker {
+    core: Box<dyn Broker>,
+    tampering: Tampering,
+}
+
+impl Opener for Tampering {
+    fn open(&self, setup: Setup, recovered: Recovered, now: Instant) -> Result<Box<dyn Broker>, String> {
+        self.open_as(FeatureLevel::NEWEST, setup, recovered, now)
+    }
+
+    fn open_as(
+        &self,
+        program: FeatureLevel,
+        setup: Setup,
+        recovered: Recovered,
+        now: Instant,
+    ) -> Result<Box<dyn Broker>, String> {
+        let core = Production.open_as(program, setup, recovered, now)?;
+        Ok(Box::new(TamperingBroker { core, tampering: *self }))
+    }
+}
+
+impl Broker for TamperingBroker {
+    fn handle(&mut self, now: Instant, input: Input) {
+        let Tampering { kind, replacement } = self.tampering;
+        match input {
+            Input::PeerFrame { peer, frame }
+                if describe_frame(&frame).is_some_and(|it| it.starts_with(kind)) =>
+            {
+                if let Some(bytes) = replacement {
+                    self.core.handle(now, Input::PeerFrame { peer, frame: Bytes::from_static(bytes) });
+                }
+            }
+            input => self.core.handle(now, input),
+        }
+    }
+
+    fn drain(&mut self, out: &mut Vec<Output>) {
+        self.core.drain(out);
+    }
+
+    sim::forward_broker!(
+        core: set_wall, deadline, set_room, snapshot_given_up, may_stop, states, directory, prove_user,
+        proven_user, take_auth_requests, answer_auth, connected, set_permissions, set_rate_limits,
+        set_auth_methods, set_memory, segment_port
+    );
+}
+
+/// One message for a durable subscriber on each of three nodes.
+fn scenario() -> Scenario {
+    let mut scenario = Scenario::cluster("account", 1, 3, 1, 3);
+    scenario.phases.safety_ms = 5_000;
+    for node in 1..=3 {
+        let spec = ClientSpec::durable(&format!("client{node}"), Version::V5);
+        let client = scenario.client(ClientSpec { nodes: vec![NodeId(node)], ..spec });
+        let filters = vec![Subscription::plain("t", Qos::AtLeastOnce)];
+        scenario.step(
+            When::At(Instant::from_millis(3_000)),
+            client,
+            Action::Subscribe { filters, subscription_id: None },
+        );
+        if node == 1 {
+            let publish = Action::Publish(PublishSpec::new("t", Qos::AtLeastOnce));
+            scenario.step(When::At(Instant::from_millis(4_000)), client, publish);
+        }
+    }
+    scenario
+}
+
+fn judge(scenario: &Scenario, opener: &dyn Opener) -> (Outcome, Trial) {
+    let family = families::find("cluster-swarm").expect("the family exists");
+    let outcome = sim::run(scenario, opener, RunOptions { events: true, ..RunOptions::default() });
+    let trial = trial::judge(family, scenario, &outcome);
+    (outcome, trial)
+}
+
+/// The summary of the run's account, on one line.
+fn summary(scenario: &Scenario, opener: &dyn Opener) -> String {
+    let (outcome, mut trial) = judge(scenario, opener);
+    let causes = trial.causes();
+    Account::attach(&mut trial, scenario, &outcome, opener)
+        .unwrap_or_else(|| panic!("no account of {causes:?}"));
+    assert_eq!(trial.causes(), causes, "an account changes no verdict");
+    trial.finding().and_then(|it| it.because.diagnosed_cause()).expect("the finding has a summary").to_owned()
+}
+
+fn dropping(kind: &'static str) -> Tampering {
+    Tampering { kind, replacement: None }
+}
+
+#[track_caller]
+fn assert_says(text: &str, phrases: &[&str]) {
+    for phrase in phrases {
+        assert!(text.contains(phrase), "{phrase:?} is not in: {text}");
+    }
+}
+
+/// A cluster of one node acknowledges a message for an offline subscriber, and loses power at
+/// [`BLACKOUT_AT`].
+fn blackout() -> Case {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/blackout.toml");
+    let file = ScenarioFile::load(path.as_ref()).expect("the file is valid");
+    let seed = file.seed();
+    Case::of(file.into_story(), seed, SeededBug::EarlyAcknowledgement)
+}
+
+const BLACKOUT_AT: Instant = Instant::from_nanos(1_410_252_750);
+
+#[test]
+fn a_message_that_a_power_loss_erased_is_in_no_queue() {
+    let Case { scenario, mistake, .. } = blackout();
+    let text = summary(&scenario, &mistake);
+    let loss = "node 1 restarts without the unsynced WAL record";
+    assert_says(&text, &[loss, "fault f1, power loss", "has: no p0.0 in a queue for 'logger'"]);
+    assert!(
+        !text.split_once("has: ").expect("the summary has a final state").1.contains("position"),
+        "{text}"
+    );
+}
+
+#[test]
+fn a_standalone_node_has_an_account_too() {
+    let family = families::find("queued-at-crash").expect("the family exists");
+    let trial = super::run(family, 5, Some(SeededBug::EarlyAcknowledgement));
+    let text = &trial.finding().expect("the seed fails").because.what;
+    assert_says(
+        text,
+        &["p0.100 was last seen at 2.300 s", "without the unsynced WAL record", "no p0.100 in a queue"],
+    );
+}
+
+#[test]
+fn the_timeline_marks_a_lost_message_at_the_end_of_the_run_and_its_evidence_apart() {
+    let Case { scenario, mistake, .. } = blackout();
+    let (outcome, mut trial) = judge(&scenario, &mistake);
+    let account = Account::attach(&mut trial, &scenario, &outcome, &mistake);
+    let report = Report {
+        scenario: &scenario,
+        outcome: &outcome,
+        trial: &trial,
+        reduced: None,
+        replay: "",
+        commit: None,
+    };
+    let page = report.page_with(account.as_ref());
+    let data = page.split_once(r#"id="data">"#).and_then(|(_, rest)| rest.split_once("</script>"));
+    let data: serde_json::Value =
+        serde_json::from_str(data.expect("the page has data").0).expect("it is JSON");
+    let list = |value: &serde_json::Value| value.as_array().expect("the value is a list").clone();
+    let marks = list(&data["marks"]);
+    let time_of = |kind: &str| marks.iter().find(|mark| mark["kind"] == kind).map(|mark| &mark["at_us"]);
+    assert_eq!(time_of("violation"), Some(&data["until_us"]));
+    assert_eq!(time_of("loss").and_then(|at| Some(at.as_u64()? / 1_000)), Some(BLACKOUT_AT.as_millis()));
+    let label =
+        |index: &serde_json::Value| Some(&data["arrows"][usize::try_from(index.as_u64()?).ok()?]["label"]);
+    assert!(
+        list(&data["annotations"]["guilty_arrows"]).iter().filter_map(label).any(|label| label == "PUBACK 1")
+    );
+}
+
+#[test]
+fn a_violation_that_one_record_proves_is_established_by_that_record() {
+    let (outcome, trial) = judge(&scenario(), &Tampering { kind: "Push:", replacement: Some(b"\xff") });
+    assert_eq!(trial.finding().map(|finding| finding.name), Some("Understood"));
+    assert_eq!(established_at(&scenario(), &outcome.history, &trial), trial.seen_at());
+}
+
+#[test]
+fn why_blames_the_power_loss_and_not_the_start() {
+    let measured = why(&blackout(), 10, 20, 1, &|| {}).expect("the run fails");
+    let Conclusion::Decided(before, after) = Conclusion::of(&measured.chances) else {
+        panic!("{measured:?}")
+    };
+    assert!(
+        Instant::from_millis(1_000) < before.from && (before.from..after.from).contains(&BLACKOUT_AT),
+        "{measured:?}"
+    );
+}
+
+#[test]
+fn a_lost_message_is_traced_to_its_push() {
+    let text = summary(&scenario(), &dropping("Push:"));
+    assert_says(&text, &["the Push frame", "has not handled by", "has: p0.0 at position 0 of the queue"]);
+}
+
+#[test]
+fn an_unanswered_request_is_traced_to_its_frame() {
+    let text = summary(&scenario(), &dropping("Request: Subscribe"));
+    assert_says(&text, &["has no final answer", "the Request frame", "(Subscribe", "has not handled by"]);
+    let text = summary(&scenario(), &dropping("Answer: Subscribed"));
+    assert_says(&text, &["has no final answer", "the Answer frame", "(Subscribed", "has not handled by"]);
+}
+
+#[test]
+fn a_missing_retained_message_is_traced_to_its_push() {
+    let mut scenario = scenario();
+    for step in &mut scenario.steps {
+        if let Action::Publish(publish) = &mut step.action {
+            (publish.retain, step.when) = (true, When::At(Instant::from_millis(2_000)));
+        }
+    }
+    let text = summary(&scenario, &dropping("Push:"));
+    assert_says(
+        &text,
+        &["the Push frame", "p0.0 at position 0 of the queue", "p0.0 as the retained message"],
+    );
+}
+
+#[test]
+fn a_rejected_frame_has_a_reason() {
+    let text = summary(&scenario(), &Tampering { kind: "Push:", replacement: Some(b"\xff") });
+    assert_says(&text, &["cannot be decoded"]);
+}
+
+#[test]
+fn a_run_that_passes_or_cannot_be_repeated_has_no_account() {
+    for (opener, holds) in [(&Production as &dyn Opener, true), (&dropping("Push:"), false)] {
+        let (outcome, mut trial) = judge(&scenario(), opener);
+        let before = trial.clone();
+        assert_eq!(trial.ending() == Ending::Holds, holds);
+        assert!(Account::attach(&mut trial, &scenario(), &outcome, &Production).is_none());
+        assert_eq!(trial, before);
+    }
+}

@@ -1,0 +1,134 @@
+//! Follows the subject's log entries into the write-ahead log (WAL) of each node: the write, its sync, and
+//! its loss in a recovery or to the entries of another leader.
+
+use super::faults;
+use super::recording::Recording;
+use super::step::{Loss, RequestId, Role, Step, Time, describe_request, published_by, request_of};
+use broker_core::event::Event;
+use broker_core::ids::{Lsn, NodeId, ShardId, Term};
+use broker_core::internal::inspect::MemberRecord;
+use broker_core::internal::replication::local;
+use broker_core::internal::replication::replica::EntryKind;
+use broker_core::membership::META;
+use broker_core::time::Instant;
+use broker_core::wal::Record;
+use chaos_checkers::model::Model;
+use sim::TraceEvent;
+use sim::history::What;
+use std::collections::BTreeSet;
+
+/// A written entry of the subject.
+struct Write {
+    node: NodeId,
+    /// The shard, the index and the term. `None` on a standalone node.
+    place: Option<(ShardId, u64, Term)>,
+    /// A noun phrase.
+    entry: String,
+    /// The step of a loss, without its time and text.
+    template: Step,
+    /// The loss of the write in a recovery.
+    loss: Option<Step>,
+}
+
+/// The steps of the entries that publish a followed message or carry one of `requests`.
+pub(super) fn steps(
+    model: &Model<'_>,
+    recording: &Recording,
+    trace: &[TraceEvent],
+    requests: &BTreeSet<RequestId>,
+) -> Vec<Step> {
+    let trace = &trace[..trace.partition_point(|event| event.at <= recording.until)];
+    let (mut steps, mut writes) = (Vec::new(), Vec::<Write>::new());
+    for (position, event) in trace.iter().enumerate().filter(|(_, event)| event.kind == "persist") {
+        let [host, _, lsn, _] = event.numbers[..] else {
+            unreachable!("a write is traced with four numbers")
+        };
+        let node = model.scenario.topology.nodes[usize::try_from(host).expect("a host has an index")].node;
+        let record = Record { lsn: Lsn(lsn), body: event.bytes.clone().into() };
+        let mut entries = Vec::new();
+        if !model.ground.is_cluster() {
+            entries.extend(local::decode(&record).ok().map(|entry| (None, entry)));
+        } else if let Ok(MemberRecord::Update { group, first, entries: written, .. }) =
+            MemberRecord::decode(&record)
+            && group != META
+            && let Some(head) = written.first()
+        {
+            // The record replaces the group's log from `first` on.
+            let replaced = writes.extract_if(.., |write| {
+                write.node == node
+                    && write.loss.as_ref().is_none_or(|loss| loss.at > event.at)
+                    && write.place.is_some_and(|(shard, index, _)| shard == group && index >= first.0)
+            });
+            for Write { place, entry, template, .. } in replaced {
+                if !(first.0..).zip(&written).any(|(index, new)| place == Some((group, index, new.term))) {
+                    let text = format!("node {node} overwrites {entry} with entries of term {}", head.term);
+                    steps.push(Step { at: event.at, text, ..template });
+                }
+            }
+            let commands = (first.0..).zip(&written).filter(|(_, it)| it.kind == EntryKind::Machine);
+            entries.extend(commands.filter_map(|(index, it)| {
+                Some((Some((group, index, it.term)), local::decode_entry(&it.data).ok()?))
+            }));
+        }
+        for (place, entry) in entries {
+            let request = place.and_then(|(shard, ..)| request_of(shard, &entry));
+            let message = published_by(&entry.op).filter(|tag| recording.subject.follows(*tag));
+            if message.is_none() && !request.is_some_and(|request| requests.contains(&request)) {
+                continue;
+            }
+            let name = place
+                .map_or("an entry".to_owned(), |(shard, index, _)| format!("entry {index} of shard {shard}"));
+            let entry = format!("{name} ({})", describe_request(&entry.op, request));
+            let stopped_at = faults::next_stop(model, node, event.at).map(|stop| stop.at);
+            let end = stopped_at.map_or(recording.until, |at| at.min(recording.until));
+            let synced_at = sync_of(&trace[position..], end);
+            let sync = synced_at
+                .map_or(format!("not yet synced at {}", Time(end)), |at| format!("synced at {}", Time(at)));
+            let text = format!("node {node} writes {entry} as WAL record {lsn}, {sync}");
+            let roles =
+                if message.is_some() { [Role::Detail, Role::Own] } else { [Role::Routine, Role::Context] };
+            let step = Step { request, ..Step::new(event.at, Some(node), roles[0], text) };
+            let template = Step { role: roles[1], loss: Some(Loss::Write), ..step.clone() };
+            steps.push(Step { messages: message.into_iter().collect(), ..step });
+            let (kind, lost) =
+                if synced_at.is_some() { ("synced", Loss::Write) } else { ("unsynced", Loss::UnsyncedWrite) };
+            let loss =
+                recovery_without(model, node, event.at, record.lsn).filter(|(at, _)| *at <= recording.until);
+            let loss = loss.map(|(at, crash)| {
+                let text = format!(
+                    "node {node} restarts without the {kind} WAL record {lsn}, which held {entry}, \
+                     after {crash}"
+                );
+                Step { at, text, loss: Some(lost), ..template.clone() }
+            });
+            writes.push(Write { node, place, entry, template, loss });
+        }
+    }
+    steps.extend(writes.into_iter().filter_map(|write| write.loss));
+    steps
+}
+
+/// The time at which the write that starts `trace` is reported as synced, if that happens by `end`.
+fn sync_of(trace: &[TraceEvent], end: Instant) -> Option<Instant> {
+    let (host, write) = (trace[0].numbers[0], trace[0].numbers[1]);
+    let mut later = trace.iter().take_while(|event| event.at <= end);
+    later.find(|it| it.kind == "persisted" && it.numbers[0] == host && it.numbers[1] >= write).map(|it| it.at)
+}
+
+/// The first recovery whose log ends before the record `lsn` that `node` wrote at `at`: its time, and a
+/// description of the crash before it.
+fn recovery_without(model: &Model<'_>, node: NodeId, at: Instant, lsn: Lsn) -> Option<(Instant, String)> {
+    let mut crash = None;
+    for record in model.history.records.iter().skip_while(|record| record.at < at) {
+        match &record.what {
+            What::NodeDown { node: other, .. } if *other == node => crash = crash.or(Some(record)),
+            What::Broker { node: other, event: Event::Recovered { last, .. } } if *other == node => {
+                if let Some(crash) = crash.take().filter(|_| *last < lsn) {
+                    return Some((record.at, faults::describe(model, crash, record.at, &[node])));
+                }
+            }
+            _ => {}
+        }
+    }
+    None
+}

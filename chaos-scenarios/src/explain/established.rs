@@ -1,0 +1,51 @@
+//! Finds the time at which a run's finding became a violation.
+//!
+//! [`Violation::at`](chaos_checkers::checkers::Violation::at) is often the time of the evidence instead. A
+//! lost message is reported at its acknowledgement, but it is only lost once the run is over.
+
+use crate::check::trial::Trial;
+use broker_core::time::Instant;
+use chaos_checkers::checkers;
+use chaos_checkers::model::Model;
+use sim::history::{ClientNo, History, Record, What};
+use sim::scenario::Scenario;
+
+/// The missed deadline, or else the end of the shortest prefix of `history` in which the checker finds the
+/// violation. For a crash, the end of the run.
+pub(super) fn established_at(scenario: &Scenario, history: &History, trial: &Trial) -> Instant {
+    let records = &history.records;
+    let end = records.last().map_or(Instant::ZERO, |record| record.at);
+    let Some(finding) = trial.finding() else { return end };
+    let violation = &finding.because;
+    let cited = violation.causes.iter().map(|index| records[*index].at);
+    let checker = checkers::ALL.iter().find(|checker| checker.number == finding.number);
+    // A deadline is the time of no cited record.
+    let Some(checker) = checker.filter(|_| cited.clone().any(|at| at == violation.at)) else {
+        return violation.at;
+    };
+    let is_proven = |at: Instant| {
+        let prefix = cut(scenario, history, at);
+        let verdict = (checker.check)(&Model::new(scenario, &prefix));
+        verdict
+            .violation()
+            .is_some_and(|found| (found.at, found.message) == (violation.at, violation.message))
+    };
+    let first = cited.fold(violation.at, Instant::max);
+    let mut times: Vec<Instant> =
+        records.iter().map(|record| record.at).filter(|at| (first..end).contains(at)).collect();
+    times.dedup();
+    if times.is_empty() || is_proven(first) {
+        return first;
+    }
+    times.get(times.partition_point(|at| !is_proven(*at))).copied().unwrap_or(end)
+}
+
+/// The history of a run that is interrupted at `at`, while all clients may have unfinished work.
+fn cut(scenario: &Scenario, history: &History, at: Instant) -> History {
+    let records =
+        history.records.iter().filter(|record| record.at <= at || matches!(record.what, What::ExactTiming));
+    let records = records.map(|record| Record { at: record.at.min(at), what: record.what.clone() });
+    let mut prefix = History { records: records.collect() };
+    prefix.push(at, What::End { restless: (0..).map(ClientNo).take(scenario.clients.len()).collect() });
+    prefix
+}
