@@ -46,7 +46,7 @@ fn runs_in_files_still_fail_and_hold() {
 #[test]
 fn gallery_runs_replay_without_violations() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let documented = [1, 3].map(|number| format!("../docs/gallery/{number}/run.json"));
+    let documented = [1, 2].map(|number| format!("../docs/gallery/{number}/run.json"));
     let test_data = [2, 4, 5, 6].map(|number| format!("tests/data/gallery/{number}.json"));
     for run in documented.iter().chain(&test_data) {
         let (code, lines) = chaos(&["replay", &root.join(run).display().to_string()]);

@@ -9,7 +9,6 @@ use crate::seeded_bug::SeededBug;
 use crate::{args, campaign, cargo, files};
 use std::path::Path;
 use std::process::Command;
-use std::time::Instant;
 
 pub(super) const TASK: Task = Task { name: "gallery", help: HELP, run };
 
@@ -27,7 +26,7 @@ const SECTION: &str = "gallery";
 
 /// The directory and the seeded bug of each entry.
 const ENTRIES: [(&str, &str); 2] =
-    [("1", "02-forget-inbound-ids-on-restart"), ("3", "cluster-10-no-eviction-at-another-node")];
+    [("1", "02-forget-inbound-ids-on-restart"), ("2", "cluster-10-no-eviction-at-another-node")];
 
 fn run(args: &[String]) -> Result<()> {
     let [] = args::positional(args)?;
@@ -56,12 +55,10 @@ fn regenerate(sandbox: &Sandbox, entry: &str, bug: &SeededBug) -> Result<String>
     // The exit code of `chaos shrink` reports the planted failure, so only a new report shows that it succeeded.
     let out = Path::new(DIR).join(entry);
     files::remove_dir(&out)?;
-    let start = Instant::now();
     let shrink = Command::new(&chaos)
         .args(["shrink", &failure.scenario, &failure.seed.to_string(), "--out"])
         .arg(&out)
         .capture()?;
-    let took = format!("{} s", start.elapsed().as_secs_f64().round());
     let report_path = out.join("report.txt");
     if !report_path.exists() {
         return Err(shrink.into_error());
@@ -69,10 +66,10 @@ fn regenerate(sandbox: &Sandbox, entry: &str, bug: &SeededBug) -> Result<String>
     let report = files::read(&report_path)?;
     let (verdict, reduced) = parse_report(&report)
         .ok_or_else(|| Error::format(report_path.display(), "no verdict, or no line `reduced: `"))?;
-    println!("{}: {reduced} in {took}", bug.name);
+    println!("{}: {reduced}", bug.name);
     let (link, description) =
         (format!("[{entry}]({entry}/report.txt)"), format!("{} (`{}`)", bug.description, bug.name));
-    Ok(markdown::row(&[&link, verdict, reduced, &took, &description]))
+    Ok(markdown::row(&[&link, verdict, reduced, &description]))
 }
 
 /// The verdict of a report, and its line about the effect of shrinking.
