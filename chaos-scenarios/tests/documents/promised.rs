@@ -32,7 +32,7 @@ fn runs_in_files_still_fail_and_hold() {
 /// Each run was minimized against a seeded bug, so the unmodified broker must pass it.
 #[test]
 fn gallery_runs_replay_without_violations() {
-    let documented = [1, 3].map(|number| format!("docs/gallery/{number}/run.json"));
+    let documented = [1, 2].map(|number| format!("docs/gallery/{number}/run.json"));
     let test_data = [2, 4, 5, 6].map(|number| format!("chaos-scenarios/tests/data/gallery/{number}.json"));
     for run in documented.iter().chain(&test_data) {
         let (code, text) = chaos(&["replay", run]);
