@@ -294,7 +294,7 @@ impl Node {
     /// Sets whether clients without a user name may connect (on by default). If not, an existing
     /// anonymous session is claimed by the first user who resumes it.
     pub fn allow_anonymous(&mut self, allowed: bool) {
-        self.gateway.allow_anonymous(allowed);
+        self.gateway.admission.allow_anonymous(allowed);
     }
 
     /// Advances the clock to `now`, never backwards, and detects a suspension of the process.

@@ -6,7 +6,7 @@ use crate::codec::ReasonCode;
 use crate::codec::packet::{QoS, RetainHandling};
 use crate::event::Event;
 use crate::gateway::Gateway;
-use crate::gateway::inbound::acknowledge::Answer;
+use crate::gateway::inbound::Answer;
 use crate::gateway::outbound::deliver::{drop_event, limit_for_drop};
 use crate::replication::{Committed, Receipt};
 use crate::shard::{Effect, ShardState, Verdict};
@@ -118,7 +118,7 @@ pub(super) fn confirm_subscribe(
     for (filter, qos, no_local) in retained {
         state.retained(&filter, gateway.wall(), |message| {
             // [MQTT-3.8.3-3]
-            if !(no_local && gateway.is_publisher_of(conn, message)) {
+            if !(no_local && gateway.conns.is_publisher_of(conn, message)) {
                 gateway.deliver_retained(conn, message, qos, request.subscription_id);
             }
         });

@@ -1,7 +1,7 @@
 //! A lazily allocated box, for fields that are usually empty.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::ops::{Deref, DerefMut};
 
@@ -94,6 +94,10 @@ impl<T: Empty> DerefMut for LazyBox<T> {
 
 impl<T: 'static> Empty for Vec<T> {
     const NOTHING: &'static Self = &Vec::new();
+}
+
+impl<T: 'static> Empty for VecDeque<T> {
+    const NOTHING: &'static Self = &VecDeque::new();
 }
 
 impl<T: Ord + 'static> Empty for BTreeSet<T> {

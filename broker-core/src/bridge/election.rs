@@ -52,7 +52,10 @@ impl Election {
         let is_supported =
             cx.routing.directory().is_none_or(|directory| directory.level() >= FeatureLevel::BRIDGES);
         let home = home_shard(cx.routing, session);
-        if !is_supported || !cx.gateway.accepts_bridges() || home.is_some_and(ShardState::is_restoring) {
+        if !is_supported
+            || !cx.gateway.admission.accepts_bridges()
+            || home.is_some_and(ShardState::is_restoring)
+        {
             return Decision::Wait;
         }
         let members = &cx.shared.members[session];

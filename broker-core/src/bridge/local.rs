@@ -124,7 +124,7 @@ impl LocalConnection {
 
     /// The positions of the session's unacknowledged messages in each of this node's replicas.
     pub(super) fn queued(&self, cx: &Context<'_>) -> BTreeMap<ShardId, Range<Position>> {
-        let session = cx.gateway.attachment(self.conn);
+        let session = cx.gateway.conns.attachment(self.conn);
         let positions = |state: &ShardState| {
             let queue = &state.participant(session?.incarnation)?.queue;
             Some((state.shard(), queue.base()..queue.tail()))

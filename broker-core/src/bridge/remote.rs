@@ -75,7 +75,7 @@ impl RemoteConnection {
         password: Option<Password>,
         cx: &Context<'_>,
     ) {
-        let (site, limits) = (cx.gateway.site(), cx.gateway.limits());
+        let (site, limits) = (cx.gateway.admission.site(), cx.gateway.limits());
         let client_id = config.client_id.clone().unwrap_or_else(|| format!("{}-{site}", config.name).into());
         let will = config.status_topic.clone().map(|topic| Will {
             qos: QoS::AtMostOnce,

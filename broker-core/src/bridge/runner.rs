@@ -33,6 +33,7 @@ use crate::base::time::{Duration, Instant};
 use crate::codec::packet::Publish;
 use crate::codec::{Packet, ReasonCode};
 use crate::event::Event;
+use crate::gateway::Client;
 use crate::ids::{ConnId, PacketId};
 use crate::message::BRIDGE_ID_PREFIX;
 use crate::topic::TopicFilter;
@@ -223,7 +224,7 @@ impl Runner {
                     && self.isolation.needs_more_messages(relaying.outgoing.waiting(), cx.now)
                 {
                     relaying.is_window_widened = true;
-                    cx.dirty_gateway().widen_bridge_window(local.conn);
+                    cx.dirty_gateway().client(local.conn).iter_mut().for_each(Client::widen_bridge_window);
                 }
             }
         }
@@ -477,7 +478,7 @@ impl Runner {
         | Failure::Remote(reason)
         | Failure::Closed(reason)
         | Failure::Stalled(reason)) = failure;
-        if cx.gateway.accepts_bridges() {
+        if cx.gateway.admission.accepts_bridges() {
             self.report(reason, cx);
         }
         if let Some((remote, stage)) = self.remote.take() {

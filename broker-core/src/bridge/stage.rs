@@ -81,7 +81,7 @@ impl Verification {
             config.clean_start || (!connack.session_present && config.protocol != Protocol::V31);
         let asks_all = config.incoming.iter().any(|rule| rule.qos == QoS::ExactlyOnce);
         let (request, mut unanswered) = (cx.shared.next_id(), 0);
-        let session = cx.dirty_gateway().attachment(local.conn).ok_or(AdminError::Unavailable)?;
+        let session = cx.dirty_gateway().conns.attachment(local.conn).ok_or(AdminError::Unavailable)?;
         let backend = cx.routing.admin_mut().ok_or(AdminError::Unavailable)?;
         for shard in
             backend.placement().all().filter(|shard| asks_all || *shard == session.incarnation.shard())
@@ -143,8 +143,10 @@ impl Relaying {
         cx: &mut Context<'_>,
     ) -> Result<Self, Failure> {
         let remote_site = sites(&verification.connack.properties.user).next();
-        let sites =
-            Sites { local: cx.gateway.site(), remote: remote_site.map(|site| ByteString::from(&**site)) };
+        let sites = Sites {
+            local: cx.gateway.admission.site(),
+            remote: remote_site.map(|site| ByteString::from(&**site)),
+        };
         if sites.remote.as_ref() == Some(&sites.local) {
             let reason = "the address leads to this site, or to a copy of its data directory; correct the bridge's `address`";
             return Err(Failure::Remote(reason.to_owned()));

@@ -7,10 +7,11 @@ use crate::admin::{Admin, AdminError, Command, Outcome, RequestId, SETTINGS_BYTE
 use crate::api::Broker;
 use crate::architecture::admin::{AdminBackend, Request, Response};
 use crate::base::ids::ConnId;
+use crate::base::limits::Limits;
 use crate::base::time::Instant;
 use crate::bridge::Bridges;
 use crate::codec::ReasonCode;
-use crate::message::{Message, set_aside};
+use crate::message::{Message, is_node, set_aside};
 use crate::shard::admin::{AdminOp, AdminVerdict};
 use crate::shard::{Op, Verdict};
 use bytestring::ByteString;
@@ -73,7 +74,9 @@ impl Admin for Node {
 
     fn redirect(&mut self, now: Instant, conn: ConnId, server_reference: Option<ByteString>) {
         self.advance_to(now);
-        self.gateway.redirect(conn, server_reference);
+        if let Some(mut client) = self.gateway.client(conn) {
+            client.redirect(server_reference);
+        }
         self.settle();
     }
 
@@ -84,23 +87,23 @@ impl Admin for Node {
     }
 
     fn peer_address(&self, conn: ConnId) -> Option<&str> {
-        self.gateway.peer_address(conn)
+        self.gateway.conns.peer_address(conn)
     }
 
     fn allow_anonymous(&mut self, allowed: bool) {
-        self.gateway.allow_anonymous(allowed);
+        self.gateway.admission.allow_anonymous(allowed);
     }
 
     fn ignore_credentials(&mut self, conn: ConnId) {
-        self.gateway.ignore_credentials(conn);
+        self.gateway.conns.ignore_credentials(conn);
     }
 
     fn set_awaiting_restore(&mut self, is_awaiting: bool) {
-        self.gateway.set_awaiting_restore(is_awaiting);
+        self.gateway.admission.set_awaiting_restore(is_awaiting);
     }
 
     fn take_blocking_owners(&mut self) -> Vec<ByteString> {
-        self.gateway.take_blocking_owners()
+        self.gateway.admission.take_blocking_owners()
     }
 
     fn disconnect(&mut self, now: Instant, conn: ConnId) {
@@ -149,7 +152,7 @@ impl Node {
             }
             Command::ChangeSettings(change) => vec![Request::Settings(change)],
             Command::Publish(message) => {
-                self.gateway.check_admin_publish(&message).map_err(AdminError::Invalid)?;
+                check_admin_publish(&message, self.gateway.limits()).map_err(AdminError::Invalid)?;
                 publish(Message { expires_at: None, ..message })
             }
             Command::ResendSetAside { bridge, .. } | Command::DiscardSetAside { bridge, .. }
@@ -159,7 +162,7 @@ impl Node {
             }
             Command::ResendSetAside { bridge, message } => publish(message.to_resent(&bridge)),
             Command::DiscardSetAside { bridge, id } => publish(set_aside::deletion(&bridge, id)),
-            Command::DeleteSession { client_id } if crate::message::is_node(&client_id) => {
+            Command::DeleteSession { client_id } if is_node(&client_id) => {
                 return Err(AdminError::Invalid("a client identifier cannot contain U+0000".to_owned()));
             }
             Command::DeleteSession { client_id } => {
@@ -233,5 +236,23 @@ impl Commands {
             self.pending.remove(&number);
             self.outcomes.push((RequestId(number), outcome));
         }
+    }
+}
+
+/// Applies the limits on clients' publishes to an administrator's. The error explains the refusal.
+fn check_admin_publish(message: &Message, limits: &Limits) -> Result<(), String> {
+    let bytes_max = limits.packet_bytes_max;
+    let deletes_retained = message.retain && message.payload.is_empty();
+    if message.topic.is_reserved() || is_node(&message.publisher) {
+        Err("topics below $SYS and $set-aside are reserved for the broker; choose another topic".to_owned())
+    } else if deletes_retained {
+        // The message may have been retained under higher limits.
+        Ok(())
+    } else if !limits.allow_topic(message.topic.as_str()) {
+        Err("the topic exceeds `limits.topic_levels_max` or `limits.topic_bytes_max`".to_owned())
+    } else if message.size() > u64::from(bytes_max) {
+        Err(format!("the message has {} bytes, but `limits.packet_bytes_max` is {bytes_max}", message.size()))
+    } else {
+        Ok(())
     }
 }

@@ -28,7 +28,7 @@ impl<'n> BridgePort<'n> {
         let entry = |(key, config)| BridgeEntry { key, config, may_differ: false };
         self.0.bridges.reconfigure(bridges.into_iter().enumerate().map(entry).collect());
         if self.0.routing.directory().is_none() {
-            self.0.gateway.set_site(data.0);
+            self.0.gateway.admission.set_site(data.0);
         }
     }
 
@@ -64,7 +64,8 @@ impl<'n> BridgePort<'n> {
     /// Whether all bridges queue their outgoing messages, as far as this node's replicas show, or
     /// wait for a restore.
     pub fn are_subscribed(&self) -> bool {
-        self.0.gateway.restore_refusal(false).is_some() || self.0.bridges.are_subscribed(&*self.0.routing)
+        self.0.gateway.admission.restore_refusal(false).is_some()
+            || self.0.bridges.are_subscribed(&*self.0.routing)
     }
 }
 
@@ -89,7 +90,7 @@ impl Node {
     /// Gives the gateway the cluster's identity, which a new member learns after it has started.
     fn update_site(&mut self) {
         if let Some(id) = self.routing.admin().and_then(AdminBackend::cluster_number) {
-            self.gateway.set_site(id);
+            self.gateway.admission.set_site(id);
         }
     }
 

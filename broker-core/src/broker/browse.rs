@@ -49,17 +49,17 @@ impl<'n> Browser<'n> {
 
     /// The connected clients.
     pub fn clients(&self) -> impl Iterator<Item = (ConnId, ClientView)> {
-        self.gateway.client_views()
+        self.gateway.conns.client_views(self.gateway.now())
     }
 
     /// The connected clients, except those whose connections are about to close.
     pub fn redirectable(&self) -> impl Iterator<Item = RedirectEntry<'n>> + use<'n> {
-        self.gateway.redirect_entries()
+        self.gateway.conns.redirect_entries()
     }
 
     /// The connection of `client`, found by an index.
     pub fn client(&self, client: &str) -> Option<ClientEntry<'n>> {
-        self.gateway.client_entry(client)
+        self.gateway.conns.client_entry(client, self.gateway.now())
     }
 
     /// The sessions whose home shards the node leads.

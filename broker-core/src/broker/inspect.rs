@@ -16,7 +16,7 @@ impl Node {
     #[doc(hidden)]
     pub fn connected_sessions(&self) -> Vec<ByteString> {
         let clients = self.gateway.connected().into_iter().map(|client| client.client_id);
-        clients.chain(self.gateway.bridge_sessions().cloned()).collect()
+        clients.chain(self.gateway.conns.bridge_sessions().cloned()).collect()
     }
 
     /// See [`Inspect::outstanding_work`].

@@ -42,7 +42,7 @@ impl View for Node {
         let mut health = self.gateway.health(self.routing.health(self.id));
         let is_restoring = self.shard_states().into_iter().any(ShardState::is_restoring);
         health.closed =
-            health.closed.or_else(|| self.gateway.restore_refusal(is_restoring).map(str::to_owned));
+            health.closed.or_else(|| self.gateway.admission.restore_refusal(is_restoring).map(str::to_owned));
         Some(health)
     }
 

@@ -31,12 +31,12 @@ impl Gateway {
 
     #[doc(hidden)]
     pub fn let_anonymous_in(&mut self, allowed: bool) {
-        self.allow_anonymous(allowed);
+        self.admission.allow_anonymous(allowed);
     }
 
     #[doc(hidden)]
     pub fn own_sessions(&mut self) {
-        self.enable_session_ownership();
+        self.admission.enable_session_ownership();
     }
 
     #[doc(hidden)]
@@ -61,12 +61,12 @@ impl Gateway {
 
     #[doc(hidden)]
     pub fn can_be_told(&self, id: ConnId) -> bool {
-        self.can_refuse_in_ack(id)
+        self.conns.can_refuse_in_ack(id)
     }
 
     #[doc(hidden)]
     pub fn turn_away(&mut self, is_draining: bool) {
-        self.set_draining(is_draining);
+        self.admission.set_draining(is_draining);
     }
 
     #[doc(hidden)]
@@ -86,7 +86,7 @@ impl Gateway {
 
     #[doc(hidden)]
     pub fn must_wait(&self, id: ConnId) -> bool {
-        self.has_uncommitted(id)
+        self.conns.has_uncommitted(id)
     }
 
     #[doc(hidden)]
@@ -107,7 +107,7 @@ impl Gateway {
 
     #[doc(hidden)]
     pub fn fall_behind(&mut self, id: ConnId, shard: ShardId) {
-        self.raise_retained_barrier(id, shard);
+        self.conns.raise_retained_barrier(id, shard);
     }
 
     #[doc(hidden)]
@@ -117,7 +117,7 @@ impl Gateway {
 
     #[doc(hidden)]
     pub fn await_feed(&mut self, session: Attachment, shard: ShardId) -> bool {
-        self.expect_shard_queue(session, shard)
+        self.conns.expect_shard_queue(session, shard)
     }
 
     #[doc(hidden)]
@@ -139,12 +139,12 @@ impl Gateway {
 
     #[doc(hidden)]
     pub fn feeds_from(&self, shard: ShardId) -> Vec<PushRequest> {
-        self.push_requests(shard)
+        self.conns.push_requests(shard)
     }
 
     #[doc(hidden)]
     pub fn is_fed(&self, id: ConnId, shard: ShardId) -> bool {
-        self.has_shard_queue(id, shard)
+        self.conns.has_shard_queue(id, shard)
     }
 
     #[doc(hidden)]
@@ -154,7 +154,7 @@ impl Gateway {
 
     #[doc(hidden)]
     pub fn attaches(&self, client_id: &ByteString) -> bool {
-        self.has_attaching(client_id)
+        self.conns.has_attaching(client_id)
     }
 
     #[doc(hidden)]

@@ -71,7 +71,7 @@ pub mod session {
     }
 
     pub mod confirm {
-        pub use crate::gateway::inbound::acknowledge::Answer;
+        pub use crate::gateway::inbound::Answer;
     }
 
     pub mod feed {

@@ -4,18 +4,28 @@
 use super::connect::refusal::ConnRefusal;
 use super::connected_client::ConnectedClient;
 use super::connection::{Conn, ConnState};
-use super::intent::Intent;
-use super::shared::Shared;
+use super::flow_control::backpressure::Pause;
+use super::flow_control::memory_pressure::LoadShedder;
+use super::inbound::order::{CloseCause, HELD_MAX};
+use super::intent::{Intent, IntentQueue};
+use super::outbound::delivery_cursor::PacketIdRanges;
 use super::stats::counters::TrafficCounters;
-use crate::api::TimerKind;
+use super::stats::packet_trace::PacketTracer;
+use super::turn::Turn;
+use crate::api::{Output, RateLimits, TimerKind};
+use crate::auth::AuthRequest;
 use crate::base::ids::ConnId;
 use crate::base::limits::Limits;
-use crate::base::time::Duration;
+use crate::base::time::{Duration, Instant};
 use crate::codec::ReasonCode;
 use crate::codec::packet::Packet;
 use crate::event::{Event, IncidentKind};
 use crate::shard::ReadRules;
 use crate::view::Direction;
+use bytestring::ByteString;
+use std::cell::Cell;
+use std::collections::VecDeque;
+use std::rc::Rc;
 
 /// The maximum delay before a subscriber's delivery progress (the queued messages that it has
 /// acknowledged) is proposed to the log.
@@ -23,10 +33,10 @@ const PROGRESS_DELAY: Duration = Duration::from_millis(100);
 
 /// One connection, borrowed together with the gateway's limits and shared state.
 pub(crate) struct Client<'g> {
-    pub(crate) id: ConnId,
-    pub(crate) conn: &'g mut Conn,
-    pub(crate) limits: &'g Limits,
-    pub(crate) shared: &'g mut Shared,
+    pub(super) id: ConnId,
+    pub(super) conn: &'g mut Conn,
+    pub(super) limits: &'g Limits,
+    pub(super) shared: &'g mut Shared,
 }
 
 impl Client<'_> {
@@ -34,33 +44,33 @@ impl Client<'_> {
     ///
     /// # Panics
     /// If the connection is not open. Packets are handled only for open connections.
-    pub(crate) fn connected(&mut self) -> &mut ConnectedClient {
+    pub(super) fn connected(&mut self) -> &mut ConnectedClient {
         self.conn.connected_mut().expect("packets are handled only for open connections")
     }
 
     /// Returns the counters for this kind of connection: client or peer node.
-    pub(crate) fn traffic(&mut self) -> &mut TrafficCounters {
+    pub(super) fn traffic(&mut self) -> &mut TrafficCounters {
         self.shared.turn.stats.traffic(self.conn.is_peer)
     }
 
     /// Records an event.
-    pub(crate) fn event(&mut self, event: Event) {
+    pub(super) fn event(&mut self, event: Event) {
         self.shared.turn.count_event(event, self.conn.is_peer);
     }
 
     /// Records that the client has reached a limit.
-    pub(crate) fn limit_reached(&mut self, limit: &'static str) {
+    pub(super) fn limit_reached(&mut self, limit: &'static str) {
         let client_id = self.conn.client_id().cloned();
         self.event(Event::LimitReached { limit, client_id });
     }
 
     /// Logs that a client was denied an operation.
-    pub(crate) fn log_denied(&mut self, why: &str) {
+    pub(super) fn log_denied(&mut self, why: &str) {
         self.log_refused_request(ReasonCode::NotAuthorized, why);
     }
 
     /// Logs that a request was refused with `reason`, while the client stays connected.
-    pub(crate) fn log_refused_request(&mut self, reason: ReasonCode, why: &str) {
+    pub(super) fn log_refused_request(&mut self, reason: ReasonCode, why: &str) {
         let event = self.conn.incident(self.id, IncidentKind::Denied, reason, why);
         self.event(event);
     }
@@ -70,7 +80,7 @@ impl Client<'_> {
     /// # Errors
     /// If even its shortest form exceeds the client's Maximum Packet Size: such a client cannot be
     /// served. \[MQTT-3.1.2-24\]
-    pub(crate) fn send(&mut self, mut packet: Packet) -> Result<(), ConnRefusal> {
+    pub(super) fn send(&mut self, mut packet: Packet) -> Result<(), ConnRefusal> {
         let (ConnState::Open(connected) | ConnState::Frozen(connected)) = &self.conn.state else {
             return Ok(());
         };
@@ -86,12 +96,12 @@ impl Client<'_> {
             return Ok(());
         }
         let why = "a response exceeds the client's Maximum Packet Size";
-        Err(ConnRefusal::violation(ReasonCode::PacketTooLarge, why))
+        Err(ConnRefusal::new(ReasonCode::PacketTooLarge, why))
     }
 
     /// Marks the connection for flushing at the end of the event-loop turn. Call this before
     /// writing to its send buffer.
-    pub(crate) fn mark_dirty(&mut self) {
+    pub(super) fn mark_dirty(&mut self) {
         if self.conn.send_buffer.is_clean() {
             self.shared.dirty.push(self.id);
         }
@@ -99,14 +109,14 @@ impl Client<'_> {
 
     /// Schedules the connection for delivery, because its queue has new messages or its in-flight
     /// window or send buffer has free capacity again.
-    pub(crate) fn schedule_delivery(&mut self) {
+    pub(super) fn schedule_delivery(&mut self) {
         if !std::mem::replace(&mut self.conn.ready, true) {
             self.shared.ready.push(self.id);
         }
     }
 
     /// Schedules the connection's delivery progress to be proposed within [`PROGRESS_DELAY`].
-    pub(crate) fn schedule_progress(&mut self) {
+    pub(super) fn schedule_progress(&mut self) {
         self.shared.progressed.push(self.id);
         if self.shared.turn.timers.get(TimerKind::Progress).is_none() {
             let delay = if buggify!(EarlyProgress) { Duration::from_micros(100) } else { PROGRESS_DELAY };
@@ -115,7 +125,7 @@ impl Client<'_> {
     }
 
     /// Proposes the connection's accumulated delivery progress, if any.
-    pub(crate) fn propose_progress(&mut self) {
+    pub(super) fn propose_progress(&mut self) {
         if let Some(connected) = self.conn.connected_mut() {
             self.shared.intents.extend(connected.take_progress());
         }
@@ -123,7 +133,7 @@ impl Client<'_> {
 
     /// Prepares for a shared subscription by reporting the client's read permissions to the shards,
     /// which need them to choose a group member that may read each message.
-    pub(crate) fn join_group(&mut self) {
+    pub(super) fn join_group(&mut self) {
         let connected = self.connected();
         let is_first = !std::mem::replace(&mut connected.cold.has_joined_group, true);
         // Shards assume that a new session may read every topic, so a new session without read
@@ -135,12 +145,114 @@ impl Client<'_> {
 
     /// Reports the client's read permissions to the routing layer, if its session may have a shared
     /// subscription.
-    pub(crate) fn report_read_rules(&mut self) {
+    pub(super) fn report_read_rules(&mut self) {
         let Some(connected) = self.conn.connected().filter(|_| !self.conn.is_peer) else { return };
         let is_joining = connected.cold.has_joined_group;
         if is_joining || connected.is_resumed {
             let (conn, session, permissions) = (self.id, connected.session, connected.permissions.clone());
-            self.shared.intents.push_back(Intent::ReadRules { conn, session, permissions, is_joining });
+            self.shared.intents.push(Intent::ReadRules { conn, session, permissions, is_joining });
+        }
+    }
+
+    /// Passes the buffered bytes to the driver.
+    pub(super) fn flush(&mut self) {
+        let Client { id, conn, shared: Shared { turn, .. }, .. } = self;
+        turn.stats.traffic(conn.is_peer).packets_sent += conn.send_buffer.take_packets();
+        for bytes in conn.send_buffer.take() {
+            conn.counters.bytes_sent += bytes.len() as u64;
+            turn.stats.traffic(conn.is_peer).bytes_sent += bytes.len() as u64;
+            turn.output(Output::SendClient { conn: *id, bytes });
+        }
+        self.pause_if_send_buffer_full();
+    }
+
+    /// Requeues the intents that were held back to keep the packets in order. Called once all earlier
+    /// intents are applied.
+    pub(super) fn requeue_held(&mut self) {
+        let Some(connected) = self.conn.connected_mut() else { return };
+        if connected.order.is_closing() {
+            self.shared.intents.push_closing(self.id);
+        }
+        let held = connected.order.take_held();
+        if held.len() >= HELD_MAX {
+            self.pause(Pause::Order, false);
+        }
+        self.shared.intents.requeue(held);
+    }
+
+    /// Schedules the connection to close once all packets received from it are applied.
+    pub(super) fn close_after_pending(&mut self, cause: CloseCause) {
+        if self.conn.connected_mut().is_some_and(|connected| connected.order.schedule_close(cause)) {
+            self.shared.intents.push_closing(self.id);
+        }
+    }
+
+    /// Closes the connection with Use Another Server, after answering the packets received so far.
+    pub(crate) fn redirect(&mut self, server_reference: Option<ByteString>) {
+        self.close_after_pending(CloseCause::Redirect(server_reference.map(Box::new)));
+    }
+
+    /// Logs an error, and sends the held responses and then DISCONNECT with `client_text` (MQTT 5.0 only).
+    pub(super) fn disconnect(&mut self, reason: ReasonCode, client_text: &str, why: &str) {
+        if let Some(event) = self.conn.close_incident(self.id, reason, why) {
+            self.shared.turn.event(event);
+        }
+        self.abandon_response_barrier();
+        self.conn.write_disconnect(reason, client_text);
+        self.flush();
+    }
+
+    /// Lets a bridge receive as many messages as any client, so that it can send later ones first.
+    pub(crate) fn widen_bridge_window(&mut self) {
+        let Some(connected) = self.conn.connected_mut() else { return };
+        connected.limits.receive_max = self.limits.inflight_max;
+        self.schedule_delivery();
+    }
+}
+
+/// The options and work queues that all connections share, which stay accessible while one is borrowed.
+#[derive(Debug)]
+pub(super) struct Shared {
+    pub(super) id_ranges: PacketIdRanges,
+    /// Whether clients may subscribe to filters that are wider than their read permissions.
+    pub(super) wide_subscriptions: bool,
+    /// The per-client rate limits.
+    pub(super) rates: RateLimits,
+    pub(super) load_shedder: LoadShedder,
+    pub(super) turn: Turn,
+    pub(super) intents: IntentQueue,
+    /// Connections with bytes to send.
+    pub(super) dirty: Vec<ConnId>,
+    /// Connections that are scheduled for delivery, because they may be able to send queued
+    /// messages.
+    pub(super) ready: Vec<ConnId>,
+    /// Connections with acknowledged deliveries that are not proposed to the log yet.
+    pub(super) progressed: Vec<ConnId>,
+    /// The deadlines of the connections' barriers, in order. A barrier may have ended earlier.
+    pub(super) barrier_deadlines: VecDeque<(Instant, ConnId)>,
+    /// The memory that the SUBACK barriers of all connections keep alive.
+    pub(super) suback_barrier_bytes: Rc<Cell<u64>>,
+    /// Enhanced authentication steps for the driver to verify.
+    pub(super) auth_requests: Vec<AuthRequest>,
+    pub(super) tracer: PacketTracer,
+}
+
+impl Shared {
+    pub(super) fn new(id_ranges: PacketIdRanges) -> Self {
+        Shared {
+            id_ranges,
+            wide_subscriptions: false,
+            rates: RateLimits::default(),
+            load_shedder: LoadShedder::default(),
+            turn: Turn::new(),
+            intents: IntentQueue::default(),
+            dirty: Vec::new(),
+            ready: Vec::new(),
+            progressed: Vec::new(),
+            barrier_deadlines: VecDeque::new(),
+            suback_barrier_bytes: Rc::default(),
+            auth_requests: Vec::new(),
+            tracer: PacketTracer::default(),
         }
     }
 }

@@ -9,10 +9,8 @@ use super::keep_alive::KeepAlive;
 use super::outbound::barrier_state::{ResponseBarrier, SubackBarrier};
 use super::outbound::delivery_cursor::{DeliveryCursors, PacketIdRanges};
 pub use super::outbound::delivery_queues::Delivery;
-use super::outbound::delivery_queues::LocalQueue;
 use super::outbound::qos0_backlog::Qos0Backlog;
 use super::outbound::retained_barrier::RetainedBarrier;
-use super::outbound::retained_credit::RetainedCredit;
 use super::outbound::window::Window;
 use super::topic_alias;
 use crate::auth::Permissions;
@@ -25,7 +23,7 @@ use crate::shard::admin::record::Exchanges;
 use crate::shard::{Attachment, Owner, SentUpto};
 use crate::topic::{TopicFilter, TopicName};
 use bytestring::ByteString;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 /// The maximum number of in-flight QoS 2 messages to an MQTT 3.1 or 3.1.1 client, which cannot
@@ -81,7 +79,8 @@ pub struct ConnectedClient {
     pub(crate) subscriptions: LazyBox<BTreeMap<TopicFilter, HubSubscription>>,
     /// The in-flight window of a clean session's local queue, allocated on first use.
     pub(crate) local: Option<Box<Window>>,
-    pub(crate) local_queue: LazyBox<LocalQueue>,
+    /// A clean session's QoS 1 and 2 messages that are not sent yet.
+    pub(crate) local_queue: LazyBox<VecDeque<Delivery>>,
     /// The total size of the messages queued at this connection, including buffered QoS 0 messages.
     pub(crate) local_queue_bytes: u64,
     pub(crate) cold: LazyBox<ColdState>,
@@ -188,9 +187,7 @@ impl ConnectedClient {
     pub(crate) fn progress_max(&self) -> usize {
         usize::from(self.limits.receive_max / 2) + 8
     }
-}
 
-impl ConnectedClient {
     /// The number of subscriptions of a clean session.
     pub(crate) fn clean_subscriptions(&self) -> usize {
         self.subscriptions.len() + self.cold.shared_filters.len()
@@ -245,4 +242,19 @@ impl Empty for ColdState {
         retransmits_first: false,
         restored: None,
     };
+}
+
+/// The messages and bytes by which a connection may exceed its queue limits.
+///
+/// A subscription can match more retained messages than a queue holds. So they raise the connection's queue
+/// limits until its backlog has shrunk, and neither they nor the live messages behind them are dropped. The
+/// retained limits cap that credit, which bounds a client that subscribes repeatedly without reading.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(crate) struct RetainedCredit {
+    messages: usize,
+    bytes: u64,
+}
+
+impl RetainedCredit {
+    const NONE: Self = RetainedCredit { messages: 0, bytes: 0 };
 }

@@ -1,17 +1,20 @@
 //! A client connection and its lifecycle states.
 
 use super::connect::enhanced_auth::AuthState;
+use super::connect::refusal::ClientName;
 use super::connected_client::ConnectedClient;
 use super::flow_control::backpressure::Pauses;
 use super::outbound::send_buffer::SendBuffer;
 use super::stats::counters::ConnCounters;
 use crate::auth::Permissions;
+use crate::base::ids::ConnId;
 use crate::base::lazy_box::LazyBox;
 use crate::base::limits::Limits;
 use crate::base::time::Instant;
 use crate::codec;
 use crate::codec::packet::{ConnAck, Connect, Disconnect, Packet, QoS, Version};
 use crate::codec::{Dialect, Framer, ReasonCode};
+use crate::event::{ClientIdentity, Event, IncidentKind};
 use crate::message::audience;
 use crate::topic::TopicName;
 use crate::view::entries::ReconnectRisk;
@@ -226,6 +229,46 @@ impl Conn {
     /// Shortens `packet` to the client's Maximum Packet Size. Returns false if it is still too large.
     pub(crate) fn fit(&self, version: Version, packet: &mut Packet) -> bool {
         self.packet_bytes_max == u32::MAX || codec::fit(version, packet, self.packet_bytes_max)
+    }
+
+    /// Returns the event for a connection that is about to end, unless the reason is not an error.
+    pub(crate) fn close_incident(&self, id: ConnId, reason: ReasonCode, why: &str) -> Option<Event> {
+        // A shutdown or drain affects all clients, so it is not logged for each one.
+        if matches!(reason, ReasonCode::ServerShuttingDown | ReasonCode::UseAnotherServer) {
+            return None;
+        }
+        let kind = if self.established().is_some() { IncidentKind::CutOff } else { IncidentKind::Refused };
+        Some(self.incident(id, kind, reason, why))
+    }
+
+    /// Builds the event for an incident of this connection.
+    pub(crate) fn incident(&self, id: ConnId, kind: IncidentKind, reason: ReasonCode, why: &str) -> Event {
+        let ClientName { client_id, user } = self.client_name();
+        let who = Box::new(ClientIdentity { peer: self.peer.to_string(), client_id, user });
+        Event::ClientTrouble { conn: id, who, trouble: kind, code: reason.code(), why: why.to_owned() }
+    }
+
+    fn client_name(&self) -> ClientName {
+        match &self.state {
+            ConnState::Authenticating(connect) => ClientName::of(connect),
+            ConnState::Attaching(attaching) => ClientName::of(&attaching.connect),
+            ConnState::Open(connected) | ConnState::Frozen(connected) => {
+                let user = connected.user_name().cloned();
+                ClientName { client_id: Some(connected.client_id.clone()), user }
+            }
+            ConnState::AwaitingConnect | ConnState::Closing => {
+                self.auth.refused_as.as_deref().cloned().unwrap_or_default()
+            }
+        }
+    }
+
+    /// Takes the CONNECT of a connection that is authenticating, and leaves it `Closing`.
+    pub(crate) fn take_connect(&mut self) -> Option<Box<Connect>> {
+        match std::mem::replace(&mut self.state, ConnState::Closing) {
+            ConnState::Authenticating(connect) => return Some(connect),
+            other => self.state = other,
+        }
+        None
     }
 }
 

@@ -4,6 +4,7 @@
 use super::Gateway;
 use super::connected_client::ConnectedClient;
 use super::connection::{Conn, ConnState};
+use super::connection_table::ConnectionTable;
 use super::flow_control::backpressure::Pause;
 use super::outbound::delivery_cursor::DeliveryCursor;
 use super::outbound::queue_cache::QueueCache;
@@ -29,27 +30,6 @@ impl Gateway {
     pub(crate) fn is_drained(&self) -> bool {
         let shared = &self.shared;
         !self.has_intents() && shared.ready.is_empty() && shared.turn.out.is_empty()
-    }
-
-    /// The open connections of clients.
-    pub(crate) fn open_clients(&self) -> impl Iterator<Item = (ConnId, &ConnectedClient)> {
-        let clients = self.conns.iter().filter(|(_, conn)| !conn.is_peer);
-        clients.filter_map(|(id, conn)| Some((id, conn.connected()?)))
-    }
-
-    /// The queues that the open connections read from `shard`.
-    pub(crate) fn queue_views(&self, shard: ShardId) -> Vec<QueueView> {
-        let views = self.open_clients().filter_map(|(_, connected)| {
-            let cursor = connected.cursors.iter().find(|cursor| cursor.shard == shard);
-            (cursor.is_some() || connected.cursors.awaits(shard)).then(|| QueueView {
-                session: connected.session,
-                received: cursor.and_then(|cursor| cursor.cache.as_ref()).map(QueueCache::received),
-                reported: cursor
-                    .filter(|cursor| cursor.progress.is_empty())
-                    .map(|cursor| cursor.window.base()),
-            })
-        });
-        views.collect()
     }
 
     /// Checks the counters, timers and wake-ups of all client connections of a drained gateway.
@@ -163,4 +143,21 @@ fn queued_bytes(connected: &ConnectedClient) -> u64 {
     let cold = &connected.cold;
     let deliveries = connected.local_queue.iter().chain(cold.qos0_backlog.iter());
     deliveries.chain(cold.retained_barrier.iter()).map(|delivery| delivery.message.size()).sum()
+}
+
+impl ConnectionTable {
+    /// The queues that the open connections read from `shard`.
+    pub(crate) fn queue_views(&self, shard: ShardId) -> Vec<QueueView> {
+        let views = self.open_clients().filter_map(|(_, connected)| {
+            let cursor = connected.cursors.iter().find(|cursor| cursor.shard == shard);
+            (cursor.is_some() || connected.cursors.awaits(shard)).then(|| QueueView {
+                session: connected.session,
+                received: cursor.and_then(|cursor| cursor.cache.as_ref()).map(QueueCache::received),
+                reported: cursor
+                    .filter(|cursor| cursor.progress.is_empty())
+                    .map(|cursor| cursor.window.base()),
+            })
+        });
+        views.collect()
+    }
 }

@@ -8,6 +8,7 @@ use crate::message::Message;
 use crate::replication::Receipt;
 use crate::shard::{Attach, Attachment, Claim, DeliveryStep, Detach};
 use crate::topic::TopicFilter;
+use std::collections::VecDeque;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -125,4 +126,55 @@ pub enum Intent {
         /// Whether the client has answered all PUBRELs. Otherwise only its own publishes are removed.
         releases_too: bool,
     },
+}
+
+/// The intents that wait for the routing layer, and the connections that close once theirs are applied.
+#[derive(Debug, Default)]
+pub(super) struct IntentQueue {
+    new: VecDeque<Intent>,
+    /// Batches of intents that a connection had held back. They precede `new`, the last batch first.
+    requeued: Vec<VecDeque<Intent>>,
+    /// Connections that are scheduled to close, and may have no pending packets left.
+    closing: VecDeque<ConnId>,
+}
+
+impl IntentQueue {
+    pub(super) fn push(&mut self, intent: Intent) {
+        self.new.push_back(intent);
+    }
+
+    pub(super) fn extend(&mut self, intents: impl Iterator<Item = Intent>) {
+        self.new.extend(intents);
+    }
+
+    /// Puts held intents at the front, because they are older than their connection's queued ones.
+    pub(super) fn requeue(&mut self, held: VecDeque<Intent>) {
+        if !held.is_empty() {
+            self.requeued.push(held);
+        }
+    }
+
+    /// Takes the oldest intent. If it is a requeued one, its batch remains the last, even if empty.
+    #[inline]
+    pub(super) fn pop(&mut self) -> Option<Intent> {
+        while self.requeued.pop_if(|batch| batch.is_empty()).is_some() {}
+        self.requeued.last_mut().unwrap_or(&mut self.new).pop_front()
+    }
+
+    /// Takes the rest of the batch of the intent that was popped last, if that was a requeued one.
+    pub(super) fn pop_rest_of_batch(&mut self) -> Option<VecDeque<Intent>> {
+        self.requeued.pop()
+    }
+
+    pub(super) fn push_closing(&mut self, id: ConnId) {
+        self.closing.push_back(id);
+    }
+
+    pub(super) fn pop_closing(&mut self) -> Option<ConnId> {
+        self.closing.pop_front()
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.new.is_empty() && self.requeued.iter().all(VecDeque::is_empty) && self.closing.is_empty()
+    }
 }

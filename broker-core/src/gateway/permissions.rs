@@ -9,15 +9,9 @@ use crate::base::ids::ConnId;
 use crate::codec::ReasonCode;
 use crate::probe::Probe;
 use crate::shard::{Attachment, Owner, ReadRules};
-use bytestring::ByteString;
 use std::sync::Arc;
 
 impl Gateway {
-    /// Sets whether clients may subscribe to filters that are wider than their read permissions.
-    pub fn accept_wide_subscriptions(&mut self, accepted: bool) {
-        self.shared.wide_subscriptions = accepted;
-    }
-
     /// Lists the authenticated clients, excluding peer nodes and bridges, which have no permissions to update.
     pub fn connected(&self) -> Vec<Connected> {
         let clients = self.conns.iter().filter(|(_, conn)| conn.is_client()).filter_map(|(id, conn)| {
@@ -43,36 +37,6 @@ impl Gateway {
             })
         });
         clients.collect()
-    }
-
-    /// Returns the user that the client has authenticated as with a certificate, if any.
-    pub fn proven_user(&self, id: ConnId) -> Option<&str> {
-        self.conns.get(id)?.auth.certificate_user()
-    }
-
-    /// Discards the user name and password of the connection's CONNECT, so that an unverified name
-    /// cannot claim that user's sessions.
-    pub(crate) fn ignore_credentials(&mut self, id: ConnId) {
-        if let Some(conn) = self.conns.get_mut(id) {
-            conn.auth.ignores_credentials = true;
-        }
-    }
-
-    /// Returns the remote address of a connection.
-    pub(crate) fn peer_address(&self, id: ConnId) -> Option<&str> {
-        Some(&self.conns.get(id)?.peer)
-    }
-
-    /// Closes the connection of a banned client. Reason 0x8A is valid only in CONNACK.
-    pub(crate) fn refuse_banned(&mut self, id: ConnId) {
-        let is_open = self.conns.get(id).is_some_and(|conn| conn.established().is_some());
-        let reason = if is_open { ReasonCode::NotAuthorized } else { ReasonCode::Banned };
-        self.refuse_to_serve(id, reason, "the client is banned");
-    }
-
-    /// Takes the users whose sessions have caused another client's CONNECT to be refused.
-    pub(crate) fn take_blocking_owners(&mut self) -> Vec<ByteString> {
-        std::mem::take(&mut self.admission.blocking_owners)
     }
 
     /// Replaces a client's permissions; `None` closes its connection. Its subscriptions remain, and

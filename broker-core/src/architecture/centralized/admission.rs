@@ -8,7 +8,7 @@ use crate::codec::ReasonCode;
 use crate::codec::packet::SubscriptionOptions;
 use crate::event::DropReason;
 use crate::gateway::Gateway;
-use crate::gateway::inbound::acknowledge::Answer;
+use crate::gateway::inbound::Answer;
 use crate::gateway::outbound::deliver::drop_event;
 use crate::message::{Message, is_node};
 use crate::replication::{Committed, Receipt};
@@ -56,7 +56,7 @@ impl Centralized {
         if deletes_retained(message) {
             return self.disk_quota.for_clients(pending) >= bytes;
         }
-        (self.disk_quota.admits_forwarded(bytes, pending) && gateway.is_peer(conn))
+        (self.disk_quota.admits_forwarded(bytes, pending) && gateway.conns.is_peer(conn))
             || self.has_space_for(message.size(), gateway)
     }
 
@@ -102,8 +102,8 @@ impl Centralized {
         let Some(receipt) = receipt else {
             return gateway.event(drop_event(None, message, why.dropped));
         };
-        if gateway.can_refuse_in_ack(conn) {
-            gateway.note_refusal(&receipt, &message.topic);
+        if gateway.conns.can_refuse_in_ack(conn) {
+            gateway.conns.note_refusal(&receipt, &message.topic);
             self.answer_in_order(receipt, why.reason, taken, gateway);
         } else if self.is_unreleased(taken) {
             self.answer_in_order(receipt, ReasonCode::Success, None, gateway);
@@ -162,7 +162,7 @@ impl Centralized {
         gateway: &mut Gateway,
     ) {
         let conn = receipt.conn();
-        if gateway.has_uncommitted(conn) {
+        if gateway.conns.has_uncommitted(conn) {
             gateway.add_uncommitted(conn);
             self.group.propose_barrier(Ticket::Answer { receipt, reason, unless_taken });
         } else {

@@ -12,7 +12,7 @@ use crate::base::ids::ConnId;
 use crate::codec::ReasonCode;
 use crate::gateway::Gateway;
 use crate::gateway::connect::session_takeover::{Attached, ResumeFrom};
-use crate::gateway::inbound::acknowledge::Answer;
+use crate::gateway::inbound::Answer;
 use crate::replication::{Committed, Receipt};
 use crate::shard::{Attach, Claim, Detach, Entry, Op, Verdict};
 use bytestring::ByteString;
@@ -48,7 +48,7 @@ impl Centralized {
         // Drop the will if the connection was refused or closed while its CONNECT was waiting.
         attach.will.take_if(|_| !gateway.is_attaching(conn));
         if attach.will.is_some() {
-            gateway.set_will_in_doubt(conn, true);
+            gateway.conns.set_will_in_doubt(conn, true);
             self.pending_wills.clients.insert(conn, attach.client_id.clone());
             self.pending_wills.deferred.insert(attach.client_id.clone(), Vec::new());
         }

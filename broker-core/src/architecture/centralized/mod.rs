@@ -27,7 +27,7 @@ use crate::base::ids::{ConnId, Lsn, PacketId, WriteId};
 use crate::base::time::{ClockOffset, Duration, Instant, WallTime};
 use crate::codec::ReasonCode;
 use crate::codec::packet::{QoS, SubscriptionOptions};
-use crate::gateway::inbound::acknowledge::Answer;
+use crate::gateway::inbound::Answer;
 use crate::gateway::{Gateway, Intent, LeaderTotals};
 use crate::message::Message;
 use crate::replication::{Committed, LocalGroup, Receipt};
@@ -154,7 +154,7 @@ impl Centralized {
             self.propose(gateway, Op::Level(self.max_level), Ticket::Silent, true);
         }
         if self.max_level >= FeatureLevel::OWNED_SESSIONS {
-            gateway.enable_session_ownership();
+            gateway.admission.enable_session_ownership();
         }
     }
 
@@ -348,8 +348,8 @@ impl Centralized {
             let taken = inbound.map(|id| (session.incarnation, id));
             return self.refuse_publish(conn, receipt, taken, &message, &DISK_FULL, gateway);
         }
-        if gateway.awaits_refusal(conn, &message) {
-            return gateway.hold_publish(conn, session, receipt, inbound, message);
+        if gateway.conns.awaits_refusal(conn, &message) {
+            return gateway.conns.hold_publish(conn, session, receipt, inbound, message);
         }
         if !gateway.keeps_order(conn, &message) {
             return;
@@ -359,7 +359,7 @@ impl Centralized {
             let message = Rc::new(Rc::unwrap_or_clone(message).owned());
             let op = Op::Publish(Publish { session, inbound, message });
             self.propose(gateway, op, Ticket::Publish { conn, receipt }, true);
-        } else if gateway.has_uncommitted(conn) {
+        } else if gateway.conns.has_uncommitted(conn) {
             gateway.add_uncommitted(conn);
             self.group.propose_barrier(Ticket::Volatile { conn, receipt, message });
         } else {

@@ -30,7 +30,7 @@ impl Federated {
         gateway: &mut Gateway,
     ) {
         let is_connecting = self.migrations.pending_connects.of_client(&request.client_id).next().is_some();
-        let is_attaching = !is_connecting && gateway.has_attaching(&request.client_id);
+        let is_attaching = !is_connecting && gateway.conns.has_attaching(&request.client_id);
         let is_sending =
             self.migrations.outbound.of_client(&request.client_id).any(|(_, one)| one.has_unacked_chunk());
         if is_attaching || is_sending || self.is_migrating_in(&request.client_id) {

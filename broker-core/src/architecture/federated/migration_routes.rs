@@ -126,7 +126,7 @@ impl Federated {
                     notice.is_sent = true;
                     out.push(settled());
                 }
-                if gateway.has_acknowledged(conn, end) {
+                if gateway.conns.has_acknowledged(conn, end) {
                     out.push(settled());
                     continue;
                 }

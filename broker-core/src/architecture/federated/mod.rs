@@ -206,7 +206,7 @@ impl Federated {
         let conn = self.open(peer, hello.receive_max, hello.packet_bytes_max, gateway);
         self.link(peer).is_legacy = hello.end & SUPPORTS_GROUPS == 0;
         if self.shares_groups_with(peer) {
-            gateway.enable_audience(conn);
+            gateway.conns.enable_audience(conn);
         }
         // Skip the default subscription to `#` if the peer's session already has subscriptions. The
         // default may match only retained messages, and would briefly replace a full subscription

@@ -50,7 +50,7 @@ impl Federated {
             // The UNSUBACK of MQTT 3.1.1 cannot carry an error, so close the connection.
             Intent::Unsubscribe { receipt, .. }
                 if refuses(policy.unsubscribe, receipt.conn())
-                    && !gateway.can_refuse_in_ack(receipt.conn()) =>
+                    && !gateway.conns.can_refuse_in_ack(receipt.conn()) =>
             {
                 gateway.refuse_to_serve(receipt.conn(), REFUSED, PARTITION_REASON);
                 None

@@ -120,7 +120,7 @@ impl Ownership {
                     self.shard_client.evict_idle_publishers(gateway.wall());
                 }
             }
-            if is_idle && !self.is_transferring_leadership() && !gateway.is_draining() {
+            if is_idle && !self.is_transferring_leadership() && !gateway.admission.is_draining() {
                 self.ticks.skip_idle_tick();
             }
         }
@@ -143,7 +143,7 @@ impl Ownership {
         // A node that is not in the directory yet is about to join, so it accepts clients.
         let serves =
             standing.map_or(!self.directory.is_former(self.node), |state| state == MemberState::Serving);
-        gateway.set_draining(!serves);
+        gateway.admission.set_draining(!serves);
         let members = members.iter().map(|(node, member)| (*node, member.address.clone())).collect_btree();
         gateway.output(Output::Members { version: self.directory.version(), members });
     }

@@ -203,7 +203,9 @@ impl Ownership {
             Frame::FeedStart { shard, session, base, sent } => {
                 gateway.open_shard_queue(session, shard, base, sent);
             }
-            Frame::FeedFlushed { shard, session } => gateway.on_feed_flushed(session, shard),
+            Frame::FeedFlushed { shard, session } => {
+                gateway.client_of(session).iter_mut().for_each(|client| client.on_feed_flushed(shard));
+            }
             Frame::Push { shard, session, wall: theirs, first, end, items } => {
                 let items = items.into_iter().map(|item| convert_item_expiry(item, theirs, wall)).collect();
                 gateway.cache_queue_items(session, shard, first, end, items);

@@ -1,7 +1,6 @@
 //! The admission policy: validates an authenticated CONNECT against the node's settings and limits,
 //! and assigns client identifiers.
 
-use super::redirect::reconnect_risk;
 use super::refusal::ConnRefusal;
 use crate::auth::{ClientIds, Permissions, ResolvedId, escaped, is_bridge_state_of, login_name};
 use crate::base::limits::Limits;
@@ -15,8 +14,14 @@ use crate::message::{BRIDGE_ID_PREFIX, Message, is_node, remove_sites};
 use crate::shard::entry::Will;
 use crate::shard::session::NEVER_S;
 use crate::shard::{Claim, Owner};
+use crate::view::entries::{RECONNECT_TIME_S, ReconnectRisk};
 use bytestring::ByteString;
 use std::sync::Arc;
+
+const AWAITING: &str =
+    "this node waits for a restore; run `quorate restore`, or unset `admin.await_restore` and restart";
+pub(super) const RESTORING: &str =
+    "a backup is being restored; if `quorate restore` was interrupted, run it again";
 
 /// The protocol level of MQTT 3.1.
 pub(super) const MQTT_3_1: u8 = 3;
@@ -36,17 +41,19 @@ pub(crate) struct Admission {
     rng: Rng,
     /// Whether the node is draining, and redirects clients to other nodes.
     is_draining: bool,
+    /// Whether the node is shutting down.
+    is_stopping: bool,
     /// Whether the node refuses clients to keep the cluster empty for a restore.
-    pub(super) awaits_restore: bool,
-    /// Identifies this cluster or standalone node to bridges.
-    pub(super) site: Option<u64>,
+    awaits_restore: bool,
+    /// Identifies this *site*, a cluster or a standalone node, to bridges.
+    site: Option<u64>,
     /// Whether sessions are owned by users. If so, a user cannot take over another user's
     /// connection.
     sessions_have_owners: bool,
     /// Whether clients without a user name may connect.
     allows_anonymous: bool,
     /// The owners of the sessions for which a CONNECT was refused, until the driver takes them.
-    pub(crate) blocking_owners: Vec<ByteString>,
+    blocking_owners: Vec<ByteString>,
 }
 
 impl Admission {
@@ -56,6 +63,7 @@ impl Admission {
             auth_methods: Vec::new(),
             rng,
             is_draining: false,
+            is_stopping: false,
             awaits_restore: false,
             site: None,
             sessions_have_owners: false,
@@ -64,32 +72,8 @@ impl Admission {
         }
     }
 
-    pub(super) fn set_client_ids(&mut self, client_ids: ClientIds) {
-        self.client_ids = client_ids;
-    }
-
-    pub(super) fn set_auth_methods(&mut self, methods: Vec<ByteString>) {
-        self.auth_methods = methods;
-    }
-
-    pub(super) fn set_draining(&mut self, is_draining: bool) {
-        self.is_draining = is_draining;
-    }
-
-    pub(super) fn is_draining(&self) -> bool {
-        self.is_draining
-    }
-
-    pub(super) fn enable_session_ownership(&mut self) {
-        self.sessions_have_owners = true;
-    }
-
     pub(super) fn sessions_have_owners(&self) -> bool {
         self.sessions_have_owners
-    }
-
-    pub(super) fn allow_anonymous(&mut self, allowed: bool) {
-        self.allows_anonymous = allowed;
     }
 
     /// Records that a CONNECT was refused because `owner` owns its session.
@@ -115,7 +99,7 @@ impl Admission {
             escaped(method),
             self.auth_methods
         );
-        Err(ConnRefusal::connect(ReasonCode::BadAuthenticationMethod, why).with_detail(detail))
+        Err(ConnRefusal::new(ReasonCode::BadAuthenticationMethod, why).with_detail(detail))
     }
 
     /// Returns the user on whose behalf a CONNECT requests its session, and whether that user may
@@ -138,7 +122,7 @@ impl Admission {
         limits: &Limits,
     ) -> Result<(Attaching, Option<Will>), ConnRefusal> {
         if self.is_draining {
-            return Err(ConnRefusal::connect(ReasonCode::UseAnotherServer, "this node is draining"));
+            return Err(ConnRefusal::new(ReasonCode::UseAnotherServer, "this node is draining"));
         }
         let keep_alive_s = negotiate_keep_alive(&connect, limits)?;
         let assigned = connect.client_id.is_empty();
@@ -189,13 +173,13 @@ impl Admission {
             return Ok(ResolvedId::Given(connect.client_id.clone()));
         }
         let name = self.client_ids.resolve(&connect.client_id, login_name(connect.user_name.as_ref()));
-        let name = name.map_err(|why| ConnRefusal::connect(ReasonCode::ClientIdentifierNotValid, &why))?;
+        let name = name.map_err(|why| ConnRefusal::new(ReasonCode::ClientIdentifierNotValid, &why))?;
         if matches!(&name, ResolvedId::Given(client_id) if client_id.starts_with(BRIDGE_ID_PREFIX))
             || matches!(&name, ResolvedId::Assigned(prefix) if prefix.starts_with(BRIDGE_ID_PREFIX))
         {
             let why =
                 "client identifiers that start with \"$bridge/\" are reserved for the broker's own bridges";
-            return Err(ConnRefusal::connect(ReasonCode::ClientIdentifierNotValid, why));
+            return Err(ConnRefusal::new(ReasonCode::ClientIdentifierNotValid, why));
         }
         let bytes = match &name {
             ResolvedId::Given(client_id) => client_id.len(),
@@ -216,6 +200,92 @@ impl Admission {
 
     fn assign_client_id(&mut self, prefix: &str) -> ByteString {
         ByteString::from(format!("{prefix}q-{:016x}", self.rng.next_u64()))
+    }
+
+    pub(in crate::gateway) fn set_client_ids(&mut self, client_ids: ClientIds) {
+        self.client_ids = client_ids;
+    }
+
+    pub(in crate::gateway) fn set_auth_methods(&mut self, methods: Vec<ByteString>) {
+        self.auth_methods = methods;
+    }
+
+    pub(super) fn stop(&mut self) {
+        self.is_stopping = true;
+    }
+
+    pub(in crate::gateway) fn is_stopping(&self) -> bool {
+        self.is_stopping
+    }
+
+    pub(super) fn has_site(&self) -> bool {
+        self.site.is_some()
+    }
+
+    /// Enables session ownership: a session belongs to the user who created it.
+    pub(crate) fn enable_session_ownership(&mut self) {
+        self.sessions_have_owners = true;
+    }
+
+    /// Sets whether clients without a user name may connect. If not, an existing anonymous session
+    /// is claimed by the first user who connects to it.
+    pub(crate) fn allow_anonymous(&mut self, allowed: bool) {
+        self.allows_anonymous = allowed;
+    }
+
+    /// Sets whether new clients are redirected, because this node is draining or is no longer a
+    /// member. Connected clients are redirected by `Gateway::redirect_clients`.
+    pub(crate) fn set_draining(&mut self, is_draining: bool) {
+        self.is_draining = is_draining;
+    }
+
+    /// Whether clients are being redirected to other nodes.
+    pub(crate) fn is_draining(&self) -> bool {
+        self.is_draining
+    }
+
+    /// Whether the node closes all its clients, because it is stopping or draining.
+    pub(crate) fn is_leaving(&self) -> bool {
+        self.is_stopping || self.is_draining
+    }
+
+    pub(crate) fn set_site(&mut self, id: u64) {
+        self.site = Some(id);
+    }
+
+    /// The identifier of this site, as text. Its 48 bits leave room for a name in an MQTT 3.1 client identifier.
+    pub(crate) fn site(&self) -> ByteString {
+        format!("{:012x}", self.site.unwrap_or_default() & 0xFFFF_FFFF_FFFF).into()
+    }
+
+    /// Sets whether all clients are refused because a restore is expected.
+    pub(crate) fn set_awaiting_restore(&mut self, is_awaiting: bool) {
+        self.awaits_restore = is_awaiting;
+    }
+
+    /// The reason why a restore makes the node unready. `is_restoring` is true if a local replica is
+    /// loading a backup.
+    pub(crate) fn restore_refusal(&self, is_restoring: bool) -> Option<&'static str> {
+        is_restoring.then_some(RESTORING).or(self.awaits_restore.then_some(AWAITING))
+    }
+
+    /// Refuses a CONNECT while a restore is expected. This precedes authentication, because the
+    /// client's user may exist only in the backup.
+    pub(super) fn check_not_awaiting_restore(&self) -> Result<(), ConnRefusal> {
+        if self.awaits_restore {
+            return Err(ConnRefusal::new(ReasonCode::ServerUnavailable, AWAITING));
+        }
+        Ok(())
+    }
+
+    /// Takes the users whose sessions have caused another client's CONNECT to be refused.
+    pub(crate) fn take_blocking_owners(&mut self) -> Vec<ByteString> {
+        std::mem::take(&mut self.blocking_owners)
+    }
+
+    /// Whether this node may run a bridge now.
+    pub(crate) fn accepts_bridges(&self) -> bool {
+        self.site.is_some() && !self.is_stopping && !self.is_draining && !self.awaits_restore
     }
 }
 
@@ -242,14 +312,14 @@ pub(super) fn admit_bridge(
 pub(super) fn check_connect(connect: &Connect, dialect: Dialect) -> Result<(), ConnRefusal> {
     // MQTT 3.1 also limits identifiers to 23 characters, but its clients rely on brokers that allow more.
     if dialect.level == MQTT_3_1 && connect.client_id.is_empty() {
-        return Err(ConnRefusal::connect(
+        return Err(ConnRefusal::new(
             ReasonCode::ClientIdentifierNotValid,
             "an MQTT 3.1 client identifier must not be empty",
         ));
     }
     if connect.client_id.is_empty() && connect.version == Version::V3 && !connect.clean_start {
         // MQTT 3.1.1 requires this refusal of an empty client identifier. [MQTT-3.1.3-8]
-        return Err(ConnRefusal::connect(
+        return Err(ConnRefusal::new(
             ReasonCode::ClientIdentifierNotValid,
             "an empty client identifier requires a clean session",
         ));
@@ -271,7 +341,7 @@ fn negotiate_keep_alive(connect: &Connect, limits: &Limits) -> Result<u16, ConnR
     let unlimited = if requested == 0 { " (unlimited)" } else { "" };
     let detail =
         format!("the keep alive is {requested} s{unlimited}, but `limits.keep_alive_max_s` is {max}");
-    Err(ConnRefusal::connect(ReasonCode::ClientIdentifierNotValid, why).with_detail(detail))
+    Err(ConnRefusal::new(ReasonCode::ClientIdentifierNotValid, why).with_detail(detail))
 }
 
 /// Checks that the client may publish its will, and converts the will to its stored form.
@@ -294,7 +364,7 @@ fn validate_will(
                 ReasonCode::NotAuthorized => Some(format!("{why} {topic:?}")),
                 _ => None,
             };
-            ConnRefusal { limit, detail, ..ConnRefusal::connect(reason, &why) }
+            ConnRefusal { limit, detail, ..ConnRefusal::new(reason, &why) }
         },
     )?;
     let (delay_s, expiry_s) = (will.properties.delay_s.unwrap_or(0), will.properties.message_expiry_s);
@@ -321,4 +391,14 @@ fn session_expiry(connect: &Connect) -> u32 {
         Version::V3 if connect.clean_start => 0,
         Version::V3 => NEVER_S,
     }
+}
+
+/// The risk that follows from a CONNECT and the granted session expiry interval.
+fn reconnect_risk(connect: &Connect, is_id_assigned: bool, expiry_s: u32) -> Option<ReconnectRisk> {
+    // A client usually repeats its CONNECT, so Clean Start would discard even a durable session.
+    if connect.clean_start || is_id_assigned || expiry_s < RECONNECT_TIME_S {
+        return Some(ReconnectRisk::Session);
+    }
+    let delay_s = connect.will.as_ref()?.properties.delay_s.unwrap_or(0);
+    (delay_s < RECONNECT_TIME_S).then_some(ReconnectRisk::Will)
 }

@@ -5,15 +5,17 @@ use super::refusal::ConnRefusal;
 use crate::api::{Output, TimerKind};
 use crate::base::ids::{ConnId, Incarnation};
 use crate::codec::ReasonCode;
-use crate::codec::packet::{Disconnect, Version};
+use crate::codec::packet::{Disconnect, Packet, Version};
 use crate::event::Event;
 use crate::gateway::Gateway;
+use crate::gateway::client::Client;
 use crate::gateway::connected_client::ConnectedClient;
 use crate::gateway::connection::{Conn, ConnState};
 use crate::gateway::inbound::order::CloseCause;
 use crate::gateway::intent::Intent;
 use crate::replication::{Receipt, ResponseKind};
 use crate::shard::Detach;
+use bytestring::ByteString;
 
 impl Gateway {
     /// Handles the loss of a connection or the end of its input. The connection is closed once its
@@ -38,20 +40,11 @@ impl Gateway {
             {
                 conn.has_hung_up = true;
             }
-            ConnState::Open(_) => self.close_after_pending(id, CloseCause::Lost),
+            ConnState::Open(_) => {
+                self.client(id).iter_mut().for_each(|client| client.close_after_pending(CloseCause::Lost));
+            }
             _ => self.remove_lost(id),
         }
-    }
-
-    /// Whether a client hung up before CONNACK and left buffered packets that must still be
-    /// processed.
-    pub fn has_hung_up(&self, id: ConnId) -> bool {
-        self.successors.has_hung_up(id)
-    }
-
-    pub(crate) fn remove_lost(&mut self, id: ConnId) {
-        self.remove_connection(id, ReasonCode::UnspecifiedError, "the connection was lost");
-        self.shared.turn.out.push(Output::CloseClient { conn: id });
     }
 
     /// Handles DISCONNECT, which `Client::take_packets` has checked.
@@ -70,17 +63,15 @@ impl Gateway {
         let discard_will = disconnect.reason == ReasonCode::NORMAL_DISCONNECTION;
         let requested = disconnect.properties.session_expiry_s;
         let expiry_s = requested.map(|seconds| seconds.min(self.limits.session_expiry_max_s));
-        self.detach(id, *connected, Some(Receipt::new(id, ResponseKind::Close)), (expiry_s, 0), discard_will);
+        self.detach(id, *connected, Some(Receipt::new(id, ResponseKind::Close)), expiry_s, 0, discard_will);
     }
 
     /// Closes the connection of a client that sent DISCONNECT, once the disconnect is committed to
     /// the log.
     pub(crate) fn close_after_disconnect(&mut self, id: ConnId) {
-        self.flush_send_buffer(id);
-        if self.conns.remove(id).is_some() {
-            self.shared.turn.timers.clear(TimerKind::KeepAlive(id));
-            self.shared.turn.timers.clear(TimerKind::Rate(id));
-            self.shared.turn.out.push(Output::CloseClient { conn: id });
+        self.client(id).iter_mut().for_each(Client::flush);
+        if self.take_connection(id).is_some() {
+            self.shared.turn.output(Output::CloseClient { conn: id });
         }
     }
 
@@ -104,18 +95,10 @@ impl Gateway {
             if !is_in_doubt && let Some(conn) = self.conns.get_mut(id) {
                 conn.write_refusal(reason, client_text);
             }
-            self.event_of(id, Event::Refused { conn: id, peer, code: reason.code(), why: why.clone() });
+            let event = Event::Refused { conn: id, peer, code: reason.code(), why: why.clone() };
+            self.shared.turn.count_event(event, self.conns.is_peer(id));
         }
         self.close_with_client_reason(id, reason, client_text, &why);
-    }
-
-    /// Sets whether the will of a connection that still waits for CONNACK may already be in the
-    /// log. While this is set, [`Gateway::refuse`] closes the connection without a CONNACK, because
-    /// a refusal would tell the client that its will is never published.
-    pub(crate) fn set_will_in_doubt(&mut self, id: ConnId, is_in_doubt: bool) {
-        if let Some(Conn { state: ConnState::Attaching(attaching), .. }) = self.conns.get_mut(id) {
-            attaching.is_will_in_doubt = is_in_doubt;
-        }
     }
 
     /// Closes a connection that this node cannot serve at present; the client should try another
@@ -124,7 +107,7 @@ impl Gateway {
     pub fn close_unavailable(&mut self, id: ConnId, why: &str) {
         let open = self.conns.get(id).is_some_and(|conn| conn.established().is_some());
         let reason = if open { ReasonCode::ServerBusy } else { ReasonCode::ServerUnavailable };
-        self.refuse_for_routing(id, reason, why);
+        self.refuse_to_serve(id, reason, why);
     }
 
     /// Closes a connection because there is no disk space for its request.
@@ -133,38 +116,12 @@ impl Gateway {
     }
 
     /// Closes a connection to refuse a request whose response cannot carry an error.
-    pub fn refuse_to_serve(&mut self, id: ConnId, reason: ReasonCode, why: &'static str) {
-        self.refuse_for_routing(id, reason, why);
-    }
-
-    fn refuse_for_routing(&mut self, id: ConnId, reason: ReasonCode, why: &str) {
+    pub fn refuse_to_serve(&mut self, id: ConnId, reason: ReasonCode, why: &str) {
         // A connection that is already closing must not be sent a second CONNACK. [MQTT-3.2.0-2]
         if self.conns.get(id).is_some_and(|conn| matches!(conn.state, ConnState::Closing)) {
             return self.close(id, reason, why);
         }
-        self.refuse(id, ConnRefusal::connect(reason, why));
-    }
-
-    /// Whether a publish can be refused with a reason code in its acknowledgement \[MQTT-3.4.2-1\].
-    /// False for MQTT 3.1.1, and for peer nodes, which must keep the message and retry.
-    pub fn can_refuse_in_ack(&self, id: ConnId) -> bool {
-        self.conns.get(id).is_none_or(|conn| conn.version != Some(Version::V3) && !conn.is_peer)
-    }
-
-    /// Sets whether new clients are redirected, because this node is draining or is no longer a
-    /// member. Connected clients are redirected by [`Gateway::redirect_clients`].
-    pub fn set_draining(&mut self, is_draining: bool) {
-        self.admission.set_draining(is_draining);
-    }
-
-    /// Whether clients are being redirected to other nodes.
-    pub(crate) fn is_draining(&self) -> bool {
-        self.admission.is_draining()
-    }
-
-    /// Whether the node closes all its clients, because it is stopping or draining.
-    pub(crate) fn is_leaving(&self) -> bool {
-        self.is_stopping || self.is_draining()
+        self.refuse(id, ConnRefusal::new(reason, why));
     }
 
     /// While the node is draining, disconnects at most `count` clients. The limit avoids a
@@ -177,7 +134,7 @@ impl Gateway {
         let batch: Vec<ConnId> =
             self.conns.iter().filter(|(_, conn)| open(conn)).map(|(id, _)| id).take(count).collect();
         for id in batch {
-            self.refuse(id, ConnRefusal::connect(ReasonCode::UseAnotherServer, "this node is draining"));
+            self.refuse(id, ConnRefusal::new(ReasonCode::UseAnotherServer, "this node is draining"));
         }
     }
 
@@ -192,7 +149,7 @@ impl Gateway {
 
     /// Closes all connections because the node is shutting down.
     pub fn stop(&mut self) {
-        self.is_stopping = true;
+        self.admission.stop();
         for id in self.conns.ids() {
             self.close(id, ReasonCode::ServerShuttingDown, "the node is shutting down");
         }
@@ -206,21 +163,22 @@ impl Gateway {
 
     /// Like [`Gateway::close`], but sends `client_text` to the client and logs `why`.
     fn close_with_client_reason(&mut self, id: ConnId, reason: ReasonCode, client_text: &str, why: &str) {
-        self.log_close_reason(id, reason, why);
-        self.send_disconnect(id, reason, client_text);
-        self.flush_send_buffer(id);
+        self.client(id).iter_mut().for_each(|client| client.disconnect(reason, client_text, why));
         self.remove_connection(id, reason, why);
-        self.shared.turn.out.push(Output::CloseClient { conn: id });
     }
 
-    /// Removes a connection, and proposes the log entry that marks its session as disconnected.
-    pub(super) fn remove_connection(&mut self, id: ConnId, reason: ReasonCode, why: &str) {
-        let Some(conn) = self.conns.remove(id) else { return };
+    /// Removes a connection, and asks the driver to close its socket.
+    fn remove_connection(&mut self, id: ConnId, reason: ReasonCode, why: &str) {
+        if let Some(conn) = self.take_connection(id) {
+            self.on_removed(id, conn.state, reason, why);
+        }
+        self.output(Output::CloseClient { conn: id });
+    }
+
+    /// Proposes the log entry that marks the session of a removed connection as disconnected.
+    fn on_removed(&mut self, id: ConnId, state: ConnState, reason: ReasonCode, why: &str) {
         self.successors.on_changed(id);
-        self.shared.turn.timers.clear(TimerKind::ConnectTimeout(id));
-        self.shared.turn.timers.clear(TimerKind::KeepAlive(id));
-        self.shared.turn.timers.clear(TimerKind::Rate(id));
-        let client_id = match conn.state {
+        let client_id = match state {
             // Mark the session as disconnected even if a new connection is taking it over, because
             // that takeover may never commit.
             ConnState::Open(connected) | ConnState::Frozen(connected) => {
@@ -231,7 +189,7 @@ impl Gateway {
                 let grace_ms = if is_takeover { self.limits.connect_timeout_ms } else { 0 };
                 // Do not publish the will of a client whose authorization was revoked.
                 let discard_will = reason == ReasonCode::NotAuthorized;
-                self.detach(id, *connected, None, (None, grace_ms), discard_will);
+                self.detach(id, *connected, None, None, grace_ms, discard_will);
                 Some(client_id)
             }
             ConnState::Authenticating(connect) => Some(connect.client_id),
@@ -257,7 +215,8 @@ impl Gateway {
         id: ConnId,
         mut connected: ConnectedClient,
         receipt: Option<Receipt>,
-        (expiry_s, grace_ms): (Option<u32>, u32),
+        expiry_s: Option<u32>,
+        grace_ms: u32,
         discard_will: bool,
     ) {
         self.unindex(id, &connected);
@@ -265,7 +224,7 @@ impl Gateway {
         let discard_will = discard_will || connected.is_will_unauthorized();
         let detach =
             Detach { session: connected.session, expiry_s, discard_will, sent: connected.sent(), grace_ms };
-        self.shared.intents.push_back(Intent::Detach { receipt, detach });
+        self.shared.intents.push(Intent::Detach { receipt, detach });
     }
 
     /// Removes a connection and its subscriptions from all indexes.
@@ -275,17 +234,40 @@ impl Gateway {
         self.successors.on_changed(id);
     }
 
-    pub(super) fn send_disconnect(&mut self, id: ConnId, reason: ReasonCode, why: &str) {
-        self.release_responses(id);
-        if let Some(conn) = self.conns.get_mut(id) {
-            conn.write_disconnect(reason, why);
-        }
+    pub(crate) fn remove_lost(&mut self, id: ConnId) {
+        self.remove_connection(id, ReasonCode::UnspecifiedError, "the connection was lost");
     }
 
-    /// Logs that a connection is about to end because of an error.
-    pub(super) fn log_close_reason(&mut self, id: ConnId, reason: ReasonCode, why: &str) {
-        if let Some(event) = self.conns.get(id).and_then(|conn| conn.close_incident(id, reason, why)) {
-            self.event(event);
+    /// Removes a connection from the table, and cancels its timers.
+    pub(super) fn take_connection(&mut self, id: ConnId) -> Option<Conn> {
+        let conn = self.conns.remove(id)?;
+        for timer in [TimerKind::ConnectTimeout(id), TimerKind::KeepAlive(id), TimerKind::Rate(id)] {
+            self.shared.turn.timers.clear(timer);
         }
+        Some(conn)
+    }
+
+    /// Completes a redirect. \[MQTT-4.11\]
+    pub(crate) fn close_redirected(&mut self, id: ConnId, server_reference: Option<ByteString>) {
+        const WHY: &str = "the cluster is balancing its clients";
+        let reason = ReasonCode::UseAnotherServer;
+        if let Some(conn) = self.conns.get_mut(id).filter(|conn| conn.version == Some(Version::V5)) {
+            let mut disconnect = Disconnect::new(reason);
+            disconnect.properties.reason_string = Some(ByteString::from_static(WHY));
+            disconnect.properties.server_reference = server_reference;
+            // The reference may exceed the client's Maximum Packet Size.
+            if !conn.write(Version::V5, Packet::Disconnect(disconnect)) {
+                conn.write_disconnect(reason, WHY);
+            }
+        }
+        self.client(id).iter_mut().for_each(Client::flush);
+        self.remove_connection(id, reason, WHY);
+    }
+
+    /// Closes the connection of a banned client. Reason 0x8A is valid only in CONNACK.
+    pub(crate) fn refuse_banned(&mut self, id: ConnId) {
+        let is_open = self.conns.get(id).is_some_and(|conn| conn.established().is_some());
+        let reason = if is_open { ReasonCode::NotAuthorized } else { ReasonCode::Banned };
+        self.refuse_to_serve(id, reason, "the client is banned");
     }
 }

@@ -44,7 +44,7 @@ impl AuthState {
         self.certificate_user.as_deref()
     }
 
-    pub(super) fn set_certificate_user(&mut self, user: &str) {
+    pub(crate) fn set_certificate_user(&mut self, user: &str) {
         self.certificate_user = Some(user.into());
     }
 
@@ -66,7 +66,7 @@ impl AuthState {
         reason: ReasonCode,
         method: Option<ByteString>,
     ) -> Result<ByteString, ConnRefusal> {
-        let violation = |why| ConnRefusal::violation(ReasonCode::ProtocolError, why);
+        let violation = |why| ConnRefusal::new(ReasonCode::ProtocolError, why);
         let expected = self.exchange.as_ref().map(|exchange| &exchange.method).or(self.method.as_ref());
         let Some(method) = method.filter(|method| expected == Some(method)) else {
             return Err(violation("the authentication method in AUTH does not match the method in CONNECT"));

@@ -8,38 +8,35 @@
 //! ```
 
 pub(super) mod admission;
-mod bridge;
 mod connack;
 mod disconnect;
 pub(super) mod enhanced_auth;
-mod redirect;
 pub(super) mod refusal;
-mod restore_fence;
 mod restored;
 pub mod session_takeover;
 pub(super) mod successors;
 
 use self::admission::{MQTT_3_1, check_connect};
 use self::refusal::{ClientName, ConnRefusal};
-use self::session_takeover::Attached;
+use self::session_takeover::{Attached, spend_connack};
 use crate::api::{Output, TimerKind};
-use crate::auth::{
-    AuthAnswer, AuthRequest, ClientIds, Credentials, Decision, Permissions, ResolvedId, login_name,
-};
+use crate::auth::{AuthAnswer, Credentials, Decision, Permissions, ResolvedId, login_name};
 use crate::base::ids::ConnId;
 use crate::base::time::Duration;
 use crate::codec;
 use crate::codec::packet::{Connect, Packet, Version};
-use crate::codec::{Dialect, Frame, ReasonCode};
+use crate::codec::{Dialect, Frame, Framer, ReasonCode};
 use crate::event::Event;
 use crate::gateway::Gateway;
-use crate::gateway::connection::{Attaching, BridgeRole, Conn, ConnState};
+use crate::gateway::client::Client;
+use crate::gateway::connection::{BridgeRole, Conn, ConnState};
 use crate::gateway::flow_control::backpressure::Pause;
 use crate::gateway::intent::Intent;
-use crate::message::sites;
+use crate::message::{SITE_PROPERTY, sites};
 use crate::probe::Probe;
 use crate::replication::{Committed, Receipt, ResponseKind};
 use crate::shard::entry::Expected;
+use crate::shard::session::NEVER_S;
 use crate::shard::{Attach, Detach, Owner, SentUpto};
 use bytes::Bytes;
 use bytestring::ByteString;
@@ -56,35 +53,14 @@ pub const BAD_CREDENTIALS: &str = "the user name or password is wrong";
 pub const NOT_AUTHORIZED: &str = "the client is not authorized to connect";
 
 impl Gateway {
-    /// Sets the policy that restricts which client identifiers each user may connect with.
-    pub fn bind_client_ids(&mut self, client_ids: ClientIds) {
-        self.admission.set_client_ids(client_ids);
-    }
-
-    /// Sets the authentication methods that clients may use.
-    pub fn offer_auth_methods(&mut self, methods: Vec<ByteString>) {
-        self.admission.set_auth_methods(methods);
-    }
-
-    /// Enables session ownership: a session belongs to the user who created it.
-    pub fn enable_session_ownership(&mut self) {
-        self.admission.enable_session_ownership();
-    }
-
-    /// Sets whether clients without a user name may connect. If not, an existing anonymous session
-    /// is claimed by the first user who connects to it.
-    pub fn allow_anonymous(&mut self, allowed: bool) {
-        self.admission.allow_anonymous(allowed);
-    }
-
     /// Registers a connection that the driver has accepted.
     pub fn open(&mut self, id: ConnId, peer: String) {
         let full = self.conns.len() >= self.limits.connections_max as usize + EXCESS_CONNECTIONS_MAX;
         if full {
             self.event(Event::LimitReached { limit: "connections_max", client_id: None });
         }
-        if full || self.is_stopping {
-            self.shared.turn.out.push(Output::CloseClient { conn: id });
+        if full || self.admission.is_stopping() {
+            self.shared.turn.output(Output::CloseClient { conn: id });
             return;
         }
         self.add(id, peer, false);
@@ -93,31 +69,22 @@ impl Gateway {
     /// Opens a connection for a peer node as if it had sent `connect`. Returns false if this node
     /// is shutting down.
     pub fn open_for_peer(&mut self, id: ConnId, connect: Connect) -> bool {
-        if self.is_stopping {
+        if self.admission.is_stopping() {
             return false;
         }
-        self.add(id, "another node".to_owned(), true);
-        if let Some(conn) = self.conns.get_mut(id) {
-            conn.version = Some(connect.version);
-            conn.state = ConnState::Authenticating(Box::new(connect));
-        }
+        let conn = self.add(id, "another node".to_owned(), true);
+        conn.version = Some(connect.version);
+        conn.state = ConnState::Authenticating(Box::new(connect));
         self.authenticated(id, Decision::Allowed(Arc::new(Permissions::all())));
         true
     }
 
     /// Adds a connection that awaits CONNECT, and starts its connect timeout.
-    fn add(&mut self, id: ConnId, peer: String, is_peer: bool) {
+    fn add(&mut self, id: ConnId, peer: String, is_peer: bool) -> &mut Conn {
         self.conns.insert(id, Conn::new(peer, is_peer, &self.limits, self.shared.turn.now));
         let timeout = Duration::from_millis(u64::from(self.limits.connect_timeout_ms));
         self.shared.turn.timers.set(TimerKind::ConnectTimeout(id), self.shared.turn.now + timeout);
-    }
-
-    /// Records that the client has authenticated as `user` before CONNECT, with a certificate.
-    pub fn prove_user(&mut self, id: ConnId, user: &str) {
-        // A connection beyond the connection limit has already been closed.
-        if let Some(conn) = self.conns.get_mut(id) {
-            conn.auth.set_certificate_user(user);
-        }
+        self.conns.get_mut(id).expect("the connection was just added")
     }
 
     /// Handles the first packet of a connection, which must be CONNECT. \[MQTT-3.1.0-1\]
@@ -165,24 +132,14 @@ impl Gateway {
             self.shared.load_shedder.check_new_session()?;
         }
         check_connect(&connect, dialect)?;
-        self.check_not_awaiting_restore()?;
-        match connect.properties.auth_method.clone() {
-            Some(method) => self.begin_exchange(id, Box::new(connect), method),
-            None => self.request_authentication(id, Box::new(connect)),
-        }
-    }
-
-    /// Starts the exchange for a CONNECT that has an Authentication Method.
-    fn begin_exchange(
-        &mut self,
-        id: ConnId,
-        connect: Box<Connect>,
-        method: ByteString,
-    ) -> Result<(), ConnRefusal> {
+        self.admission.check_not_awaiting_restore()?;
+        let Some(method) = connect.properties.auth_method.clone() else {
+            return self.request_authentication(id, Box::new(connect));
+        };
         self.admission.check_auth_method(&method)?;
         let data = connect.properties.auth_data.clone().unwrap_or_default();
         let Some(mut client) = self.client(id) else { return Ok(()) };
-        client.conn.state = ConnState::Authenticating(connect);
+        client.conn.state = ConnState::Authenticating(Box::new(connect));
         client.request_auth_step(method, data, true);
         Ok(())
     }
@@ -199,16 +156,11 @@ impl Gateway {
                 self.close(id, ReasonCode::NORMAL_DISCONNECTION, "the client aborted authentication");
                 Ok(())
             }
-            _ => Err(ConnRefusal::violation(
+            _ => Err(ConnRefusal::new(
                 ReasonCode::ProtocolError,
                 "received a packet other than AUTH before CONNACK",
             )),
         }
-    }
-
-    /// Takes the authentication steps that clients have sent since the last call.
-    pub fn take_auth_requests(&mut self) -> Vec<AuthRequest> {
-        std::mem::take(&mut self.shared.auth_requests)
     }
 
     /// Handles the driver's response to an authentication step.
@@ -253,7 +205,7 @@ impl Gateway {
         if let Some(connected) = conn.connected() {
             if *connected.user != Owner::User(ByteString::from(user)) {
                 let why = "re-authentication identified a different user";
-                return Err(ConnRefusal::violation(ReasonCode::NotAuthorized, why));
+                return Err(ConnRefusal::new(ReasonCode::NotAuthorized, why));
             }
             if let Some(mut client) = self.client(id) {
                 client.send_auth(ReasonCode::Success, method, data);
@@ -262,13 +214,7 @@ impl Gateway {
         }
         // The connection may have left the `Authenticating` state while the driver was verifying
         // the step.
-        if !matches!(conn.state, ConnState::Authenticating(_)) {
-            return Ok(());
-        }
-        let ConnState::Authenticating(mut connect) = std::mem::replace(&mut conn.state, ConnState::Closing)
-        else {
-            return Ok(());
-        };
+        let Some(mut connect) = conn.take_connect() else { return Ok(()) };
         connect.user_name = Some(ByteString::from(user));
         // Keep the server's final authentication data in the stored CONNECT, from which CONNACK is
         // built.
@@ -290,21 +236,14 @@ impl Gateway {
             peer: conn.peer.to_string(),
         };
         conn.state = ConnState::Authenticating(connect);
-        self.shared.turn.out.push(Output::Authenticate { conn: id, credentials });
+        self.shared.turn.output(Output::Authenticate { conn: id, credentials });
         Ok(())
     }
 
     /// Handles the driver's authentication result.
     pub fn authenticated(&mut self, id: ConnId, decision: Decision) {
         let Some(decision) = self.successors.defer(&self.conns, id, decision) else { return };
-        let Some(conn) = self.conns.get_mut(id) else { return };
-        if !matches!(conn.state, ConnState::Authenticating(_)) {
-            return;
-        }
-        let ConnState::Authenticating(connect) = std::mem::replace(&mut conn.state, ConnState::Closing)
-        else {
-            return;
-        };
+        let Some(connect) = self.conns.get_mut(id).and_then(Conn::take_connect) else { return };
         let name = ClientName::of(&connect);
         let refusal = match decision {
             Decision::Allowed(permissions) => match self.propose_attach(id, connect, permissions) {
@@ -312,11 +251,11 @@ impl Gateway {
                 Err(refusal) => refusal,
             },
             Decision::BadUserNameOrPassword => {
-                ConnRefusal::connect(ReasonCode::BadUserNameOrPassword, BAD_CREDENTIALS)
+                ConnRefusal::new(ReasonCode::BadUserNameOrPassword, BAD_CREDENTIALS)
             }
-            Decision::NotAuthorized => ConnRefusal::connect(ReasonCode::NotAuthorized, NOT_AUTHORIZED),
+            Decision::NotAuthorized => ConnRefusal::new(ReasonCode::NotAuthorized, NOT_AUTHORIZED),
             Decision::Unavailable => {
-                ConnRefusal::connect(ReasonCode::ServerUnavailable, "authentication is not available")
+                ConnRefusal::new(ReasonCode::ServerUnavailable, "authentication is not available")
             }
         };
         if let Some(conn) = self.conns.get_mut(id) {
@@ -336,7 +275,7 @@ impl Gateway {
         let role = self.conns.get(id).and_then(|conn| conn.bridge);
         if role == Some(BridgeRole::Remote) && !permissions.allows_bridge() {
             let why = "the client is not authorized to act as another site's bridge";
-            return Err(ConnRefusal::connect(ReasonCode::NotAuthorized, why));
+            return Err(ConnRefusal::new(ReasonCode::NotAuthorized, why));
         }
         let (attaching, will) = if role == Some(BridgeRole::Local) {
             (admission::admit_bridge(connect, permissions, &self.limits), None)
@@ -358,19 +297,14 @@ impl Gateway {
         let conn = self.conns.get_mut(id).expect("the connection has just been authenticated");
         conn.state = ConnState::Attaching(Box::new(attaching));
         let receipt = Receipt::new(id, ResponseKind::ConnAck);
-        self.shared.intents.push_back(Intent::Attach { receipt, claim, attach: Box::new(attach) });
+        self.shared.intents.push(Intent::Attach { receipt, claim, attach: Box::new(attach) });
         Ok(())
     }
 
     /// Handles a committed attach: sends CONNACK and opens the connection.
     pub fn confirm_attach(&mut self, receipt: Receipt, committed: Committed, attached: &Attached<'_>) {
         let present = attached.present;
-        let id = receipt.conn();
-        assert_eq!(
-            receipt.spend(committed),
-            ResponseKind::ConnAck,
-            "the response to an attach must be CONNACK"
-        );
+        let id = spend_connack(receipt, committed);
         let attaching = match self.conns.get_mut(id) {
             Some(Conn { state: state @ ConnState::Attaching(_), .. }) => {
                 std::mem::replace(state, ConnState::Closing)
@@ -384,18 +318,21 @@ impl Gateway {
         };
         self.conns.unindex_attaching(id, &attaching.connect);
         self.shared.turn.timers.clear(TimerKind::ConnectTimeout(id));
-        if !self.send_connack(id, &attaching, present) {
-            self.detach_unsent(attached);
-            let (code, why) = (
-                ReasonCode::PacketTooLarge.code(),
-                "CONNACK exceeds the client's Maximum Packet Size".to_owned(),
-            );
-            let peer = self.conns.get(id).map(|conn| conn.peer.to_string()).unwrap_or_default();
-            self.event_of(id, Event::Refused { conn: id, peer, code, why: why.clone() });
-            self.close(id, ReasonCode::PacketTooLarge, &why);
-            return;
+        let mut connack = attaching.connack(present, &self.limits);
+        let conn = self.conns.get_mut(id).expect("an attaching connection is in the table");
+        if conn.bridge == Some(BridgeRole::Remote) && self.admission.has_site() {
+            connack.properties.user.push((SITE_PROPERTY.into(), self.admission.site()));
         }
-        let connected = attaching.to_connected(attached, &self.limits, &self.shared);
+        let mut client = Client { id, conn, limits: &self.limits, shared: &mut self.shared };
+        client.mark_dirty();
+        if !client.conn.write(attaching.connect.version, Packet::ConnAck(connack)) {
+            let (reason, peer) = (ReasonCode::PacketTooLarge, client.conn.peer.to_string());
+            let why = "CONNACK exceeds the client's Maximum Packet Size";
+            client.event(Event::Refused { conn: id, peer, code: reason.code(), why: why.to_owned() });
+            self.detach_unsent(attached);
+            return self.close(id, reason, why);
+        }
+        let connected = attaching.to_connected(attached, client.limits, client.shared);
         probe!(Probe::Connected {
             conn: id,
             client_id: connected.client_id.clone(),
@@ -403,13 +340,8 @@ impl Gateway {
             durable: connected.durable,
             permissions: connected.permissions.clone()
         });
-        let event = Event::Connected {
-            conn: id,
-            client_id: connected.client_id.clone(),
-            protocol: self.conns.get(id).map_or(connected.version.level(), |conn| conn.dialect.level),
-            session_present: present,
-        };
-        self.event_of(id, event);
+        let (client_id, protocol) = (connected.client_id.clone(), client.conn.dialect.level);
+        client.event(Event::Connected { conn: id, client_id, protocol, session_present: present });
         self.conns.index(id, &connected);
         if let Some(timeout) = connected.keep_alive.timeout() {
             self.shared.turn.timers.set(TimerKind::KeepAlive(id), self.shared.turn.now + timeout);
@@ -426,21 +358,8 @@ impl Gateway {
         }
         self.resume_exchanges(id, attached.session);
         self.successors.on_changed(id);
-        self.pause(id, Pause::Handshake, false);
-        self.process(id);
-        self.apply_rate_limit(id);
-        if self.conns.get(id).is_some_and(|conn| conn.has_hung_up) {
-            self.on_connection_lost(id);
-        }
-    }
-
-    /// Sends a successful CONNACK. Returns false if it exceeds the client's Maximum Packet Size.
-    fn send_connack(&mut self, id: ConnId, attaching: &Attaching, present: bool) -> bool {
-        let mut connack = attaching.connack(present, &self.limits);
-        connack.properties.user = self.connack_properties(id);
-        let mut client = self.client(id).expect("an attaching connection is in the table");
-        client.mark_dirty();
-        client.conn.write(attaching.connect.version, Packet::ConnAck(connack))
+        self.client(id).iter_mut().for_each(|client| client.pause(Pause::Handshake, false));
+        self.resume_reading(id);
     }
 
     /// Detaches a session from a connection that was bound to it in the log but was never sent a
@@ -452,7 +371,7 @@ impl Gateway {
         let (session, sent) = (attached.session, SentUpto::new());
         let grace_ms = if attached.present { self.limits.connect_timeout_ms } else { 0 };
         let detach = Detach { session, expiry_s: None, discard_will: true, sent, grace_ms };
-        self.shared.intents.push_back(Intent::Detach { receipt: None, detach });
+        self.shared.intents.push(Intent::Detach { receipt: None, detach });
     }
 
     /// Closes a connection whose handshake has timed out. The reason code depends on whether the
@@ -468,17 +387,48 @@ impl Gateway {
                 if self.conns.get(id).is_some_and(Conn::awaits_client_auth) =>
             {
                 let why = "timed out waiting for the client's next AUTH packet";
-                self.refuse(id, ConnRefusal::connect(ReasonCode::NotAuthorized, why));
+                self.refuse(id, ConnRefusal::new(ReasonCode::NotAuthorized, why));
             }
             Some(ConnState::Authenticating(_)) => {
                 let why = "the broker timed out while processing CONNECT";
-                self.refuse(id, ConnRefusal::connect(ReasonCode::ServerBusy, why));
+                self.refuse(id, ConnRefusal::new(ReasonCode::ServerBusy, why));
             }
             // The disk, or the quorum of the session's shard, is not responding.
             Some(ConnState::Attaching(_)) => {
                 self.close_unavailable(id, "timed out waiting for the session to be stored");
             }
             Some(ConnState::Open(_) | ConnState::Frozen(_) | ConnState::Closing) | None => {}
+        }
+    }
+
+    /// Opens an internal connection to the durable `session`. It receives no queued messages before
+    /// [`Gateway::open_bridge_window`].
+    pub(crate) fn open_for_bridge(&mut self, id: ConnId, session: ByteString) {
+        let mut connect = Connect { clean_start: false, ..Connect::new(Version::V5, session) };
+        connect.properties.session_expiry_s = Some(NEVER_S);
+        let framer = Framer::new(self.limits.peer_packet_bytes_max());
+        let conn = self.add(id, "bridge".to_owned(), false);
+        conn.bridge = Some(BridgeRole::Local);
+        conn.framer = framer;
+        conn.version = Some(Version::V5);
+        conn.state = ConnState::Authenticating(Box::new(connect));
+        self.authenticated(id, Decision::Allowed(Arc::new(Permissions::all())));
+    }
+
+    /// Starts the delivery to a bridge, with at most `window` messages in flight.
+    pub(crate) fn open_bridge_window(&mut self, id: ConnId, window: u16, retransmits_first: bool) {
+        let Some(mut client) = self.client(id) else { return };
+        let Some(connected) = client.conn.connected_mut() else { return };
+        connected.limits.receive_max = window.min(client.limits.inflight_max);
+        connected.cold.retransmits_first = retransmits_first;
+        client.schedule_delivery();
+        self.resend_restored_releases(id);
+    }
+
+    /// Refuses another site's bridge while this site's identity is unknown, because that bridge could not detect loops.
+    pub(crate) fn refuse_bridge_without_site(&mut self, id: ConnId) {
+        if !self.admission.has_site() && self.conns.get(id).is_some_and(|conn| conn.bridge.is_some()) {
+            self.close_unavailable(id, "the cluster is still forming");
         }
     }
 }

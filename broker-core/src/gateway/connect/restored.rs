@@ -20,11 +20,6 @@ impl Gateway {
         self.restored = Some(Box::new((session, exchanges)));
     }
 
-    /// Whether the node has no memory for the messages of a backup.
-    pub(crate) fn is_memory_exhausted(&self) -> bool {
-        self.shared.load_shedder.is_exhausted()
-    }
-
     /// Takes over the exchanges of a connection that was just sent CONNACK. Its PUBRELs precede
     /// every PUBLISH, so the client frees each identifier before the broker reuses it.
     pub(super) fn resume_exchanges(&mut self, id: ConnId, session: Attachment) {
@@ -34,7 +29,7 @@ impl Gateway {
         };
         let Some(mut client) = self.client(id) else { return };
         if !exchanges.inbound.is_empty() {
-            client.shared.intents.push_back(Intent::ForgetExchanges { session, releases_too: false });
+            client.shared.intents.push(Intent::ForgetExchanges { session, releases_too: false });
         }
         client.connected().cold.restored = Some(Box::new(exchanges));
         // A bridge has no remote connection yet.
@@ -79,7 +74,7 @@ impl Client<'_> {
         let is_answer = exchanges.releases.remove(&packet);
         if is_answer && exchanges.releases.is_empty() {
             let session = self.connected().session;
-            self.shared.intents.push_back(Intent::ForgetExchanges { session, releases_too: true });
+            self.shared.intents.push(Intent::ForgetExchanges { session, releases_too: true });
         }
         is_answer
     }

@@ -8,12 +8,14 @@
 //! If sessions have owners, a CONNECT for another user's session is refused without disturbing the
 //! owner's connection.
 
+use super::admission::RESTORING;
 use super::refusal::ConnRefusal;
-use crate::api::{Output, TimerKind};
+use crate::api::Output;
 use crate::base::ids::{ConnId, Incarnation, Position, ShardId};
 use crate::codec::ReasonCode;
 use crate::event::Event;
 use crate::gateway::Gateway;
+use crate::gateway::client::Client;
 use crate::gateway::connection::{Conn, ConnState};
 use crate::replication::{Committed, Receipt, ResponseKind};
 use crate::shard::{Attachment, Claim, OldConnection, Owner};
@@ -72,7 +74,7 @@ impl Gateway {
         if !self.conns.get(old).is_some_and(is_replaceable) {
             return OldConnection::Unknown;
         }
-        self.release_responses(old);
+        self.client(old).iter_mut().for_each(Client::abandon_response_barrier);
         let Some(conn) = self.conns.get_mut(old) else { return OldConnection::Unknown };
         // A peer node's connection is not suspended during a session takeover; it stays active
         // until the takeover commits.
@@ -118,18 +120,16 @@ impl Gateway {
             return;
         }
         let why = "another connection uses this client identifier";
-        self.log_close_reason(id, ReasonCode::SessionTakenOver, why);
-        self.send_disconnect(id, ReasonCode::SessionTakenOver, why);
-        self.flush_send_buffer(id);
-        self.shared.turn.timers.clear(TimerKind::KeepAlive(id));
-        self.shared.turn.timers.clear(TimerKind::Rate(id));
+        self.client(id)
+            .iter_mut()
+            .for_each(|client| client.disconnect(ReasonCode::SessionTakenOver, why, why));
         let Some(Conn { state: ConnState::Open(connected) | ConnState::Frozen(connected), .. }) =
-            self.conns.remove(id)
+            self.take_connection(id)
         else {
             return;
         };
         self.unindex(id, &connected);
-        self.shared.turn.out.push(Output::CloseClient { conn: id });
+        self.shared.turn.output(Output::CloseClient { conn: id });
         self.event(Event::Disconnected {
             conn: id,
             client_id: Some(connected.client_id),
@@ -156,7 +156,7 @@ impl Gateway {
     /// pending packets are applied. \[MQTT-3.1.4-3\]
     pub fn close_for_reconnect(&mut self, session: Incarnation) {
         if let Some(id) = self.conns.of_session(session)
-            && !self.is_closing(id)
+            && !self.conns.is_closing(id)
         {
             self.close_for_takeover(id);
         }
@@ -176,14 +176,9 @@ impl Gateway {
     /// Refuses a client because the session belongs to another user. The log names both users; the
     /// client learns neither name.
     pub fn refuse_non_owner(&mut self, receipt: Receipt, committed: Committed, owner: &Owner) {
-        let id = receipt.conn();
-        assert_eq!(
-            receipt.spend(committed),
-            ResponseKind::ConnAck,
-            "the response to an attach must be CONNACK"
-        );
+        let id = spend_connack(receipt, committed);
         self.admission.note_blocking_owner(owner);
-        self.set_will_in_doubt(id, false);
+        self.conns.set_will_in_doubt(id, false);
         let Some(Conn { state: ConnState::Attaching(attaching), .. }) = self.conns.get(id) else { return };
         let user = Owner::of(attaching.connect.user_name.as_ref());
         let why =
@@ -198,4 +193,18 @@ impl Gateway {
             .attaching_of(client_id)
             .any(|(claimant, _)| !self.admission.sessions_have_owners() || claimant == *user)
     }
+
+    /// Refuses a CONNECT because a backup is being loaded.
+    pub(crate) fn refuse_during_restore(&mut self, receipt: Receipt, committed: Committed) {
+        let id = spend_connack(receipt, committed);
+        self.conns.set_will_in_doubt(id, false);
+        self.close_unavailable(id, RESTORING);
+    }
+}
+
+/// Spends the receipt of an attach, and returns its connection.
+pub(super) fn spend_connack(receipt: Receipt, committed: Committed) -> ConnId {
+    let id = receipt.conn();
+    assert_eq!(receipt.spend(committed), ResponseKind::ConnAck, "the response to an attach must be CONNACK");
+    id
 }

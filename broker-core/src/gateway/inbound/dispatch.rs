@@ -1,17 +1,14 @@
-//! Turns the packets of a connected client into intents for the routing layer. PUBLISH is handled
-//! in [its own module](super::publish).
+//! Handles a connected client's packets other than PUBLISH: acknowledgements, subscriptions and AUTH.
 
 use super::publish::TOPIC_LIMITS;
 use crate::auth::AuthRequest;
 use crate::base::ids::{PacketId, Position};
-use crate::codec;
+use crate::codec::ReasonCode;
 use crate::codec::packet::{
     Ack, Auth, AuthProperties, Disconnect, Packet, QoS, Subscribe, Unsubscribe, Version,
 };
-use crate::codec::{DecodeError, Frame, ReasonCode};
 use crate::gateway::client::Client;
 use crate::gateway::connect::refusal::ConnRefusal;
-use crate::gateway::connection::ConnState;
 use crate::gateway::flow_control::memory_pressure::MEMORY_LIMIT;
 use crate::gateway::intent::Intent;
 use crate::gateway::outbound::window::{PubRec, Window};
@@ -20,124 +17,12 @@ use crate::replication::{Receipt, ResponseKind};
 use crate::shard::DeliveryStep;
 use crate::topic::TopicFilter;
 use crate::topic::name::SET_ASIDE_LEVEL;
-use crate::view::Direction;
 use bytes::Bytes;
 use bytestring::ByteString;
 
-/// Why the processing of a batch of packets stopped.
-pub(super) enum StopReason {
-    /// No complete packet is left, or the connection may not process more packets in its current
-    /// state.
-    NoMorePackets,
-    /// Processing stopped at the connection's first packet, which must be CONNECT.
-    FirstPacket(Frame),
-    /// Processing stopped at a packet received during enhanced authentication, before CONNACK.
-    Auth(Frame),
-    /// Processing stopped at a DISCONNECT. Later packets are ignored.
-    Disconnect(Disconnect),
-}
-
 impl Client<'_> {
-    /// Handles complete packets that have arrived.
-    pub(super) fn take_packets(&mut self) -> Result<StopReason, ConnRefusal> {
-        loop {
-            if self.conn.awaits_client_auth() {
-                return Ok(self.next_frame()?.map_or(StopReason::NoMorePackets, StopReason::Auth));
-            }
-            if !matches!(self.conn.state, ConnState::AwaitingConnect | ConnState::Open(_)) {
-                return Ok(StopReason::NoMorePackets);
-            }
-            if self.conn.is_rate_limited(self.shared.turn.now) {
-                return Ok(StopReason::NoMorePackets);
-            }
-            let Some(frame) = self.next_frame()? else { return Ok(StopReason::NoMorePackets) };
-            let ConnState::Open(connected) = &mut self.conn.state else {
-                return Ok(StopReason::FirstPacket(frame));
-            };
-            // A closing connection discards the packet, but its client is not silent.
-            connected.keep_alive.restart(self.shared.turn.now);
-            if connected.order.is_closing() {
-                return Ok(StopReason::NoMorePackets);
-            }
-            if self.shared.rates.bytes_per_s > 0 {
-                connected.cold.rate_limiter.charge_bytes(
-                    frame.packet_bytes() as u64,
-                    self.shared.rates,
-                    self.shared.turn.now,
-                );
-            }
-            self.shared.turn.stats.traffic(self.conn.is_peer).packets_received += 1;
-            let packet = codec::decode(connected.version, frame)?;
-            if !(self.conn.supports_audience && matches!(packet, Packet::Publish(_))) {
-                codec::check_from_client(&packet)?;
-            }
-            self.shared.tracer.on_packet(self.conn, Direction::In, &packet);
-            match packet {
-                Packet::Disconnect(disconnect) => {
-                    self.check_disconnect(&disconnect)?;
-                    return Ok(StopReason::Disconnect(disconnect));
-                }
-                packet => self.on_packet(packet)?,
-            }
-        }
-    }
-
-    #[inline]
-    fn next_frame(&mut self) -> Result<Option<Frame>, ConnRefusal> {
-        self.conn.framer.next_frame().map_err(|error| self.framing_refusal(error))
-    }
-
-    #[cold]
-    fn framing_refusal(&self, error: DecodeError) -> ConnRefusal {
-        let (refusal, max) = (ConnRefusal::from(error), self.limits.packet_bytes_max);
-        let Some(bytes) = self.conn.framer.oversized_packet_bytes() else { return refusal };
-        if bytes > max as usize {
-            let detail = format!("the packet has {bytes} bytes, but `limits.packet_bytes_max` is {max}");
-            return refusal.with_detail(detail);
-        }
-        let max = self.limits.handshake_packet_bytes_max();
-        let detail = format!("the packet has {bytes} bytes, but the fixed limit before CONNACK is {max}");
-        ConnRefusal { limit: None, ..refusal.with_detail(detail) }
-    }
-
-    fn on_packet(&mut self, packet: Packet) -> Result<(), ConnRefusal> {
-        match packet {
-            Packet::Publish(publish) => self.on_publish(publish)?,
-            Packet::PubAck(ack) => {
-                self.check_ack_qos(ack.id, QoS::AtLeastOnce)?;
-                self.on_puback(&ack);
-            }
-            Packet::PubRec(ack) => {
-                self.check_ack_qos(ack.id, QoS::ExactlyOnce)?;
-                self.on_pubrec(&ack)?;
-            }
-            Packet::PubRel(ack) => self.on_pubrel(ack.id),
-            // The identifier may already be in use again. If the client has ignored the restored
-            // PUBREL, this PUBCOMP belongs to that newer delivery.
-            Packet::PubComp(ack) if self.complete_restored_release(ack.id) => self.on_pubcomp(ack.id),
-            Packet::PubComp(ack) => {
-                self.check_ack_qos(ack.id, QoS::ExactlyOnce)?;
-                self.on_pubcomp(ack.id);
-            }
-            Packet::Subscribe(subscribe) => self.on_subscribe(subscribe)?,
-            Packet::Unsubscribe(unsubscribe) => self.on_unsubscribe(&unsubscribe)?,
-            Packet::PingReq => self.send(Packet::PingResp)?,
-            // A second CONNECT is a protocol violation. [MQTT-3.1.0-2]
-            Packet::Connect(_) => return Err(violation("the client sent a second CONNECT")),
-            Packet::Auth(auth) => self.on_auth(auth)?,
-            Packet::Disconnect(_)
-            | Packet::ConnAck(_)
-            | Packet::SubAck(_)
-            | Packet::UnsubAck(_)
-            | Packet::PingResp => {
-                unreachable!("DISCONNECT and server-only packets are handled before dispatch")
-            }
-        }
-        Ok(())
-    }
-
     /// Rejects an acknowledgement whose type does not match the QoS of its message. \[MQTT-4.3\]
-    fn check_ack_qos(&mut self, id: PacketId, acked_qos: QoS) -> Result<(), ConnRefusal> {
+    pub(super) fn check_ack_qos(&mut self, id: PacketId, acked_qos: QoS) -> Result<(), ConnRefusal> {
         let id_ranges = self.shared.id_ranges;
         let connected = self.connected();
         let window = match connected.cursors.of_id(id) {
@@ -150,13 +35,14 @@ impl Client<'_> {
         Ok(())
     }
 
-    fn on_puback(&mut self, ack: &Ack) {
+    pub(super) fn on_puback(&mut self, ack: &Ack) {
         self.complete(ack.id, |window| window.on_puback(ack.id));
     }
 
-    fn on_pubrec(&mut self, ack: &Ack) -> Result<(), ConnRefusal> {
+    pub(super) fn on_pubrec(&mut self, ack: &Ack) -> Result<(), ConnRefusal> {
         if ack.reason.is_error() {
-            self.on_pubrec_error(ack.id);
+            // The client has refused a QoS 2 message, which ends the exchange. [MQTT-4.4.0-2]
+            self.complete(ack.id, |window| window.on_pubrec_error(ack.id));
             return Ok(());
         }
         let (id, id_ranges) = (self.id, self.shared.id_ranges);
@@ -170,7 +56,7 @@ impl Client<'_> {
                     // PUBREL waits until PUBREC is committed. After PUBREL the client frees the identifier,
                     // and would take a PUBLISH that is resent after a crash for a new message.
                     let receipt = Some(Receipt::new(id, ResponseKind::PubRel(shard, position)));
-                    self.shared.intents.push_back(Intent::Progress { session, shard, receipt, steps });
+                    self.shared.intents.push(Intent::Progress { session, shard, receipt, steps });
                     return Ok(());
                 }
                 PubRec::Repeated => return Ok(()),
@@ -198,16 +84,11 @@ impl Client<'_> {
         }
     }
 
-    /// The client has refused a QoS 2 message, which ends the exchange. \[MQTT-4.4.0-2\]
-    fn on_pubrec_error(&mut self, packet: PacketId) {
-        self.complete(packet, |window| window.on_pubrec_error(packet));
-    }
-
-    fn on_pubrel(&mut self, packet: PacketId) {
+    pub(super) fn on_pubrel(&mut self, packet: PacketId) {
         let receipt = Receipt::new(self.id, ResponseKind::PubComp(packet));
         if self.release_restored_publish(packet) {
             let reason = ReasonCode::Success;
-            return self.shared.intents.push_back(Intent::Answer { receipt, reason, unless_taken: None });
+            return self.shared.intents.push(Intent::Answer { receipt, reason, unless_taken: None });
         }
         let connected = self.connected();
         let intent = if connected.durable {
@@ -217,14 +98,14 @@ impl Client<'_> {
             let reason = if known { ReasonCode::Success } else { ReasonCode::PacketIdentifierNotFound };
             Intent::Answer { receipt, reason, unless_taken: None }
         };
-        self.shared.intents.push_back(intent);
+        self.shared.intents.push(intent);
     }
 
-    fn on_pubcomp(&mut self, packet: PacketId) {
+    pub(super) fn on_pubcomp(&mut self, packet: PacketId) {
         self.complete(packet, |window| window.on_pubcomp(packet));
     }
 
-    fn on_subscribe(&mut self, subscribe: Subscribe) -> Result<(), ConnRefusal> {
+    pub(super) fn on_subscribe(&mut self, subscribe: Subscribe) -> Result<(), ConnRefusal> {
         let mut filters = Vec::with_capacity(subscribe.filters.len());
         for requested in subscribe.filters {
             let filter = self.validate_filter(&parse_filter(&requested.filter)?, &requested.filter);
@@ -253,7 +134,7 @@ impl Client<'_> {
             subscription_id: subscribe.properties.subscription_id,
             filters,
         };
-        self.shared.intents.push_back(intent);
+        self.shared.intents.push(intent);
         Ok(())
     }
 
@@ -319,7 +200,7 @@ impl Client<'_> {
         Ok(filter.owned())
     }
 
-    fn on_unsubscribe(&mut self, unsubscribe: &Unsubscribe) -> Result<(), ConnRefusal> {
+    pub(super) fn on_unsubscribe(&mut self, unsubscribe: &Unsubscribe) -> Result<(), ConnRefusal> {
         let filters = unsubscribe.filters.iter().map(|text| parse_filter(text).map(Ok));
         let filters = filters.collect::<Result<Vec<_>, ConnRefusal>>()?;
         let connected = self.connected();
@@ -337,7 +218,7 @@ impl Client<'_> {
             receipt: Receipt::new(self.id, ResponseKind::UnsubAck(unsubscribe.id)),
             filters,
         };
-        self.shared.intents.push_back(intent);
+        self.shared.intents.push(intent);
         Ok(())
     }
 
@@ -362,7 +243,7 @@ impl Client<'_> {
         self.conn.write(Version::V5, Packet::Auth(Auth { reason, properties }));
     }
 
-    fn check_disconnect(&mut self, disconnect: &Disconnect) -> Result<(), ConnRefusal> {
+    pub(super) fn check_disconnect(&mut self, disconnect: &Disconnect) -> Result<(), ConnRefusal> {
         let expiry_s = disconnect.properties.session_expiry_s;
         if expiry_s.is_some_and(|seconds| seconds > 0) && !self.connected().requested_expiry {
             // DISCONNECT may set a non-zero session expiry only if CONNECT did. [MQTT-3.14.2-2]
@@ -407,10 +288,10 @@ fn parse_filter(text: &ByteString) -> Result<TopicFilter, ConnRefusal> {
     let shared =
         text.strip_prefix("$queue/").map(|filter| ByteString::from(format!("$share/$queue/{filter}")));
     TopicFilter::parse(shared.as_ref().unwrap_or(text)).map_err(|error| {
-        ConnRefusal::violation(ReasonCode::ProtocolError, &format!("invalid topic filter: {error}"))
+        ConnRefusal::new(ReasonCode::ProtocolError, &format!("invalid topic filter: {error}"))
     })
 }
 
-fn violation(why: &str) -> ConnRefusal {
-    ConnRefusal::violation(ReasonCode::ProtocolError, why)
+pub(super) fn violation(why: &str) -> ConnRefusal {
+    ConnRefusal::new(ReasonCode::ProtocolError, why)
 }

@@ -1,37 +1,46 @@
 //! Packets from clients: validation, ordering and acknowledgement.
 //!
 //! ```text
-//!   bytes ──dispatch, publish──► Intent ──order──► routing layer ──confirm──► acknowledge
+//!   bytes ──publish, dispatch──► Intent ──order──► routing layer ──confirm──► response
 //! ```
 
-pub mod acknowledge;
-mod admin_publish;
 mod dispatch;
 pub(super) mod order;
 pub(crate) mod publish;
 pub(super) mod refusal_order;
 
-use self::acknowledge::Answer;
-use self::dispatch::StopReason;
 use self::order::{CloseCause, HELD_MAX, ordered_conn};
-use self::refusal_order::Blocks;
-use crate::base::ids::{ConnId, PacketId};
-use crate::codec::ReasonCode;
-use crate::codec::packet::QoS;
+use crate::base::ids::{ConnId, PacketId, Position, ShardId};
+use crate::codec::packet::{Ack, AckProperties, Disconnect, Packet, QoS, SubAck, UnsubAck};
+use crate::codec::{DecodeError, Frame, ReasonCode};
 use crate::gateway::Gateway;
-use crate::gateway::connect::refusal::ConnRefusal;
+use crate::gateway::connect::refusal::{ConnRefusal, detect_other_protocol};
 
-use crate::gateway::connection::{Conn, ConnState};
+use self::dispatch::violation;
+use crate::codec;
+use crate::gateway::client::Client;
+use crate::gateway::connection::ConnState;
 use crate::gateway::flow_control::backpressure::Pause;
 use crate::gateway::intent::Intent;
-use crate::gateway::stats::client_errors::detect_other_protocol;
 use crate::message::Message;
 use crate::probe::Probe;
 use crate::replication::{Committed, Receipt, ResponseKind};
-use crate::shard::Attachment;
-use crate::topic::TopicName;
+use crate::view::Direction;
 use bytes::Bytes;
-use std::rc::Rc;
+use bytestring::ByteString;
+
+/// Why the processing of a batch of packets stopped.
+enum StopReason {
+    /// No complete packet is left, or the connection may not process more packets in its current
+    /// state.
+    NoMorePackets,
+    /// Processing stopped at the connection's first packet, which must be CONNECT.
+    FirstPacket(Frame),
+    /// Processing stopped at a packet received during enhanced authentication, before CONNACK.
+    Auth(Frame),
+    /// Processing stopped at a DISCONNECT. Later packets are ignored.
+    Disconnect(Disconnect),
+}
 
 /// The number of bytes beyond one maximum-size packet that may be buffered before CONNACK. It
 /// allows for bytes that the driver had already read when reading was paused.
@@ -67,7 +76,7 @@ impl Gateway {
             && conn.framer.held_bytes() == 0
             && let Some(why) = detect_other_protocol(&bytes)
         {
-            self.refuse(id, ConnRefusal::violation(ReasonCode::ProtocolError, why));
+            self.refuse(id, ConnRefusal::new(ReasonCode::ProtocolError, why));
             return;
         }
         // On a slow link between sites, one packet can take longer than the keep alive.
@@ -78,8 +87,10 @@ impl Gateway {
         }
         conn.framer.push(bytes);
         self.process(id);
-        self.pause_if_too_much_before_connack(id);
-        self.apply_rate_limit(id);
+        if let Some(mut client) = self.client(id) {
+            client.pause_if_too_much_before_connack();
+            client.apply_rate_limit();
+        }
     }
 
     /// Handles an encoded packet as if it had arrived right after the connection's last complete packet.
@@ -101,7 +112,7 @@ impl Gateway {
             Ok(StopReason::FirstPacket(frame)) => self.on_connect(id, frame),
             Ok(StopReason::Auth(frame)) => self.on_early_auth(id, frame),
             Ok(StopReason::Disconnect(disconnect)) => {
-                self.close_after_pending(id, CloseCause::Disconnect(Box::new(disconnect)));
+                client.close_after_pending(CloseCause::Disconnect(Box::new(disconnect)));
                 Ok(())
             }
             Err(refusal) => Err(refusal),
@@ -116,7 +127,7 @@ impl Gateway {
     /// clients that were waiting for those connections.
     pub fn next_intent(&mut self) -> Option<Intent> {
         loop {
-            while let Some(intent) = self.pop_intent() {
+            while let Some(intent) = self.shared.intents.pop() {
                 let Some(id) = ordered_conn(&intent) else { return Some(intent) };
                 let Some(connected) = self.conns.connected_mut(id) else { return Some(intent) };
                 // Otherwise the messages that must precede the SUBACK could not be told from the new
@@ -125,18 +136,21 @@ impl Gateway {
                     matches!(intent, Intent::Subscribe { .. }) && connected.cold.response_barrier.is_some();
                 let is_settled = connected.uncommitted == 0 && !awaits_messages;
                 if let Some(intent) = connected.order.admit(intent, is_settled) {
-                    if !self.track_refusals(id, &intent) {
+                    if !self.conns.track_refusals(id, &intent, self.limits.receive_max) {
                         continue;
                     }
                     return Some(intent);
                 }
                 let held_before = connected.order.len() - 1;
                 // The rest of the intent's batch would be held too, so it moves in one step.
-                if let Some(rest) = self.shared.requeued.pop() {
+                if let Some(rest) = self.shared.intents.pop_rest_of_batch() {
                     connected.order.hold_all(rest);
                 }
-                if held_before < HELD_MAX && connected.order.len() >= HELD_MAX {
-                    self.pause(id, Pause::Order, true);
+                if held_before < HELD_MAX
+                    && connected.order.len() >= HELD_MAX
+                    && let Some(mut client) = self.client(id)
+                {
+                    client.pause(Pause::Order, true);
                 }
             }
             match self.next_to_close() {
@@ -149,19 +163,9 @@ impl Gateway {
         }
     }
 
-    /// Takes the oldest intent. If it is a requeued one, its batch remains the last, even if empty.
-    #[inline]
-    fn pop_intent(&mut self) -> Option<Intent> {
-        while self.shared.requeued.pop_if(|batch| batch.is_empty()).is_some() {}
-        self.shared.requeued.last_mut().unwrap_or(&mut self.shared.intents).pop_front()
-    }
-
     /// Whether [`Gateway::next_intent`] has work to do.
     pub fn has_intents(&self) -> bool {
-        !self.shared.intents.is_empty()
-            || self.shared.requeued.iter().any(|batch| !batch.is_empty())
-            || !self.closing.is_empty()
-            || self.successors.has_changed()
+        !self.shared.intents.is_empty() || self.successors.has_changed()
     }
 
     /// Sends the pending response, such as PUBACK or SUBACK, that `receipt` identifies. Does
@@ -174,8 +178,8 @@ impl Gateway {
         let result = match (receipt.spend(committed), answer) {
             (ResponseKind::Close, _) => return self.close_after_disconnect(id),
             (ResponseKind::ConnAck, Answer::Reason(reason)) => {
-                self.set_will_in_doubt(id, false);
-                Err(ConnRefusal::connect(reason, "the connection could not be attached to its session"))
+                self.conns.set_will_in_doubt(id, false);
+                Err(ConnRefusal::new(reason, "the connection could not be attached to its session"))
             }
             (response_kind, answer) => match self.client(id) {
                 Some(mut client) => client.send_response(&response_kind, answer),
@@ -186,36 +190,6 @@ impl Gateway {
         if let Err(refusal) = result {
             self.refuse(id, refusal);
         }
-    }
-
-    /// Requeues the intents that a connection held back to keep its packets in order. Called once
-    /// all of its earlier intents are applied.
-    pub(crate) fn requeue_held(&mut self, id: ConnId) {
-        let Some(connected) = self.conns.connected_mut(id) else { return };
-        if connected.order.is_closing() {
-            self.closing.push_back(id);
-        }
-        let held = connected.order.take_held();
-        if held.len() >= HELD_MAX {
-            self.pause(id, Pause::Order, false);
-        }
-        // These intents were held back, so they are older than the connection's other queued
-        // intents and go to the front of the queue.
-        if !held.is_empty() {
-            self.shared.requeued.push(held);
-        }
-    }
-
-    /// Schedules a connection to close once all packets received from it are applied.
-    pub(super) fn close_after_pending(&mut self, id: ConnId, cause: CloseCause) {
-        if self.conns.connected_mut(id).is_some_and(|connected| connected.order.schedule_close(cause)) {
-            self.closing.push_back(id);
-        }
-    }
-
-    /// Whether a connection is scheduled to close once its pending packets are applied.
-    pub(super) fn is_closing(&self, id: ConnId) -> bool {
-        self.conns.get(id).and_then(Conn::established).is_some_and(|connected| connected.order.is_closing())
     }
 
     /// Whether a connection stays open, and the routing layer has received all of its packets.
@@ -232,77 +206,35 @@ impl Gateway {
                 .connected(*id)
                 .is_some_and(|connected| connected.order.is_ready_to_close(connected.uncommitted == 0))
         };
-        std::iter::from_fn(|| self.closing.pop_front()).find(is_ready)
+        std::iter::from_fn(|| self.shared.intents.pop_closing()).find(is_ready)
     }
 
     fn complete_close(&mut self, id: ConnId) {
-        self.release_responses(id);
-        match self.conns.connected_mut(id).and_then(|connected| connected.order.take_close()) {
+        let Some(mut client) = self.client(id) else { return };
+        client.abandon_response_barrier();
+        match client.connected().order.take_close() {
             Some(CloseCause::Disconnect(disconnect)) => self.on_disconnect(id, &disconnect),
             Some(CloseCause::Lost) => self.remove_lost(id),
-            Some(CloseCause::Resend) => self.close_for_resend(id),
+            Some(CloseCause::Resend) => {
+                let why = "publishes are accepted again; reconnect to resend unanswered ones in order";
+                self.close_unavailable(id, why);
+            }
             Some(CloseCause::Refuse(reason, why)) => self.refuse_to_serve(id, reason, why),
             Some(CloseCause::Redirect(server)) => self.close_redirected(id, server.map(|server| *server)),
             None => {}
         }
     }
 
-    /// Records that a publish on `topic` was refused for a temporary reason. Until the client is
-    /// known to have received the refusal, [`Gateway::keeps_order`] rejects later messages on
-    /// `topic`, which would otherwise overtake a resend of the refused one.
-    pub(crate) fn note_refusal(&mut self, receipt: &Receipt, topic: &TopicName) {
-        self.block_after(receipt, Blocks::Topic(topic.owned()));
-    }
-
-    /// Whether `message` must wait for the outcome of a provisional refusal. If so, the caller must
-    /// pass the publish to [`Gateway::hold_publish`]. See [`refusal_order`].
-    pub(crate) fn awaits_refusal(&self, conn: ConnId, message: &Message) -> bool {
-        message.qos != QoS::AtMostOnce
-            && self.conns.connected(conn).is_some_and(|connected| {
-                connected.cold.refusals.blocks_provisionally(&message.topic) && connected.uncommitted > 0
-            })
-    }
-
-    /// Defers a publish of a durable session, and resubmits it once the connection's earlier
-    /// packets are answered.
-    pub(crate) fn hold_publish(
-        &mut self,
-        conn: ConnId,
-        session: Attachment,
-        receipt: Option<Receipt>,
-        inbound: Option<PacketId>,
-        message: Rc<Message>,
-    ) {
-        let Some(connected) = self.conns.connected_mut(conn) else { return };
-        if let Some(id) = receipt.as_ref().and_then(Receipt::publish_id) {
-            connected.cold.refusals.retract(id);
-        }
-        probe!(Probe::stopped(
-            &message.payload,
-            "deferred",
-            "the refusal of an earlier publish was undecided"
-        ));
-        connected.order.hold_again(Intent::Publish {
-            conn,
-            session,
-            durable: true,
-            receipt,
-            inbound,
-            message,
-        });
-    }
-
     /// Whether the routing layer may accept `message` without overtaking a refused message that the
     /// client may still resend. If not, this schedules the connection to close, and the caller must
     /// leave the publish unanswered. See [`refusal_order`].
     pub(crate) fn keeps_order(&mut self, conn: ConnId, message: &Message) -> bool {
-        let Some(connected) = self.conns.connected_mut(conn) else { return true };
+        let Some(connected) = self.conns.connected(conn) else { return true };
         if message.qos == QoS::AtMostOnce || !connected.cold.refusals.blocks(&message.topic) {
             return true;
         }
         probe!(Probe::stopped(&message.payload, "dropped", "it would have overtaken a refused publish"));
-        connected.cold.refusals.set_closing();
-        self.close_after_pending(conn, CloseCause::Resend);
+        self.stop_publishes(conn, CloseCause::Resend);
         false
     }
 
@@ -311,58 +243,245 @@ impl Gateway {
     /// resend messages that were already accepted, and on a nearly full disk these duplicates could
     /// use up the space again on every reconnect.
     pub(crate) fn close_after_answers(&mut self, conn: ConnId, reason: ReasonCode, why: &'static str) {
-        let Some(connected) = self.conns.connected_mut(conn) else {
+        if !self.is_open(conn) {
             return self.refuse_to_serve(conn, reason, why);
-        };
-        connected.cold.refusals.set_closing();
-        self.close_after_pending(conn, CloseCause::Refuse(reason, why));
+        }
+        self.stop_publishes(conn, CloseCause::Refuse(reason, why));
     }
 
-    /// Tracks the refused publishes whose refusal the client may not have received yet. Forgets a
-    /// refusal if `intent` proves that it was received, and records a new one if `intent` is a
-    /// Quota Exceeded response. Returns false if the intent must be dropped because the connection
-    /// is closing.
-    fn track_refusals(&mut self, conn: ConnId, intent: &Intent) -> bool {
-        let receive_max = self.limits.receive_max;
-        // Check `is_active` through a shared borrow first: a mutable borrow would allocate the
-        // lazily boxed `refusals` for every connection.
-        let connected =
-            self.conns.connected_mut(conn).filter(|connected| connected.cold.refusals.is_active());
-        if connected.is_some_and(|connected| !connected.cold.refusals.on_intent(intent, receive_max)) {
-            return false;
-        }
-        if let Intent::Answer { receipt, reason: ReasonCode::QuotaExceeded, .. } = intent {
-            self.block_after(receipt, Blocks::AllTopics);
-        }
-        true
-    }
-
-    /// Closes a connection so that the client reconnects and resends its unacknowledged publishes.
-    fn close_for_resend(&mut self, conn: ConnId) {
-        self.close_unavailable(
-            conn,
-            "publishes are accepted again; reconnect to resend unanswered ones in order",
-        );
-    }
-
-    fn block_after(&mut self, receipt: &Receipt, blocks: Blocks) {
-        // Track refusals only for durable sessions: a client with a clean session resends nothing
-        // after it reconnects.
-        let connected = self.conns.connected_mut(receipt.conn()).filter(|connected| connected.durable);
-        if let Some((connected, id)) = connected.zip(receipt.publish_id()) {
-            connected.cold.refusals.on_refusal(id, blocks);
-            if receipt.is_pubrec() {
-                connected.cold.refusals.set_provisional(id);
-            }
-        }
+    /// Ignores the further publishes of an open connection, and closes it once the earlier ones are answered.
+    fn stop_publishes(&mut self, conn: ConnId, cause: CloseCause) {
+        let Some(mut client) = self.client(conn) else { return };
+        client.connected().cold.refusals.set_closing();
+        client.close_after_pending(cause);
     }
 
     /// Records that a full queue has refused a publish. Closes the connection if its acknowledgement cannot
     /// carry an error, because the publisher would consider the message accepted.
     pub(crate) fn on_queue_full(&mut self, conn: ConnId) {
         self.limit_reached("queue_messages_max or queue_bytes_max", conn);
-        if !self.can_refuse_in_ack(conn) {
+        if !self.conns.can_refuse_in_ack(conn) {
             self.refuse_to_serve(conn, ReasonCode::QuotaExceeded, "a subscriber's queue is full");
         }
     }
+}
+
+impl Client<'_> {
+    /// Handles complete packets that have arrived.
+    fn take_packets(&mut self) -> Result<StopReason, ConnRefusal> {
+        loop {
+            if self.conn.awaits_client_auth() {
+                return Ok(self.next_frame()?.map_or(StopReason::NoMorePackets, StopReason::Auth));
+            }
+            if !matches!(self.conn.state, ConnState::AwaitingConnect | ConnState::Open(_)) {
+                return Ok(StopReason::NoMorePackets);
+            }
+            if self.conn.is_rate_limited(self.shared.turn.now) {
+                return Ok(StopReason::NoMorePackets);
+            }
+            let Some(frame) = self.next_frame()? else { return Ok(StopReason::NoMorePackets) };
+            let ConnState::Open(connected) = &mut self.conn.state else {
+                return Ok(StopReason::FirstPacket(frame));
+            };
+            // A closing connection discards the packet, but its client is not silent.
+            connected.keep_alive.restart(self.shared.turn.now);
+            if connected.order.is_closing() {
+                return Ok(StopReason::NoMorePackets);
+            }
+            if self.shared.rates.bytes_per_s > 0 {
+                connected.cold.rate_limiter.charge_bytes(
+                    frame.packet_bytes() as u64,
+                    self.shared.rates,
+                    self.shared.turn.now,
+                );
+            }
+            self.shared.turn.stats.traffic(self.conn.is_peer).packets_received += 1;
+            let packet = codec::decode(connected.version, frame)?;
+            if !(self.conn.supports_audience && matches!(packet, Packet::Publish(_))) {
+                codec::check_from_client(&packet)?;
+            }
+            self.shared.tracer.on_packet(self.conn, Direction::In, &packet);
+            match packet {
+                Packet::Disconnect(disconnect) => {
+                    self.check_disconnect(&disconnect)?;
+                    return Ok(StopReason::Disconnect(disconnect));
+                }
+                packet => self.on_packet(packet)?,
+            }
+        }
+    }
+
+    #[inline]
+    fn next_frame(&mut self) -> Result<Option<Frame>, ConnRefusal> {
+        self.conn.framer.next_frame().map_err(|error| self.framing_refusal(error))
+    }
+
+    #[cold]
+    fn framing_refusal(&self, error: DecodeError) -> ConnRefusal {
+        let (refusal, max) = (ConnRefusal::from(error), self.limits.packet_bytes_max);
+        let Some(bytes) = self.conn.framer.oversized_packet_bytes() else { return refusal };
+        if bytes > max as usize {
+            let detail = format!("the packet has {bytes} bytes, but `limits.packet_bytes_max` is {max}");
+            return refusal.with_detail(detail);
+        }
+        let max = self.limits.handshake_packet_bytes_max();
+        let detail = format!("the packet has {bytes} bytes, but the fixed limit before CONNACK is {max}");
+        ConnRefusal { limit: None, ..refusal.with_detail(detail) }
+    }
+
+    fn on_packet(&mut self, packet: Packet) -> Result<(), ConnRefusal> {
+        match packet {
+            Packet::Publish(publish) => self.on_publish(publish)?,
+            Packet::PubAck(ack) => {
+                self.check_ack_qos(ack.id, QoS::AtLeastOnce)?;
+                self.on_puback(&ack);
+            }
+            Packet::PubRec(ack) => {
+                self.check_ack_qos(ack.id, QoS::ExactlyOnce)?;
+                self.on_pubrec(&ack)?;
+            }
+            Packet::PubRel(ack) => self.on_pubrel(ack.id),
+            // The identifier may already be in use again. If the client has ignored the restored
+            // PUBREL, this PUBCOMP belongs to that newer delivery.
+            Packet::PubComp(ack) if self.complete_restored_release(ack.id) => self.on_pubcomp(ack.id),
+            Packet::PubComp(ack) => {
+                self.check_ack_qos(ack.id, QoS::ExactlyOnce)?;
+                self.on_pubcomp(ack.id);
+            }
+            Packet::Subscribe(subscribe) => self.on_subscribe(subscribe)?,
+            Packet::Unsubscribe(unsubscribe) => self.on_unsubscribe(&unsubscribe)?,
+            Packet::PingReq => self.send(Packet::PingResp)?,
+            // A second CONNECT is a protocol violation. [MQTT-3.1.0-2]
+            Packet::Connect(_) => return Err(violation("the client sent a second CONNECT")),
+            Packet::Auth(auth) => self.on_auth(auth)?,
+            Packet::Disconnect(_)
+            | Packet::ConnAck(_)
+            | Packet::SubAck(_)
+            | Packet::UnsubAck(_)
+            | Packet::PingResp => {
+                unreachable!("DISCONNECT and server-only packets are handled before dispatch")
+            }
+        }
+        Ok(())
+    }
+
+    fn send_response(&mut self, response_kind: &ResponseKind, answer: Answer) -> Result<(), ConnRefusal> {
+        let (reason, reasons) = match answer {
+            Answer::Reason(reason) => (reason, Vec::new()),
+            Answer::Reasons(reasons) => (ReasonCode::Success, reasons),
+        };
+        probe!(match *response_kind {
+            ResponseKind::PubAck(id) | ResponseKind::PubRec(id) =>
+                Some(Probe::PublishAnswered { conn: self.id, id, reason }),
+            _ => None,
+        });
+        match *response_kind {
+            ResponseKind::PubAck(id) => {
+                self.release_receive_quota();
+                let properties = self.ack_properties(&[reason]);
+                self.send(Packet::PubAck(Ack { id, reason, properties }))
+            }
+            ResponseKind::PubRec(id) => {
+                marker!(Qos2PublishAnswered);
+                // Check through a shared borrow first: a mutable borrow allocates the cold state.
+                if let Some(connected) = self.conn.connected_mut()
+                    && connected.cold.refusals.is_provisional(id)
+                {
+                    connected.cold.refusals.on_pubrec(id, !reason.is_error());
+                }
+                if reason.is_error() {
+                    self.end_refused_exchange(id);
+                }
+                let properties = self.ack_properties(&[reason]);
+                self.send(Packet::PubRec(Ack { id, reason, properties }))
+            }
+            ResponseKind::PubComp(id) => {
+                // Free a Receive Maximum slot only on success: a PUBREL with an unknown packet
+                // identifier never occupied one.
+                if reason == ReasonCode::Success {
+                    self.release_receive_quota();
+                }
+                self.send(Packet::PubComp(Ack::new(id, reason)))
+            }
+            ResponseKind::PubRel(shard, position) => self.send_pubrel(shard, position),
+            ResponseKind::Next(shard) => {
+                if let Some(cursor) =
+                    self.conn.connected_mut().and_then(|connected| connected.cursors.get_mut(shard))
+                    && let Some(cache) = &mut cursor.cache
+                {
+                    // The drop is committed, so these messages cannot reappear behind later ones.
+                    cache.drop_below(cursor.dropped);
+                }
+                self.schedule_delivery();
+                Ok(())
+            }
+            ResponseKind::Span(_) => {
+                self.schedule_delivery();
+                Ok(())
+            }
+            ResponseKind::SubAck(id) => {
+                let properties = self.ack_properties(&reasons);
+                self.send(Packet::SubAck(SubAck { id, properties, reasons }))?;
+                self.on_suback_sent();
+                Ok(())
+            }
+            ResponseKind::UnsubAck(id) => {
+                let properties = self.ack_properties(&reasons);
+                self.send(Packet::UnsubAck(UnsubAck { id, properties, reasons }))
+            }
+            ResponseKind::ConnAck | ResponseKind::Close => {
+                unreachable!("`Gateway::confirm` handles CONNACK and closing itself")
+            }
+        }
+    }
+
+    /// Builds the Reason String for a failure, unless the client has disabled problem information.
+    /// \[MQTT-3.1.2-29\]
+    fn ack_properties(&self, reasons: &[ReasonCode]) -> AckProperties {
+        let Some(at) = reasons.iter().position(|reason| reason.is_error()) else {
+            return AckProperties::default();
+        };
+        let ConnState::Open(connected) = &self.conn.state else { return AckProperties::default() };
+        let text = match reasons {
+            _ if !connected.limits.problem_information => None,
+            [only] => Some(ByteString::from_static(only.name())),
+            _ => Some(ByteString::from(format!("filter {}: {}", at + 1, reasons[at].name()))),
+        };
+        AckProperties { reason_string: text, ..AckProperties::default() }
+    }
+
+    fn release_receive_quota(&mut self) {
+        if let Some(connected) = self.conn.connected_mut() {
+            connected.unacknowledged = connected.unacknowledged.saturating_sub(1);
+        }
+    }
+
+    /// Ends the exchange of a refused QoS 2 publish and frees its packet identifier.
+    /// \[MQTT-4.3.3-9\]
+    fn end_refused_exchange(&mut self, id: PacketId) {
+        if let Some(connected) = self.conn.connected_mut() {
+            connected.unacknowledged = connected.unacknowledged.saturating_sub(1);
+            connected.awaiting_pubrel.remove(&id);
+        }
+    }
+
+    /// Sends PUBREL for the message at `position`, now that the client's PUBREC is committed to the
+    /// log.
+    fn send_pubrel(&mut self, shard: ShardId, position: Position) -> Result<(), ConnRefusal> {
+        let cursor = self.conn.connected_mut().and_then(|connected| connected.cursors.get_mut(shard));
+        let packet = cursor.and_then(|cursor| cursor.window.on_received_committed(position));
+        match packet {
+            Some(packet) => self.send(Packet::PubRel(Ack::new(packet, ReasonCode::Success))),
+            None => Ok(()),
+        }
+    }
+}
+
+/// The reason codes of a response.
+#[derive(Debug)]
+pub enum Answer {
+    /// One reason code.
+    Reason(ReasonCode),
+    /// One reason code for each topic filter.
+    Reasons(Vec<ReasonCode>),
 }

@@ -14,7 +14,7 @@ use std::collections::VecDeque;
 
 /// Reading from a client is paused once this many of its packets are waiting for earlier ones to be
 /// applied.
-pub(super) const HELD_MAX: usize = 1_024;
+pub(crate) const HELD_MAX: usize = 1_024;
 
 /// The ordering state of one connection. It is allocated only while it is needed.
 #[derive(Debug, Default)]
@@ -69,7 +69,7 @@ impl InboundOrder {
     }
 
     /// Takes back the intent that was admitted last, and holds it until earlier intents are applied.
-    pub(super) fn hold_again(&mut self, intent: Intent) {
+    pub(crate) fn hold_again(&mut self, intent: Intent) {
         self.0.held.push_front(intent);
     }
 
@@ -81,7 +81,7 @@ impl InboundOrder {
 
     /// Takes the requests that were held back to keep the connection's packets in order. Called
     /// once all of its earlier requests are applied.
-    pub(super) fn take_held(&mut self) -> VecDeque<Intent> {
+    pub(crate) fn take_held(&mut self) -> VecDeque<Intent> {
         if self.is_closing() {
             self.0.has_barrier = false;
             return std::mem::take(&mut self.0.held);
@@ -117,7 +117,7 @@ impl InboundOrder {
     }
 
     /// Schedules the connection to close. Returns false if it already was; the first cause stays.
-    pub(super) fn schedule_close(&mut self, cause: CloseCause) -> bool {
+    pub(crate) fn schedule_close(&mut self, cause: CloseCause) -> bool {
         let is_first = !self.is_closing();
         self.0.close.get_or_insert(cause);
         is_first

@@ -132,7 +132,8 @@ impl Client<'_> {
             self.conn,
             Direction::In,
             &message,
-            (message.qos, message.retain),
+            message.qos,
+            message.retain,
             packet_id,
         );
         let connected = self.connected();
@@ -144,7 +145,7 @@ impl Client<'_> {
             inbound: acknowledged.filter(|(_, qos)| *qos == QoS::ExactlyOnce).map(|(packet, _)| packet),
             message,
         };
-        self.shared.intents.push_back(intent);
+        self.shared.intents.push(intent);
         Ok(())
     }
 
@@ -154,18 +155,18 @@ impl Client<'_> {
         let max = limits.topic_alias_max;
         let out_of_range = |_| {
             let alias = publish.properties.topic_alias.map_or(0, u16::from);
-            violation(ReasonCode::TopicAliasInvalid, "the topic alias exceeds Topic Alias Maximum")
+            ConnRefusal::new(ReasonCode::TopicAliasInvalid, "the topic alias exceeds Topic Alias Maximum")
                 .with_detail(format!("the topic alias is {alias}, but `limits.topic_alias_max` is {max}"))
         };
         let connected = self.connected();
         match (publish.topic.is_empty(), publish.properties.topic_alias) {
-            (true, None) => Err(violation(
+            (true, None) => Err(ConnRefusal::new(
                 ReasonCode::ProtocolError,
                 "PUBLISH has neither a topic name nor a topic alias",
             )),
             (true, Some(alias)) => {
                 let topic = connected.cold.aliases_in.get(alias, max).map_err(out_of_range)?;
-                topic.cloned().ok_or(violation(
+                topic.cloned().ok_or(ConnRefusal::new(
                     ReasonCode::ProtocolError,
                     "the topic alias is not mapped to a topic name",
                 ))
@@ -200,7 +201,7 @@ impl Client<'_> {
         if version == Version::V3 || publish.id.is_none() {
             if reason != ReasonCode::NotAuthorized {
                 let why = format!("PUBLISH is refused: {}", describe_invalid_message(reason));
-                return Err(ConnRefusal { limit, detail, ..violation(reason, &why) });
+                return Err(ConnRefusal { limit, detail, ..ConnRefusal::new(reason, &why) });
             }
         } else if let Some((limit, detail)) = limit.zip(detail) {
             self.limit_reached(limit);
@@ -250,16 +251,12 @@ impl Client<'_> {
         }
         let unless_taken =
             (exactly_once && connected.durable).then_some((connected.session.incarnation, packet));
-        self.shared.intents.push_back(Intent::Answer { receipt, reason, unless_taken });
+        self.shared.intents.push(Intent::Answer { receipt, reason, unless_taken });
     }
 
     fn answer(&mut self, receipt: Receipt, reason: ReasonCode) {
-        self.shared.intents.push_back(Intent::Answer { receipt, reason, unless_taken: None });
+        self.shared.intents.push(Intent::Answer { receipt, reason, unless_taken: None });
     }
-}
-
-fn violation(reason: ReasonCode, why: &str) -> ConnRefusal {
-    ConnRefusal::violation(reason, why)
 }
 
 fn response_kind(packet: PacketId, qos: QoS) -> ResponseKind {

@@ -64,7 +64,7 @@ impl Empty for UnconfirmedRefusals {
 impl UnconfirmedRefusals {
     /// Whether a refusal is still unconfirmed or the connection is closing. If not,
     /// [`UnconfirmedRefusals::on_intent`] need not be called.
-    pub(super) fn is_active(&self) -> bool {
+    pub(crate) fn is_active(&self) -> bool {
         !self.publishes.is_empty() || self.is_closing
     }
 
@@ -76,7 +76,7 @@ impl UnconfirmedRefusals {
     /// Forgets the refused publishes whose refusal the client must have received before it sent the
     /// packet behind `intent`. Returns false if the intent must be dropped because the connection
     /// is closing.
-    pub(super) fn on_intent(&mut self, intent: &Intent, receive_max: u16) -> bool {
+    pub(crate) fn on_intent(&mut self, intent: &Intent, receive_max: u16) -> bool {
         match intent {
             Intent::Publish { .. } | Intent::Answer { .. } if self.is_closing => return false,
             Intent::Publish { receipt: Some(receipt), .. } | Intent::Answer { receipt, .. } => {
@@ -115,7 +115,7 @@ impl UnconfirmedRefusals {
     }
 
     /// Marks the refusal of the QoS 2 publish `id` as provisional.
-    pub(super) fn set_provisional(&mut self, id: PacketId) {
+    pub(crate) fn set_provisional(&mut self, id: PacketId) {
         self.provisional.insert(id);
     }
 
@@ -124,7 +124,7 @@ impl UnconfirmedRefusals {
     }
 
     /// Whether a refusal that may still be withdrawn blocks `topic`.
-    pub(super) fn blocks_provisionally(&self, topic: &TopicName) -> bool {
+    pub(crate) fn blocks_provisionally(&self, topic: &TopicName) -> bool {
         self.publishes.iter().any(|(id, blocks)| blocks.covers(topic) && self.is_provisional(*id))
     }
 
@@ -140,7 +140,7 @@ impl UnconfirmedRefusals {
 
     /// Forgets the latest publish, `id`, which will be submitted again. It would otherwise look like
     /// a reused packet identifier, and confirm the earlier refusals.
-    pub(super) fn retract(&mut self, id: PacketId) {
+    pub(crate) fn retract(&mut self, id: PacketId) {
         self.publishes.pop_back_if(|(latest, _)| *latest == id);
     }
 

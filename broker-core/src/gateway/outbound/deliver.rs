@@ -2,7 +2,7 @@
 //! its session's queues in the shards.
 
 use super::delivery_queues::{Delivery, DeliveryOptions, LiveMessage};
-use super::queue_slice::{LocalSlice, QueueSlice};
+use super::queue_cache::{LocalSlice, QueueSlice};
 use crate::auth::Action;
 use crate::base::ids::{PacketId, Position, ShardId};
 use crate::base::time::WallTime;
@@ -297,7 +297,7 @@ impl Client<'_> {
         cursor.dropped = next;
         let mut steps = std::mem::take(&mut cursor.progress);
         steps.append(&mut dropped);
-        self.shared.intents.push_back(Intent::Progress { session, shard, receipt, steps });
+        self.shared.intents.push(Intent::Progress { session, shard, receipt, steps });
     }
 
     /// Proposes the client's acknowledgements to the log now, instead of when the progress timer
@@ -339,7 +339,7 @@ impl Client<'_> {
         let Some(cursor) = connected.cursors.get_mut(shard) else { return };
         cursor.urgent_upto = cursor.window.base();
         let steps = std::mem::take(&mut cursor.progress);
-        self.shared.intents.push_back(Intent::Progress { session, shard, receipt, steps });
+        self.shared.intents.push(Intent::Progress { session, shard, receipt, steps });
     }
 
     /// Returns the send buffer size in bytes above which QoS 1 and 2 messages stay queued.
@@ -436,7 +436,7 @@ impl Client<'_> {
         self.traffic().publishes_sent += 1;
         self.conn.counters.messages_sent += 1;
         self.conn.note_qos(options.qos);
-        self.shared.tracer.on_publish(self.conn, Direction::Out, message, (options.qos, options.retain), id);
+        self.shared.tracer.on_publish(self.conn, Direction::Out, message, options.qos, options.retain, id);
         // Do not sample retained or retransmitted messages: their latency includes the time for
         // which they were stored before the subscriber subscribed or reconnected.
         let is_sampled = !options.retain && !maybe_sent && !self.conn.is_peer;

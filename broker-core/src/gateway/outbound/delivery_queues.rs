@@ -1,10 +1,7 @@
-//! The types for messages that wait to be sent to one client, including the in-memory queue of a
-//! clean session.
+//! The types for messages that wait to be sent to one client.
 
-use crate::base::lazy_box::Empty;
 use crate::codec::packet::QoS;
 use crate::message::Message;
-use std::collections::VecDeque;
 use std::rc::Rc;
 
 /// A message queued at a connection, with its delivery options.
@@ -63,35 +60,5 @@ impl<'m> LiveMessage<'m> {
     pub(crate) fn delivery(&mut self, options: DeliveryOptions<'_>) -> Delivery {
         let DeliveryOptions { qos, retain, ids } = options;
         Delivery { message: self.share(), qos, retain, subscription_ids: ids.to_vec() }
-    }
-}
-
-/// A clean session's FIFO queue of QoS 1 and 2 messages that are not sent yet.
-#[derive(Debug, Default)]
-pub(crate) struct LocalQueue(VecDeque<Delivery>);
-
-impl Empty for LocalQueue {
-    const NOTHING: &'static Self = &LocalQueue(VecDeque::new());
-}
-
-impl LocalQueue {
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &Delivery> {
-        self.0.iter()
-    }
-
-    pub(crate) fn len(&self) -> usize {
-        self.0.len()
-    }
-
-    pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    pub(super) fn push_back(&mut self, delivery: Delivery) {
-        self.0.push_back(delivery);
-    }
-
-    pub(super) fn pop_front(&mut self) -> Option<Delivery> {
-        self.0.pop_front()
     }
 }

@@ -41,7 +41,8 @@ impl FanOut {
         id: ConnId,
         connected: &mut ConnectedClient,
         filter: &TopicFilter,
-        (shard, path): (ShardId, DeliveryPath),
+        shard: ShardId,
+        path: DeliveryPath,
     ) {
         if let Some(entry) = connected.subscriptions.get_mut(filter)
             && entry.activate(shard, path)

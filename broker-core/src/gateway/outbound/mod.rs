@@ -8,18 +8,15 @@ pub(super) mod delivery_queues;
 pub(super) mod fan_out;
 pub(super) mod qos0_backlog;
 pub mod queue_cache;
-mod queue_slice;
 mod response_barrier;
 pub(super) mod retained_barrier;
-pub(super) mod retained_credit;
 pub mod send_buffer;
 mod suback_barrier;
 pub mod window;
 
 use self::delivery_cursor::DeliveryCursor;
 use self::delivery_queues::{DeliveryOptions, LiveMessage};
-use self::queue_cache::{PushRequest, Pushed};
-use crate::api::Output;
+use self::queue_cache::Pushed;
 use crate::base::ids::{ConnId, Incarnation, Position, ShardId};
 use crate::base::time::Duration;
 use crate::codec::ReasonCode;
@@ -81,19 +78,13 @@ impl Gateway {
     /// Activates a clean session's subscription for messages from `shard` that arrive by `path`.
     pub fn hub_activate(&mut self, id: ConnId, filter: &TopicFilter, shard: ShardId, path: DeliveryPath) {
         if let Some(connected) = self.conns.connected_mut(id) {
-            self.fan_out.activate(id, connected, filter, (shard, path));
+            self.fan_out.activate(id, connected, filter, shard, path);
         }
     }
 
     /// Removes a subscription of a clean session. Returns whether it existed.
     pub fn hub_unsubscribe(&mut self, id: ConnId, filter: &TopicFilter) -> bool {
         self.conns.connected_mut(id).is_some_and(|connected| self.fan_out.unsubscribe(id, connected, filter))
-    }
-
-    /// Whether the client on this connection published `message`.
-    pub(crate) fn is_publisher_of(&self, id: ConnId, message: &Message) -> bool {
-        let client_id = self.conns.get(id).and_then(|conn| conn.client_id());
-        client_id.is_some_and(|client_id| *client_id == message.publisher)
     }
 
     /// Delivers a retained message for a clean session's new subscription. \[MQTT-3.3.1-8\]
@@ -119,15 +110,6 @@ impl Gateway {
             return client.hold_for_suback(&mut LiveMessage::owned(message), options);
         }
         client.deliver(&mut LiveMessage::owned(message), options);
-    }
-
-    /// Starts buffering a connection's QoS 0 messages from `shard`, so that they do not overtake
-    /// the retained messages of a new subscription. Buffering ends once
-    /// [`Gateway::lower_retained_barrier`] has been called once for each call of this method.
-    pub fn raise_retained_barrier(&mut self, id: ConnId, shard: ShardId) {
-        if let Some(connected) = self.conns.connected_mut(id) {
-            connected.cold.retained_barrier.raise(shard);
-        }
     }
 
     /// Records that all retained messages of one subscription have arrived from `shard`. After the
@@ -236,13 +218,6 @@ impl Gateway {
         }
     }
 
-    /// Records that a shard has, or will have, a queue for this session. Returns false if that was
-    /// already known or the session is not connected to this node.
-    pub fn expect_shard_queue(&mut self, session: Attachment, shard: ShardId) -> bool {
-        let Some(connected) = self.conns.connected_of_mut(session) else { return false };
-        connected.cursors.get_mut(shard).is_none() && connected.cursors.expect_cursor(shard)
-    }
-
     /// Starts delivery from a session's queue at the position that the shard leader has reported.
     pub fn open_shard_queue(&mut self, session: Attachment, shard: ShardId, base: Position, sent: Position) {
         let id_ranges = self.shared.id_ranges;
@@ -266,13 +241,8 @@ impl Gateway {
         end: Position,
         items: Vec<Pushed>,
     ) {
-        let Some(id) = self.conns.of_session(session.incarnation) else { return };
-        let Some(mut client) = self.client(id) else { return };
-        let Some(connected) = client.conn.connected_mut().filter(|connected| connected.session == session)
-        else {
-            return;
-        };
-        let cursor = connected.cursors.get_mut(shard);
+        let Some(mut client) = self.client_of(session) else { return };
+        let cursor = client.connected().cursors.get_mut(shard);
         if let Some(cache) = cursor.and_then(|cursor| cursor.cache.as_mut()) {
             let count = items.len() as u64;
             cache.push(first, end, items);
@@ -281,41 +251,11 @@ impl Gateway {
         }
     }
 
-    /// Lists the open and expected session queues of `shard`, so that they can be requested from its new
-    /// leader.
-    pub fn push_requests(&self, shard: ShardId) -> Vec<PushRequest> {
-        let requests = self.conns.in_session_order().filter_map(|connected| {
-            let session = connected.session;
-            match connected.cursors.iter().find(|cursor| cursor.shard == shard) {
-                Some(cursor) => {
-                    let cache = cursor.cache.as_ref()?;
-                    Some(PushRequest { session, next: Some(cache.next()) })
-                }
-                None => connected.cursors.awaits(shard).then_some(PushRequest { session, next: None }),
-            }
-        });
-        requests.collect()
-    }
-
-    /// Whether a connection has or expects a queue in this shard.
-    pub fn has_shard_queue(&self, id: ConnId, shard: ShardId) -> bool {
-        let connected = self.conns.connected(id);
-        connected.is_some_and(|connected| {
-            connected.cursors.awaits(shard) || connected.cursors.iter().any(|cursor| cursor.shard == shard)
-        })
-    }
-
     /// Whether all messages below position `upto` in the session's shard queues have been sent on
     /// connection `id`. Also true if that connection is not open.
     pub fn has_sent(&self, id: ConnId, upto: Position) -> bool {
         let connected = self.conns.connected(id);
         connected.is_none_or(|connected| connected.cursors.iter().all(|cursor| cursor.window.next() >= upto))
-    }
-
-    /// Whether the open connection `id` has acknowledged all messages below position `upto`.
-    pub(crate) fn has_acknowledged(&self, id: ConnId, upto: Position) -> bool {
-        let connected = self.conns.connected(id);
-        connected.is_some_and(|connected| connected.cursors.iter().all(|cursor| cursor.window.base() >= upto))
     }
 
     /// Delivers queued messages to all ready connections, as far as flow control allows. Shard queues
@@ -352,8 +292,8 @@ impl Gateway {
             client.conn.ready = false;
             if let Err(refusal) = result {
                 self.refuse(id, refusal);
-            } else if client.lower_response_barrier() && !self.has_uncommitted(id) {
-                self.requeue_held(id);
+            } else if client.lower_response_barrier() && client.connected().uncommitted == 0 {
+                client.requeue_held();
             }
         }
     }
@@ -381,19 +321,7 @@ impl Gateway {
         if client.conn.connected_mut().is_some_and(ConnectedClient::has_queue) {
             client.schedule_delivery();
         }
-        self.pause_if_send_buffer_full(id);
-    }
-
-    /// Passes a connection's buffered bytes to the driver.
-    pub(super) fn flush_send_buffer(&mut self, id: ConnId) {
-        let Some(conn) = self.conns.get_mut(id) else { return };
-        self.shared.turn.stats.traffic(conn.is_peer).packets_sent += conn.send_buffer.take_packets();
-        for bytes in conn.send_buffer.take() {
-            conn.counters.bytes_sent += bytes.len() as u64;
-            self.shared.turn.stats.traffic(conn.is_peer).bytes_sent += bytes.len() as u64;
-            self.shared.turn.out.push(Output::SendClient { conn: id, bytes });
-        }
-        self.pause_if_send_buffer_full(id);
+        client.pause_if_send_buffer_full();
     }
 }
 

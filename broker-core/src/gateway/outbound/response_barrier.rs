@@ -6,54 +6,35 @@
 
 use super::BARRIER_TIMEOUT;
 use super::barrier_state::ResponseBarrier;
-use crate::base::ids::{ConnId, ShardId};
+use crate::base::ids::ShardId;
 use crate::codec::packet::Packet;
-use crate::gateway::Gateway;
 use crate::gateway::client::Client;
-use crate::shard::Attachment;
 
 /// A barrier is abandoned once it holds this many responses.
 const RESPONSES_MAX: usize = 1_024;
 
-impl Gateway {
-    /// Holds the responses to `session` until [`Gateway::on_feed_flushed`] is called for `shard`. Returns
-    /// false if there is no such client.
-    pub(crate) fn await_feed_flush(&mut self, session: Attachment, shard: ShardId) -> bool {
-        let Some(mut client) = self.client_of(session).filter(|client| client.conn.is_client()) else {
-            return false;
-        };
-        client.raise_response_barrier().awaited.insert(shard);
-        true
+impl Client<'_> {
+    /// Holds the responses until [`Client::on_feed_flushed`] is called for `shard`. Returns false if the
+    /// connection is a peer's or a bridge's, whose responses never wait.
+    pub(crate) fn await_feed_flush(&mut self, shard: ShardId) -> bool {
+        if self.conn.is_client() {
+            self.raise_response_barrier().awaited.insert(shard);
+        }
+        self.conn.is_client()
     }
 
-    /// Whether the responses to `session` wait for its queue in `shard`.
-    pub(crate) fn awaits_feed_flush(&mut self, session: Attachment, shard: ShardId) -> bool {
-        let mut client = self.client_of(session);
-        client.as_mut().and_then(Client::response_barrier).is_some_and(|it| it.awaited.contains(shard))
+    /// Whether the responses wait for the session's queue in `shard`.
+    pub(crate) fn awaits_feed_flush(&mut self, shard: ShardId) -> bool {
+        self.response_barrier().is_some_and(|it| it.awaited.contains(shard))
     }
 
     /// Records that the leader of `shard` has pushed as much of the session's queue as may be sent.
-    pub(crate) fn on_feed_flushed(&mut self, session: Attachment, shard: ShardId) {
-        let Some(mut client) = self.client_of(session) else { return };
-        let Some(barrier) = client.response_barrier() else { return };
+    pub(crate) fn on_feed_flushed(&mut self, shard: ShardId) {
+        let Some(barrier) = self.response_barrier() else { return };
         barrier.awaited = barrier.awaited.iter().filter(|other| *other != shard).collect();
-        client.schedule_delivery();
+        self.schedule_delivery();
     }
 
-    /// Sends the held responses of a connection that is about to end.
-    pub(in crate::gateway) fn release_responses(&mut self, id: ConnId) {
-        if let Some(mut client) = self.client(id) {
-            client.abandon_response_barrier();
-        }
-    }
-
-    fn client_of(&mut self, session: Attachment) -> Option<Client<'_>> {
-        let client = self.client(self.conns.of_session(session.incarnation)?)?;
-        client.conn.connected().is_some_and(|connected| connected.session == session).then_some(client)
-    }
-}
-
-impl Client<'_> {
     /// Raises the barrier, unless it is up. The caller must make sure that a delivery pass follows.
     pub(super) fn raise_response_barrier(&mut self) -> &mut ResponseBarrier {
         let deadline = self.shared.turn.now + BARRIER_TIMEOUT;
@@ -97,7 +78,8 @@ impl Client<'_> {
         }
     }
 
-    fn abandon_response_barrier(&mut self) {
+    /// Sends the held responses, and holds no further ones.
+    pub(in crate::gateway) fn abandon_response_barrier(&mut self) {
         if self.response_barrier().is_some() {
             self.send_held_responses();
             self.schedule_delivery();

@@ -26,7 +26,7 @@ impl Empty for RetainedBarrier {
 
 impl RetainedBarrier {
     /// Records a new subscription whose retained messages from `shard` are pending.
-    pub(super) fn raise(&mut self, shard: ShardId) {
+    pub(crate) fn raise(&mut self, shard: ShardId) {
         self.shards.entry(shard).or_default().subscriptions += 1;
     }
 

@@ -7,8 +7,6 @@
 use super::BARRIER_TIMEOUT;
 use super::barrier_state::SubackBarrier;
 use super::delivery_queues::{Delivery, DeliveryOptions, LiveMessage};
-use crate::base::ids::ConnId;
-use crate::gateway::Gateway;
 use crate::gateway::client::Client;
 use crate::message::Message;
 use crate::probe::Probe;
@@ -18,15 +16,11 @@ use crate::topic::trie::SubscriptionTrie;
 /// The memory that all SUBACK barriers of a node may keep alive.
 const NODE_BYTES_MAX: u64 = 128 << 20;
 
-impl Gateway {
+impl Client<'_> {
     /// Holds the messages that match `filters` until the connection's next SUBACK.
-    pub(crate) fn raise_suback_barrier<'f>(
-        &mut self,
-        id: ConnId,
-        filters: impl Iterator<Item = &'f TopicFilter>,
-    ) {
-        let conn = self.conns.get_mut(id).filter(|conn| conn.is_client());
-        let Some(connected) = conn.and_then(|conn| conn.connected_mut()) else { return };
+    pub(crate) fn raise_suback_barrier<'f>(&mut self, filters: impl Iterator<Item = &'f TopicFilter>) {
+        let is_client = self.conn.is_client();
+        let Some(connected) = self.conn.connected_mut().filter(|_| is_client) else { return };
         let has_older_subscriptions = !connected.subscriptions.is_empty() || connected.cursors.has_queues();
         let mut barrier = SubackBarrier {
             filters: SubscriptionTrie::new(),
@@ -42,9 +36,7 @@ impl Gateway {
         }
         connected.cold.suback_barrier = Some(Box::new(barrier));
     }
-}
 
-impl Client<'_> {
     /// Whether `message` must wait for a SUBACK.
     #[inline]
     pub(super) fn awaits_suback(&self, message: &Message) -> bool {

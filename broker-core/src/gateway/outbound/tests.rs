@@ -33,7 +33,7 @@ fn with_a_subscriber() -> Gateway {
     );
     gateway.on_bytes(CLIENT, connect.freeze());
     gateway.authenticated(CLIENT, Decision::Allowed(Permissions::all().into()));
-    let Some(Intent::Attach { receipt, .. }) = gateway.shared.intents.pop_front() else {
+    let Some(Intent::Attach { receipt, .. }) = gateway.shared.intents.pop() else {
         panic!("CONNECT must produce an attach intent")
     };
     let session = Attachment { incarnation: Incarnation(1), epoch: Epoch(1) };
@@ -81,8 +81,8 @@ fn received(gateway: &mut Gateway) -> String {
 #[test]
 fn only_qos_0_waits_for_all_pending_subscriptions() {
     let mut gateway = with_a_subscriber();
-    gateway.raise_retained_barrier(CLIENT, SHARD);
-    gateway.raise_retained_barrier(CLIENT, SHARD);
+    gateway.conns.raise_retained_barrier(CLIENT, SHARD);
+    gateway.conns.raise_retained_barrier(CLIENT, SHARD);
     publish(&mut gateway, DeliveryPath::Passing, QoS::AtMostOnce, "zero");
     // QoS 1 and 2 messages must not wait for the retained messages: a later message that arrives
     // through the shard's queue would overtake them.

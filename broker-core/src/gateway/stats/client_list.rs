@@ -1,16 +1,18 @@
 //! The list of connected clients, for the admin API.
 
 use super::counters::ConnCounters;
+use crate::base::ids::ConnId;
 use crate::base::time::Instant;
 use crate::codec::packet::Version;
 use crate::gateway::connected_client::ConnectedClient;
 use crate::gateway::connection::Conn;
 use crate::gateway::connection_table::ConnectionTable;
+use crate::view::entries::{ClientEntry, RedirectEntry};
 use crate::view::{ClientOrder, ClientView, ListPage, ListQuery};
 use std::cmp::Ordering;
 
 /// Lists the connected clients that match `query`, sorted by `order`.
-pub(super) fn list_clients(
+pub(crate) fn list_clients(
     conns: &ConnectionTable,
     now: Instant,
     query: &ListQuery,
@@ -24,7 +26,7 @@ pub(super) fn list_clients(
     first.map(|(conn, connected)| client_view(conn, connected, now))
 }
 
-pub(super) fn client_view(conn: &Conn, connected: &ConnectedClient, now: Instant) -> ClientView {
+fn client_view(conn: &Conn, connected: &ConnectedClient, now: Instant) -> ClientView {
     let ConnCounters { since, messages_received, messages_sent, bytes_received, bytes_sent } = conn.counters;
     ClientView {
         client: connected.client_id.clone(),
@@ -58,4 +60,35 @@ fn compare(order: ClientOrder, one: (&Conn, &ConnectedClient), other: (&Conn, &C
         ClientOrder::BytesWaiting => conn.send_buffer.bytes() as u64,
     };
     number(other).cmp(&number(one)).then_with(|| one.1.client_id.cmp(&other.1.client_id))
+}
+
+impl ConnectionTable {
+    /// The connected clients that are not scheduled to close.
+    pub(crate) fn redirect_entries(&self) -> impl Iterator<Item = RedirectEntry<'_>> {
+        self.iter().filter(|(_, conn)| conn.is_client()).filter_map(|(id, conn)| {
+            let connected = conn.connected().filter(|connected| !connected.order.is_closing())?;
+            let (client, risk) = (&*connected.client_id, conn.reconnect_risk);
+            Some(RedirectEntry { conn: id, client, address: &conn.peer, risk })
+        })
+    }
+
+    /// Iterates over the connected clients, excluding peer nodes.
+    pub(crate) fn client_views(&self, now: Instant) -> impl Iterator<Item = (ConnId, ClientView)> {
+        self.iter()
+            .filter(|(_, conn)| !conn.is_peer)
+            .filter_map(move |(id, conn)| Some((id, client_view(conn, conn.connected()?, now))))
+    }
+
+    /// Returns the details of the connected client with the identifier `client`.
+    pub(crate) fn client_entry(&self, client: &str, now: Instant) -> Option<ClientEntry<'_>> {
+        let conn = self.get(self.of_client_id(client)?).filter(|conn| !conn.is_peer)?;
+        let connected = conn.connected()?;
+        let subscriptions = connected.subscriptions.iter();
+        Some(ClientEntry {
+            view: client_view(conn, connected, now),
+            keep_alive_s: connected.keep_alive.interval_s(),
+            will_topic: connected.will.as_deref(),
+            subscriptions: subscriptions.map(|(filter, one)| (filter, one.subscription.options)).collect(),
+        })
+    }
 }

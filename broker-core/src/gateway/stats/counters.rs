@@ -63,7 +63,7 @@ impl Stats {
     }
 
     /// Returns the counters since the process started.
-    pub(super) fn counters(&self) -> Counters {
+    pub(crate) fn counters(&self) -> Counters {
         let traffic = &self.clients;
         let mut messages_dropped = traffic.dropped.clone();
         for (reason, count) in &self.peers.dropped {
@@ -91,7 +91,7 @@ impl Stats {
     }
 
     /// Clears the health problems recorded for the link to `peer`.
-    pub(super) fn on_peer_down(&mut self, peer: NodeId) {
+    pub(crate) fn on_peer_down(&mut self, peer: NodeId) {
         self.clients.health.on_peer_down(peer);
     }
 }

@@ -20,7 +20,7 @@ pub(crate) struct PacketTracer {
 
 impl PacketTracer {
     /// Replaces the trace filters. An empty list disables tracing and discards the captured packets.
-    pub(super) fn set_filters(&mut self, filters: Vec<TraceFilter>) {
+    pub(crate) fn set_filters(&mut self, filters: Vec<TraceFilter>) {
         if filters.is_empty() {
             self.captured = TraceBatch::default();
         }
@@ -28,7 +28,7 @@ impl PacketTracer {
     }
 
     /// Takes the packets captured since the last call.
-    pub(super) fn take(&mut self) -> TraceBatch {
+    pub(crate) fn take(&mut self) -> TraceBatch {
         std::mem::take(&mut self.captured)
     }
 
@@ -62,7 +62,8 @@ impl PacketTracer {
         conn: &Conn,
         direction: Direction,
         message: &Message,
-        (qos, retain): (QoS, bool),
+        qos: QoS,
+        retain: bool,
         id: Option<PacketId>,
     ) {
         if self.filters.is_empty() {

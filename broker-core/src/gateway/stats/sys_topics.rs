@@ -9,10 +9,9 @@ use crate::api::TimerKind;
 use crate::base::ids::NodeId;
 use crate::base::time::{Duration, Instant, WallTime};
 use crate::codec::packet::{PublishProperties, QoS};
-use crate::gateway::client::Client;
+use crate::gateway::client::{Client, Shared};
 use crate::gateway::connection_table::ConnectionTable;
 use crate::gateway::outbound::delivery_queues::{DeliveryOptions, LiveMessage};
-use crate::gateway::shared::Shared;
 use crate::message::Message;
 use crate::topic::{TopicFilter, TopicName};
 use bytes::Bytes;
@@ -47,26 +46,26 @@ struct Schedule {
 
 impl SysPublisher {
     /// Schedules the `$SYS` statistics to be published now, and then once every `period`.
-    pub(super) fn start(&mut self, node: NodeId, period: Duration, shared: &mut Shared) {
+    pub(in crate::gateway) fn start(&mut self, node: NodeId, period: Duration, shared: &mut Shared) {
         self.schedule = Some(Schedule { node, period, started_at: shared.turn.now, is_due: false });
         shared.turn.timers.set(TimerKind::Report, shared.turn.now);
     }
 
     /// Marks the `$SYS` statistics as due to be published, and re-arms the timer for the next
     /// period.
-    pub(crate) fn on_timer(&mut self, shared: &mut Shared) {
+    pub(in crate::gateway) fn on_timer(&mut self, shared: &mut Shared) {
         let Some(schedule) = &mut self.schedule else { return };
         schedule.is_due = true;
         shared.turn.timers.set(TimerKind::Report, shared.turn.now + schedule.period);
     }
 
     /// Whether the `$SYS` statistics are due to be published. Returns true once in each period.
-    pub(super) fn take_due(&mut self) -> bool {
+    pub(in crate::gateway) fn take_due(&mut self) -> bool {
         self.schedule.as_mut().is_some_and(|schedule| std::mem::take(&mut schedule.is_due))
     }
 
     /// Builds the `$SYS/brokers/NODE` statistics, as one message for each value.
-    pub(super) fn report(
+    pub(in crate::gateway) fn report(
         &self,
         conns: &ConnectionTable,
         shared: &Shared,

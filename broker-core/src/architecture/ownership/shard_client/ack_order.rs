@@ -1,7 +1,7 @@
 //! Sends a connection's publish acknowledgements in the order of its PUBLISH packets, regardless of
 //! the order in which shards answer. \[MQTT-4.6.0-2, -3\]
 
-use crate::gateway::inbound::acknowledge::Answer;
+use crate::gateway::inbound::Answer;
 use crate::replication::{Committed, Receipt};
 use std::collections::VecDeque;
 

@@ -20,7 +20,7 @@ use crate::base::time::Instant;
 use crate::codec::ReasonCode;
 use crate::gateway::Gateway;
 use crate::gateway::connect::session_takeover::Attached;
-use crate::gateway::inbound::acknowledge::Answer;
+use crate::gateway::inbound::Answer;
 use crate::replication::{Committed, Receipt};
 use crate::shard::{Attach, Attachment, Claim, Expected, OldConnection, Op, Owner, ShardSet, Verdict};
 use bytestring::ByteString;
@@ -143,7 +143,7 @@ impl ShardClient {
         attach.expected = Expected::Last(last);
         attach.old = gateway.old_connection(last);
         // From now on the will may commit, so a CONNACK must not tell the client that it was refused.
-        gateway.set_will_in_doubt(receipt.conn(), attach.will.is_some());
+        gateway.conns.set_will_in_doubt(receipt.conn(), attach.will.is_some());
         self.request_attach(attach.clone(), PendingAttach { receipt, claim, attach }, gateway.now());
     }
 
@@ -209,7 +209,7 @@ impl ShardClient {
         out: &mut Frames,
     ) {
         for shard in shards.iter() {
-            if gateway.expect_shard_queue(session, shard)
+            if gateway.conns.expect_shard_queue(session, shard)
                 && let Some(to) = self.stream(shard).requests.leader()
             {
                 out.push(OutgoingFrame { to, frame: Frame::Feed { shard, session, next: None } });
@@ -217,7 +217,7 @@ impl ShardClient {
             // Responses do not wait for a shard without a leader.
             if self.level >= FeatureLevel::FEED_FLUSH
                 && let Some(to) = self.stream(shard).requests.leader()
-                && gateway.await_feed_flush(session, shard)
+                && gateway.client_of(session).is_some_and(|mut client| client.await_feed_flush(shard))
             {
                 out.push(OutgoingFrame { to, frame: Frame::FlushFeed { shard, session } });
             }

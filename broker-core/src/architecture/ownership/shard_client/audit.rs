@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 impl ShardClient {
     /// Checks the shard client of a drained gateway.
     pub(crate) fn audit(&self, gateway: &Gateway) -> Result<(), String> {
-        for (id, connected) in gateway.open_clients() {
+        for (id, connected) in gateway.conns.open_clients() {
             let problem = match self.clients.get(&id).filter(|client| client.session == connected.session) {
                 Some(client) => self.audit_client(id, client, connected).err(),
                 None => Some("has no routing state for an open connection; the state is missing".to_owned()),

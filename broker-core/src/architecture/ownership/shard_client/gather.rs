@@ -3,7 +3,7 @@
 
 use crate::base::ids::{ConnId, PacketId, ShardId};
 use crate::codec::ReasonCode;
-use crate::gateway::inbound::acknowledge::Answer;
+use crate::gateway::inbound::Answer;
 use crate::replication::{Committed, Receipt};
 use crate::shard::{Attachment, ShardSet};
 use crate::topic::TopicFilter;

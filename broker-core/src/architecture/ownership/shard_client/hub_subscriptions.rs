@@ -229,7 +229,7 @@ impl ShardClient {
                 Some(tag) => {
                     if let Some(Tag { conn, qos, no_local, subscription_id }) =
                         self.stream(shard).tags.get(&tag).copied()
-                        && !(no_local && gateway.is_publisher_of(conn, &message))
+                        && !(no_local && gateway.conns.is_publisher_of(conn, &message))
                     {
                         gateway.deliver_retained(conn, &message, qos, subscription_id);
                     }

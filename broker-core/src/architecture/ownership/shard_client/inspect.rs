@@ -108,7 +108,7 @@ impl ShardClient {
             is_answered: stream.requests.tickets().next().is_none(),
             hub_next: stream.hub_next.filter(|_| stream.unanswered_subscriptions == 0),
             attachments: self.attachments_at(shard),
-            queues: gateway.queue_views(shard),
+            queues: gateway.conns.queue_views(shard),
             yielding: leader.map(|leader| self.yields.awaited_by(leader)).unwrap_or_default(),
         })
     }

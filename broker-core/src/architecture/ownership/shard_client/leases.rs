@@ -87,7 +87,7 @@ impl ShardClient {
             if client.session.incarnation.shard() == shard
                 || is_subscribed
                 || held
-                || gateway.has_shard_queue(*conn, shard)
+                || gateway.conns.has_shard_queue(*conn, shard)
             {
                 lost.insert(*conn);
             }

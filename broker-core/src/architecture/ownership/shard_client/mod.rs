@@ -121,7 +121,7 @@ impl ShardClient {
             }
         }
         if level >= FeatureLevel::OWNED_SESSIONS {
-            gateway.enable_session_ownership();
+            gateway.admission.enable_session_ownership();
         }
         has_risen
     }
@@ -170,7 +170,11 @@ impl ShardClient {
             && client.is_some_and(|client| client.session == session && client.has_retained_will);
         // A grace period means a takeover, whose CONNACK waits for the will.
         if leaves_will && detach.grace_ms == 0 && self.level >= FeatureLevel::LATE_WILLS {
-            let op = WillOp::Closed { session, at: gateway.wall(), is_gateway_lost: gateway.is_leaving() };
+            let op = WillOp::Closed {
+                session,
+                at: gateway.wall(),
+                is_gateway_lost: gateway.admission.is_leaving(),
+            };
             self.request(session.incarnation.shard(), Op::Will(op), OnAnswer::Silent, now);
         }
         self.forget_client(session, now);

@@ -15,7 +15,7 @@ use crate::codec::ReasonCode;
 use crate::codec::packet::QoS;
 use crate::event::DropReason;
 use crate::gateway::Gateway;
-use crate::gateway::inbound::acknowledge::Answer;
+use crate::gateway::inbound::Answer;
 use crate::gateway::outbound::deliver::drop_event;
 use crate::message::Message;
 use crate::probe::Probe;
@@ -47,8 +47,8 @@ impl ShardClient {
         if self.is_refused(shard, &message, gateway.now()) {
             return self.refuse_publish(conn, receipt, inbound, &message, gateway);
         }
-        if gateway.awaits_refusal(conn, &message) {
-            return gateway.hold_publish(conn, session, receipt, inbound, message);
+        if gateway.conns.awaits_refusal(conn, &message) {
+            return gateway.conns.hold_publish(conn, session, receipt, inbound, message);
         }
         if !gateway.keeps_order(conn, &message) {
             return;
@@ -335,9 +335,9 @@ impl ShardClient {
         };
         if id.is_some_and(|id| self.is_unreleased(conn, id)) {
             self.answer_in_order(receipt, ReasonCode::Success, gateway);
-        } else if gateway.can_refuse_in_ack(conn) {
+        } else if gateway.conns.can_refuse_in_ack(conn) {
             // The client may resend this message, so its pipelined publishes must not overtake it.
-            gateway.note_refusal(&receipt, &message.topic);
+            gateway.conns.note_refusal(&receipt, &message.topic);
             match id {
                 Some(id) => self.refuse_unless_taken(receipt, ReasonCode::QuotaExceeded, id, gateway),
                 None => self.answer_in_order(receipt, ReasonCode::QuotaExceeded, gateway),

@@ -13,7 +13,7 @@ use crate::base::ids::{NodeId, Position, ShardId};
 use crate::base::time::{Instant, WallTime};
 use crate::codec::ReasonCode;
 use crate::event::Event;
-use crate::gateway::inbound::acknowledge::Answer;
+use crate::gateway::inbound::Answer;
 use crate::gateway::outbound::queue_cache::PushRequest;
 use crate::gateway::{Gateway, Intent};
 use crate::replication::{Committed, Receipt};
@@ -147,7 +147,7 @@ impl ShardClient {
                 // request was the probe that precedes an attach with a will (see `attach`). Retry
                 // with the session's current attachment as the precondition.
                 Verdict::AttachedSince { .. } if gateway.is_attaching(receipt.conn()) => {
-                    gateway.set_will_in_doubt(receipt.conn(), false);
+                    gateway.conns.set_will_in_doubt(receipt.conn(), false);
                     self.begin_attach(receipt, claim, attach, out);
                 }
                 Verdict::NotOwner { owner } => {
@@ -240,9 +240,9 @@ impl ShardClient {
         out.push(OutgoingFrame { to: node, frame: Frame::OpenConnections { shard, sessions } });
         self.send_requests(shard, gateway.wall(), out);
         self.resend_session_queries(Some(shard), gateway, out);
-        for PushRequest { session, next } in gateway.push_requests(shard) {
+        for PushRequest { session, next } in gateway.conns.push_requests(shard) {
             out.push(OutgoingFrame { to: node, frame: Frame::Feed { shard, session, next } });
-            if gateway.awaits_feed_flush(session, shard) {
+            if gateway.client_of(session).is_some_and(|mut client| client.awaits_feed_flush(shard)) {
                 out.push(OutgoingFrame { to: node, frame: Frame::FlushFeed { shard, session } });
             }
         }

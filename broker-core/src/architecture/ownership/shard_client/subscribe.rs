@@ -30,7 +30,7 @@ impl ShardClient {
         // that has no queue at any shard has no shared subscription, unless it is subscribing right
         // now.
         let may_be_member =
-            is_joining || self.placement.all().any(|shard| gateway.has_shard_queue(conn, shard));
+            is_joining || self.placement.all().any(|shard| gateway.conns.has_shard_queue(conn, shard));
         if self.level >= FeatureLevel::READ_RULES && may_be_member {
             let op = Op::SetReadRules { session, rules: ReadRules::of(permissions), is_joining };
             self.request(session.incarnation.shard(), op, OnAnswer::Silent, gateway.now());
@@ -50,7 +50,9 @@ impl ShardClient {
         let mut gather = Gather::filters(receipt, session, filters.len());
         let (mut for_shard, mut places) = (Vec::new(), Vec::new());
         let mut hub_filters = Vec::new();
-        gateway.raise_suback_barrier(conn, filters.iter().flatten().map(|(filter, _)| filter));
+        if let Some(mut client) = gateway.client(conn) {
+            client.raise_suback_barrier(filters.iter().flatten().map(|(filter, _)| filter));
+        }
         for (place, filter) in filters.into_iter().enumerate() {
             match filter {
                 Err(reason) => gather.settle(place, reason),
@@ -81,7 +83,9 @@ impl ShardClient {
         }
         for (filter, options, new) in hub_filters {
             // Live QoS 0 bypasses the hub queue, and must not overtake the retained messages in it.
-            self.shards_of(&filter).into_iter().for_each(|shard| gateway.raise_retained_barrier(conn, shard));
+            self.shards_of(&filter)
+                .into_iter()
+                .for_each(|shard| gateway.conns.raise_retained_barrier(conn, shard));
             self.subscribe_hub(conn, gather, &filter, options, subscription_id, new, now);
         }
         let committed = self.at_once();

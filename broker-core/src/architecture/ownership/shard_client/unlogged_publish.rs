@@ -11,7 +11,7 @@ use crate::architecture::ownership::unlogged_publish::{PendingUnlogged, batches}
 use crate::base::ids::ShardId;
 use crate::base::time::{Duration, Instant, WallTime};
 use crate::gateway::Gateway;
-use crate::gateway::inbound::acknowledge::Answer;
+use crate::gateway::inbound::Answer;
 use crate::shard::{GatewayId, UnloggedPublishId};
 
 /// Backoff after an unlogged publish falls back to the log. For this long, the connection's
