@@ -3,7 +3,7 @@
 use super::SHARD;
 use super::ticket::{SubscribeTarget, UnsubscribeTarget};
 use crate::codec::ReasonCode;
-use crate::codec::packet::{QoS, RetainHandling};
+use crate::codec::packet::QoS;
 use crate::event::Event;
 use crate::gateway::Gateway;
 use crate::gateway::inbound::Answer;
@@ -99,12 +99,7 @@ pub(super) fn confirm_subscribe(
             SubscribeTarget::Shard => answers.next().expect("the shard returns a result for every filter"),
             SubscribeTarget::Hub(filter, options) => {
                 gateway.hub_subscribe(conn, &filter, options, request.subscription_id).map(|(qos, new)| {
-                    let wanted = match options.retain_handling {
-                        RetainHandling::Always => true,
-                        RetainHandling::IfNew => new,
-                        RetainHandling::Never => false,
-                    };
-                    if wanted {
+                    if options.retain_handling.sends_retained(new) {
                         retained.push((filter, qos, options.no_local));
                     }
                     qos

@@ -3,6 +3,7 @@
 
 use super::cluster::cluster_id::FENCED;
 use super::leader::NodeContext;
+use super::peer::frame::Frames;
 use super::{LEASE_RENEWAL_INTERVAL, Ownership};
 use crate::api::{DiskSpace, Output};
 use crate::architecture::Architecture;
@@ -11,7 +12,7 @@ use crate::architecture::inspect::Inspect;
 use crate::base::collect::CollectBTree as _;
 use crate::base::ids::{NodeId, WriteId};
 use crate::base::time::{Instant, WallTime};
-use crate::gateway::{Gateway, Intent, LeaderTotals};
+use crate::gateway::{Gateway, Intent, LeaderTotals, Turn};
 use crate::membership::{Change, Directory, MemberState};
 use crate::message::Message;
 use crate::shard::ShardState;
@@ -86,7 +87,6 @@ impl Ownership {
     fn is_idle(&self) -> bool {
         !self.peers.has_loopback()
             && !self.replicas.any_dirty()
-            && !self.is_meta_dirty
             && self.recovery.is_none()
             && self.shard_client.is_idle()
             && !self.has_pending_introductions()
@@ -120,7 +120,7 @@ impl Ownership {
                     self.shard_client.evict_idle_publishers(gateway.wall());
                 }
             }
-            if is_idle && !self.is_transferring_leadership() && !gateway.admission.is_draining() {
+            if is_idle && !self.transfers.is_active() && !gateway.admission.is_draining() {
                 self.ticks.skip_idle_tick();
             }
         }
@@ -154,6 +154,37 @@ impl Ownership {
         if self.known_key_levels().is_some() {
             self.shard_client.report(messages, gateway.now());
         }
+    }
+
+    /// Emits the pending WAL write, starts or continues a snapshot, and sets the next timer deadline.
+    fn finish_turn(&mut self, now: Instant, turn: &mut Turn) {
+        self.share_disk_status(turn);
+        if self.snapshots.needs_record(self.log.log_bytes(), &self.disk_quota, now) {
+            self.log.append_noop();
+        }
+        if let Some(write) = self.log.take_write(now) {
+            turn.output(Output::Persist { write: write.id, records: write.records, urgent: write.urgent });
+            if buggify!(SnapshotDuringChange) {
+                self.snapshot_if_changing(now, turn);
+            }
+        }
+        let state_bytes = || self.replicas.state_bytes();
+        if self.snapshots.is_due(self.log.log_bytes(), state_bytes, &self.disk_quota, now) {
+            self.begin_snapshot(now, turn);
+        }
+        let next_encoding = self.encoders.encode(&mut self.replicas, &mut self.snapshots, now, turn);
+        let next_decoding = self.replicas.decode(now, turn);
+        let next_batch = self.peers.send_paced(turn);
+        let next = [next_encoding, next_decoding, next_batch]
+            .into_iter()
+            .flatten()
+            .fold(self.ticks.next(), Instant::min);
+        turn.wake_at(next);
+    }
+
+    #[inline]
+    pub(super) fn send(&mut self, frames: Frames, turn: &mut Turn) {
+        self.peers.send(frames, self.directory.level(), self.placement, turn);
     }
 }
 

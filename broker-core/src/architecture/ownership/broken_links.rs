@@ -55,14 +55,18 @@ impl Ownership {
             if self.disk_stalls.is_peer_stalled(to) || self.peers.slow_members().is_peer_slow(to) {
                 continue;
             }
-            for group in self.groups() {
+            for group in self.replicas.groups() {
                 let is_due = !self.broken_links.pauses.contains_key(&group)
                     && self
+                        .replicas
                         .group(group)
                         .is_some_and(|it| it.transfer_target().is_none() && it.can_transfer_to(to));
-                if is_due && self.quiesce(group) {
+                if is_due && self.replicas.quiesce(group) {
                     self.broken_links.pauses.insert(group, RETRY_TICKS);
-                    self.group_mut(group).into_iter().for_each(|replica| replica.transfer_leader(to));
+                    self.replicas
+                        .group_mut(group)
+                        .into_iter()
+                        .for_each(|replica| replica.transfer_leader(to));
                 }
             }
         }

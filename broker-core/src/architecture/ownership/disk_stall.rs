@@ -12,8 +12,7 @@
 //! The periods count ticks, so a suspended process does not mistake its pause for a stall.
 
 use super::Ownership;
-use super::peer::frame::{Frame, Frames, OutgoingFrame};
-use super::peer::status::DiskLatency;
+use super::peer::frame::{DiskLatency, Frame, Frames, OutgoingFrame};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::NodeId;
 use crate::base::time::{Duration, Instant};

@@ -152,16 +152,16 @@ impl Ownership {
             return;
         }
         let taken = match shard {
-            META => self.meta_mut().map_or(Ok(()), |meta| meta.group.step(from, message)),
+            META => self.replicas.meta_mut().map_or(Ok(()), |meta| meta.group.step(from, message)),
             _ => self.replicas.get_mut(shard).map_or(Ok(()), |replica| replica.step(from, message)),
         };
         match taken {
             Ok(()) => {
-                audit!(self.group(shard).map_or(Ok(()), |group| group.audit_vote(from, message)));
+                audit!(self.replicas.group(shard).map_or(Ok(()), |group| group.audit_vote(from, message)));
             }
             // This replica may hold the only copy of acknowledged entries, so it must not be overwritten.
             Err(StepError::Diverged { index }) => {
-                self.group_mut(shard).into_iter().for_each(RaftGroup::quarantine);
+                self.replicas.group_mut(shard).into_iter().for_each(RaftGroup::quarantine);
                 turn.event(Event::ReplicaDiverged { shard, leader: from, index: index.0 });
             }
             Err(error) => {
@@ -337,10 +337,7 @@ impl Ownership {
     fn on_node_frame(&mut self, from: NodeId, frame: Frame, turn: &mut Turn, out: &mut Frames) {
         match frame {
             Frame::CoalescedHeartbeat { shards, meta } => {
-                self.replicas.on_coalesced_heartbeat(from, shards);
-                if let Some(replica) = self.meta.as_mut().filter(|_| meta) {
-                    replica.group.on_coalesced_heartbeat(from);
-                }
+                self.replicas.on_coalesced_heartbeat(from, shards, meta);
             }
             Frame::Directory(directory) => self.on_directory(*directory, turn, out),
             Frame::EncodedDirectory(directory) => match Directory::decode(&directory) {
@@ -349,11 +346,14 @@ impl Ownership {
                 _ => turn.event(Event::PeerFrameRefused { peer: from }),
             },
             Frame::Change { request, change } => {
-                self.meta_mut().into_iter().for_each(|meta| meta.on_change(from, request, change.clone()));
+                self.replicas
+                    .meta_mut()
+                    .into_iter()
+                    .for_each(|meta| meta.on_change(from, request, change.clone()));
             }
             Frame::Changed { request, result } => self.on_changed(request, result, turn),
             Frame::Settled { group, epoch } => {
-                self.meta_mut().into_iter().for_each(|meta| meta.on_settled(group, epoch));
+                self.replicas.meta_mut().into_iter().for_each(|meta| meta.on_settled(group, epoch));
             }
             Frame::Segment(frame) => self.on_segment_frame(from, *frame, turn.now(), out),
             Frame::Disk(status) => self.on_disk_status(from, status, turn.now()),
@@ -399,9 +399,9 @@ impl Ownership {
         let Some((leader, state, group)) = replica.leading() else { return };
         let cx = &mut node.for_leader(state, clock.time);
         match frame {
-            Frame::Feed { session, next, .. } => leader.on_feed(from, session, next),
-            Frame::FlushFeed { session, .. } => leader.on_flush_feed(session),
-            Frame::HubFeed { gateway, next, .. } => leader.on_hub_feed(from, gateway, next),
+            Frame::Feed { session, next, .. } => leader.pushes.on_feed(from, session, next),
+            Frame::FlushFeed { session, .. } => leader.pushes.on_flush_feed(session),
+            Frame::HubFeed { gateway, next, .. } => leader.pushes.on_hub_feed(from, gateway, next),
             Frame::Volatile { session, wall: theirs, message, .. } => {
                 leader.on_volatile(session, message, theirs, cx);
             }
@@ -426,10 +426,10 @@ impl Ownership {
             Frame::OpenConnections { sessions, .. } => leader.on_open_connections(from, sessions, cx),
             Frame::Renew { gateway, at, .. } => leader.on_renew(gateway, at, group, cx),
             Frame::SessionQuery { client_id, .. } => {
-                leader.on_session_query(from, SessionQuery { client_id, claim: None }, cx);
+                leader.takeovers.on_session_query(from, SessionQuery { client_id, claim: None }, cx);
             }
             Frame::UserSessionQuery { client_id, claim, .. } => {
-                leader.on_session_query(from, SessionQuery { client_id, claim: Some(claim) }, cx);
+                leader.takeovers.on_session_query(from, SessionQuery { client_id, claim: Some(claim) }, cx);
             }
             Frame::Confirmed { to, upto, .. } => leader.on_confirmed(to, upto, cx),
             Frame::Returned { place, wall: theirs, message, targets, .. } => {
@@ -437,7 +437,7 @@ impl Ownership {
                 leader.on_returned(place, &message, targets, state, clock);
             }
             Frame::Recalled { session, .. } => leader.on_recalled(from, session),
-            Frame::Yielded { session } => leader.on_yielded(from, session),
+            Frame::Yielded { session } => leader.takeovers.on_yielded(from, session),
             _ => {}
         }
     }

@@ -7,8 +7,7 @@
 //! facts from its own links and replicas.
 
 use super::Ownership;
-use super::peer::frame::{Frame, Frames, OutgoingFrame};
-use super::peer::status::Status;
+use super::peer::frame::{Frame, Frames, OutgoingFrame, Status};
 use crate::base::collect::CollectBTree as _;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{NodeId, ShardId};
@@ -69,8 +68,9 @@ impl Ownership {
         if self.directory.level() < FeatureLevel::MEMBER_STATUS {
             return;
         }
-        let led =
-            self.all_groups().filter_map(|group| Some((group, self.led_group(group)?.members().clone())));
+        let led = self
+            .all_groups()
+            .filter_map(|group| Some((group, self.replicas.led_group(group)?.members().clone())));
         let status = Status { linked: self.peers.linked().to_vec(), led: led.collect_btree() };
         let terms = self.all_groups().fold(0_u64, |sum, group| sum.wrapping_add(self.leaders.term(group)));
         let current = (status, terms);
@@ -134,7 +134,7 @@ impl Ownership {
     pub(super) fn group_health(&self, group: ShardId) -> GroupHealth {
         let (announced, term) = self.leaders.get(group);
         let has_ended = self.statuses.ended_terms.get(&group) == Some(&term);
-        let leader = match self.led_group(group) {
+        let leader = match self.replicas.led_group(group) {
             Some(_) => Some(self.node),
             None => announced.filter(|leader| *leader != self.node && !has_ended),
         };
@@ -146,13 +146,13 @@ impl Ownership {
         let linked = status.map_or(self.peers.linked(), |status| &status.linked);
         let mut health = GroupHealth::new(group, voters, outgoing, |voter| linked.contains(&voter));
         // An assignment can list this node before its replica has a snapshot, and therefore a vote.
-        let is_empty = self.group(group).is_some_and(|own| own.members().voters.is_empty());
+        let is_empty = self.replicas.group(group).is_some_and(|own| own.members().voters.is_empty());
         let votes = |voter| linked.contains(&voter) && !(is_empty && status.is_none() && voter == self.node);
         // A leader without a quorum cannot commit, even before it steps down.
         let has_quorum = health.spare_voters(votes).is_some();
         // Only a voter notices that its leader is gone: a learner never starts an election.
         let is_voter = |own: &&RaftGroup| own.members().voting().any(|voter| voter == self.node);
-        let voter = self.group(group).filter(is_voter);
+        let voter = self.replicas.group(group).filter(is_voter);
         let serves = match voter.filter(|_| status.is_none()).map(RaftGroup::role) {
             Some(Role::Follower { leader: Some(followed), .. }) if Some(followed) == leader => true,
             Some(Role::Candidate { .. }) => false,
@@ -168,7 +168,7 @@ impl Ownership {
     /// previous voters, because the reconfiguration cannot begin without a majority of them.
     fn voters(&self, group: ShardId) -> (&[NodeId], &[NodeId]) {
         let assignment = self.directory.assignments().get(&group);
-        let own = self.group(group).map(RaftGroup::members).filter(|own| !own.voters.is_empty());
+        let own = self.replicas.group(group).map(RaftGroup::members).filter(|own| !own.voters.is_empty());
         let is_current = |own: &&Configuration| {
             assignment.is_none_or(|assignment| !assignment.settled || own.epoch >= assignment.epoch)
         };
@@ -187,16 +187,6 @@ impl Ownership {
     /// All shards, then the meta group.
     fn all_groups(&self) -> impl Iterator<Item = ShardId> + use<> {
         (0..self.placement.shards()).map(ShardId).chain([META])
-    }
-
-    /// This node's replica of `group`, if the replica is the leader and has applied the first entry
-    /// of its term.
-    fn led_group(&self, group: ShardId) -> Option<&RaftGroup> {
-        let serving_since = match group {
-            META => self.meta.as_ref()?.serving_since(),
-            shard => self.replicas.get(shard)?.serving_since(),
-        };
-        serving_since.and(self.group(group))
     }
 
     /// The totals over the shards that this node leads.

@@ -27,7 +27,7 @@ impl Inspect for Ownership {
         for (shard, replica) in self.replicas.iter() {
             visit(view(shard, replica.group(), StateView::Shard(&replica.state)));
         }
-        if let Some(meta) = &self.meta {
+        if let Some(meta) = self.replicas.meta() {
             visit(view(META, &meta.group, StateView::Meta(meta.directory())));
         }
     }
@@ -45,7 +45,7 @@ impl Inspect for Ownership {
                 }));
             }
         }
-        for (id, group) in self.raft_groups() {
+        for (id, group) in self.replicas.raft_groups() {
             work.extend(group.outstanding_work());
             if group.avoids_leadership()
                 && !self.disk_quota.is_short()

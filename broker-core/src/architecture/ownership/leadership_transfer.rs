@@ -10,11 +10,12 @@
 //! Time is counted in ticks, so a pause of the process does not count as a stable period.
 
 use super::Ownership;
-use super::replica::ShardReplica;
+use super::leader_table::LeaderTable;
+use super::local_replicas::Replicas;
 use crate::base::ids::{NodeId, ShardId, Term};
 use crate::base::rng::mix;
 use crate::base::time::{Duration, Instant};
-use crate::membership::{META, MemberState};
+use crate::membership::{Directory, MemberState};
 use crate::raft::{RaftGroup, Role};
 use std::collections::BTreeMap;
 
@@ -96,21 +97,66 @@ impl LeadershipTransfers {
     fn is_stable(&self, since: u64) -> bool {
         self.ticks - since >= STABLE_TICKS
     }
+
+    /// Advances the tick counter. Records the current tick for each leadership that this node has
+    /// newly gained, and for a new directory version, to measure how long they stay unchanged.
+    fn update_stable_periods(&mut self, ticks: u32, replicas: &Replicas, directory: &Directory) {
+        self.ticks += u64::from(ticks);
+        let served: Vec<(ShardId, Term)> = replicas.served().collect();
+        self.leads.retain(|group, (term, _)| served.contains(&(*group, *term)));
+        for (group, term) in served {
+            self.leads.entry(group).or_insert((term, self.ticks));
+        }
+        if self.directory.0 != directory.version() {
+            (self.directory, self.preferred) = ((directory.version(), self.ticks), directory.leaders());
+        }
+    }
+
+    /// Whether the current transfer is still pending. Clears it once it has succeeded, failed or
+    /// timed out.
+    fn is_waiting_for_leader(&mut self, replicas: &Replicas, leaders: &LeaderTable) -> bool {
+        let Some((group, term, since)) = self.current else { return false };
+        if replicas.group(group).is_some_and(|replica| replica.transfer_target().is_some()) {
+            return true;
+        }
+        let ticks = self.ticks;
+        if let Some((_, steady)) = self.leads.get_mut(&group).filter(|(led, _)| *led == term) {
+            // This node still leads in the same term, so the transfer has failed. Restart the wait
+            // before the next attempt.
+            *steady = ticks;
+        } else if leaders.term(group) <= term.0 && ticks - since < ANNOUNCEMENT_TIMEOUT_TICKS {
+            return true;
+        }
+        self.current = None;
+        false
+    }
+
+    /// Whether a graceful shutdown has started.
+    pub(super) fn is_stopping(&self) -> bool {
+        self.stop.is_some()
+    }
+
+    /// Whether the node is shedding all leadership, or has a transfer in progress.
+    pub(super) fn is_active(&self) -> bool {
+        self.stop.is_some() || self.disk_fault.is_some() || self.current.is_some()
+    }
 }
 
 impl Ownership {
     /// Advances the tick counter by `ticks`, and transfers at most one group to its preferred
     /// leader.
     pub(super) fn balance(&mut self, ticks: u32) {
-        self.update_stable_periods(ticks);
-        if self.is_stopping() || self.transfers.disk_fault.is_some() || self.is_waiting_for_leader() {
+        let transfers = &mut self.transfers;
+        transfers.update_stable_periods(ticks, &self.replicas, &self.directory);
+        let is_shedding = transfers.stop.is_some() || transfers.disk_fault.is_some();
+        if is_shedding || transfers.is_waiting_for_leader(&self.replicas, &self.leaders) {
             return;
         }
         let Some((group, term, to)) = self.due().or_else(|| self.buggified_transfer()) else { return };
-        if !self.quiesce(group) {
+        if !self.replicas.quiesce(group) {
             return;
         }
-        if let Some(replica) = self.group_mut(group) {
+        if let Some(replica) = self.replicas.group_mut(group) {
             replica.transfer_leader(to);
             self.transfers.current = Some((group, term, self.transfers.ticks));
         }
@@ -120,8 +166,8 @@ impl Ownership {
     /// groups that it leads.
     pub fn stop(&mut self, now: Instant) {
         self.ticks.restore_skipped_tick(now);
-        for group in self.groups() {
-            self.group_mut(group).into_iter().for_each(RaftGroup::decline_to_lead);
+        for group in self.replicas.groups() {
+            self.replicas.group_mut(group).into_iter().for_each(RaftGroup::decline_to_lead);
         }
         self.transfers.stop.get_or_insert(LeadershipHandoff::new(now));
     }
@@ -133,8 +179,9 @@ impl Ownership {
             || self.disk_stalls.is_stalled()
             || self.peers.slow_members().is_slow();
         let since = is_degraded.then_some(now);
-        for group in self.groups() {
-            self.group_mut(group)
+        for group in self.replicas.groups() {
+            self.replicas
+                .group_mut(group)
                 .into_iter()
                 .for_each(|replica| replica.set_avoids_leadership(since.is_some()));
         }
@@ -146,22 +193,13 @@ impl Ownership {
     /// with a transfer in progress is skipped, unless the caller `aborts_transfers`.
     pub(super) fn step_down(&mut self, aborts_transfers: bool) {
         let stalled: Vec<NodeId> = self.disk_stalls.stalled_peers().collect();
-        for group in self.groups() {
-            let replica =
-                self.group_mut(group).filter(|it| aborts_transfers || it.transfer_target().is_none());
+        for group in self.replicas.groups() {
+            let replica = self
+                .replicas
+                .group_mut(group)
+                .filter(|it| aborts_transfers || it.transfer_target().is_none());
             replica.into_iter().for_each(|replica| replica.step_down_if_replaceable(&stalled));
         }
-    }
-
-    /// Whether a graceful shutdown has started.
-    pub(super) fn is_stopping(&self) -> bool {
-        self.transfers.stop.is_some()
-    }
-
-    /// Whether the node is shedding all leadership, or has a transfer in progress.
-    pub(super) fn is_transferring_leadership(&self) -> bool {
-        let LeadershipTransfers { stop, disk_fault, current, .. } = &self.transfers;
-        stop.is_some() || disk_fault.is_some() || current.is_some()
     }
 
     /// Whether the process may exit: all transfers of a graceful shutdown have finished or timed
@@ -179,7 +217,7 @@ impl Ownership {
                 // able to by now.
                 disk_fault = LeadershipHandoff::new(now);
             }
-            for group in self.groups() {
+            for group in self.replicas.groups() {
                 self.shed_group_leadership(group, &mut disk_fault);
             }
             self.transfers.disk_fault = Some(disk_fault);
@@ -187,7 +225,7 @@ impl Ownership {
         let Some(mut stop) = self.transfers.stop.take() else { return };
         if !stop.over {
             let mut open = false;
-            for group in self.groups() {
+            for group in self.replicas.groups() {
                 open |= self.shed_group_leadership(group, &mut stop);
             }
             stop.over = !open || now.saturating_since(stop.since) >= STOP_TIMEOUT;
@@ -198,7 +236,7 @@ impl Ownership {
     /// Drives the leadership transfer of one group. Returns true while the transfer is in progress
     /// or can still start.
     fn shed_group_leadership(&mut self, group: ShardId, stop: &mut LeadershipHandoff) -> bool {
-        let Some(replica) = self.group(group) else { return false };
+        let Some(replica) = self.replicas.group(group) else { return false };
         let Role::Leader { term } = replica.role() else {
             // Wait for the new leader's announcement. Until then it may not have applied the
             // requests that this node accepted.
@@ -210,11 +248,11 @@ impl Ownership {
         match self.choose_successor(group, replica, stop) {
             Successor::Nobody => false,
             Successor::Later => true,
-            Successor::Member(_) if !self.quiesce(group) => true,
+            Successor::Member(_) if !self.replicas.quiesce(group) => true,
             Successor::Member(to) => {
                 stop.asked.entry(group).or_default().push(to);
                 stop.transferred.insert(group, term);
-                self.group_mut(group).into_iter().for_each(|replica| replica.transfer_leader(to));
+                self.replicas.group_mut(group).into_iter().for_each(|replica| replica.transfer_leader(to));
                 true
             }
         }
@@ -250,41 +288,6 @@ impl Ownership {
         self.placement.all().filter(leads).count()
     }
 
-    /// Advances the tick counter. Records the current tick for each leadership that this node has
-    /// newly gained, and for a new directory version, to measure how long they stay unchanged.
-    fn update_stable_periods(&mut self, ticks: u32) {
-        self.transfers.ticks += u64::from(ticks);
-        let served: Vec<(ShardId, Term)> = self.served().collect();
-        let LeadershipTransfers { ticks, leads, directory, preferred, .. } = &mut self.transfers;
-        leads.retain(|group, (term, _)| served.contains(&(*group, *term)));
-        for (group, term) in served {
-            leads.entry(group).or_insert((term, *ticks));
-        }
-        if directory.0 != self.directory.version() {
-            *directory = (self.directory.version(), *ticks);
-            *preferred = self.directory.leaders();
-        }
-    }
-
-    /// Whether the current transfer is still pending. Clears it once it has succeeded, failed or
-    /// timed out.
-    fn is_waiting_for_leader(&mut self) -> bool {
-        let Some((group, term, since)) = self.transfers.current else { return false };
-        if self.group(group).is_some_and(|replica| replica.transfer_target().is_some()) {
-            return true;
-        }
-        let ticks = self.transfers.ticks;
-        if let Some((_, steady)) = self.transfers.leads.get_mut(&group).filter(|(led, _)| *led == term) {
-            // This node still leads in the same term, so the transfer has failed. Restart the wait
-            // before the next attempt.
-            *steady = ticks;
-        } else if self.leaders.term(group) <= term.0 && ticks - since < ANNOUNCEMENT_TIMEOUT_TICKS {
-            return true;
-        }
-        self.transfers.current = None;
-        false
-    }
-
     /// Finds a group that is ready for a transfer. Returns it with its term and its preferred
     /// leader.
     fn due(&self) -> Option<(ShardId, Term, NodeId)> {
@@ -302,7 +305,7 @@ impl Ownership {
             // Behind a backlog the transfer would time out, and the group refuses proposals meanwhile.
             let is_prompt =
                 !self.peers.links().has_backlog(to) && !self.peers.slow_members().is_peer_slow(to);
-            let eligible = linked && settled && is_prompt && self.group(*group)?.can_transfer_to(to);
+            let eligible = linked && settled && is_prompt && self.replicas.group(*group)?.can_transfer_to(to);
             (eligible && known.is_stable(*since) && !self.awaits_lease(*group)).then_some((*group, *term, to))
         })
     }
@@ -319,52 +322,14 @@ impl Ownership {
         if !buggify!(EarlyLeadershipTransfer) {
             return None;
         }
-        let possible = self.served().flat_map(|(group, term)| {
-            let is_eligible =
-                move |to: &&NodeId| self.group(group).is_some_and(|replica| replica.can_transfer_to(**to));
+        let possible = self.replicas.served().flat_map(|(group, term)| {
+            let is_eligible = move |to: &&NodeId| {
+                self.replicas.group(group).is_some_and(|replica| replica.can_transfer_to(**to))
+            };
             self.peers.up().iter().filter(is_eligible).map(move |to| (group, term, *to))
         });
         possible.min_by_key(|(group, _, to)| {
             mix(self.transfers.ticks ^ mix(u64::from(group.0) << 32 | u64::from(to.0)))
         })
-    }
-
-    /// The Raft groups of which this node has a replica: the shards in order, then the meta group.
-    pub(super) fn raft_groups(&self) -> impl Iterator<Item = (ShardId, &RaftGroup)> {
-        let shards = self.replicas.iter().map(|(shard, replica)| (shard, replica.group()));
-        shards.chain(self.meta.iter().map(|meta| (META, &meta.group)))
-    }
-
-    pub(super) fn groups(&self) -> Vec<ShardId> {
-        self.raft_groups().map(|(id, _)| id).collect()
-    }
-
-    /// The groups in which this node is the leader and has applied the first entry of its term,
-    /// each with that term.
-    pub(super) fn served(&self) -> impl Iterator<Item = (ShardId, Term)> {
-        let meta = self.meta.iter().filter_map(|meta| Some((META, meta.serving_since()?)));
-        self.replicas
-            .iter()
-            .filter_map(|(shard, replica)| Some((shard, replica.serving_since()?)))
-            .chain(meta)
-    }
-
-    /// This node's replica of `group`.
-    pub(super) fn group(&self, group: ShardId) -> Option<&RaftGroup> {
-        if group == META {
-            return self.meta.as_ref().map(|meta| &meta.group);
-        }
-        self.replicas.get(group).map(|replica| replica.group())
-    }
-
-    pub(super) fn quiesce(&mut self, group: ShardId) -> bool {
-        self.replicas.get_mut(group).is_none_or(ShardReplica::quiesce)
-    }
-
-    pub(super) fn group_mut(&mut self, group: ShardId) -> Option<&mut RaftGroup> {
-        if group == META {
-            return self.meta_mut().map(|meta| &mut meta.group);
-        }
-        self.replicas.get_mut(group).map(|replica| replica.group_mut())
     }
 }

@@ -1,23 +1,31 @@
-//! The shard replicas on this node, with dirty tracking: most event-loop turns affect only a few.
+//! The replicas on this node, with dirty tracking: most event-loop turns affect only a few.
 
+use super::cluster::meta_group::MetaReplica;
 use super::leader::NodeContext;
 use super::peer::contacts::Contacts;
 use super::peer::heartbeats::Heartbeats;
 use super::replica::ShardReplica;
 use super::ticks::Elapsed;
 use crate::base::feature_level::FeatureLevel;
-use crate::base::ids::{NodeId, ShardId};
+use crate::base::ids::{NodeId, ShardId, Term};
+use crate::base::time::Instant;
+use crate::event::Event;
 use crate::gateway::Turn;
+use crate::membership::META;
+use crate::raft::RaftGroup;
 use crate::replication::node_log::NodeLog;
 use crate::shard::ShardSet;
 use std::collections::BTreeMap;
 
-/// The shard replicas on this node. A modified replica is advanced in the same event-loop turn.
+/// The replicas of shards and of the meta group. A modified replica is advanced in the same event-loop turn.
 #[derive(Default)]
 pub(super) struct Replicas {
     all: BTreeMap<ShardId, ShardReplica>,
     /// The dirty set: replicas that may need to be advanced.
     dirty: ShardSet,
+    /// The replica of the meta group, which replicates the directory.
+    meta: Option<MetaReplica>,
+    is_meta_dirty: bool,
     /// Replicas that may need to prepare a snapshot for a lagging follower.
     needing_snapshot: ShardSet,
     /// Replicas that may have message segments.
@@ -43,12 +51,15 @@ impl Replicas {
 
     /// Marks a replica dirty, because some of its WAL records have become durable.
     pub(super) fn on_persisted(&mut self, shard: ShardId) {
-        self.get_mut(shard).into_iter().for_each(ShardReplica::on_persisted);
+        match shard {
+            META => self.is_meta_dirty = true,
+            shard => self.get_mut(shard).into_iter().for_each(ShardReplica::on_persisted),
+        }
     }
 
     /// Whether any replica is dirty.
     pub(super) fn any_dirty(&self) -> bool {
-        !self.dirty.is_empty()
+        !self.dirty.is_empty() || self.is_meta_dirty
     }
 
     /// Iterates over all replicas in shard order.
@@ -67,10 +78,13 @@ impl Replicas {
         self.all.iter_mut().map(|(shard, replica)| (*shard, replica))
     }
 
-    /// Handles a coalesced heartbeat from `leader` for `shards`.
-    pub(super) fn on_coalesced_heartbeat(&mut self, leader: NodeId, shards: ShardSet) {
+    /// Handles a coalesced heartbeat from `leader` for `shards` and, if `meta` is set, the meta group.
+    pub(super) fn on_coalesced_heartbeat(&mut self, leader: NodeId, shards: ShardSet, meta: bool) {
         for shard in shards.iter() {
             self.all.get_mut(&shard).into_iter().for_each(|replica| replica.on_coalesced_heartbeat(leader));
+        }
+        if let Some(replica) = self.meta.as_mut().filter(|_| meta) {
+            replica.group.on_coalesced_heartbeat(leader);
         }
     }
 
@@ -92,6 +106,12 @@ impl Replicas {
             }
             is_idle &= replica.is_idle(turn);
         }
+        if let Some(meta) = self.meta_mut() {
+            if !heartbeats.coalesce(META, &mut meta.group) {
+                meta.group.tick_in_step(elapsed.ticks, elapsed.beats);
+            }
+            is_idle &= meta.group.is_idle();
+        }
         is_idle
     }
 
@@ -100,8 +120,12 @@ impl Replicas {
         self.dirty.insert(shard);
     }
 
-    pub(super) fn remove(&mut self, shard: ShardId) -> Option<ShardReplica> {
-        self.all.remove(&shard)
+    /// Removes the replica of `group`, and records the removal in the WAL.
+    pub(super) fn destroy(&mut self, group: ShardId, log: &mut NodeLog) {
+        match group {
+            META => self.meta.take().into_iter().for_each(|meta| meta.group.destroy(log)),
+            shard => self.all.remove(&shard).into_iter().for_each(|replica| replica.destroy(log)),
+        }
     }
 
     /// Advances the dirty replicas: appends to the WAL, sends messages, and applies committed
@@ -140,11 +164,6 @@ impl Replicas {
         self.with_segments
     }
 
-    /// Takes the replicas that were decoding a received snapshot when they were last advanced.
-    pub(super) fn take_decoding(&mut self) -> ShardSet {
-        std::mem::take(&mut self.decoding)
-    }
-
     /// The first replica that needs to prepare a snapshot for a follower.
     pub(super) fn next_needing_snapshot(&mut self) -> Option<(ShardId, &mut ShardReplica)> {
         let next = self
@@ -160,5 +179,111 @@ impl Replicas {
     /// A replica, without marking it dirty.
     pub(super) fn get_mut_untracked(&mut self, shard: ShardId) -> Option<&mut ShardReplica> {
         self.all.get_mut(&shard)
+    }
+
+    /// The Raft groups of which this node has a replica: the shards in order, then the meta group.
+    pub(super) fn raft_groups(&self) -> impl Iterator<Item = (ShardId, &RaftGroup)> {
+        let shards = self.iter().map(|(shard, replica)| (shard, replica.group()));
+        shards.chain(self.meta.iter().map(|meta| (META, &meta.group)))
+    }
+
+    pub(super) fn groups(&self) -> Vec<ShardId> {
+        self.raft_groups().map(|(id, _)| id).collect()
+    }
+
+    /// The groups in which this node is the leader and has applied the first entry of its term,
+    /// each with that term.
+    pub(super) fn served(&self) -> impl Iterator<Item = (ShardId, Term)> {
+        let meta = self.meta.iter().filter_map(|meta| Some((META, meta.serving_since()?)));
+        self.iter().filter_map(|(shard, replica)| Some((shard, replica.serving_since()?))).chain(meta)
+    }
+
+    /// This node's replica of `group`.
+    pub(super) fn group(&self, group: ShardId) -> Option<&RaftGroup> {
+        if group == META {
+            return self.meta.as_ref().map(|meta| &meta.group);
+        }
+        self.get(group).map(|replica| replica.group())
+    }
+
+    pub(super) fn group_mut(&mut self, group: ShardId) -> Option<&mut RaftGroup> {
+        if group == META {
+            return self.meta_mut().map(|meta| &mut meta.group);
+        }
+        self.get_mut(group).map(|replica| replica.group_mut())
+    }
+
+    pub(super) fn quiesce(&mut self, group: ShardId) -> bool {
+        self.get_mut(group).is_none_or(ShardReplica::quiesce)
+    }
+
+    /// This node's replica of `group`, if the replica is the leader and has applied the first entry
+    /// of its term.
+    pub(super) fn led_group(&self, group: ShardId) -> Option<&RaftGroup> {
+        let serving_since = match group {
+            META => self.meta.as_ref()?.serving_since(),
+            shard => self.get(shard)?.serving_since(),
+        };
+        serving_since.and(self.group(group))
+    }
+
+    /// Returns the meta replica for modification, and marks it dirty.
+    pub(super) fn meta_mut(&mut self) -> Option<&mut MetaReplica> {
+        self.is_meta_dirty = true;
+        self.meta.as_mut()
+    }
+
+    pub(super) fn meta(&self) -> Option<&MetaReplica> {
+        self.meta.as_ref()
+    }
+
+    pub(super) fn set_meta_dirty(&mut self, is_dirty: bool) {
+        self.is_meta_dirty = is_dirty;
+    }
+
+    /// Returns the meta replica if it is dirty, and clears the flag.
+    pub(super) fn take_dirty_meta(&mut self) -> Option<&mut MetaReplica> {
+        let is_dirty = std::mem::take(&mut self.is_meta_dirty);
+        self.meta.as_mut().filter(|_| is_dirty)
+    }
+
+    pub(super) fn insert_meta(&mut self, meta: MetaReplica) {
+        (self.meta, self.is_meta_dirty) = (Some(meta), true);
+    }
+
+    pub(super) fn on_peer_up(&mut self, peer: NodeId) {
+        self.is_meta_dirty = true;
+        self.all.values_mut().for_each(|replica| replica.on_peer_up(peer));
+    }
+
+    pub(super) fn on_peer_down(&mut self, peer: NodeId) {
+        self.meta_mut().into_iter().for_each(|meta| meta.group.unreachable(peer));
+        self.iter_mut().for_each(|(_, replica)| replica.on_peer_down(peer));
+    }
+
+    /// Resets the match index of the restarted `peer` in every Raft group that this node leads, so
+    /// that its log is probed again.
+    pub(super) fn reset_progress(&mut self, peer: NodeId) {
+        self.meta_mut().into_iter().for_each(|meta| meta.group.reset_progress(peer));
+        self.iter_mut().for_each(|(_, replica)| replica.group_mut().reset_progress(peer));
+    }
+
+    /// The approximate total size of the shard states, in bytes.
+    pub(super) fn state_bytes(&self) -> u64 {
+        self.all.values().map(|replica| replica.state.size()).sum()
+    }
+
+    /// Decodes the due slices of received snapshots, and returns the deadline of the next.
+    pub(super) fn decode(&mut self, now: Instant, turn: &mut Turn) -> Option<Instant> {
+        let shards = std::mem::take(&mut self.decoding);
+        let deadlines = shards.iter().filter_map(|shard| {
+            // This marks the replica dirty, so the next turn adds it to the set again.
+            let replica = self.get_mut(shard)?;
+            if let Err(peer) = replica.resume_decoding(now) {
+                turn.event(Event::PeerFrameRefused { peer });
+            }
+            replica.incoming.next_at()
+        });
+        deadlines.min()
     }
 }

@@ -35,7 +35,6 @@ mod ticks;
 mod unlogged_publish;
 mod validate;
 
-use crate::api::Output;
 use crate::architecture::disk_quota::DiskQuota;
 use crate::architecture::snapshot_policy::SnapshotPolicy;
 use crate::base::feature_level::FeatureLevel;
@@ -48,7 +47,6 @@ use crate::replication::node_log::NodeLog;
 use crate::shard::{QueueLimits, ShardState};
 use backlog::Backlog;
 use cluster::cluster_id::FoundingGrace;
-use cluster::meta_group::MetaReplica;
 pub use cluster::shard_key::FoundingKey;
 use health::Statuses;
 use leader::NodeContext;
@@ -61,7 +59,7 @@ pub use peer::frame::describe_frame;
 use peer::frame::{Frame, Frames, OutgoingFrame};
 use peer::heartbeats::Heartbeats;
 use shard_client::ShardClient;
-use snapshot_encoding::{SnapshotEncoders, size_of};
+use snapshot_encoding::SnapshotEncoders;
 use std::collections::BTreeMap;
 use ticks::{Elapsed, Ticks};
 use unlogged_publish::UnloggedReceiver;
@@ -91,10 +89,7 @@ pub struct Ownership {
     directory: Directory,
     directory_sync: cluster::directory_sync::DirectorySync,
     replicas: Replicas,
-    /// This node's replica of the meta group, which replicates the directory.
-    meta: Option<MetaReplica>,
-    /// Dirty flag: whether the meta replica may need to be advanced.
-    is_meta_dirty: bool,
+
     /// Unanswered membership changes by request ID, each with the time it was requested.
     changes: BTreeMap<u64, (Instant, Change)>,
     admin: cluster::admin::AdminRequests,
@@ -151,12 +146,6 @@ impl Ownership {
         self.peers.on_link_up(peer);
     }
 
-    /// Returns the meta replica for modification, and marks it dirty.
-    fn meta_mut(&mut self) -> Option<&mut MetaReplica> {
-        self.is_meta_dirty = true;
-        self.meta.as_mut()
-    }
-
     /// Handles the loss of the link to `peer`.
     pub fn on_peer_down(&mut self, peer: NodeId) {
         self.peers.on_link_down(peer);
@@ -167,21 +156,13 @@ impl Ownership {
         self.disk_stalls.on_peer_down(peer);
         self.directory_sync.on_peer_down(peer);
         self.leaders.on_peer_down(peer);
-        if let Some(meta) = self.meta_mut() {
-            meta.group.unreachable(peer);
-        }
-        for (_, replica) in self.replicas.iter_mut() {
-            replica.on_peer_down(peer);
-        }
+        self.replicas.on_peer_down(peer);
     }
 
     /// Handles the report that `write` and all earlier writes are durable.
     pub fn on_persisted(&mut self, write: WriteId) {
         for shard in self.log.persisted(write) {
-            match shard {
-                META => self.is_meta_dirty = true,
-                shard => self.replicas.on_persisted(shard),
-            }
+            self.replicas.on_persisted(shard);
         }
     }
 
@@ -198,20 +179,14 @@ impl Ownership {
         let level = self.directory.level();
         let coalesces = elapsed.beats && level >= FeatureLevel::COALESCED_HEARTBEATS;
         let mut heartbeats = Heartbeats::new(coalesces.then_some(self.peers.linked()));
-        let mut is_idle =
+        let is_idle =
             self.replicas.on_tick(&self.log, self.peers.contacts(), elapsed, level, &mut heartbeats, turn);
-        self.is_meta_dirty = true;
-        if let Some(meta) = &mut self.meta {
-            if !heartbeats.coalesce(META, &mut meta.group) {
-                meta.group.tick_in_step(elapsed.ticks, elapsed.beats);
-            }
-            is_idle &= meta.group.is_idle();
-        }
+
         out.extend(heartbeats.into_frames());
         self.changes.retain(|_, (since, _)| now.saturating_since(*since) < CHANGE_TIMEOUT);
         self.poll_admin(now, out);
         self.poll_directory_sync(turn, out);
-        if !self.is_stopping() {
+        if !self.transfers.is_stopping() {
             self.reconfigure_groups(out);
         }
         self.report_founding_level(turn);
@@ -226,8 +201,7 @@ impl Ownership {
     /// Advances the meta group, as [`Ownership::advance`] does for shards. Returns true if it needs
     /// another pass in this event-loop turn.
     fn advance_meta(&mut self, turn: &mut Turn, out: &mut Frames) -> bool {
-        let dirty = std::mem::take(&mut self.is_meta_dirty);
-        let Some(meta) = self.meta.as_mut().filter(|_| dirty) else { return false };
+        let Some(meta) = self.replicas.take_dirty_meta() else { return false };
         let mut messages = Vec::new();
         meta.group.advance(&mut self.log, &mut messages);
         out.extend(messages.into_iter().map(|(to, message)| {
@@ -239,41 +213,15 @@ impl Ownership {
             (self.max_level >= FeatureLevel::CLUSTER_IDENTITY).then_some(self.identity_candidate);
         let cx = &mut NodeContext { turn, leaders: &self.leaders, linked: self.peers.linked(), out };
         let directory = meta.advance(common_level, &self.disks.full_members(self.node), cx);
-        let needs_advance = meta.group.needs_advance();
-        self.is_meta_dirty = !meta.group.is_settled(&self.log) || directory.is_some();
-        if let Some(id) = meta.identity.decided.take() {
+        let (needs_advance, decided) = (meta.group.needs_advance(), meta.identity.decided.take());
+        let is_dirty = !meta.group.is_settled(&self.log) || directory.is_some();
+        self.replicas.set_meta_dirty(is_dirty);
+        if let Some(id) = decided {
             self.adopt_identity(id, out);
         }
         if let Some(directory) = directory {
             self.on_directory(directory, turn, out);
         }
         needs_advance
-    }
-
-    /// Emits the pending WAL write, starts or continues a snapshot, and sets the next timer deadline.
-    fn finish_turn(&mut self, now: Instant, turn: &mut Turn) {
-        self.share_disk_status(turn);
-        if self.snapshots.needs_record(self.log.log_bytes(), &self.disk_quota, now) {
-            self.log.append_noop();
-        }
-        if let Some(write) = self.log.take_write(now) {
-            turn.output(Output::Persist { write: write.id, records: write.records, urgent: write.urgent });
-            if buggify!(SnapshotDuringChange) {
-                self.snapshot_if_changing(now, turn);
-            }
-        }
-        let state_bytes = || size_of(&self.replicas);
-        if self.snapshots.is_due(self.log.log_bytes(), state_bytes, &self.disk_quota, now) {
-            self.begin_snapshot(now, turn);
-        }
-        let next_slice = self.encode(now, turn).into_iter().chain(self.decode(now, turn)).min();
-        let next_batch = self.peers.send_paced(turn);
-        let next = next_slice.into_iter().chain(next_batch).fold(self.ticks.next(), Instant::min);
-        turn.wake_at(next);
-    }
-
-    #[inline]
-    fn send(&mut self, frames: Frames, turn: &mut Turn) {
-        self.peers.send(frames, self.directory.level(), self.placement, turn);
     }
 }

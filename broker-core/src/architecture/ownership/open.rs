@@ -2,7 +2,7 @@
 
 use super::backlog::Backlog;
 use super::cluster::cluster_id::FoundingGrace;
-use super::cluster::{feature_levels, members};
+use super::cluster::members;
 use super::health::Statuses;
 use super::leader::NodeContext;
 use super::leader_table::LeaderTable;
@@ -25,9 +25,10 @@ use crate::base::rng::Rng;
 use crate::base::time::Instant;
 use crate::event::Event;
 use crate::gateway::Turn;
-use crate::membership::Introduction;
 use crate::membership::identity::Affiliation;
+use crate::membership::{Directory, Introduction};
 use crate::replication::node_log::{NodeLog, NodeLogError, Opened};
+use crate::replication::replica::Replica as StoredReplica;
 use crate::shard::{QueueLimits, ShardState};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -143,7 +144,7 @@ impl Ownership {
         let last = last.or(recovered.snapshot.as_ref().map(|snapshot| snapshot.upto)).unwrap_or_default();
         let Opened { mut log, replicas: mut found, directory: recorded } =
             NodeLog::open_as(max_level, recovered, now).map_err(MemberOpenError::Log)?;
-        feature_levels::check(max_level, recorded.as_ref(), &found)?;
+        check_levels(max_level, recorded.as_ref(), &found)?;
         let begins = recorded.is_none();
         let directory = members::first_directory(node, &cluster, recorded)?;
         if !validate::is_valid_directory(&directory) {
@@ -177,8 +178,7 @@ impl Ownership {
             unlogged: UnloggedReceiver::default(),
             directory,
             replicas: Replicas::default(),
-            meta: None,
-            is_meta_dirty: true,
+
             changes: BTreeMap::new(),
             admin: super::cluster::admin::AdminRequests::default(),
             directory_sync: super::cluster::directory_sync::DirectorySync::default(),
@@ -226,7 +226,7 @@ impl Ownership {
             replica.group_mut().compact_log(state_bytes);
             replica.group_mut().release_recovery_buffers();
         }
-        self.meta.iter_mut().for_each(|meta| meta.group.release_recovery_buffers());
+        self.replicas.meta_mut().into_iter().for_each(|meta| meta.group.release_recovery_buffers());
     }
 
     /// Emits the recovery event once. Its session and message counts reflect the snapshot: the
@@ -240,4 +240,21 @@ impl Ownership {
             turn.event(Event::EmptyMemberFenced { by });
         }
     }
+}
+
+/// Checks that a binary of feature level `max_level` can use the data on disk.
+fn check_levels(
+    max_level: FeatureLevel,
+    directory: Option<&Directory>,
+    replicas: &BTreeMap<ShardId, StoredReplica>,
+) -> Result<(), MemberOpenError> {
+    if let Some(level) = directory.map(Directory::level).filter(|level| *level > max_level) {
+        return Err(MemberOpenError::Level { used: level, newest: max_level });
+    }
+    for (group, replica) in replicas {
+        members::reader(max_level, *group)
+            .check(replica)
+            .map_err(|why| MemberOpenError::Group { group: *group, why })?;
+    }
+    Ok(())
 }

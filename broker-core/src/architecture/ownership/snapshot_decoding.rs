@@ -3,13 +3,10 @@
 //! Decoding also validates a snapshot, so Raft learns of the snapshot only afterwards. The decoded state
 //! waits here until the snapshot is durable.
 
-use super::Ownership;
 use crate::architecture::snapshot_encoder::{PAUSE, SLICE_BYTES_MAX, SLOW_PAUSE};
 use crate::base::ids::{Index, NodeId, ShardId};
 use crate::base::stepwise::Stepwise;
 use crate::base::time::{Duration, Instant};
-use crate::event::Event;
-use crate::gateway::Turn;
 use crate::membership::Placement;
 use crate::raft::{RaftGroup, StepError};
 use crate::shard::{ShardState, SnapshotError};
@@ -116,21 +113,5 @@ impl IncomingStates {
         group.accept_deferred_snapshot(state.segments().ids().collect());
         self.insert(index, state);
         Ok(())
-    }
-}
-
-impl Ownership {
-    /// Decodes the slices that are due, and returns the deadline of the next.
-    pub(super) fn decode(&mut self, now: Instant, turn: &mut Turn) -> Option<Instant> {
-        let shards = self.replicas.take_decoding();
-        let deadlines = shards.iter().filter_map(|shard| {
-            // This marks the replica dirty, so the next turn adds it to the set again.
-            let replica = self.replicas.get_mut(shard)?;
-            if let Err(peer) = replica.resume_decoding(now) {
-                turn.event(Event::PeerFrameRefused { peer });
-            }
-            replica.incoming.next_at()
-        });
-        deadlines.min()
     }
 }

@@ -5,6 +5,7 @@ use super::Ownership;
 use super::local_replicas::Replicas;
 use crate::api::Output;
 use crate::architecture::snapshot_encoder::{PAUSE, SnapshotEncoder};
+use crate::architecture::snapshot_policy::SnapshotPolicy;
 use crate::base::time::Instant;
 use crate::event::Event;
 use crate::gateway::Turn;
@@ -29,8 +30,8 @@ impl Ownership {
             replicas.insert(shard, recorded);
             states.extend(state.map(|state| (shard, state)));
         }
-        replicas.extend(self.meta.iter().map(|meta| (META, meta.group.replica(|| meta.snapshot()))));
-        let (snapshot, bytes) = (self.log.begin_snapshot(replicas), size_of(&self.replicas));
+        replicas.extend(self.replicas.meta().map(|meta| (META, meta.group.replica(|| meta.snapshot()))));
+        let (snapshot, bytes) = (self.log.begin_snapshot(replicas), self.replicas.state_bytes());
         self.snapshots.begin(bytes);
         turn.event(Event::Snapshot { upto: snapshot.upto() });
         self.encoders.snapshot = Some((snapshot, SnapshotEncoder::new(states, bytes, now)));
@@ -38,56 +39,59 @@ impl Ownership {
 
     /// Begins a snapshot that the simulator asks for, if a replica is between two states.
     pub(super) fn snapshot_if_changing(&mut self, now: Instant, turn: &mut Turn) {
-        let is_changing = self.raft_groups().any(|(_, group)| group.has_unsynced_change(self.log.durable()));
+        let is_changing =
+            self.replicas.raft_groups().any(|(_, group)| group.has_unsynced_change(self.log.durable()));
         if is_changing && self.snapshots.may_start_early(&self.disk_quota) {
             self.begin_snapshot(now, turn);
         }
     }
+}
 
+impl SnapshotEncoders {
     /// Encodes the next chunk if it is due, and returns the deadline for the following one. A
     /// follower's snapshot has priority, because the follower provides no redundancy until it has
     /// caught up.
-    pub(super) fn encode(&mut self, now: Instant, turn: &mut Turn) -> Option<Instant> {
-        if self.encoders.follower_snapshot.is_none() {
-            self.encoders.follower_snapshot =
-                self.replicas.next_needing_snapshot().map(|(shard, replica)| {
-                    let (base, state, bytes) = replica.begin_snapshot();
-                    (base, SnapshotEncoder::new([(shard, state)], bytes, now))
-                });
+    pub(super) fn encode(
+        &mut self,
+        replicas: &mut Replicas,
+        policy: &mut SnapshotPolicy,
+        now: Instant,
+        turn: &mut Turn,
+    ) -> Option<Instant> {
+        if self.follower_snapshot.is_none() {
+            self.follower_snapshot = replicas.next_needing_snapshot().map(|(shard, replica)| {
+                let (base, state, bytes) = replica.begin_snapshot();
+                (base, SnapshotEncoder::new([(shard, state)], bytes, now))
+            });
         }
         let mut next_follower_at = None;
-        if let Some((_, encoding)) = &mut self.encoders.follower_snapshot {
+        if let Some((_, encoding)) = &mut self.follower_snapshot {
             if !encoding.encode_step(now) {
                 return Some(encoding.next_at());
             }
-            self.finish_follower_snapshot();
+            self.finish_follower_snapshot(replicas);
             // Another shard's follower may be waiting, and must not wait for the next tick.
             next_follower_at = Some(now + PAUSE);
         }
-        let Some((_, encoding)) = &mut self.encoders.snapshot else { return next_follower_at };
+        let Some((_, encoding)) = &mut self.snapshot else { return next_follower_at };
         if !encoding.encode_step(now) {
             return Some(encoding.next_at());
         }
-        let (snapshot, encoding) = self.encoders.snapshot.take()?;
+        let (snapshot, encoding) = self.snapshot.take()?;
         let snapshot = snapshot.complete(encoding.into_encoded());
-        self.snapshots.note_size(snapshot.chunks.iter().map(|chunk| chunk.len() as u64).sum());
+        policy.note_size(snapshot.chunks.iter().map(|chunk| chunk.len() as u64).sum());
         turn.output(Output::Snapshot(snapshot));
         next_follower_at
     }
 
-    fn finish_follower_snapshot(&mut self) {
-        let Some((base, encoding)) = self.encoders.follower_snapshot.take() else { return };
+    fn finish_follower_snapshot(&mut self, replicas: &mut Replicas) {
+        let Some((base, encoding)) = self.follower_snapshot.take() else { return };
         for (shard, chunks) in encoding.into_encoded() {
             // The replica may have been removed in the meantime.
-            if let Some(replica) = self.replicas.get_mut(shard) {
+            if let Some(replica) = replicas.get_mut(shard) {
                 // `base` is where the state was frozen. The replica may have applied more entries since.
                 replica.group_mut().provide_snapshot_at(base.clone(), &chunks);
             }
         }
     }
-}
-
-/// The approximate total size of the replicas' shard states, in bytes.
-pub(super) fn size_of(replicas: &Replicas) -> u64 {
-    replicas.iter().map(|(_, replica)| replica.state.size()).sum()
 }

@@ -95,3 +95,10 @@ pub struct UnsubAck {
     /// One reason code per filter, in order. Not sent in 3.1.1, and empty when decoded from 3.1.1.
     pub reasons: Vec<ReasonCode>,
 }
+
+impl RetainHandling {
+    /// Whether a subscription receives the retained messages. \[MQTT-3.3.1-9, -10, -11\]
+    pub(crate) fn sends_retained(self, is_new: bool) -> bool {
+        self == RetainHandling::Always || (self == RetainHandling::IfNew && is_new)
+    }
+}

@@ -5,7 +5,7 @@ use super::context::ShardContext;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{Incarnation, Position};
 use crate::base::shared_map::SharedMap;
-use crate::codec::packet::{QoS, RetainHandling};
+use crate::codec::packet::QoS;
 use crate::event::DropReason;
 use crate::message::audience::Audience;
 use crate::message::{self, Message};
@@ -266,12 +266,7 @@ impl Topics {
             return dispatcher.refill(session);
         }
         self.participants.add_route(filter, session, subscription);
-        let sends_retained = match subscription.options.retain_handling {
-            RetainHandling::Always => true,
-            RetainHandling::IfNew => !existed,
-            RetainHandling::Never => false,
-        };
-        if !sends_retained {
+        if !subscription.options.retain_handling.sends_retained(!existed) {
             return;
         }
         // The queue only refers to these messages, so the subscriber may take them at its own pace.

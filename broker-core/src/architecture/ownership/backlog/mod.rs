@@ -90,7 +90,7 @@ impl Ownership {
             return has_proposed;
         };
         if let Some((leader, ..)) = self.replicas.get_mut(shard).and_then(ShardReplica::leading) {
-            leader.on_loaded(woken);
+            leader.pushes.schedule(woken);
         }
         true
     }

@@ -4,8 +4,7 @@
 
 use super::Backlog;
 use crate::architecture::ownership::Ownership;
-use crate::architecture::ownership::peer::frame::{Frame, Frames, OutgoingFrame};
-use crate::architecture::ownership::peer::segment_frame::SegmentFrame;
+use crate::architecture::ownership::peer::frame::{Frame, Frames, OutgoingFrame, SegmentFrame};
 use crate::base::collect::CollectBTree as _;
 use crate::base::ids::{Index, NodeId, ShardId};
 use crate::base::time::{Duration, Instant};

@@ -132,7 +132,7 @@ impl Ownership {
     ) {
         match frame {
             AdminFrame::ChangeSettings { id, change } => {
-                if let Some(meta) = self.meta_mut().filter(|_| id.node == from) {
+                if let Some(meta) = self.replicas.meta_mut().filter(|_| id.node == from) {
                     meta.on_settings_change(id, change);
                 }
             }

@@ -97,19 +97,13 @@ impl Ownership {
         }
     }
 
-    /// Whether both this node and `peer` understand [`Frame::Identity`].
-    pub(crate) fn exchanges_identity_with(&self, peer: NodeId) -> bool {
-        self.max_level >= FeatureLevel::CLUSTER_IDENTITY
-            && self.peers.level_of(peer).is_some_and(|level| level >= FeatureLevel::CLUSTER_IDENTITY)
-    }
-
     /// Stores the cluster's identity if this node has none yet, and sends it to all linked members.
     pub(crate) fn adopt_identity(&mut self, id: ClusterId, out: &mut Frames) {
         if self.max_level < FeatureLevel::CLUSTER_IDENTITY || self.log.affiliation().is_some() {
             return;
         }
         self.log.set_affiliation(Affiliation::Member(id));
-        let peers = self.peers.up().iter().filter(|peer| self.exchanges_identity_with(**peer));
+        let peers = self.peers.up().iter().filter(|peer| self.peers.exchanges_identity_with(**peer));
         out.extend(peers.map(|to| OutgoingFrame { to: *to, frame: Frame::Identity(Some(id)) }));
     }
 
@@ -156,12 +150,13 @@ impl Ownership {
             && self.is_empty();
         // A peer of an older version may hold this cluster's data, but cannot fence a founder with a
         // shard key, because the check of the feature level fails first.
-        let may_be_upgrade = self.directory.version() == 1 && self.has_outdated_peer() && self.is_empty();
+        let may_be_upgrade =
+            self.directory.version() == 1 && self.peers.has_outdated_peer() && self.is_empty();
         is_in_grace || may_be_upgrade || self.fenced_by.is_some()
     }
 
     /// Whether no replica on this node has an entry beyond its initial state.
     fn is_empty(&self) -> bool {
-        self.raft_groups().all(|(_, group)| group.last() <= INITIAL_INDEX)
+        self.replicas.raft_groups().all(|(_, group)| group.last() <= INITIAL_INDEX)
     }
 }

@@ -1,17 +1,24 @@
 //! Cluster membership on this node: applies the directory, which determines the replicas that the
 //! node holds and whether it serves clients.
+//!
+//! The cluster's feature level gates new formats and behaviour during rolling upgrades.
+//! Each member lists the feature levels that it supports in the peer handshake. The leader of the
+//! meta group raises the cluster's level when it is connected to every member and all of them
+//! support a higher one. A member that does not support the cluster's level receives only a
+//! rejection.
 
-use super::feature_levels;
+use super::meta_group;
 use super::meta_group::MetaReplica;
 use crate::api::{ClusterSetup, Output};
 use crate::architecture::ownership::peer::frame::{Frame, Frames, OutgoingFrame};
 use crate::architecture::ownership::replica::ShardReplica;
-use crate::architecture::ownership::{MemberOpenError, Ownership};
+use crate::architecture::ownership::{MemberOpenError, Ownership, replica};
+use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{NodeId, ShardId};
 use crate::event::Event;
 use crate::gateway::Turn;
 use crate::membership::{Change, Directory, META, Refusal};
-use crate::raft::{GroupSetup, RaftGroup};
+use crate::raft::{GroupSetup, RaftGroup, Reader};
 use crate::replication::replica::Replica as StoredReplica;
 use std::collections::BTreeMap;
 
@@ -28,7 +35,8 @@ impl Ownership {
     pub(crate) fn reconcile_replicas(&mut self) -> Vec<Event> {
         let mut changed = Vec::new();
         for (group, assignment) in self.directory.assignments().clone() {
-            let (is_assigned, exists) = (assignment.replicas.contains(&self.node), self.has_replica(group));
+            let is_assigned = assignment.replicas.contains(&self.node);
+            let exists = self.replicas.group(group).is_some();
             if is_assigned && !exists {
                 let setup = self.group_setup(group);
                 // The initial replicas bootstrap the group. Replicas added later receive a
@@ -48,7 +56,7 @@ impl Ownership {
             // The reconfiguration is complete, so the group's committed configuration excludes this
             // node and the replica can be deleted.
             if !is_assigned && exists && assignment.settled {
-                self.remove_replica(group);
+                self.replicas.destroy(group, &mut self.log);
                 marker!(ReplicaRemoved);
                 changed.push(Event::ReplicaGivenUp { shard: group });
             }
@@ -137,7 +145,8 @@ impl Ownership {
         }
         // Former replicas delete their files once the assignment is settled.
         settled.retain(|(shard, epoch)| self.has_verified_segments(*shard, *epoch));
-        if let (Some(meta), Some(wanted)) = (&mut self.meta, self.directory.assignments().get(&META))
+        if let (Some(meta), Some(wanted)) =
+            (self.replicas.meta_mut(), self.directory.assignments().get(&META))
             && meta.serving_since().is_some()
             && meta.group.reconfigure_towards(&wanted.replicas, wanted.epoch)
             && !wanted.settled
@@ -152,31 +161,31 @@ impl Ownership {
         );
     }
 
-    fn has_replica(&self, group: ShardId) -> bool {
-        if group == META { self.meta.is_some() } else { self.replicas.contains(group) }
-    }
-
     fn add_replica(&mut self, group: ShardId, mut replica: RaftGroup) {
-        replica.set_reader(feature_levels::reader(self.max_level, group));
+        replica.set_reader(reader(self.max_level, group));
         if group == META {
             let (shards, replicas) = self.directory.shape();
-            self.is_meta_dirty = true;
-            self.meta = Some(MetaReplica::new(replica, Directory::unknown(shards, replicas)));
+            self.replicas.insert_meta(MetaReplica::new(replica, Directory::unknown(shards, replicas)));
         } else {
             self.replicas.insert(group, ShardReplica::new(group, self.placement, replica, self.limits));
         }
     }
 
-    fn remove_replica(&mut self, group: ShardId) {
-        if group == META {
-            self.meta.take().into_iter().for_each(|meta| meta.group.destroy(&mut self.log));
-        } else {
-            self.replicas.remove(group).into_iter().for_each(|replica| replica.destroy(&mut self.log));
-        }
-    }
-
     fn group_setup(&self, group: ShardId) -> GroupSetup {
         GroupSetup { group, node: self.node, seed: self.seed, limits: self.group_limits }
+    }
+
+    /// Reports the level at which the cluster was founded, at the time when a cluster founded at level 1
+    /// would raise it, unless the level is about to rise. Scripts wait for that event.
+    pub(crate) fn report_founding_level(&mut self, turn: &mut Turn) {
+        if self.owes_level_event
+            && self.leaders.leader(META).is_some()
+            && self.directory.members().keys().all(|member| self.peers.linked().contains(member))
+            && self.peers.common_level(&self.directory) == Some(self.directory.level())
+        {
+            self.owes_level_event = false;
+            turn.event(Event::LevelRisen { level: self.directory.level() });
+        }
     }
 }
 
@@ -198,4 +207,9 @@ pub(crate) fn first_directory(
         }
         None => Err(MemberOpenError::NotFounder(node)),
     }
+}
+
+/// The validator for a group's entries and snapshots, for a binary of feature level `max_level`.
+pub(crate) fn reader(max_level: FeatureLevel, group: ShardId) -> Reader {
+    if group == META { meta_group::reader(max_level) } else { replica::reader(max_level) }
 }

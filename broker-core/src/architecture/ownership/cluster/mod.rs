@@ -3,7 +3,6 @@
 pub(super) mod admin;
 pub(super) mod cluster_id;
 pub(super) mod directory_sync;
-pub(super) mod feature_levels;
 pub(super) mod members;
 pub(super) mod meta_group;
 pub(super) mod shard_key;

@@ -10,7 +10,6 @@
 
 use crate::architecture::disk_quota::deletes_retained;
 use crate::architecture::ownership::Ownership;
-use crate::architecture::ownership::snapshot_encoding::size_of;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{NodeId, ShardId};
 use crate::membership::META;
@@ -101,7 +100,7 @@ impl Ownership {
         if bytes <= disk_bytes / 2 || bytes <= self.growth_bytes() {
             return true;
         }
-        let next_snapshot = (size_of(&self.replicas) - state_bytes).saturating_add(bytes);
+        let next_snapshot = (self.replicas.state_bytes() - state_bytes).saturating_add(bytes);
         bytes <= disk_bytes
             && self.disk_quota.for_clients(self.pending_bytes()) >= next_snapshot.saturating_add(bytes)
     }

@@ -11,8 +11,7 @@
 mod follower;
 
 use super::Ownership;
-use super::peer::frame::{Frame, OutgoingFrame};
-use super::peer::status::DiskStatus;
+use super::peer::frame::{DiskStatus, Frame, OutgoingFrame};
 use crate::architecture::disk_quota::ENTRY_BYTES;
 use crate::base::collect::CollectBTree as _;
 use crate::base::feature_level::FeatureLevel;

@@ -11,7 +11,6 @@ mod qos0;
 mod reconnect_buffer;
 mod request;
 mod takeover;
-mod throttle;
 mod timers;
 mod unlogged_publish;
 
@@ -20,20 +19,20 @@ use super::leader_table::LeaderTable;
 use super::peer::frame::Frames;
 use super::unlogged_publish::UnloggedTracker;
 use crate::base::feature_level::FeatureLevel;
-use crate::base::ids::{Incarnation, NodeId, ShardId, Term};
+use crate::base::ids::{NodeId, ShardId, Term};
 use crate::base::time::{Instant, WallTime};
 use crate::gateway::Turn;
 use crate::shard::{GatewayId, PublisherFencing, ShardState};
-use backpressure::Refused;
+use backpressure::{Refused, ThrottledAnswer};
+use outbox::OutboxStreams;
 use pending_answers::WaitingAnswers;
 use pending_requests::PendingRequests;
-use push::{HubFeed, QueuePush};
+use push::Pushes;
 use reconnect_buffer::ReconnectBuffer;
 pub(super) use request::{GatewayRequest, propose};
 use std::collections::{BTreeMap, BTreeSet};
 pub(super) use takeover::SessionQuery;
 use takeover::Takeovers;
-use throttle::ThrottledAnswer;
 pub(super) use unlogged_publish::UnloggedBatch;
 
 /// The parts of its node that a replica may use.
@@ -72,23 +71,8 @@ pub(super) struct ShardLeader {
     since: Instant,
     proposed: bool,
     serves: bool,
-    feeds: BTreeMap<Incarnation, QueuePush>,
-    ready: BTreeSet<Incarnation>,
-    hub_feeds: BTreeMap<GatewayId, HubFeed>,
-    hubs_ready: BTreeSet<GatewayId>,
-    /// The next outbox sequence number to send to each shard.
-    outbox_next: BTreeMap<ShardId, u64>,
-    outbox_ready: BTreeSet<ShardId>,
-    /// For each destination shard, the start of the outbox's retransmission timer. The timer
-    /// restarts on a new confirmation, on a retransmission, and while no entry is unconfirmed.
-    outbox_progress_at: BTreeMap<ShardId, Instant>,
-    confirmed: BTreeMap<ShardId, u64>,
-    /// For each destination shard, the sequence number up to which this leader has proposed to
-    /// remove confirmed entries from the outbox.
-    trimmed: BTreeMap<ShardId, u64>,
-    /// For each source shard, the nodes that wait for a confirmation, each with the highest sequence number
-    /// that it has sent. The latest sender is last, but may be a deposed leader.
-    forwarders: BTreeMap<ShardId, Vec<(NodeId, u64)>>,
+    pub(super) pushes: Pushes,
+    outboxes: OutboxStreams,
     waiting: WaitingAnswers,
     /// The answers that wait for each congested hub queue.
     throttled: BTreeMap<GatewayId, Vec<ThrottledAnswer>>,
@@ -105,7 +89,7 @@ pub(super) struct ShardLeader {
     /// The latest connection of each recent publisher. Publishes that bypass the log, such as QoS 0
     /// without RETAIN, are rejected if they come from an earlier connection.
     publisher_fencing: PublisherFencing,
-    takeovers: Takeovers,
+    pub(super) takeovers: Takeovers,
     /// The number of QoS 0 messages sent or buffered in this term.
     qos0_sent: u64,
     /// QoS 0 messages buffered for sessions whose new connection is not ready yet.
@@ -140,8 +124,7 @@ impl ShardLeader {
 
     /// Whether the leader has frames to send.
     pub(super) fn has_work(&self) -> bool {
-        let has_ready =
-            !self.ready.is_empty() || !self.hubs_ready.is_empty() || !self.outbox_ready.is_empty();
+        let has_ready = self.pushes.has_work() || self.outboxes.has_work();
         has_ready || self.refused.is_over() || self.takeovers.has_ended() || self.unlogged.has_work()
     }
 
@@ -157,17 +140,14 @@ impl ShardLeader {
     /// Handles the loss of the link to `peer`. The peer requests its queues again after
     /// reconnecting.
     pub(super) fn on_peer_down(&mut self, peer: NodeId) {
-        self.feeds.retain(|_, feed| feed.to != peer);
-        self.hub_feeds.retain(|_, feed| feed.to != peer);
-        self.ready.extend(self.reconnect_buffer.on_peer_down(peer));
+        self.pushes.on_peer_down(peer);
+        self.pushes.schedule(self.reconnect_buffer.on_peer_down(peer));
         self.takeovers.on_peer_down(peer);
         self.unlogged.on_peer_down(peer);
     }
 
-    /// Handles a leader change in another shard: schedules the unconfirmed outbox entries for
-    /// `shard` to be resent to its new leader.
+    /// Handles a leader change in another shard.
     pub(super) fn on_leader_announced(&mut self, shard: ShardId) {
-        self.outbox_next.remove(&shard);
-        self.outbox_ready.insert(shard);
+        self.outboxes.on_leader_announced(shard);
     }
 }

@@ -2,44 +2,131 @@
 
 use super::pending_answers::Condition;
 use super::{LeaderContext, ShardLeader};
+use crate::architecture::ownership::clock::ClockReading;
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
 use crate::base::ids::{NodeId, ShardId};
+use crate::base::time::{Duration, Instant};
 use crate::probe::Probe;
 use crate::raft::RaftGroup;
 use crate::shard::{Entry, Op, PeerOp, Producer, ShardState, Stamp};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Retransmission timeout for outbox entries. The destination shard's leader drops entries during a
+/// leadership transfer or under backpressure.
+const RETRANSMIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Maximum number of outbox entries in flight to one shard. Without this window a burst would fill
 /// the links, and delay heartbeats and lease renewals.
 const IN_FLIGHT_MAX: u64 = 64;
 
-/// Whether `shard` has applied the outbox up to `upto`. `confirmed` holds the acknowledgements that
-/// this leader has received.
-pub(super) fn is_confirmed(
-    confirmed: &BTreeMap<ShardId, u64>,
-    (shard, upto): Condition,
-    state: &ShardState,
-) -> bool {
-    let is_acknowledged = confirmed.get(&shard).is_some_and(|confirmed| *confirmed >= upto);
-    // An outbox entry is removed once its confirmation is committed, so an entry that is no longer
-    // in the outbox also counts as confirmed.
-    is_acknowledged || state.outbox(shard, 0).next().is_none_or(|(first, _)| first > upto)
+/// The streams between a shard and the other shards.
+#[derive(Debug, Default)]
+pub(super) struct OutboxStreams {
+    /// The next outbox sequence number to send to each shard.
+    next: BTreeMap<ShardId, u64>,
+    ready: BTreeSet<ShardId>,
+    /// For each destination shard, the start of the outbox's retransmission timer. The timer
+    /// restarts on a new confirmation, on a retransmission, and while no entry is unconfirmed.
+    progress_at: BTreeMap<ShardId, Instant>,
+    confirmed: BTreeMap<ShardId, u64>,
+    /// For each destination shard, the sequence number up to which this leader has proposed to
+    /// remove confirmed entries from the outbox.
+    trimmed: BTreeMap<ShardId, u64>,
+    /// For each source shard, the nodes that wait for a confirmation, each with the highest sequence number
+    /// that it has sent. The latest sender is last, but may be a deposed leader.
+    forwarders: BTreeMap<ShardId, Vec<(NodeId, u64)>>,
 }
 
-impl ShardLeader {
+impl OutboxStreams {
+    /// Whether `shard` has applied the outbox up to `upto`.
+    pub(super) fn is_confirmed(&self, (shard, upto): Condition, state: &ShardState) -> bool {
+        let is_acknowledged = self.confirmed.get(&shard).is_some_and(|confirmed| *confirmed >= upto);
+        // An outbox entry is removed once its confirmation is committed, so an entry that is no longer
+        // in the outbox also counts as confirmed.
+        is_acknowledged || state.outbox(shard, 0).next().is_none_or(|(first, _)| first > upto)
+    }
+
+    pub(super) fn schedule(&mut self, shards: impl IntoIterator<Item = ShardId>) {
+        self.ready.extend(shards);
+    }
+
+    pub(super) fn has_work(&self) -> bool {
+        !self.ready.is_empty()
+    }
+
+    /// Schedules the unconfirmed entries for `shard` to be resent to its new leader.
+    pub(super) fn on_leader_announced(&mut self, shard: ShardId) {
+        self.next.remove(&shard);
+        self.ready.insert(shard);
+    }
+
+    /// Schedules the retransmissions that are due.
+    pub(super) fn on_timer(&mut self, state: &ShardState, now: Instant) {
+        for to in state.outbox_shards() {
+            let progress_at = *self.progress_at.entry(to).or_insert(now);
+            let confirmed = self.confirmed.get(&to).copied().unwrap_or(0);
+            if state.outbox(to, confirmed + 1).next().is_none() {
+                self.progress_at.insert(to, now);
+            } else if now.saturating_since(progress_at) >= RETRANSMIT_TIMEOUT
+                || buggify!(EarlyOutboxRetransmit)
+            {
+                self.progress_at.insert(to, now);
+                marker!(OutboxRetransmitted);
+                self.next.insert(to, confirmed + 1);
+                self.ready.insert(to);
+            }
+        }
+    }
+
+    /// Describes a removal from the outbox that was proposed, and that `state` lacks.
+    pub(super) fn awaited_trim(&self, state: &ShardState) -> Option<String> {
+        self.trimmed.iter().find_map(|(to, upto)| {
+            let (first, _) = state.outbox(*to, 0).next()?;
+            (first <= *upto)
+                .then(|| format!("the removal of operation {first} from the outbox for shard {to}"))
+        })
+    }
+
+    pub(super) fn push_all(&mut self, cx: &mut LeaderContext<'_>) {
+        for to in std::mem::take(&mut self.ready) {
+            self.push_outbox(to, cx);
+        }
+    }
+
     /// Reports to the leader of shard `from` how far its outbox has been applied here.
     pub(super) fn confirm(&mut self, from: ShardId, cx: &mut LeaderContext<'_>) {
         // Confirm only applied operations: the sender then discards them, and a proposal may never commit.
         let upto = cx.state.last_sequence(Producer::Shard(from));
         let Some(senders) = self.forwarders.get_mut(&from) else { return };
         for (to, _) in &*senders {
-            cx.out.push(OutgoingFrame { to: *to, frame: Frame::Confirmed { from, to: self.shard, upto } });
+            cx.out.push(OutgoingFrame {
+                to: *to,
+                frame: Frame::Confirmed { from, to: cx.state.shard(), upto },
+            });
         }
         let latest = senders.pop();
         senders.retain(|(_, sent)| *sent > upto);
         senders.extend(latest);
     }
 
+    fn push_outbox(&mut self, to: ShardId, cx: &mut LeaderContext<'_>) {
+        let Some(leader) = cx.leaders.leader(to) else { return };
+        let confirmed = self.confirmed.get(&to).copied().unwrap_or(0);
+        let Some((first, _)) = cx.state.outbox(to, confirmed + 1).next() else { return };
+        let next = self.next.entry(to).or_insert(0);
+        let unsent = cx.state.outbox(to, first.max(*next));
+        let window = if buggify!(SmallOutboxWindow) { 1 } else { IN_FLIGHT_MAX };
+        for (sequence, op) in unsent.take_while(|(sequence, _)| sequence - first < window) {
+            marker!(OutboxForwarded);
+            let frame =
+                Frame::Forward { from: cx.state.shard(), to, sequence, op: op.sent_at(cx.clock.time) };
+            cx.out.push(OutgoingFrame { to: leader, frame });
+            *next = sequence + 1;
+        }
+    }
+}
+
+impl ShardLeader {
     /// Handles an entry of another shard's outbox.
     pub(crate) fn on_forward(
         &mut self,
@@ -56,7 +143,7 @@ impl ShardLeader {
             sequence,
             applied: cx.state.last_sequence(Producer::Shard(from))
         });
-        let senders = self.forwarders.entry(from).or_default();
+        let senders = self.outboxes.forwarders.entry(from).or_default();
         let sent = senders
             .extract_if(.., |(node, _)| *node == sender)
             .map(|(_, sent)| sent)
@@ -65,7 +152,7 @@ impl ShardLeader {
         senders.push((sender, sent));
         let producer = Producer::Shard(from);
         if cx.state.last_sequence(producer) >= sequence {
-            self.confirm(from, cx);
+            self.outboxes.confirm(from, cx);
             return;
         }
         let stamp = Stamp { producer, sequence, answered: sequence };
@@ -78,14 +165,14 @@ impl ShardLeader {
     /// Handles the confirmation that shard `by` has applied the outbox up to `upto`, and sends the
     /// answers that were waiting for it.
     pub(crate) fn on_confirmed(&mut self, by: ShardId, upto: u64, cx: &mut LeaderContext<'_>) {
-        let confirmed = self.confirmed.entry(by).or_default();
+        let confirmed = self.outboxes.confirmed.entry(by).or_default();
         if *confirmed < upto {
             *confirmed = upto;
-            self.outbox_progress_at.insert(by, cx.clock.now);
+            self.outboxes.progress_at.insert(by, cx.clock.now);
             // The confirmation frees space in the send window, so more outbox entries can be sent.
-            self.outbox_ready.insert(by);
+            self.outboxes.ready.insert(by);
         }
-        let is_met = |condition| is_confirmed(&self.confirmed, condition, cx.state);
+        let is_met = |condition| self.outboxes.is_confirmed(condition, cx.state);
         for (gateway, sequence) in self.waiting.release(by, &is_met) {
             if let Some(kept) = cx.state.cached_response(Producer::Gateway(gateway), sequence) {
                 marker!(HeldAnswerReleased);
@@ -95,18 +182,15 @@ impl ShardLeader {
         }
     }
 
-    pub(super) fn push_outbox(&mut self, to: ShardId, cx: &mut LeaderContext<'_>) {
-        let Some(leader) = cx.leaders.leader(to) else { return };
-        let confirmed = self.confirmed.get(&to).copied().unwrap_or(0);
-        let Some((first, _)) = cx.state.outbox(to, confirmed + 1).next() else { return };
-        let next = self.outbox_next.entry(to).or_insert(0);
-        let unsent = cx.state.outbox(to, first.max(*next));
-        let window = if buggify!(SmallOutboxWindow) { 1 } else { IN_FLIGHT_MAX };
-        for (sequence, op) in unsent.take_while(|(sequence, _)| sequence - first < window) {
-            marker!(OutboxForwarded);
-            let frame = Frame::Forward { from: self.shard, to, sequence, op: op.sent_at(cx.clock.time) };
-            cx.out.push(OutgoingFrame { to: leader, frame });
-            *next = sequence + 1;
+    /// Proposes to remove the confirmed entries from the outbox.
+    pub(super) fn trim_outboxes(&mut self, group: &mut RaftGroup, clock: ClockReading) {
+        for (shard, upto) in self.outboxes.confirmed.clone() {
+            if self.outboxes.trimmed.get(&shard).is_none_or(|trimmed| *trimmed < upto) {
+                let entry = Entry { at: clock.time, stamp: None, op: Op::StreamConfirmed { shard, upto } };
+                if self.propose(group, &entry, clock.now) {
+                    self.outboxes.trimmed.insert(shard, upto);
+                }
+            }
         }
     }
 }

@@ -1,26 +1,29 @@
 //! Pushes session queues and hub queues (one per gateway, for all its clean sessions) to gateways.
 
+use super::reconnect_buffer::ReconnectBuffer;
 use super::{LeaderContext, ShardLeader};
+use crate::architecture::inspect::LeaderView;
 use crate::architecture::ownership::peer::frame::{Frame, HubItem, OutgoingFrame, PUSH_BYTES};
 use crate::base::ids::{Incarnation, NodeId, Position};
 use crate::gateway::outbound::queue_cache::Pushed;
 use crate::shard::state::read::Pending;
-use crate::shard::{Attachment, GatewayId};
+use crate::shard::{Attachment, GatewayId, ShardState};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum number of items in one push frame.
 const PUSH_ITEMS: usize = 64;
 /// Flow control window of a hub queue (a gateway's queue for all its clean sessions): the maximum
 /// number of items sent beyond the last position that the gateway has reported as delivered.
-pub(super) const HUB_WINDOW: u64 = 1_024;
+const HUB_WINDOW: u64 = 1_024;
 
 /// The cursor of a session queue that is being pushed to a gateway.
 #[derive(Debug)]
-pub(super) struct QueuePush {
-    pub(super) session: Attachment,
-    pub(super) to: NodeId,
-    pub(super) next: Option<Position>,
+struct QueuePush {
+    session: Attachment,
+    to: NodeId,
+    next: Option<Position>,
     /// The end of the send window, as last sent to the gateway.
-    pub(super) end: Position,
+    end: Position,
     /// Whether the gateway waits for `FeedFlushed`.
     owes_flush: bool,
 }
@@ -28,12 +31,21 @@ pub(super) struct QueuePush {
 /// The send cursor of a hub queue, the queue that a shard keeps for all clean sessions of one
 /// gateway.
 #[derive(Debug)]
-pub(super) struct HubFeed {
-    pub(super) to: NodeId,
-    pub(super) next: Position,
+struct HubFeed {
+    to: NodeId,
+    next: Position,
 }
 
-impl ShardLeader {
+/// The queues that a leader pushes, and those among them that may have unsent items.
+#[derive(Debug, Default)]
+pub(crate) struct Pushes {
+    feeds: BTreeMap<Incarnation, QueuePush>,
+    ready: BTreeSet<Incarnation>,
+    hub_feeds: BTreeMap<GatewayId, HubFeed>,
+    hubs_ready: BTreeSet<GatewayId>,
+}
+
+impl Pushes {
     /// Handles a gateway's request to stream a session's queue. Streaming starts once this shard
     /// has applied the attach of the connection `session`.
     pub(crate) fn on_feed(&mut self, from: NodeId, session: Attachment, next: Option<Position>) {
@@ -61,25 +73,7 @@ impl ShardLeader {
         self.hubs_ready.insert(gateway);
     }
 
-    /// Pushes new items of queues and outboxes, and sends the answers that have become ready.
-    pub(crate) fn push_all(&mut self, cx: &mut LeaderContext<'_>) {
-        if self.refused.is_over() {
-            self.resume_requests(cx);
-        }
-        self.answer_session_queries(cx);
-        for session in std::mem::take(&mut self.ready) {
-            self.push_feed(session, cx);
-        }
-        for gateway in std::mem::take(&mut self.hubs_ready) {
-            self.push_hub(gateway, cx);
-            self.release_throttled(gateway, cx);
-        }
-        for to in std::mem::take(&mut self.outbox_ready) {
-            self.push_outbox(to, cx);
-        }
-    }
-
-    pub(super) fn push_feed(&mut self, session: Incarnation, cx: &mut LeaderContext<'_>) {
+    fn push_feed(&mut self, session: Incarnation, buffer: &mut ReconnectBuffer, cx: &mut LeaderContext<'_>) {
         let Some(feed) = self.feeds.get_mut(&session) else { return };
         let Some(participant) = cx.state.participant(session) else { return };
         if participant.epoch > feed.session.epoch {
@@ -90,7 +84,7 @@ impl ShardLeader {
         if !participant.is_bound(feed.session) {
             return;
         }
-        let (shard, session, to) = (self.shard, feed.session, feed.to);
+        let (shard, session, to) = (cx.state.shard(), feed.session, feed.to);
         let mut next = match feed.next {
             Some(next) => push_start(next, participant.queue.base()),
             None => {
@@ -129,13 +123,13 @@ impl ShardLeader {
         feed.next = Some(next);
         // The push may have stopped early, at a message that must first be read from disk.
         let is_flushed = next >= end.min(participant.queue.tail()) && std::mem::take(&mut feed.owes_flush);
-        self.flush_reconnect_buffer(session, to, cx);
+        buffer.flush(session, to, cx);
         if is_flushed {
             cx.out.push(OutgoingFrame { to, frame: Frame::FeedFlushed { shard, session } });
         }
     }
 
-    pub(super) fn push_hub(&mut self, gateway: GatewayId, cx: &mut LeaderContext<'_>) {
+    fn push_hub(&mut self, gateway: GatewayId, cx: &mut LeaderContext<'_>) {
         let Some(feed) = self.hub_feeds.get_mut(&gateway) else { return };
         let Some(hub) = cx.state.hub(gateway) else {
             self.hub_feeds.remove(&gateway);
@@ -143,7 +137,7 @@ impl ShardLeader {
         };
         feed.next = push_start(feed.next, hub.base());
         let end = Position(hub.base().0 + HUB_WINDOW).min(hub.tail());
-        let (shard, to) = (self.shard, feed.to);
+        let (shard, to) = (cx.state.shard(), feed.to);
         while feed.next < end {
             let unlogged_id = cx.state.unlogged_publish_id(gateway, feed.next);
             if let Some((unlogged_id, entry)) = unlogged_id.zip(hub.get(feed.next)) {
@@ -176,9 +170,80 @@ impl ShardLeader {
         }
     }
 
-    /// Resumes the pushes that waited for messages from disk.
-    pub(crate) fn on_loaded(&mut self, sessions: Vec<Incarnation>) {
+    /// Schedules the queues of `sessions`, which may have new items or a wider window.
+    pub(crate) fn schedule(&mut self, sessions: impl IntoIterator<Item = Incarnation>) {
         self.ready.extend(sessions);
+    }
+
+    pub(super) fn schedule_hubs(&mut self, gateways: impl IntoIterator<Item = GatewayId>) {
+        self.hubs_ready.extend(gateways);
+    }
+
+    pub(super) fn has_work(&self) -> bool {
+        !self.ready.is_empty() || !self.hubs_ready.is_empty()
+    }
+
+    /// The next position to push from the hub queue of `gateway`, if the gateway has requested it.
+    pub(super) fn hub_next(&self, gateway: GatewayId) -> Option<Position> {
+        self.hub_feeds.get(&gateway).map(|feed| feed.next)
+    }
+
+    /// Stops the push to the ended connection `session`, but not one to a later connection.
+    pub(super) fn on_unbound(&mut self, session: Attachment) {
+        if self.feeds.get(&session.incarnation).is_some_and(|feed| feed.session <= session) {
+            self.feeds.remove(&session.incarnation);
+        }
+    }
+
+    pub(super) fn on_peer_down(&mut self, peer: NodeId) {
+        self.feeds.retain(|_, feed| feed.to != peer);
+        self.hub_feeds.retain(|_, feed| feed.to != peer);
+    }
+
+    /// Adds the pushes to the gateway of `node` to `view`.
+    pub(super) fn describe(&self, node: NodeId, view: &mut LeaderView<'_>) {
+        let feeds = self.feeds.values().filter(|feed| feed.to == node);
+        view.feeds.extend(feeds.map(|feed| (feed.session, feed.next.map(|next| (next, feed.end)))));
+        let hub_feeds = self.hub_feeds.iter().filter(|(_, feed)| feed.to == node);
+        view.hub_feeds.extend(hub_feeds.map(|(gateway, feed)| (*gateway, feed.next)));
+    }
+
+    /// Describes a queue item that a gateway has requested and may receive, while its queue is not marked
+    /// as ready.
+    pub(super) fn unscheduled_push(&self, state: &ShardState) -> Option<String> {
+        let mut feeds = self.feeds.iter().filter(|(session, _)| !self.ready.contains(session));
+        let of_session = feeds.find_map(|(session, feed)| {
+            let participant = state.participant(*session).filter(|one| one.is_bound(feed.session))?;
+            let Some(next) = feed.next else {
+                return Some(format!("the start of a session's queue for node {}", feed.to));
+            };
+            (next < participant.send_end() && state.pending(participant, next).is_some())
+                .then(|| format!("item {next} of a session's queue for node {}", feed.to))
+        });
+        of_session.or_else(|| {
+            let mut feeds = self.hub_feeds.iter().filter(|(gateway, _)| !self.hubs_ready.contains(gateway));
+            feeds.find_map(|(gateway, feed)| {
+                let hub = state.hub(*gateway)?;
+                (feed.next < Position(hub.base().0 + HUB_WINDOW).min(hub.tail()))
+                    .then(|| format!("item {} of the hub queue for node {}", feed.next, feed.to))
+            })
+        })
+    }
+
+    /// Returns the session's latest connection known to this shard, and the node to send its messages
+    /// to. The node is `None` until the connection's gateway has requested the session's queue. Returns
+    /// `None` if the shard does not know the session.
+    pub(super) fn locate_session(
+        &self,
+        session: Incarnation,
+        state: &ShardState,
+    ) -> Option<(Attachment, Option<NodeId>)> {
+        let participant = state.participant(session)?;
+        let epoch = participant.bound.map_or(participant.epoch, |bound| bound.epoch);
+        // Send only to a gateway that has requested the session's queue. Before that request, the
+        // gateway may not know yet that the connection is attached.
+        let fed = self.feeds.get(&session).filter(|feed| participant.is_bound(feed.session));
+        Some((Attachment { incarnation: session, epoch }, fed.map(|feed| feed.to)))
     }
 }
 
@@ -191,4 +256,22 @@ fn push_start(next: Position, base: Position) -> Position {
 /// Whether a push frame with `items` items of `bytes` in total takes another item.
 fn has_capacity(items: usize, bytes: u64) -> bool {
     items == 0 || (items < PUSH_ITEMS && bytes < PUSH_BYTES && !buggify!(SmallPushFrames))
+}
+
+impl ShardLeader {
+    /// Pushes new items of queues and outboxes, and sends the answers that have become ready.
+    pub(crate) fn push_all(&mut self, cx: &mut LeaderContext<'_>) {
+        if self.refused.is_over() {
+            self.resume_requests(cx);
+        }
+        self.takeovers.answer_session_queries(cx);
+        for session in std::mem::take(&mut self.pushes.ready) {
+            self.pushes.push_feed(session, &mut self.reconnect_buffer, cx);
+        }
+        for gateway in std::mem::take(&mut self.pushes.hubs_ready) {
+            self.pushes.push_hub(gateway, cx);
+            self.release_throttled(gateway, cx);
+        }
+        self.outboxes.push_all(cx);
+    }
 }

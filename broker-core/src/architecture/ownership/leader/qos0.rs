@@ -1,13 +1,12 @@
 //! Delivers QoS 0 messages to connected subscribers, without storing them in a queue.
 
-use super::push::QueuePush;
 use super::{LeaderContext, ShardLeader};
 use crate::architecture::ownership::clock::{ClockReading, convert_expiry};
 use crate::architecture::ownership::peer::frame::{
     Frame, Frames, OutgoingFrame, Qos0Sequence, VolatileTarget,
 };
 use crate::base::feature_level::FeatureLevel;
-use crate::base::ids::{Incarnation, NodeId};
+use crate::base::ids::NodeId;
 use crate::base::time::WallTime;
 use crate::message::Message;
 use crate::shard::deadlines::TOMBSTONE_TTL;
@@ -45,7 +44,7 @@ impl ShardLeader {
     /// Sends or buffers a QoS 0 message that an applied entry has produced for one session.
     pub(super) fn push_volatile(&mut self, effect: Effect, cx: &mut LeaderContext<'_>) {
         let Effect::Volatile { session, message, retain, subscription_ids } = effect else { return };
-        let Some((session, to)) = locate_session(session, cx.state, &self.feeds) else { return };
+        let Some((session, to)) = self.pushes.locate_session(session, cx.state) else { return };
         let place = self.next_qos0_sequence();
         let target = VolatileTarget { session, retain, subscription_ids };
         match to.filter(|_| !self.reconnect_buffer.must_buffer(session.incarnation)) {
@@ -106,10 +105,10 @@ impl ShardLeader {
         let message = convert_expiry(message, wall, cx.clock.time);
         let place = self.next_qos0_sequence();
         let mut nodes: BTreeMap<NodeId, (bool, Vec<VolatileTarget>)> = BTreeMap::new();
-        let (buffer, feeds) = (&mut self.reconnect_buffer, &self.feeds);
+        let (buffer, pushes) = (&mut self.reconnect_buffer, &self.pushes);
         cx.state.route_volatile(&message, self.rotation, |effect| {
             let Effect::Volatile { session, retain, subscription_ids, .. } = effect else { return };
-            let Some((session, to)) = locate_session(session, cx.state, feeds) else { return };
+            let Some((session, to)) = pushes.locate_session(session, cx.state) else { return };
             let target = VolatileTarget { session, retain, subscription_ids };
             match to.filter(|_| !buffer.must_buffer(session.incarnation)) {
                 Some(to) => nodes.entry(to).or_default().1.push(target),
@@ -150,20 +149,4 @@ pub(super) fn name_publisher(publish: &Publish, state: &ShardState, out: &mut Fr
         let frame = if is_own(&frame) { with_publisher(frame, publish.session, state) } else { frame };
         out.push(OutgoingFrame { to, frame });
     }
-}
-
-/// Returns the session's latest connection known to this shard, and the node to send its messages
-/// to. The node is `None` until the connection's gateway has requested the session's queue. Returns
-/// `None` if the shard does not know the session.
-fn locate_session(
-    session: Incarnation,
-    state: &ShardState,
-    feeds: &BTreeMap<Incarnation, QueuePush>,
-) -> Option<(Attachment, Option<NodeId>)> {
-    let participant = state.participant(session)?;
-    let epoch = participant.bound.map_or(participant.epoch, |bound| bound.epoch);
-    // Send only to a gateway that has requested the session's queue. Before that request, the
-    // gateway may not know yet that the connection is attached.
-    let fed = feeds.get(&session).filter(|feed| participant.is_bound(feed.session));
-    Some((Attachment { incarnation: session, epoch }, fed.map(|feed| feed.to)))
 }

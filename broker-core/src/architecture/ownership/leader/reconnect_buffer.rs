@@ -194,38 +194,31 @@ impl ReconnectBuffer {
             self.drop_oldest();
         }
     }
-}
 
-impl ShardLeader {
     /// Sends the buffered QoS 0 messages to a session's new connection on node `to`. If the
     /// previous connection's gateway may have undelivered messages, asks for those first and sends
     /// no message yet.
-    pub(super) fn flush_reconnect_buffer(
-        &mut self,
-        session: Attachment,
-        to: NodeId,
-        cx: &mut LeaderContext<'_>,
-    ) {
-        let (shard, incarnation) = (self.shard, session.incarnation);
-        if self.reconnect_buffer.is_recalling(incarnation) {
+    pub(super) fn flush(&mut self, session: Attachment, to: NodeId, cx: &mut LeaderContext<'_>) {
+        let (shard, incarnation) = (cx.state.shard(), session.incarnation);
+        if self.is_recalling(incarnation) {
             return;
         }
         if let Some(PreviousConnection { session, node, .. }) =
-            self.reconnect_buffer.recall(incarnation, cx.linked, cx.clock.now)
+            self.recall(incarnation, cx.linked, cx.clock.now)
         {
             cx.out.push(OutgoingFrame { to: node, frame: Frame::Recall { shard, session } });
             return;
         }
-        for BufferedMessage { place, since, at, message, target } in
-            self.reconnect_buffer.take(incarnation, cx.clock.now)
-        {
+        for BufferedMessage { place, since, at, message, target } in self.take(incarnation, cx.clock.now) {
             let targets = vec![VolatileTarget { session, ..target }];
             let wall = at + cx.clock.now.saturating_since(since);
             let frame = Frame::VolatilePush { shard, place, wall, message, live: false, targets };
             cx.out.push(OutgoingFrame { to, frame });
         }
     }
+}
 
+impl ShardLeader {
     /// Buffers a message that a gateway has returned because the target connections are closed.
     pub(crate) fn on_returned(
         &mut self,
@@ -252,7 +245,7 @@ impl ShardLeader {
     /// receive.
     pub(crate) fn on_recalled(&mut self, from: NodeId, session: Attachment) {
         if self.reconnect_buffer.on_recalled(from, session) {
-            self.ready.insert(session.incarnation);
+            self.pushes.schedule([session.incarnation]);
         }
     }
 }

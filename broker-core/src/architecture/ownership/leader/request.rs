@@ -1,9 +1,8 @@
 //! A gateway's request at the leader: proposes it as an entry of the shard's Raft log and, once the entry is
 //! applied, answers it and sends its effects to other nodes.
 
-use super::outbox::is_confirmed;
+use super::backpressure::ThrottledAnswer;
 use super::qos0::name_publisher;
-use super::throttle::ThrottledAnswer;
 use super::{LeaderContext, ShardLeader};
 use crate::architecture::ownership::clock::{ClockReading, convert_expiry};
 use crate::architecture::ownership::peer::admin_frame::AdminFrame;
@@ -115,11 +114,11 @@ impl ShardLeader {
             // The client's delivery progress advances the send window, so more of its queue can be
             // sent.
             op @ (Op::Progress { .. } | Op::ProgressBatch(_)) => {
-                self.ready.extend(op.progress().map(|(session, _)| session.incarnation));
+                self.pushes.schedule(op.progress().map(|(session, _)| session.incarnation));
             }
             Op::Hear { .. } => self.unlogged.note_subscription(),
             Op::Heard { .. } => {
-                self.hubs_ready.extend(entry.stamp.and_then(|stamp| stamp.producer.gateway()));
+                self.pushes.schedule_hubs(entry.stamp.and_then(|stamp| stamp.producer.gateway()));
             }
             _ => {}
         }
@@ -150,7 +149,7 @@ impl ShardLeader {
                     None => self.answer(from, sequence, verdict, cx),
                 }
             }
-            Some(Stamp { producer: Producer::Shard(from), .. }) => self.confirm(from, cx),
+            Some(Stamp { producer: Producer::Shard(from), .. }) => self.outboxes.confirm(from, cx),
             None => {}
         }
         self.push_retained_qos0(&entry.op, effects, cx);
@@ -185,7 +184,7 @@ impl ShardLeader {
         marker!(LeaderServing);
         self.serves = true;
         self.since = cx.clock.now;
-        self.outbox_ready.extend(cx.state.outbox_shards());
+        self.outboxes.schedule(cx.state.outbox_shards());
         self.announce(cx);
     }
 
@@ -204,7 +203,7 @@ impl ShardLeader {
             .state
             .cached_response(Producer::Gateway(gateway), sequence)
             .map_or(&[][..], |kept| &kept.awaits);
-        let is_met = |condition| is_confirmed(&self.confirmed, condition, cx.state);
+        let is_met = |condition| self.outboxes.is_confirmed(condition, cx.state);
         if !self.waiting.hold((gateway, sequence), awaits.to_vec(), &is_met) {
             self.push_answer(gateway, sequence, verdict, cx);
         }
@@ -245,16 +244,14 @@ impl ShardLeader {
             Effect::Live { message, hearers: subscribers } => {
                 self.push_live(&message, &subscribers, cx.state.time(), cx.out);
             }
-            Effect::Ready(session) => drop(self.ready.insert(session)),
-            Effect::Bound(session) => drop(self.ready.insert(session.incarnation)),
+            Effect::Ready(session) => self.pushes.schedule([session]),
+            Effect::Bound(session) => self.pushes.schedule([session.incarnation]),
             Effect::Unbound { session, gateway: left } => {
                 self.reconnect_buffer.on_connection_left(session, left, cx.turn.now());
-                if self.feeds.get(&session.incarnation).is_some_and(|feed| feed.session <= session) {
-                    self.feeds.remove(&session.incarnation);
-                }
+                self.pushes.on_unbound(session);
             }
-            Effect::HubReady(hub) => drop(self.hubs_ready.insert(hub)),
-            Effect::Forward { to } => drop(self.outbox_ready.insert(to)),
+            Effect::HubReady(hub) => self.pushes.schedule_hubs([hub]),
+            Effect::Forward { to } => self.outboxes.schedule([to]),
             Effect::Volatile { .. } => self.push_volatile(effect, cx),
             Effect::Evicted { session, gateway } => {
                 cx.out.push(OutgoingFrame { to: gateway.node, frame: Frame::Evicted { session } });

@@ -1,7 +1,7 @@
 //! The leader's side of a session takeover. The old connection is closed, and its delivery progress
 //! and detach are committed, before the new connection attaches.
 
-use super::{LeaderContext, ShardLeader};
+use super::LeaderContext;
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
 use crate::base::ids::NodeId;
 use crate::base::time::{Duration, Instant};
@@ -34,7 +34,7 @@ struct BlockedQueries {
 /// The leader's state for session takeovers: the gateways' session queries that are not answered
 /// yet.
 #[derive(Debug, Default)]
-pub(super) struct Takeovers {
+pub(crate) struct Takeovers {
     /// The blocked queries, by old connection and querying node.
     waiting: BTreeMap<(Attachment, NodeId), BlockedQueries>,
     /// The queries that are ready to be answered, each with the querying node and the session's most
@@ -77,9 +77,7 @@ impl Takeovers {
     pub(super) fn on_timer(&mut self, now: Instant) {
         self.end(.., |blocked| now.saturating_since(blocked.since) >= YIELD_TIMEOUT);
     }
-}
 
-impl ShardLeader {
     /// Handles a query for the most recent attachment of a client's session. If the session is
     /// connected through a reachable gateway, that gateway is asked to close the connection, and
     /// the answer waits. No connection is closed if the session belongs to another user.
@@ -95,7 +93,7 @@ impl ShardLeader {
         let record = cx.state.session_of(client_id).filter(|_| !is_other_user);
         // A gateway resends its queries. By then the old connection may have detached, while its delivery
         // progress in other shards is not committed yet.
-        let blocked = record.and_then(|record| self.takeovers.waiting.get(&(record.attachment(), requester)));
+        let blocked = record.and_then(|record| self.waiting.get(&(record.attachment(), requester)));
         if blocked.is_some_and(|blocked| blocked.queries.contains(&query)) {
             return;
         }
@@ -103,10 +101,10 @@ impl ShardLeader {
         // An unreachable gateway cannot confirm. The attach fences its connection, and its lease closes it.
         let Some((earlier, node)) = attached.filter(|(_, node)| cx.linked.contains(node)) else {
             let observed = cx.state.last_attachment(client_id);
-            self.takeovers.ready.push((requester, query, observed));
+            self.ready.push((requester, query, observed));
             return;
         };
-        let blocked = self.takeovers.waiting.entry((earlier, requester)).or_insert_with(|| {
+        let blocked = self.waiting.entry((earlier, requester)).or_insert_with(|| {
             cx.out.push(OutgoingFrame { to: node, frame: Frame::Yield { session: earlier } });
             BlockedQueries { queries: Vec::new(), node, since: cx.clock.now }
         });
@@ -118,7 +116,7 @@ impl ShardLeader {
     /// is closed and its last requests are committed. Unblocks the takeovers that waited for it.
     pub(crate) fn on_yielded(&mut self, from: NodeId, session: Attachment) {
         let of_session = (session, NodeId(0))..=(session, NodeId(u32::MAX));
-        self.takeovers.end(of_session, |blocked| blocked.node == from);
+        self.end(of_session, |blocked| blocked.node == from);
     }
 
     /// Answers the session queries that are no longer blocked.
@@ -129,8 +127,8 @@ impl ShardLeader {
     /// The leader must not repeat the query itself, because an abandoned query could then close every
     /// new connection of a client that reconnects quickly.
     pub(super) fn answer_session_queries(&mut self, cx: &mut LeaderContext<'_>) {
-        let shard = self.shard;
-        for (to, SessionQuery { client_id, claim }, observed) in std::mem::take(&mut self.takeovers.ready) {
+        let shard = cx.state.shard();
+        for (to, SessionQuery { client_id, claim }, observed) in std::mem::take(&mut self.ready) {
             let is_connected = cx.state.session_of(&client_id).is_some_and(|record| record.gateway.is_some());
             let last = if is_connected { observed } else { cx.state.last_attachment(&client_id) };
             let frame = match claim {
@@ -146,7 +144,6 @@ impl ShardLeader {
 mod tests {
     use super::super::{LeaderTable, NodeContext, Turn};
     use super::*;
-    use crate::base::ids::{ShardId, Term};
     use crate::base::time::WallTime;
     use crate::shard::tests::attach_as;
     use crate::shard::{Entry, GatewayId, Op, Producer, ShardState, Stamp};
@@ -175,14 +172,14 @@ mod tests {
         out
     }
 
-    fn ask(leader: &mut ShardLeader, state: &ShardState) -> Vec<Frame> {
+    fn ask(takeovers: &mut Takeovers, state: &ShardState) -> Vec<Frame> {
         let query = SessionQuery { client_id: CLIENT_ID.into(), claim: None };
-        let out = frames(state, |cx| leader.on_session_query(REQUESTER, query, cx));
+        let out = frames(state, |cx| takeovers.on_session_query(REQUESTER, query, cx));
         out.into_iter().map(|sent| sent.frame).collect()
     }
 
-    fn answer(leader: &mut ShardLeader, state: &ShardState) -> Option<Attachment> {
-        let out = frames(state, |cx| leader.answer_session_queries(cx));
+    fn answer(takeovers: &mut Takeovers, state: &ShardState) -> Option<Attachment> {
+        let out = frames(state, |cx| takeovers.answer_session_queries(cx));
         let [OutgoingFrame { to: REQUESTER, frame: Frame::SessionResponse { last, .. } }] = out[..] else {
             panic!("expected one answer, got {out:?}");
         };
@@ -192,19 +189,19 @@ mod tests {
     #[test]
     fn answer_never_names_a_connection_that_was_not_asked_to_close() {
         let mut state = ShardState::standalone();
-        let mut leader = ShardLeader::new(ShardId(0), Term(1), Instant::ZERO);
-        assert!(ask(&mut leader, &state).is_empty());
+        let mut takeovers = Takeovers::default();
+        assert!(ask(&mut takeovers, &state).is_empty());
         let first = attach(&mut state, 1);
-        assert_eq!(answer(&mut leader, &state), None, "attached between the query and its answer");
+        assert_eq!(answer(&mut takeovers, &state), None, "attached between the query and its answer");
 
-        assert!(matches!(ask(&mut leader, &state)[..], [Frame::Yield { session }] if session == first));
+        assert!(matches!(ask(&mut takeovers, &state)[..], [Frame::Yield { session }] if session == first));
         let second = attach(&mut state, 2);
         assert_ne!(first, second);
-        leader.on_yielded(HOLDER, first);
-        assert_eq!(answer(&mut leader, &state), Some(first), "attached while the query was blocked");
+        takeovers.on_yielded(HOLDER, first);
+        assert_eq!(answer(&mut takeovers, &state), Some(first), "attached while the query was blocked");
 
-        assert!(matches!(ask(&mut leader, &state)[..], [Frame::Yield { session }] if session == second));
-        leader.on_yielded(HOLDER, second);
-        assert_eq!(answer(&mut leader, &state), Some(second));
+        assert!(matches!(ask(&mut takeovers, &state)[..], [Frame::Yield { session }] if session == second));
+        takeovers.on_yielded(HOLDER, second);
+        assert_eq!(answer(&mut takeovers, &state), Some(second));
     }
 }

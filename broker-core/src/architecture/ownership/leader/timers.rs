@@ -24,9 +24,6 @@ const TRANSFER_LEASE_GRACE: Duration = Duration::from_secs(1);
 /// disconnect. After a crash, the disconnect time is estimated from the timestamp of the last
 /// entry, so this interval bounds the error.
 const ALIVE_PERIOD: Duration = Duration::from_secs(4);
-/// Retransmission timeout for outbox entries. The destination shard's leader drops entries during a
-/// leadership transfer or under backpressure.
-const OUTBOX_RETRANSMIT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Up to this many uncommitted bytes, duplicates are cheap to replicate, and are left to the shard.
 const CHEAP_RESEND_BYTES_MAX: usize = 16 << 10;
 
@@ -93,26 +90,13 @@ impl ShardLeader {
         clock: ClockReading,
     ) {
         self.refused.on_timer(group);
-        self.ready.extend(self.reconnect_buffer.on_timer(clock.now));
+        self.pushes.schedule(self.reconnect_buffer.on_timer(clock.now));
         self.takeovers.on_timer(clock.now);
-        self.hubs_ready.extend(self.throttled.keys());
+        self.pushes.schedule_hubs(self.throttled.keys().copied());
         self.unlogged.on_timer(clock.now);
         self.publisher_fencing.evict_expired(clock.time, TOMBSTONE_TTL);
         let due = state.next_deadline().is_some_and(|at| at <= clock.time);
-        for to in state.outbox_shards() {
-            let progress_at = *self.outbox_progress_at.entry(to).or_insert(clock.now);
-            let confirmed = self.confirmed.get(&to).copied().unwrap_or(0);
-            if state.outbox(to, confirmed + 1).next().is_none() {
-                self.outbox_progress_at.insert(to, clock.now);
-            } else if clock.now.saturating_since(progress_at) >= OUTBOX_RETRANSMIT_TIMEOUT
-                || buggify!(EarlyOutboxRetransmit)
-            {
-                self.outbox_progress_at.insert(to, clock.now);
-                marker!(OutboxRetransmitted);
-                self.outbox_next.insert(to, confirmed + 1);
-                self.outbox_ready.insert(to);
-            }
-        }
+        self.outboxes.on_timer(state, clock.now);
         if state.level().max(self.raised) < level {
             let entry = Entry { at: clock.time, stamp: None, op: Op::Level(level) };
             if self.propose(group, &entry, clock.now) {
@@ -149,14 +133,7 @@ impl ShardLeader {
                 }
             }
         }
-        for (shard, upto) in self.confirmed.clone() {
-            if self.trimmed.get(&shard).is_none_or(|trimmed| *trimmed < upto) {
-                let entry = Entry { at: clock.time, stamp: None, op: Op::StreamConfirmed { shard, upto } };
-                if self.propose(group, &entry, clock.now) {
-                    self.trimmed.insert(shard, upto);
-                }
-            }
-        }
+        self.trim_outboxes(group, clock);
     }
 
     /// Proposes the latest time at which each gateway was alive, if a connection has a retained will. The

@@ -76,8 +76,8 @@ impl ShardLeader {
         // The message bypasses the queue that each gateway has for its clean sessions (the hub
         // queue). To preserve order, everything in that queue must already have been sent.
         let is_next = |gateway: &GatewayId| {
-            let feed = self.hub_feeds.get(gateway);
-            feed.zip(state.hub(*gateway)).is_some_and(|(feed, hub)| feed.next == hub.tail())
+            let next = self.pushes.hub_next(*gateway);
+            next.zip(state.hub(*gateway)).is_some_and(|(next, hub)| next == hub.tail())
         };
         (subscribers.iter().all(is_next) && !buggify!(RefuseUnloggedPublish)).then_some(subscribers)
     }

@@ -7,22 +7,23 @@ pub(super) mod push_batch;
 
 use super::admin_frame::AdminFrame;
 use super::link_frame::LinkFrame;
-use super::segment_frame::SegmentFrame;
-use super::status::{DiskLatency, DiskStatus, Status};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::format::{self, Versions};
-use crate::base::ids::{NodeId, Position, ShardId};
+use crate::base::ids::{Index, NodeId, Position, ShardId};
 use crate::base::time::{Instant, WallTime};
 use crate::gateway::outbound::queue_cache::Pushed;
 use crate::membership::identity::ClusterId;
 use crate::membership::{Change, Directory, FeatureLevels, IdentityMismatch, Introduction, Refusal};
 use crate::message::Message;
 use crate::raft;
+use crate::replication::configuration::Configuration;
 use crate::shard::{Attachment, Claim, GatewayId, Op, Owner, PeerOp, ShardSet, UnloggedPublishId, Verdict};
+use crate::wal::message_files::SegmentId;
 use bytes::Bytes;
 use bytestring::ByteString;
 use push_batch::PushBatch;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::rc::Rc;
 
@@ -474,6 +475,51 @@ impl Frame {
             _ => Err(BadFrame),
         }
     }
+}
+
+/// A request for a segment, or its response. The variant order is part of the wire format.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) enum SegmentFrame {
+    /// Requests a segment to which the shard's state at the given index refers.
+    Fetch(SegmentId, Index),
+    /// The content of the file.
+    File(SegmentId, Bytes),
+    /// A later committed state no longer refers to the segment, so no leader will read it again.
+    Obsolete(SegmentId),
+    /// The sender has no intact copy.
+    Unavailable(SegmentId),
+}
+
+/// A member's report to its peers, for health monitoring: its links and the groups that it leads.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Status {
+    /// The sender and its connected peers.
+    pub(crate) linked: Vec<NodeId>,
+    /// The Raft groups in which the sender is the leader and ready for requests, with their
+    /// configurations.
+    pub(crate) led: BTreeMap<ShardId, Configuration>,
+}
+
+/// The disk space status that a member reports to its peers.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct DiskStatus {
+    /// Whether the member is too low on disk space to accept new messages.
+    pub(crate) is_full: bool,
+    /// The maximum bytes of unanswered publishes that a gateway may have in flight. This limit
+    /// keeps a burst from exhausting the member's disk reserve before its next status arrives.
+    pub(crate) credit_bytes: u64,
+    /// The shards whose appends the member drops for lack of space, each with the size of its local
+    /// state in bytes.
+    pub(crate) stalled: BTreeMap<ShardId, u64>,
+}
+
+/// The latency of a member's WAL writes. The default stands for a fast disk, and is never sent first.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct DiskLatency {
+    /// The latency in milliseconds, rounded up to a power of two. 0 if the disk is fast.
+    pub(crate) millis: u32,
+    /// Whether the member has given up leading because of its disk.
+    pub(crate) is_stalled: bool,
 }
 
 #[cfg(test)]

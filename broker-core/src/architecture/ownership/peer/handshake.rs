@@ -6,6 +6,7 @@
 //! that depends on the member's messages. So a crash that loses the introduction also loses that
 //! state.
 
+use super::Peers;
 use super::frame::{Frame, OutgoingFrame};
 use crate::api::Output;
 use crate::architecture::ownership::Ownership;
@@ -70,7 +71,7 @@ impl Ownership {
             turn.event(Event::PeerFrameRefused { peer });
             return;
         }
-        if !self.check_peer_levels(peer, levels, turn) {
+        if !self.peers.check_peer_levels(peer, levels, self.directory.level(), turn) {
             self.peers.handshakes.entry(peer).or_default().is_outdated =
                 levels.newest < self.directory.level();
             return;
@@ -85,38 +86,17 @@ impl Ownership {
             }
         }
         if has_restarted {
-            self.reset_progress(peer);
+            self.replicas.reset_progress(peer);
         }
         // A fenced node withholds its `Identity` frame, so that the peer never completes the
         // handshake.
-        if self.exchanges_identity_with(peer) && self.fenced_by.is_none() {
+        if self.peers.exchanges_identity_with(peer) && self.fenced_by.is_none() {
             if let Some(levels) = self.known_key_levels() {
                 turn.output(Output::SendPeer { peer, frame: Frame::ShardKey(levels).encode() });
             }
             turn.output(Output::SendPeer { peer, frame: Frame::Identity(self.cluster_id()).encode() });
         }
         self.try_complete_handshake(peer, turn);
-    }
-
-    /// Checks that this node and `peer` have compatible feature levels. If not, emits an event that
-    /// names the outdated side. An outdated peer is also sent `UnsupportedLevel`.
-    fn check_peer_levels(&mut self, peer: NodeId, theirs: FeatureLevels, turn: &mut Turn) -> bool {
-        // Binaries of feature level 1 do not perform this check.
-        if self.max_level == FeatureLevel::FIRST {
-            return true;
-        }
-        let used = self.directory.level();
-        if theirs.used > self.max_level {
-            turn.event(Event::ProgramTooOld { level: theirs.used, newest: self.max_level });
-            return false;
-        }
-        if !theirs.include(used) {
-            turn.event(Event::PeerProgramTooOld { peer, level: used, newest: theirs.newest });
-            turn.output(Output::SendPeer { peer, frame: Frame::UnsupportedLevel(used).encode() });
-            return false;
-        }
-        self.peers.levels.insert(peer, theirs.newest);
-        true
     }
 
     /// Continues the handshake after the cluster identity of `peer` was found to be compatible.
@@ -147,22 +127,13 @@ impl Ownership {
         }
     }
 
-    /// Resets the match index of the restarted `peer` in every Raft group that this node leads, so
-    /// that its log is probed again.
-    fn reset_progress(&mut self, peer: NodeId) {
-        self.meta_mut().into_iter().for_each(|meta| meta.group.reset_progress(peer));
-        for (_, replica) in self.replicas.iter_mut() {
-            replica.group_mut().reset_progress(peer);
-        }
-    }
-
     fn try_complete_handshake(&mut self, peer: NodeId, turn: &mut Turn) {
         let Some(&PeerHandshake { is_sent, is_accepted, is_identified, is_excluded, .. }) =
             self.peers.handshakes.get(&peer)
         else {
             return;
         };
-        let is_same_cluster = is_identified || !self.exchanges_identity_with(peer);
+        let is_same_cluster = is_identified || !self.peers.exchanges_identity_with(peer);
         if is_sent && is_accepted && is_same_cluster && !is_excluded && self.fenced_by.is_none() {
             self.on_handshake_complete(peer, turn);
         }
@@ -174,22 +145,58 @@ impl Ownership {
         self.peers.handshakes.remove(&peer);
         self.peers.up.insert(peer);
         self.peers.update_linked();
-        self.is_meta_dirty = true;
         self.transfers.on_peer_up(peer);
-        self.replicas.iter_mut_untracked().for_each(|(_, replica)| replica.on_peer_up(peer));
+        self.replicas.on_peer_up(peer);
         let mut frames = Vec::new();
-        if let Some(id) = self.cluster_id().filter(|_| self.exchanges_identity_with(peer)) {
+        if let Some(id) = self.cluster_id().filter(|_| self.peers.exchanges_identity_with(peer)) {
             frames.push(Frame::Identity(Some(id)));
         }
         if self.directory.version() > 0 {
             frames.push(self.directory_offer(self.directory.settings().revision()));
         }
-        frames.extend(self.served().map(|(shard, term)| Frame::LeaderAnnouncement { shard, term: term.0 }));
+        frames.extend(
+            self.replicas.served().map(|(shard, term)| Frame::LeaderAnnouncement { shard, term: term.0 }),
+        );
         let frames = frames.into_iter().map(|frame| OutgoingFrame { to: peer, frame }).collect();
         self.send(frames, turn);
     }
+}
+
+impl Peers {
+    /// Checks that this node and `peer` have compatible feature levels. If not, emits an event that
+    /// names the outdated side. An outdated peer is also sent `UnsupportedLevel` with the `used` level.
+    fn check_peer_levels(
+        &mut self,
+        peer: NodeId,
+        theirs: FeatureLevels,
+        used: FeatureLevel,
+        turn: &mut Turn,
+    ) -> bool {
+        // Binaries of feature level 1 do not perform this check.
+        if self.max_level == FeatureLevel::FIRST {
+            return true;
+        }
+
+        if theirs.used > self.max_level {
+            turn.event(Event::ProgramTooOld { level: theirs.used, newest: self.max_level });
+            return false;
+        }
+        if !theirs.include(used) {
+            turn.event(Event::PeerProgramTooOld { peer, level: used, newest: theirs.newest });
+            turn.output(Output::SendPeer { peer, frame: Frame::UnsupportedLevel(used).encode() });
+            return false;
+        }
+        self.levels.insert(peer, theirs.newest);
+        true
+    }
 
     pub(crate) fn has_outdated_peer(&self) -> bool {
-        self.peers.handshakes.values().any(|handshake| handshake.is_outdated)
+        self.handshakes.values().any(|handshake| handshake.is_outdated)
+    }
+
+    /// Whether both this node and `peer` understand [`Frame::Identity`].
+    pub(crate) fn exchanges_identity_with(&self, peer: NodeId) -> bool {
+        self.max_level >= FeatureLevel::CLUSTER_IDENTITY
+            && self.level_of(peer).is_some_and(|level| level >= FeatureLevel::CLUSTER_IDENTITY)
     }
 }

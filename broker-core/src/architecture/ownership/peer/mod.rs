@@ -10,8 +10,6 @@ pub(super) mod link;
 mod link_frame;
 mod pacing;
 mod piggyback;
-pub(super) mod segment_frame;
-pub(super) mod status;
 mod validate_frame;
 
 use crate::base::feature_level::FeatureLevel;

@@ -183,7 +183,7 @@ impl ShardClient {
         // another shard has confirmed the previous connection's will. If a later connection already
         // holds the session, this connection is closed, and must not overwrite the later
         // connection's state.
-        if !self.has_later(session) {
+        if self.holder(session).is_none_or(|later| later.session.epoch <= session.epoch) {
             let has_retained_will = attach.will.as_ref().is_some_and(|will| will.message.retain);
             self.clients
                 .insert(conn, ClientState { has_retained_will, ..ClientState::new(session, touched) });

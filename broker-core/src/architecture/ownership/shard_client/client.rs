@@ -94,23 +94,12 @@ impl ClientState {
 
     /// Decrements the number of unanswered PUBRELs for `id`.
     pub(super) fn released(&mut self, id: PacketId) {
-        let count = self.releasing.get_mut(&id).expect("every answered request was counted when it was sent");
-        *count -= 1;
-        if *count == 0 {
-            self.releasing.remove(&id);
-        }
+        decrement(&mut self.releasing, &id);
     }
 
     /// Decrements the number of unanswered logged QoS 0 publishes to `shard`.
     pub(super) fn answered_qos0(&mut self, shard: ShardId) {
-        let count = self
-            .unanswered_qos0
-            .get_mut(&shard)
-            .expect("every answered request was counted when it was sent");
-        *count -= 1;
-        if *count == 0 {
-            self.unanswered_qos0.remove(&shard);
-        }
+        decrement(&mut self.unanswered_qos0, &shard);
     }
 }
 
@@ -120,4 +109,12 @@ pub(super) struct PendingAttach {
     pub(super) receipt: Receipt,
     pub(super) claim: Claim,
     pub(super) attach: Box<Attach>,
+}
+
+fn decrement<K: Ord>(counts: &mut BTreeMap<K, u32>, key: &K) {
+    let count = counts.get_mut(key).expect("every answered request was counted when it was sent");
+    *count -= 1;
+    if *count == 0 {
+        counts.remove(key);
+    }
 }

@@ -9,7 +9,7 @@ use super::stream::{OnAnswer, RequestStream, Tag};
 use crate::architecture::ownership::peer::frame::{Frame, Frames, HubItem, OutgoingFrame};
 use crate::base::ids::{ConnId, Position, ShardId};
 use crate::base::time::Instant;
-use crate::codec::packet::{RetainHandling, SubscriptionOptions};
+use crate::codec::packet::SubscriptionOptions;
 use crate::gateway::Gateway;
 use crate::gateway::hub::DeliveryPath;
 use crate::probe::Probe;
@@ -33,11 +33,7 @@ impl ShardClient {
         new: bool,
         now: Instant,
     ) {
-        let retained = match options.retain_handling {
-            RetainHandling::Always => true,
-            RetainHandling::IfNew => new,
-            RetainHandling::Never => false,
-        };
+        let retained = options.retain_handling.sends_retained(new);
         for shard in self.shards_of(filter) {
             self.next_tag += 1;
             let tag = self.next_tag;
@@ -81,73 +77,29 @@ impl ShardClient {
         self.unsubscribe_hub(filter, now);
     }
 
-    /// Asks the shard's leader to stream the messages for this gateway's clean sessions, starting
-    /// at the next undelivered queue position.
-    pub(super) fn request_hub_feed(&mut self, shard: ShardId, out: &mut Frames) {
-        let stream = self.stream(shard);
-        if let Some((next, to)) = stream.hub_next.zip(stream.requests.leader()) {
-            out.push(OutgoingFrame { to, frame: Frame::HubFeed { shard, gateway: stream.gateway, next } });
-        }
-    }
-
-    /// Counts the shard's answer to a clean session's subscribe request. After a leader change,
-    /// message delivery to clean sessions resumes only when all such requests are answered. Each
-    /// answer gives the queue position at which a subscription starts, so resuming earlier could
-    /// make a subscriber miss a message.
-    pub(super) fn on_hub_subscription_answered(&mut self, shard: ShardId, out: &mut Frames) {
-        let stream = self.stream(shard);
-        if stream.unanswered_subscriptions > 0 {
-            stream.unanswered_subscriptions -= 1;
-            if stream.unanswered_subscriptions == 0 {
-                self.request_hub_feed(shard, out);
-            }
-        }
-    }
-
     /// Handles the shard's confirmation of a clean session's subscription. `filter` takes effect at
-    /// position `from` of the hub queue, the gateway's queue for all its clean sessions.
+    /// `start`: a position of the hub queue, with the subscription's tag.
     pub(super) fn on_hub_subscribed(
         &mut self,
         conn: ConnId,
         shard: ShardId,
         filter: TopicFilter,
-        (from, tag): (Position, u64),
+        start: (Position, u64),
         gateway: &mut Gateway,
         out: &mut Frames,
     ) {
-        self.consume_hub_queue(shard, (from, tag), out);
-        // Messages that bypass the hub queue match at once, but queued ones only from position `from` on.
+        self.stream(shard).consume_hub_queue(shard, start.0, start.1, out);
+        // Messages that bypass the hub queue match at once, but queued ones only from that position on.
         gateway.hub_activate(conn, &filter, shard, DeliveryPath::Passing);
-        self.stream(shard).beginning.insert((from, tag), (conn, filter));
+        self.stream(shard).beginning.insert(start, (conn, filter));
         self.advance_hub_subscriptions(shard, gateway);
-    }
-
-    /// Starts to consume the hub queue of `shard` if this is its first subscription, and schedules the
-    /// removal of the subscription's `tag` at position `from`. Both are needed even if the subscriber
-    /// has disconnected, because the shard keeps every queued message until the gateway reports it.
-    pub(super) fn consume_hub_queue(
-        &mut self,
-        shard: ShardId,
-        (from, tag): (Position, u64),
-        out: &mut Frames,
-    ) {
-        let stream = self.stream(shard);
-        audit!(stream.audit_hub_position(shard, from));
-        stream.tags_end.insert((from, tag));
-        stream.deferred.on_answer(tag, from);
-        if stream.hub_next.is_none() {
-            stream.hub_next = Some(Position(0));
-            if stream.unanswered_subscriptions == 0 {
-                self.request_hub_feed(shard, out);
-            }
-        }
     }
 
     /// Activates the pending subscriptions and completes the pending UNSUBSCRIBEs of clean
     /// sessions, once delivery has reached the queue position at which each takes effect.
     pub(super) fn advance_hub_subscriptions(&mut self, shard: ShardId, gateway: &mut Gateway) {
         let Some(next) = self.stream(shard).hub_next else { return };
-        self.activate_hub_subscriptions(shard, next, gateway);
+        self.stream(shard).activate_hub_subscriptions(shard, next, gateway);
         let RequestStream { tags, tags_end, ending, .. } = self.stream(shard);
         for (_, tag) in tags_end.extract_if(reached(next), |_| true) {
             tags.remove(&tag);
@@ -192,15 +144,6 @@ impl ShardClient {
         }
     }
 
-    /// Activates the subscriptions that start at or before hub queue position `next`. They receive
-    /// no earlier messages, except the retained messages that they requested.
-    fn activate_hub_subscriptions(&mut self, shard: ShardId, next: Position, gateway: &mut Gateway) {
-        for (_, (conn, filter)) in self.stream(shard).beginning.extract_if(reached(next), |_, _| true) {
-            gateway.hub_activate(conn, &filter, shard, DeliveryPath::Queued);
-            gateway.lower_retained_barrier(conn, shard);
-        }
-    }
-
     /// Delivers hub queue items to clean sessions.
     pub(crate) fn on_hub_push(
         &mut self,
@@ -221,7 +164,7 @@ impl ShardClient {
             if position != next {
                 continue;
             }
-            self.activate_hub_subscriptions(shard, position, gateway);
+            self.stream(shard).activate_hub_subscriptions(shard, position, gateway);
             next = next.next();
             let Some(message) = item.message else { continue };
             match item.tag {
@@ -248,4 +191,51 @@ impl ShardClient {
 /// The range of all keys whose hub queue position is at most `next`.
 fn reached(next: Position) -> RangeToInclusive<(Position, u64)> {
     ..=(next, u64::MAX)
+}
+
+impl RequestStream {
+    /// Asks the shard's leader to stream the messages for this gateway's clean sessions, starting
+    /// at the next undelivered queue position.
+    pub(super) fn request_hub_feed(&mut self, shard: ShardId, out: &mut Frames) {
+        if let Some((next, to)) = self.hub_next.zip(self.requests.leader()) {
+            out.push(OutgoingFrame { to, frame: Frame::HubFeed { shard, gateway: self.gateway, next } });
+        }
+    }
+
+    /// Counts the shard's answer to a clean session's subscribe request. After a leader change,
+    /// message delivery to clean sessions resumes only when all such requests are answered. Each
+    /// answer gives the queue position at which a subscription starts, so resuming earlier could
+    /// make a subscriber miss a message.
+    pub(super) fn on_hub_subscription_answered(&mut self, shard: ShardId, out: &mut Frames) {
+        if self.unanswered_subscriptions > 0 {
+            self.unanswered_subscriptions -= 1;
+            if self.unanswered_subscriptions == 0 {
+                self.request_hub_feed(shard, out);
+            }
+        }
+    }
+
+    /// Starts to consume the hub queue of `shard` if this is its first subscription, and schedules the
+    /// removal of the subscription's `tag` at position `from`. Both are needed even if the subscriber
+    /// has disconnected, because the shard keeps every queued message until the gateway reports it.
+    pub(super) fn consume_hub_queue(&mut self, shard: ShardId, from: Position, tag: u64, out: &mut Frames) {
+        audit!(self.audit_hub_position(shard, from));
+        self.tags_end.insert((from, tag));
+        self.deferred.on_answer(tag, from);
+        if self.hub_next.is_none() {
+            self.hub_next = Some(Position(0));
+            if self.unanswered_subscriptions == 0 {
+                self.request_hub_feed(shard, out);
+            }
+        }
+    }
+
+    /// Activates the subscriptions that start at or before hub queue position `next`. They receive
+    /// no earlier messages, except the retained messages that they requested.
+    fn activate_hub_subscriptions(&mut self, shard: ShardId, next: Position, gateway: &mut Gateway) {
+        for (_, (conn, filter)) in self.beginning.extract_if(reached(next), |_, _| true) {
+            gateway.hub_activate(conn, &filter, shard, DeliveryPath::Queued);
+            gateway.lower_retained_barrier(conn, shard);
+        }
+    }
 }

@@ -165,9 +165,10 @@ impl ShardClient {
 
     fn on_detach(&mut self, receipt: Option<Receipt>, detach: Detach, gateway: &Gateway) {
         let (session, now) = (detach.session, gateway.now());
-        let client = self.conns.get(&session.incarnation).and_then(|conn| self.clients.get(conn));
         let leaves_will = !detach.discard_will
-            && client.is_some_and(|client| client.session == session && client.has_retained_will);
+            && self
+                .holder(session)
+                .is_some_and(|client| client.session == session && client.has_retained_will);
         // A grace period means a takeover, whose CONNACK waits for the will.
         if leaves_will && detach.grace_ms == 0 && self.level >= FeatureLevel::LATE_WILLS {
             let op = WillOp::Closed {
@@ -215,16 +216,14 @@ impl ShardClient {
         self.placement.all().filter(|shard| which.contains(*shard)).collect()
     }
 
-    /// Whether a connection on this gateway holds the session with exactly this connection epoch.
-    fn has(&self, session: Attachment) -> bool {
-        let current = self.conns.get(&session.incarnation).and_then(|conn| self.clients.get(conn));
-        current.is_some_and(|client| client.session == session)
+    /// The state of the local connection that holds `session`, with any epoch.
+    fn holder(&self, session: Attachment) -> Option<&ClientState> {
+        self.clients.get(self.conns.get(&session.incarnation)?)
     }
 
-    /// Whether a local connection holds the same session with a higher epoch.
-    fn has_later(&self, session: Attachment) -> bool {
-        let current = self.conns.get(&session.incarnation).and_then(|conn| self.clients.get(conn));
-        current.is_some_and(|client| client.session.epoch > session.epoch)
+    /// Whether a connection on this gateway holds the session with exactly this connection epoch.
+    fn has(&self, session: Attachment) -> bool {
+        self.holder(session).is_some_and(|client| client.session == session)
     }
 
     /// Closes the local connection `session`, because another connection has taken over its

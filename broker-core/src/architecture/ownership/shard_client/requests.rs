@@ -140,7 +140,7 @@ impl ShardClient {
         out: &mut Frames,
     ) {
         match ticket {
-            OnAnswer::Silent | OnAnswer::Report => {}
+            OnAnswer::Silent | OnAnswer::Report | OnAnswer::Detach { receipt: None, .. } => {}
             OnAnswer::Admin { number } => self.admin_responses.push((number, Ok(Response::Shard(verdict)))),
             OnAnswer::Attach { receipt, claim, named, attach } => match verdict {
                 // The attach's precondition failed: another connection attached first, or this
@@ -169,10 +169,8 @@ impl ShardClient {
                     }
                 }
             },
-            OnAnswer::Detach { receipt, .. } => {
-                if let Some(receipt) = receipt {
-                    gateway.confirm(receipt, committed, Answer::Reason(ReasonCode::Success));
-                }
+            OnAnswer::Detach { receipt: Some(receipt), .. } => {
+                gateway.confirm(receipt, committed, Answer::Reason(ReasonCode::Success));
             }
             OnAnswer::Publish(ticket) => self.on_published(&ticket, committed, &verdict, shard, gateway),
             OnAnswer::Refusal { conn, session, ack_slot } => match verdict {
@@ -198,7 +196,7 @@ impl ShardClient {
                     (part, verdict) => self.on_part(gather, part, committed, verdict, shard, gateway, out),
                 }
                 if is_hub_request {
-                    self.on_hub_subscription_answered(shard, out);
+                    self.stream(shard).on_hub_subscription_answered(shard, out);
                 }
             }
             OnAnswer::ProgressBatch(_) => {
@@ -235,8 +233,7 @@ impl ShardClient {
         let paths = self.clients.values_mut().flat_map(|client| &mut client.paths);
         paths.filter(|(to, _)| *to == shard).for_each(|(_, path)| path.on_leader());
         // Report the connections even to the same leader: an `Evicted` may have been lost with the link.
-        let own = self.clients.values().map(|client| client.session);
-        let sessions: Vec<Attachment> = own.filter(|session| session.incarnation.shard() == shard).collect();
+        let sessions = self.attachments_at(shard);
         out.push(OutgoingFrame { to: node, frame: Frame::OpenConnections { shard, sessions } });
         self.send_requests(shard, gateway.wall(), out);
         self.resend_session_queries(Some(shard), gateway, out);
@@ -250,7 +247,7 @@ impl ShardClient {
         stream.unanswered_subscriptions =
             stream.requests.tickets().filter(|ticket| ticket.is_hub_request()).count();
         if stream.unanswered_subscriptions == 0 {
-            self.request_hub_feed(shard, out);
+            stream.request_hub_feed(shard, out);
         }
     }
 

@@ -74,7 +74,7 @@ pub(super) struct Tag {
 /// The ordered requests from this gateway to one shard, and the gateway's position in the queue
 /// that the shard keeps for its clean sessions. After a lost lease, the stream restarts under a new
 /// gateway ID.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct RequestStream {
     pub(super) gateway: GatewayId,
     pub(super) requests: Upstream<Op, OnAnswer>,
@@ -115,22 +115,7 @@ pub(super) struct RequestStream {
 
 impl RequestStream {
     pub(super) fn new(gateway: GatewayId) -> Self {
-        RequestStream {
-            gateway,
-            requests: Upstream::new(),
-            unlogged: UnloggedPublishes::default(),
-            used_since: None,
-            renewed_at: None,
-            applied: 0,
-            hub_next: None,
-            unanswered_subscriptions: 0,
-            hub_reported: Position(0),
-            beginning: BTreeMap::new(),
-            ending: BTreeMap::new(),
-            tags: BTreeMap::new(),
-            tags_end: BTreeSet::new(),
-            deferred: DeferredSubscriptions::default(),
-        }
+        RequestStream { gateway, ..RequestStream::default() }
     }
 
     /// Queues a request, and returns its sequence number.

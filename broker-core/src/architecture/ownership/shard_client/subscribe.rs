@@ -153,7 +153,7 @@ impl ShardClient {
         let Some(gather) = self.gathers.get_mut(number) else {
             // The acknowledgement was abandoned, but this shard has applied the subscription.
             if let (GatherPart::HubSubscribe { tag, .. }, Verdict::Hearing { from }) = (part, verdict) {
-                self.consume_hub_queue(shard, (from, tag), out);
+                self.stream(shard).consume_hub_queue(shard, from, tag, out);
                 self.advance_hub_subscriptions(shard, gateway);
             }
             return;

@@ -1,9 +1,8 @@
 use super::{
     AnswerCondition, Attachment, Bytes, Claim, DiskStatus, FeatureLevel, FeatureLevels, Frame, GatewayId,
-    Introduction, Message, NodeId, Op, Owner, Position, Pushed, Qos0Sequence, Rc, ShardId, UnloggedCandidate,
-    UnloggedMessage, UnloggedPublishId, Verdict,
+    Introduction, Message, NodeId, Op, Owner, Position, Pushed, Qos0Sequence, Rc, ShardId, Status,
+    UnloggedCandidate, UnloggedMessage, UnloggedPublishId, Verdict,
 };
-use crate::architecture::ownership::peer::status::Status;
 use crate::base::format::tests::{check_golden_bytes, check_golden_nested};
 use crate::base::ids::{Epoch, Incarnation};
 use crate::base::time::WallTime;

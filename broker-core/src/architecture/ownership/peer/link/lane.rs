@@ -1,9 +1,8 @@
 //! Assigns frames to lanes. Frames keep their order only within a lane.
 
 use crate::architecture::ownership::peer::admin_frame::AdminFrame;
-use crate::architecture::ownership::peer::frame::Frame;
+use crate::architecture::ownership::peer::frame::{Frame, SegmentFrame};
 use crate::architecture::ownership::peer::link_frame::Lane;
-use crate::architecture::ownership::peer::segment_frame::SegmentFrame;
 use crate::membership::{META, Placement};
 use crate::raft;
 

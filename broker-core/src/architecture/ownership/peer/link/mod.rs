@@ -146,7 +146,7 @@ impl Ownership {
     ) -> bool {
         raft::is_heartbeat_response(message)
             && self.peers.links.was_in_transit(from, Lane::Log(group), grace_start(now))
-            && self.group_mut(group).is_some_and(|group| group.note_responsive(from, message))
+            && self.replicas.group_mut(group).is_some_and(|group| group.note_responsive(from, message))
     }
 
     /// Called each tick. Drops the queued appends of the groups that this node no longer leads. Each would
@@ -158,8 +158,9 @@ impl Ownership {
             .0
             .iter()
             .flat_map(|(peer, link)| link.sender.queued_logs().map(|id| (*peer, id)));
-        let leads =
-            |id| self.group(id).is_some_and(|group| matches!(group.role(), raft::Role::Leader { .. }));
+        let leads = |id| {
+            self.replicas.group(id).is_some_and(|group| matches!(group.role(), raft::Role::Leader { .. }))
+        };
         for (peer, group) in queued.filter(|(_, id)| !leads(*id)).collect::<Vec<_>>() {
             self.peers.links.0.entry(peer).or_default().sender.discard_log(group);
         }
@@ -172,7 +173,7 @@ impl Ownership {
         });
         for (peer, lane) in in_transit.collect::<Vec<_>>() {
             if let Lane::Log(group) = lane
-                && let Some(group) = self.group_mut(group)
+                && let Some(group) = self.replicas.group_mut(group)
             {
                 group.extend_snapshot_deadline(peer);
             }

@@ -105,7 +105,7 @@ impl Ownership {
     fn blame_lagging_followers(&mut self, ticks: u32, now: Instant, out: &mut Frames) {
         let mut before = std::mem::take(&mut self.peers.slow_members.lags);
         for (&to, link) in &self.peers.links.0 {
-            let groups = link.sender.lagging_logs().filter_map(|group| self.group(group));
+            let groups = link.sender.lagging_logs().filter_map(|group| self.replicas.group(group));
             let keeps_up = |voter| {
                 voter == self.node || (self.peers.is_up(voter) && !self.peers.links.has_backlog(voter))
             };
