@@ -8,7 +8,6 @@
 pub(crate) mod admin;
 pub(crate) mod bridges;
 pub(crate) mod browse;
-mod inspect;
 mod open_error;
 mod view;
 
@@ -98,7 +97,11 @@ pub fn open_with_key(
     let wall = setup.wall;
     let mut node = match setup.cluster.clone() {
         Some(cluster) => open_member(max_level, key, setup, cluster, &recovered, now),
-        None => open_standalone(max_level, setup, recovered, now),
+        None => {
+            let id = setup.node;
+            let parts = open_standalone_parts(max_level, false, setup, recovered, now)?;
+            Ok(Node::new(id, now, parts.time_at_start, parts.gateway, Box::new(parts.routing)))
+        }
     }?;
     node.set_wall(now, wall);
     Ok(node)
@@ -122,8 +125,7 @@ pub fn open_federated(
     let StandaloneParts { routing, mut gateway, time_at_start } =
         open_standalone_parts(FeatureLevel::NEWEST, true, setup, recovered, now)?;
     let routing = Federated::new(own, routing, federation, peers, &limits, &mut gateway);
-    let routing = Box::new(routing);
-    let mut node = Node::new(own, now, time_at_start, gateway, routing);
+    let mut node = Node::new(own, now, time_at_start, gateway, Box::new(routing));
     node.set_wall(now, wall);
     Ok(node)
 }
@@ -157,18 +159,6 @@ fn open_member(
     setup.report_every.into_iter().for_each(|period| gateway.report_every(setup.node, period));
     let (id, routing) = (setup.node, Box::new(routing));
     Ok(Node::new(id, now, setup.wall, gateway, routing))
-}
-
-fn open_standalone(
-    max_level: FeatureLevel,
-    setup: Setup,
-    recovered: Recovered,
-    now: Instant,
-) -> Result<Node, OpenError> {
-    let id = setup.node;
-    let StandaloneParts { routing, gateway, time_at_start } =
-        open_standalone_parts(max_level, false, setup, recovered, now)?;
-    Ok(Node::new(id, now, time_at_start, gateway, Box::new(routing)))
 }
 
 /// The components of a standalone broker, which is also the basis of a federated node.

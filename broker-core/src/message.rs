@@ -112,6 +112,12 @@ impl Message {
         });
         (self.topic.as_str().len() + self.payload.len() + user.sum::<usize>() + extras) as u64
     }
+
+    /// A message of the broker itself: it has no publisher, properties or expiry, and is not retained.
+    pub(crate) fn new(topic: TopicName, payload: Bytes, qos: QoS) -> Self {
+        let (properties, publisher) = Default::default();
+        Message { topic, payload, qos, retain: false, properties, publisher, expires_at: None }
+    }
 }
 
 /// The values of [`SITE_PROPERTY`].

@@ -20,29 +20,25 @@ pub trait Inspect {
 
     /// The ID under which the node's gateway uses `shard`, and the filters of its clean sessions.
     /// `None` for a standalone node.
-    fn gateway_at(&self, shard: ShardId) -> Option<(GatewayId, Vec<&TopicFilter>)> {
-        let _ = shard;
+    fn gateway_at(&self, _shard: ShardId) -> Option<(GatewayId, Vec<&TopicFilter>)> {
         None
     }
 
     /// The number of requests that the node's gateway has made to `shard` under its current ID. `None`
     /// while a request is unanswered, and for a standalone node.
-    fn answered_requests(&self, shard: ShardId) -> Option<u64> {
-        let _ = shard;
+    fn answered_requests(&self, _shard: ShardId) -> Option<u64> {
         None
     }
 
     /// The connections of the node's gateway whose sessions have their home in `shard`. Empty for a
     /// standalone node.
-    fn attachments_at(&self, shard: ShardId) -> Vec<Attachment> {
-        let _ = shard;
+    fn attachments_at(&self, _shard: ShardId) -> Vec<Attachment> {
         Vec::new()
     }
 
     /// Whether this member uses its link to `node`, which may be itself, and has no frame left to send or
     /// to handle. False for a standalone node.
-    fn is_drained_towards(&self, node: NodeId, gateway: &Gateway) -> bool {
-        let _ = (node, gateway);
+    fn is_drained_towards(&self, _node: NodeId, _gateway: &Gateway) -> bool {
         false
     }
 
@@ -50,20 +46,17 @@ pub trait Inspect {
     ///
     /// # Errors
     /// The predicate of a sentence about the node.
-    fn audit(&self, gateway: &Gateway) -> Result<(), String> {
-        let _ = gateway;
+    fn audit(&self, _gateway: &Gateway) -> Result<(), String> {
         Ok(())
     }
 
     /// The state that this node keeps for the gateway of `node`, if it serves as the leader of `shard`.
-    fn leader_view(&self, shard: ShardId, node: NodeId) -> Option<LeaderView<'_>> {
-        let _ = (shard, node);
+    fn leader_view(&self, _shard: ShardId, _node: NodeId) -> Option<LeaderView<'_>> {
         None
     }
 
     /// The state that the node's gateway keeps for `shard`. `None` for a standalone node.
-    fn stream_view(&self, shard: ShardId, gateway: &Gateway) -> Option<StreamView> {
-        let _ = (shard, gateway);
+    fn stream_view(&self, _shard: ShardId, _gateway: &Gateway) -> Option<StreamView> {
         None
     }
 }

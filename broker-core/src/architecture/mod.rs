@@ -6,7 +6,6 @@
 //! [`Architecture`] trait.
 
 pub mod admin;
-mod aggregate_views;
 mod backlog_budget;
 pub mod centralized;
 mod disk_quota;
@@ -19,9 +18,6 @@ pub mod ownership;
 mod segment_files;
 mod snapshot_encoder;
 mod snapshot_policy;
-mod ticket;
-
-pub(crate) use aggregate_views::{sessions, topics};
 
 use crate::api::{DiskSpace, Output};
 use crate::base::ids::{NodeId, ShardId, WriteId};
@@ -81,8 +77,7 @@ pub trait Architecture {
 
     /// Handles completed segment I/O and requests more. Returns true if the turn has more work.
     #[doc(hidden)]
-    fn advance_backlog(&mut self, gateway: &mut Gateway) -> bool {
-        let _ = gateway;
+    fn advance_backlog(&mut self, _gateway: &mut Gateway) -> bool {
         false
     }
 
@@ -99,24 +94,16 @@ pub trait Architecture {
     fn on_timer(&mut self, now: Instant, gateway: &mut Gateway);
 
     /// Handles a newly established link to a peer.
-    fn on_peer_up(&mut self, peer: NodeId, gateway: &mut Gateway) {
-        let _ = (peer, gateway);
-    }
+    fn on_peer_up(&mut self, _peer: NodeId, _gateway: &mut Gateway) {}
 
     /// Handles a frame from a peer.
-    fn on_peer_frame(&mut self, peer: NodeId, frame: &Bytes, gateway: &mut Gateway) {
-        let _ = (peer, frame, gateway);
-    }
+    fn on_peer_frame(&mut self, _peer: NodeId, _frame: &Bytes, _gateway: &mut Gateway) {}
 
     /// Handles the loss of the link to a peer.
-    fn on_peer_down(&mut self, peer: NodeId, gateway: &mut Gateway) {
-        let _ = (peer, gateway);
-    }
+    fn on_peer_down(&mut self, _peer: NodeId, _gateway: &mut Gateway) {}
 
     /// Handles an operator's request for a membership change.
-    fn on_change(&mut self, request: u64, change: Change, gateway: &mut Gateway) {
-        let _ = (request, change, gateway);
-    }
+    fn on_change(&mut self, _request: u64, _change: Change, _gateway: &mut Gateway) {}
 
     /// Reports the wall-clock time at `now`.
     fn set_wall(&mut self, now: Instant, wall: WallTime, gateway: &Gateway);
@@ -129,17 +116,13 @@ pub trait Architecture {
 
     /// Runs work that is batched until the end of the event-loop turn. The gateway may have new
     /// client requests to handle afterwards.
-    fn advance_turn(&mut self, gateway: &mut Gateway) {
-        let _ = gateway;
-    }
+    fn advance_turn(&mut self, _gateway: &mut Gateway) {}
 
     /// Ends the event-loop turn: emits the WAL write and sets the next deadline.
     fn drain(&mut self, now: Instant, gateway: &mut Gateway);
 
     /// Inspects and may rewrite the outputs of an event-loop turn before they reach the driver.
-    fn release(&mut self, out: &mut Vec<Output>, gateway: &mut Gateway) {
-        let _ = (out, gateway);
-    }
+    fn release(&mut self, _out: &mut Vec<Output>, _gateway: &mut Gateway) {}
 
     /// Returns the totals of the shards that this node leads, for the `$SYS` statistics.
     fn led(&self) -> LeaderTotals;
@@ -173,9 +156,7 @@ pub trait Architecture {
     fn report(&mut self, messages: Vec<Message>, gateway: &Gateway);
 
     /// Starts a graceful shutdown.
-    fn stop(&mut self, now: Instant) {
-        let _ = now;
-    }
+    fn stop(&mut self, _now: Instant) {}
 
     /// Whether the shutdown may complete because other members no longer need this node.
     fn may_stop(&self) -> bool {

@@ -208,7 +208,8 @@ impl SegmentFiles {
     pub(super) fn sweep<'a>(
         &mut self,
         usage: impl Fn(SegmentId) -> Usage<'a>,
-        (last, durable): (Lsn, Lsn),
+        last: Lsn,
+        durable: Lsn,
         is_disk_full: bool,
         now: Instant,
     ) -> bool {
@@ -271,7 +272,8 @@ impl SegmentFiles {
     /// The policy that the leader of `shard` in `term` must propose, if any.
     pub(super) fn next_policy(
         &self,
-        (shard, term): (ShardId, Term),
+        shard: ShardId,
+        term: Term,
         segments: &Segments,
         free_bytes: u64,
     ) -> Option<BacklogPolicy> {
@@ -280,7 +282,7 @@ impl SegmentFiles {
         Some(self.port.options?.policy_for(free_bytes, current)).filter(|policy| Some(*policy) != current)
     }
 
-    pub(super) fn on_policy_proposed(&mut self, (shard, term): (ShardId, Term), policy: BacklogPolicy) {
+    pub(super) fn on_policy_proposed(&mut self, shard: ShardId, term: Term, policy: BacklogPolicy) {
         self.proposed.insert(shard, (term, policy));
     }
 

@@ -46,7 +46,7 @@ pub async fn take(
             let (checkpoint, mut retries) = (writer.checkpoint(), Retries::default());
             loop {
                 export_id = export_id.wrapping_add(1);
-                match copy(cluster, &mut writer, export_id, (shard, part), progress).await {
+                match copy(cluster, &mut writer, export_id, shard, part, progress).await {
                     Ok(()) => break,
                     Err(BackupError::Cluster(error)) => retries.after(error, cluster).await?,
                     Err(error) => return Err(error),
@@ -64,7 +64,8 @@ async fn copy(
     cluster: &mut impl Cluster,
     writer: &mut Writer<impl Write + Seek>,
     id: u64,
-    (shard, part): (ShardId, ExportPart),
+    shard: ShardId,
+    part: ExportPart,
     progress: Progress,
 ) -> Result<(), BackupError> {
     let BackupResponse::Barrier(barrier) = cluster.call(BackupRequest::Barrier(shard)).await? else {

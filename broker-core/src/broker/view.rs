@@ -1,15 +1,17 @@
-//! Implements the read-only monitoring views for a node.
+//! Read-only views of a node: for monitoring, and for the simulator's state monitor.
 
 use super::Node;
-use crate::architecture;
-use crate::base::ids::ShardId;
+use crate::architecture::inspect::{Inspect, StreamView};
+use crate::base::ids::{NodeId, ShardId};
 use crate::shard::ShardState;
+use crate::topic::TopicFilter;
 use crate::view::health::Health;
 use crate::view::{
-    ClientOrder, ClientView, ListPage, ListQuery, NodeView, SessionView, ShardStats, ShardView, TopicsView,
-    View,
+    ClientOrder, ClientView, ListPage, ListQuery, NodeView, SessionView, ShardStats, ShardView,
+    SubscriptionView, TopicsView, View,
 };
 use bytestring::ByteString;
+use std::collections::BTreeMap;
 
 impl View for Node {
     fn node(&self) -> NodeView {
@@ -31,11 +33,11 @@ impl View for Node {
     }
 
     fn sessions(&self, query: &ListQuery) -> ListPage<SessionView> {
-        architecture::sessions(&self.routing.led_machines(), query)
+        sessions(&self.routing.led_machines(), query)
     }
 
     fn topics(&self, query: &ListQuery) -> TopicsView {
-        architecture::topics(&self.routing.led_machines(), self.gateway.clean_filters(), query)
+        topics(&self.routing.led_machines(), self.gateway.clean_filters(), query)
     }
 
     fn health(&self) -> Option<Health> {
@@ -48,5 +50,90 @@ impl View for Node {
 
     fn session_user(&self, shard: ShardId, client: &str) -> Option<ByteString> {
         self.routing.led_machines().into_iter().find(|state| state.shard() == shard)?.user_of(client)
+    }
+}
+
+/// Lists sessions with their backlogs summed over the shards, longest queue first.
+fn sessions(states: &[&ShardState], wanted: &ListQuery) -> ListPage<SessionView> {
+    let mut sessions: BTreeMap<_, SessionView> = BTreeMap::new();
+    for session in states.iter().flat_map(|state| state.sessions_view(wanted)) {
+        match sessions.get_mut(&session.client) {
+            Some(known) => {
+                known.messages += session.messages;
+                known.bytes += session.bytes;
+                known.home = known.home.take().or(session.home);
+            }
+            None => drop(sessions.insert(session.client.clone(), session)),
+        }
+    }
+    let order = |one: &SessionView, other: &SessionView| {
+        other.messages.cmp(&one.messages).then_with(|| one.client.cmp(&other.client))
+    };
+    ListPage::first_of(sessions.into_values(), wanted.limit, order)
+}
+
+/// Lists the retained messages and subscriptions of the shards, together with `clean`, the filters
+/// of the connected clean sessions.
+fn topics<'f>(
+    states: &[&'f ShardState],
+    clean: impl Iterator<Item = &'f TopicFilter>,
+    wanted: &ListQuery,
+) -> TopicsView {
+    let retained = states.iter().flat_map(|state| state.retained_view(wanted));
+    let retained = ListPage::first_of(retained, wanted.limit, |one, other| {
+        // System topics (starting with `$`) sort last.
+        let is_system = |topic: &str| topic.starts_with('$');
+        (is_system(&one.topic), &one.topic).cmp(&(is_system(&other.topic), &other.topic))
+    });
+    let mut subscribers: BTreeMap<&TopicFilter, u64> = BTreeMap::new();
+    for filter in states.iter().flat_map(|state| state.filters()).chain(clean) {
+        if wanted.includes([filter.as_str()]) {
+            *subscribers.entry(filter).or_default() += 1;
+        }
+    }
+    let first = ListPage::first_of(subscribers, wanted.limit, |one, other| {
+        other.1.cmp(&one.1).then_with(|| one.0.cmp(other.0))
+    });
+    let subscriptions =
+        first.map(|(filter, subscribers)| SubscriptionView { filter: filter.as_str().into(), subscribers });
+    TopicsView { retained, subscriptions }
+}
+
+impl Node {
+    /// The internals of the node's architecture.
+    #[doc(hidden)]
+    pub fn internals(&self) -> Option<&dyn Inspect> {
+        self.routing.inspect()
+    }
+
+    /// The client identifiers of the connected clients and of the running bridges.
+    #[doc(hidden)]
+    pub fn connected_sessions(&self) -> Vec<ByteString> {
+        let clients = self.gateway.connected().into_iter().map(|client| client.client_id);
+        clients.chain(self.gateway.conns.bridge_sessions().cloned()).collect()
+    }
+
+    /// See [`Inspect::outstanding_work`].
+    #[doc(hidden)]
+    pub fn outstanding_work(&self) -> Vec<String> {
+        self.internals().map(|internals| internals.outstanding_work(&self.gateway)).unwrap_or_default()
+    }
+
+    /// See [`Inspect::is_drained_towards`].
+    #[doc(hidden)]
+    pub fn is_drained_towards(&self, node: NodeId) -> bool {
+        self.internals().is_some_and(|internals| internals.is_drained_towards(node, &self.gateway))
+    }
+
+    /// See [`Inspect::audit`].
+    #[doc(hidden)]
+    pub fn audit(&self) -> Result<(), String> {
+        self.internals().map_or(Ok(()), |internals| internals.audit(&self.gateway))
+    }
+
+    /// See [`Inspect::stream_view`].
+    #[doc(hidden)]
+    pub fn stream_view(&self, shard: ShardId) -> Option<StreamView> {
+        self.internals()?.stream_view(shard, &self.gateway)
     }
 }

@@ -9,7 +9,6 @@
 //! packet.
 
 mod decode;
-mod direction;
 mod encode;
 mod error;
 mod framing;
@@ -23,9 +22,9 @@ mod write;
 
 pub(crate) use decode::decode_publish_properties;
 pub use decode::{
-    Dialect, FILTERS_MAX, USER_PROPERTIES_MAX, answer_version, decode, decode_connect, dialect,
+    Dialect, FILTERS_MAX, USER_PROPERTIES_MAX, answer_version, check_from_client, decode, decode_connect,
+    dialect,
 };
-pub use direction::check_from_client;
 pub(crate) use encode::encode_connect;
 pub use encode::{PublishHead, encode, encoded_len, fit};
 pub use error::DecodeError;

@@ -1,5 +1,6 @@
 //! The released names of renamed methods of the architectures.
 
+use crate::architecture::Architecture;
 use crate::architecture::centralized::Centralized;
 use crate::architecture::ownership::Ownership;
 use crate::base::time::Instant;
@@ -16,17 +17,17 @@ impl Centralized {
 
     #[doc(hidden)]
     pub fn set_room(&mut self, space: DiskSpace, gateway: &mut Gateway) {
-        self.set_disk_space(space, gateway);
+        Architecture::set_room(self, gateway.now(), space, gateway);
     }
 
     #[doc(hidden)]
     pub fn led(&self) -> LeaderTotals {
-        self.leader_totals()
+        Architecture::led(self)
     }
 
     #[doc(hidden)]
     pub fn on_snapshot_given_up(&mut self) {
-        self.on_snapshot_discarded();
+        self.on_snapshot(false);
     }
 }
 
@@ -43,7 +44,7 @@ impl Ownership {
 
     #[doc(hidden)]
     pub fn led(&self) -> LeaderTotals {
-        self.leader_totals()
+        Architecture::led(self)
     }
 
     #[doc(hidden)]
@@ -68,6 +69,6 @@ impl Ownership {
 
     #[doc(hidden)]
     pub fn on_snapshot_given_up(&mut self) {
-        self.on_snapshot_discarded();
+        self.on_snapshot(false);
     }
 }

@@ -8,7 +8,7 @@ use super::{Message, expires_at};
 use crate::base::format;
 use crate::base::time::WallTime;
 use crate::codec::QoS;
-use crate::codec::packet::{Publish, PublishProperties};
+use crate::codec::packet::Publish;
 use crate::topic::name::SET_ASIDE_LEVEL;
 use crate::topic::{TopicFilter, TopicName};
 use bytes::Bytes;
@@ -104,15 +104,7 @@ pub(crate) fn unwrap_resent(publish: &mut Publish) -> bool {
 
 /// The message that deletes a stored one.
 pub(crate) fn deletion(bridge: &str, id: u64) -> Message {
-    Message {
-        topic: stored_topic(bridge, id),
-        payload: Bytes::new(),
-        qos: QoS::AtMostOnce,
-        retain: true,
-        properties: PublishProperties::default(),
-        publisher: ByteString::new(),
-        expires_at: None,
-    }
+    Message { retain: true, ..Message::new(stored_topic(bridge, id), Bytes::new(), QoS::AtMostOnce) }
 }
 
 /// Matches the stored messages of `bridge`, or of all bridges for `"+"`. `None` if the name is invalid.

@@ -12,7 +12,7 @@
 use super::convert::{hard_state_of, node_of, raft_id};
 use super::log_storage::{GroupLog, PreparedSnapshot};
 use super::proposal_batch::ProposalBatch;
-use super::setup::{Commit, GroupSetup, Reader, Role, config};
+use super::setup::{Commit, GroupSetup, ProposeError, Reader, Role, config};
 use super::snapshot_transfer::{IncomingSnapshot, SnapshotSender, TransferProgress};
 use super::unsynced::Unsynced;
 use super::validate::{self, StepError};
@@ -21,7 +21,7 @@ use crate::base::ids::{Index, Lsn, NodeId, Term};
 use crate::replication::node_log::NodeLog;
 use crate::replication::replica::{EntryKind, HardState, LogEntry, Replica, SnapshotMeta};
 use bytes::Bytes;
-use raft::eraftpb::Entry;
+use raft::eraftpb::{Entry, Message, MessageType};
 use raft::{RawNode, Ready, SnapshotStatus, StateRole};
 use std::collections::VecDeque;
 
@@ -480,6 +480,122 @@ impl RaftGroup {
             for message in step.messages {
                 self.send(message, out);
             }
+        }
+    }
+
+    /// Proposes an entry. Proposals are buffered until the end of the event-loop turn, so that each follower
+    /// receives one append and responds once. An entry is committed when [`RaftGroup::next_committed`] returns it, which may
+    /// never happen if the leader changes.
+    ///
+    /// # Errors
+    /// If this replica is not the leader, is transferring leadership, or has too much uncommitted
+    /// data.
+    ///
+    /// # Panics
+    /// If `data` is empty, which is reserved for the no-op entry of a new leader.
+    pub fn propose(&mut self, data: Bytes) -> Result<(), ProposeError> {
+        assert!(!data.is_empty(), "empty entries are reserved for a new leader's no-op");
+        if !self.is_leader() {
+            return Err(ProposeError::NotLeader { leader: node_of(self.raw.raft.leader_id) });
+        }
+        self.proposals.begin(Term(self.raw.raft.term));
+        let uncommitted = self.uncommitted_bytes();
+        let fits =
+            uncommitted == 0 || (uncommitted + data.len()) as u64 <= self.setup.limits.uncommitted_bytes_max;
+        if !fits || self.raw.raft.lead_transferee.is_some() {
+            return Err(ProposeError::Busy);
+        }
+        self.proposals.add(data);
+        Ok(())
+    }
+
+    /// Whether the group can accept new requests: the disk is not full, and uncommitted data is at
+    /// most half of its limit.
+    pub fn has_capacity(&self) -> bool {
+        !self.is_full() && self.uncommitted_bytes() as u64 <= self.setup.limits.uncommitted_bytes_max / 2
+    }
+
+    /// Whether there are buffered proposals not yet submitted to raft-rs.
+    pub(super) fn has_buffered_proposals(&self) -> bool {
+        !self.proposals.is_empty()
+    }
+
+    /// Submits the buffered proposals to raft-rs, in batches that each fit one message. Call this
+    /// before any operation that makes raft-rs reject proposals. If this replica has stepped down
+    /// in the meantime, they are lost, like entries that reached no follower.
+    pub(super) fn submit(&mut self) {
+        let term = Term(self.raw.raft.term);
+        for run in self.proposals.take(term, self.setup.limits.append_bytes_max) {
+            if self.is_leader() {
+                self.submit_batch(run);
+            }
+        }
+    }
+
+    fn submit_batch(&mut self, run: Vec<Entry>) {
+        let mut message = Message::default();
+        message.set_msg_type(MessageType::MsgPropose);
+        message.set_entries(run.into());
+        // The proposal fails only if this leader was removed from the group. The error is ignored,
+        // because a removed leader steps down.
+        drop(self.raw.step(message));
+    }
+
+    pub(crate) fn uncommitted_bytes(&self) -> usize {
+        self.raw.raft.uncommitted_size() + self.proposals.bytes()
+    }
+
+    /// Counts a heartbeat response for the leader's quorum check, without sending entries in return. Returns
+    /// false if `message` is anything else than such a response to this leader, and must be stepped.
+    pub(crate) fn note_responsive(&mut self, from: NodeId, message: &[u8]) -> bool {
+        let is_current = self.is_leader()
+            && matches!(Wire::decode(message), Ok(Wire::HeartbeatResponse { term, .. }) if term == self.term());
+        let Some(progress) = self.raw.raft.mut_prs().get_mut(raft_id(from)).filter(|_| is_current) else {
+            return false;
+        };
+        progress.recent_active = true;
+        true
+    }
+
+    /// Keeps a snapshot transfer to `to` from timing out.
+    pub(crate) fn extend_snapshot_deadline(&mut self, to: NodeId) {
+        self.sending.extend_deadline(to);
+    }
+
+    /// Sends the messages that need not wait for fsync. Most are identical appends to each
+    /// follower, which are encoded only once.
+    pub(super) fn send_before_fsync(&mut self, messages: Vec<Message>, out: &mut Vec<(NodeId, Bytes)>) {
+        let mut last = None;
+        for message in messages {
+            if message.get_msg_type() != MessageType::MsgAppend {
+                self.send(message, out);
+                continue;
+            }
+            let to = node_of(message.to).expect("raft-rs addresses every message");
+            let content =
+                (message.term, message.log_term, message.index, message.entries.len(), message.commit);
+            let bytes = match last.take() {
+                Some((same, bytes)) if same == content => bytes,
+                _ => Wire::of_raft(message).encode(),
+            };
+            out.push((to, Bytes::clone(&bytes)));
+            last = Some((content, bytes));
+        }
+    }
+
+    pub(super) fn send(&mut self, message: Message, out: &mut Vec<(NodeId, Bytes)>) {
+        marker!(VoteRequested, if message.get_msg_type() == MessageType::MsgRequestVote);
+        let to = node_of(message.to).expect("raft-rs addresses every message");
+        marker!(VoteGranted, if message.get_msg_type() == MessageType::MsgRequestVoteResponse && !message.reject);
+        marker!(AppendRejected, if message.get_msg_type() == MessageType::MsgAppendResponse && message.reject);
+        if message.get_msg_type() != MessageType::MsgSnapshot {
+            return out.push((to, Wire::of_raft(message).encode()));
+        }
+        match self.raw.store().prepared().cloned().filter(|_| self.is_leader()) {
+            Some(prepared) => self.sending.begin(to, Term(message.term), prepared, out),
+            // The snapshot was discarded during this event-loop turn, or this replica is no longer
+            // the leader.
+            None => self.raw.report_snapshot(message.to, SnapshotStatus::Failure),
         }
     }
 }

@@ -1,8 +1,7 @@
 //! Operations that a session's home shard sends to the shards of the session's topics.
 
 use super::late_wills::WillDue;
-use super::request_id::GatewayId;
-use super::session::attachment::Attachment;
+use super::request_id::{Attachment, GatewayId};
 use super::session::read_rules::ReadRules;
 use super::session::subscription::Subscription;
 use crate::base::feature_level::FeatureLevel;

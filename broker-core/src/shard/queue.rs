@@ -99,11 +99,7 @@ impl Queue {
     }
 
     /// Builds a queue from the fields in a snapshot.
-    pub(super) fn from_parts(
-        base: Position,
-        slots: Slots,
-        (sent, waiting, bytes): (Position, u32, u64),
-    ) -> Self {
+    pub(super) fn from_parts(base: Position, slots: Slots, sent: Position, waiting: u32, bytes: u64) -> Self {
         Queue { base, slots, sent, waiting, bytes }
     }
 

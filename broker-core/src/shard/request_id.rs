@@ -1,6 +1,6 @@
 //! Request identifiers: the sender of a request and its sequence number.
 
-use crate::base::ids::{NodeId, ShardId};
+use crate::base::ids::{Epoch, Incarnation, NodeId, ShardId};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -81,4 +81,14 @@ pub struct Stamp {
     /// The sender has received the responses to all its requests with a lower sequence number, so
     /// the shard can evict those responses from its cache.
     pub answered: u64,
+}
+
+/// Identifies one connection to a session, and acts as a fencing token: requests with a lower epoch
+/// than the session's are rejected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Attachment {
+    /// The unique ID of the session.
+    pub incarnation: Incarnation,
+    /// The connection's epoch, which increases each time a client connects to the session.
+    pub epoch: Epoch,
 }

@@ -14,7 +14,6 @@ use crate::message::{Message, is_node};
 use crate::replication::{Committed, Receipt};
 use crate::shard::{Attach, Attachment};
 use crate::topic::TopicFilter;
-use crate::wal::DiskSpace;
 
 /// Why a valid publish is refused.
 pub(in crate::architecture) struct PublishRefusal {
@@ -34,11 +33,6 @@ pub(super) const DISK_FULL: PublishRefusal = PublishRefusal {
 };
 
 impl Centralized {
-    /// Updates the free disk space for the WAL.
-    pub fn set_disk_space(&mut self, space: DiskSpace, gateway: &mut Gateway) {
-        self.disk_quota.set(space).into_iter().for_each(|event| gateway.event(event));
-    }
-
     /// Sets aside some disk space for messages forwarded by federated peers, which local clients
     /// may not use.
     pub(in crate::architecture) fn keep_forwarding_headroom(&mut self) {

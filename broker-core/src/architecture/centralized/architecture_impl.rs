@@ -5,7 +5,7 @@ use crate::api::DiskSpace;
 use crate::architecture::Architecture;
 use crate::architecture::admin::AdminBackend;
 use crate::architecture::inspect::{Inspect, ReplicaView, StateView, overdue_deadline};
-use crate::base::ids::{Index, Lsn, NodeId, WriteId};
+use crate::base::ids::{Index, NodeId, WriteId};
 use crate::base::time::{Instant, WallTime};
 use crate::gateway::{Gateway, Intent, LeaderTotals};
 use crate::message::Message;
@@ -51,7 +51,7 @@ impl Architecture for Centralized {
     }
 
     fn on_snapshot(&mut self, is_stored: bool) {
-        if is_stored { self.on_snapshot_stored() } else { self.on_snapshot_discarded() }
+        self.snapshots.end(is_stored);
     }
 
     fn on_timer(&mut self, now: Instant, gateway: &mut Gateway) {
@@ -63,7 +63,7 @@ impl Architecture for Centralized {
     }
 
     fn set_room(&mut self, _: Instant, space: DiskSpace, gateway: &mut Gateway) {
-        Centralized::set_disk_space(self, space, gateway);
+        self.disk_quota.set(space).into_iter().for_each(|event| gateway.event(event));
     }
 
     fn advance(&mut self, gateway: &mut Gateway) {
@@ -76,7 +76,7 @@ impl Architecture for Centralized {
     }
 
     fn led(&self) -> LeaderTotals {
-        Centralized::leader_totals(self)
+        LeaderTotals::of(&self.state)
     }
 
     fn is_reporting(&self) -> bool {
@@ -96,17 +96,5 @@ impl Inspect for Centralized {
 
     fn outstanding_work(&self, gateway: &Gateway) -> Vec<String> {
         overdue_deadline(&self.state, gateway.wall()).into_iter().collect()
-    }
-}
-
-impl Centralized {
-    /// Returns the last WAL record that was on disk at startup.
-    pub(in crate::architecture) fn opened_at(&self) -> Lsn {
-        self.opened_at
-    }
-
-    /// Whether the node started without any stored data.
-    pub(in crate::architecture) fn began_empty(&self) -> bool {
-        self.opened_at == Lsn(0)
     }
 }

@@ -1,15 +1,19 @@
-//! The message segments of a standalone node.
+//! The message segments and snapshots of a standalone node.
 
 use super::{ALIVE_PERIOD, Centralized, SHARD, Ticket};
+use crate::api::{Output, Snapshot};
 use crate::architecture::backlog_budget::NodeBacklog;
 use crate::architecture::segment_files::Usage;
+use crate::architecture::snapshot_encoder::SnapshotEncoder;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::Term;
 use crate::base::time::Instant;
-use crate::gateway::Gateway;
+use crate::event::Event;
+use crate::gateway::{Gateway, Turn};
 use crate::shard::Op;
 use crate::shard::backlog::BacklogOp;
 use crate::view::health::BacklogUsage;
+use bytes::Bytes;
 
 impl Centralized {
     /// Returns true if the turn has more work.
@@ -46,16 +50,16 @@ impl Centralized {
     fn sweep_segments(&mut self, free_bytes: u64, gateway: &Gateway) {
         let (files, segments) = (&mut self.segment_files, self.state.segments());
         let usage = |id| segments.get(id).map_or(Usage::Garbage, |segment| Usage::Live(segment, true));
-        let log = (self.group.applied(), self.group.durable());
-        if !files.sweep(usage, log, self.disk_quota.is_short(), gateway.now()) {
+        let (last, durable) = (self.group.applied(), self.group.durable());
+        if !files.sweep(usage, last, durable, self.disk_quota.is_short(), gateway.now()) {
             return;
         }
         files.report_missing();
-        let leadership = (SHARD, Term::default());
+
         if self.max_level >= FeatureLevel::MESSAGE_SEGMENTS
-            && let Some(policy) = files.next_policy(leadership, segments, free_bytes)
+            && let Some(policy) = files.next_policy(SHARD, Term::default(), segments, free_bytes)
         {
-            files.on_policy_proposed(leadership, policy);
+            files.on_policy_proposed(SHARD, Term::default(), policy);
             self.propose_backlog_op(BacklogOp::SetPolicy(policy), gateway);
         }
         let backlog =
@@ -71,5 +75,37 @@ impl Centralized {
 
     fn propose_backlog_op(&mut self, op: BacklogOp, gateway: &Gateway) {
         self.propose(gateway, Op::Backlog(Box::new(op)), Ticket::Silent, true);
+    }
+
+    /// Starts a snapshot of the current shard state.
+    pub(super) fn begin_snapshot(&mut self, now: Instant, turn: &mut Turn) {
+        let state_bytes = self.state.size();
+        self.snapshots.begin(state_bytes);
+        self.encoding = Some(SnapshotEncoder::new([(SHARD, self.state.freeze())], state_bytes, now));
+        self.group.reset_log_bytes();
+        self.snapshot_upto = self.group.applied();
+        turn.event(Event::Snapshot { upto: self.snapshot_upto });
+    }
+
+    /// Encodes the next slice of the snapshot if one is due, and passes the finished snapshot to
+    /// the driver.
+    pub(super) fn continue_snapshot(&mut self, now: Instant, turn: &mut Turn) {
+        if let Some(encoding) = self.encoding.take_if(|encoding| encoding.encode_step(now)) {
+            let chunks: Vec<Bytes> =
+                encoding.into_encoded().into_iter().flat_map(|(_, chunks)| chunks).collect();
+            self.snapshots.note_size(chunks.iter().map(|chunk| chunk.len() as u64).sum());
+            // The state was frozen at `snapshot_upto`. Entries that were applied since must stay in the WAL.
+            turn.output(Output::Snapshot(Snapshot { upto: self.snapshot_upto, chunks }));
+        }
+    }
+
+    /// Records that the pending snapshot is durable.
+    pub fn on_snapshot_stored(&mut self) {
+        self.snapshots.end(true);
+    }
+
+    /// Returns the WAL bytes since the last snapshot, or 0 if no entry has been applied since.
+    pub(super) fn new_log_bytes(&self) -> u64 {
+        if self.group.applied() > self.snapshot_upto { self.group.log_bytes() } else { 0 }
     }
 }

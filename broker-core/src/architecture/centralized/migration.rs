@@ -1,15 +1,15 @@
-//! Operations on a session whose client is not connected, used to migrate it between federated
-//! nodes.
+//! The operations that a federated node needs of its local broker: it migrates sessions whose clients are
+//! not connected, and advertises the members of shared subscriptions.
 
 use super::{Centralized, Ticket};
 use crate::architecture::disk_quota::ENTRY_BYTES;
-use crate::base::ids::{Lsn, Offset, PacketId, Position};
+use crate::base::ids::{Incarnation, Lsn, Offset, PacketId, Position};
 use crate::codec::packet::{RetainHandling, SubscriptionOptions};
 use crate::gateway::Gateway;
 use crate::message::Message;
 use crate::shard::queue::{Queued, Slot};
 use crate::shard::session::Subscription;
-use crate::shard::{Attachment, DeliveryStep, MigrationChunk, Op, Owner, SessionRecord};
+use crate::shard::{Attachment, DeliveryStep, Effect, MigrationChunk, Op, Owner, SessionRecord, ShardState};
 use crate::topic::TopicFilter;
 use bytestring::ByteString;
 
@@ -167,4 +167,53 @@ impl Centralized {
             self.propose(gateway, Op::Unsubscribe { session, filters }, Ticket::Silent, true);
         }
     }
+
+    /// Starts to record the changes to members of shared subscriptions. All existing sessions count as changed.
+    pub(in crate::architecture) fn record_member_changes(&mut self) {
+        self.member_changes = Some(self.state.participants().map(|(session, _)| (session, None)).collect());
+    }
+
+    pub(in crate::architecture) fn take_member_changes(&mut self) -> Vec<MemberChange> {
+        self.member_changes.as_mut().map(std::mem::take).unwrap_or_default()
+    }
+
+    /// Returns the last WAL record that was on disk at startup.
+    pub(in crate::architecture) fn opened_at(&self) -> Lsn {
+        self.opened_at
+    }
+
+    /// Whether the node started without any stored data.
+    pub(in crate::architecture) fn began_empty(&self) -> bool {
+        self.opened_at == Lsn(0)
+    }
+}
+
+/// A session whose membership may have changed: in one group, or with `None` in any.
+pub(super) type MemberChange = (Incarnation, Option<TopicFilter>);
+
+/// Appends the changes of an operation that has been applied to `state`.
+pub(super) fn record_member_changes(
+    op: &Op,
+    effects: &[Effect],
+    state: &ShardState,
+    changes: &mut Vec<MemberChange>,
+) {
+    let change = |session, filter: &TopicFilter| filter.share().map(|_| (session, Some(filter.clone())));
+    match op {
+        Op::Subscribe { session, filters, .. } => {
+            changes.extend(filters.iter().filter_map(|(filter, _)| change(session.incarnation, filter)));
+        }
+        Op::Unsubscribe { session, filters } => {
+            changes.extend(filters.iter().filter_map(|filter| change(session.incarnation, filter)));
+        }
+        Op::Adopt { client_id, .. } => {
+            changes.extend(state.session_of(client_id).map(|session| (session.incarnation, None)));
+        }
+        _ => {}
+    }
+    changes.extend(effects.iter().filter_map(|effect| match effect {
+        Effect::Bound(session) | Effect::Unbound { session, .. } => Some((session.incarnation, None)),
+        Effect::Ended { session, .. } => Some((*session, None)),
+        _ => None,
+    }));
 }

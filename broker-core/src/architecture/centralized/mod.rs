@@ -9,18 +9,16 @@ pub(super) mod admission;
 mod architecture_impl;
 mod attach;
 mod backlog;
-mod member_changes;
 mod migration;
-mod snapshot;
 
 use crate::api::{Durability, Output, TimerKind};
 use crate::architecture::backlog_budget::BacklogGauge;
 use crate::architecture::disk_quota::DiskQuota;
+use crate::architecture::effects::{SubscribeTarget, Ticket, UnsubscribeTarget};
 use crate::architecture::expiry_search::ExpirySearch;
 use crate::architecture::segment_files::SegmentFiles;
 use crate::architecture::snapshot_encoder::SnapshotEncoder;
 use crate::architecture::snapshot_policy::SnapshotPolicy;
-use crate::architecture::ticket::{SubscribeTarget, Ticket, UnsubscribeTarget};
 use crate::architecture::{SHARD, effects};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{ConnId, Lsn, PacketId, WriteId};
@@ -28,7 +26,7 @@ use crate::base::time::{ClockOffset, Duration, Instant, WallTime};
 use crate::codec::ReasonCode;
 use crate::codec::packet::{QoS, SubscriptionOptions};
 use crate::gateway::inbound::Answer;
-use crate::gateway::{Gateway, Intent, LeaderTotals};
+use crate::gateway::{Gateway, Intent};
 use crate::message::Message;
 use crate::replication::{Committed, LocalGroup, Receipt};
 use crate::shard::admin::AdminOp;
@@ -94,7 +92,7 @@ pub struct Centralized {
     pending_wills: PendingWills,
     admin: admin::AdminRequests,
     /// `None` unless the changes are being recorded.
-    member_changes: Option<Vec<member_changes::MemberChange>>,
+    member_changes: Option<Vec<migration::MemberChange>>,
 }
 
 impl Centralized {
@@ -171,11 +169,6 @@ impl Centralized {
     /// Returns the shard state, with all committed entries applied.
     pub fn shard_state(&self) -> &ShardState {
         &self.state
-    }
-
-    /// Returns the storage totals for the `$SYS` statistics.
-    pub fn leader_totals(&self) -> LeaderTotals {
-        LeaderTotals::of(&self.state)
     }
 
     /// Whether the previous `$SYS` report is still uncommitted.
@@ -283,7 +276,7 @@ impl Centralized {
             let verdict = commit.entry.map(|entry| {
                 let verdict = self.state.apply(&entry, &mut effects);
                 if let Some(changes) = &mut self.member_changes {
-                    member_changes::record(&entry.op, &effects, &self.state, changes);
+                    migration::record_member_changes(&entry.op, &effects, &self.state, changes);
                 }
                 verdict
             });

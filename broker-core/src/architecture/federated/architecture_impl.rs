@@ -132,7 +132,7 @@ impl Architecture for Federated {
     }
 
     fn led(&self) -> LeaderTotals {
-        let mut totals = self.local.leader_totals();
+        let mut totals = Architecture::led(&self.local);
         if self.federation.forward == Forward::Durable {
             // Exclude the sessions of peer nodes from the client statistics.
             let nodes = self.links.len();

@@ -158,14 +158,12 @@ impl Federated {
                 over.push((peer, number));
                 continue;
             };
+            let (expiry_s, at) = (session.expiry_s, gateway.wall());
             match outbound.stage {
                 OutboundStage::Closing { ends: true } => {
                     end_session(conn, gateway);
-                    send_frame(
-                        peer,
-                        &Frame::Answers { number, client_id, answer: MigrationResponse::Nothing },
-                        gateway,
-                    );
+                    let answer = MigrationResponse::Nothing;
+                    send_frame(peer, &Frame::Answers { number, client_id, answer }, gateway);
                     over.push((peer, number));
                 }
                 OutboundStage::Closing { ends: false } | OutboundStage::Sending => {
@@ -179,12 +177,7 @@ impl Federated {
                         moved.inbound.clear();
                     }
                     let upto = Position(moved.base.0 + moved.slots.len() as u64);
-                    let session_chunk = SessionChunk {
-                        expiry_s: session.expiry_s,
-                        at: gateway.wall(),
-                        moved,
-                        is_transferred,
-                    };
+                    let session_chunk = SessionChunk { expiry_s, at, moved, is_transferred };
                     send_frame(peer, &Frame::Gives { number, client_id, session_chunk }, gateway);
                     marker!(MigrationChunkSent);
                     outbound.stage = OutboundStage::AwaitingAck { upto, is_transferred };
@@ -204,12 +197,7 @@ impl Federated {
                     moved.set_origin(&origin);
                     if !moved.slots.is_empty() {
                         let upto = Position(moved.base.0 + moved.slots.len() as u64);
-                        let session_chunk = SessionChunk {
-                            expiry_s: session.expiry_s,
-                            at: gateway.wall(),
-                            moved,
-                            is_transferred: false,
-                        };
+                        let session_chunk = SessionChunk { expiry_s, at, moved, is_transferred: false };
                         send_frame(peer, &Frame::Gives { number, client_id, session_chunk }, gateway);
                         marker!(MigrationCatchingUp);
                         outbound.stage = OutboundStage::AwaitingCatchUpAck { upto };

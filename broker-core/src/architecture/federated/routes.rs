@@ -1,12 +1,16 @@
 //! Subscription-based forwarding. Each node advertises its clients' topic filters, and peers
 //! forward only matching publishes.
+//!
+//! Each node stores its own copy of every retained message. A retained publish is therefore
+//! forwarded to all peers with its RETAIN flag, even to peers without a matching subscriber. A peer
+//! that starts without data also receives the existing retained messages.
 
 use super::frame::Frame;
 use super::group_routes::groups_frame;
 use super::local_subscriptions::{Changes, LocalSubscriptions};
 use super::{ALL_TOPICS, FILTERS_PER_PACKET_MAX, Federated, subscribe_with_id, unsubscribe};
-use crate::api::Output;
-use crate::base::ids::NodeId;
+use crate::api::{Output, RoutingPolicy};
+use crate::base::ids::{ConnId, NodeId};
 use crate::codec::packet::RetainHandling;
 use crate::event::Event;
 use crate::gateway::{Gateway, Intent};
@@ -132,4 +136,29 @@ impl Federated {
         }
         unsubscribe(conn, &ended, gateway);
     }
+
+    /// Subscribes a peer's session to `#`. Depending on the routing policy, the subscription
+    /// matches all messages or only retained messages. Does nothing under the spanning-tree policy.
+    pub(super) fn subscribe_default(
+        &self,
+        peer: NodeId,
+        conn: ConnId,
+        retain_handling: RetainHandling,
+        gateway: &mut Gateway,
+    ) {
+        let all = match self.federation.policy {
+            RoutingPolicy::Tree => return,
+            RoutingPolicy::Flooding | RoutingPolicy::Bridges => true,
+            RoutingPolicy::Routes => false,
+        };
+        let filters = vec![ByteString::from_static(ALL_TOPICS)];
+        subscribe_with_id(conn, filters, all, retain_handling, self.route_id(peer), gateway);
+    }
+}
+
+/// Whether a peer's subscription delivers the existing retained messages. Retained messages from
+/// different nodes cannot be ordered, so an existing one could overwrite a newer one at the peer.
+/// Only a peer that started without data receives them.
+pub(super) fn retain_handling_for(peer_is_new: bool) -> RetainHandling {
+    if peer_is_new { RetainHandling::Always } else { RetainHandling::Never }
 }

@@ -2,7 +2,7 @@
 //! tree edges except the one on which it arrived.
 
 use super::frame::Frame;
-use super::retained_replication::retain_handling_for;
+use super::routes::retain_handling_for;
 use super::tree::{Tree, View};
 use super::{ALL_TOPICS, Federated, REQUEST_ID, inject_packet, subscribe};
 use crate::api::Output;

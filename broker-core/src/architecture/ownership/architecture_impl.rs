@@ -231,7 +231,7 @@ impl Architecture for Ownership {
     }
 
     fn on_snapshot(&mut self, is_stored: bool) {
-        if is_stored { self.on_snapshot_stored() } else { self.on_snapshot_discarded() }
+        self.snapshots.end(is_stored);
     }
 
     fn on_timer(&mut self, now: Instant, gateway: &mut Gateway) {
@@ -278,7 +278,7 @@ impl Architecture for Ownership {
     }
 
     fn led(&self) -> LeaderTotals {
-        Ownership::leader_totals(self)
+        self.led_shard_states().fold(LeaderTotals::default(), |sum, state| sum.and(LeaderTotals::of(state)))
     }
 
     fn led_machines(&self) -> Vec<&ShardState> {

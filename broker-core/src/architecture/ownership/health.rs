@@ -11,7 +11,6 @@ use super::peer::frame::{Frame, Frames, OutgoingFrame, Status};
 use crate::base::collect::CollectBTree as _;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{NodeId, ShardId};
-use crate::gateway::LeaderTotals;
 use crate::membership::{Assignment, Directory, META, MemberState};
 use crate::raft::{RaftGroup, Role};
 use crate::replication::configuration::Configuration;
@@ -187,11 +186,6 @@ impl Ownership {
     /// All shards, then the meta group.
     fn all_groups(&self) -> impl Iterator<Item = ShardId> + use<> {
         (0..self.placement.shards()).map(ShardId).chain([META])
-    }
-
-    /// The totals over the shards that this node leads.
-    pub fn leader_totals(&self) -> LeaderTotals {
-        self.led_shard_states().fold(LeaderTotals::default(), |sum, state| sum.and(LeaderTotals::of(state)))
     }
 
     /// The applied state of each shard that this node leads.

@@ -135,7 +135,7 @@ impl Replicas {
         for shard in std::mem::take(&mut self.dirty).iter() {
             let Some(replica) = self.all.get_mut(&shard) else { continue };
             replica.advance(log, cx);
-            needs_advance |= replica.needs_advance();
+            needs_advance |= replica.group().needs_advance();
             if replica.is_settled(log) {
                 replica.clear_dirty();
             } else {
@@ -144,7 +144,7 @@ impl Replicas {
             if !replica.state.segments().is_idle() {
                 self.with_segments.insert(shard);
             }
-            if replica.needs_follower_snapshot() {
+            if replica.group().needs_snapshot() {
                 self.needing_snapshot.insert(shard);
             }
             if replica.incoming.next_at().is_some() {
@@ -169,7 +169,7 @@ impl Replicas {
         let next = self
             .needing_snapshot
             .iter()
-            .find(|shard| self.get(*shard).is_some_and(ShardReplica::needs_follower_snapshot));
+            .find(|shard| self.get(*shard).is_some_and(|replica| replica.group().needs_snapshot()));
         if next.is_none() {
             self.needing_snapshot = ShardSet::default();
         }

@@ -19,7 +19,7 @@ use crate::base::time::{ClockOffset, Instant, WallTime};
 use crate::event::Event;
 use crate::gateway::Turn;
 use crate::gateway::outbound::deliver::drop_event;
-use crate::membership::{Assignment, Placement};
+use crate::membership::Placement;
 use crate::probe::Probe;
 use crate::raft::{Commit, RaftGroup, RaftView, Reader, Role, StepError, TICK};
 use crate::replication::local;
@@ -149,11 +149,6 @@ impl ShardReplica {
         (recorded, state)
     }
 
-    /// Whether a follower needs a snapshot.
-    pub(super) fn needs_follower_snapshot(&self) -> bool {
-        self.group.needs_snapshot()
-    }
-
     /// Starts a snapshot for a follower. Returns its log position, the frozen shard state, and its
     /// approximate size in bytes.
     pub(super) fn begin_snapshot(&mut self) -> (SnapshotMeta, ShardSnapshotEncoder, u64) {
@@ -174,17 +169,6 @@ impl ShardReplica {
     /// See [`IncomingStates::resume`].
     pub(super) fn resume_decoding(&mut self, now: Instant) -> Result<(), NodeId> {
         self.incoming.resume(&mut self.group, now)
-    }
-
-    /// Whether the replica must be advanced again in this event-loop turn.
-    pub(super) fn needs_advance(&self) -> bool {
-        self.group.needs_advance()
-    }
-
-    /// As leader, takes the next reconfiguration step towards the assignment `wanted`. Returns true
-    /// once the group matches it. The `stalled` members drop appends for lack of disk space.
-    pub(super) fn reconfigure_towards(&mut self, wanted: &Assignment, stalled: &[NodeId]) -> bool {
-        self.group.reconfigure_despite(&wanted.replicas, wanted.epoch, stalled)
     }
 
     /// Stops accepting publishes that bypass the Raft log, and returns whether all those in flight

@@ -168,21 +168,13 @@ impl QueueSlice for LocalSlice<'_> {
 mod tests {
     use super::{Message, Pending, Position, Pushed, QueueCache, QueueSlice, Queued, Rc};
     use crate::base::ids::Offset;
-    use crate::codec::packet::{PublishProperties, QoS};
+    use crate::codec::packet::QoS;
     use crate::topic::TopicName;
 
     fn message(qos: QoS) -> Pushed {
         let queued = Queued { offset: Offset(0), qos, retain: false, subscription_ids: vec![], group: None };
         let topic = TopicName::parse("t".into()).expect("valid");
-        let message = Message {
-            topic,
-            payload: "m".into(),
-            qos,
-            retain: false,
-            properties: PublishProperties::default(),
-            publisher: "p".into(),
-            expires_at: None,
-        };
+        let message = Message::new(topic, "m".into(), qos);
         Pushed::Message { queued, message: Rc::new(message) }
     }
 

@@ -6,7 +6,7 @@ use crate::auth::{Decision, Permissions};
 use crate::base::ids::{Epoch, Incarnation};
 use crate::base::limits::Limits;
 use crate::base::rng::Rng;
-use crate::codec::packet::{Connect, Packet, PublishProperties, QoS, SubscriptionOptions, Version};
+use crate::codec::packet::{Connect, Packet, QoS, SubscriptionOptions, Version};
 use crate::codec::{self, Framer};
 use crate::gateway::connect::session_takeover::Attached;
 use crate::gateway::hub::DeliveryPath;
@@ -49,15 +49,7 @@ fn with_a_subscriber() -> Gateway {
 }
 
 fn publish(gateway: &mut Gateway, path: DeliveryPath, qos: QoS, payload: &'static str) {
-    let message = Message {
-        topic: TopicName::parse("t".into()).expect("valid"),
-        payload: payload.into(),
-        qos,
-        retain: false,
-        properties: PublishProperties::default(),
-        publisher: "publisher".into(),
-        expires_at: None,
-    };
+    let message = Message::new(TopicName::parse("t".into()).expect("valid"), payload.into(), qos);
     assert!(gateway.deliver_from_shard(SHARD, path, &Rc::new(message), true));
 }
 

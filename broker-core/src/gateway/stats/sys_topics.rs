@@ -8,14 +8,12 @@ use super::counters::LeaderTotals;
 use crate::api::TimerKind;
 use crate::base::ids::NodeId;
 use crate::base::time::{Duration, Instant, WallTime};
-use crate::codec::packet::{PublishProperties, QoS};
+use crate::codec::packet::QoS;
 use crate::gateway::client::{Client, Shared};
 use crate::gateway::connection_table::ConnectionTable;
 use crate::gateway::outbound::delivery_queues::{DeliveryOptions, LiveMessage};
 use crate::message::Message;
 use crate::topic::{TopicFilter, TopicName};
-use bytes::Bytes;
-use bytestring::ByteString;
 use std::rc::Rc;
 
 /// The first level of topics that are reserved for the broker.
@@ -151,15 +149,8 @@ impl SysPublisher {
 
 /// Builds a broker-generated retained QoS 0 message.
 pub(super) fn sys_message(topic: String, value: String, expires_at: Option<WallTime>) -> Message {
-    Message {
-        topic: TopicName::of_parsed(ByteString::from(topic)),
-        payload: Bytes::from(value),
-        qos: QoS::AtMostOnce,
-        retain: true,
-        properties: PublishProperties::default(),
-        publisher: ByteString::new(),
-        expires_at,
-    }
+    let topic = TopicName::of_parsed(topic.into());
+    Message { retain: true, expires_at, ..Message::new(topic, value.into(), QoS::AtMostOnce) }
 }
 
 /// Whether `filter` is a non-shared filter that can match topics under `$SYS/broker`.

@@ -5,7 +5,6 @@
 //! on the records of other groups. The format is specified in `docs/reference/wal-format.md`.
 
 pub(crate) mod inspect;
-mod legacy;
 mod record;
 mod recovery;
 mod snapshot;

@@ -1,7 +1,6 @@
 //! The snapshot format of a node: a header chunk, then for each group the unmodified chunks of its
 //! state machine snapshot, followed by its log entries.
 
-use super::legacy::SnapshotHeaderV7;
 use super::record::{NodeLogError, VERSIONS};
 use crate::api::Snapshot;
 use crate::base::feature_level::FeatureLevel;
@@ -182,4 +181,32 @@ fn count(chunks: usize) -> u32 {
 
 fn index(count: u32) -> usize {
     usize::try_from(count).expect("u32 fits usize")
+}
+
+/// The header chunk in format version 7, written by earlier releases and at feature level 1.
+#[derive(Serialize, Deserialize)]
+struct SnapshotHeaderV7 {
+    boot_epoch: u64,
+    directory: Option<Directory>,
+    removed_replicas: BTreeMap<ShardId, HardState>,
+    data_dir_id: Option<u64>,
+    introductions: BTreeMap<NodeId, Introduction>,
+    groups: Vec<SnapshotGroup>,
+}
+
+impl SnapshotHeaderV7 {
+    fn into_header(self) -> SnapshotHeader {
+        let SnapshotHeaderV7 { boot_epoch, directory, removed_replicas, data_dir_id, introductions, groups } =
+            self;
+        let directory = directory.as_ref().map(Directory::encode);
+        SnapshotHeader {
+            boot_epoch,
+            directory,
+            removed_replicas,
+            data_dir_id,
+            introductions,
+            groups,
+            clocks: BTreeMap::new(),
+        }
+    }
 }

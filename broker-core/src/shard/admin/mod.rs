@@ -6,8 +6,7 @@ pub mod restore;
 #[cfg(test)]
 pub(crate) mod tests;
 
-use super::request_id::GatewayId;
-use super::session::attachment::Attachment;
+use super::request_id::{Attachment, GatewayId};
 use crate::base::ids::Incarnation;
 use crate::base::ids::PacketId;
 use crate::base::shared_map::SharedMap;

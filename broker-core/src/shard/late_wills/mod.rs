@@ -7,8 +7,7 @@
 
 mod writes;
 
-use super::request_id::GatewayId;
-use super::session::attachment::Attachment;
+use super::request_id::{Attachment, GatewayId};
 use crate::base::ids::Incarnation;
 use crate::base::shared_map::SharedMap;
 use crate::base::time::{Duration, WallTime};

@@ -1,6 +1,5 @@
 //! The state of a session on its home shard, the shard to which its client identifier is assigned.
 
-pub(super) mod attachment;
 pub(super) mod migration;
 pub(super) mod owner;
 pub(super) mod read_rules;
@@ -9,13 +8,12 @@ pub(super) mod subscription;
 use super::deadlines::{Deadlines, Timeout};
 use super::entry::Will;
 use super::peer::PeerOp;
-use super::request_id::GatewayId;
+use super::request_id::{Attachment, GatewayId};
 use super::shard_set::ShardSet;
 use crate::base::ids::{Epoch, Incarnation};
 use crate::base::lazy_box::LazyBox;
 use crate::base::time::{Duration, WallTime};
 use crate::topic::TopicFilter;
-use attachment::Attachment;
 use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

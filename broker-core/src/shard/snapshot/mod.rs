@@ -5,7 +5,6 @@
 //! follows. Both are written by [`ShardSnapshotEncoder`](encoder::ShardSnapshotEncoder), and read by [`decode`].
 
 pub(super) mod encoder;
-mod reader;
 #[cfg(test)]
 mod tests;
 
@@ -19,6 +18,8 @@ use super::message_store::MessageStore;
 use super::outbox::Outboxes;
 use super::participant::Participant;
 use super::publisher_fencing::PublisherFencing;
+use super::queue::Queue;
+use super::queue::slots::{Element, Slots};
 use super::request_id::GatewayId;
 use super::session::SessionRecord;
 use super::session::owner::Owner;
@@ -31,7 +32,7 @@ use crate::base::ids::{Incarnation, Offset, ShardId};
 use crate::base::lazy_box::LazyBox;
 use crate::base::shared_map::SharedMap;
 use crate::base::snapshot_reader::SnapshotReader;
-use crate::base::stepwise::Budget;
+use crate::base::stepwise::{Budget, SLOT_WORK};
 use crate::base::time::{ClockOffset, WallTime};
 use crate::topic::TopicName;
 use bytes::Bytes;
@@ -228,5 +229,31 @@ pub(super) fn check(program: FeatureLevel, chunks: &[Bytes]) -> Result<(), Snaps
         Some(&version) if VERSIONS.is_readable_by(program, version) => Ok(()),
         Some(&version) => Err(SnapshotError::Version(version)),
         None => Err(SnapshotError::Malformed),
+    }
+}
+
+impl SnapshotReader {
+    /// Reads the participants, whose queues can be too long for one step.
+    async fn participants(&mut self) -> Option<BySession<Participant>> {
+        let mut participants = BySession::default();
+        for _ in 0..self.value::<usize>().await? {
+            let (session, client_id, epoch, bound, span, routes, inbound) = self.value().await?;
+            let queue = self.session_queue().await?;
+            participants
+                .insert(session, Participant { client_id, epoch, bound, span, routes, inbound, queue });
+        }
+        Some(participants)
+    }
+
+    async fn session_queue(&mut self) -> Option<Queue> {
+        let (base, count): (_, usize) = self.value().await?;
+        let mut slots = Slots::default();
+        for _ in 0..count {
+            let (element, len): (Element, _) = self.take()?;
+            self.budget.spend(len.max(element.slots() * SLOT_WORK)).await;
+            slots.push_element(element)?;
+        }
+        let (sent, waiting, bytes) = self.value().await?;
+        Some(Queue::from_parts(base, slots, sent, waiting, bytes))
     }
 }

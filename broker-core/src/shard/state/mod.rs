@@ -7,23 +7,19 @@
 //! - As the owner of topics (`topics`), it holds the messages, a queue for each subscribed session
 //!   and for each gateway, the shared subscriptions and the retained messages.
 //!
-//! The first role drives the second through [`PeerOp`](super::PeerOp)s (`router`). Operations for
+//! The first role drives the second through [`PeerOp`](super::PeerOp)s. Operations for
 //! other shards go into an outbox, and those for this shard are applied within the same entry.
 
 mod admin;
 mod backlog;
-mod browse;
 mod context;
 mod expiry;
 pub mod export;
-mod groups;
 pub(crate) mod inspect;
 mod invariants;
-mod late_wills;
 mod persistence;
 pub mod read;
 mod restore;
-mod router;
 pub(crate) mod salvage;
 mod session_lifecycle;
 mod session_table;
@@ -48,8 +44,7 @@ use crate::event::SessionEnd;
 use crate::membership::Placement;
 use context::ShardContext;
 pub(crate) use expiry::ExpiryCursor;
-use router::PeerRouter;
-use session_lifecycle::SessionLifecycle;
+use session_lifecycle::{PeerRouter, SessionLifecycle};
 use session_table::SessionTable;
 use topics::Topics;
 
@@ -385,6 +380,57 @@ impl ShardState {
         };
         let last = |shard| self.outboxes.last_unconfirmed(shard).map(|last| (shard, last));
         shards.iter().filter_map(last).collect()
+    }
+
+    /// Whether a connection has a retained will, so that the leader must log when its gateway was alive.
+    pub(crate) fn dates_wills(&self) -> bool {
+        self.context.level >= FeatureLevel::LATE_WILLS && self.sessions.has_retained_wills()
+    }
+
+    /// The latest logged time at which `gateway` was alive.
+    pub(crate) fn alive_at(&self, gateway: GatewayId) -> Option<WallTime> {
+        self.sessions.will_times.alive_at.get(&gateway).copied()
+    }
+
+    /// Records the times that decide whether a [late will](crate::shard::late_wills) is superseded.
+    fn apply_will_op(&mut self, op: &WillOp) {
+        match op {
+            WillOp::Closed { session, at, is_gateway_lost } => {
+                let record = self.sessions.current(*session);
+                if record.is_some_and(|record| record.gateway.is_some() && record.has_retained_will()) {
+                    self.sessions.will_times.on_closed(session.incarnation, *at, *is_gateway_lost);
+                }
+            }
+            WillOp::GatewaysAlive(times) => {
+                // An earlier entry may have dropped a gateway since the leader listed it.
+                for (gateway, at) in times {
+                    if self.streams.last_sequence(Producer::Gateway(*gateway)) > 0 {
+                        self.sessions.will_times.on_alive(*gateway, *at);
+                    }
+                }
+            }
+        }
+    }
+
+    /// Records the time of a gateway's request, if it has registered a retained will or written a retained
+    /// message. A standalone node sends no requests, and its wills are never late.
+    fn date_request(&mut self, producer: Producer, op: &Op, verdict: &Verdict) {
+        let Producer::Gateway(gateway) = producer else { return };
+        if self.context.level < FeatureLevel::LATE_WILLS {
+            return;
+        }
+        match verdict {
+            // No write from before a connection supersedes its will.
+            Verdict::Attached { .. } if self.dates_wills() => {
+                self.sessions.will_times.on_alive(gateway, self.context.time);
+            }
+            Verdict::Accepted { .. } => {
+                if let Some(publish) = op.publish().filter(|publish| publish.message.retain) {
+                    self.topics.retained.date_write(&publish.message, self.context.time);
+                }
+            }
+            _ => {}
+        }
     }
 }
 

@@ -2,10 +2,11 @@
 //! removal. The home shard decides on each change, and then sends it to the shards of the session's
 //! topics.
 
-use super::router::PeerRouter;
+use super::context::ShardContext;
 use super::session_table::SessionTable;
+use super::topics::Topics;
 use crate::base::feature_level::FeatureLevel;
-use crate::base::ids::Incarnation;
+use crate::base::ids::{Incarnation, ShardId};
 use crate::base::time::{Duration, WallTime};
 use crate::codec::ReasonCode;
 use crate::codec::packet::SubscriptionOptions;
@@ -14,12 +15,14 @@ use crate::message::is_node;
 use crate::shard::admin::AdminState;
 use crate::shard::deadlines::ALIVE_INTERVAL;
 use crate::shard::entry::{Attach, Attachment, Detach, Expected, OldConnection};
+use crate::shard::outbox::Outboxes;
 use crate::shard::peer::{PeerOp, Sent};
 use crate::shard::request_id::GatewayId;
 use crate::shard::session::migration::MigrationChunk;
 use crate::shard::session::owner::{Claim, Owner};
 use crate::shard::session::read_rules::ReadRules;
 use crate::shard::session::{SessionRecord, Subscription};
+use crate::shard::shard_set::ShardSet;
 use crate::shard::verdict::{Effect, Verdict};
 use crate::topic::TopicFilter;
 use bytestring::ByteString;
@@ -377,6 +380,29 @@ impl SessionLifecycle<'_> {
             }
             let filter = filter.clone();
             self.router.send(shard, PeerOp::Route { attachment, filter, subscription, existed });
+        }
+    }
+}
+
+/// Sends the operations of a session's home shard to the shards of its topics. Borrows the parts of
+/// the shard state that this changes while an entry is applied.
+pub(super) struct PeerRouter<'a> {
+    pub(super) context: &'a mut ShardContext,
+    pub(super) topics: &'a mut Topics,
+    pub(super) outboxes: &'a mut Outboxes,
+    pub(super) dirty_outboxes: &'a mut ShardSet,
+    pub(super) effects: &'a mut Vec<Effect>,
+}
+
+impl PeerRouter<'_> {
+    /// Sends an operation to shard `to` through the outbox, or applies it immediately if `to` is
+    /// this shard.
+    fn send(&mut self, to: ShardId, op: PeerOp) {
+        if to == self.context.shard {
+            self.topics.apply_peer_op(&op, self.context, self.effects);
+        } else {
+            self.outboxes.push(to, op);
+            self.dirty_outboxes.insert(to);
         }
     }
 }

@@ -71,8 +71,8 @@ impl Ownership {
                 None => Usage::Garbage,
             }
         };
-        let log = (self.log.last(), self.log.durable());
-        self.backlog.files.sweep(usage, log, self.disk_quota.is_short(), turn.now())
+        let (last, durable) = (self.log.last(), self.log.durable());
+        self.backlog.files.sweep(usage, last, durable, self.disk_quota.is_short(), turn.now())
     }
 
     fn serve_segments(&mut self, shard: ShardId, turn: &mut Turn) -> bool {
@@ -102,17 +102,14 @@ impl Ownership {
             return false;
         }
         let changes = self.replicas.iter().filter_map(|(shard, replica)| {
-            let leadership = (shard, replica.serving_since()?);
-            let free_bytes = self.majority_free_bytes(shard);
-            Some((
-                leadership,
-                self.backlog.files.next_policy(leadership, replica.state.segments(), free_bytes)?,
-            ))
+            let (term, free_bytes) = (replica.serving_since()?, self.majority_free_bytes(shard));
+            let policy = self.backlog.files.next_policy(shard, term, replica.state.segments(), free_bytes)?;
+            Some((shard, term, policy))
         });
         let mut has_proposed = false;
-        for ((shard, term), policy) in changes.collect::<Vec<_>>() {
+        for (shard, term, policy) in changes.collect::<Vec<_>>() {
             if self.propose_backlog_op(shard, BacklogOp::SetPolicy(policy), turn) {
-                self.backlog.files.on_policy_proposed((shard, term), policy);
+                self.backlog.files.on_policy_proposed(shard, term, policy);
                 has_proposed = true;
             }
         }

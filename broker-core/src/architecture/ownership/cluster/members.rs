@@ -137,7 +137,8 @@ impl Ownership {
             };
             let is_reached = replica.group().is_at(&wanted.replicas, wanted.epoch)
                 || self.replicas.get_mut(shard).is_some_and(|replica| {
-                    replica.reconfigure_towards(wanted, &self.disks.stalled_peers(shard))
+                    let stalled = self.disks.stalled_peers(shard);
+                    replica.group_mut().reconfigure_despite(&wanted.replicas, wanted.epoch, &stalled)
                 });
             if is_reached && !wanted.settled {
                 settled.push((shard, wanted.epoch));

@@ -119,11 +119,6 @@ impl Ownership {
         self.update_limits();
     }
 
-    /// Handles the report that the last snapshot was abandoned for lack of disk space.
-    pub fn on_snapshot_discarded(&mut self) {
-        self.snapshots.end(false);
-    }
-
     /// Handles a peer's disk status.
     pub(super) fn on_disk_status(&mut self, peer: NodeId, status: DiskStatus, now: Instant) {
         match (self.disks.of_peer(peer).is_full, status.is_full) {

@@ -107,20 +107,16 @@ pub(super) fn bytes_of(message: &Message) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::{Admission, ConnId, Instant, Message, ShardId, bytes_of};
-    use crate::codec::packet::{PublishProperties, QoS};
+    use crate::codec::packet::QoS;
     use crate::topic::TopicName;
 
     #[test]
     fn a_queued_publish_keeps_its_credit_after_its_connection_closes() {
-        let message = Message {
-            topic: TopicName::parse("t".into()).expect("a topic name"),
-            payload: vec![0; 1_000].into(),
-            qos: QoS::AtLeastOnce,
-            retain: false,
-            properties: PublishProperties::default(),
-            publisher: "publisher".into(),
-            expires_at: None,
-        };
+        let message = Message::new(
+            TopicName::parse("t".into()).expect("valid"),
+            vec![0; 1_000].into(),
+            QoS::AtLeastOnce,
+        );
         let (shard, other, bytes) = (ShardId(0), ShardId(1), bytes_of(&message));
         let mut admission =
             Admission { limits: [(shard, (false, 2 * bytes))].into(), ..Admission::default() };

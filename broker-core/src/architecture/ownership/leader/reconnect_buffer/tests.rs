@@ -2,7 +2,7 @@ use super::{MESSAGES_PER_SESSION_MAX, MESSAGES_TOTAL_MAX, Qos0Sequence, Reconnec
 use crate::architecture::ownership::clock::ClockReading;
 use crate::base::ids::{Epoch, Incarnation, NodeId};
 use crate::base::time::{Instant, WallTime};
-use crate::codec::packet::{PublishProperties, QoS};
+use crate::codec::packet::QoS;
 use crate::message::Message;
 use crate::shard::{Attachment, GatewayId};
 use crate::topic::TopicName;
@@ -33,15 +33,7 @@ impl ReconnectBuffer {
     }
 
     fn keep_at(&mut self, session: Attachment, number: u64, now: Instant) {
-        let message = Message {
-            topic: TopicName::parse("t".into()).expect("valid"),
-            payload: "m".into(),
-            qos: QoS::AtMostOnce,
-            retain: false,
-            properties: PublishProperties::default(),
-            publisher: "p".into(),
-            expires_at: None,
-        };
+        let message = Message::new(TopicName::parse("t".into()).expect("valid"), "m".into(), QoS::AtMostOnce);
         let target = VolatileTarget { session, retain: false, subscription_ids: Vec::new() };
         let clock = ClockReading { time: WallTime::default(), now };
         self.keep(Qos0Sequence { term: 2, number }, Rc::new(message), target, clock);
