@@ -10,9 +10,8 @@ use crate::shard::ShardState;
 use crate::wal::DiskSpace;
 
 impl Centralized {
-    #[doc(hidden)]
-    pub fn machine(&self) -> &ShardState {
-        self.shard_state()
+    renamed! {
+        fn machine(&Self) -> &ShardState => shard_state;
     }
 
     #[doc(hidden)]
@@ -32,9 +31,9 @@ impl Centralized {
 }
 
 impl Ownership {
-    #[doc(hidden)]
-    pub fn life(&self) -> u64 {
-        self.boot_epoch()
+    renamed! {
+        fn life(&Self) -> u64 => boot_epoch;
+        fn tell_driver(&mut Self, gateway: &mut Gateway) => report_membership;
     }
 
     #[doc(hidden)]
@@ -60,11 +59,6 @@ impl Ownership {
     #[doc(hidden)]
     pub fn on_change(&mut self, request: u64, change: Change, gateway: &mut Gateway) {
         self.request_change(request, change, gateway.turn());
-    }
-
-    #[doc(hidden)]
-    pub fn tell_driver(&mut self, gateway: &mut Gateway) {
-        self.report_membership(gateway);
     }
 
     #[doc(hidden)]

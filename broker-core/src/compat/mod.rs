@@ -6,6 +6,16 @@
 
 #![allow(deprecated, reason = "this module defines and re-exports the deprecated items")]
 
+/// Defines each released method as a call of its successor, which takes the same arguments.
+macro_rules! renamed {
+    ($(fn $old:ident($this:ty $(, $arg:ident: $type:ty)*) $(-> $result:ty)? => $($new:ident).+;)*) => {$(
+        #[doc(hidden)]
+        pub fn $old(self: $this $(, $arg: $type)*) $(-> $result)? {
+            self$(.$new)+($($arg),*)
+        }
+    )*};
+}
+
 mod aliases;
 #[deprecated(note = "renamed or replaced; the source of this wrapper shows the current method")]
 mod architecture_methods;

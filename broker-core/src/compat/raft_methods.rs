@@ -11,79 +11,24 @@ use bytes::Bytes;
 use std::collections::BTreeMap;
 
 impl RaftGroup {
-    #[doc(hidden)]
-    pub fn give_back(&mut self, snapshot_bytes: u64) {
-        self.compact_log(snapshot_bytes);
-    }
-
-    #[doc(hidden)]
-    pub fn pass_quietly(&mut self, ticks: u32) -> bool {
-        self.try_fast_tick(ticks)
-    }
-
-    #[doc(hidden)]
-    pub fn leads_on(&mut self, linked: &[NodeId]) -> bool {
-        self.try_coalesce_heartbeat(linked)
-    }
-
-    #[doc(hidden)]
-    pub fn hear_again(&mut self, leader: NodeId) {
-        self.on_coalesced_heartbeat(leader);
-    }
-
-    #[doc(hidden)]
-    pub fn is_calm(&self) -> bool {
-        self.is_idle()
-    }
-
-    #[doc(hidden)]
-    pub fn take_only(&mut self, reader: Reader) {
-        self.set_reader(reader);
-    }
-
-    #[doc(hidden)]
-    pub fn is_unsaid(&self) -> bool {
-        self.needs_advance()
-    }
-
-    #[doc(hidden)]
-    pub fn wants_machine(&self) -> bool {
-        self.needs_snapshot()
-    }
-
-    #[doc(hidden)]
-    pub fn offer_machine(&mut self, chunks: &[Bytes]) {
-        self.provide_snapshot(chunks);
-    }
-
-    #[doc(hidden)]
-    pub fn begin_offer(&mut self) -> SnapshotMeta {
-        self.begin_snapshot()
-    }
-
-    #[doc(hidden)]
-    pub fn offer_machine_at(&mut self, base: SnapshotMeta, chunks: &[Bytes]) {
-        self.provide_snapshot_at(base, chunks);
-    }
-
-    #[doc(hidden)]
-    pub fn handing_over_to(&self) -> Option<NodeId> {
-        self.transfer_target()
-    }
-
-    #[doc(hidden)]
-    pub fn can_hand_over_to(&self, to: NodeId) -> bool {
-        self.can_transfer_to(to)
-    }
-
-    #[doc(hidden)]
-    pub fn steer(&mut self, wanted: &[NodeId], epoch: u64) -> bool {
-        self.reconfigure_towards(wanted, epoch)
-    }
-
-    #[doc(hidden)]
-    pub fn set_reluctant(&mut self, avoids_leadership: bool) {
-        self.set_avoids_leadership(avoids_leadership);
+    renamed! {
+        fn give_back(&mut Self, snapshot_bytes: u64) => compact_log;
+        fn pass_quietly(&mut Self, ticks: u32) -> bool => try_fast_tick;
+        fn leads_on(&mut Self, linked: &[NodeId]) -> bool => try_coalesce_heartbeat;
+        fn hear_again(&mut Self, leader: NodeId) => on_coalesced_heartbeat;
+        fn is_calm(&Self) -> bool => is_idle;
+        fn take_only(&mut Self, reader: Reader) => set_reader;
+        fn is_unsaid(&Self) -> bool => needs_advance;
+        fn wants_machine(&Self) -> bool => needs_snapshot;
+        fn offer_machine(&mut Self, chunks: &[Bytes]) => provide_snapshot;
+        fn begin_offer(&mut Self) -> SnapshotMeta => begin_snapshot;
+        fn offer_machine_at(&mut Self, base: SnapshotMeta, chunks: &[Bytes]) => provide_snapshot_at;
+        fn handing_over_to(&Self) -> Option<NodeId> => transfer_target;
+        fn can_hand_over_to(&Self, to: NodeId) -> bool => can_transfer_to;
+        fn steer(&mut Self, wanted: &[NodeId], epoch: u64) -> bool => reconfigure_towards;
+        fn set_reluctant(&mut Self, avoids_leadership: bool) => set_avoids_leadership;
+        fn behind(&Self) -> BTreeMap<NodeId, u64> => replication_lag;
+        fn has_room(&Self) -> bool => has_capacity;
     }
 
     #[doc(hidden)]
@@ -92,89 +37,37 @@ impl RaftGroup {
     }
 
     #[doc(hidden)]
-    pub fn behind(&self) -> BTreeMap<NodeId, u64> {
-        self.replication_lag()
-    }
-
-    #[doc(hidden)]
     pub fn give_up(self, log: &mut NodeLog) {
         self.destroy(log);
-    }
-
-    #[doc(hidden)]
-    pub fn has_room(&self) -> bool {
-        self.has_capacity()
     }
 }
 
 impl NodeLog {
-    #[doc(hidden)]
-    pub fn repeat_life(&mut self) -> Lsn {
-        self.append_noop()
-    }
-
-    #[doc(hidden)]
-    pub fn begin_life(&mut self) -> Lsn {
-        self.increment_boot_epoch()
-    }
-
-    #[doc(hidden)]
-    pub fn has_given_up(&self, group: ShardId) -> bool {
-        self.was_replica_removed(group)
-    }
-
-    #[doc(hidden)]
-    pub fn meet(&mut self, member: NodeId, introduction: Introduction) -> Result<(), IdentityMismatch> {
-        self.record_introduction(member, introduction)
-    }
-
-    #[doc(hidden)]
-    pub fn folder(&mut self, new_id: u64) -> u64 {
-        self.data_dir_id(new_id)
-    }
-
-    #[doc(hidden)]
-    pub fn give_up(&mut self, group: ShardId, hard: HardState) {
-        self.remove_replica(group, hard);
-    }
-
-    #[doc(hidden)]
-    pub fn life(&self) -> u64 {
-        self.boot_epoch()
+    renamed! {
+        fn repeat_life(&mut Self) -> Lsn => append_noop;
+        fn begin_life(&mut Self) -> Lsn => increment_boot_epoch;
+        fn has_given_up(&Self, group: ShardId) -> bool => was_replica_removed;
+        fn meet(&mut Self, member: NodeId, introduction: Introduction) -> Result<(), IdentityMismatch>
+            => record_introduction;
+        fn folder(&mut Self, new_id: u64) -> u64 => data_dir_id;
+        fn give_up(&mut Self, group: ShardId, hard: HardState) => remove_replica;
+        fn life(&Self) -> u64 => boot_epoch;
     }
 }
 
 impl<T> LocalGroup<T> {
-    #[doc(hidden)]
-    pub fn propose_passing(&mut self, entry: Entry, ticket: T) {
-        self.propose_lazy(entry, ticket);
-    }
-
-    #[doc(hidden)]
-    pub fn follow(&mut self, ticket: T) {
-        self.propose_barrier(ticket);
-    }
-
-    #[doc(hidden)]
-    pub fn is_to_be_hurried(&self) -> bool {
-        self.needs_urgent_sync()
+    renamed! {
+        fn propose_passing(&mut Self, entry: Entry, ticket: T) => propose_lazy;
+        fn follow(&mut Self, ticket: T) => propose_barrier;
+        fn is_to_be_hurried(&Self) -> bool => needs_urgent_sync;
     }
 }
 
 impl<D: Disk> Wal<D> {
-    #[doc(hidden)]
-    pub fn room(&self) -> DiskSpace {
-        self.disk_space()
-    }
-
-    #[doc(hidden)]
-    pub fn look(&mut self) {
-        self.refresh_free_space();
-    }
-
-    #[doc(hidden)]
-    pub fn is_cramped(&self) -> bool {
-        self.is_low_on_space()
+    renamed! {
+        fn room(&Self) -> DiskSpace => disk_space;
+        fn look(&mut Self) => refresh_free_space;
+        fn is_cramped(&Self) -> bool => is_low_on_space;
     }
 }
 
@@ -186,13 +79,12 @@ impl<D: Disk> ScannedWal<D> {
 }
 
 impl Directory {
-    #[doc(hidden)]
-    pub fn found(shards: u16, replicas: u8, members: BTreeMap<NodeId, Member>) -> Self {
-        Self::bootstrap(shards, replicas, members)
+    renamed! {
+        fn held(&Self, node: NodeId) -> usize => replicas_on;
     }
 
     #[doc(hidden)]
-    pub fn held(&self, node: NodeId) -> usize {
-        self.replicas_on(node)
+    pub fn found(shards: u16, replicas: u8, members: BTreeMap<NodeId, Member>) -> Self {
+        Self::bootstrap(shards, replicas, members)
     }
 }

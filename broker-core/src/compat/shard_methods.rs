@@ -12,6 +12,20 @@ use crate::topic::TopicName;
 use bytes::Bytes;
 
 impl ShardState {
+    renamed! {
+        fn is_passing(&Self, op: &Op, at: WallTime) -> bool => allows_lazy_commit;
+        fn hearers(&Self, topic: &TopicName) -> Vec<GatewayId> => subscriber_gateways;
+        fn only_hearers(&Self, topic: &TopicName) -> Option<Vec<GatewayId>> => unlogged_recipients;
+        fn passage(&Self, gateway: GatewayId, position: Position) -> Option<UnloggedPublishId>
+            => unlogged_publish_id;
+        fn last_of(&Self, producer: Producer) -> u64 => last_sequence;
+        fn answer(&Self, producer: Producer, sequence: u64) -> Option<&CachedResponse> => cached_response;
+        fn wants(&Self, topic: &TopicName) -> bool => has_queueing_subscriber;
+        fn wants_message(&Self, message: &Message) -> bool => must_queue;
+        fn owner_against(&Self, client_id: &str, claim: &Claim) -> Option<&Owner> => conflicting_owner;
+        fn next_due(&Self) -> Option<WallTime> => next_deadline;
+    }
+
     #[doc(hidden)]
     pub fn sole() -> Self {
         Self::standalone()
@@ -21,68 +35,16 @@ impl ShardState {
     pub fn restore_sole(chunks: &[Bytes]) -> Result<Self, SnapshotError> {
         Self::restore_standalone(chunks)
     }
-
-    #[doc(hidden)]
-    pub fn is_passing(&self, op: &Op, at: WallTime) -> bool {
-        self.allows_lazy_commit(op, at)
-    }
-
-    #[doc(hidden)]
-    pub fn hearers(&self, topic: &TopicName) -> Vec<GatewayId> {
-        self.subscriber_gateways(topic)
-    }
-
-    #[doc(hidden)]
-    pub fn only_hearers(&self, topic: &TopicName) -> Option<Vec<GatewayId>> {
-        self.unlogged_recipients(topic)
-    }
-
-    #[doc(hidden)]
-    pub fn passage(&self, gateway: GatewayId, position: Position) -> Option<UnloggedPublishId> {
-        self.unlogged_publish_id(gateway, position)
-    }
-
-    #[doc(hidden)]
-    pub fn last_of(&self, producer: Producer) -> u64 {
-        self.last_sequence(producer)
-    }
-
-    #[doc(hidden)]
-    pub fn answer(&self, producer: Producer, sequence: u64) -> Option<&CachedResponse> {
-        self.cached_response(producer, sequence)
-    }
-
-    #[doc(hidden)]
-    pub fn wants(&self, topic: &TopicName) -> bool {
-        self.has_queueing_subscriber(topic)
-    }
-
-    #[doc(hidden)]
-    pub fn wants_message(&self, message: &Message) -> bool {
-        self.must_queue(message)
-    }
-
-    #[doc(hidden)]
-    pub fn owner_against(&self, client_id: &str, claim: &Claim) -> Option<&Owner> {
-        self.conflicting_owner(client_id, claim)
-    }
-
-    #[doc(hidden)]
-    pub fn next_due(&self) -> Option<WallTime> {
-        self.next_deadline()
-    }
 }
 
 impl ShardSnapshotEncoder {
-    #[doc(hidden)]
-    pub fn go_on(&mut self, bytes: usize) -> bool {
-        self.encode_step(bytes)
+    renamed! {
+        fn go_on(&mut Self, bytes: usize) -> bool => encode_step;
     }
 }
 
 impl Subscription {
-    #[doc(hidden)]
-    pub fn leaves_out(&self, client_id: &str, message: &Message) -> bool {
-        self.excludes(client_id, message)
+    renamed! {
+        fn leaves_out(&Self, client_id: &str, message: &Message) -> bool => excludes;
     }
 }
