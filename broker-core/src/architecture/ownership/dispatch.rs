@@ -100,9 +100,9 @@ impl Ownership {
                 probe!(Probe::LeaderAnnounced {
                     group: shard,
                     from,
-                    term,
-                    before,
-                    after: self.leaders.get(shard)
+                    term: term.0,
+                    before: (before.0, before.1.0),
+                    after: (self.leaders.leader(shard), self.leaders.term(shard).0)
                 });
             }
             Frame::Admin(frame) => self.on_admin_frame(from, *frame, gateway, &mut out),
@@ -129,7 +129,7 @@ impl Ownership {
                 let serving = self.replicas.get(shard).and_then(ShardReplica::serving_since);
                 // A query of an earlier term could close the connection that sent it. The gateway repeats a
                 // pending query when it learns of the new term.
-                let is_stale = serving.is_some_and(|serving| serving != Term(term));
+                let is_stale = serving.is_some_and(|serving| serving != term);
                 if !is_stale {
                     let query = Frame::UserSessionQuery { shard, client_id, claim };
                     self.on_leader_frame(from, query, gateway.turn(), &mut out);
@@ -175,7 +175,7 @@ impl Ownership {
         &mut self,
         from: NodeId,
         shard: ShardId,
-        term: u64,
+        term: Term,
         gateway: &mut Gateway,
         out: &mut Frames,
     ) {
@@ -328,8 +328,8 @@ impl Ownership {
         }
     }
 
-    fn confirm_leader(&self, shard: ShardId, leader: NodeId, term: u64) -> Confirmation {
-        let votes = self.replicas.get(shard).is_some_and(|replica| replica.group().term() <= Term(term));
+    fn confirm_leader(&self, shard: ShardId, leader: NodeId, term: Term) -> Confirmation {
+        let votes = self.replicas.get(shard).is_some_and(|replica| replica.group().term() <= term);
         Confirmation { accepts_leader: self.leaders.get(shard) == (Some(leader), term), votes }
     }
 
@@ -406,9 +406,7 @@ impl Ownership {
                 leader.on_volatile(session, message, theirs, cx);
             }
             // A node may lead again when a delayed message arrives, after another has delivered later ones.
-            Frame::VolatileInTerm { term, session, wall: theirs, message, .. }
-                if Term(term) == group.term() =>
-            {
+            Frame::VolatileInTerm { term, session, wall: theirs, message, .. } if term == group.term() => {
                 leader.on_volatile(session, message, theirs, cx);
             }
             Frame::UnloggedPublish { gateway, wall, answered, first, publishes, .. } => {

@@ -10,7 +10,7 @@ use super::Ownership;
 use super::peer::frame::{Frame, Frames, OutgoingFrame, Status};
 use crate::base::collect::CollectBTree as _;
 use crate::base::feature_level::FeatureLevel;
-use crate::base::ids::{NodeId, ShardId};
+use crate::base::ids::{NodeId, ShardId, Term};
 use crate::membership::{Assignment, Directory, META, MemberState};
 use crate::raft::{RaftGroup, Role};
 use crate::replication::configuration::Configuration;
@@ -28,7 +28,7 @@ pub(super) struct Statuses {
     sent: Option<(Status, u64)>,
     received: BTreeMap<NodeId, Status>,
     /// For each group, the latest term whose leader is known to have stepped down.
-    ended_terms: BTreeMap<ShardId, u64>,
+    ended_terms: BTreeMap<ShardId, Term>,
     /// For each group that was reassigned since this node started, its previous settled assignment.
     replaced: BTreeMap<ShardId, Assignment>,
 }
@@ -71,7 +71,7 @@ impl Ownership {
             .all_groups()
             .filter_map(|group| Some((group, self.replicas.led_group(group)?.members().clone())));
         let status = Status { linked: self.peers.linked().to_vec(), led: led.collect_btree() };
-        let terms = self.all_groups().fold(0_u64, |sum, group| sum.wrapping_add(self.leaders.term(group)));
+        let terms = self.all_groups().fold(0_u64, |sum, group| sum.wrapping_add(self.leaders.term(group).0));
         let current = (status, terms);
         if self.statuses.sent.as_ref() != Some(&current) {
             out.extend(
@@ -158,7 +158,7 @@ impl Ownership {
             _ => has_quorum,
         };
         health.set_leader(leader.filter(|_| serves));
-        GroupHealth { term, ..health }
+        GroupHealth { term: term.0, ..health }
     }
 
     /// The voters and the outgoing voters (joint consensus) of a Raft group, as far as this node

@@ -1,6 +1,6 @@
 //! The leaders that have announced themselves to this node.
 
-use crate::base::ids::{NodeId, ShardId};
+use crate::base::ids::{NodeId, ShardId, Term};
 use crate::membership::META;
 
 /// The last known leader of each Raft group, including the groups without a replica on this node.
@@ -11,11 +11,11 @@ pub(super) struct LeaderTable {
 }
 
 /// The leader while its link is up, and the highest term that any leader has announced.
-type Announced = (Option<NodeId>, u64);
+type Announced = (Option<NodeId>, Term);
 
 impl LeaderTable {
     pub(super) fn new(shards: u16) -> Self {
-        LeaderTable { shards: vec![(None, 0); usize::from(shards)], meta: (None, 0) }
+        LeaderTable { shards: vec![(None, Term(0)); usize::from(shards)], meta: (None, Term(0)) }
     }
 
     /// The leader of `group` and its term.
@@ -30,12 +30,12 @@ impl LeaderTable {
         self.get(group).0
     }
 
-    pub(super) fn term(&self, group: ShardId) -> u64 {
+    pub(super) fn term(&self, group: ShardId) -> Term {
         self.get(group).1
     }
 
     /// Records an announcement. Returns false if it is stale.
-    pub(super) fn on_announced(&mut self, group: ShardId, leader: NodeId, term: u64) -> bool {
+    pub(super) fn on_announced(&mut self, group: ShardId, leader: NodeId, term: Term) -> bool {
         let known =
             if group == META { Some(&mut self.meta) } else { self.shards.get_mut(usize::from(group.0)) };
         // An equal term counts: a leader announces itself again on a new link, and after backpressure.

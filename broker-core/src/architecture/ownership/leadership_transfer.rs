@@ -124,7 +124,7 @@ impl LeadershipTransfers {
             // This node still leads in the same term, so the transfer has failed. Restart the wait
             // before the next attempt.
             *steady = ticks;
-        } else if leaders.term(group) <= term.0 && ticks - since < ANNOUNCEMENT_TIMEOUT_TICKS {
+        } else if leaders.term(group) <= term && ticks - since < ANNOUNCEMENT_TIMEOUT_TICKS {
             return true;
         }
         self.current = None;
@@ -240,7 +240,7 @@ impl Ownership {
         let Role::Leader { term } = replica.role() else {
             // Wait for the new leader's announcement. Until then it may not have applied the
             // requests that this node accepted.
-            return stop.transferred.get(&group).is_some_and(|term| self.leaders.term(group) <= term.0);
+            return stop.transferred.get(&group).is_some_and(|term| self.leaders.term(group) <= *term);
         };
         if replica.transfer_target().is_some() {
             return true;

@@ -1,6 +1,6 @@
 use super::{
     FeatureLevel, FormatError, MARK, PINNED_EXCESS_BYTES_MAX, SCRATCH_BYTES_MAX, UNMARKED, Versions, encode,
-    encode_marked, exactly, shared, sharing, split_marked,
+    encode_marked, exactly, sharing, split_marked,
 };
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
@@ -37,6 +37,7 @@ pub(crate) fn hold<T: Debug>(
         let value = decode(&chunks).unwrap_or_else(|| panic!("{kind} {variant} cannot be read: {CHANGED}"));
         assert_eq!(hex_of(&encode(&value)), hex, "{kind} {variant} is encoded differently: {CHANGED}");
         let now = debug_with_original_names(&value);
+        let now = if kind == "Frame" { with_plain_terms(&now) } else { now };
         assert!(
             is_token_subsequence(text, &now),
             "{kind} {variant} was {text}, and is read as {now}: {CHANGED}"
@@ -144,6 +145,12 @@ fn debug_with_original_names(value: &impl Debug) -> String {
     ];
     let now = format!("{value:?}");
     RENAMED.iter().fold(now, |text, (today, then)| text.replace(today, then))
+}
+
+/// Rewrites `Term(2)` to `2`, because the stored frames predate that type in their fields.
+fn with_plain_terms(text: &str) -> String {
+    let parts = text.split("Term(").enumerate();
+    parts.map(|(nth, part)| part.replacen(')', "", nth.min(1))).collect()
 }
 
 /// Whether the tokens of the stored `Debug` output `then` are a subsequence of the tokens of the

@@ -299,7 +299,7 @@ impl MetaReplica {
 
 /// Announces this node as the meta group's leader.
 fn announce(term: Term, cx: &mut NodeContext<'_>) {
-    let frame = Frame::LeaderAnnouncement { shard: META, term: term.0 };
+    let frame = Frame::LeaderAnnouncement { shard: META, term };
     cx.out.extend(cx.linked.iter().map(|to| OutgoingFrame { to: *to, frame: frame.clone() }));
 }
 

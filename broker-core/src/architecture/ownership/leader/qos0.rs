@@ -17,7 +17,7 @@ use std::rc::Rc;
 impl ShardLeader {
     fn next_qos0_sequence(&mut self) -> Qos0Sequence {
         self.qos0_sent += 1;
-        Qos0Sequence { term: self.term.0, number: self.qos0_sent }
+        Qos0Sequence { term: self.term, number: self.qos0_sent }
     }
 
     pub(super) fn push_live(

@@ -228,7 +228,7 @@ impl ShardLeader {
         state: &ShardState,
         clock: ClockReading,
     ) {
-        if place.term != self.term.0 {
+        if place.term != self.term {
             return;
         }
         for target in targets {

@@ -191,7 +191,7 @@ impl ShardLeader {
     /// Announces this leader to all connected nodes, itself included.
     pub(super) fn announce(&self, cx: &mut LeaderContext<'_>) {
         for member in cx.linked {
-            let frame = Frame::LeaderAnnouncement { shard: self.shard, term: self.term.0 };
+            let frame = Frame::LeaderAnnouncement { shard: self.shard, term: self.term };
             cx.out.push(OutgoingFrame { to: *member, frame });
         }
     }

@@ -5,6 +5,7 @@ use super::ShardLeader;
 use crate::architecture::ownership::clock::{ClockReading, convert_expiry};
 use crate::architecture::ownership::peer::frame::{Frames, UnloggedCandidate};
 use crate::architecture::ownership::unlogged_publish::UnloggedTracker;
+use crate::base::ids::Term;
 use crate::base::time::WallTime;
 use crate::message::Message;
 use crate::raft::RaftGroup;
@@ -84,13 +85,13 @@ impl ShardLeader {
 
     /// The tracker, for a response from `term`. Sequence numbers restart in each term, so a response from
     /// another term would confirm the wrong messages.
-    pub(crate) fn unlogged_in(&mut self, term: u64) -> Option<&mut UnloggedTracker> {
-        (term == self.term.0).then_some(&mut self.unlogged)
+    pub(crate) fn unlogged_in(&mut self, term: Term) -> Option<&mut UnloggedTracker> {
+        (term == self.term).then_some(&mut self.unlogged)
     }
 
     /// Sends the queued unlogged messages to subscriber gateways, leadership checks to other nodes,
     /// and the completed answers to the publishers' gateways.
     pub(crate) fn flush_unlogged_publishes(&mut self, group: &RaftGroup, time: WallTime, out: &mut Frames) {
-        self.unlogged.flush(self.shard, self.term.0, group, time, out);
+        self.unlogged.flush(self.shard, self.term, group, time, out);
     }
 }

@@ -9,7 +9,7 @@ use super::admin_frame::AdminFrame;
 use super::link_frame::LinkFrame;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::format::{self, Versions};
-use crate::base::ids::{Index, NodeId, Position, ShardId};
+use crate::base::ids::{Index, NodeId, Position, ShardId, Term};
 use crate::base::time::{Instant, WallTime};
 use crate::gateway::outbound::queue_cache::Pushed;
 use crate::membership::identity::ClusterId;
@@ -45,7 +45,7 @@ pub(crate) enum Frame {
     /// A Raft message between the replicas of a group.
     Raft { shard: ShardId, message: Bytes },
     /// Announces that the sender leads the group in `term` and is ready to serve requests.
-    LeaderAnnouncement { shard: ShardId, term: u64 },
+    LeaderAnnouncement { shard: ShardId, term: Term },
     /// A request from a gateway to the leader of a shard.
     Request {
         shard: ShardId,
@@ -183,7 +183,7 @@ pub(crate) enum Frame {
     /// bypass both the Raft log and the shard's queue for that gateway.
     UnloggedPush {
         shard: ShardId,
-        term: u64,
+        term: Term,
         wall: WallTime,
         /// The gateways on which `messages` were published, each with a sequence number below which
         /// that gateway has received the answers to all its publishes.
@@ -193,11 +193,11 @@ pub(crate) enum Frame {
     /// Asks the receiver to confirm that the sender leads the shard in `term`. Lanes are ordered,
     /// so a confirmation also acknowledges the messages sent earlier in `UnloggedPush` frames, up to
     /// sequence number `upto`.
-    LeaderCheck { shard: ShardId, term: u64, upto: u64 },
+    LeaderCheck { shard: ShardId, term: Term, upto: u64 },
     /// The answer to the leadership check `LeaderCheck`. `accepts_leader`: the sender's gateway regards
     /// the receiver as the shard's leader in `term`. `votes`: the sender has a replica of the shard
     /// that has not seen a later term.
-    LeaderCheckResponse { shard: ShardId, term: u64, upto: u64, accepts_leader: bool, votes: bool },
+    LeaderCheckResponse { shard: ShardId, term: Term, upto: u64, accepts_leader: bool, votes: bool },
     /// One item of the queue for a gateway's clean sessions, whose message the gateway may already
     /// have received outside the Raft log, in a `UnloggedPush`. `unlogged_id` identifies the message
     /// for deduplication.
@@ -214,10 +214,10 @@ pub(crate) enum Frame {
     /// subscribers only on the receiver. If the receiver still follows the leader, it sends
     /// `UnloggedAnswer` directly to `gateway`, and `LeaderCheckResponse` to the leader with its next
     /// heartbeats.
-    DelegateAnswer { shard: ShardId, term: u64, upto: u64, gateway: GatewayId, numbers: Vec<u64> },
+    DelegateAnswer { shard: ShardId, term: Term, upto: u64, gateway: GatewayId, numbers: Vec<u64> },
     /// Declines a `DelegateAnswer` request to acknowledge the publishes `numbers` on the leader's behalf.
     /// The leader must then acknowledge them itself.
-    DelegationDeclined { shard: ShardId, term: u64, gateway: GatewayId, numbers: Vec<u64> },
+    DelegationDeclined { shard: ShardId, term: Term, gateway: GatewayId, numbers: Vec<u64> },
     /// A coalesced heartbeat for idle groups whose followers are up to date. The sender still leads
     /// `shards` and, if `meta` is set, the meta group.
     CoalescedHeartbeat { shards: ShardSet, meta: bool },
@@ -241,11 +241,11 @@ pub(crate) enum Frame {
     },
     /// A `Volatile` for the leader of `term` only. A node may lead again when a delayed frame arrives,
     /// and another leader may have delivered later messages meanwhile.
-    VolatileInTerm { shard: ShardId, term: u64, session: Attachment, wall: WallTime, message: Rc<Message> },
+    VolatileInTerm { shard: ShardId, term: Term, session: Attachment, wall: WallTime, message: Rc<Message> },
     /// An `UserSessionQuery` for the leader of `term` only, in the shard of `client_id`. A node may lead
     /// again when a delayed query arrives, and another leader may have attached the querying
     /// connection meanwhile. The query would then close that connection.
-    SessionQueryInTerm { term: u64, client_id: ByteString, claim: Claim },
+    SessionQueryInTerm { term: Term, client_id: ByteString, claim: Claim },
     /// A step of an administrative command.
     Admin(Box<AdminFrame>),
     /// The transfer of a message segment between replicas.
@@ -281,7 +281,7 @@ pub(crate) struct UnloggedMessage {
 /// regards the sender as the shard's leader in `term`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct AnswerCondition {
-    pub(crate) term: u64,
+    pub(crate) term: Term,
     /// Whether the publish results are valid only if the receiver also has a replica of the shard
     /// that has not seen a term later than `term`.
     pub(crate) votes: bool,
@@ -299,7 +299,7 @@ pub(crate) struct UnloggedCandidate {
 /// The sequence number of a QoS 0 message in a shard, ordered first by the leader's term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Qos0Sequence {
-    pub(crate) term: u64,
+    pub(crate) term: Term,
     pub(crate) number: u64,
 }
 

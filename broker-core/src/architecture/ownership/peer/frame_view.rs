@@ -150,7 +150,7 @@ impl Frame {
                 FrameView { client_id: Some(client_id.clone()), ..of("SessionIs", shard) }
             }
             Frame::LeaderAnnouncement { shard, term } => {
-                FrameView { number: Some(*term), ..of("Leads", shard) }
+                FrameView { number: Some(term.0), ..of("Leads", shard) }
             }
             Frame::OpenConnections { shard, sessions } => {
                 FrameView { open_connections: sessions.clone(), ..of("Holds", shard) }
@@ -216,12 +216,13 @@ impl Frame {
 #[cfg(test)]
 mod tests {
     use super::{FeatureLevel, Frame, NodeId, Probe, ShardId, frame_above_level, undecodable_frame};
+    use crate::base::ids::Term;
 
     const SECOND: FeatureLevel = FeatureLevel::OWNED_SESSIONS;
     const THIRD: FeatureLevel = FeatureLevel::THIRD;
 
     fn query() -> Frame {
-        Frame::LeaderCheck { shard: ShardId(0), term: 1, upto: 1 }
+        Frame::LeaderCheck { shard: ShardId(0), term: Term(1), upto: 1 }
     }
 
     #[test]

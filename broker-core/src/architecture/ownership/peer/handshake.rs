@@ -154,9 +154,7 @@ impl Ownership {
         if self.directory.version() > 0 {
             frames.push(self.directory_offer(self.directory.settings().revision()));
         }
-        frames.extend(
-            self.replicas.served().map(|(shard, term)| Frame::LeaderAnnouncement { shard, term: term.0 }),
-        );
+        frames.extend(self.replicas.served().map(|(shard, term)| Frame::LeaderAnnouncement { shard, term }));
         let frames = frames.into_iter().map(|frame| OutgoingFrame { to: peer, frame }).collect();
         self.send(frames, turn);
     }

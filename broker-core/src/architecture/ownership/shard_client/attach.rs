@@ -15,7 +15,7 @@ use super::client::{ClientState, PendingAttach};
 use super::stream::OnAnswer;
 use crate::architecture::ownership::peer::frame::{Frame, Frames, OutgoingFrame};
 use crate::base::feature_level::FeatureLevel;
-use crate::base::ids::{ConnId, Epoch, Incarnation, ShardId};
+use crate::base::ids::{ConnId, Epoch, Incarnation, ShardId, Term};
 use crate::base::time::Instant;
 use crate::codec::ReasonCode;
 use crate::gateway::Gateway;
@@ -77,7 +77,7 @@ impl ShardClient {
             } else if self.level < FeatureLevel::SESSION_QUERY_TERMS {
                 Frame::UserSessionQuery { shard, client_id, claim: claim.clone() }
             } else {
-                Frame::SessionQueryInTerm { term, client_id, claim: claim.clone() }
+                Frame::SessionQueryInTerm { term: Term(term), client_id, claim: claim.clone() }
             };
             out.push(OutgoingFrame { to, frame });
         }

@@ -95,7 +95,7 @@ impl ShardClient {
     pub(crate) fn stream_view(
         &self,
         shard: ShardId,
-        announced_term: u64,
+        announced_term: Term,
         gateway: &Gateway,
     ) -> Option<StreamView> {
         let stream = self.streams.get(usize::from(shard.0))?;
@@ -103,7 +103,7 @@ impl ShardClient {
         Some(StreamView {
             gateway: stream.gateway,
             leader: leader.map(|leader| (leader, Term(term))),
-            announced_term: Term(announced_term),
+            announced_term,
             in_flight: stream.requests.in_flight().collect(),
             is_answered: stream.requests.tickets().next().is_none(),
             hub_next: stream.hub_next.filter(|_| stream.unanswered_subscriptions == 0),

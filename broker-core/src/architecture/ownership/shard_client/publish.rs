@@ -9,7 +9,7 @@ use crate::architecture::effects;
 use crate::architecture::ownership::peer::frame::{Frame, Frames, OutgoingFrame};
 use crate::architecture::ownership::unlogged_publish::PendingUnlogged;
 use crate::base::feature_level::FeatureLevel;
-use crate::base::ids::{ConnId, PacketId, ShardId};
+use crate::base::ids::{ConnId, PacketId, ShardId, Term};
 use crate::base::time::Instant;
 use crate::codec::ReasonCode;
 use crate::codec::packet::QoS;
@@ -64,7 +64,7 @@ impl ShardClient {
                 let wall = gateway.wall();
                 if let (Some(to), term) = self.stream(shard).requests.leadership() {
                     let frame = match self.level >= FeatureLevel::QOS0_FENCING {
-                        true => Frame::VolatileInTerm { shard, term, session, wall, message },
+                        true => Frame::VolatileInTerm { shard, term: Term(term), session, wall, message },
                         false => Frame::Volatile { shard, session, wall, message },
                     };
                     out.push(OutgoingFrame { to, frame });

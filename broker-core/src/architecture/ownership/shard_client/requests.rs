@@ -9,7 +9,7 @@ use crate::admin::AdminError;
 use crate::architecture::admin::Response;
 use crate::architecture::ownership::peer::frame::{Frame, Frames, OutgoingFrame};
 use crate::base::feature_level::FeatureLevel;
-use crate::base::ids::{NodeId, Position, ShardId};
+use crate::base::ids::{NodeId, Position, ShardId, Term};
 use crate::base::time::{Instant, WallTime};
 use crate::codec::ReasonCode;
 use crate::event::Event;
@@ -220,14 +220,15 @@ impl ShardClient {
         &mut self,
         node: NodeId,
         shard: ShardId,
-        term: u64,
+        term: Term,
         gateway: &mut Gateway,
         out: &mut Frames,
     ) {
-        if usize::from(shard.0) >= self.streams.len() || !self.stream(shard).requests.on_leader(node, term) {
+        if usize::from(shard.0) >= self.streams.len() || !self.stream(shard).requests.on_leader(node, term.0)
+        {
             return;
         }
-        gateway.event(Event::LeaderKnown { shard, leader: node, term });
+        gateway.event(Event::LeaderKnown { shard, leader: node, term: term.0 });
         self.renew_if_overdue(shard, gateway.now(), out);
         self.retry_unlogged_through_log(shard, None, gateway.now());
         let paths = self.clients.values_mut().flat_map(|client| &mut client.paths);

@@ -19,7 +19,7 @@ mod retry_barrier;
 mod tracker;
 
 use super::peer::frame::{Frame, Frames, OutgoingFrame, PUSH_BYTES, UnloggedMessage};
-use crate::base::ids::{NodeId, ShardId};
+use crate::base::ids::{NodeId, ShardId, Term};
 use crate::message::Message;
 use crate::shard::{GatewayId, UnloggedPublishId};
 use dedup::UnloggedDedup;
@@ -43,7 +43,7 @@ pub(super) struct UnloggedReceiver {
     dedup: UnloggedDedup,
     /// The confirmations that delegated answers owe to each leader and shard: the leader's term, and the
     /// sequence number of its last message.
-    deferred: BTreeMap<(NodeId, ShardId), (u64, u64)>,
+    deferred: BTreeMap<(NodeId, ShardId), (Term, u64)>,
 }
 
 impl UnloggedReceiver {
@@ -71,7 +71,7 @@ impl UnloggedReceiver {
     }
 
     /// Confirms `leader` with the next heartbeats. The publishers already have their answers.
-    pub(super) fn defer_confirmation(&mut self, leader: NodeId, shard: ShardId, term: u64, upto: u64) {
+    pub(super) fn defer_confirmation(&mut self, leader: NodeId, shard: ShardId, term: Term, upto: u64) {
         self.deferred.insert((leader, shard), (term, upto));
     }
 

@@ -6,7 +6,7 @@ use super::{Confirmation, batches};
 use crate::architecture::ownership::peer::frame::{
     AnswerCondition, Frame, Frames, OutgoingFrame, UnloggedMessage,
 };
-use crate::base::ids::{NodeId, ShardId};
+use crate::base::ids::{NodeId, ShardId, Term};
 use crate::base::time::{Duration, Instant, WallTime};
 use crate::message::Message;
 use crate::raft::RaftGroup;
@@ -306,7 +306,7 @@ impl UnloggedTracker {
     pub(crate) fn flush(
         &mut self,
         shard: ShardId,
-        term: u64,
+        term: Term,
         group: &RaftGroup,
         time: WallTime,
         out: &mut Frames,
@@ -390,7 +390,7 @@ impl UnloggedTracker {
                     if !is_known {
                         let votes =
                             in_flight.sequence > alone || answers.provided.is_some_and(|other| other.votes);
-                        answers.provided = Some(AnswerCondition { term: group.term().0, votes });
+                        answers.provided = Some(AnswerCondition { term: group.term(), votes });
                     }
                     let checked_by =
                         || answers.provided.filter(|condition| condition.votes).map(|_| from.node);

@@ -1,6 +1,6 @@
 use super::{MESSAGES_PER_SESSION_MAX, MESSAGES_TOTAL_MAX, Qos0Sequence, ReconnectBuffer, VolatileTarget};
 use crate::architecture::ownership::clock::ClockReading;
-use crate::base::ids::{Epoch, Incarnation, NodeId};
+use crate::base::ids::{Epoch, Incarnation, NodeId, Term};
 use crate::base::time::{Instant, WallTime};
 use crate::codec::packet::QoS;
 use crate::message::Message;
@@ -36,7 +36,7 @@ impl ReconnectBuffer {
         let message = Message::new(TopicName::parse("t".into()).expect("valid"), "m".into(), QoS::AtMostOnce);
         let target = VolatileTarget { session, retain: false, subscription_ids: Vec::new() };
         let clock = ClockReading { time: WallTime::default(), now };
-        self.keep(Qos0Sequence { term: 2, number }, Rc::new(message), target, clock);
+        self.keep(Qos0Sequence { term: Term(2), number }, Rc::new(message), target, clock);
     }
 
     fn take_numbers(&mut self, now: Instant) -> Vec<u64> {

@@ -4,7 +4,7 @@ use super::{
     UnloggedCandidate, UnloggedMessage, UnloggedPublishId, Verdict,
 };
 use crate::base::format::tests::{check_golden_bytes, check_golden_nested};
-use crate::base::ids::{Epoch, Incarnation};
+use crate::base::ids::{Epoch, Incarnation, Term};
 use crate::base::time::WallTime;
 use crate::codec::packet::{PublishProperties, QoS};
 use crate::membership::{Change, Refusal, ReplicaCountError};
@@ -45,20 +45,20 @@ fn frame_encodings_are_stable() {
     let unlogged_id = UnloggedPublishId { gateway, number: 300 };
     let messages = vec![UnloggedMessage { from: 0, number: 300, message: message.clone() }];
     let position = Position(7);
-    let provided = Some(AnswerCondition { term: 2, votes: true });
+    let provided = Some(AnswerCondition { term: Term(2), votes: true });
     let publishes = vec![UnloggedCandidate { session, message: message.clone() }];
     let voters = Configuration::of(&[NodeId(1), NodeId(2), NodeId(3)]);
     let push = Frame::VolatilePushFrom {
         publisher: session,
         shard,
-        place: Qos0Sequence { term: 2, number: 300 },
+        place: Qos0Sequence { term: Term(2), number: 300 },
         wall,
         message: message.clone(),
         live: true,
         targets: Vec::new(),
     };
-    let volatile = Frame::VolatileInTerm { shard, term: 2, session, wall, message: message.clone() };
-    let query = Frame::SessionQueryInTerm { term: 2, client_id: client_id(), claim: claim.clone() };
+    let volatile = Frame::VolatileInTerm { shard, term: Term(2), session, wall, message: message.clone() };
+    let query = Frame::SessionQueryInTerm { term: Term(2), client_id: client_id(), claim: claim.clone() };
     let new = [
         ("Request", request(attach_as("alice"))),
         ("Answer", Frame::Answer { shard, gateway, sequence: 7, verdict: answer }),
@@ -72,15 +72,21 @@ fn frame_encodings_are_stable() {
             "Passed",
             Frame::UnloggedAnswer { shard, gateway, answers: vec![(4, None), (5, Some(true))], provided },
         ),
-        ("PassPush", Frame::UnloggedPush { shard, term: 2, wall, from: vec![(GATEWAY, 4)], messages }),
-        ("Follows", Frame::LeaderCheck { shard, term: 2, upto: 300 }),
+        ("PassPush", Frame::UnloggedPush { shard, term: Term(2), wall, from: vec![(GATEWAY, 4)], messages }),
+        ("Follows", Frame::LeaderCheck { shard, term: Term(2), upto: 300 }),
         (
             "Following",
-            Frame::LeaderCheckResponse { shard, term: 2, upto: 300, accepts_leader: true, votes: false },
+            Frame::LeaderCheckResponse {
+                shard,
+                term: Term(2),
+                upto: 300,
+                accepts_leader: true,
+                votes: false,
+            },
         ),
         ("HubPushAgain", Frame::HubPushRetry { shard, gateway, wall, position, message, unlogged_id }),
-        ("Vouch", Frame::DelegateAnswer { shard, term: 2, upto: 300, gateway, numbers: vec![4, 300] }),
-        ("NotVouched", Frame::DelegationDeclined { shard, term: 2, gateway, numbers: vec![4, 300] }),
+        ("Vouch", Frame::DelegateAnswer { shard, term: Term(2), upto: 300, gateway, numbers: vec![4, 300] }),
+        ("NotVouched", Frame::DelegationDeclined { shard, term: Term(2), gateway, numbers: vec![4, 300] }),
         (
             "StillLeads",
             Frame::CoalescedHeartbeat { shards: [ShardId(0), SHARD].into_iter().collect(), meta: true },
