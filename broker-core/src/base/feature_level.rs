@@ -31,6 +31,8 @@ impl FeatureLevel {
     pub(crate) const COALESCED_HEARTBEATS: FeatureLevel = FeatureLevel::SECOND;
     /// A gateway can ask for a QoS 2 packet identifier without releasing it.
     pub(crate) const PACKET_ID_QUERIES: FeatureLevel = FeatureLevel::SECOND;
+    /// Every stored or transmitted type has its own format version.
+    pub(crate) const VERSIONED_FORMATS: FeatureLevel = FeatureLevel::SECOND;
     /// QoS 1 and 2 publishes for clean sessions bypass the Raft log.
     pub(crate) const UNLOGGED_PUBLISHES: FeatureLevel = FeatureLevel::SECOND;
 
@@ -60,6 +62,8 @@ impl FeatureLevel {
     pub(crate) const READ_RULES: FeatureLevel = FeatureLevel::THIRD;
     /// No Local also applies to the retained messages of a subscription.
     pub(crate) const RETAINED_NO_LOCAL: FeatureLevel = FeatureLevel::THIRD;
+    /// Only the first levels of a topic select its shard.
+    pub(crate) const SHARD_KEYS: FeatureLevel = FeatureLevel::THIRD;
     /// A session query names the leader's term.
     pub(crate) const SESSION_QUERY_TERMS: FeatureLevel = FeatureLevel::THIRD;
 

@@ -40,9 +40,12 @@ impl Directory {
             return format::encode_marked(WITH_SETTINGS, &value);
         }
         if let Some(founding) = self.founding_replicas {
-            return format::encode_marked(VERSIONS.of(FeatureLevel::THIRD), &(self, self.level, founding));
+            return format::encode_marked(
+                VERSIONS.of(FeatureLevel::MEMBER_CHANGES),
+                &(self, self.level, founding),
+            );
         }
-        match VERSIONS.of(self.level.min(FeatureLevel::OWNED_SESSIONS)) {
+        match VERSIONS.of(self.level.min(FeatureLevel::VERSIONED_FORMATS)) {
             UNMARKED => format::encode_marked(UNMARKED, self),
             version => format::encode_marked(version, &(self, self.level)),
         }

@@ -148,7 +148,7 @@ impl MetaOp {
         match self {
             MetaOp::Raise { level, .. } => *level,
             MetaOp::Change(change) => change.level(),
-            MetaOp::Settings { .. } => FeatureLevel::THIRD,
+            MetaOp::Settings { .. } => FeatureLevel::ADMINISTRATION,
             MetaOp::Move { .. } | MetaOp::Settled { .. } | MetaOp::Gone(_) | MetaOp::Lead => {
                 FeatureLevel::FIRST
             }
@@ -467,7 +467,7 @@ impl Directory {
 
     /// Sets the shard key of a new cluster. Older versions know only 0, the whole topic.
     pub(crate) fn with_key_levels(self, key_levels: u8) -> Self {
-        let level = if key_levels == 0 { FeatureLevel::FIRST } else { FeatureLevel::THIRD };
+        let level = if key_levels == 0 { FeatureLevel::FIRST } else { FeatureLevel::SHARD_KEYS };
         Directory { key_levels, level, ..self }
     }
 }

@@ -47,7 +47,7 @@ impl Change {
     /// The lowest feature level that can decode and apply this change.
     pub(crate) fn level(&self) -> FeatureLevel {
         match self {
-            Change::Replicas(_) | Change::Address { .. } => FeatureLevel::THIRD,
+            Change::Replicas(_) | Change::Address { .. } => FeatureLevel::MEMBER_CHANGES,
             Change::Join { .. }
             | Change::Drain(_)
             | Change::Serve(_)

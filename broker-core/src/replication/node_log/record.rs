@@ -62,7 +62,8 @@ impl Body {
     fn level(&self) -> FeatureLevel {
         match self {
             Body::DirectoryUpdate(_) => FeatureLevel::SETTINGS_DELTAS,
-            Body::Cluster(_) | Body::Clocks(_) => FeatureLevel::OWNED_SESSIONS,
+            Body::Cluster(_) => FeatureLevel::VERSIONED_FORMATS,
+            Body::Clocks(_) => FeatureLevel::CLOCK_OFFSETS,
             Body::BootEpoch(_)
             | Body::GroupUpdate { .. }
             | Body::SnapshotPiece { .. }

@@ -95,7 +95,7 @@ pub(super) fn encode(node_state: NodeRecord) -> Vec<Bytes> {
         chunks.extend(entries);
     }
     // Later levels have added records, but kept the header.
-    let version = VERSIONS.of(level.min(FeatureLevel::OWNED_SESSIONS));
+    let version = VERSIONS.of(level.min(FeatureLevel::VERSIONED_FORMATS));
     chunks[0] = if level == FeatureLevel::FIRST {
         format::encode(
             version,

@@ -391,10 +391,9 @@ impl Frame {
             Frame::Forward { op, .. } => op.level(),
             Frame::Admin(frame) => frame.level(),
             Frame::Answer { verdict: Verdict::NotOwner { .. }, .. }
-            | Frame::EncodedDirectory(_)
-            | Frame::UnsupportedLevel(_)
             | Frame::UserSessionQuery { .. }
             | Frame::UserSessionResponse { .. } => FeatureLevel::OWNED_SESSIONS,
+            Frame::EncodedDirectory(_) | Frame::UnsupportedLevel(_) => FeatureLevel::VERSIONED_FORMATS,
             Frame::UnloggedPublish { .. }
             | Frame::UnloggedAnswer { .. }
             | Frame::UnloggedPush { .. }
