@@ -47,6 +47,7 @@ impl Gateway {
             return;
         };
         probe!(Probe::PermissionsChanged { conn: id, permissions: permissions.clone() });
+        // A connection that waits for its predecessor would otherwise attach with the old permissions.
         if let Some(decision) = self.successors.decision_mut(id) {
             *decision = Decision::Allowed(permissions.clone());
         }

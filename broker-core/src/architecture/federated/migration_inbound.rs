@@ -207,6 +207,8 @@ impl Federated {
             if inbound.written.take().is_some()
                 && let Some(session_chunk) = inbound.chunks.pop_front()
             {
+                // The chunk is committed here. An earlier acknowledgement could lose it, because the holder
+                // deletes it.
                 send_frame(peer, &Frame::Has { number }, gateway);
                 let session = self.local.shard_state().session_of(&inbound.client_id);
                 if let Some((local_filters, session)) = self.local_filters.as_mut().zip(session) {

@@ -146,6 +146,7 @@ impl Federated {
                 outbound.settled.entry(node).or_insert(end);
             }
             let is_written = outbound.written.is_none_or(|lsn| self.local.has_applied(lsn));
+            // Until the deletion of the last chunk is applied, the next chunk would repeat its messages.
             if !is_written || (gateway.has(conn) && !gateway.is_open(conn)) {
                 continue;
             }
@@ -202,6 +203,8 @@ impl Federated {
                         marker!(MigrationCatchingUp);
                         outbound.stage = OutboundStage::AwaitingCatchUpAck { upto };
                     } else if session.subscriptions.is_empty() {
+                        // An earlier holder is still passing on messages, which would be lost without this
+                        // copy.
                         if self.migrations.inbound.of_client(&client_id).next().is_some() {
                             continue;
                         }
@@ -216,6 +219,8 @@ impl Federated {
                         .chain([&self.own])
                         .all(|node| outbound.settled.contains_key(node))
                     {
+                        // Every node now routes to the new node. Until then, only these subscriptions caught
+                        // its messages.
                         for filter in session.subscriptions.keys() {
                             self.local_filters
                                 .iter_mut()

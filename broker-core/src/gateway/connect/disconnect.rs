@@ -220,6 +220,8 @@ impl Gateway {
         discard_will: bool,
     ) {
         self.unindex(id, &connected);
+        // Progress comes first: the detach may end the session, and reassign its unacknowledged shared
+        // messages.
         self.shared.intents.extend(connected.take_progress());
         let discard_will = discard_will || connected.is_will_unauthorized();
         let detach =

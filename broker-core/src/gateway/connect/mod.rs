@@ -290,6 +290,7 @@ impl Gateway {
             expiry_s: attaching.expiry_s,
             window: attaching.receive_max,
             will,
+            // This queues the old connection's progress ahead of the attach, whose new epoch would fence it.
             old: self.freeze(&connect.client_id, &claim),
             expected: Expected::Anything,
         };

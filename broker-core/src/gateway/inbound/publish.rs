@@ -114,6 +114,7 @@ impl Client<'_> {
         if must_shed {
             return self.refuse_for_memory(&publish, &topic);
         }
+        // No shard stores a clean session's identifiers, so only this set detects a retransmission.
         if let (Some((packet, QoS::ExactlyOnce)), false) = (acknowledged, connected.durable) {
             connected.awaiting_pubrel.insert(packet);
         }

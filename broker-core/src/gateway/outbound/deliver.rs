@@ -41,6 +41,7 @@ impl Client<'_> {
         let ConnState::Open(connected) = &self.conn.state else { return };
         let message = live.message();
         let buffered = self.conn.send_buffer.bytes();
+        // A message that is sent directly must not overtake queued ones. [MQTT-4.6.0-5]
         if connected.local_queue.is_empty()
             && connected.can_send_local()
             && buffered <= self.send_high_watermark()
@@ -421,6 +422,7 @@ impl Client<'_> {
         }
         let (version, encoding) = self.sendable_as(message, &head, maybe_sent)?;
         self.mark_dirty();
+        // Record an alias only after all checks, or a dropped message would leave one that the client lacks.
         if let TopicEncoding::Introduce(alias) = encoding {
             self.connected().cold.aliases_out.introduce(&message.topic, alias);
         }

@@ -99,6 +99,7 @@ impl ShardState {
     /// duplicate returns the cached verdict and only advances time.
     pub fn apply(&mut self, entry: &Entry, effects: &mut Vec<Effect>) -> Verdict {
         let last_entry_at = self.context.time;
+        // Shard time never goes back, although a new leader's clock may lag.
         self.context.time = last_entry_at.max(entry.at);
         // Raise the feature level if the operation needs it. This is safe because an operation is
         // proposed only once all replicas support its level.
@@ -165,6 +166,7 @@ impl ShardState {
         let verdict = self.execute(Some(stamp.producer), op, effects);
         self.date_request(stamp.producer, op, &verdict);
         let awaits = self.required_confirmations(op);
+        // The verdict is replicated state, so that any later leader answers a resent request the same way.
         self.streams.applied(stamp, CachedResponse { verdict: verdict.clone(), awaits });
         verdict
     }

@@ -66,6 +66,8 @@ impl SessionLifecycle<'_> {
         {
             return Verdict::SessionsFull;
         }
+        // All refusals precede the takeover, so that a refused CONNECT closes no connection and sends no
+        // will.
         let resumed = existing.filter(|session| self.take_over(*session, attach));
         let session = resumed.unwrap_or_else(|| self.sessions.create(&attach.client_id, attach.expiry_s));
         if let Some(claim) = claim {
@@ -73,6 +75,7 @@ impl SessionLifecycle<'_> {
         }
         let record = self.sessions.get_mut(session).expect("the session was resumed or created above");
         record.cancel_timeouts(&mut self.router.context.deadlines);
+        // The new epoch fences the requests that earlier connections still have in flight.
         record.epoch = record.epoch.next();
         record.gateway = Some(gateway);
         record.expiry_s = attach.expiry_s;
@@ -99,6 +102,8 @@ impl SessionLifecycle<'_> {
     /// Detaches a closed connection from its session.
     pub(super) fn detach(&mut self, detach: &Detach) -> Verdict {
         let Some(record) = self.sessions.current(detach.session) else { return Verdict::Fenced };
+        // The connection is already closed. Closing it again would restart the session expiry and the will
+        // delay.
         if record.gateway.is_none() {
             return Verdict::Fenced;
         }
@@ -372,6 +377,8 @@ impl SessionLifecycle<'_> {
         record.consuming = already_bound.union(shards);
         let (attachment, bind) = (record.attachment(), record.bind());
         for shard in shards.iter() {
+            // These precede the route: a shard ignores the route of an unknown session, and lets a member
+            // without rules read every topic.
             if !already_bound.contains(shard) {
                 self.router.send(shard, bind.clone());
                 if let Some(rules) = self.router.topics.shared.read_rules().get(&session).cloned() {

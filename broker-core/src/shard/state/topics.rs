@@ -75,6 +75,7 @@ impl Topics {
             return Verdict::Fenced;
         }
         // A QoS 2 retransmission has no effect. [MQTT-4.3.3-10]
+        // This check precedes the limits: a refusal would free the identifier of an accepted message.
         if inbound.is_some_and(|id| self.participants.has_inbound(session.incarnation, id)) {
             return Verdict::Duplicate;
         }
@@ -86,6 +87,7 @@ impl Topics {
         {
             return Verdict::QueueFull;
         }
+        // Only an accepted message takes its identifier, because the client reuses a refused one at once.
         if let Some(id) = inbound {
             self.participants.add_inbound(*session, &message.publisher, *id);
         }
@@ -320,6 +322,8 @@ impl Topics {
     /// members where possible, and the rest are dropped with a recorded reason.
     fn retire(&mut self, session: Incarnation, context: &mut ShardContext, effects: &mut Vec<Effect>) {
         if !context.is_home_of(session) {
+            // Delayed requests of the ended session reach this shard directly, and only the tombstone fences
+            // them.
             self.participants.add_tombstone(session, context.time, &mut context.deadlines);
         }
         self.shared.set_read_rules(session, None);

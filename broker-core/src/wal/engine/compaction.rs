@@ -64,6 +64,7 @@ impl<D: Disk> Wal<D> {
                 self.disk.remove(&name)?;
             }
         }
+        // The older snapshot is usable only with the segments after it, so those stay.
         if let [older, _] = self.snapshots[..] {
             marker!(WalCompacted);
             self.space.recycle(&mut self.disk, older)?;

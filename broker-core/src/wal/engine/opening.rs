@@ -124,6 +124,7 @@ fn resume<D: Disk>(mut disk: D, options: WalOptions, scan: RecoveryScan) -> Resu
         frames: Vec::new(),
         report: scan.report,
     };
+    // The recovered records may be only in the page cache, and must be durable before they are attested.
     wal.rewrite_tail(scan.tail.unproven_at, &scan.tail.unproven)?;
     wal.write_attest()?;
     wal.release_fallback_if_low()?;
