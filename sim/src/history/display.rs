@@ -105,7 +105,11 @@ impl fmt::Display for What {
                 write!(f, "node {node} reports Dropped {{ client_id: {client_id:?}, topic: {topic:?}, ")?;
                 write!(f, "payload: {:?}, reason: {reason:?} }}", PayloadPrefix(payload))
             }
-            What::Broker { node, event } => write!(f, "node {node} reports {event:?}"),
+            // The `Debug` text of an event is part of the trace hash, so the meta group is named only here.
+            What::Broker { node, event } => {
+                let text = format!("{event:?}").replace(&format!("{META:?}"), "META");
+                write!(f, "node {node} reports {text}")
+            }
             What::Cluster { node, level, members } => {
                 let members: Vec<String> = members.iter().map(ToString::to_string).collect();
                 write!(f, "node {node} reports feature level {level} and the members {}", members.join(", "))

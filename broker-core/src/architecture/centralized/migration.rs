@@ -168,7 +168,7 @@ impl Centralized {
         }
     }
 
-    /// Starts to record the changes to members of shared subscriptions. All existing sessions count as changed.
+    /// Starts to record the changed members of shared subscriptions, beginning with all existing sessions.
     pub(in crate::architecture) fn record_member_changes(&mut self) {
         self.member_changes = Some(self.state.participants().map(|(session, _)| (session, None)).collect());
     }

@@ -31,27 +31,27 @@ pub(super) enum Frame {
     Packets { to: u64, taken: u64 },
     /// The topic filters that the sender's clients have added (`begun`) and removed (`ended`). If
     /// `all` is set, `begun` is the complete list.
-    Listens { all: bool, begun: Vec<ByteString>, ended: Vec<ByteString> },
+    Filters { all: bool, begun: Vec<ByteString>, ended: Vec<ByteString> },
     /// Link-state advertisements, each with its originating node.
-    Links(Vec<(NodeId, View)>),
+    LinkStates(Vec<(NodeId, View)>),
     /// The hash of the sender's view of the topology.
-    Picture(u64),
+    TopologyHash(u64),
     /// Requests the session of a client that has connected to the sender.
-    Asks(MigrationRequest),
+    SessionRequest(MigrationRequest),
     /// Responds to migration request `number` without sending session state.
-    Answers { number: u64, client_id: ByteString, answer: MigrationResponse },
+    SessionResponse { number: u64, client_id: ByteString, answer: MigrationResponse },
     /// A chunk of the requested session.
-    Gives { number: u64, client_id: ByteString, session_chunk: SessionChunk },
+    Chunk { number: u64, client_id: ByteString, session_chunk: SessionChunk },
     /// Acknowledges that the latest session chunk of migration request `number` is persisted.
-    Has { number: u64 },
+    ChunkAck { number: u64 },
     /// Cancels migration request `number`.
-    Declines { number: u64 },
+    Cancel { number: u64 },
     /// The session that node `requester` requested from node `holder` has arrived. The sender of
     /// this frame knows the updated subscriptions of `requester`, so it now routes the session's
     /// messages there.
     Settled { requester: NodeId, holder: NodeId, number: u64 },
     /// The migration is complete: the sender holds nothing more of the session.
-    Moved { number: u64 },
+    Complete { number: u64 },
     /// The shared subscriptions of the sender's clients that have changed; `None` withdraws one. If `all`
     /// is set, the list is complete.
     Groups { all: bool, groups: Vec<(ByteString, Option<Presence>)> },
@@ -103,11 +103,13 @@ impl Frame {
 pub fn describe_frame(bytes: &[u8]) -> Option<(String, &[u8])> {
     let (frame, packets) = Frame::split(bytes)?;
     let text = match &frame {
-        Frame::Picture(_) => return None,
+        Frame::TopologyHash(_) => return None,
         Frame::Packets { .. } if packets.is_empty() => return None,
-        Frame::Asks(MigrationRequest { client_id, .. }) => format!("Asks for '{client_id}'"),
-        Frame::Gives { client_id, .. } => format!("Gives '{client_id}'"),
-        Frame::Answers { answer, .. } => format!("Answers {answer:?}"),
+        Frame::SessionRequest(MigrationRequest { client_id, .. }) => {
+            format!("SessionRequest for '{client_id}'")
+        }
+        Frame::Chunk { client_id, .. } => format!("Chunk of '{client_id}'"),
+        Frame::SessionResponse { answer, .. } => format!("SessionResponse {answer:?}"),
         other => {
             let text = format!("{other:?}");
             text.chars().take_while(|letter| letter.is_alphanumeric()).collect()
@@ -134,7 +136,7 @@ mod tests {
     #[test]
     fn frames_are_read_as_they_were_written() {
         let view = View { number: 9, links: [NodeId(2)].into() };
-        let listens = Frame::Listens { all: true, begun: vec!["a/#".into()], ended: Vec::new() };
+        let listens = Frame::Filters { all: true, begun: vec!["a/#".into()], ended: Vec::new() };
         let claim = Claim { user: Owner::Anonymous, takes_anonymous: true };
         let request = MigrationRequest { number: 1, client_id: "c".into(), claim, clean: false, late: true };
         let session_chunk = SessionChunk {
@@ -148,23 +150,23 @@ mod tests {
             (Frame::Packets { to: 7, taken: 0 }, b"\xC0\x00", &[32, 1, 7, 0, 0xC0, 0]),
             (Frame::Packets { to: 7, taken: 5 }, b"", &[32, 1, 7, 5]),
             (listens, b"", &[32, 2, 1, 1, 3, b'a', b'/', b'#', 0]),
-            (Frame::Links(vec![(NodeId(1), view)]), b"", &[32, 3, 1, 1, 9, 1, 2]),
-            (Frame::Picture(5), b"", &[32, 4, 5]),
-            (Frame::Asks(request), b"", &[32, 5, 1, 1, b'c', 0, 1, 0, 1]),
+            (Frame::LinkStates(vec![(NodeId(1), view)]), b"", &[32, 3, 1, 1, 9, 1, 2]),
+            (Frame::TopologyHash(5), b"", &[32, 4, 5]),
+            (Frame::SessionRequest(request), b"", &[32, 5, 1, 1, b'c', 0, 1, 0, 1]),
             (
-                Frame::Answers { number: 1, client_id: "c".into(), answer: MigrationResponse::Stays },
+                Frame::SessionResponse { number: 1, client_id: "c".into(), answer: MigrationResponse::Stays },
                 b"",
                 &[32, 6, 1, 1, b'c', 2],
             ),
             (
-                Frame::Gives { number: 1, client_id: "c".into(), session_chunk },
+                Frame::Chunk { number: 1, client_id: "c".into(), session_chunk },
                 b"",
                 &[32, 7, 1, 1, b'c', 2, 0, 0, 0, 0, 0, 0, 0, 1],
             ),
-            (Frame::Has { number: 1 }, b"", &[32, 8, 1]),
-            (Frame::Declines { number: 1 }, b"", &[32, 9, 1]),
+            (Frame::ChunkAck { number: 1 }, b"", &[32, 8, 1]),
+            (Frame::Cancel { number: 1 }, b"", &[32, 9, 1]),
             (Frame::Settled { requester: NodeId(1), holder: NodeId(2), number: 3 }, b"", &[32, 10, 1, 2, 3]),
-            (Frame::Moved { number: 3 }, b"", &[32, 11, 3]),
+            (Frame::Complete { number: 3 }, b"", &[32, 11, 3]),
             (
                 Frame::Groups { all: true, groups: vec![("g".into(), Some(Presence::Queueing))] },
                 b"",
@@ -183,8 +185,9 @@ mod tests {
         let packets = Frame::Packets { to: 7, taken: 0 };
         assert_eq!(describe_frame(&packets.encode(b"\xC0\x00")), Some(("Packets".into(), &b"\xC0\x00"[..])));
         assert_eq!(describe_frame(&packets.encode(b"")), None);
-        let answer = Frame::Answers { number: 1, client_id: "c".into(), answer: MigrationResponse::Nothing };
-        assert_eq!(describe_frame(&answer.encode(b"")), Some(("Answers Nothing".into(), &b""[..])));
+        let answer =
+            Frame::SessionResponse { number: 1, client_id: "c".into(), answer: MigrationResponse::Nothing };
+        assert_eq!(describe_frame(&answer.encode(b"")), Some(("SessionResponse Nothing".into(), &b""[..])));
     }
 
     #[test]

@@ -66,7 +66,7 @@ impl Federated {
             let shared = self.group_filters();
             ended.retain(|filter| !shared.contains(filter) && !local_filters.is_advertised(filter));
         }
-        Frame::Listens { all: false, begun, ended }
+        Frame::Filters { all: false, begun, ended }
     }
 
     /// Applies a peer's advertised groups to its session on this node.

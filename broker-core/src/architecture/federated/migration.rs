@@ -3,14 +3,14 @@
 //!
 //! ```text
 //!   client      new node                 old node (the holder)
-//!   CONNECT ──► Asks ──────────────────► replaces the old connection with a placeholder
-//!               persists ◄────────────── Gives: the queue in chunks, then the subscriptions
-//!               Has ───────────────────► deletes the chunk
+//!   CONNECT ──► SessionRequest ────────► replaces the old connection with a placeholder
+//!               persists ◄────────────── Chunk: the queue in chunks, then the subscriptions
+//!               ChunkAck ──────────────► deletes the chunk
 //!               Settled ───────────────► once all nodes have sent Settled, they route to
 //!                                        the new node; removes the subscriptions
 //!   ◄── CONNACK ◄─────────────────────── Settled, from each node
-//!               persists ◄────────────── Gives: messages published in the meantime
-//!               finishes ◄────────────── Moved: nothing is left; the old copy has ended
+//!               persists ◄────────────── Chunk: messages published in the meantime
+//!               finishes ◄────────────── Complete: nothing is left; the old copy has ended
 //! ```
 //!
 //! Queue positions, and hence packet identifiers, are preserved, so a QoS exchange started on one

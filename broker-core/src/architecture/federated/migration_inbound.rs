@@ -54,7 +54,7 @@ impl Federated {
                 waits_for.insert(*peer);
                 let (client_id, claim) = (client_id.clone(), claim.clone());
                 let request = MigrationRequest { number, client_id, claim, clean, late: false };
-                send_frame(*peer, &Frame::Asks(request), gateway);
+                send_frame(*peer, &Frame::SessionRequest(request), gateway);
             }
         }
         let until = gateway.now() + PEER_RESPONSE_TIMEOUT;
@@ -105,7 +105,7 @@ impl Federated {
             self.migrations.remote_sessions.insert(key, known);
             send_frame(
                 peer,
-                &Frame::Asks(MigrationRequest { number, client_id, claim, clean, late: true }),
+                &Frame::SessionRequest(MigrationRequest { number, client_id, claim, clean, late: true }),
                 gateway,
             );
         }
@@ -147,7 +147,7 @@ impl Federated {
         let known = self.migrations.remote_sessions.get(&(peer, client_id.clone()));
         let known = known.filter(|known| known.asked == Some(number));
         let Some(claim) = known.map(|known| known.claim.clone()) else {
-            return send_frame(peer, &Frame::Declines { number }, gateway);
+            return send_frame(peer, &Frame::Cancel { number }, gateway);
         };
         if let Some(connect) = self.migrations.pending_connects.update(number) {
             connect.until = gateway.now() + PEER_RESPONSE_TIMEOUT;
@@ -192,7 +192,7 @@ impl Federated {
         let declined: Vec<(NodeId, u64)> = keys.filter(|(node, _)| from(*node)).collect();
         for (node, number) in declined {
             self.migrations.inbound.remove((node, number));
-            send_frame(node, &Frame::Declines { number }, gateway);
+            send_frame(node, &Frame::Cancel { number }, gateway);
         }
     }
 
@@ -209,7 +209,7 @@ impl Federated {
             {
                 // The chunk is committed here. An earlier acknowledgement could lose it, because the holder
                 // deletes it.
-                send_frame(peer, &Frame::Has { number }, gateway);
+                send_frame(peer, &Frame::ChunkAck { number }, gateway);
                 let session = self.local.shard_state().session_of(&inbound.client_id);
                 if let Some((local_filters, session)) = self.local_filters.as_mut().zip(session) {
                     for (filter, _) in &session_chunk.moved.subscriptions {
@@ -273,7 +273,7 @@ impl Federated {
         let Some(InboundMigration { client_id, .. }) = self.migrations.inbound.remove((peer, number)) else {
             return;
         };
-        send_frame(peer, &Frame::Declines { number }, gateway);
+        send_frame(peer, &Frame::Cancel { number }, gateway);
         if let Some(connect) = self.migrations.pending_connects.update(number) {
             connect.waits_for.remove(&peer);
             if self.local.shard_state().session_of(&client_id).is_none() {
@@ -291,13 +291,13 @@ impl Federated {
         let Some(InboundMigration { client_id, claim, .. }) = self.migrations.inbound.remove(key) else {
             return;
         };
-        send_frame(key.0, &Frame::Declines { number: key.1 }, gateway);
+        send_frame(key.0, &Frame::Cancel { number: key.1 }, gateway);
         self.migrations.last += 1;
         let number = self.migrations.last;
         let known = RemoteSession { claim: claim.clone(), clean: true, asked: Some(number) };
         self.migrations.remote_sessions.insert((key.0, client_id.clone()), known);
         let request = MigrationRequest { number, client_id, claim, clean: true, late: false };
-        send_frame(key.0, &Frame::Asks(request), gateway);
+        send_frame(key.0, &Frame::SessionRequest(request), gateway);
     }
 
     /// Aborts the pending CONNECTs of a client that has since connected to another node. If the
@@ -324,7 +324,7 @@ impl Federated {
             let is_asked = remote_sessions.get(&key).is_some_and(|known| known.asked == Some(number));
             if is_asked && !inbound.contains((peer, number)) {
                 remote_sessions.remove(&key);
-                send_frame(peer, &Frame::Declines { number }, gateway);
+                send_frame(peer, &Frame::Cancel { number }, gateway);
             }
         }
     }

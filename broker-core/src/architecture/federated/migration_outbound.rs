@@ -47,7 +47,7 @@ impl Federated {
             (!is_connecting && state.session_of(&client_id).is_none()).then_some(MigrationResponse::Nothing)
         };
         if let Some(answer) = answer {
-            return send_frame(peer, &Frame::Answers { number, client_id, answer }, gateway);
+            return send_frame(peer, &Frame::SessionResponse { number, client_id, answer }, gateway);
         }
         if is_connecting {
             self.abort_pending_connects(&client_id, gateway);
@@ -155,7 +155,7 @@ impl Federated {
                 // The client has reconnected here, or the session has ended.
                 let is_kept = session.is_some() && matches!(outbound.stage, OutboundStage::Closing { .. });
                 let answer = if is_kept { MigrationResponse::Stays } else { MigrationResponse::Nothing };
-                send_frame(peer, &Frame::Answers { number, client_id, answer }, gateway);
+                send_frame(peer, &Frame::SessionResponse { number, client_id, answer }, gateway);
                 over.push((peer, number));
                 continue;
             };
@@ -164,7 +164,7 @@ impl Federated {
                 OutboundStage::Closing { ends: true } => {
                     end_session(conn, gateway);
                     let answer = MigrationResponse::Nothing;
-                    send_frame(peer, &Frame::Answers { number, client_id, answer }, gateway);
+                    send_frame(peer, &Frame::SessionResponse { number, client_id, answer }, gateway);
                     over.push((peer, number));
                 }
                 OutboundStage::Closing { ends: false } | OutboundStage::Sending => {
@@ -179,7 +179,7 @@ impl Federated {
                     }
                     let upto = Position(moved.base.0 + moved.slots.len() as u64);
                     let session_chunk = SessionChunk { expiry_s, at, moved, is_transferred };
-                    send_frame(peer, &Frame::Gives { number, client_id, session_chunk }, gateway);
+                    send_frame(peer, &Frame::Chunk { number, client_id, session_chunk }, gateway);
                     marker!(MigrationChunkSent);
                     outbound.stage = OutboundStage::AwaitingAck { upto, is_transferred };
                 }
@@ -199,7 +199,7 @@ impl Federated {
                     if !moved.slots.is_empty() {
                         let upto = Position(moved.base.0 + moved.slots.len() as u64);
                         let session_chunk = SessionChunk { expiry_s, at, moved, is_transferred: false };
-                        send_frame(peer, &Frame::Gives { number, client_id, session_chunk }, gateway);
+                        send_frame(peer, &Frame::Chunk { number, client_id, session_chunk }, gateway);
                         marker!(MigrationCatchingUp);
                         outbound.stage = OutboundStage::AwaitingCatchUpAck { upto };
                     } else if session.subscriptions.is_empty() {
@@ -211,7 +211,7 @@ impl Federated {
                         marker!(MigrationFinished);
                         self.migrations.migrated_away.insert(client_id);
                         end_session(conn, gateway);
-                        send_frame(peer, &Frame::Moved { number }, gateway);
+                        send_frame(peer, &Frame::Complete { number }, gateway);
                         over.push((peer, number));
                     } else if self
                         .links

@@ -248,29 +248,31 @@ impl Federated {
         let link = self.link(peer);
         match frame {
             Frame::Hello(hello) => self.on_hello(peer, hello, gateway),
-            Frame::Links(views) => {
+            Frame::LinkStates(views) => {
                 let now = gateway.now();
                 self.spanning_tree
                     .iter_mut()
                     .for_each(|spanning_tree| spanning_tree.on_views(views.clone(), now));
             }
-            Frame::Picture(topology_hash) => {
+            Frame::TopologyHash(topology_hash) => {
                 self.spanning_tree
                     .iter_mut()
                     .for_each(|spanning_tree| spanning_tree.on_topology_hash(peer, topology_hash));
             }
-            Frame::Asks(request) => self.on_migration_request(peer, request, gateway),
-            Frame::Answers { number, client_id, answer } => self.on_answer(peer, number, client_id, answer),
-            Frame::Gives { number, client_id, session_chunk } => {
+            Frame::SessionRequest(request) => self.on_migration_request(peer, request, gateway),
+            Frame::SessionResponse { number, client_id, answer } => {
+                self.on_answer(peer, number, client_id, answer);
+            }
+            Frame::Chunk { number, client_id, session_chunk } => {
                 self.on_chunk(peer, number, client_id, session_chunk, gateway);
             }
-            Frame::Declines { number } => self.on_declined(peer, number, gateway),
-            Frame::Has { number } => self.on_chunk_ack(peer, number, gateway),
+            Frame::Cancel { number } => self.on_declined(peer, number, gateway),
+            Frame::ChunkAck { number } => self.on_chunk_ack(peer, number, gateway),
             Frame::Settled { requester, holder, number } => {
                 self.on_settled(peer, requester, holder, number, gateway);
             }
-            Frame::Moved { number } => self.on_moved(peer, number),
-            Frame::Listens { all, begun, ended } => {
+            Frame::Complete { number } => self.on_moved(peer, number),
+            Frame::Filters { all, begun, ended } => {
                 self.on_filter_advertisement(peer, all, &begun, ended, gateway);
             }
             Frame::Groups { all, groups } => self.on_group_advertisement(peer, all, &groups, gateway),

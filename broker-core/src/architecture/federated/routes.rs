@@ -68,7 +68,7 @@ impl Federated {
         let legacy = [is_mixed.then(|| self.legacy_advertisement(filters.as_ref(), &groups).encode(&[]))];
         let current = [
             (!groups.is_empty()).then(|| groups_frame(false, &groups).encode(&[])),
-            filters.map(|Changes { begun, ended }| Frame::Listens { all: false, begun, ended }.encode(&[])),
+            filters.map(|Changes { begun, ended }| Frame::Filters { all: false, begun, ended }.encode(&[])),
         ];
         for (&peer, link) in self.links.iter().filter(|(_, link)| link.conn().is_some()) {
             let frames = if link.is_legacy { &legacy[..] } else { &current[..] };
@@ -86,7 +86,7 @@ impl Federated {
         } else {
             begun.extend(self.group_filters());
         }
-        let frame = Frame::Listens { all: true, begun, ended: Vec::new() };
+        let frame = Frame::Filters { all: true, begun, ended: Vec::new() };
         gateway.output(Output::SendPeer { peer, frame: frame.encode(&[]) });
     }
 

@@ -103,7 +103,7 @@ impl TreeForwarding {
         let begun = std::mem::take(&mut self.begun);
         let links_of = |includes: &dyn Fn(&NodeId) -> bool| {
             let views = self.tree.views().iter().filter(|(node, _)| includes(node));
-            Frame::Links(views.map(|(node, view)| (*node, view.clone())).collect())
+            Frame::LinkStates(views.map(|(node, view)| (*node, view.clone())).collect())
         };
         let (all, some) = (links_of(&|_| true), links_of(&|node| changed.contains(node)));
         for peer in self.conns.keys() {
@@ -113,7 +113,7 @@ impl TreeForwarding {
                 send_frame(*peer, &some);
             }
             if begun.contains(peer) || topology_hash != self.topology_hash {
-                send_frame(*peer, &Frame::Picture(topology_hash));
+                send_frame(*peer, &Frame::TopologyHash(topology_hash));
             }
         }
         (self.edges, self.topology_hash, self.is_stale) = (edges, topology_hash, true);

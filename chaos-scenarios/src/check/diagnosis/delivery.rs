@@ -109,7 +109,7 @@ fn written_twice(
         old = evidence.received.iter().filter(earlier).find(|hop| hop.item(tag).is_some()).unwrap_or(old);
     }
     let reason = match (old.frame.kind, new.frame.kind) {
-        ("PassPush", "HubPush") => {
+        ("UnloggedPush", "HubPush") => {
             let entry = evidence.entries.iter().find(|applied| applied.publishes(tag))?;
             match entry.entry.op {
                 Op::PublishAgain { .. } => format!(
@@ -122,7 +122,7 @@ fn written_twice(
                 ),
             }
         }
-        ("PassPush", "HubPushAgain" | "PassPush") => forgotten(evidence, tag, old, new)?,
+        ("UnloggedPush", "HubPushRetry" | "UnloggedPush") => forgotten(evidence, tag, old, new)?,
         ("Push", "Push") if old.item(tag)?.position == new.item(tag)?.position => {
             resent(evidence, tag, first, new)?
         }

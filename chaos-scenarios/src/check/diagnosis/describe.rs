@@ -74,8 +74,8 @@ pub(super) fn carrier(hop: &Hop<'_>, tag: Tag) -> String {
         (_, Some(op)) => operation(op),
         ("Push", _) => format!("session queue position {position}"),
         ("HubPush", _) => format!("hub queue position {position}"),
-        ("HubPushAgain", _) => format!("hub queue position {position}, retry of unlogged publish {number}"),
-        ("Pass" | "PassPush", _) => format!("unlogged publish {number}"),
+        ("HubPushRetry", _) => format!("hub queue position {position}, retry of unlogged publish {number}"),
+        ("UnloggedPublish" | "UnloggedPush", _) => format!("unlogged publish {number}"),
         _ => "QoS 0".to_owned(),
     };
     format!("a {} frame ({detail})", hop.frame.kind)

@@ -247,7 +247,8 @@ impl<'a> Evidence<'a> {
             shard: applied.shard,
             entry: Some(applied),
         });
-        let offers = self.received.iter().filter(|hop| matches!(hop.frame.kind, "Pass" | "Volatile"));
+        let offers =
+            self.received.iter().filter(|hop| matches!(hop.frame.kind, "UnloggedPublish" | "Volatile"));
         let unlogged = offers.filter(|hop| hop.item(tag).is_some()).filter_map(|hop| {
             Some(Routing { order: hop.order, at: hop.at, shard: hop.frame.shard?, entry: None })
         });

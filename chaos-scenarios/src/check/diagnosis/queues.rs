@@ -102,7 +102,7 @@ fn feed_status(evidence: &Evidence<'_>, shard: ShardId, node: NodeId, feed: Opti
     let later = evidence
         .received
         .iter()
-        .rfind(|hop| hop.node == node && hop.is("Leads", shard) && hop.order > feed.order);
+        .rfind(|hop| hop.node == node && hop.is("LeaderAnnouncement", shard) && hop.order > feed.order);
     let later = later.map(|hop| {
         format!(", and not after node {} announced itself as the leader at {}", hop.peer, Time(hop.at))
     });
@@ -294,7 +294,7 @@ fn skipped(evidence: &Evidence<'_>, tag: Tag, arrival: &Hop<'_>) -> Option<Strin
     })?;
     let cursor = match next {
         _ if arrival.frame.gateway != Some(gateway) => format!("its ID had changed to {gateway}"),
-        Some(next) if arrival.frame.kind == "HubPushAgain" && arrival.item(tag)?.position == Some(next) => {
+        Some(next) if arrival.frame.kind == "HubPushRetry" && arrival.item(tag)?.position == Some(next) => {
             "its deduplication counted the unlogged publish as delivered".to_owned()
         }
         Some(next) => format!("its hub cursor was at position {next}"),

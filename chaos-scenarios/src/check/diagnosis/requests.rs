@@ -66,13 +66,13 @@ pub(super) fn unanswered(evidence: &Evidence<'_>, violation: &Violation) -> Opti
     let is_query = |hop: &Hop<'_>| hop.frame.client_id.as_deref() == client_id && client_id.is_some();
     if let Some(query) = sent
         .clone()
-        .rfind(|hop| hop.frame.kind == "AskSession" && is_query(hop))
+        .rfind(|hop| hop.frame.kind == "SessionQuery" && is_query(hop))
         .filter(|_| session.is_none())
     {
         let mut later = evidence.received.iter().filter(|hop| hop.order > query.order && is_query(hop));
-        if !later.any(|hop| hop.frame.kind == "SessionIs" && hop.node == conn.node) {
+        if !later.any(|hop| hop.frame.kind == "SessionResponse" && hop.node == conn.node) {
             return Some(format!(
-                "the gateway on node {} has no answer to its session query (AskSession), which precedes the \
+                "the gateway on node {} has no answer to its session query, which precedes the \
                  attach; it last sent the query to node {} at {}{}",
                 conn.node,
                 query.peer,
@@ -83,7 +83,7 @@ pub(super) fn unanswered(evidence: &Evidence<'_>, violation: &Violation) -> Opti
     }
     sent.find_map(|hop| {
         let item = hop.frame.items.iter().find(|item| {
-            hop.frame.kind == "Pass"
+            hop.frame.kind == "UnloggedPublish"
                 && Some(&*item.message.publisher) == client_id
                 && !is_settled(evidence, hop, item.unlogged_id.map(|id| id.number))
         })?;
@@ -102,7 +102,10 @@ pub(super) fn unanswered(evidence: &Evidence<'_>, violation: &Violation) -> Opti
 pub(super) fn held_back(evidence: &Evidence<'_>, violation: &Violation) -> Option<String> {
     let conn = evidence.model.conns.get(&violation.conn?)?;
     let unknown = evidence.placement.all().find_map(|shard| {
-        let known = evidence.received.iter().rfind(|hop| hop.node == conn.node && hop.is("Leads", shard));
+        let known = evidence
+            .received
+            .iter()
+            .rfind(|hop| hop.node == conn.node && hop.is("LeaderAnnouncement", shard));
         let leader = evidence.log(shard).next_back()?.proposed?.0;
         (known.map(|hop| hop.peer) != Some(leader))
             .then(|| format!("; it has not learned that node {leader} leads shard {shard}"))

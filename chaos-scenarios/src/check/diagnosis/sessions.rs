@@ -274,14 +274,17 @@ pub(super) fn takeover(evidence: &Evidence<'_>, client_id: &str, violation: &Vio
     let later = |hop: &&Hop<'_>| hop.node == node && hop.order > superseding.order;
     let closed_at = evidence.model.conns.get(&old.conn)?.closed.map(|(_, at, _)| at);
     let arrival = evidence.received.iter().find(is_notice);
-    let announcement = evidence.received.iter().filter(later).find(|hop| hop.is("Leads", shard));
+    let announcement = evidence.received.iter().filter(later).find(|hop| hop.is("LeaderAnnouncement", shard));
     let repair =
         announcement.filter(|hop| arrival.is_none_or(|arrival| hop.order < arrival.order)).map(|leads| {
-            let holds =
-                evidence.sent.iter().filter(later).any(|hop| hop.is("Holds", shard) && hop.at == leads.at);
+            let holds = evidence
+                .sent
+                .iter()
+                .filter(later)
+                .any(|hop| hop.is("OpenConnections", shard) && hop.at == leads.at);
             format!(
                 "; when the leader on node {} announced term {} at {}, the gateway {} its open connections \
-             (Holds)",
+             (OpenConnections)",
                 leads.peer,
                 leads.frame.number.unwrap_or_default(),
                 Time(leads.at),

@@ -112,7 +112,7 @@ impl Frame {
             }
             Frame::HubPushRetry { shard, position, message, unlogged_id, .. } => FrameView {
                 items: vec![item(message, Some(*position), Some(*unlogged_id))],
-                ..of("HubPushAgain", shard)
+                ..of("HubPushRetry", shard)
             },
             Frame::Volatile { shard, message, .. } | Frame::VolatileInTerm { shard, message, .. } => {
                 qos0("Volatile", shard, message)
@@ -124,10 +124,10 @@ impl Frame {
                 let items = publishes.iter().zip(*first..).map(|(publish, number)| {
                     item(&publish.message, None, Some(UnloggedPublishId { gateway: *gateway, number }))
                 });
-                FrameView { items: items.collect(), ..of("Pass", shard) }
+                FrameView { items: items.collect(), ..of("UnloggedPublish", shard) }
             }
             Frame::UnloggedAnswer { shard, answers, .. } => {
-                FrameView { results: answers.clone(), ..of("Passed", shard) }
+                FrameView { results: answers.clone(), ..of("UnloggedAnswer", shard) }
             }
             Frame::UnloggedPush { shard, from, messages, .. } => {
                 let items = messages.iter().map(|pushed| {
@@ -136,24 +136,24 @@ impl Frame {
                         .map(|(gateway, _)| UnloggedPublishId { gateway: *gateway, number: pushed.number });
                     item(&pushed.message, None, id)
                 });
-                FrameView { items: items.collect(), watermarks: from.clone(), ..of("PassPush", shard) }
+                FrameView { items: items.collect(), watermarks: from.clone(), ..of("UnloggedPush", shard) }
             }
             Frame::SessionQuery { shard, client_id } | Frame::UserSessionQuery { shard, client_id, .. } => {
-                FrameView { client_id: Some(client_id.clone()), ..of("AskSession", shard) }
+                FrameView { client_id: Some(client_id.clone()), ..of("SessionQuery", shard) }
             }
             Frame::SessionQueryInTerm { client_id, .. } => {
                 let shard = placement.session_shard(client_id);
-                FrameView { client_id: Some(client_id.clone()), ..of("AskSession", &shard) }
+                FrameView { client_id: Some(client_id.clone()), ..of("SessionQuery", &shard) }
             }
             Frame::SessionResponse { shard, client_id, .. }
             | Frame::UserSessionResponse { shard, client_id, .. } => {
-                FrameView { client_id: Some(client_id.clone()), ..of("SessionIs", shard) }
+                FrameView { client_id: Some(client_id.clone()), ..of("SessionResponse", shard) }
             }
             Frame::LeaderAnnouncement { shard, term } => {
-                FrameView { number: Some(term.0), ..of("Leads", shard) }
+                FrameView { number: Some(term.0), ..of("LeaderAnnouncement", shard) }
             }
             Frame::OpenConnections { shard, sessions } => {
-                FrameView { open_connections: sessions.clone(), ..of("Holds", shard) }
+                FrameView { open_connections: sessions.clone(), ..of("OpenConnections", shard) }
             }
             Frame::Forward { from, to, sequence, .. } => {
                 FrameView { source: Some(*from), number: Some(*sequence), ..of("Forward", to) }

@@ -17,10 +17,10 @@ const STEPS_MAX: usize = 10;
 
 /// The protocols that keep a gateway and a leader in agreement.
 const PROTOCOLS: [Protocol; 7] = [
-    Protocol::new("eviction", "lost its session", &["Holds"], &["Evicted"]),
+    Protocol::new("eviction", "lost its session", &["OpenConnections"], &["Evicted"]),
     Protocol::new("takeover", "a takeover waits", &["Yield"], &["Yielded"]),
     Protocol::new("session feed", "a session queue", &["Feed"], &["FeedStart", "Push"]),
-    Protocol::new("hub feed", "hub queue", &["HubFeed"], &["HubPush", "HubPushAgain"]),
+    Protocol::new("hub feed", "hub queue", &["HubFeed"], &["HubPush", "HubPushRetry"]),
     Protocol::new("delivery progress", "delivery progress", &["Progress"], &[]),
     Protocol::new("detach", "has no connection", &["Detach"], &[]),
     Protocol::new("request", "is unanswered", &["Request"], &["Answer"]),
@@ -103,15 +103,16 @@ pub(in crate::check::diagnosis) fn explain(
     let request = number_after::<u64>(text, "; request ");
     let is_relevant = |hop: &&Hop<'_>| {
         let is_object = match (hop.frame.kind, session) {
-            ("Leads" | "Holds", _) => true,
+            ("LeaderAnnouncement" | "OpenConnections", _) => true,
             (_, Some(session)) => session_of(hop) == Some(session),
             (_, None) => request.is_none_or(|number| hop.frame.number == Some(number)),
         };
-        let kinds = [protocol.first, protocol.second, &["Leads"]];
+        let kinds = [protocol.first, protocol.second, &["LeaderAnnouncement"]];
         is_object && hop.frame.shard == Some(shard) && kinds.iter().any(|kinds| is_any(hop, kinds))
     };
     // The kind of a frame tells which of its two nodes acts as the gateway.
-    let is_for_gateway = |kind| !matches!(kind, "Holds" | "Yielded" | "Feed" | "HubFeed" | "Request");
+    let is_for_gateway =
+        |kind| !matches!(kind, "OpenConnections" | "Yielded" | "Feed" | "HubFeed" | "Request");
     let own_end = |sender, receiver, kind| if is_for_gateway(kind) { receiver } else { sender };
     let sent = evidence.sent.iter().filter(is_relevant);
     let sent: Vec<_> = sent.filter(|hop| own_end(hop.node, hop.peer, hop.frame.kind) == gateway).collect();
@@ -173,10 +174,13 @@ fn is_attached(state: &ShardState, session: Attachment) -> bool {
 /// the object, and the leaders' announcements.
 fn last_exchange(protocol: &Protocol, sent: &[&Hop<'_>], received: &[Hop<'_>]) -> String {
     let last = |kinds: &[&str]| sent.iter().copied().rfind(|hop| is_any(hop, kinds));
-    let (announcement, first, second) = (last(&["Leads"]), last(protocol.first), last(protocol.second));
+    let (announcement, first, second) =
+        (last(&["LeaderAnnouncement"]), last(protocol.first), last(protocol.second));
     let mut clauses = Vec::new();
     let mut previous: Option<&Hop<'_>> = None;
-    for (kinds, hop) in [(&["Leads"][..], announcement), (protocol.first, first), (protocol.second, second)] {
+    for (kinds, hop) in
+        [(&["LeaderAnnouncement"][..], announcement), (protocol.first, first), (protocol.second, second)]
+    {
         match hop.filter(|hop| previous.is_none_or(|previous| hop.order > previous.order)) {
             Some(hop) => {
                 clauses.push(frames::fate(hop, received));
@@ -221,7 +225,9 @@ pub(in crate::check::diagnosis) fn unreconciled(
 ) -> Option<String> {
     let Connection { node, conn, client_id, session, .. } = *connection;
     let report = evidence.received.iter().rfind(|hop| {
-        hop.peer == node && hop.is("Holds", entry.shard) && hop.frame.open_connections.contains(&session)
+        hop.peer == node
+            && hop.is("OpenConnections", entry.shard)
+            && hop.frame.open_connections.contains(&session)
     })?;
     let has_applied = evidence.probes_of(report.node).any(|(order, record)| {
         let Probe::Applied { shard, index, .. } = record.probe else { return false };
@@ -231,7 +237,7 @@ pub(in crate::check::diagnosis) fn unreconciled(
     (has_applied && notice.is_none_or(|notice| notice.order < report.order)).then(|| {
         format!(
             "the leader's reconciliation of a gateway's open connections skipped an eviction: at {}, node \
-             {} handled the Holds frame in which node {node} listed connection {conn} of '{client_id}' as \
+             {} handled the frame in which node {node} listed connection {conn} of '{client_id}' as \
              open, and sent no Evicted frame, although {}; before that, {fate}",
             Time(report.at),
             report.node,
@@ -249,18 +255,18 @@ fn unevicted(evidence: &Evidence<'_>, connection: &Connection<'_>, entry: &Appli
     let (notice, fate) = last_notice(evidence, session);
     let since = notice.map_or(entry.order, |notice| notice.order);
     let later = |hop: &&Hop<'_>| hop.node == node && hop.order > since;
-    let announcement = evidence.received.iter().filter(later).rfind(|hop| hop.is("Leads", entry.shard));
-    let report = evidence.sent.iter().filter(later).rfind(|hop| hop.is("Holds", entry.shard));
+    let announcement =
+        evidence.received.iter().filter(later).rfind(|hop| hop.is("LeaderAnnouncement", entry.shard));
+    let report = evidence.sent.iter().filter(later).rfind(|hop| hop.is("OpenConnections", entry.shard));
     let repair = match (announcement, report) {
         (_, Some(report)) if report.frame.open_connections.contains(&session) => {
             format!("; {}", frames::fate(report, &evidence.received))
         }
-        (_, Some(report)) => format!(
-            "; the gateway's list of open connections (Holds) of {} omitted the connection",
-            Time(report.at)
-        ),
+        (_, Some(report)) => {
+            format!("; the gateway's list of open connections of {} omitted the connection", Time(report.at))
+        }
         (Some(leads), None) => format!(
-            "; the gateway did not report its open connections (Holds) when node {} announced itself at {}",
+            "; the gateway did not report its open connections when node {} announced itself at {}",
             leads.peer,
             Time(leads.at)
         ),
@@ -294,13 +300,14 @@ mod tests {
     fn the_last_exchange_names_lost_and_missing_frames() {
         let protocol =
             PROTOCOLS.iter().find(|protocol| protocol.name == "hub feed").expect("the check exists");
-        let [leads, feed] = ["Leads", "HubFeed"].map(|kind| FrameView { kind, ..FrameView::default() });
+        let [leads, feed] =
+            ["LeaderAnnouncement", "HubFeed"].map(|kind| FrameView { kind, ..FrameView::default() });
         let (announcement, received) = (hop(2, 4, 3, &leads), [hop(3, 3, 4, &leads)]);
         let text = last_exchange(protocol, &[&hop(1, 3, 4, &feed), &announcement], &received);
         assert!(text.contains("arrived at 0.000 s; no HubFeed was sent after"), "{text}");
         let text = last_exchange(protocol, &[&announcement, &hop(4, 3, 4, &feed)], &received);
         assert!(
-            text.contains("to node 4 was lost on the link; no HubPush or HubPushAgain was sent"),
+            text.contains("to node 4 was lost on the link; no HubPush or HubPushRetry was sent"),
             "{text}"
         );
     }

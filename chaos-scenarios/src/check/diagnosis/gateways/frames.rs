@@ -8,10 +8,10 @@ pub(super) fn name(hop: &Hop<'_>) -> String {
     let detail = match (hop.frame.kind, &hop.frame.op, hop.frame.number) {
         (_, Some(op), Some(number)) => format!(" (request {number}, {})", operation(op)),
         ("Answer", _, Some(number)) => format!(" (request {number})"),
-        ("Leads", _, Some(term)) => format!(" (term {term})"),
+        ("LeaderAnnouncement", _, Some(term)) => format!(" (term {term})"),
         ("Push", _, Some(end)) => format!(" (window end {end})"),
         ("Feed" | "FeedStart" | "HubFeed", _, Some(position)) => format!(" (position {position})"),
-        ("Holds", ..) => format!(" (open connections: {})", hop.frame.open_connections.len()),
+        ("OpenConnections", ..) => format!(" (open connections: {})", hop.frame.open_connections.len()),
         _ => String::new(),
     };
     format!("{} frame{detail}", hop.frame.kind)

@@ -48,7 +48,7 @@ impl Update {
         let Update { at, node, group, from, term, before, after } = *self;
         format!(
             "node {node} accepted a stale leader announcement, so its known term of group {group} \
-             decreased: at {}, the Leads frame of node {from} for term {term} replaced its record of {} \
+             decreased: at {}, the announcement of node {from} for term {term} replaced its record of {} \
              with {}",
             Time(at),
             record(before),
@@ -117,7 +117,7 @@ pub(super) fn explain(
     let cause = from_updates(&updates, leader, link_loss).unwrap_or_else(|| {
         let since = down.max(link_loss);
         let sent = evidence.sent.iter().rfind(|hop| {
-            hop.is("Leads", group)
+            hop.is("LeaderAnnouncement", group)
                 && (Some(hop.node), hop.peer) == (leader, node)
                 && hop.at <= until
                 && since.is_none_or(|since| hop.at >= since)
@@ -127,9 +127,9 @@ pub(super) fn explain(
         let fate = match (sent, since) {
             (Some(hop), _) => frames::fate(hop, &evidence.received),
             (None, Some(at)) => {
-                format!("no leader sent it a current Leads frame after their link ended at {}", Time(at))
+                format!("no leader sent it a current announcement after their link ended at {}", Time(at))
             }
-            (None, None) => "no leader sent it a current Leads frame".to_owned(),
+            (None, None) => "no leader sent it a current announcement".to_owned(),
         };
         format!("node {node} lacks the announcement of the leader of group {group}: {fate}")
     });
