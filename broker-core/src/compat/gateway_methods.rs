@@ -37,15 +37,15 @@ impl Gateway {
         fn must_wait(&Self, id: ConnId) -> bool => conns.has_uncommitted;
         fn hub_hear(&mut Self, id: ConnId, filter: &TopicFilter, shard: ShardId, path: DeliveryPath)
             => hub_activate;
-        fn deliver_heard(&mut Self, shard: ShardId, path: DeliveryPath, message: &Rc<Message>, is_owned: bool) -> bool
-            => deliver_from_shard;
+        fn deliver_heard(&mut Self, shard: ShardId, path: DeliveryPath, message: &Rc<Message>, is_owned: bool)
+            -> bool => deliver_from_shard;
         fn fall_behind(&mut Self, id: ConnId, shard: ShardId) => conns.raise_retained_barrier;
         fn caught_up(&mut Self, id: ConnId, shard: ShardId) => lower_retained_barrier;
         fn await_feed(&mut Self, session: Attachment, shard: ShardId) -> bool => conns.expect_shard_queue;
         fn open_feed(&mut Self, session: Attachment, shard: ShardId, base: Position, sent: Position)
             => open_shard_queue;
-        fn push_feed(&mut Self, session: Attachment, shard: ShardId, first: Position, end: Position, items: Vec<Pushed>)
-            => cache_queue_items;
+        fn push_feed(&mut Self, session: Attachment, shard: ShardId, first: Position, end: Position,
+            items: Vec<Pushed>) => cache_queue_items;
         fn feeds_from(&Self, shard: ShardId) -> Vec<PushRequest> => conns.push_requests;
         fn is_fed(&Self, id: ConnId, shard: ShardId) -> bool => conns.has_shard_queue;
         fn pump_mirrors(&mut Self) => pump_queue_caches;

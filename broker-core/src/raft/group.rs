@@ -484,8 +484,8 @@ impl RaftGroup {
     }
 
     /// Proposes an entry. Proposals are buffered until the end of the event-loop turn, so that each follower
-    /// receives one append and responds once. An entry is committed when [`RaftGroup::next_committed`] returns it, which may
-    /// never happen if the leader changes.
+    /// receives one append and responds once. An entry is committed when [`RaftGroup::next_committed`]
+    /// returns it, which may never happen if the leader changes.
     ///
     /// # Errors
     /// If this replica is not the leader, is transferring leadership, or has too much uncommitted

@@ -1,4 +1,4 @@
-//! Request identifiers: the sender of a request and its sequence number.
+//! Request identifiers: the sender of a request, its connection and its sequence number.
 
 use crate::base::ids::{Epoch, Incarnation, NodeId, ShardId};
 use serde::{Deserialize, Serialize};

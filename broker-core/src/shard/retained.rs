@@ -3,7 +3,7 @@
 //! Retained messages are part of the shard state, so they are replicated like the rest of it: each
 //! replica stores a message when it applies the publish from the shard's log, and a lagging replica
 //! receives the messages in a snapshot. Federated nodes share no log, and use
-//! `architecture/federated/retained_replication.rs` instead.
+//! `architecture/federated/routes.rs` instead.
 
 use super::deadlines::{Deadlines, Timeout};
 use super::entry::QueueLimits;

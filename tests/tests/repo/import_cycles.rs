@@ -23,11 +23,9 @@ const CORE_GROUPS: [&str; 7] = [
 ];
 
 /// The accepted cycles of broker-core.
-const CORE_CYCLES: [[&str; 2]; 2] = [
+const CORE_CYCLES: [[&str; 2]; 1] = [
     // Packets contain reason codes, and the valid reason codes depend on the packet type.
     ["codec::packet", "codec::reason"],
-    // The snapshot decoder falls back to the legacy format, which converts to the current types.
-    ["replication::node_log::legacy", "replication::node_log::snapshot"],
 ];
 
 /// A module or item path, relative to the crate root.

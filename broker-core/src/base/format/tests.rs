@@ -1,6 +1,6 @@
 use super::{
     FeatureLevel, FormatError, MARK, PINNED_EXCESS_BYTES_MAX, SCRATCH_BYTES_MAX, UNMARKED, Versions, encode,
-    encode_marked, exactly, sharing, split_marked,
+    encode_marked, exactly, shared, sharing, split_marked,
 };
 use bytes::Bytes;
 use serde::de::DeserializeOwned;

@@ -1,4 +1,4 @@
-//! Decodes frames into packets.
+//! Decodes frames into packets, and rejects from clients the packets that only a server may send.
 
 mod connect;
 mod publish;

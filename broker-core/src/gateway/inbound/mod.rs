@@ -29,6 +29,15 @@ use crate::view::Direction;
 use bytes::Bytes;
 use bytestring::ByteString;
 
+/// The reason codes of a response.
+#[derive(Debug)]
+pub enum Answer {
+    /// One reason code.
+    Reason(ReasonCode),
+    /// One reason code for each topic filter.
+    Reasons(Vec<ReasonCode>),
+}
+
 /// Why the processing of a batch of packets stopped.
 enum StopReason {
     /// No complete packet is left, or the connection may not process more packets in its current
@@ -475,13 +484,4 @@ impl Client<'_> {
             None => Ok(()),
         }
     }
-}
-
-/// The reason codes of a response.
-#[derive(Debug)]
-pub enum Answer {
-    /// One reason code.
-    Reason(ReasonCode),
-    /// One reason code for each topic filter.
-    Reasons(Vec<ReasonCode>),
 }
