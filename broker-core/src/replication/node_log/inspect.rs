@@ -117,16 +117,9 @@ impl MemberSnapshot {
     /// # Errors
     /// If the snapshot is malformed.
     pub fn decode(snapshot: &Snapshot) -> Result<Self, NodeLogError> {
-        let NodeRecord {
-            boot_epoch,
-            directory,
-            removed_replicas,
-            data_dir_id,
-            introductions,
-            clocks,
-            replicas,
-        } = snapshot::decode(FeatureLevel::NEWEST, &snapshot.chunks)?;
+        let node = snapshot::decode(FeatureLevel::NEWEST, &snapshot.chunks)?;
+        let NodeRecord { boot_epoch, directory, data_dir_id, introductions, clocks, .. } = node;
         let metadata = MemberMetadata { boot_epoch, directory, data_dir_id, introductions, clocks };
-        Ok(MemberSnapshot { metadata, replicas, removed_replicas })
+        Ok(MemberSnapshot { metadata, replicas: node.replicas, removed_replicas: node.removed_replicas })
     }
 }

@@ -29,15 +29,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 /// A node's WAL. Tracks which records are buffered, in flight and synced.
 #[derive(Debug)]
 pub struct NodeLog {
-    boot_epoch: u64,
-    directory: Option<Directory>,
-    /// The hard state of replicas that were removed from this node.
-    removed_replicas: BTreeMap<ShardId, HardState>,
-    data_dir_id: Option<u64>,
-    /// The data directory ID, boot epoch and process ID that each member last reported.
-    introductions: BTreeMap<NodeId, Introduction>,
-    /// For each shard, the offset between this node's wall clock and the shard's expiry clock.
-    clocks: BTreeMap<ShardId, ClockOffset>,
+    /// Has no replicas, because their groups own them.
+    node: NodeRecord,
     last: Lsn,
     durable: Lsn,
     unwritten: Vec<Record>,
@@ -88,14 +81,10 @@ impl NodeLog {
         recovered: &Recovered,
         now: Instant,
     ) -> Result<Opened, NodeLogError> {
-        let found = recovery::read(max_level, recovered)?;
+        let mut found = recovery::read(max_level, recovered)?;
+        let (replicas, directory) = (std::mem::take(&mut found.node.replicas), found.node.directory.clone());
         let log = NodeLog {
-            boot_epoch: found.boot_epoch,
-            directory: found.directory.clone(),
-            removed_replicas: found.removed_replicas,
-            data_dir_id: found.data_dir_id,
-            introductions: found.introductions,
-            clocks: found.clocks,
+            node: found.node,
             last: found.last,
             durable: found.last,
             unwritten: Vec::new(),
@@ -106,18 +95,18 @@ impl NodeLog {
             log_bytes: found.log_bytes,
             durable_since: now,
         };
-        Ok(Opened { log, replicas: found.replicas, directory: found.directory })
+        Ok(Opened { log, replicas, directory })
     }
 
     /// The node's boot epoch: the number of process starts with this data directory. 0 before the
     /// first start.
     pub fn boot_epoch(&self) -> u64 {
-        self.boot_epoch
+        self.node.boot_epoch
     }
 
     /// Appends a record that changes no state: it stores the current boot epoch again.
     pub fn append_noop(&mut self) -> Lsn {
-        self.push(&Body::BootEpoch(self.boot_epoch))
+        self.push(&Body::BootEpoch(self.node.boot_epoch))
     }
 
     /// Increments the boot epoch. The new epoch must not be used until the returned record is
@@ -126,8 +115,8 @@ impl NodeLog {
     /// # Panics
     /// If the boot epoch overflows.
     pub fn increment_boot_epoch(&mut self) -> Lsn {
-        self.boot_epoch = self.boot_epoch.checked_add(1).expect("the boot epoch does not overflow");
-        self.push(&Body::BootEpoch(self.boot_epoch))
+        self.node.boot_epoch = self.node.boot_epoch.checked_add(1).expect("the boot epoch does not overflow");
+        self.push(&Body::BootEpoch(self.node.boot_epoch))
     }
 
     /// Takes the records appended since the last call as one write. `now` is the time of the
@@ -217,28 +206,17 @@ impl NodeLog {
         assert!(self.unwritten.is_empty(), "take the pending write before starting a snapshot");
         self.log_bytes = 0;
         // The snapshot replaces the records of removed replicas, whose votes must survive.
-        let (directory, removed_replicas) = (self.directory.clone(), self.removed_replicas.clone());
-        let (data_dir_id, introductions, clocks) =
-            (self.data_dir_id, self.introductions.clone(), self.clocks.clone());
-        let node_state = NodeRecord {
-            boot_epoch: self.boot_epoch,
-            directory,
-            removed_replicas,
-            data_dir_id,
-            introductions,
-            clocks,
-            replicas,
-        };
+        let node_state = NodeRecord { replicas, ..self.node.clone() };
         NodeSnapshot { upto: self.last, node_state }
     }
 
     /// Returns the ID of the data directory. If there is none yet, records `new_id` as the ID.
     pub fn data_dir_id(&mut self, new_id: u64) -> u64 {
-        if self.data_dir_id.is_none() {
-            self.data_dir_id = Some(new_id);
+        if self.node.data_dir_id.is_none() {
+            self.node.data_dir_id = Some(new_id);
             self.push(&Body::DataDirId(new_id));
         }
-        self.data_dir_id.unwrap_or(new_id)
+        self.node.data_dir_id.unwrap_or(new_id)
     }
 
     /// Checks `introduction`, the data directory ID, boot epoch and process ID of a peer that
@@ -251,10 +229,10 @@ impl NodeLog {
         member: NodeId,
         introduction: Introduction,
     ) -> Result<(), IdentityMismatch> {
-        let known = self.introductions.get(&member);
+        let known = self.node.introductions.get(&member);
         known.map_or(Ok(()), |known| introduction.follows(known))?;
         if known != Some(&introduction) {
-            self.introductions.insert(member, introduction);
+            self.node.introductions.insert(member, introduction);
             self.push(&Body::PeerIntroduced { member, introduction });
         }
         Ok(())
@@ -262,7 +240,7 @@ impl NodeLog {
 
     /// The data directory ID, boot epoch and process ID that `member` last reported.
     pub(crate) fn introduction_of(&self, member: NodeId) -> Option<Introduction> {
-        self.introductions.get(&member).copied()
+        self.node.introductions.get(&member).copied()
     }
 
     /// The cluster that this data directory belongs to, if that is known.
@@ -273,26 +251,26 @@ impl NodeLog {
     /// Records the cluster that this data directory belongs to.
     pub(crate) fn set_affiliation(&mut self, affiliation: Affiliation) {
         let introduction = affiliation.to_stored();
-        self.introductions.insert(IDENTITY_SLOT, introduction);
+        self.node.introductions.insert(IDENTITY_SLOT, introduction);
         self.push(&Body::PeerIntroduced { member: IDENTITY_SLOT, introduction });
     }
 
     /// For each shard, the last recorded offset between this node's wall clock and the shard's
     /// clock for session and message expiry. A missing shard has offset 0.
     pub fn clocks(&self) -> &BTreeMap<ShardId, ClockOffset> {
-        &self.clocks
+        &self.node.clocks
     }
 
     /// Records each shard's offset from this node's wall clock, replacing all previous offsets.
     pub fn set_clocks(&mut self, clocks: BTreeMap<ShardId, ClockOffset>) {
         self.push(&Body::Clocks(clocks.clone()));
-        self.clocks = clocks;
+        self.node.clocks = clocks;
     }
 
     /// Records this node's current copy of the cluster directory: the members and their replica
     /// assignments.
     pub fn directory(&mut self, directory: &Directory) {
-        let earlier = self.directory.replace(directory.clone());
+        let earlier = self.node.directory.replace(directory.clone());
         if let Some(update) =
             earlier.and_then(|earlier| directory.update_since(earlier.settings().revision()))
         {
@@ -308,18 +286,18 @@ impl NodeLog {
     /// Records the removal of this node's replica of `group`. Its hard state `hard` is kept, so
     /// that a later replica cannot vote twice in a term.
     pub fn remove_replica(&mut self, group: ShardId, hard: HardState) {
-        self.removed_replicas.insert(group, hard);
+        self.node.removed_replicas.insert(group, hard);
         self.push(&Body::ReplicaRemoved { group });
     }
 
     /// The hard state of this node's removed replica of `group`, or the default if there is none.
     pub fn voted(&self, group: ShardId) -> HardState {
-        self.removed_replicas.get(&group).copied().unwrap_or_default()
+        self.node.removed_replicas.get(&group).copied().unwrap_or_default()
     }
 
     /// Whether this node's replica of `group` was removed and has not been recreated.
     pub fn was_replica_removed(&self, group: ShardId) -> bool {
-        self.removed_replicas.contains_key(&group)
+        self.node.removed_replicas.contains_key(&group)
     }
 
     /// Records an update of a group: its hard state, if changed, and new entries, which overwrite
@@ -349,7 +327,7 @@ impl NodeLog {
     /// position `base`, and that its Raft log is emptied.
     pub(crate) fn append_snapshot(&mut self, group: ShardId, base: &SnapshotMeta, chunks: &[Bytes]) -> Lsn {
         self.groups.insert(group);
-        self.removed_replicas.remove(&group);
+        self.node.removed_replicas.remove(&group);
         if base.index > Index(1) && buggify!(OrphanedSnapshotPiece) {
             self.push(&Body::SnapshotPiece { group, piece: Bytes::from_static(b"orphan") });
         }

@@ -1,14 +1,13 @@
 //! Recovery of a node's state from its snapshot and WAL at startup.
 
 use super::record::{Body, NodeLogError};
-use super::snapshot;
+use super::snapshot::{self, NodeRecord};
 use crate::api::Recovered;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::format;
-use crate::base::ids::{COUNTER_MAX, Index, Lsn, NodeId, ShardId};
-use crate::base::time::ClockOffset;
-use crate::membership::{Directory, Introduction};
-use crate::replication::replica::{HardState, Replica};
+use crate::base::ids::{COUNTER_MAX, Index, Lsn, ShardId};
+use crate::membership::Directory;
+use crate::replication::replica::Replica;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
@@ -16,22 +15,8 @@ use std::collections::BTreeMap;
 const BOOT_EPOCH_MAX: u64 = u64::MAX / 2;
 
 /// The state recovered from a node's disk.
-#[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct RecoveredNodeState {
-    /// The last recorded boot epoch; 0 on the first start.
-    pub(super) boot_epoch: u64,
-    /// The node's replicas, by shard.
-    pub(super) replicas: BTreeMap<ShardId, Replica>,
-    /// The hard state of replicas that were removed from this node.
-    pub(super) removed_replicas: BTreeMap<ShardId, HardState>,
-    /// The last recorded cluster directory; `None` on the first start.
-    pub(super) directory: Option<Directory>,
-    /// The ID of the data directory; `None` on the first start.
-    pub(super) data_dir_id: Option<u64>,
-    /// The data directory ID, boot epoch and process ID that each member last reported.
-    pub(super) introductions: BTreeMap<NodeId, Introduction>,
-    /// For each shard, the offset between this node's wall clock and the shard's expiry clock.
-    pub(super) clocks: BTreeMap<ShardId, ClockOffset>,
+    pub(super) node: NodeRecord,
     /// The LSN of the last record.
     pub(super) last: Lsn,
     /// Bytes of records after the snapshot.
@@ -44,17 +29,12 @@ pub(super) fn read(
     max_level: FeatureLevel,
     recovered: &Recovered,
 ) -> Result<RecoveredNodeState, NodeLogError> {
-    let mut found = RecoveredNodeState::default();
+    let (mut found, mut last, mut log_bytes) = (NodeRecord::default(), Lsn::default(), 0);
     if let Some(snapshot) = &recovered.snapshot {
-        let node_state = snapshot::decode(max_level, &snapshot.chunks)?;
-        if node_state.boot_epoch > BOOT_EPOCH_MAX || snapshot.upto.0 > COUNTER_MAX {
+        (found, last) = (snapshot::decode(max_level, &snapshot.chunks)?, snapshot.upto);
+        if found.boot_epoch > BOOT_EPOCH_MAX || last.0 > COUNTER_MAX {
             return Err(NodeLogError::SnapshotMalformed);
         }
-        (found.boot_epoch, found.replicas) = (node_state.boot_epoch, node_state.replicas);
-        (found.removed_replicas, found.directory) = (node_state.removed_replicas, node_state.directory);
-        (found.data_dir_id, found.introductions) = (node_state.data_dir_id, node_state.introductions);
-        found.clocks = node_state.clocks;
-        found.last = snapshot.upto;
     }
     // Snapshot pieces whose `Base` record has not been read yet. A crash can leave an incomplete
     // snapshot, followed by the pieces of a later one.
@@ -117,13 +97,13 @@ pub(super) fn read(
                 }
             }
         }
-        found.last = record.lsn;
-        found.log_bytes += record.body.len() as u64;
+        last = record.lsn;
+        log_bytes += record.body.len() as u64;
     }
     for replica in found.replicas.values_mut() {
         clamp_commit_index(replica);
     }
-    Ok(found)
+    Ok(RecoveredNodeState { node: found, last, log_bytes })
 }
 
 /// Clamps the commit index to the recovered log. A large append spans several WAL records, the

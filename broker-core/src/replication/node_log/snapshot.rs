@@ -30,11 +30,16 @@ pub(super) struct SnapshotHeader {
 /// The persistent state of a node, as stored in its snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct NodeRecord {
+    /// 0 on the first start.
     pub(super) boot_epoch: u64,
+    /// `None` on the first start, like `data_dir_id`.
     pub(super) directory: Option<Directory>,
+    /// The hard state of replicas that were removed from this node.
     pub(super) removed_replicas: BTreeMap<ShardId, HardState>,
     pub(super) data_dir_id: Option<u64>,
+    /// The data directory ID, boot epoch and process ID that each member last reported.
     pub(super) introductions: BTreeMap<NodeId, Introduction>,
+    /// For each shard, the offset between this node's wall clock and the shard's expiry clock.
     pub(super) clocks: BTreeMap<ShardId, ClockOffset>,
     pub(super) replicas: BTreeMap<ShardId, Replica>,
 }
@@ -132,27 +137,19 @@ pub(super) fn decode(max_level: FeatureLevel, chunks: &[Bytes]) -> Result<NodeRe
         Some((_, contents)) => format::exactly(contents),
         None => None,
     };
-    let SnapshotHeader {
-        boot_epoch,
-        directory,
-        removed_replicas,
-        data_dir_id,
-        introductions,
-        groups,
-        clocks,
-    } = contents.ok_or(NodeLogError::SnapshotMalformed)?;
+    let header = contents.ok_or(NodeLogError::SnapshotMalformed)?;
     let directory =
-        directory.as_deref().map(Directory::decode).transpose().map_err(NodeLogError::Directory)?;
+        header.directory.as_deref().map(Directory::decode).transpose().map_err(NodeLogError::Directory)?;
     let mut rest = rest.iter();
-    let replicas = groups.into_iter().map(|group| replica(group, &mut rest)).collect::<Option<_>>();
+    let replicas = header.groups.into_iter().map(|group| replica(group, &mut rest)).collect::<Option<_>>();
     match (replicas, rest.next()) {
         (Some(replicas), None) => Ok(NodeRecord {
-            boot_epoch,
+            boot_epoch: header.boot_epoch,
             directory,
-            removed_replicas,
-            data_dir_id,
-            introductions,
-            clocks,
+            removed_replicas: header.removed_replicas,
+            data_dir_id: header.data_dir_id,
+            introductions: header.introductions,
+            clocks: header.clocks,
             replicas,
         }),
         _ => Err(NodeLogError::SnapshotMalformed),
