@@ -3,7 +3,8 @@
 
 use crate::topic::level_tree::{LevelTree, NodeIndex, ROOT, TreeNode};
 use crate::topic::{TopicFilter, TopicName};
-use std::collections::btree_map;
+use std::collections::btree_map::Range;
+use std::ops::Bound::Included;
 
 /// A map from topic names to values that can also be searched by topic filter.
 ///
@@ -51,13 +52,13 @@ impl<V> RetainedStore<V> {
     pub fn for_each_match(&self, filter: &TopicFilter, mut visit: impl FnMut(&TopicName, &V)) {
         let mut levels: Vec<&str> = filter.levels().collect();
         let below = levels.pop_if(|last| *last == "#").is_some();
-        RetainedWalk::new(&self.topics, Search { levels, below, dollar: false })
-            .for_each(|(topic, value)| visit(topic, value));
+        let dollar = levels.first().is_some_and(|first| *first != "+");
+        Search { levels, below, dollar }.walk(&self.topics).for_each(|(topic, value)| visit(topic, value));
     }
 
     /// Iterates over all topics and their values, sorted level by level.
     pub fn iter(&self) -> impl Iterator<Item = (&TopicName, &V)> {
-        RetainedWalk::new(&self.topics, Search { levels: Vec::new(), below: true, dollar: true })
+        Search { levels: Vec::new(), below: true, dollar: true }.walk(&self.topics)
     }
 
     /// Whether the store is empty.
@@ -83,7 +84,7 @@ struct Search<'f> {
     levels: Vec<&'f str>,
     /// Whether the filter ends in `#`, so that all descendant topics match too.
     below: bool,
-    /// Whether a wildcard in the first level matches topics that start with `$`. \[MQTT-4.7.2-1\]
+    /// Whether topics that start with `$` can match. A leading wildcard excludes them. \[MQTT-4.7.2-1\]
     dollar: bool,
 }
 
@@ -92,66 +93,36 @@ impl Search<'_> {
         depth == self.levels.len() || (self.below && depth > self.levels.len())
     }
 
-    fn branches<'s, T>(&self, depth: usize, node: &'s TreeNode<T>) -> LevelBranches<'s> {
+    /// The children of `node` that may lead to a match.
+    fn branches<'s, T>(&self, depth: usize, node: &'s TreeNode<T>) -> Range<'s, Box<str>, NodeIndex> {
         match self.levels.get(depth) {
-            Some(&"+") => LevelBranches::All(node.children.iter()),
-            Some(&level) => LevelBranches::One(node.children.get(level).copied()),
-            None if self.below => LevelBranches::All(node.children.iter()),
-            None => LevelBranches::One(None),
+            None if !self.below => Range::default(),
+            None | Some(&"+") => node.children.range::<str, _>(..),
+            Some(&level) => node.children.range::<str, _>((Included(level), Included(level))),
         }
     }
-}
 
-/// The children of one node that are still to be visited.
-enum LevelBranches<'s> {
-    One(Option<NodeIndex>),
-    All(btree_map::Iter<'s, Box<str>, NodeIndex>),
-}
-
-impl LevelBranches<'_> {
-    fn next(&mut self, dollar: bool) -> Option<NodeIndex> {
-        match self {
-            LevelBranches::One(child) => child.take(),
-            LevelBranches::All(children) => {
-                children.find(|(name, _)| dollar || !name.starts_with('$')).map(|(_, &child)| child)
+    /// Iterates depth-first over the matching topics. The stack holds one entry per level of the
+    /// current topic.
+    fn walk<V>(self, topics: &LevelTree<Option<(TopicName, V)>>) -> impl Iterator<Item = (&TopicName, &V)> {
+        let mut stack = vec![self.branches(0, topics.node(ROOT))];
+        std::iter::from_fn(move || {
+            loop {
+                let depth = stack.len();
+                let dollar = self.dollar || depth > 1;
+                let Some((_, &child)) = stack.last_mut()?.find(|(name, _)| dollar || !name.starts_with('$'))
+                else {
+                    stack.pop();
+                    continue;
+                };
+                let node = topics.node(child);
+                stack.push(self.branches(depth, node));
+                if self.includes(depth)
+                    && let Some((topic, value)) = &node.content
+                {
+                    return Some((topic, value));
+                }
             }
-        }
-    }
-}
-
-/// A depth-first iterator over the matching topics. Its stack holds one entry per level of the
-/// current topic.
-struct RetainedWalk<'s, 'f, V> {
-    topics: &'s LevelTree<Option<(TopicName, V)>>,
-    wanted: Search<'f>,
-    stack: Vec<LevelBranches<'s>>,
-}
-
-impl<'s, 'f, V> RetainedWalk<'s, 'f, V> {
-    fn new(topics: &'s LevelTree<Option<(TopicName, V)>>, wanted: Search<'f>) -> Self {
-        let stack = vec![wanted.branches(0, topics.node(ROOT))];
-        RetainedWalk { topics, wanted, stack }
-    }
-}
-
-impl<'s, V> Iterator for RetainedWalk<'s, '_, V> {
-    type Item = (&'s TopicName, &'s V);
-
-    fn next(&mut self) -> Option<Self::Item> {
-        loop {
-            let depth = self.stack.len();
-            let dollar = self.wanted.dollar || depth > 1;
-            let Some(child) = self.stack.last_mut()?.next(dollar) else {
-                self.stack.pop();
-                continue;
-            };
-            let node = self.topics.node(child);
-            self.stack.push(self.wanted.branches(depth, node));
-            if self.wanted.includes(depth)
-                && let Some((topic, value)) = &node.content
-            {
-                return Some((topic, value));
-            }
-        }
+        })
     }
 }
