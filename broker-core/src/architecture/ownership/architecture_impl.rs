@@ -172,7 +172,7 @@ impl Ownership {
         if self.snapshots.is_due(self.log.log_bytes(), state_bytes, &self.disk_quota, now) {
             self.begin_snapshot(now, turn);
         }
-        let next_encoding = self.encoders.encode(&mut self.replicas, &mut self.snapshots, now, turn);
+        let next_encoding = self.encode(now, turn);
         let next_decoding = self.replicas.decode(now, turn);
         let next_batch = self.peers.send_paced(turn);
         let next = [next_encoding, next_decoding, next_batch]

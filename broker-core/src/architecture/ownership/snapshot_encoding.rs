@@ -2,10 +2,8 @@
 //! lagging follower. Both are encoded incrementally, one chunk per event-loop turn.
 
 use super::Ownership;
-use super::local_replicas::Replicas;
 use crate::api::Output;
 use crate::architecture::snapshot_encoder::{PAUSE, SnapshotEncoder};
-use crate::architecture::snapshot_policy::SnapshotPolicy;
 use crate::base::time::Instant;
 use crate::event::Event;
 use crate::gateway::Turn;
@@ -45,50 +43,43 @@ impl Ownership {
             self.begin_snapshot(now, turn);
         }
     }
-}
 
-impl SnapshotEncoders {
     /// Encodes the next chunk if it is due, and returns the deadline for the following one. A
     /// follower's snapshot has priority, because the follower provides no redundancy until it has
     /// caught up.
-    pub(super) fn encode(
-        &mut self,
-        replicas: &mut Replicas,
-        policy: &mut SnapshotPolicy,
-        now: Instant,
-        turn: &mut Turn,
-    ) -> Option<Instant> {
-        if self.follower_snapshot.is_none() {
-            self.follower_snapshot = replicas.next_needing_snapshot().map(|(shard, replica)| {
-                let (base, state, bytes) = replica.begin_snapshot();
-                (base, SnapshotEncoder::new([(shard, state)], bytes, now))
-            });
+    pub(super) fn encode(&mut self, now: Instant, turn: &mut Turn) -> Option<Instant> {
+        if self.encoders.follower_snapshot.is_none() {
+            self.encoders.follower_snapshot =
+                self.replicas.next_needing_snapshot().map(|(shard, replica)| {
+                    let (base, state, bytes) = replica.begin_snapshot();
+                    (base, SnapshotEncoder::new([(shard, state)], bytes, now))
+                });
         }
         let mut next_follower_at = None;
-        if let Some((_, encoding)) = &mut self.follower_snapshot {
+        if let Some((_, encoding)) = &mut self.encoders.follower_snapshot {
             if !encoding.encode_step(now) {
                 return Some(encoding.next_at());
             }
-            self.finish_follower_snapshot(replicas);
+            self.finish_follower_snapshot();
             // Another shard's follower may be waiting, and must not wait for the next tick.
             next_follower_at = Some(now + PAUSE);
         }
-        let Some((_, encoding)) = &mut self.snapshot else { return next_follower_at };
+        let Some((_, encoding)) = &mut self.encoders.snapshot else { return next_follower_at };
         if !encoding.encode_step(now) {
             return Some(encoding.next_at());
         }
-        let (snapshot, encoding) = self.snapshot.take()?;
+        let (snapshot, encoding) = self.encoders.snapshot.take()?;
         let snapshot = snapshot.complete(encoding.into_encoded());
-        policy.note_size(snapshot.chunks.iter().map(|chunk| chunk.len() as u64).sum());
+        self.snapshots.note_size(snapshot.chunks.iter().map(|chunk| chunk.len() as u64).sum());
         turn.output(Output::Snapshot(snapshot));
         next_follower_at
     }
 
-    fn finish_follower_snapshot(&mut self, replicas: &mut Replicas) {
-        let Some((base, encoding)) = self.follower_snapshot.take() else { return };
+    fn finish_follower_snapshot(&mut self) {
+        let Some((base, encoding)) = self.encoders.follower_snapshot.take() else { return };
         for (shard, chunks) in encoding.into_encoded() {
             // The replica may have been removed in the meantime.
-            if let Some(replica) = replicas.get_mut(shard) {
+            if let Some(replica) = self.replicas.get_mut(shard) {
                 // `base` is where the state was frozen. The replica may have applied more entries since.
                 replica.group_mut().provide_snapshot_at(base.clone(), &chunks);
             }
