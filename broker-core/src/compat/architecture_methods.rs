@@ -1,5 +1,6 @@
 //! The released names of renamed methods of the architectures.
 
+use crate::architecture::Architecture;
 use crate::architecture::centralized::Centralized;
 use crate::architecture::ownership::Ownership;
 use crate::base::time::Instant;
@@ -9,31 +10,30 @@ use crate::shard::ShardState;
 use crate::wal::DiskSpace;
 
 impl Centralized {
-    #[doc(hidden)]
-    pub fn machine(&self) -> &ShardState {
-        self.shard_state()
+    renamed! {
+        fn machine(&Self) -> &ShardState => shard_state;
     }
 
     #[doc(hidden)]
     pub fn set_room(&mut self, space: DiskSpace, gateway: &mut Gateway) {
-        self.set_disk_space(space, gateway);
+        Architecture::set_room(self, gateway.now(), space, gateway);
     }
 
     #[doc(hidden)]
     pub fn led(&self) -> LeaderTotals {
-        self.leader_totals()
+        Architecture::led(self)
     }
 
     #[doc(hidden)]
     pub fn on_snapshot_given_up(&mut self) {
-        self.on_snapshot_discarded();
+        self.on_snapshot(false);
     }
 }
 
 impl Ownership {
-    #[doc(hidden)]
-    pub fn life(&self) -> u64 {
-        self.boot_epoch()
+    renamed! {
+        fn life(&Self) -> u64 => boot_epoch;
+        fn tell_driver(&mut Self, gateway: &mut Gateway) => report_membership;
     }
 
     #[doc(hidden)]
@@ -43,7 +43,7 @@ impl Ownership {
 
     #[doc(hidden)]
     pub fn led(&self) -> LeaderTotals {
-        self.leader_totals()
+        Architecture::led(self)
     }
 
     #[doc(hidden)]
@@ -62,12 +62,7 @@ impl Ownership {
     }
 
     #[doc(hidden)]
-    pub fn tell_driver(&mut self, gateway: &mut Gateway) {
-        self.report_membership(gateway);
-    }
-
-    #[doc(hidden)]
     pub fn on_snapshot_given_up(&mut self) {
-        self.on_snapshot_discarded();
+        self.on_snapshot(false);
     }
 }

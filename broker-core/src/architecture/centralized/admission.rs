@@ -8,13 +8,12 @@ use crate::codec::ReasonCode;
 use crate::codec::packet::SubscriptionOptions;
 use crate::event::DropReason;
 use crate::gateway::Gateway;
-use crate::gateway::inbound::acknowledge::Answer;
+use crate::gateway::inbound::Answer;
 use crate::gateway::outbound::deliver::drop_event;
 use crate::message::{Message, is_node};
 use crate::replication::{Committed, Receipt};
 use crate::shard::{Attach, Attachment};
 use crate::topic::TopicFilter;
-use crate::wal::DiskSpace;
 
 /// Why a valid publish is refused.
 pub(in crate::architecture) struct PublishRefusal {
@@ -34,11 +33,6 @@ pub(super) const DISK_FULL: PublishRefusal = PublishRefusal {
 };
 
 impl Centralized {
-    /// Updates the free disk space for the WAL.
-    pub fn set_disk_space(&mut self, space: DiskSpace, gateway: &mut Gateway) {
-        self.disk_quota.set(space).into_iter().for_each(|event| gateway.event(event));
-    }
-
     /// Sets aside some disk space for messages forwarded by federated peers, which local clients
     /// may not use.
     pub(in crate::architecture) fn keep_forwarding_headroom(&mut self) {
@@ -56,7 +50,7 @@ impl Centralized {
         if deletes_retained(message) {
             return self.disk_quota.for_clients(pending) >= bytes;
         }
-        (self.disk_quota.admits_forwarded(bytes, pending) && gateway.is_peer(conn))
+        (self.disk_quota.admits_forwarded(bytes, pending) && gateway.conns.is_peer(conn))
             || self.has_space_for(message.size(), gateway)
     }
 
@@ -102,8 +96,8 @@ impl Centralized {
         let Some(receipt) = receipt else {
             return gateway.event(drop_event(None, message, why.dropped));
         };
-        if gateway.can_refuse_in_ack(conn) {
-            gateway.note_refusal(&receipt, &message.topic);
+        if gateway.conns.can_refuse_in_ack(conn) {
+            gateway.conns.note_refusal(&receipt, &message.topic);
             self.answer_in_order(receipt, why.reason, taken, gateway);
         } else if self.is_unreleased(taken) {
             self.answer_in_order(receipt, ReasonCode::Success, None, gateway);
@@ -162,7 +156,7 @@ impl Centralized {
         gateway: &mut Gateway,
     ) {
         let conn = receipt.conn();
-        if gateway.has_uncommitted(conn) {
+        if gateway.conns.has_uncommitted(conn) {
             gateway.add_uncommitted(conn);
             self.group.propose_barrier(Ticket::Answer { receipt, reason, unless_taken });
         } else {

@@ -9,26 +9,24 @@ pub(super) mod admission;
 mod architecture_impl;
 mod attach;
 mod backlog;
-mod member_changes;
 mod migration;
-mod snapshot;
 
 use crate::api::{Durability, Output, TimerKind};
 use crate::architecture::backlog_budget::BacklogGauge;
 use crate::architecture::disk_quota::DiskQuota;
+use crate::architecture::effects::{SubscribeTarget, Ticket, UnsubscribeTarget};
 use crate::architecture::expiry_search::ExpirySearch;
 use crate::architecture::segment_files::SegmentFiles;
 use crate::architecture::snapshot_encoder::SnapshotEncoder;
 use crate::architecture::snapshot_policy::SnapshotPolicy;
-use crate::architecture::ticket::{SubscribeTarget, Ticket, UnsubscribeTarget};
 use crate::architecture::{SHARD, effects};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{ConnId, Lsn, PacketId, WriteId};
 use crate::base::time::{ClockOffset, Duration, Instant, WallTime};
 use crate::codec::ReasonCode;
 use crate::codec::packet::{QoS, SubscriptionOptions};
-use crate::gateway::inbound::acknowledge::Answer;
-use crate::gateway::{Gateway, Intent, LeaderTotals};
+use crate::gateway::inbound::Answer;
+use crate::gateway::{Gateway, Intent};
 use crate::message::Message;
 use crate::probe::Probe;
 use crate::replication::{Committed, LocalGroup, Receipt};
@@ -95,7 +93,7 @@ pub struct Centralized {
     pending_wills: PendingWills,
     admin: admin::AdminRequests,
     /// `None` unless the changes are being recorded.
-    member_changes: Option<Vec<member_changes::MemberChange>>,
+    member_changes: Option<Vec<migration::MemberChange>>,
 }
 
 impl Centralized {
@@ -155,7 +153,7 @@ impl Centralized {
             self.propose(gateway, Op::Level(self.max_level), Ticket::Silent, true);
         }
         if self.max_level >= FeatureLevel::OWNED_SESSIONS {
-            gateway.enable_session_ownership();
+            gateway.admission.enable_session_ownership();
         }
     }
 
@@ -172,11 +170,6 @@ impl Centralized {
     /// Returns the shard state, with all committed entries applied.
     pub fn shard_state(&self) -> &ShardState {
         &self.state
-    }
-
-    /// Returns the storage totals for the `$SYS` statistics.
-    pub fn leader_totals(&self) -> LeaderTotals {
-        LeaderTotals::of(&self.state)
     }
 
     /// Whether the previous `$SYS` report is still uncommitted.
@@ -287,7 +280,7 @@ impl Centralized {
                 probe!(Probe::applied(None, &entry, &verdict));
                 probe!(state: &self.state);
                 if let Some(changes) = &mut self.member_changes {
-                    member_changes::record(&entry.op, &effects, &self.state, changes);
+                    migration::record_member_changes(&entry.op, &effects, &self.state, changes);
                 }
                 verdict
             });
@@ -352,8 +345,8 @@ impl Centralized {
             let taken = inbound.map(|id| (session.incarnation, id));
             return self.refuse_publish(conn, receipt, taken, &message, &DISK_FULL, gateway);
         }
-        if gateway.awaits_refusal(conn, &message) {
-            return gateway.hold_publish(conn, session, receipt, inbound, message);
+        if gateway.conns.awaits_refusal(conn, &message) {
+            return gateway.conns.hold_publish(conn, session, receipt, inbound, message);
         }
         if !gateway.keeps_order(conn, &message) {
             return;
@@ -363,7 +356,7 @@ impl Centralized {
             let message = Rc::new(Rc::unwrap_or_clone(message).owned());
             let op = Op::Publish(Publish { session, inbound, message });
             self.propose(gateway, op, Ticket::Publish { conn, receipt }, true);
-        } else if gateway.has_uncommitted(conn) {
+        } else if gateway.conns.has_uncommitted(conn) {
             gateway.add_uncommitted(conn);
             self.group.propose_barrier(Ticket::Volatile { conn, receipt, message });
         } else {

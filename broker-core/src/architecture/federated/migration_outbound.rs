@@ -30,7 +30,7 @@ impl Federated {
         gateway: &mut Gateway,
     ) {
         let is_connecting = self.migrations.pending_connects.of_client(&request.client_id).next().is_some();
-        let is_attaching = !is_connecting && gateway.has_attaching(&request.client_id);
+        let is_attaching = !is_connecting && gateway.conns.has_attaching(&request.client_id);
         let is_sending =
             self.migrations.outbound.of_client(&request.client_id).any(|(_, one)| one.has_unacked_chunk());
         if is_attaching || is_sending || self.is_migrating_in(&request.client_id) {
@@ -47,7 +47,7 @@ impl Federated {
             (!is_connecting && state.session_of(&client_id).is_none()).then_some(MigrationResponse::Nothing)
         };
         if let Some(answer) = answer {
-            return send_frame(peer, &Frame::Answers { number, client_id, answer }, gateway);
+            return send_frame(peer, &Frame::SessionResponse { number, client_id, answer }, gateway);
         }
         if is_connecting {
             self.abort_pending_connects(&client_id, gateway);
@@ -146,6 +146,7 @@ impl Federated {
                 outbound.settled.entry(node).or_insert(end);
             }
             let is_written = outbound.written.is_none_or(|lsn| self.local.has_applied(lsn));
+            // Until the deletion of the last chunk is applied, the next chunk would repeat its messages.
             if !is_written || (gateway.has(conn) && !gateway.is_open(conn)) {
                 continue;
             }
@@ -154,18 +155,16 @@ impl Federated {
                 // The client has reconnected here, or the session has ended.
                 let is_kept = session.is_some() && matches!(outbound.stage, OutboundStage::Closing { .. });
                 let answer = if is_kept { MigrationResponse::Stays } else { MigrationResponse::Nothing };
-                send_frame(peer, &Frame::Answers { number, client_id, answer }, gateway);
+                send_frame(peer, &Frame::SessionResponse { number, client_id, answer }, gateway);
                 over.push((peer, number));
                 continue;
             };
+            let (expiry_s, at) = (session.expiry_s, gateway.wall());
             match outbound.stage {
                 OutboundStage::Closing { ends: true } => {
                     end_session(conn, gateway);
-                    send_frame(
-                        peer,
-                        &Frame::Answers { number, client_id, answer: MigrationResponse::Nothing },
-                        gateway,
-                    );
+                    let answer = MigrationResponse::Nothing;
+                    send_frame(peer, &Frame::SessionResponse { number, client_id, answer }, gateway);
                     over.push((peer, number));
                 }
                 OutboundStage::Closing { ends: false } | OutboundStage::Sending => {
@@ -179,13 +178,8 @@ impl Federated {
                         moved.inbound.clear();
                     }
                     let upto = Position(moved.base.0 + moved.slots.len() as u64);
-                    let session_chunk = SessionChunk {
-                        expiry_s: session.expiry_s,
-                        at: gateway.wall(),
-                        moved,
-                        is_transferred,
-                    };
-                    send_frame(peer, &Frame::Gives { number, client_id, session_chunk }, gateway);
+                    let session_chunk = SessionChunk { expiry_s, at, moved, is_transferred };
+                    send_frame(peer, &Frame::Chunk { number, client_id, session_chunk }, gateway);
                     marker!(MigrationChunkSent);
                     outbound.stage = OutboundStage::AwaitingAck { upto, is_transferred };
                 }
@@ -204,23 +198,20 @@ impl Federated {
                     moved.set_origin(&origin);
                     if !moved.slots.is_empty() {
                         let upto = Position(moved.base.0 + moved.slots.len() as u64);
-                        let session_chunk = SessionChunk {
-                            expiry_s: session.expiry_s,
-                            at: gateway.wall(),
-                            moved,
-                            is_transferred: false,
-                        };
-                        send_frame(peer, &Frame::Gives { number, client_id, session_chunk }, gateway);
+                        let session_chunk = SessionChunk { expiry_s, at, moved, is_transferred: false };
+                        send_frame(peer, &Frame::Chunk { number, client_id, session_chunk }, gateway);
                         marker!(MigrationCatchingUp);
                         outbound.stage = OutboundStage::AwaitingCatchUpAck { upto };
                     } else if session.subscriptions.is_empty() {
+                        // An earlier holder is still passing on messages, which would be lost without this
+                        // copy.
                         if self.migrations.inbound.of_client(&client_id).next().is_some() {
                             continue;
                         }
                         marker!(MigrationFinished);
                         self.migrations.migrated_away.insert(client_id);
                         end_session(conn, gateway);
-                        send_frame(peer, &Frame::Moved { number }, gateway);
+                        send_frame(peer, &Frame::Complete { number }, gateway);
                         over.push((peer, number));
                     } else if self
                         .links
@@ -228,6 +219,8 @@ impl Federated {
                         .chain([&self.own])
                         .all(|node| outbound.settled.contains_key(node))
                     {
+                        // Every node now routes to the new node. Until then, only these subscriptions caught
+                        // its messages.
                         for filter in session.subscriptions.keys() {
                             self.local_filters
                                 .iter_mut()

@@ -22,7 +22,6 @@ mod migration_state;
 mod migration_table;
 mod partition_policy;
 mod peer_link;
-mod retained_replication;
 mod routes;
 mod tree;
 mod tree_forwarding;
@@ -50,7 +49,7 @@ use local_groups::LocalGroups;
 use local_subscriptions::LocalSubscriptions;
 use migration_state::Migrations;
 use peer_link::{LinkStage, PeerLink};
-use retained_replication::retain_handling_for;
+use routes::retain_handling_for;
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::{NonZeroU16, NonZeroU32};
 use tree_forwarding::TreeForwarding;
@@ -206,7 +205,7 @@ impl Federated {
         let conn = self.open(peer, hello.receive_max, hello.packet_bytes_max, gateway);
         self.link(peer).is_legacy = hello.end & SUPPORTS_GROUPS == 0;
         if self.shares_groups_with(peer) {
-            gateway.enable_audience(conn);
+            gateway.conns.enable_audience(conn);
         }
         // Skip the default subscription to `#` if the peer's session already has subscriptions. The
         // default may match only retained messages, and would briefly replace a full subscription
@@ -249,29 +248,31 @@ impl Federated {
         let link = self.link(peer);
         match frame {
             Frame::Hello(hello) => self.on_hello(peer, hello, gateway),
-            Frame::Links(views) => {
+            Frame::LinkStates(views) => {
                 let now = gateway.now();
                 self.spanning_tree
                     .iter_mut()
                     .for_each(|spanning_tree| spanning_tree.on_views(views.clone(), now));
             }
-            Frame::Picture(topology_hash) => {
+            Frame::TopologyHash(topology_hash) => {
                 self.spanning_tree
                     .iter_mut()
                     .for_each(|spanning_tree| spanning_tree.on_topology_hash(peer, topology_hash));
             }
-            Frame::Asks(request) => self.on_migration_request(peer, request, gateway),
-            Frame::Answers { number, client_id, answer } => self.on_answer(peer, number, client_id, answer),
-            Frame::Gives { number, client_id, session_chunk } => {
+            Frame::SessionRequest(request) => self.on_migration_request(peer, request, gateway),
+            Frame::SessionResponse { number, client_id, answer } => {
+                self.on_answer(peer, number, client_id, answer);
+            }
+            Frame::Chunk { number, client_id, session_chunk } => {
                 self.on_chunk(peer, number, client_id, session_chunk, gateway);
             }
-            Frame::Declines { number } => self.on_declined(peer, number, gateway),
-            Frame::Has { number } => self.on_chunk_ack(peer, number, gateway),
+            Frame::Cancel { number } => self.on_declined(peer, number, gateway),
+            Frame::ChunkAck { number } => self.on_chunk_ack(peer, number, gateway),
             Frame::Settled { requester, holder, number } => {
                 self.on_settled(peer, requester, holder, number, gateway);
             }
-            Frame::Moved { number } => self.on_moved(peer, number),
-            Frame::Listens { all, begun, ended } => {
+            Frame::Complete { number } => self.on_moved(peer, number),
+            Frame::Filters { all, begun, ended } => {
                 self.on_filter_advertisement(peer, all, &begun, ended, gateway);
             }
             Frame::Groups { all, groups } => self.on_group_advertisement(peer, all, &groups, gateway),

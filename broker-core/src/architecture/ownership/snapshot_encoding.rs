@@ -2,7 +2,6 @@
 //! lagging follower. Both are encoded incrementally, one chunk per event-loop turn.
 
 use super::Ownership;
-use super::local_replicas::Replicas;
 use crate::api::Output;
 use crate::architecture::snapshot_encoder::{PAUSE, SnapshotEncoder};
 use crate::base::time::Instant;
@@ -29,8 +28,8 @@ impl Ownership {
             replicas.insert(shard, recorded);
             states.extend(state.map(|state| (shard, state)));
         }
-        replicas.extend(self.meta.iter().map(|meta| (META, meta.group.replica(|| meta.snapshot()))));
-        let (snapshot, bytes) = (self.log.begin_snapshot(replicas), size_of(&self.replicas));
+        replicas.extend(self.replicas.meta().map(|meta| (META, meta.group.replica(|| meta.snapshot()))));
+        let (snapshot, bytes) = (self.log.begin_snapshot(replicas), self.replicas.state_bytes());
         self.snapshots.begin(bytes);
         turn.event(Event::Snapshot { upto: snapshot.upto() });
         self.encoders.snapshot = Some((snapshot, SnapshotEncoder::new(states, bytes, now)));
@@ -38,7 +37,8 @@ impl Ownership {
 
     /// Begins a snapshot that the simulator asks for, if a replica is between two states.
     pub(super) fn snapshot_if_changing(&mut self, now: Instant, turn: &mut Turn) {
-        let is_changing = self.raft_groups().any(|(_, group)| group.has_unsynced_change(self.log.durable()));
+        let is_changing =
+            self.replicas.raft_groups().any(|(_, group)| group.has_unsynced_change(self.log.durable()));
         if is_changing && self.snapshots.may_start_early(&self.disk_quota) {
             self.begin_snapshot(now, turn);
         }
@@ -85,9 +85,4 @@ impl Ownership {
             }
         }
     }
-}
-
-/// The approximate total size of the replicas' shard states, in bytes.
-pub(super) fn size_of(replicas: &Replicas) -> u64 {
-    replicas.iter().map(|(_, replica)| replica.state.size()).sum()
 }

@@ -2,7 +2,7 @@
 //! its session's queues in the shards.
 
 use super::delivery_queues::{Delivery, DeliveryOptions, LiveMessage};
-use super::queue_slice::{LocalSlice, QueueSlice};
+use super::queue_cache::{LocalSlice, QueueSlice};
 use crate::auth::Action;
 use crate::base::ids::{PacketId, Position, ShardId};
 use crate::base::time::WallTime;
@@ -41,6 +41,7 @@ impl Client<'_> {
         let ConnState::Open(connected) = &self.conn.state else { return };
         let message = live.message();
         let buffered = self.conn.send_buffer.bytes();
+        // A message that is sent directly must not overtake queued ones. [MQTT-4.6.0-5]
         if connected.local_queue.is_empty()
             && connected.can_send_local()
             && buffered <= self.send_high_watermark()
@@ -297,7 +298,7 @@ impl Client<'_> {
         cursor.dropped = next;
         let mut steps = std::mem::take(&mut cursor.progress);
         steps.append(&mut dropped);
-        self.shared.intents.push_back(Intent::Progress { session, shard, receipt, steps });
+        self.shared.intents.push(Intent::Progress { session, shard, receipt, steps });
     }
 
     /// Proposes the client's acknowledgements to the log now, instead of when the progress timer
@@ -339,7 +340,7 @@ impl Client<'_> {
         let Some(cursor) = connected.cursors.get_mut(shard) else { return };
         cursor.urgent_upto = cursor.window.base();
         let steps = std::mem::take(&mut cursor.progress);
-        self.shared.intents.push_back(Intent::Progress { session, shard, receipt, steps });
+        self.shared.intents.push(Intent::Progress { session, shard, receipt, steps });
     }
 
     /// Returns the send buffer size in bytes above which QoS 1 and 2 messages stay queued.
@@ -421,6 +422,7 @@ impl Client<'_> {
         }
         let (version, encoding) = self.sendable_as(message, &head, maybe_sent)?;
         self.mark_dirty();
+        // Record an alias only after all checks, or a dropped message would leave one that the client lacks.
         if let TopicEncoding::Introduce(alias) = encoding {
             self.connected().cold.aliases_out.introduce(&message.topic, alias);
         }
@@ -430,7 +432,7 @@ impl Client<'_> {
         self.traffic().publishes_sent += 1;
         self.conn.counters.messages_sent += 1;
         self.conn.note_qos(options.qos);
-        self.shared.tracer.on_publish(self.conn, Direction::Out, message, (options.qos, options.retain), id);
+        self.shared.tracer.on_publish(self.conn, Direction::Out, message, options.qos, options.retain, id);
         // Do not sample retained or retransmitted messages: their latency includes the time for
         // which they were stored before the subscriber subscribed or reconnected.
         let is_sampled = !options.retain && !maybe_sent && !self.conn.is_peer;

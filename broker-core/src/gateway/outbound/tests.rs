@@ -6,7 +6,7 @@ use crate::auth::{Decision, Permissions};
 use crate::base::ids::{Epoch, Incarnation};
 use crate::base::limits::Limits;
 use crate::base::rng::Rng;
-use crate::codec::packet::{Connect, Packet, PublishProperties, QoS, SubscriptionOptions, Version};
+use crate::codec::packet::{Connect, Packet, QoS, SubscriptionOptions, Version};
 use crate::codec::{self, Framer};
 use crate::gateway::connect::session_takeover::Attached;
 use crate::gateway::hub::DeliveryPath;
@@ -33,7 +33,7 @@ fn with_a_subscriber() -> Gateway {
     );
     gateway.on_bytes(CLIENT, connect.freeze());
     gateway.authenticated(CLIENT, Decision::Allowed(Permissions::all().into()));
-    let Some(Intent::Attach { receipt, .. }) = gateway.shared.intents.pop_front() else {
+    let Some(Intent::Attach { receipt, .. }) = gateway.shared.intents.pop() else {
         panic!("CONNECT must produce an attach intent")
     };
     let session = Attachment { incarnation: Incarnation(1), epoch: Epoch(1) };
@@ -49,15 +49,7 @@ fn with_a_subscriber() -> Gateway {
 }
 
 fn publish(gateway: &mut Gateway, path: DeliveryPath, qos: QoS, payload: &'static str) {
-    let message = Message {
-        topic: TopicName::parse("t".into()).expect("valid"),
-        payload: payload.into(),
-        qos,
-        retain: false,
-        properties: PublishProperties::default(),
-        publisher: "publisher".into(),
-        expires_at: None,
-    };
+    let message = Message::new(TopicName::parse("t".into()).expect("valid"), payload.into(), qos);
     assert!(gateway.deliver_from_shard(SHARD, path, &Rc::new(message), true));
 }
 
@@ -81,8 +73,8 @@ fn received(gateway: &mut Gateway) -> String {
 #[test]
 fn only_qos_0_waits_for_all_pending_subscriptions() {
     let mut gateway = with_a_subscriber();
-    gateway.raise_retained_barrier(CLIENT, SHARD);
-    gateway.raise_retained_barrier(CLIENT, SHARD);
+    gateway.conns.raise_retained_barrier(CLIENT, SHARD);
+    gateway.conns.raise_retained_barrier(CLIENT, SHARD);
     publish(&mut gateway, DeliveryPath::Passing, QoS::AtMostOnce, "zero");
     // QoS 1 and 2 messages must not wait for the retained messages: a later message that arrives
     // through the shard's queue would overtake them.

@@ -1,7 +1,6 @@
 //! The snapshot format of a node: a header chunk, then for each group the unmodified chunks of its
 //! state machine snapshot, followed by its log entries.
 
-use super::legacy::SnapshotHeaderV7;
 use super::record::{NodeLogError, VERSIONS};
 use crate::api::Snapshot;
 use crate::base::feature_level::FeatureLevel;
@@ -31,11 +30,16 @@ pub(super) struct SnapshotHeader {
 /// The persistent state of a node, as stored in its snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct NodeRecord {
+    /// 0 on the first start.
     pub(super) boot_epoch: u64,
+    /// `None` on the first start, like `data_dir_id`.
     pub(super) directory: Option<Directory>,
+    /// The hard state of replicas that were removed from this node.
     pub(super) removed_replicas: BTreeMap<ShardId, HardState>,
     pub(super) data_dir_id: Option<u64>,
+    /// The data directory ID, boot epoch and process ID that each member last reported.
     pub(super) introductions: BTreeMap<NodeId, Introduction>,
+    /// For each shard, the offset between this node's wall clock and the shard's expiry clock.
     pub(super) clocks: BTreeMap<ShardId, ClockOffset>,
     pub(super) replicas: BTreeMap<ShardId, Replica>,
 }
@@ -96,7 +100,7 @@ pub(super) fn encode(node_state: NodeRecord) -> Vec<Bytes> {
         chunks.extend(entries);
     }
     // Later levels have added records, but kept the header.
-    let version = VERSIONS.of(level.min(FeatureLevel::OWNED_SESSIONS));
+    let version = VERSIONS.of(level.min(FeatureLevel::VERSIONED_FORMATS));
     chunks[0] = if level == FeatureLevel::FIRST {
         format::encode(
             version,
@@ -133,27 +137,19 @@ pub(super) fn decode(max_level: FeatureLevel, chunks: &[Bytes]) -> Result<NodeRe
         Some((_, contents)) => format::exactly(contents),
         None => None,
     };
-    let SnapshotHeader {
-        boot_epoch,
-        directory,
-        removed_replicas,
-        data_dir_id,
-        introductions,
-        groups,
-        clocks,
-    } = contents.ok_or(NodeLogError::SnapshotMalformed)?;
+    let header = contents.ok_or(NodeLogError::SnapshotMalformed)?;
     let directory =
-        directory.as_deref().map(Directory::decode).transpose().map_err(NodeLogError::Directory)?;
+        header.directory.as_deref().map(Directory::decode).transpose().map_err(NodeLogError::Directory)?;
     let mut rest = rest.iter();
-    let replicas = groups.into_iter().map(|group| replica(group, &mut rest)).collect::<Option<_>>();
+    let replicas = header.groups.into_iter().map(|group| replica(group, &mut rest)).collect::<Option<_>>();
     match (replicas, rest.next()) {
         (Some(replicas), None) => Ok(NodeRecord {
-            boot_epoch,
+            boot_epoch: header.boot_epoch,
             directory,
-            removed_replicas,
-            data_dir_id,
-            introductions,
-            clocks,
+            removed_replicas: header.removed_replicas,
+            data_dir_id: header.data_dir_id,
+            introductions: header.introductions,
+            clocks: header.clocks,
             replicas,
         }),
         _ => Err(NodeLogError::SnapshotMalformed),
@@ -182,4 +178,32 @@ fn count(chunks: usize) -> u32 {
 
 fn index(count: u32) -> usize {
     usize::try_from(count).expect("u32 fits usize")
+}
+
+/// The header chunk in format version 7, written by earlier releases and at feature level 1.
+#[derive(Serialize, Deserialize)]
+struct SnapshotHeaderV7 {
+    boot_epoch: u64,
+    directory: Option<Directory>,
+    removed_replicas: BTreeMap<ShardId, HardState>,
+    data_dir_id: Option<u64>,
+    introductions: BTreeMap<NodeId, Introduction>,
+    groups: Vec<SnapshotGroup>,
+}
+
+impl SnapshotHeaderV7 {
+    fn into_header(self) -> SnapshotHeader {
+        let SnapshotHeaderV7 { boot_epoch, directory, removed_replicas, data_dir_id, introductions, groups } =
+            self;
+        let directory = directory.as_ref().map(Directory::encode);
+        SnapshotHeader {
+            boot_epoch,
+            directory,
+            removed_replicas,
+            data_dir_id,
+            introductions,
+            groups,
+            clocks: BTreeMap::new(),
+        }
+    }
 }

@@ -3,11 +3,11 @@
 
 use super::context::ShardContext;
 use crate::base::feature_level::FeatureLevel;
-use crate::base::ids::{Incarnation, Position};
+use crate::base::ids::{Incarnation, Offset, Position};
 use crate::base::shared_map::SharedMap;
-use crate::codec::packet::{QoS, RetainHandling};
+use crate::codec::packet::QoS;
 use crate::event::DropReason;
-use crate::message::audience::Audience;
+use crate::message::audience::{Audience, GroupCopy};
 use crate::message::{self, Message};
 use crate::shard::deadlines::TOMBSTONE_TTL;
 use crate::shard::entry::{DeliveryStep, Publish, QueueLimits};
@@ -22,8 +22,11 @@ use crate::shard::queue::Queued;
 use crate::shard::request_id::{GatewayId, UnloggedPublishId};
 use crate::shard::retained::RetainedMessages;
 use crate::shard::session::Subscription;
+use crate::shard::shared_subscriptions::dispatch::Dispatcher;
 use crate::shard::shared_subscriptions::peers::Target;
-use crate::shard::shared_subscriptions::{GroupMember, Groups, SharedSubscriptions, may_reassign};
+use crate::shard::shared_subscriptions::{
+    GroupMember, Groups, SharedSubscriptions, may_reassign,
+};
 use crate::shard::verdict::{Effect, Verdict};
 use crate::topic::{TopicFilter, TopicName};
 use std::collections::BTreeMap;
@@ -72,6 +75,7 @@ impl Topics {
             return Verdict::Fenced;
         }
         // A QoS 2 retransmission has no effect. [MQTT-4.3.3-10]
+        // This check precedes the limits: a refusal would free the identifier of an accepted message.
         if inbound.is_some_and(|id| self.participants.has_inbound(session.incarnation, id)) {
             return Verdict::Duplicate;
         }
@@ -83,6 +87,7 @@ impl Topics {
         {
             return Verdict::QueueFull;
         }
+        // Only an accepted message takes its identifier, because the client reuses a refused one at once.
         if let Some(id) = inbound {
             self.participants.add_inbound(*session, &message.publisher, *id);
         }
@@ -266,12 +271,7 @@ impl Topics {
             return dispatcher.refill(session);
         }
         self.participants.add_route(filter, session, subscription);
-        let sends_retained = match subscription.options.retain_handling {
-            RetainHandling::Always => true,
-            RetainHandling::IfNew => !existed,
-            RetainHandling::Never => false,
-        };
-        if !sends_retained {
+        if !subscription.options.retain_handling.sends_retained(!existed) {
             return;
         }
         // The queue only refers to these messages, so the subscriber may take them at its own pace.
@@ -322,6 +322,8 @@ impl Topics {
     /// members where possible, and the rest are dropped with a recorded reason.
     fn retire(&mut self, session: Incarnation, context: &mut ShardContext, effects: &mut Vec<Effect>) {
         if !context.is_home_of(session) {
+            // Delayed requests of the ended session reach this shard directly, and only the tombstone fences
+            // them.
             self.participants.add_tombstone(session, context.time, &mut context.deadlines);
         }
         self.shared.set_read_rules(session, None);
@@ -459,6 +461,69 @@ impl Topics {
             }
         }
         recipients
+    }
+
+    pub(super) fn dispatcher<'a>(
+        &'a mut self,
+        limits: &'a QueueLimits,
+        effects: &'a mut Vec<Effect>,
+    ) -> Dispatcher<'a> {
+        let Topics { shared, participants, messages, retired, .. } = self;
+        Dispatcher { shared, participants, messages, retired, limits, effects }
+    }
+
+    /// Handles the shared messages that have left a session's queue, each with whether it was declined, and
+    /// refills that queue. The gateway has already recorded the drop of a declined message that nobody takes.
+    pub(super) fn finish_shared(
+        &mut self,
+        session: Incarnation,
+        finished: Vec<(Position, Queued, bool)>,
+        limits: &QueueLimits,
+        effects: &mut Vec<Effect>,
+    ) {
+        for (position, queued, is_declined) in finished {
+            if self.shared.has_queues() {
+                self.dispatcher(limits, effects).finish((session, position), &queued, is_declined);
+                continue;
+            }
+            if let Some(group) = queued.group.filter(|_| is_declined) {
+                self.reassign(&group, queued.offset, Some(session), limits, effects);
+            }
+            self.messages.release(queued.offset);
+        }
+        self.dispatcher(limits, effects).refill(session);
+    }
+
+    /// Reassigns a message to another member, in a shard without group queues. Returns false if no member
+    /// takes it. `declined_by` is the member that was not authorized to read it.
+    pub(super) fn reassign(
+        &mut self,
+        group: &TopicFilter,
+        offset: Offset,
+        declined_by: Option<Incarnation>,
+        limits: &QueueLimits,
+        effects: &mut Vec<Effect>,
+    ) -> bool {
+        let message = self.messages.get(offset).clone();
+        // A declined message keeps its path, so that it cannot circle between nodes without a reader.
+        let path = declined_by.and_then(|_| GroupCopy::of(&message)).map(|copy| copy.path);
+        let target = Target { group: group.clone(), path: Some(path.unwrap_or_default()) };
+        if let Some(peer) = self.shared.pick_peer(&target, &message, &self.participants) {
+            return self.participants.enqueue(peer, offset, &mut self.messages, limits, effects);
+        }
+        let member = match declined_by {
+            // The message was declined for lack of read permission. Choose only among authorized
+            // members, or the message could be declined and reassigned forever.
+            Some(_) => self.shared.pick_reader(group, &message.topic, declined_by, &self.participants),
+            None => self.shared.pick_member(group, &message.topic, &self.participants),
+        };
+        let Some(member) = member else { return false };
+        let recipient = member.recipient(&message, group);
+        if recipient.qos == QoS::AtMostOnce {
+            effects.push(recipient.volatile(&message));
+            return true;
+        }
+        self.participants.enqueue(recipient, offset, &mut self.messages, limits, effects)
     }
 }
 

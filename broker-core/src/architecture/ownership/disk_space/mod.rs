@@ -11,8 +11,7 @@
 mod follower;
 
 use super::Ownership;
-use super::peer::frame::{Frame, OutgoingFrame};
-use super::peer::status::DiskStatus;
+use super::peer::frame::{DiskStatus, Frame, OutgoingFrame};
 use crate::architecture::disk_quota::ENTRY_BYTES;
 use crate::base::collect::CollectBTree as _;
 use crate::base::feature_level::FeatureLevel;
@@ -118,11 +117,6 @@ impl Ownership {
         }
         (self.disks.own.is_full, self.disks.own.credit_bytes) = (is_full, credit_bytes);
         self.update_limits();
-    }
-
-    /// Handles the report that the last snapshot was abandoned for lack of disk space.
-    pub fn on_snapshot_discarded(&mut self) {
-        self.snapshots.end(false);
     }
 
     /// Handles a peer's disk status.

@@ -7,22 +7,23 @@ pub(super) mod push_batch;
 
 use super::admin_frame::AdminFrame;
 use super::link_frame::LinkFrame;
-use super::segment_frame::SegmentFrame;
-use super::status::{DiskLatency, DiskStatus, Status};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::format::{self, Versions};
-use crate::base::ids::{NodeId, Position, ShardId};
+use crate::base::ids::{Index, NodeId, Position, ShardId, Term};
 use crate::base::time::{Instant, WallTime};
 use crate::gateway::outbound::queue_cache::Pushed;
 use crate::membership::identity::ClusterId;
 use crate::membership::{Change, Directory, FeatureLevels, IdentityMismatch, Introduction, Refusal};
 use crate::message::Message;
 use crate::raft;
+use crate::replication::configuration::Configuration;
 use crate::shard::{Attachment, Claim, GatewayId, Op, Owner, PeerOp, ShardSet, UnloggedPublishId, Verdict};
+use crate::wal::message_files::SegmentId;
 use bytes::Bytes;
 use bytestring::ByteString;
 use push_batch::PushBatch;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::rc::Rc;
 
@@ -44,7 +45,7 @@ pub(crate) enum Frame {
     /// A Raft message between the replicas of a group.
     Raft { shard: ShardId, message: Bytes },
     /// Announces that the sender leads the group in `term` and is ready to serve requests.
-    LeaderAnnouncement { shard: ShardId, term: u64 },
+    LeaderAnnouncement { shard: ShardId, term: Term },
     /// A request from a gateway to the leader of a shard.
     Request {
         shard: ShardId,
@@ -182,7 +183,7 @@ pub(crate) enum Frame {
     /// bypass both the Raft log and the shard's queue for that gateway.
     UnloggedPush {
         shard: ShardId,
-        term: u64,
+        term: Term,
         wall: WallTime,
         /// The gateways on which `messages` were published, each with a sequence number below which
         /// that gateway has received the answers to all its publishes.
@@ -192,11 +193,11 @@ pub(crate) enum Frame {
     /// Asks the receiver to confirm that the sender leads the shard in `term`. Lanes are ordered,
     /// so a confirmation also acknowledges the messages sent earlier in `UnloggedPush` frames, up to
     /// sequence number `upto`.
-    LeaderCheck { shard: ShardId, term: u64, upto: u64 },
+    LeaderCheck { shard: ShardId, term: Term, upto: u64 },
     /// The answer to the leadership check `LeaderCheck`. `accepts_leader`: the sender's gateway regards
     /// the receiver as the shard's leader in `term`. `votes`: the sender has a replica of the shard
     /// that has not seen a later term.
-    LeaderCheckResponse { shard: ShardId, term: u64, upto: u64, accepts_leader: bool, votes: bool },
+    LeaderCheckResponse { shard: ShardId, term: Term, upto: u64, accepts_leader: bool, votes: bool },
     /// One item of the queue for a gateway's clean sessions, whose message the gateway may already
     /// have received outside the Raft log, in a `UnloggedPush`. `unlogged_id` identifies the message
     /// for deduplication.
@@ -213,10 +214,10 @@ pub(crate) enum Frame {
     /// subscribers only on the receiver. If the receiver still follows the leader, it sends
     /// `UnloggedAnswer` directly to `gateway`, and `LeaderCheckResponse` to the leader with its next
     /// heartbeats.
-    DelegateAnswer { shard: ShardId, term: u64, upto: u64, gateway: GatewayId, numbers: Vec<u64> },
+    DelegateAnswer { shard: ShardId, term: Term, upto: u64, gateway: GatewayId, numbers: Vec<u64> },
     /// Declines a `DelegateAnswer` request to acknowledge the publishes `numbers` on the leader's behalf.
     /// The leader must then acknowledge them itself.
-    DelegationDeclined { shard: ShardId, term: u64, gateway: GatewayId, numbers: Vec<u64> },
+    DelegationDeclined { shard: ShardId, term: Term, gateway: GatewayId, numbers: Vec<u64> },
     /// A coalesced heartbeat for idle groups whose followers are up to date. The sender still leads
     /// `shards` and, if `meta` is set, the meta group.
     CoalescedHeartbeat { shards: ShardSet, meta: bool },
@@ -240,11 +241,11 @@ pub(crate) enum Frame {
     },
     /// A `Volatile` for the leader of `term` only. A node may lead again when a delayed frame arrives,
     /// and another leader may have delivered later messages meanwhile.
-    VolatileInTerm { shard: ShardId, term: u64, session: Attachment, wall: WallTime, message: Rc<Message> },
+    VolatileInTerm { shard: ShardId, term: Term, session: Attachment, wall: WallTime, message: Rc<Message> },
     /// An `UserSessionQuery` for the leader of `term` only, in the shard of `client_id`. A node may lead
     /// again when a delayed query arrives, and another leader may have attached the querying
     /// connection meanwhile. The query would then close that connection.
-    SessionQueryInTerm { term: u64, client_id: ByteString, claim: Claim },
+    SessionQueryInTerm { term: Term, client_id: ByteString, claim: Claim },
     /// A step of an administrative command.
     Admin(Box<AdminFrame>),
     /// The transfer of a message segment between replicas.
@@ -280,7 +281,7 @@ pub(crate) struct UnloggedMessage {
 /// regards the sender as the shard's leader in `term`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct AnswerCondition {
-    pub(crate) term: u64,
+    pub(crate) term: Term,
     /// Whether the publish results are valid only if the receiver also has a replica of the shard
     /// that has not seen a term later than `term`.
     pub(crate) votes: bool,
@@ -298,7 +299,7 @@ pub(crate) struct UnloggedCandidate {
 /// The sequence number of a QoS 0 message in a shard, ordered first by the leader's term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Qos0Sequence {
-    pub(crate) term: u64,
+    pub(crate) term: Term,
     pub(crate) number: u64,
 }
 
@@ -352,11 +353,11 @@ pub fn describe_frame(bytes: &[u8]) -> Option<String> {
         Frame::HubPush { items, .. } => format!("HubPush of {}", items.len()),
         Frame::Batch(frames) => format!("Batch of {}", frames.len()),
         Frame::PushBatch(_) => "PushBatch".to_owned(),
-        Frame::HubPushRetry { .. } => "HubPushAgain".to_owned(),
-        Frame::UnloggedPublish { publishes, .. } => format!("Pass of {}", publishes.len()),
-        Frame::UnloggedPush { messages, .. } => format!("PassPush of {}", messages.len()),
-        Frame::UnloggedAnswer { answers, .. } => format!("Passed: {}", answers.len()),
-        Frame::DelegateAnswer { numbers, .. } => format!("Vouch for {}", numbers.len()),
+        Frame::HubPushRetry { .. } => "HubPushRetry".to_owned(),
+        Frame::UnloggedPublish { publishes, .. } => format!("UnloggedPublish of {}", publishes.len()),
+        Frame::UnloggedPush { messages, .. } => format!("UnloggedPush of {}", messages.len()),
+        Frame::UnloggedAnswer { answers, .. } => format!("UnloggedAnswer: {}", answers.len()),
+        Frame::DelegateAnswer { numbers, .. } => format!("DelegateAnswer for {}", numbers.len()),
         Frame::Forward { op, .. } => format!("Forward: {}", variant(&op)),
         Frame::Confirmed { .. } => "Confirmed".to_owned(),
         _ => return None,
@@ -390,10 +391,9 @@ impl Frame {
             Frame::Forward { op, .. } => op.level(),
             Frame::Admin(frame) => frame.level(),
             Frame::Answer { verdict: Verdict::NotOwner { .. }, .. }
-            | Frame::EncodedDirectory(_)
-            | Frame::UnsupportedLevel(_)
             | Frame::UserSessionQuery { .. }
             | Frame::UserSessionResponse { .. } => FeatureLevel::OWNED_SESSIONS,
+            Frame::EncodedDirectory(_) | Frame::UnsupportedLevel(_) => FeatureLevel::VERSIONED_FORMATS,
             Frame::UnloggedPublish { .. }
             | Frame::UnloggedAnswer { .. }
             | Frame::UnloggedPush { .. }
@@ -474,6 +474,51 @@ impl Frame {
             _ => Err(BadFrame),
         }
     }
+}
+
+/// A request for a segment, or its response. The variant order is part of the wire format.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) enum SegmentFrame {
+    /// Requests a segment to which the shard's state at the given index refers.
+    Fetch(SegmentId, Index),
+    /// The content of the file.
+    File(SegmentId, Bytes),
+    /// A later committed state no longer refers to the segment, so no leader will read it again.
+    Obsolete(SegmentId),
+    /// The sender has no intact copy.
+    Unavailable(SegmentId),
+}
+
+/// A member's report to its peers, for health monitoring: its links and the groups that it leads.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Status {
+    /// The sender and its connected peers.
+    pub(crate) linked: Vec<NodeId>,
+    /// The Raft groups in which the sender is the leader and ready for requests, with their
+    /// configurations.
+    pub(crate) led: BTreeMap<ShardId, Configuration>,
+}
+
+/// The disk space status that a member reports to its peers.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct DiskStatus {
+    /// Whether the member is too low on disk space to accept new messages.
+    pub(crate) is_full: bool,
+    /// The maximum bytes of unanswered publishes that a gateway may have in flight. This limit
+    /// keeps a burst from exhausting the member's disk reserve before its next status arrives.
+    pub(crate) credit_bytes: u64,
+    /// The shards whose appends the member drops for lack of space, each with the size of its local
+    /// state in bytes.
+    pub(crate) stalled: BTreeMap<ShardId, u64>,
+}
+
+/// The latency of a member's WAL writes. The default stands for a fast disk, and is never sent first.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct DiskLatency {
+    /// The latency in milliseconds, rounded up to a power of two. 0 if the disk is fast.
+    pub(crate) millis: u32,
+    /// Whether the member has given up leading because of its disk.
+    pub(crate) is_stalled: bool,
 }
 
 #[cfg(test)]

@@ -134,7 +134,7 @@ impl Frame {
                 FrameView { client_id: Some(client_id.clone()), ..of("SessionResponse", shard) }
             }
             Frame::LeaderAnnouncement { shard, term } => {
-                FrameView { number: Some(("term", *term)), ..of("LeaderAnnouncement", shard) }
+                FrameView { number: Some(("term", term.0)), ..of("LeaderAnnouncement", shard) }
             }
             Frame::OpenConnections { shard, .. } => of("OpenConnections", shard),
             Frame::Evicted { session } => of_session("Evicted", &session.incarnation.shard(), session),
@@ -148,11 +148,12 @@ impl Frame {
 #[cfg(test)]
 mod tests {
     use super::{FeatureLevel, Frame, NodeId, Probe, ShardId, undecodable_frame};
+    use crate::base::ids::Term;
 
     const THIRD: FeatureLevel = FeatureLevel::THIRD;
 
     fn query() -> Frame {
-        Frame::LeaderCheck { shard: ShardId(0), term: 1, upto: 1 }
+        Frame::LeaderCheck { shard: ShardId(0), term: Term(1), upto: 1 }
     }
 
     #[test]

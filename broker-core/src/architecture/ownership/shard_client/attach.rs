@@ -15,12 +15,12 @@ use super::client::{ClientState, PendingAttach};
 use super::stream::OnAnswer;
 use crate::architecture::ownership::peer::frame::{Frame, Frames, OutgoingFrame};
 use crate::base::feature_level::FeatureLevel;
-use crate::base::ids::{ConnId, Epoch, Incarnation, ShardId};
+use crate::base::ids::{ConnId, Epoch, Incarnation, ShardId, Term};
 use crate::base::time::Instant;
 use crate::codec::ReasonCode;
 use crate::gateway::Gateway;
 use crate::gateway::connect::session_takeover::Attached;
-use crate::gateway::inbound::acknowledge::Answer;
+use crate::gateway::inbound::Answer;
 use crate::replication::{Committed, Receipt};
 use crate::shard::{Attach, Attachment, Claim, Expected, OldConnection, Op, Owner, ShardSet, Verdict};
 use bytestring::ByteString;
@@ -77,7 +77,7 @@ impl ShardClient {
             } else if self.level < FeatureLevel::SESSION_QUERY_TERMS {
                 Frame::UserSessionQuery { shard, client_id, claim: claim.clone() }
             } else {
-                Frame::SessionQueryInTerm { term, client_id, claim: claim.clone() }
+                Frame::SessionQueryInTerm { term: Term(term), client_id, claim: claim.clone() }
             };
             out.push(OutgoingFrame { to, frame });
         }
@@ -143,7 +143,7 @@ impl ShardClient {
         attach.expected = Expected::Last(last);
         attach.old = gateway.old_connection(last);
         // From now on the will may commit, so a CONNACK must not tell the client that it was refused.
-        gateway.set_will_in_doubt(receipt.conn(), attach.will.is_some());
+        gateway.conns.set_will_in_doubt(receipt.conn(), attach.will.is_some());
         self.request_attach(attach.clone(), PendingAttach { receipt, claim, attach }, gateway.now());
     }
 
@@ -183,7 +183,7 @@ impl ShardClient {
         // another shard has confirmed the previous connection's will. If a later connection already
         // holds the session, this connection is closed, and must not overwrite the later
         // connection's state.
-        if !self.has_later(session) {
+        if self.holder(session).is_none_or(|later| later.session.epoch <= session.epoch) {
             let has_retained_will = attach.will.as_ref().is_some_and(|will| will.message.retain);
             self.clients
                 .insert(conn, ClientState { has_retained_will, ..ClientState::new(session, touched) });
@@ -209,7 +209,7 @@ impl ShardClient {
         out: &mut Frames,
     ) {
         for shard in shards.iter() {
-            if gateway.expect_shard_queue(session, shard)
+            if gateway.conns.expect_shard_queue(session, shard)
                 && let Some(to) = self.stream(shard).requests.leader()
             {
                 out.push(OutgoingFrame { to, frame: Frame::Feed { shard, session, next: None } });
@@ -217,7 +217,7 @@ impl ShardClient {
             // Responses do not wait for a shard without a leader.
             if self.level >= FeatureLevel::FEED_FLUSH
                 && let Some(to) = self.stream(shard).requests.leader()
-                && gateway.await_feed_flush(session, shard)
+                && gateway.client_of(session).is_some_and(|mut client| client.await_feed_flush(shard))
             {
                 out.push(OutgoingFrame { to, frame: Frame::FlushFeed { shard, session } });
             }

@@ -9,11 +9,11 @@ use crate::admin::AdminError;
 use crate::architecture::admin::Response;
 use crate::architecture::ownership::peer::frame::{Frame, Frames, OutgoingFrame};
 use crate::base::feature_level::FeatureLevel;
-use crate::base::ids::{NodeId, Position, ShardId};
+use crate::base::ids::{NodeId, Position, ShardId, Term};
 use crate::base::time::{Instant, WallTime};
 use crate::codec::ReasonCode;
 use crate::event::Event;
-use crate::gateway::inbound::acknowledge::Answer;
+use crate::gateway::inbound::Answer;
 use crate::gateway::outbound::queue_cache::PushRequest;
 use crate::gateway::{Gateway, Intent};
 use crate::replication::{Committed, Receipt};
@@ -140,14 +140,14 @@ impl ShardClient {
         out: &mut Frames,
     ) {
         match ticket {
-            OnAnswer::Silent | OnAnswer::Report => {}
+            OnAnswer::Silent | OnAnswer::Report | OnAnswer::Detach { receipt: None, .. } => {}
             OnAnswer::Admin { number } => self.admin_responses.push((number, Ok(Response::Shard(verdict)))),
             OnAnswer::Attach { receipt, claim, named, attach } => match verdict {
                 // The attach's precondition failed: another connection attached first, or this
                 // request was the probe that precedes an attach with a will (see `attach`). Retry
                 // with the session's current attachment as the precondition.
                 Verdict::AttachedSince { .. } if gateway.is_attaching(receipt.conn()) => {
-                    gateway.set_will_in_doubt(receipt.conn(), false);
+                    gateway.conns.set_will_in_doubt(receipt.conn(), false);
                     self.begin_attach(receipt, claim, attach, out);
                 }
                 Verdict::NotOwner { owner } => {
@@ -169,10 +169,8 @@ impl ShardClient {
                     }
                 }
             },
-            OnAnswer::Detach { receipt, .. } => {
-                if let Some(receipt) = receipt {
-                    gateway.confirm(receipt, committed, Answer::Reason(ReasonCode::Success));
-                }
+            OnAnswer::Detach { receipt: Some(receipt), .. } => {
+                gateway.confirm(receipt, committed, Answer::Reason(ReasonCode::Success));
             }
             OnAnswer::Publish(ticket) => self.on_published(&ticket, committed, &verdict, shard, gateway),
             OnAnswer::Refusal { conn, session, ack_slot } => match verdict {
@@ -198,7 +196,7 @@ impl ShardClient {
                     (part, verdict) => self.on_part(gather, part, committed, verdict, shard, gateway, out),
                 }
                 if is_hub_request {
-                    self.on_hub_subscription_answered(shard, out);
+                    self.stream(shard).on_hub_subscription_answered(shard, out);
                 }
             }
             OnAnswer::ProgressBatch(_) => {
@@ -222,27 +220,27 @@ impl ShardClient {
         &mut self,
         node: NodeId,
         shard: ShardId,
-        term: u64,
+        term: Term,
         gateway: &mut Gateway,
         out: &mut Frames,
     ) {
-        if usize::from(shard.0) >= self.streams.len() || !self.stream(shard).requests.on_leader(node, term) {
+        if usize::from(shard.0) >= self.streams.len() || !self.stream(shard).requests.on_leader(node, term.0)
+        {
             return;
         }
-        gateway.event(Event::LeaderKnown { shard, leader: node, term });
+        gateway.event(Event::LeaderKnown { shard, leader: node, term: term.0 });
         self.renew_if_overdue(shard, gateway.now(), out);
         self.retry_unlogged_through_log(shard, None, gateway.now());
         let paths = self.clients.values_mut().flat_map(|client| &mut client.paths);
         paths.filter(|(to, _)| *to == shard).for_each(|(_, path)| path.on_leader());
         // Report the connections even to the same leader: an `Evicted` may have been lost with the link.
-        let own = self.clients.values().map(|client| client.session);
-        let sessions: Vec<Attachment> = own.filter(|session| session.incarnation.shard() == shard).collect();
+        let sessions = self.attachments_at(shard);
         out.push(OutgoingFrame { to: node, frame: Frame::OpenConnections { shard, sessions } });
         self.send_requests(shard, gateway.wall(), out);
         self.resend_session_queries(Some(shard), gateway, out);
-        for PushRequest { session, next } in gateway.push_requests(shard) {
+        for PushRequest { session, next } in gateway.conns.push_requests(shard) {
             out.push(OutgoingFrame { to: node, frame: Frame::Feed { shard, session, next } });
-            if gateway.awaits_feed_flush(session, shard) {
+            if gateway.client_of(session).is_some_and(|mut client| client.awaits_feed_flush(shard)) {
                 out.push(OutgoingFrame { to: node, frame: Frame::FlushFeed { shard, session } });
             }
         }
@@ -250,7 +248,7 @@ impl ShardClient {
         stream.unanswered_subscriptions =
             stream.requests.tickets().filter(|ticket| ticket.is_hub_request()).count();
         if stream.unanswered_subscriptions == 0 {
-            self.request_hub_feed(shard, out);
+            stream.request_hub_feed(shard, out);
         }
     }
 
