@@ -33,7 +33,7 @@ pub struct Case {
 #[derive(Serialize, Deserialize)]
 struct RunJson<T> {
     story: String,
-    /// The version of the program on which the run failed.
+    /// The git commit of the build on which the run failed.
     commit: Option<String>,
     mistake: SeededBug,
     scenario: T,

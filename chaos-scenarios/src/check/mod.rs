@@ -1,5 +1,5 @@
 //! Checks one run. The [`model`] reads its history, the [`checkers`] verify the invariants, and
-//! [`situations`] counts the situations that it reached. A [`trial`] combines these results.
+//! [`situations`] counts the coverage points that it reached. A [`trial`] combines these results.
 
 pub mod case;
 #[doc(hidden)]

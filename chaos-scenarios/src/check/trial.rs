@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 /// The result of a run. Two runs of the same family and seed have the same result.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Trial {
-    /// The family.
+    /// The name of the scenario family.
     pub story: &'static str,
     /// The seed.
     pub seed: u64,
@@ -37,7 +37,7 @@ pub struct Trial {
     pub broken: Vec<ViolatedInvariant>,
     /// The panic message of the broker, or the report of a livelock.
     pub crash: Option<String>,
-    /// The situations that were reached, and how often.
+    /// The coverage points that were reached, and how often.
     pub situations: BTreeMap<&'static str, u32>,
     /// The packets and fault phases that the run covered.
     pub coverage: Coverage,
@@ -105,7 +105,7 @@ impl Trial {
     pub fn causes(&self) -> Vec<Cause> {
         let cause = |violated: Option<&ViolatedInvariant>| match violated {
             Some(ViolatedInvariant { number, because, .. }) => {
-                // The state monitor appends the values of this run after a semicolon.
+                // Violations of internal state end with run-specific values after a semicolon. Drop those.
                 let is_internal = state::is_safety(*number) || state::is_liveness(*number);
                 let statement = because.statement();
                 let summary = statement.split_once("; ").filter(|_| is_internal).map(|(summary, _)| summary);
@@ -176,7 +176,7 @@ pub fn run(story: &ScenarioFamily, seed: u64) -> Trial {
     judge_observed(story, &story.run(seed, story.mistake))
 }
 
-/// Like [`judge`], and adds the markers and buggify points that the run reached to its situations.
+/// Like [`judge`], and also counts the markers and buggify points that the run reached as coverage.
 pub(crate) fn judge_observed(family: &ScenarioFamily, run: &ObservedRun) -> Trial {
     let mut trial = judge(family, &run.scenario, &run.outcome);
     trial.situations.extend(situations::markers::reached(run));
@@ -223,7 +223,7 @@ pub fn judge(story: &ScenarioFamily, scenario: &Scenario, outcome: &Outcome) -> 
     if scenario.bridge_count() == 0 {
         chaos_checkers::latency::sample(&model, &mut coverage);
     }
-    // Absolute times mean nothing over built-in scenarios, whose seeds vary latencies by orders of magnitude.
+    // Sample absolute latencies only for scenario files: built-in seeds vary them by orders of magnitude.
     if story.is_from_file() {
         chaos_checkers::latency::sample_times(&model, &mut coverage);
     }

@@ -1,4 +1,4 @@
-//! Finds the time at which a run's finding became a violation.
+//! Finds the earliest time at which a run's history proves its violation.
 //!
 //! [`Violation::at`](chaos_checkers::checkers::Violation::at) is often the time of the evidence instead. A
 //! lost message is reported at its acknowledgement, but it is only lost once the run is over.
@@ -19,7 +19,7 @@ pub(super) fn established_at(scenario: &Scenario, history: &History, trial: &Tri
     let violation = &finding.because;
     let cited = violation.causes.iter().map(|index| records[*index].at);
     let checker = checkers::ALL.iter().find(|checker| checker.number == finding.number);
-    // A deadline is the time of no cited record.
+    // If no cited record has the violation's time, that time is a missed deadline and needs no search.
     let Some(checker) = checker.filter(|_| cited.clone().any(|at| at == violation.at)) else {
         return violation.at;
     };

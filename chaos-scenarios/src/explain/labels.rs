@@ -1,4 +1,4 @@
-//! The words that reports print for faults, protocol phases and situations.
+//! The words that reports print for faults, protocol phases and coverage points.
 //!
 //! Their names are keys in result files and in the public API, so a released name cannot be reworded.
 
@@ -11,7 +11,7 @@ const LABELS: [(&str, &str); 19] = [
     ("client away", "client offline"),
     ("node just up", "node just started"),
     ("leader just new", "leader just elected"),
-    // Situations
+    // Coverage points
     ("node stopped in order under traffic", "graceful shutdown under traffic"),
     ("client closed for its silence", "keep-alive timeout"),
     (

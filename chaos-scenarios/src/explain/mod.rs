@@ -1,5 +1,5 @@
-//! Explains a run. [`shrink`] minimizes a failure, [`why`] finds the moment that decides it, `account`
-//! follows its subject through the nodes, and [`report`] presents it as text or as a timeline.
+//! Explains a run. [`shrink`] minimizes a failure, [`why`] finds the moment that decides it, `account` traces
+//! the affected message or session through the nodes, and [`report`] renders text or a timeline.
 
 #[doc(hidden)]
 pub mod account;

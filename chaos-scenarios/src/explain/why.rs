@@ -70,13 +70,13 @@ pub fn why(case: &Case, points: u64, runs: usize, jobs: usize, on_run: &dyn Fn()
             }
         }
     };
-    // Most failures are decided by their last cited record, which may be long before the end of the run.
+    // Sample only up to the violation's last cited record: most failures are decided by then.
     let cited = judged.finding().and_then(|finding| finding.because.causes.last());
     let cited_at = cited.map_or(seen_at, |index| outcome.history.records[*index].at.min(seen_at));
     let (mut chances, coarse) =
         (Vec::new(), [divide(Instant::ZERO, cited_at, points), vec![seen_at]].concat());
     extend(&mut chances, coarse.clone());
-    // A confirmation can move the window, which is then divided and confirmed in turn.
+    // Measuring the window's ends again can move the window. The new one is then refined and measured too.
     for _ in 0..CONFIRMATIONS_MAX {
         let Some(index) = last_undecided(&chances) else { break };
         let (from, until) = (chances[index].from, chances[index + 1].from);
@@ -154,8 +154,8 @@ fn p_value(before: Chance, after: Chance) -> f64 {
     splits.map(|late| (ln_choose(after.runs, late) + ln_choose(before.runs, failed - late) - all).exp()).sum()
 }
 
-/// The two adjacent moments between which the chance rises most. `None` if it rises by less than 40
-/// percentage points. The failure need not be decided after such a rise.
+/// The two adjacent moments between which the chance of failure rises most. `None` if it rises by less than
+/// 40 percentage points. The chance may still be far from 100 % after that rise.
 pub fn decisive(chances: &[Chance]) -> Option<(Chance, Chance)> {
     let convert = |chance: &Chance| search::Chance::new(to_engine(chance.from), chance.failed, chance.runs);
     let (before, after) = decisive_window(&chances.iter().map(convert).collect::<Vec<_>>())?;

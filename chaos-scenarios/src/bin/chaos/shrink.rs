@@ -15,7 +15,7 @@ use sim::scenario::Scenario;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// The number of events that the report and the timeline keep of a run that never ends.
+/// The limit on simulator events when a livelocked run is repeated for its report and timeline.
 const EVENTS_DRAWN: u64 = 50_000;
 /// Keeps the default folder's name within the 255 bytes that file systems allow.
 const FOLDER_NAME_CHARS_MAX: usize = 50;
@@ -69,7 +69,7 @@ fn write(shrunk: &Shrunk, reduced: &str, folder: &Path) -> Result<(String, Endin
         let trial = trial::judge(case.story, &case.scenario, &outcome);
         (outcome, trial)
     };
-    // A run that is cut short counts as a livelock, so only a run that crashes anyway may be cut.
+    // Reaching the event limit counts as a livelock, so lower the limit only for a run that crashes anyway.
     let events_max =
         if shrunk.cause.promise.is_none() { EVENTS_DRAWN } else { RunOptions::default().events_max };
     let (mut outcome, mut trial) = perform(events_max);

@@ -1,4 +1,4 @@
-//! `chaos why`: prints the chance of a failure over time, and the records of the decisive window.
+//! `chaos why`: prints the chance of a failure over time, and the events of the interval that decides it.
 
 use super::print::print;
 use super::{case, jobs};
@@ -14,9 +14,9 @@ use sim::history::What;
 use std::fmt::Write as _;
 use std::ops::Range;
 
-/// The length of a bar for a probability of one.
+/// The width in characters of the chart's bar for a probability of 100 %.
 const BAR: usize = 40;
-/// The number of records of the decisive window that are shown.
+/// The most history records that are printed for the interval in which the failure is decided.
 const RECORDS_MAX: usize = 20;
 
 pub(crate) fn why(options: &ArgMatches) -> Result<u8, String> {
@@ -74,7 +74,8 @@ pub(crate) fn why(options: &ArgMatches) -> Result<u8, String> {
     Ok(0)
 }
 
-/// The records of `window`, one per line. A reseeding affects the events at its own time.
+/// The history records in `window`, one per line. The start is included, because reseeding the RNG at a time
+/// already affects the events of that time.
 fn records(case: &Case, window: Range<Instant>) -> String {
     let history = case.perform(RunOptions::default()).history;
     let records = history.records.iter().filter(|record| window.contains(&record.at));

@@ -35,8 +35,8 @@ pub enum Kind {
 impl Kind {
     const ALL: [Kind; 4] = [Kind::Reference, Kind::Cost, Kind::Instructions, Kind::Differential];
 
-    /// The name on the command line, and the number and name of the invariant. The numbers are
-    /// apart from those of the history checkers.
+    /// The name on the command line, and the number and name of the invariant. The numbers do not overlap
+    /// with those of the history checkers.
     const fn names(self) -> (&'static str, u8, &'static str) {
         match self {
             Kind::Reference => ("reference", 201, "MatchesModel"),
@@ -74,7 +74,7 @@ impl Check {
 
     /// The checks and their seeds that a campaign on `architecture` runs after its run with `seed`.
     pub fn scheduled(architecture: &'static Architecture, seed: u64) -> Vec<(Check, u64)> {
-        // The scenarios of a single node are cheaper, so more of them pass between two checks.
+        // Single-node scenarios are cheaper, so a campaign runs twice as many of them between two checks.
         let is_single = architecture.kind == sim::scenario::Architecture::Centralized;
         let scale = if is_single { 2 } else { 1 };
         let periods = [(Kind::Reference, 2, 1), (Kind::Cost, 400, 20), (Kind::Instructions, 2_000, 250)];

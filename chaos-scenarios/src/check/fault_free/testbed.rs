@@ -61,7 +61,7 @@ pub(super) fn restart(testbed: &mut Testbed, nodes: &[u32]) {
     start_nodes(testbed, nodes, began);
 }
 
-/// Settles, and returns the clients' observations since the last call.
+/// Runs the nodes until they are idle, and returns the clients' observations since the last call.
 pub(super) fn observe(testbed: &mut Testbed) -> Vec<Observation> {
     testbed.settle();
     let transcript = testbed.transcript.as_mut().expect("the testbed keeps a transcript");

@@ -1,4 +1,4 @@
-//! Finds the crashes, link losses and faults around a loss in the history.
+//! Finds the crashes, link failures and faults that coincide with a lost frame or write.
 
 use super::step::Time;
 use crate::explain::labels::label;
@@ -20,9 +20,9 @@ pub(super) fn next<'a>(
         .find(|record| is_wanted(&record.what))
 }
 
-/// The end of the process that runs on `node` at the time `at`.
+/// The history record of the next stop or crash of `node`, at or after the time `at`.
 pub(super) fn next_stop<'a>(model: &Model<'a>, node: NodeId, at: Instant) -> Option<&'a Record> {
-    // A process takes its first step after its start, so a stop at the time of a step follows that step.
+    // Include a stop exactly at `at`: a process that acts at that time must have stopped afterwards.
     next(model, at, |what| matches!(what, What::NodeDown { node: other, .. } if *other == node))
 }
 
@@ -37,9 +37,8 @@ pub(super) fn stop_before<'a>(model: &Model<'a>, node: NodeId, at: Instant) -> O
     last.filter(|record| record.at < at && matches!(record.what, What::NodeDown { .. }))
 }
 
-/// For example "node 1 loses power at 1.410 s (fault f1, power loss, from 1.410 s)". The faults are those
-/// that were active between `record` and the time `other`, and that concern `nodes` or, for two nodes, the
-/// links.
+/// Describes `record` with the faults active between it and the time `other`, on `nodes` or their links. For
+/// example "node 1 loses power at 1.410 s (fault f1, power loss, from 1.410 s)".
 pub(super) fn describe(model: &Model<'_>, record: &Record, other: Instant, nodes: &[NodeId]) -> String {
     let (from, until) = (record.at.min(other), record.at.max(other));
     let faults = model.scenario.faults.iter().filter_map(|fault| {
@@ -49,7 +48,7 @@ pub(super) fn describe(model: &Model<'_>, record: &Record, other: Instant, nodes
         let is_concerned = match fault.kind.node() {
             Some(node) => nodes.contains(&node),
             None if fault.kind.is_between_nodes() => nodes.len() > 1,
-            // Such a fault chooses its node when it begins.
+            // A fault without a fixed node picks one when it begins, so match it by its start time.
             None => fault.kind.client().is_none() && start.at == record.at,
         };
         let is_active = next(model, start.at, is_end).is_none_or(|end| end.at >= from);

@@ -1,4 +1,4 @@
-//! Follows the frames and the requests of a subject between gateways and leaders.
+//! Traces the frames and requests that concern a violation between gateways and leaders.
 
 use super::faults;
 use super::recording::{Observation, Recording};
@@ -20,7 +20,7 @@ type Transfer = (NodeId, NodeId, String);
 pub(super) struct Frames<'a> {
     subject: &'a Subject,
     sessions: BTreeSet<Incarnation>,
-    /// The subject's requests.
+    /// The requests that concern the traced messages or sessions.
     pub(super) requests: BTreeSet<RequestId>,
     /// The requests without a final answer, each with the time at which it was first sent.
     open: BTreeMap<RequestId, Instant>,
@@ -80,7 +80,7 @@ impl<'a> Frames<'a> {
         Some(Step { node: Some(to), text: format!("node {to} receives from {sender} {}", step.text), ..step })
     }
 
-    /// The step of a frame that concerns the subject, with a noun phrase as its text.
+    /// The report step for a frame, with a noun phrase as its text. `None` if the frame is irrelevant.
     fn step(&self, at: Instant, ends: (NodeId, NodeId), frame: &FrameView) -> Option<Step> {
         let subject = self.subject;
         let request = frame.request.map(|(gateway, sequence)| (frame.shard, gateway, sequence));
@@ -109,7 +109,7 @@ impl<'a> Frames<'a> {
         Some(Step { messages, request, shard: Some(frame.shard), ..Step::new(at, Some(ends.0), role, text) })
     }
 
-    /// `None` if the frame does not concern the subject.
+    /// The frame's importance in the report; `None` if it concerns no traced message or session.
     fn role(
         &self,
         at: Instant,
@@ -163,7 +163,7 @@ impl<'a> Frames<'a> {
         (is_relevant && at >= subject.since).then_some(if is_routine { Role::Routine } else { Role::Context })
     }
 
-    /// The steps of the frames that were sent and have not arrived by `until`, or not on the same link.
+    /// The report steps for frames that a crash or link failure lost, or that have not arrived by `until`.
     pub(super) fn undelivered(&self, model: &Model<'_>, until: Instant) -> Vec<Step> {
         let steps = self.sent.iter().filter_map(|(transfer, is_link_up, step)| {
             let (from, to, frame) = (transfer.0, transfer.1, &transfer.2);
@@ -194,8 +194,7 @@ impl<'a> Frames<'a> {
         steps.collect()
     }
 
-    /// The oldest request without a final answer at `until` whose gateway still exists, and its first
-    /// sending.
+    /// The oldest request of a live gateway without a final answer at `until`, and when it was first sent.
     pub(super) fn unanswered(&self, model: &Model<'_>, until: Instant) -> Option<(RequestId, Instant)> {
         let open = self.open.iter().filter(|((shard, gateway, _), sent_at)| {
             let is_successor =

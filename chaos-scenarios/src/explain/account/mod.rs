@@ -42,22 +42,22 @@ use std::rc::Rc;
 use step::{Role, Step, Time};
 use subject::Subject;
 
-/// The number of steps in a report, not counting the context before the subject's first step.
+/// The most steps in a report, not counting background events before the first traced step.
 const STEPS_MAX: usize = 24;
 const EARLIER_STEPS_MAX: usize = 2;
-/// The number of steps of later context, for a message and for another subject.
+/// The most background events after the first traced step: when tracing a message, and otherwise.
 const CONTEXT_STEPS_MAX: (usize, usize) = (6, 12);
-/// The number of losses that the summary names.
+/// The most lost frames and writes that the summary names.
 const LOSSES_MAX: usize = 3;
 
-/// The observations about the subject of a violation.
+/// What happened inside the broker to a violation's subject: the messages, session or request that it names.
 #[derive(Clone, Debug)]
 pub struct Account {
     /// The selected steps, in chronological order.
     steps: Vec<Step>,
     /// The number of steps that were not selected.
     omitted: usize,
-    /// The last sighting of the subject, the losses, and the final state.
+    /// Sentences on where the subject was last seen, on lost frames and writes, and on the final state.
     pub(super) summary: Vec<String>,
 }
 
@@ -111,7 +111,7 @@ impl Account {
             let recording = Rc::into_inner(recording).expect("the run has ended").into_inner();
             Some(recording).zip(repeated.events).filter(|_| repeated.trace == trial.trace)
         };
-        // Only the probes tell which client a session belongs to.
+        // The violation names a session by number. Only the recorded probes map that number to a client.
         if subject.clients.is_empty() && violation.statement().contains("Attachment") {
             let client = record(subject)?.0.client_of_attachment(violation.statement());
             subject = Subject::of(&model, violation, client.as_deref())?;
@@ -127,7 +127,7 @@ impl Account {
         for message in &subject.messages {
             let mut sightings = steps.iter().rev().filter(|step| step.messages.contains(&message.tag));
             let last = sightings.next();
-            // A late write says less than the entry or the frame before it.
+            // The last sighting is a minor one, such as a disk write, so also report the last major step.
             if last.is_some_and(|step| step.role == Role::Detail) {
                 let earlier = sightings.find(|step| step.role == Role::Own).filter(|it| it.node.is_some());
                 summary.extend(earlier.map(|step| format!("{} was seen {}", message.tag, step.sentence())));
@@ -165,7 +165,7 @@ impl Account {
         Account { steps: selected.into_iter().map(|index| steps[index].clone()).collect(), omitted, summary }
     }
 
-    /// The time, the node, the kind and the description of each selected loss.
+    /// The time, the node, the kind and the description of each reported loss, such as a lost frame or write.
     pub(super) fn losses(&self) -> impl Iterator<Item = (Instant, NodeId, Loss, &str)> {
         self.steps.iter().filter_map(|step| Some((step.at, step.node?, step.loss?, &*step.text)))
     }

@@ -1,4 +1,4 @@
-//! Merges the history, the probes and the trace of a run into the steps of its subject.
+//! Merges a run's history, probes and trace into the steps of the message or session that a violation names.
 
 use super::frames::Frames;
 use super::recording::{Observation, Recording};
@@ -15,7 +15,7 @@ use sim::TraceEvent;
 use sim::history::{Packet, Tag, What};
 use std::collections::BTreeSet;
 
-/// The steps of a subject, and its state at their end.
+/// The steps of the traced messages or sessions through the nodes, and their final state.
 pub(super) struct Path {
     /// In chronological order.
     pub(super) steps: Vec<Step>,
@@ -71,7 +71,7 @@ impl Path {
             let mut last = String::new();
             for step in steps.iter_mut().filter(|step| step.request == Some(request)) {
                 step.role = Role::Own;
-                // A write that is missing after a restart is no sighting, but a lost frame was seen leaving.
+                // A lost frame was at least seen when it was sent. A lost write does not count as a sighting.
                 if step.loss.is_none_or(|loss| loss == Loss::Frame) {
                     last = format!(", and was last seen {}", step.sentence());
                 }
@@ -130,7 +130,7 @@ fn of_history(
             What::Received { .. } if answers.contains(&Some(index)) => Some(step(None, Role::Own)),
             What::Broker { node, event: Event::Dropped { client_id, payload, reason, .. } } => {
                 let is_own = client_id.as_deref().is_none_or(|id| subject.clients.contains(id));
-                // Every replica reports a drop.
+                // Every replica reports the same dropped message, so keep only the first report.
                 let tag = subject
                     .message(payload)
                     .filter(|tag| is_own && drops.insert((*tag, client_id, reason)))?;
@@ -155,7 +155,7 @@ fn of_history(
     steps.collect()
 }
 
-/// The step of a gateway's or a leader's probe, if the probe concerns the subject.
+/// The report step for a gateway's or a leader's probe, if it concerns a traced message or session.
 fn of_probe(
     subject: &Subject,
     requests: &BTreeSet<RequestId>,

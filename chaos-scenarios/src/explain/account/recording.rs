@@ -1,4 +1,4 @@
-//! Records the probes of a run, and reads from each replica's state the facts about the subject.
+//! Records a run's probes, and each replica's state for the messages and sessions that a violation names.
 
 use super::subject::Subject;
 use broker_core::TopicFilter;
@@ -13,15 +13,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::rc::Rc;
 
-/// Something that a shard's state contains.
+/// An item in a shard's state, such as a queued message, a session or a route.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Fact {
     pub(super) kind: FactKind,
-    /// A noun phrase that identifies the thing.
+    /// A noun phrase that identifies the item in a report.
     pub(super) name: String,
-    /// The thing's properties, if it has any.
+    /// The item's properties, if it has any.
     status: Option<String>,
-    /// The shard time at which the thing expires or falls due.
+    /// The shard time at which the item expires or falls due.
     pub(super) deadline: Option<WallTime>,
 }
 
@@ -34,9 +34,9 @@ impl fmt::Display for Fact {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FactKind {
-    /// A followed message in a queue, in the retained store or in a will.
+    /// A traced message in a queue, in the retained store or stored as a will message.
     Message(Tag),
-    /// A session in its home shard.
+    /// A session's record, in the shard that owns the session.
     Session,
     /// The state that decides what a topic's shard does with a message.
     Routing,
@@ -106,7 +106,7 @@ impl Recording {
                 positions.retain(|position| {
                     let Some(offset) = at(*position) else { return false };
                     let key = (state.shard(), offset);
-                    // A log that has lost entries gives their offsets to other messages.
+                    // A log that has lost entries reuses their offsets, so check which message is there now.
                     if let Some(message) = state.message_in_memory(offset) {
                         match subject.message(&message.payload) {
                             Some(tag) => offsets.insert(key, (tag, message.expires_at)),

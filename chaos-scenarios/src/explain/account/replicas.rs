@@ -1,5 +1,5 @@
-//! Describes how each applied entry changes the facts about the subject, and the facts that remain at the
-//! end.
+//! Describes how each applied entry changes the traced items (facts) of a shard's state, and which items
+//! remain at the end.
 
 use super::faults;
 use super::recording::{Fact, FactKind, Recording};
@@ -14,7 +14,7 @@ use chaos_checkers::model::Model;
 use sim::history::{Tag, What};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The facts of one replica at one moment.
+/// The traced items (facts) in one replica's state at one moment.
 #[derive(Clone, Copy)]
 pub(super) struct Reading<'a> {
     pub(super) at: Instant,
@@ -42,8 +42,8 @@ impl<'a> Replicas<'a> {
         self.latest.insert((reading.shard, reading.node), reading).map_or(&[], |previous| previous.facts)
     }
 
-    /// Handles a reading that follows no entry. Only a standalone node has a step for it: a member applies
-    /// its log again after a restart, so its first state is not the one that it has recovered.
+    /// Handles a state reading that no applied entry caused, as after a restart. Only a standalone node
+    /// reports it as its recovered state, because a cluster member has yet to replay its log.
     pub(super) fn on_reading(&mut self, reading: Reading<'a>, is_cluster: bool) -> Option<Step> {
         let before = self.replace(reading);
         (!is_cluster && before != reading.facts).then(|| {
@@ -54,7 +54,7 @@ impl<'a> Replicas<'a> {
         })
     }
 
-    /// Handles the reading after an entry. `is_followed` says whether the entry's request is the subject's.
+    /// Handles the state after an applied entry. `is_followed` says whether the entry's request is traced.
     pub(super) fn on_applied(
         &mut self,
         reading: Reading<'a>,
@@ -64,7 +64,7 @@ impl<'a> Replicas<'a> {
         let (subject, before) = (&self.recording.subject, self.replace(reading));
         let Reading { node, shard, facts, .. } = reading;
         let published = published_by(&entry.op).filter(|tag| subject.follows(*tag));
-        // These entries matter even if they change nothing, so their steps also list unchanged facts.
+        // Some entries, such as a new leader's, matter even if they change nothing. List unchanged facts too.
         let is_shown = |fact: &Fact| match (&entry.op, fact.kind) {
             (Op::Lead(_) | Op::Boot(_), FactKind::Session) => {
                 subject.messages.is_empty() && fact.deadline.is_some()
@@ -91,7 +91,7 @@ impl<'a> Replicas<'a> {
             step.messages.push(tag);
             step.role = Role::Own;
         } else if step.role == Role::Detail {
-            // Only a packet identifier has changed, as it does in each later exchange of the publisher.
+            // Only a packet identifier has changed. That is routine in the publisher's later QoS 2 exchanges.
             let is_exchange = entry.op.publish().is_some() || matches!(entry.op, Op::Release { .. });
             step.role = if is_exchange { Role::Routine } else { Role::Context };
         }
@@ -115,7 +115,7 @@ impl<'a> Replicas<'a> {
         };
     }
 
-    /// The step from the facts `before` to those of `after`. `verbs` introduce a new and a missing fact.
+    /// Describes how the facts changed from `before` to `after`. `verbs` are for added and removed facts.
     fn step(
         &self,
         before: &[Fact],

@@ -1,4 +1,4 @@
-//! One observation of an account, and the phrases that several kinds of step share.
+//! A step is one line in the trace of a violation. This module also has the phrases that steps share.
 
 use crate::check::operations::{describe_operation, variant};
 use broker_core::ids::{NodeId, ShardId};
@@ -10,30 +10,30 @@ use std::fmt::{self, Display};
 /// A gateway's request: the shard, the gateway and the sequence number.
 pub(super) type RequestId = (ShardId, GatewayId, u64);
 
-/// The verb of a fact that a step leaves unchanged.
+/// The verb that a report uses for an item of a shard's state that an entry leaves unchanged.
 pub(super) const KEEPS: &str = "keeps";
-/// A longer verdict is shown without its fields.
+/// The result of applying an entry is printed without its fields if it is longer than this.
 const VERDICT_CHARS_MAX: usize = 40;
 
 /// The importance of a step, the highest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Role {
-    /// A step of the subject itself.
+    /// An event of the traced message, session or request itself.
     Own,
-    /// Another step of the subject's sessions, nodes or shards.
+    /// A background event of the sessions, nodes or shards involved.
     Context,
-    /// A step of the subject that is reported only if the report has room.
+    /// A minor event of the traced message or session, reported only if the report has room.
     Detail,
     /// A step of a request that is reported only if the request is unanswered.
     Routine,
 }
 
-/// The thing that a step has destroyed.
+/// The kind of data that was lost in a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::explain) enum Loss {
-    /// A write that a recovery lacks, and whose sync had not completed.
+    /// A write that is missing after a restart, and whose sync had not completed.
     UnsyncedWrite,
-    /// A write that a recovery lacks although it was synced, or that another leader's entries have replaced.
+    /// A synced write that is missing after a restart, or a write that another leader has overwritten.
     Write,
     Frame,
 }
@@ -47,13 +47,13 @@ pub(super) struct Step {
     pub(super) loss: Option<Loss>,
     /// A clause in the present tense.
     pub(super) text: String,
-    /// The step's effects on a shard's state, as predicates.
+    /// The step's effects on a shard's state, as verb phrases.
     pub(super) changes: Vec<String>,
-    /// The subject's messages that were seen in this step.
+    /// The traced messages that were seen in this step.
     pub(super) messages: Vec<Tag>,
     /// The request that was seen in this step.
     pub(super) request: Option<RequestId>,
-    /// A step with a shard is reported only if the subject has reached that shard.
+    /// If set, the step is reported only if the traced message or session has reached this shard.
     pub(super) shard: Option<ShardId>,
 }
 
@@ -72,7 +72,7 @@ impl Step {
         }
     }
 
-    /// The step on one line, to follow a verb.
+    /// The step as a one-line phrase that can follow "was last seen".
     pub(super) fn sentence(&self) -> String {
         let changes = self.changes.iter().filter(|change| !change.starts_with(KEEPS));
         let changes = changes.fold(String::new(), |text, change| text + ", " + change);

@@ -1,4 +1,4 @@
-//! Reads from a violation which messages, clients and nodes its account follows.
+//! Reads from a violation which messages, clients and nodes to trace through the broker.
 
 use super::step::{Role, list};
 use broker_core::TopicName;
@@ -11,7 +11,7 @@ use sim::history::{Packet, Qos, Tag, What};
 use std::collections::BTreeSet;
 use std::str::FromStr;
 
-/// The number of messages that an account follows.
+/// The most messages that are traced for one violation.
 const MESSAGES_MAX: usize = 2;
 
 pub(super) struct FollowedMessage {
@@ -100,12 +100,12 @@ impl Subject {
             conns,
             packet_ids: packet_ids.collect(),
             stream: stream.map(|(node, shard)| (NodeId(node), ShardId(shard))),
-            // The state monitor cites no record at which the disagreement began.
+            // A gateway-shard protocol violation cites no record of its beginning, so trace from time zero.
             since: first.filter(|_| stream.is_none()).map_or(Instant::ZERO, |index| model.at(index)),
         })
     }
 
-    /// The role of a step of the subject's session: its own step, unless the subject is a message.
+    /// The importance of a session's event: central if the session is traced, background if a message is.
     pub(super) fn session_role(&self) -> Role {
         if self.messages.is_empty() { Role::Own } else { Role::Context }
     }
@@ -131,7 +131,7 @@ impl Subject {
 /// The first client that the statement names, or else the client that observed the violation.
 fn named_client<'a>(model: &Model<'a>, violation: &Violation) -> Option<&'a str> {
     let text = violation.statement();
-    // A topic follows the word "on", and may equal a client identifier.
+    // Skip quoted names after the word "on": they are topics, which may equal a client identifier.
     let position = |id: &str| {
         text.match_indices(&format!("'{id}'")).map(|(at, _)| at).find(|at| !text[..*at].ends_with(" on "))
     };

@@ -17,16 +17,16 @@ use sim::TraceEvent;
 use sim::history::What;
 use std::collections::BTreeSet;
 
-/// A written entry of the subject.
+/// A log entry of a traced message or request that a node has written to its WAL.
 struct Write {
     node: NodeId,
     /// The shard, the index and the term. `None` on a standalone node.
     place: Option<(ShardId, u64, Term)>,
-    /// A noun phrase.
+    /// A noun phrase that describes the entry in a report.
     entry: String,
-    /// The step of a loss, without its time and text.
+    /// The report step to use if the write is lost, without its time and text.
     template: Step,
-    /// The loss of the write in a recovery.
+    /// The report step for the loss, if the write is missing after a restart.
     loss: Option<Step>,
 }
 

@@ -42,7 +42,7 @@ impl Report<'_> {
         self.text_with(None)
     }
 
-    /// Like [`Report::text`], with the steps inside the broker after the records.
+    /// Like [`Report::text`], and also lists the steps inside the broker that `account` has traced.
     #[doc(hidden)]
     pub fn text_with(&self, account: Option<&Account>) -> String {
         let Report { scenario, outcome, trial, .. } = self;
@@ -130,13 +130,13 @@ impl Report<'_> {
         self.page_with(None)
     }
 
-    /// Like [`Report::page`], with the summary and the losses of an account.
+    /// Like [`Report::page`], and also shows the summary and the lost frames and writes of `account`.
     #[doc(hidden)]
     pub fn page_with(&self, account: Option<&Account>) -> String {
         timeline::page(self, account)
     }
 
-    /// The time at which the finding became a violation, and a clause that says so.
+    /// The time at which the history first proves the violation, and a phrase that describes that moment.
     fn established(&self) -> (Instant, &'static str) {
         let history = &self.outcome.history;
         let at = established_at(self.scenario, history, self.trial);

@@ -121,7 +121,7 @@ struct Drawing<'a> {
 }
 
 impl Drawing<'_> {
-    /// The position of a record among the causes.
+    /// The position of a history record among those that the report lists as causes of the failure.
     fn cause(&self, place: RecordIndex) -> Option<usize> {
         self.places.iter().position(|cause| *cause == place)
     }
@@ -363,7 +363,7 @@ const fn is_worth_a_mark(event: &Event) -> bool {
     )
 }
 
-/// When each packet was complete in the bytes of these events, by connection.
+/// The time at which each MQTT packet's last byte appears in these events, by connection.
 fn when_whole(events: &[TraceEvent], kind: &str) -> BTreeMap<ConnId, VecDeque<(Instant, &'static str)>> {
     let mut framings: BTreeMap<ConnId, Framing> = BTreeMap::new();
     let mut whole: BTreeMap<ConnId, VecDeque<(Instant, &'static str)>> = BTreeMap::new();

@@ -27,7 +27,7 @@ const EVENTS_MAX: u64 = 30_000_000;
 const EVENTS_WITHOUT_PROGRESS_MAX: u64 = EVENTS_MAX / 4;
 /// The event limit that identifies a livelocked run during shrinking. Terminating runs stay below it.
 const ENDLESS_EVENTS: u64 = 100_000;
-/// How many seeds are tried for a cut that changes all random choices anyway.
+/// How many seeds are tried for a reduction that shifts all random draws, and so may hide the failure.
 const SEEDS: u64 = 8;
 
 /// The size of a run.
@@ -166,7 +166,7 @@ impl<'a> Shrinker<'a> {
         self.reducer.thin(|scenario| kind.count(scenario), |scenario, range| kind.without(scenario, range));
     }
 
-    /// Ends the faults and the work earlier, at the latest soon after the failure can be seen.
+    /// Ends the faults and the workload earlier, if possible right after the violation shows.
     fn heal_earlier(&mut self, judged: &Trial) {
         let seen_ms = judged.seen_at().as_millis() + 1;
         let safety_ms = self.reducer.case.phases.safety_ms;

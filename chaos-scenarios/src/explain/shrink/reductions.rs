@@ -6,7 +6,7 @@ use sim::history::ClientNo;
 use sim::scenario::{Architecture, FaultKind, Scenario, When};
 use std::ops::Range;
 
-/// The idle time that remains of a closed gap, in milliseconds.
+/// The idle time that is kept when a gap in the schedule is shortened, in milliseconds.
 const PAUSE_MS: u64 = 20;
 
 /// The kinds of removable items in a scenario.
@@ -64,7 +64,7 @@ pub(super) fn compact(scenario: &Scenario) -> Scenario {
     for step in &mut reduced.steps {
         step.client = new(step.client).unwrap_or_default();
         if let When::Received { client, .. } = &mut step.when {
-            // A client that does nothing receives nothing, so this step never happens, as before.
+            // A step that waits for a removed client never ran. An invalid client number keeps it so.
             *client = new(*client).unwrap_or(ClientNo(u32::MAX));
         }
     }

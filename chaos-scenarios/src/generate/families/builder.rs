@@ -118,7 +118,7 @@ impl ScenarioBuilder {
         &mut self.scenario.clients[client.index()]
     }
 
-    /// Gives a client this will.
+    /// Gives a client this will message.
     pub(super) fn will(&mut self, client: ClientNo, topic: &str, qos: Qos, delay_s: u32) {
         self.spec(client).will =
             Some(WillSpec { topic: topic.to_owned(), qos, retain: false, delay_s, expiry_s: None });
@@ -240,7 +240,7 @@ impl ScenarioBuilder {
         self.spec(client).workload = Some(workload);
     }
 
-    /// The finished scenario, with a safety phase of this length.
+    /// The finished scenario. `safety_ms` is the length of the phase with workloads and faults.
     pub(super) fn ends(mut self, safety_ms: u64) -> Scenario {
         self.scenario.phases = Phases { safety_ms, liveness_ms: LIVENESS_MS, ..self.scenario.phases };
         let heal_at = self.scenario.phases.heal_at();
@@ -265,7 +265,7 @@ pub(super) const RELIABLE: Weights = Weights { publish_qos1: 1, publish_qos2: 1,
 /// Publishes of QoS 2.
 pub(super) const EXACTLY_ONCE: Weights = Weights { publish_qos2: 1, ..NOTHING };
 
-/// No operation at all.
+/// Operation weights that are all zero.
 pub(super) const NOTHING: Weights = Weights {
     publish_qos0: 0,
     publish_qos1: 0,

@@ -16,7 +16,7 @@ pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
 /// A month: a typical clock error of a device without a battery after a power cut.
 const MONTH_MS: i64 = 30 * 86_400_000;
 
-/// Longer than anything in the scenario takes.
+/// The expiry interval of sessions and messages, and the will delay. None may elapse during the run.
 const LASTS_S: u32 = 60;
 
 fn make(seed: u64) -> Scenario {

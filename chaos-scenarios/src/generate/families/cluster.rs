@@ -129,8 +129,8 @@ pub fn turn(seed: u64) -> &'static ScenarioFamily {
     if seed.is_multiple_of(2) { swarm } else { family }
 }
 
-/// Like [`turn`], but in the second to fourth round over the targeted families, the guided swarm runs in
-/// their place. Such a family seldom finds a bug that its first run missed, so failures are found sooner. The
+/// Like [`turn`], but the guided swarm replaces the targeted families in their second to fourth round. That
+/// finds failures sooner, because a targeted family seldom finds a bug that its first run missed. The
 /// families for backups and bridges each take one seed in 50 from the swarms.
 pub(crate) fn campaign_turn(seed: u64) -> &'static ScenarioFamily {
     if seed % 50 == 46 {

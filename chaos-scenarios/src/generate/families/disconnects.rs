@@ -49,7 +49,7 @@ fn send_and_disconnect(seed: u64) -> Scenario {
                 true => builder.connect_to(at_ms, device, NodeId(1)),
                 false => builder.connect(at_ms, device),
             };
-            // The first readings may be answered while the last ones are sent.
+            // With a pause between publishes, the first may be acknowledged before the last is sent.
             let between_ms = *builder.rng.pick(&[0, 0, 1, 3]);
             for _ in 0..builder.rng.between(1, 12) {
                 let qos = builder.any_qos();

@@ -67,7 +67,7 @@ fn two_sessions(seed: u64) -> Scenario {
         builder.connect(connect_ms, device);
         builder.subscribe(connect_ms + 100, device, "t/#", Qos::AtLeastOnce);
     }
-    // Messages that nodes keep for each other arrive when the nodes meet again.
+    // Nodes queue messages for unreachable peers, and deliver them when the partition heals.
     for (name, node, qos) in [("here", cut_off, Qos::AtLeastOnce), ("there", others[1], Qos::AtMostOnce)] {
         let publisher = builder.clean(name);
         builder.prefer_node(publisher, node);
@@ -83,11 +83,11 @@ fn restart(seed: u64) -> Scenario {
     let subscriber = builder.durable("subscriber");
     builder.prefer_node(subscriber, NodeId(1));
     builder.subscribe(500, subscriber, "t/#", Qos::AtLeastOnce);
-    // The session stays at its node.
+    // The subscriber always uses the same node, because its session exists only there.
     builder.spec(subscriber).nodes.truncate(1);
     let back_ms = builder.ms(2_100, 3_000);
     builder.fault(2_000, back_ms, FaultKind::Kill { node: NodeId(1) });
-    // By then the nodes have long been reconnected, so no exemption covers a loss.
+    // Publish long after the nodes have reconnected, so that the checkers accept no message loss.
     let publisher = builder.clean("publisher");
     builder.prefer_node(publisher, NodeId(2));
     builder.publish(18_000, publisher, "t/a", Qos::AtLeastOnce);

@@ -29,8 +29,8 @@ pub(super) const CLUSTER_GUIDED_SWARM: ScenarioFamily = ScenarioFamily::new(
 )
 .guided();
 
-/// The cluster swarm without traits, for engines other than the simulator. The swarm's traits (optional
-/// additions to a scenario) add many clients and long idle periods, which are expensive on those engines.
+/// The cluster swarm (random scenarios) without its optional additions (traits), for engines other than the
+/// simulator. The traits add many clients and long idle periods, which are expensive on those engines.
 pub(super) static CLUSTER_BASE_SWARM: ScenarioFamily = ScenarioFamily::new(
     "cluster-base-swarm",
     "the cluster swarm without its traits",
@@ -38,8 +38,8 @@ pub(super) static CLUSTER_BASE_SWARM: ScenarioFamily = ScenarioFamily::new(
     generator::cluster_base_scenario,
 );
 
-/// The swarm family for an even seed. `families` begins with the swarm and the guided swarm. One even seed in
-/// four runs without a nemesis, because some invariants apply only while no fault is active.
+/// The random (swarm) family for an even seed: `families[0]`, or `families[1]` with targeted faults. One even
+/// seed in four gets the former, because some invariants apply only while no fault is active.
 pub(super) fn turn<T>(families: &[T], seed: u64) -> &T {
     &families[usize::from(!seed.is_multiple_of(8))]
 }

@@ -37,7 +37,7 @@ pub struct ScenarioFamily {
     pub about: &'static str,
     /// The source of that failure: a public issue, or `ours`.
     pub source: &'static str,
-    /// The scenario of a seed.
+    /// Creates the scenario for a seed.
     make: Source,
     /// The seeded bug that its campaigns enable by default.
     pub(crate) mistake: SeededBug,
@@ -129,7 +129,7 @@ pub const ALL: &[ScenarioFamily] = &[
 ];
 
 impl ScenarioFamily {
-    /// A family whose histories can decide every invariant.
+    /// A family that allows no data loss, so that the checkers must reach a verdict on every invariant.
     pub(crate) const fn new(
         name: &'static str,
         about: &'static str,
@@ -189,7 +189,7 @@ impl ScenarioFamily {
         ScenarioFamily { mixed: false, ..self }
     }
 
-    /// The same family, with a nemesis.
+    /// The same family, with a nemesis that adds targeted faults to each scenario.
     const fn guided(self) -> Self {
         ScenarioFamily { is_guided: true, ..self }
     }
@@ -292,7 +292,7 @@ impl ScenarioFamily {
         scenario
     }
 
-    /// Whether its histories may leave the invariant with this number undecided.
+    /// Whether the checker of this invariant may be inconclusive, because the family allows data loss.
     pub fn leaves_open(&self, number: u8) -> bool {
         // These invariants can be decided despite data loss: acknowledgements, flags, flow control, access
         // and limits.

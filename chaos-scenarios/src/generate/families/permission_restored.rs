@@ -12,7 +12,7 @@ pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "ours",
     make,
 )
-// At feature level 1, a gateway cannot ask a shard whether it has accepted a publish.
+// No older versions: at feature level 1, a gateway cannot ask a shard whether it accepted a publish.
 .of_one_version();
 
 fn make(seed: u64) -> Scenario {

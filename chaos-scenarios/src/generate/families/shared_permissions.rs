@@ -12,7 +12,7 @@ pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "ours",
     make,
 )
-// Older releases cannot redispatch a message.
+// All nodes run the current version, because older releases cannot redispatch a message.
 .of_one_version();
 
 const TOPICS: [&str; 3] = ["job/a", "job/b", "job/c"];

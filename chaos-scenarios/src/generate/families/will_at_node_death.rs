@@ -20,7 +20,7 @@ fn make(seed: u64) -> Scenario {
         let client = if builder.rng.chance(1, 2) { builder.durable(name) } else { builder.clean(name) };
         let (qos, delay_s) = (builder.reliable(), u32::try_from(builder.rng.below(3)).expect("below three"));
         builder.will(client, &format!("will/{name}"), qos, delay_s);
-        // Some clients come back and may prevent their will. Others stay away.
+        // Some clients reconnect, which may cancel their will message. Others stay offline.
         if builder.rng.chance(1, 2) {
             builder.spec(client).conduct.backoff.first_ms = 20_000;
             builder.spec(client).conduct.backoff.max_ms = 20_000;

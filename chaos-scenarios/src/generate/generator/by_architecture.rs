@@ -52,8 +52,8 @@ pub(crate) fn in_architecture(mut scenario: Scenario, kind: Architecture) -> Sce
     scenario
 }
 
-/// Moves large payloads from `$large/` to `large/`, because flooding nodes do not forward `$` topics.
-/// Subscribers to `#` then receive them too, so they shrink to a size that still needs a frame of its own.
+/// Moves large payloads from `$large/` to `large/`, because flooding nodes do not forward `$` topics. That
+/// exposes them to `#` subscribers, so the payloads are capped at 3,000 bytes, which still fills a frame.
 fn forward_large_payloads(action: &mut Action) {
     match action {
         Action::Publish(publish) if publish.topic.starts_with("$large/") => {

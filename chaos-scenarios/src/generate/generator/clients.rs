@@ -1,4 +1,4 @@
-//! The base clients of the swarm: a profile that they share, and each client's own settings.
+//! The clients that every random scenario starts with: their shared profile, and each client's own settings.
 
 use super::SAFETY_MS;
 use broker_core::time::Instant;
@@ -78,7 +78,7 @@ fn weights() -> impl Strategy<Value = Weights> {
     )
 }
 
-/// Zero in half of the cases, else a weight between the two.
+/// A weight that is zero in half of the cases, and otherwise in `low..=high`.
 fn optional_weight(low: u16, high: u16) -> impl Strategy<Value = u16> {
     (any::<bool>(), low..=high).prop_map(|(on, weight)| if on { weight } else { 0 })
 }
@@ -90,8 +90,8 @@ pub(super) fn client(profile: &Profile, number: usize) -> impl Strategy<Value = 
         move |(identity, connect_options, conduct, workload)| {
             let mut spec = ClientSpec { conduct, workload: Some(workload), ..identity };
             spec.receive_max = connect_options.0.then_some(connect_options.1);
-            // If two clients share a session, it could become too large for one of them in the
-            // middle of an exchange. So these clients have no packet size limit.
+            // If two clients share a session, an in-flight message could exceed the Maximum Packet Size of
+            // the client that takes over. So these clients have no packet size limit.
             spec.packet_bytes_max = (connect_options.2 && !same_id).then_some(1_500);
             spec.topic_alias_max = connect_options.3;
             spec.uses_aliases = connect_options.4;

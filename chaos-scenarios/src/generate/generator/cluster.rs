@@ -16,8 +16,7 @@ use sim::scenario::{
 
 /// How long the nodes of a cluster have to find each other and to elect leaders, in milliseconds.
 const START_MS: u64 = 3_000;
-/// In the swarm everything lasts this many times as long as on one node, since a failover takes
-/// seconds.
+/// Random cluster scenarios scale all single-node times by this factor, since a failover takes seconds.
 const STRETCH: u64 = 2;
 
 /// The base scenario of `seed`, and the time at which its clients begin, in milliseconds.
@@ -78,7 +77,7 @@ fn aim_at_existing_shards(scenario: &mut Scenario, rng: &mut Rng) {
     }
 }
 
-/// Takes a node out for longer than its lease as a gateway, while its clients go on.
+/// Makes a node unavailable for longer than its gateway lease, while its clients keep working.
 fn outage_beyond_lease(scenario: &mut Scenario, rng: &mut Rng, nodes: &[NodeId]) {
     let (from_ms, lasts_ms) = (rng.between(1_000, 5_000), longer_than_a_lease_ms(rng));
     let kind = outage(rng, nodes);
@@ -97,7 +96,7 @@ pub(crate) fn longer_than_a_lease_ms(rng: &mut Rng) -> u64 {
     *rng.pick(&[10_500, 12_000, 15_000, 19_000])
 }
 
-/// Gives the scenario a cluster of nodes like its first one.
+/// Gives the scenario a cluster whose nodes are configured like the scenario's first node.
 pub(crate) fn found(scenario: &mut Scenario, rng: &mut Rng) {
     let small: u32 = *rng.pick(&[3, 3, 3, 4, 5]);
     let count = match rng.fork("large").below(16) {
@@ -119,7 +118,7 @@ pub(crate) fn found(scenario: &mut Scenario, rng: &mut Rng) {
     scenario.topology.peers = PeerRoads { latency_us: Span { min, max }, ..PeerRoads::default() };
 }
 
-/// Gives every client its nodes, and every fault a node.
+/// Assigns the cluster's nodes to every client, and a random node to every fault.
 pub(crate) fn spread(scenario: &mut Scenario, rng: &mut Rng) {
     let nodes: Vec<NodeId> = scenario.topology.nodes.iter().map(|node| node.node).collect();
     for client in &mut scenario.clients {
@@ -135,7 +134,7 @@ pub(crate) fn spread(scenario: &mut Scenario, rng: &mut Rng) {
 pub(crate) fn settle(client: &mut ClientSpec, nodes: &[NodeId], rng: &mut Rng) {
     client.nodes = shuffled(rng, nodes);
     client.roams = *rng.pick(&[Roams::Stay, Roams::Stay, Roams::Next, Roams::Random]);
-    // A pipelining client has no timeout to extend.
+    // A timeout of zero marks a client that never waits for responses, and must stay zero.
     if client.conduct.patience_ms > 0 {
         client.conduct.patience_ms = rng.between(1_500, 5_000);
     }

@@ -1,4 +1,4 @@
-//! The faults of the swarm, in families that are on or off.
+//! The faults of random scenarios. Each scenario enables a random subset of the fault categories (families).
 
 use super::SAFETY_MS;
 use broker_core::ids::NodeId;
@@ -26,7 +26,7 @@ pub(super) fn families() -> impl Strategy<Value = Families> {
     )
 }
 
-/// The values that a fault is made from: the client, a small number and a large one.
+/// The random inputs of a fault: a client, and a small and a large number for its parameters.
 type Draw = (ClientNo, u32, u64);
 type Make = fn(Draw) -> FaultKind;
 

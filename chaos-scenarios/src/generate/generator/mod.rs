@@ -22,7 +22,7 @@ use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 use sim::history::FaultId;
 use sim::scenario::{Fault, NodeSpec, Phases, Scenario, Span};
 
-/// The length of the safety phase, in milliseconds.
+/// The length of the safety phase, in which workloads and faults run, in milliseconds.
 const SAFETY_MS: u64 = 5_000;
 
 /// The longest time to recover and to drain what was queued, in milliseconds.

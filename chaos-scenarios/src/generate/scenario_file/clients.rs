@@ -123,7 +123,7 @@ fn visit_workload(fields: &mut Fields<'_>, client: &mut ClientSpec, end: Instant
 fn visit_workload_keys(fields: &mut Fields<'_>, workload: &mut Workload, start: Instant, end: Instant) {
     let has_topics = !workload.topics.is_empty();
     let has_subscriptions = !workload.subscriptions.is_empty();
-    // Even a workload without topics and subscriptions needs a key, or it would not be read back.
+    // Write an empty `publish` for a workload without topics and subscriptions, or reading would omit it.
     fields.visit("publish", &mut workload.topics, has_topics || !has_subscriptions, &List(Text::Topic));
     let mut qos = main_qos(workload);
     fields.optional("qos", &mut qos, Qos::AtLeastOnce, &COUNT);

@@ -24,7 +24,7 @@ const ACCESS_ACTIONS: [(&str, AccessAction); 2] =
 pub(super) struct Document {
     pub(super) scenario: Scenario,
     pub(super) mistake: SeededBug,
-    /// One entry for each fault, which overrides the fault's times. Empty if all times are final.
+    /// The time ranges of each fault, from which a seed draws its times. Empty if all times are fixed.
     timings: Vec<Timing>,
 }
 

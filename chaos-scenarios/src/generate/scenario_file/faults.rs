@@ -11,7 +11,7 @@ use sim::history::{ClientNo, FaultId};
 use sim::scenario::{BuggifyPoint, Direction, Fault, FaultKind, Scenario, Span};
 use std::collections::BTreeSet;
 
-/// The default of `for`, for faults that last.
+/// The default length of a fault that is not instantaneous (the key `for`).
 const LENGTH_NS: u64 = 1_000_000_000;
 /// The largest jump of a wall clock: ten years.
 const JUMP_MS_MAX: i128 = 3_650 * 86_400_000;

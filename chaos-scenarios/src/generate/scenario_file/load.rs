@@ -7,7 +7,7 @@ use sim::scenario::{Action, Architecture, Scenario, Workload};
 
 /// The simulator's shortest pause between two operations of a workload.
 const PAUSE_NS_MIN: u64 = 100_000;
-/// Approximate simulator events for each replica, measured with QoS 2.
+/// Approximate simulator events per client operation and replica, measured with QoS 2.
 const EVENTS_PER_OPERATION: u64 = 13;
 const EVENTS_PER_DELIVERY: u64 = 9;
 const EVENTS_PER_IDLE_SHARD_SECOND: u64 = 8;

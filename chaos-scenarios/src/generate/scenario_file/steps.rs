@@ -28,7 +28,7 @@ const DISCONNECT_REASONS: [u8; 14] =
     [0x00, 0x04, 0x80, 0x81, 0x82, 0x83, 0x90, 0x93, 0x94, 0x95, 0x96, 0x97, 0x98, 0x99];
 /// The largest Variable Byte Integer of MQTT.
 const SUBSCRIPTION_ID_MAX: i128 = (1 << 28) - 1;
-/// The shrinker's placeholder for a receiver that it has removed.
+/// The shrinker's placeholder for a removed client, in a step that waits for that client to get a message.
 const REMOVED_CLIENT: ClientNo = ClientNo(u32::MAX);
 
 pub(super) fn actions() -> [(&'static str, Action); 8] {

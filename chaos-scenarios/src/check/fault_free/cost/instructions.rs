@@ -46,7 +46,7 @@ pub(in crate::check::fault_free) fn run_workload(
     architecture: Architecture,
     size: usize,
 ) -> Vec<&'static str> {
-    // A third node would run the same functions.
+    // Two nodes suffice: a third would run the same functions.
     workload::run(super::config(architecture, 2), size, size / 2).iter().map(|phase| phase.name).collect()
 }
 
@@ -78,7 +78,7 @@ fn compare(profile: impl Fn(usize) -> Result<Phases, String>) -> Result<Report, 
         suspects.extend(grown.map(|(function, _)| (phase, function)));
     }
     let large = if suspects.is_empty() { Phases::new() } else { profile(SIZES[2])? };
-    // The earliest phase is the most telling, because later ones repeat its operations.
+    // Report the earliest failing phase, because later phases repeat its operations.
     let mut worst: Option<(Reverse<usize>, u64, String)> = None;
     for (phase, function) in suspects {
         let counts = [&small, &medium, &large].map(|phases| count(phases, phase, function));

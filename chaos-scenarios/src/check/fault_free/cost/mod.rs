@@ -52,7 +52,7 @@ impl Variant {
 }
 
 fn config(architecture: Architecture, nodes: usize) -> Config {
-    // With few shards, a scan of one shard is long.
+    // Use only two shards, so that each holds much of the state and a linear scan of it stands out.
     let config = testbed::config(architecture, nodes, 2);
     Config { schedule: Schedule::Batched, seed: 1, snapshot_log_bytes: u64::MAX, ..config }
 }

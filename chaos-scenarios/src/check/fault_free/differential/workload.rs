@@ -1,4 +1,4 @@
-//! A lab with hundreds of clients and small queues.
+//! The workload that compares a cluster with a single node: hundreds of clients and small queues.
 //!
 //! The phases are a second apart, and no phase races a subscription or a limit. So the deliveries of a
 //! correct broker do not depend on its latency.
@@ -10,10 +10,10 @@ use sim::history::{ClientNo, Qos, Subscription, Version};
 use sim::scenario::{Action, ClientSpec, Phases, PublishSpec, Scenario, When, WillSpec};
 use std::collections::BTreeMap;
 
-/// By this time each shard has its preferred leader, so no transfer loses QoS 0.
+/// The workload starts once leadership has settled, because a leader change may lose QoS 0 messages.
 const START_MS: u64 = 15_000;
 const PHASE_MS: u64 = 1_000;
-/// A stream would fill a queue in this time, which is several round trips and commits.
+/// The time in which steady publishing would fill an undrained queue: several round trips and commits.
 const STREAM_FILL_MS: u64 = 80;
 const PAYLOAD_BYTES: u32 = 100;
 /// More than the size of any message.
@@ -89,7 +89,7 @@ impl Workload {
         self.next_phase();
     }
 
-    /// A crowd subscribes to a queue's worth of retained messages, and a few clients to many more.
+    /// Many clients subscribe to as many retained messages as a queue holds, and a few to far more.
     fn subscribe_to_retained(&mut self) {
         let writer = self.publisher("writer");
         for number in 0..self.limit {
@@ -109,7 +109,7 @@ impl Workload {
         self.next_phase();
     }
 
-    /// Absent sessions are sent twice as much as their queues hold.
+    /// Sends offline sessions twice as many messages as their queues hold.
     fn overflow_absent_sessions(&mut self) {
         let sleepers: Vec<ClientNo> = (0..10)
             .map(|number| self.subscriber(&format!("sleeper{number}"), true, "firmware", &RELIABLE))
@@ -147,7 +147,7 @@ impl Workload {
         self.next_phase();
     }
 
-    /// Each of several rooms loses a queue's worth of connections with wills at once.
+    /// Drops many connections at once, so that each of three subscribers gets a full queue of will messages.
     fn lose_connections(&mut self) {
         for room in 0..3 {
             self.subscriber(&format!("watcher{room}"), room == 0, &format!("offline/{room}/+"), &RELIABLE);

@@ -55,8 +55,8 @@ struct References {
 }
 
 impl References {
-    /// Describes the error, unless one reference is left for each of the gateway's `subscribers`. The
-    /// result is the predicate of a sentence about the node.
+    /// Describes a wrong reference count, as a phrase such as "leaked a reference in shard 0's count ...".
+    /// Returns `None` if exactly one reference is left for each of the gateway's `subscribers`.
     fn imbalance(self, shard: ShardId, filter: &str, subscribers: usize) -> Option<String> {
         let References { acquired, released } = self;
         let error = match acquired.cmp(&(released + subscribers)) {
@@ -72,14 +72,15 @@ impl References {
     }
 }
 
-/// The broker's side of an explanation.
+/// Observes the broker's internals during the rerun of a failed script, to explain the mismatch.
 pub(super) struct Inspector {
     recorder: Rc<Recorder>,
     _installed: Installed,
     /// The sequence numbers of the gateways' requests so far, which identify a retransmission.
     proposed: BTreeSet<(GatewayId, ShardId, u64)>,
     references: BTreeMap<(GatewayId, ShardId), BTreeMap<TopicFilter, References>>,
-    /// A lost lease drops references without a request, so the counts then prove nothing.
+    /// Whether a gateway lost its lease. That drops its references without a request, so the reference counts
+    /// can no longer be checked.
     has_lost_lease: bool,
     /// The wrong reference count, as of the round in which it became wrong.
     imbalance: Option<String>,
@@ -135,7 +136,8 @@ impl Inspector {
         }
     }
 
-    /// Compares the references of each gateway without an unanswered request with its clean sessions.
+    /// Compares each gateway's subscription reference counts with its clean sessions. Skips gateways that
+    /// have an unanswered request.
     fn find_imbalance(&self, testbed: &Testbed) -> Option<String> {
         self.references.iter().filter(|_| !self.has_lost_lease).find_map(|((gateway, shard), references)| {
             let internals = testbed.nodes().find(|(id, _)| *id == gateway.node.0)?.1.internals()?;

@@ -16,7 +16,7 @@ use std::num::NonZeroU16;
 
 /// The identifier of the QoS 2 message whose PUBREL is withheld.
 const WITHHELD_ID: PacketId = PacketId::new(u16::MAX).expect("the identifier is not 0");
-/// Other identifiers wrap at this value, so that they are reused. No chunk has more packets.
+/// Other packet identifiers wrap at this value, so that they are reused. No single write has more packets.
 const IDS: u16 = 128;
 
 /// One connection of a client.

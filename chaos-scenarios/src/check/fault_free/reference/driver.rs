@@ -36,7 +36,7 @@ const PROGRESS_MS: u64 = 150;
 #[derive(Debug)]
 pub(super) enum Stop {
     Mismatch(String),
-    /// The choices of shared subscriptions have too many outcomes.
+    /// The model has too many states, because shared subscriptions can choose members in too many ways.
     TooManyStates,
 }
 
@@ -203,8 +203,9 @@ impl<'a> Driver<'a> {
                         self.flush(conn, &mut packets)?;
                     }
                 }
-                // The shared filters of a clean session take their quota on arrival, ahead of earlier
-                // filters that are still pending. So shared filters go first, and nothing is pending.
+                // A clean session's shared filters count against the subscription quota on arrival, before
+                // earlier filters that are still pending. To keep the order predictable, put shared filters
+                // first and flush pending requests.
                 Request::Subscribe { filters, .. } if has_low_quota => {
                     filters.sort_by_key(|request| shared_filter(&request.filter).is_none());
                     self.flush(conn, &mut packets)?;
@@ -269,7 +270,7 @@ impl<'a> Driver<'a> {
             max.saturating_sub(pending.count() + usize::from(unreleased.is_some()))
         };
         match request {
-            // A resend on the same connection would count a second time.
+            // Send a PINGREQ instead: a resend on the same connection would use the Receive Maximum twice.
             Request::Resend => *request = Request::Ping,
             Request::Publish { packet, copies, .. } if packet.qos != QoS::AtMostOnce => {
                 if free(&self.clients[&conn], packets) == 0 {

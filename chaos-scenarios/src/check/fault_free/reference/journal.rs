@@ -7,7 +7,7 @@ use bytes::Bytes;
 use bytestring::ByteString;
 use std::rc::Rc;
 
-/// A history shows the origin of a message, and this many of its last steps.
+/// An explanation shows the origin of a message, and this many of its last steps through the model.
 const STEPS_MAX: usize = 5;
 
 /// Identifies a message by its unique payload. Empty messages are told apart only by their topic.
@@ -29,30 +29,30 @@ pub(super) struct Note {
     message: MessageKey,
     /// The session whose copy the step concerns; `None` if it concerns all copies.
     session: Option<ByteString>,
-    /// Whether the step removes the message as a will from its session.
+    /// Whether the message is a will message, and this step removes it from its session.
     removes_will: bool,
     text: String,
 }
 
 impl Note {
-    /// A step of all copies of a message.
+    /// A note that applies to every session's copy of a message.
     pub(super) fn message(publish: &Publish, text: impl Into<String>) -> Self {
         let message = MessageKey::new(&publish.topic, &publish.payload);
         Note { message, session: None, removes_will: false, text: text.into() }
     }
 
-    /// A step of the copy for `session`.
+    /// A note that applies only to the copy of the message for `session`.
     pub(super) fn copy(publish: &Publish, session: &ByteString, text: impl Into<String>) -> Self {
         Note { session: Some(session.clone()), ..Note::message(publish, text) }
     }
 
-    /// The origin of a will.
+    /// A note on how a will message was set.
     pub(super) fn will(will: &Will, text: impl Into<String>) -> Self {
         let message = MessageKey::new(will.topic.as_str(), &will.payload);
         Note { message, session: None, removes_will: false, text: text.into() }
     }
 
-    /// A step that removes a will from its session.
+    /// A note that a will message was removed from its session.
     pub(super) fn will_removed(will: &Will, text: impl Into<String>) -> Self {
         Note { removes_will: true, ..Note::will(will, text) }
     }

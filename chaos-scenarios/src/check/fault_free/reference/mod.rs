@@ -74,7 +74,7 @@ pub(super) fn check(architecture: Architecture, seed: u64, verbose: bool) -> Rep
 fn diagnose(architecture: Architecture, seed: u64, script: &Script, mismatch: &str) -> Option<String> {
     match guarded(|| Driver::run(architecture, seed, script, None, Some(Inspector::install()))) {
         Ok(Err(Stop::Mismatch(explained))) => explained.strip_prefix(mismatch).map(str::to_owned),
-        // The script panics, or the rerun differs. The verdict then has no cause.
+        // The rerun panicked or gave another mismatch, so the failure is reported without an explanation.
         _ => None,
     }
 }
@@ -99,7 +99,7 @@ fn simplify(mut tree: impl ValueTree<Value = Script>, fails: impl Fn(&Script) ->
     simplest
 }
 
-/// Removes ever shorter runs of operations, as long as the script still fails.
+/// Removes ever shorter ranges of operations, as long as the script still fails.
 fn remove_operations(mut script: Script, fails: impl Fn(&Script) -> bool) -> Script {
     for length in [16, 4, 1, 1] {
         for start in (0..script.operations.len()).step_by(length).rev() {

@@ -113,7 +113,7 @@ impl Model {
         self.connections.insert(conn, connection);
     }
 
-    /// The reason to refuse a CONNECT. A refused CONNECT takes no session over.
+    /// The reason to refuse a CONNECT, if any. A refused CONNECT does not cause a session takeover.
     fn refusal(&self, node: usize, connect: &Connect, overrides_keep_alive: bool) -> Option<ReasonCode> {
         let (limits, client_id, will) = (&self.limits, &connect.client_id, connect.will.as_ref());
         let connections = self.connections.values().filter(|other| other.node == node).count();

@@ -59,14 +59,14 @@ pub(super) struct Delivery {
     pub(super) group: Option<ByteString>,
     /// Whether the copy keeps its place among the messages of its topic.
     pub(super) ordered: bool,
-    /// For a live copy of a QoS 0 publish, the topic's retained message when the copy was routed.
+    /// For a QoS 0 publish, the topic's retained message at routing time, which this copy may follow.
     pub(super) older_retained: Option<Rc<Message>>,
     /// Whether the broker may have dropped the copy already.
     pub(super) optional: bool,
     pub(super) stage: Stage,
     /// Set by the first transmission.
     pub(super) id: Option<PacketId>,
-    /// The number of later QoS 1 and 2 deliveries that have ended since the first transmission.
+    /// The number of later QoS 1 and 2 deliveries that have ended since this copy was first sent.
     pub(super) ended_later: usize,
 }
 
@@ -147,8 +147,9 @@ impl Delivery {
         self.qos == QoS::ExactlyOnce && self.id.is_some()
     }
 
-    /// [MQTT-4.6.0-5, -6] order messages by their publication. So a QoS 0 publish, which a SUBSCRIBE
-    /// does not wait for, may follow that subscription's copy of an older retained message.
+    /// Whether this delivery must be sent before `later`. [MQTT-4.6.0-5, -6] order messages by publication.
+    /// So a QoS 0 publish, which a SUBSCRIBE does not wait for, may follow that subscription's copy of an
+    /// older retained message.
     fn precedes(&self, later: &Delivery) -> bool {
         (self.ordered && later.ordered)
             && (self.qos, &self.group) == (later.qos, &later.group)
@@ -196,8 +197,8 @@ impl Queue {
         }
     }
 
-    /// The index of the first delivery beyond the span. The broker sends at most two windows and 16
-    /// positions from the oldest unacknowledged delivery on, and ended deliveries keep their positions.
+    /// The index of the first delivery that the broker may not send yet. Its send limit (span) is
+    /// `2 * window + 16` queue positions from the oldest unacknowledged delivery, including completed ones.
     fn span_end(&self, receiver: Receiver) -> Option<usize> {
         let positions = self.deliveries.iter().enumerate().filter(|(_, it)| it.qos != QoS::AtMostOnce);
         let mut positions =
@@ -297,7 +298,7 @@ impl Queue {
         Ok(())
     }
 
-    /// Checks that the broker has sent everything that the window and the span allow.
+    /// Checks that the broker has sent everything that the in-flight window and its send limit (span) allow.
     pub(super) fn check_drained(&mut self, receiver: Receiver, now_ms: u64) -> Result<(), String> {
         let qos2_in_flight =
             self.deliveries.iter().filter(|it| it.qos == QoS::ExactlyOnce && it.stage != Stage::Queued);

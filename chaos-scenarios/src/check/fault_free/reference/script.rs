@@ -355,7 +355,7 @@ fn will_of(client_id: &str, message: Publish, delay_s: Option<u32>) -> Will {
         topic: TopicName::parse(format!("will/{client_id}").into()).expect("the topic has no wildcard"),
         payload: message.payload,
         properties: WillProperties {
-            // Several sessions with assigned identifiers can exist at once.
+            // No will delay with an assigned identifier: several such sessions can share one will topic.
             delay_s: delay_s.filter(|_| !client_id.is_empty()),
             payload_format,
             message_expiry_s,

@@ -215,8 +215,8 @@ impl Sessions {
         let session = self.get(client_id);
         session.offline_since_ms = Some(now_ms);
         session.queue.rewind();
-        // After a takeover the member is still connected. It may keep its shared messages, with the options
-        // that its subscription had when they were assigned.
+        // After a takeover the client is still a connected member of its shared subscriptions. It may keep
+        // their messages, with the options that its subscription had when they were assigned.
         let may_keep = is_takeover && session.queue.deliveries.iter().any(|it| it.group.is_some());
         if !may_keep || choices.pick(&[false, true]) == Some(&false) {
             self.take_back_unsent(client_id, choices);
@@ -232,7 +232,7 @@ impl Sessions {
             let Some((at_ms, first)) = deadlines.clone().min().filter(|(at_ms, _)| *at_ms <= end_ms) else {
                 break;
             };
-            // Simultaneous wills compete for the last room in any order.
+            // Will messages that are due at the same time may use up a quota in any order.
             let is_limited = self.quota.is_some_and(|quota| quota.limits_retained() || quota.limits_queues());
             let rivals = deadlines.filter(|(due_ms, _)| is_limited && *due_ms == at_ms);
             let rivals: Vec<&ByteString> = rivals.map(|(_, client_id)| client_id).collect();
@@ -286,7 +286,7 @@ impl Sessions {
         };
         let plain = Publish::new(will.topic.as_str(), will.payload.clone());
         let mut packet = Publish { qos: will.qos, retain: will.retain, properties, ..plain };
-        // A will that the retained store cannot take is still delivered.
+        // A will message that does not fit into the retained store is still delivered, but not retained.
         packet.retain &= self.may_retain(&packet, choices);
         let message = Message { publisher: client_id.clone(), published_ms: self.now_ms, packet };
         self.publish(&Rc::new(message), choices);

@@ -135,7 +135,8 @@ pub(super) fn inject_fault(builder: &mut ScenarioBuilder, shard: ShardId, home: 
     builder.fault(from_ms, until_ms, kind);
 }
 
-/// Takes each node down in turn, long enough to need a snapshot. The quorum then depends on that node.
+/// Takes each node down in turn, long enough to need a snapshot. The next outage then makes the quorum depend
+/// on the node that has just caught up.
 fn behind(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("far-behind", seed);
     let append_bytes_max = *builder.rng.pick(&[0, 200, 1_000, 1 << 20]);
@@ -266,7 +267,7 @@ fn flood(seed: u64) -> Scenario {
     builder.ends(6_500)
 }
 
-/// Outlasts the minute for which a shard remembers its publishers and the ended sessions of other shards.
+/// Runs for over a minute, after which a shard forgets its publishers and the ended sessions of other shards.
 fn minute(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("a-minute-later", seed);
     let topics = ["t/a", "t/b", "t/c", "t/d"];

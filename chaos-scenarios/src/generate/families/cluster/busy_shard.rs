@@ -1,4 +1,4 @@
-//! More than one log entry in a millisecond.
+//! A shard that applies more than one log entry per millisecond, which tests the rounding of its clock.
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{NOTHING, ScenarioBuilder};
@@ -12,8 +12,8 @@ pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     make,
 );
 
-/// The time at which the shard gets busy. By then leadership has settled, and all nodes know that the
-/// subscriber is offline.
+/// When the heavy publishing begins. By then leadership has settled, and all nodes know that the subscriber
+/// is offline.
 const BEGIN_MS: u64 = 28_000;
 
 fn make(seed: u64) -> Scenario {

@@ -32,7 +32,7 @@ fn make(seed: u64) -> Scenario {
     let subscriber = builder.clean("subscriber");
     builder.prefer_node(subscriber, new);
     builder.subscribe(50, subscriber, "t/#", Qos::AtLeastOnce);
-    // With several topics, one is likely to move from `old` to `new`.
+    // With several topics, the leadership of some topic's shard is likely to move from `old` to `new`.
     for number in 0..8 {
         let (publisher, topic) = (builder.durable(&format!("publisher{number}")), format!("t/{number}"));
         builder.prefer_node(publisher, gateway);

@@ -53,7 +53,7 @@ fn restarts_in_a_row(seed: u64) -> Scenario {
         let (node, down_ms) = (builder.any_node(), builder.ms(10, 500));
         let kind = if builder.rng.chance(2, 3) { FaultKind::Kill { node } } else { FaultKind::Stop { node } };
         builder.fault(at_ms, at_ms + down_ms, kind);
-        // The next restart hits the handshakes of this one, its elections, or a serving cluster.
+        // Depending on the pause, the next restart interrupts peer handshakes, elections or normal service.
         let pause_ms = *builder.rng.pick(&[50, 300, 1_500]);
         at_ms += down_ms + builder.ms(10, pause_ms);
     }

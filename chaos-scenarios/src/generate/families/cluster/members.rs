@@ -112,7 +112,7 @@ pub(super) const TWO_OF_FIVE: ScenarioFamily = ScenarioFamily::new(
         add_clients(&mut builder);
         members::roam(&mut builder.scenario);
         builder.fault(500, 500, FaultKind::SetReplicas { replicas: 5 });
-        // By then the groups have their six new replicas: two each for both shards and the meta group.
+        // By then both shards and the meta group have grown from three replicas to five.
         let failed_ms = builder.ms(8_000, 9_000);
         let failed = cluster::shuffled(&mut builder.rng, &builder.nodes.clone())[..2].to_vec();
         for &node in &failed {
@@ -143,7 +143,7 @@ pub(super) const SETTINGS: ScenarioFamily = ScenarioFamily::new(
         for _ in 0..builder.rng.between(10, 25) {
             let (node, at_ms, count) =
                 (builder.any_node(), builder.ms(1_000, END_MS), *builder.rng.pick(&[1, 2, 7]));
-            // A large change is not broadcast with the directory, so the other members must request it.
+            // A large settings change is not broadcast with the cluster directory, so members must fetch it.
             let (count, bytes) = if builder.rng.chance(1, 6) { (1, 9_000) } else { (count, 20) };
             builder.fault(at_ms, at_ms, FaultKind::ChangeSettings { node, count, bytes });
         }

@@ -25,8 +25,8 @@ fn make(seed: u64) -> Scenario {
         let publisher = builder.durable(name);
         builder.work(publisher, (200, 12_000), (5, 100), RELIABLE, &["t/a", "t/b", "t/c", "t/d"]);
     }
-    // The loss of a delivered message is invisible, so these two subscribers fetch theirs only after all
-    // faults.
+    // Clients cannot notice that a replica lost an already delivered message. So these two subscribers stay
+    // offline until all faults have ended.
     for name in ["four", "five"] {
         let sleeper = builder.durable(name);
         builder.subscribe(50, sleeper, "t/#", Qos::ExactlyOnce);
@@ -92,7 +92,7 @@ fn in_a_sync(seed: u64) -> Scenario {
     builder.away(sleeper, 2_000, end_ms - 1_000);
     let publisher = builder.durable("publisher");
     for round in 0..ROUNDS {
-        // The disks are idle until then. The first message starts a sync, and the others arrive during it.
+        // Each round begins with idle disks. Its first message starts a sync, and the others wait for it.
         let at_ms = 3_000 + round * ROUND_MS;
         for number in 0..3 {
             builder.publish(at_ms + number * SYNC_MS / 5, publisher, "t/a", Qos::AtLeastOnce);

@@ -21,8 +21,8 @@ fn make(seed: u64) -> Scenario {
     for number in 0..builder.ms(1, 4) {
         let (worker, qos) = (builder.durable(&format!("worker{number}")), builder.reliable());
         builder.subscribe(50, worker, GROUP, qos);
-        // Workers leave late, because the checkers can bound the time at which the broker notices a
-        // disconnect only well after a cluster's first elections.
+        // The members disconnect well after a cluster's first elections. Before that, the checkers cannot
+        // tell how soon the broker must notice a disconnect.
         let at_ms = builder.ms(3_500, 3_800);
         builder.leave(at_ms, worker);
         workers.push(worker);

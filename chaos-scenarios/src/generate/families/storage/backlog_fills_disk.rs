@@ -29,7 +29,7 @@ const MESSAGE_BYTES: u32 = 4_000;
 const FILLED_MS: u64 = 4_000;
 /// When the subscriber returns.
 const RETURN_MS: u64 = 7_000;
-/// When the space must be back.
+/// The time by which the nodes must have freed their disk space.
 const RECOVERED_MS: u64 = 24_000;
 
 fn on_one_node(seed: u64) -> Scenario {

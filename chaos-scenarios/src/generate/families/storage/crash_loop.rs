@@ -14,8 +14,8 @@ pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily:
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("crash-loop", seed);
-    // All names and payloads have the same length. So the records that one process writes have the
-    // same sizes as those of the process before.
+    // All names and payloads have the same length, so the WAL records written after a restart line up with
+    // stale records from before it.
     for name in ["pub1", "pub2"] {
         let publisher = builder.durable_v5(name);
         builder.work(publisher, (50, 3_500), (2, 30), EXACTLY_ONCE, &["t"]);

@@ -1,4 +1,4 @@
-//! Faults that affect several nodes at once or the traffic between them, in families that are on or off.
+//! Faults that affect several nodes or their links. Each scenario enables a random subset of the categories.
 
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::internal::base::rng::Rng;

@@ -58,8 +58,8 @@ pub(super) fn perhaps_change_replica_count(scenario: &mut Scenario, rng: &mut Rn
             FaultKind::Replace { lost: true, .. } | FaultKind::Wipe { .. } | FaultKind::BitRot { .. }
         )
     });
-    // Fewer than three replicas do not survive the loss of a disk. One more than there are nodes is
-    // refused.
+    // Keep at least three replicas if a disk is lost. The maximum exceeds the node count by one, to test that
+    // such a request is refused.
     let (least, most) = (if loses_disk { 3 } else { 1 }, scenario.topology.nodes.len() as u64 + 1);
     for _ in 0..rng.between(1, 2) {
         let at_ms = rng.between(500, scenario.phases.safety_ms - 1_000);

@@ -14,7 +14,7 @@ const FILTERS: [&str; 7] = ["#", "#", "a/#", "a/b", "a/+", "+/+", "+/c"];
 
 pub(super) struct Builder<'a> {
     pub(super) scenario: &'a mut Scenario,
-    /// The random stream of the current trait.
+    /// The random stream of the swarm trait (an optional scenario ingredient) that is being applied.
     pub(super) rng: Rng,
     /// The founding members.
     pub(super) nodes: Vec<NodeId>,
@@ -28,7 +28,7 @@ pub(super) struct Builder<'a> {
     pub(super) base_clients: usize,
     /// Whether no durable session may subscribe to `topics`, so that publishes bypass the log.
     pub(super) is_clean_only: bool,
-    /// The period of the steady message stream, once a trait has asked for one.
+    /// The period of the steady message stream, once `stream` has added its publishers.
     stream: Option<Span>,
     /// An upper bound on the deliveries that traits have added for one subscriber.
     pub(super) added_messages: u64,
@@ -53,7 +53,7 @@ impl<'a> Builder<'a> {
         }
     }
 
-    /// Gives the clients time to drain the added messages after the heal.
+    /// Gives the clients time to receive the added messages after all faults have ended.
     pub(super) fn finish(self) {
         let latency_us = self.scenario.topology.latency_us;
         self.scenario.phases.liveness_ms +=
@@ -74,12 +74,12 @@ impl<'a> Builder<'a> {
         self.nodes.len() > 1
     }
 
-    /// The current end of the safety phase, in milliseconds.
+    /// The current end of the phase with workloads and faults (the safety phase), in milliseconds.
     pub(super) fn end_ms(&self) -> u64 {
         self.scenario.phases.safety_ms
     }
 
-    /// Makes the safety phase last at least until `end_ms`.
+    /// Makes the phase with workloads and faults last at least until `end_ms`.
     pub(super) fn extend_to(&mut self, end_ms: u64) {
         self.scenario.phases.safety_ms = self.end_ms().max(end_ms);
     }

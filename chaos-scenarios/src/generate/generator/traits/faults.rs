@@ -49,7 +49,7 @@ pub(super) fn packet_loss(builder: &mut Builder<'_>) {
     }
 }
 
-/// Restarts one node after another. The next restart hits handshakes, elections or a serving cluster.
+/// Restarts one node after another. Each restart interrupts peer handshakes, elections or normal service.
 pub(super) fn restarts_in_a_row(builder: &mut Builder<'_>) {
     let order = cluster::shuffled(&mut builder.rng, &builder.nodes);
     let (mut at_ms, pause_ms) = (builder.base.min + 500, builder.pick(&[50, 300, 1_500]));

@@ -23,10 +23,11 @@ const RECOVERY_MS: u64 = 4_500;
 /// The time in which the clients connect and subscribe before the first round, in milliseconds.
 const SETUP_MS: u64 = 300;
 
-/// Matches the topics of the streams. The wildcards of other clients do not, which keeps the trait cheap.
+/// Matches the topics that this module's publishers use. Other clients' wildcards do not match `$` topics,
+/// which keeps the simulation cheap.
 const FILTER: &str = "$handover/+";
 
-/// The time from the end of the last round to the end of the streams, in milliseconds.
+/// The time for which publishers continue after the last round of slow links, in milliseconds.
 const INTERRUPTION_MS: u64 = 200;
 
 /// A topic, with the node that leads its shard in a new cluster.
@@ -68,7 +69,7 @@ pub(super) fn handovers_over_slow_links(builder: &mut Builder<'_>) {
     }
 }
 
-/// A slow link reorders nothing within a single shard, or among paths that are slow themselves.
+/// Whether slow links can reorder requests: that needs several shards, and otherwise fast links and disks.
 fn is_suitable(builder: &Builder<'_>) -> bool {
     let topology = &builder.scenario.topology;
     builder.is_cluster()
@@ -134,7 +135,7 @@ fn add_stream(builder: &mut Builder<'_>, period: Span, topic: &Topic) {
     let is_durable = builder.rng.chance(1, 2);
     let publisher = add_client(builder, period, "stream", is_durable);
     if builder.rng.chance(2, 3) {
-        // These messages cross no slow link, so they overtake the requests of other nodes.
+        // Messages published at the leader cross no slow link, so they overtake other nodes' requests.
         builder.pin(publisher, topic.leader);
     }
     let retained = PublishSpec::new(&topic.name, Qos::AtLeastOnce).retained();

@@ -10,8 +10,8 @@ use sim::scenario::{Action, Backoff, FaultKind, PublishSpec, Span, WillSpec};
 /// leaders, in milliseconds.
 const GATEWAY_LOST_MS: u64 = 13_000;
 
-/// The time between a deadline and the heal, in milliseconds. All clients return at the heal, and a
-/// takeover would hide a missed deadline.
+/// The time left between an expiry deadline and the end of all faults, in milliseconds. All clients reconnect
+/// at that end, and their session takeovers would hide a missed deadline.
 const OBSERVATION_MS: u64 = 4_000;
 
 /// The time within which a running node has recorded a jump of its wall clock, in milliseconds.
@@ -81,7 +81,7 @@ pub(super) fn idle_period(builder: &mut Builder<'_>) {
         builder.publish(at_ms, writer, PublishSpec { expiry_s, ..spec });
     }
     if builder.rng.chance(1, 2) {
-        // The shards have logged no request for a long time when they lose the gateway.
+        // Start the outage at the end of the idle period, when the shards' last log entries are old.
         let outage = Outage::starting_at(builder, until_ms - 1_000);
         return abandon_clients(builder, outage);
     }
@@ -109,8 +109,8 @@ pub(super) fn outage_with_absent_clients(builder: &mut Builder<'_>) {
     abandon_clients(builder, outage);
 }
 
-/// Lets an idle cluster lose a gateway whose sessions outlast its lease. Only such sessions reveal when the
-/// shards started the expiry timers, because shorter sessions have expired when the lease ends.
+/// Takes down a gateway of an idle cluster, with sessions whose expiry interval exceeds the gateway's lease.
+/// Shorter sessions expire when the lease ends, so they cannot show when the shards started their timers.
 pub(super) fn outage_of_an_idle_cluster(builder: &mut Builder<'_>) {
     if !builder.is_cluster() {
         return;
@@ -119,9 +119,9 @@ pub(super) fn outage_of_an_idle_cluster(builder: &mut Builder<'_>) {
     let connect_ms = builder.end_ms() + 1_500;
     let outage = Outage {
         connect_ms,
-        // A shard assumes that a lost gateway lived for up to 10 s after the last entry.
+        // Stay idle for over 10 s: a shard assumes that a lost gateway lived that long after its last entry.
         from_ms: connect_ms + builder.pick(&[16_000, 22_000]),
-        // With several clients, one of their shards probably keeps its leader.
+        // With several clients, at least one session's shard probably keeps its leader through the outage.
         clients: Span { min: 3, max: 5 },
         lengths_ms: &[12_000, 19_000],
         expiries_s: &[12, 12, 15],
@@ -134,7 +134,7 @@ pub(super) fn outage_of_an_idle_cluster(builder: &mut Builder<'_>) {
     }
 }
 
-/// Adds an outage of any node, and the clients that stay away.
+/// Adds an outage of a random node, and clients of that node that do not reconnect.
 fn abandon_clients(builder: &mut Builder<'_>, outage: Outage) {
     let Outage { connect_ms, from_ms, clients, lengths_ms, expiries_s } = outage;
     let node = builder.any_node();
@@ -169,7 +169,8 @@ fn abandon_clients(builder: &mut Builder<'_>, outage: Outage) {
     restart_shards(builder, Span { min: from_ms, max: builder.end_ms() - OBSERVATION_MS });
 }
 
-/// Adds clients that leave, and return shortly before their deadline, after it, or only at the heal.
+/// Adds clients that disconnect, and return just before their will or session deadline, after it, or only
+/// when all faults have ended.
 pub(super) fn departures(builder: &mut Builder<'_>) {
     let mut first_ms = builder.end_ms();
     let latest_ms = (builder.end_ms() - OBSERVATION_MS).max(builder.base.min + 1_000);
@@ -194,9 +195,9 @@ pub(super) fn departures(builder: &mut Builder<'_>) {
     restart_shards(builder, Span { min: first_ms, max: first_ms + 2_000 });
 }
 
-/// Makes the wall clocks of some or all members jump forward or back. The timers of delayed will messages and
-/// session expiry run either during the jump, or during a later restart that must apply the recorded jump. A
-/// single node is skipped: there, every jump of the base scenario already hits the node with the timers.
+/// Makes the wall clocks of some or all members jump forward or back. Will delay and session expiry timers
+/// run either during the jump, or during a later restart that must apply the recorded jump. Does nothing on a
+/// single node, where the base scenario's clock jumps already cover this.
 pub(super) fn clock_steps(builder: &mut Builder<'_>) {
     if !builder.is_cluster() {
         return;
@@ -229,7 +230,7 @@ pub(super) fn clock_steps(builder: &mut Builder<'_>) {
     }
 }
 
-/// Adds a subscriber to all wills. No client fault targets it, and it never leaves.
+/// Adds a subscriber to all will messages. No client fault targets it, and it never leaves.
 pub(super) fn will_observer(builder: &mut Builder<'_>) {
     let is_unlogged = builder.is_clean_only && builder.topics.iter().any(|topic| topic.starts_with("will/"));
     if builder.scenario.clients.iter().any(|client| client.will.is_some()) {

@@ -96,7 +96,7 @@ fn cut_link(builder: &mut Builder<'_>, length_ms: u64) -> Outage {
     Outage { period, gateway, others, prefix, topics }
 }
 
-/// A time for a request: so that it is in flight when the link fails, during the outage, or just after it.
+/// A random time for a client's request: just before the link fails, during the outage, or just after it.
 fn request_time(builder: &mut Builder<'_>, outage: &Outage) -> u64 {
     match builder.rng.below(6) {
         0 => outage.period.min - builder.rng.below(5),

@@ -34,7 +34,7 @@ pub(super) fn many_topics(builder: &mut Builder<'_>) {
     }
 }
 
-/// With 64 shards, each shard has only 1,008 packet identifiers for a session.
+/// Raises the shard count to 16 or 64. With 64, each shard has only 1,008 packet identifiers per session.
 pub(super) fn many_shards(builder: &mut Builder<'_>) {
     let count = builder.pick(&[16, 16, 64]);
     if let Architecture::Ownership { shards, .. } = &mut builder.scenario.architecture {

@@ -5,8 +5,8 @@ use broker_core::time::Instant;
 use sim::history::{Qos, Subscription, Version};
 use sim::scenario::{Action, CleanStart, FaultKind, PublishSpec, Roams, Span, Weights};
 
-/// Adds a durable subscriber that is away for most of the run. A message that was already delivered
-/// cannot be missed, so only a long queue shows that a fault has lost data.
+/// Adds a durable subscriber that is offline for most of the run. Clients cannot notice the loss of a message
+/// that was already delivered, so only a long queue shows that a fault has lost data.
 pub(super) fn offline_subscriber(builder: &mut Builder<'_>) {
     if builder.is_clean_only {
         return;
@@ -155,7 +155,7 @@ pub(super) fn other_user(builder: &mut Builder<'_>) {
     let clean_start = builder.pick(&[CleanStart::Always, CleanStart::Never]);
     let spec = builder.spec(other);
     (spec.client_id, spec.clean_start, spec.connect_at) = (client_id, clean_start, None);
-    // Without a session of its own, the refused client does not retry after the heal.
+    // With a session expiry of 0, the refused client does not reconnect after all faults have ended.
     (spec.version, spec.session_expiry_s) = (Version::V5, 0);
     builder.at(period.max + 1, other, Action::Drop);
     builder.extend_to(period.max + 2);
@@ -174,8 +174,8 @@ pub(super) fn node_statistics(builder: &mut Builder<'_>) {
     builder.subscribe(builder.base.min, client, "$SYS/brokers/+/uptime", qos);
 }
 
-/// Ends the run with a new subscriber at each node, which reads all retained messages. The heal then resumes
-/// every durable session.
+/// Ends the run with a new subscriber at each node, which reads all retained messages. When the faults end,
+/// every durable session is resumed too.
 pub(super) fn probes(builder: &mut Builder<'_>) {
     let at_ms = builder.end_ms() + if builder.is_cluster() { 1_500 } else { 300 };
     for node in builder.nodes.clone() {

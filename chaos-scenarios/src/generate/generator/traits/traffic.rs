@@ -15,7 +15,7 @@ pub(super) fn fault_free_period(builder: &mut Builder<'_>) {
     builder.busy = Span { min: from_ms, max: from_ms + 3_000 };
     builder.extend_to(builder.busy.max);
     if builder.is_cluster() && builder.rng.chance(2, 3) {
-        // A slow link reorders nothing if the other paths are slow too, or within a single shard.
+        // Use fast links and several shards, so that a link that is slowed later can reorder messages.
         let topology = &mut builder.scenario.topology;
         (topology.latency_us, topology.peers.latency_us) =
             (Span { min: 100, max: 1_000 }, Span { min: 50, max: 500 });
@@ -148,7 +148,7 @@ pub(super) fn pipelining_devices(builder: &mut Builder<'_>) {
         let spec = builder.spec(device);
         (spec.conduct.patience_ms, spec.connect_at) = (0, None);
         for _ in 0..3 {
-            // Unanswered connections to different nodes have no order, so a device keeps its node.
+            // A device keeps its node, because pipelined connections to different nodes are unordered.
             builder.at(at_ms, device, Action::Connect { clean_start: None, node: Some(node) });
             let pause_ms = builder.pick(&[0, 0, 1, 3]);
             for _ in 0..builder.rng.between(1, 8) {

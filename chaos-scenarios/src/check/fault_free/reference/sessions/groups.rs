@@ -9,15 +9,15 @@ use bytestring::ByteString;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-/// The fewest messages that can fill the span of a member: two windows of 1, and 16.
+/// The fewest messages that can reach a member's send limit (span): `2 * window + 16` with a window of 1.
 pub(super) const SPAN_MIN: usize = 18;
 
-/// A message that a group is owed.
+/// A message that must still be delivered to one member of a shared subscription.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Owed {
     group: ByteString,
     message: Rc<Message>,
-    /// As in [`Delivery`].
+    /// Whether the message keeps its place among the messages of its topic, as in [`Delivery`].
     ordered: bool,
     optional: bool,
 }
@@ -27,7 +27,7 @@ impl Owed {
         Owed { group: group.clone(), message: Rc::clone(message), ordered: true, optional: false }
     }
 
-    /// `None` if the delivery belongs to no group.
+    /// The message of `delivery`, returned to its shared subscription. `None` for a non-shared delivery.
     pub(super) fn returned(delivery: &Delivery) -> Option<Self> {
         let (message, optional) = (Rc::clone(&delivery.message), delivery.optional);
         Some(Owed { group: delivery.group.clone()?, message, ordered: false, optional })
@@ -43,17 +43,17 @@ impl Session {
         self.subscriptions.get(group).is_some_and(|it| it.options.qos != QoS::AtMostOnce)
     }
 
-    /// Whether the broker may count the session as unable to take a message. Acknowledgements free their
-    /// positions only once they are committed, which clients cannot observe.
+    /// Whether the broker may consider this member too busy for another shared message. Acknowledgements free
+    /// room only once they are committed, which clients cannot observe.
     fn may_be_busy(&self) -> bool {
         self.queued >= SPAN_MIN && !self.queue.deliveries.is_empty()
     }
 }
 
 impl Sessions {
-    /// Gives a message to any connected member, or else to the group's queue. In a federation, any member
-    /// that queues messages stands for that queue. For a will, its own session may still or again count as
-    /// connected. Returns `None` if the group has no place for the message, and else whether it must be kept.
+    /// Gives a message to any connected member, or else to the group's queue. A federation has no such queue,
+    /// and uses any offline member with QoS 1 or 2. The session that set a will message may also get it.
+    /// Returns `None` if nobody can take the message, and otherwise whether the broker must keep it.
     pub(super) fn dispatch(&mut self, owed: Owed, scope: usize, choices: &mut Choices) -> Option<bool> {
         let (group, message) = (&owed.group, &owed.message);
         let is_in_scope = |session: &Session| !self.differences.local_groups || session.scope == scope;
@@ -72,7 +72,7 @@ impl Sessions {
         let candidates: Vec<Option<ByteString>> = candidates.chain(may_wait.then_some(None)).collect();
         let Some(client_id) = choices.pick(&candidates)? else {
             self.note(|| Note::message(&message.packet, format!("it may wait in the queue of '{group}'")));
-            // A returned message is older than those that have waited.
+            // A message that a member has returned is older than the waiting ones, so it goes before them.
             let place = if owed.ordered { None } else { self.waiting.iter().position(|it| it.ordered) };
             self.waiting.insert(place.unwrap_or(self.waiting.len()), owed);
             return Some(true);
@@ -101,7 +101,7 @@ impl Sessions {
         }
     }
 
-    /// Dispatches the shared messages again that a disconnected session was never sent.
+    /// Redispatches the shared messages that were assigned to a disconnected session but never sent.
     pub(super) fn take_back_unsent(&mut self, client_id: &ByteString, choices: &mut Choices) {
         if self.differences.separate_nodes {
             return;

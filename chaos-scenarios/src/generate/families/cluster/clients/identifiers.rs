@@ -12,7 +12,7 @@ pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = Scenar
     make,
 );
 
-/// With 64 shards each has 1,008 identifiers.
+/// With 64 shards, each shard has only 1,008 of a session's packet identifiers.
 const SHARDS: u16 = 64;
 
 fn make(seed: u64) -> Scenario {

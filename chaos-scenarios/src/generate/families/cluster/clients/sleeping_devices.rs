@@ -39,7 +39,7 @@ fn make(seed: u64) -> Scenario {
                 true => Action::Ping,
                 false => Action::Publish(PublishSpec::new(&format!("readings/{number}"), builder.reliable())),
             };
-            // The device stays for a moment, so that the history shows a message that comes too late.
+            // The device disconnects only after 200 ms, so that a late message still appears in the history.
             let sleep = (Action::Disconnect(Disconnect::default()), 200);
             for (action, delay_ms) in subscribe.into_iter().chain([request]).map(|it| (it, 0)).chain([sleep])
             {

@@ -132,8 +132,8 @@ fn behind_a_will(seed: u64) -> Scenario {
         builder.spec(client).keep_alive_s = 0;
         let qos = builder.reliable();
         builder.will(client, &format!("will/{name}"), qos, 5);
-        // A client ignores its connection once a rival has sent a later CONNECT. So the rival sends first,
-        // and a slow link lets it arrive second.
+        // A simulated client ignores its connection once another client has sent a later CONNECT with its
+        // identifier. So the rival sends first, and a slow link lets its CONNECT arrive second.
         let rival = builder.durable_v5(name);
         builder.spec(rival).connect_at = None;
         let (at_ms, extra_ms) = (SETTLED_MS + builder.ms(1_000, 1_500), builder.ms(20, 200));

@@ -1,5 +1,4 @@
-//! Clients with a will lose their node. Some come back elsewhere in time, some too late, and some
-//! never.
+//! Clients with a will message lose their node. They reconnect within the will delay, after it, or never.
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::ScenarioBuilder;
@@ -43,6 +42,6 @@ fn make(seed: u64) -> Scenario {
         }
         _ => builder.crash_of(affected, at_ms),
     }
-    // The run is long enough for leases and delays to run out before its end.
+    // The run is long enough for gateway leases and will delays to expire before its end.
     builder.ends(35_000)
 }

@@ -16,7 +16,7 @@ pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = Scenar
 
 const MONTH_MS: u64 = 30 * 86_400_000;
 
-/// Longer than anything in the scenario takes.
+/// The session expiry interval and the will delay. Neither may elapse during the run.
 const LASTS_S: u32 = 90;
 
 fn make(seed: u64) -> Scenario {

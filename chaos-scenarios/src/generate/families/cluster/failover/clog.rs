@@ -1,4 +1,5 @@
-//! Nodes are clogged one after another, and unclogged in another order. The delayed frames arrive in a burst.
+//! The links of one node after another are stalled (clogged), and then released in another order. The delayed
+//! frames arrive in a burst.
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};

@@ -81,7 +81,7 @@ fn sleep(seed: u64) -> Scenario {
     builder.fault(from_ms, from_ms + lasts_ms, FaultKind::Pause { node: order[0] });
     leave_for_others(&mut builder, &affected, &order[1..], (from_ms, from_ms + lasts_ms));
     if builder.rng.chance(1, 3) {
-        // A node that may have taken over crashes shortly before the paused node resumes.
+        // A node that may have become a leader meanwhile crashes shortly before the paused node resumes.
         let at_ms = from_ms + lasts_ms - builder.ms(0, 1_500);
         builder.crash_of(order[1], at_ms);
     }
@@ -113,7 +113,7 @@ fn clients_of(builder: &mut ScenarioBuilder, node: NodeId, end_ms: u64) -> Vec<C
     all
 }
 
-/// Some of the clients move to other nodes while their own node is away.
+/// Moves some of the clients to other nodes while their own node is unreachable.
 fn leave_for_others(
     builder: &mut ScenarioBuilder,
     clients: &[ClientNo],

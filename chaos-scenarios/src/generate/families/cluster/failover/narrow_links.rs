@@ -1,4 +1,4 @@
-//! Cameras send large messages and bursts beside sensors, over links with low bandwidth.
+//! Cameras send large messages and bursts, and sensors small ones, over peer links with low bandwidth.
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{RELIABLE, SETTLED_MS, ScenarioBuilder};
@@ -58,7 +58,7 @@ fn narrow(
     }
 }
 
-/// A sensor at each node, and a subscriber for their readings and for the pictures.
+/// Adds a sensor at each node, and a subscriber for the sensors' readings and the cameras' pictures.
 fn add_bystanders(builder: &mut ScenarioBuilder, end_ms: u64) {
     let logger = builder.durable("logger");
     builder.subscribe(50, logger, "#", Qos::AtLeastOnce);

@@ -47,7 +47,7 @@ fn snapshot(seed: u64) -> Scenario {
 
 fn log(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::on_three_nodes(LOG.name, seed, &[4, 8]);
-    // A snapshot would remove the replaced entries from the disk.
+    // Avoid snapshots, which would remove the overwritten log entries from the disk.
     for node in &mut builder.scenario.topology.nodes {
         node.snapshot_log_bytes = 16 << 20;
     }

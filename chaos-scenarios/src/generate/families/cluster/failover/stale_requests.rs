@@ -32,7 +32,7 @@ fn publish(seed: u64) -> Scenario {
     let back_ms = 3_000 + builder.ms(2_000, 4_000);
     builder.fault(3_000, back_ms, FaultKind::Isolate { node: former });
     for (number, topic) in TOPICS.into_iter().enumerate() {
-        // The session is clean, because a durable session would resend the message in the correct order.
+        // Use a clean session: a durable one would resend the message in order, and so hide the bug.
         let publisher = builder.clean(&format!("publisher{number}"));
         builder.prefer_node(publisher, former);
         builder.publish(3_020, publisher, topic, Qos::AtLeastOnce);
