@@ -305,7 +305,7 @@ pub enum Event {
         /// The cause.
         reason: String,
     },
-    /// A bridge has dropped or set aside messages that it cannot forward.
+    /// A bridge has dropped or dead-lettered messages that it cannot forward.
     #[non_exhaustive]
     BridgeDropped {
         /// The name of the bridge.

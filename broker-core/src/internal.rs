@@ -31,7 +31,7 @@ pub mod bridge {
     pub use crate::bridge::port::{BridgeEntry, SocketCommand, SocketEvent, SocketId};
     pub use crate::bridge::status::{BridgeCounters, BridgeState, BridgeStatus};
     pub use crate::broker::bridges::{BridgePort, statuses};
-    pub use crate::message::set_aside::SetAside;
+    pub use crate::message::dead_letters::DeadLetter;
 }
 
 pub mod gateway {

@@ -1,7 +1,7 @@
 //! An application message, independent of the packets that carry it.
 
 pub(crate) mod audience;
-pub(crate) mod set_aside;
+pub(crate) mod dead_letters;
 
 use crate::base::ids::NodeId;
 use crate::base::text;

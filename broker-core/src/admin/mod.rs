@@ -14,7 +14,7 @@ pub use error::AdminError;
 
 use crate::base::ids::ConnId;
 use crate::base::time::Instant;
-use crate::message::set_aside::SetAside;
+use crate::message::dead_letters::DeadLetter;
 use bytestring::ByteString;
 
 /// Correlates a [`Command`] with its outcome. Unique since the process started.
@@ -42,16 +42,16 @@ pub enum Command {
     },
     /// A step of a backup or a restore. Results in [`Outcome::Backup`].
     Backup(backup::BackupRequest),
-    /// Appends a set-aside message to the queue of a bridge, and keeps the stored copy. Results in
+    /// Appends a dead letter to the queue of a bridge, and keeps the stored copy. Results in
     /// [`Outcome::Published`], which is not `matched` if the bridge's queue is missing or full.
-    ResendSetAside {
+    ResendDeadLetter {
         /// The name of the bridge.
         bridge: String,
         /// The message.
-        message: Box<SetAside>,
+        message: Box<DeadLetter>,
     },
-    /// Deletes a set-aside message. Results in [`Outcome::Published`].
-    DiscardSetAside {
+    /// Deletes a dead letter. Results in [`Outcome::Published`].
+    DiscardDeadLetter {
         /// The name of the bridge.
         bridge: String,
         /// The message's ID.

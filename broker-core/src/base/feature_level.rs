@@ -69,8 +69,8 @@ impl FeatureLevel {
 
     /// Leadership moves away from the ends of a broken link.
     pub(crate) const BROKEN_LINKS: FeatureLevel = FeatureLevel::FOURTH;
-    /// The topics below `$set-aside` are reserved for the messages that bridges could not forward.
-    pub(crate) const SET_ASIDE: FeatureLevel = FeatureLevel::FOURTH;
+    /// The topics below `$dead-letter` are reserved for the messages that bridges could not forward.
+    pub(crate) const DEAD_LETTER: FeatureLevel = FeatureLevel::FOURTH;
     /// Members report their disk latency.
     pub(crate) const DISK_LATENCY: FeatureLevel = FeatureLevel::FOURTH;
     /// Hub queues apply backpressure instead of dropping messages.

@@ -42,8 +42,8 @@ pub(super) struct Context<'a> {
 }
 
 impl Context<'_> {
-    pub(super) fn has_set_aside_store(&self) -> bool {
-        self.routing.directory().is_none_or(|directory| directory.level() >= FeatureLevel::SET_ASIDE)
+    pub(super) fn has_dead_letter_store(&self) -> bool {
+        self.routing.directory().is_none_or(|directory| directory.level() >= FeatureLevel::DEAD_LETTER)
     }
 
     /// Borrows the gateway for a change, which makes the turn run another pass.

@@ -11,7 +11,7 @@ use crate::base::feature_level::FeatureLevel;
 use crate::base::time::{Duration, Instant};
 use crate::ids::NodeId;
 use crate::shard::ShardState;
-use crate::topic::name::SET_ASIDE_LEVEL;
+use crate::topic::name::DEAD_LETTER_LEVEL;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -109,7 +109,7 @@ fn attached_node(home: &ShardState, session: &str) -> Option<NodeId> {
 
 fn subscriptions(home: &ShardState, session: &str) -> Filters {
     let stored = home.session_of(session).into_iter().flat_map(|record| record.subscriptions.iter());
-    let configured = stored.filter(|(filter, _)| filter.levels().next() != Some(SET_ASIDE_LEVEL));
+    let configured = stored.filter(|(filter, _)| filter.levels().next() != Some(DEAD_LETTER_LEVEL));
     configured.map(|(filter, subscription)| (filter.clone(), subscription.options.qos)).collect()
 }
 

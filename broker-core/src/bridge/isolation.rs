@@ -125,7 +125,7 @@ impl Isolation {
         (self.idle_until, self.is_control_accepted) = (None, false);
     }
 
-    /// Whether `publish` must be set aside without a further trial.
+    /// Whether `publish` must be dead-lettered without a further trial.
     pub(super) fn take_rejection(&mut self, id: PacketId, publish: &Publish, now: Instant) -> bool {
         if let Some(suspect) = self.suspects.get(&id) {
             let is_same = suspect.topic == publish.topic && suspect.bytes == publish.payload.len();

@@ -7,7 +7,7 @@ use crate::base::collect::CollectBTree as _;
 use crate::codec::packet::{Publish, RetainHandling, Subscribe, SubscribeProperties, Unsubscribe};
 use crate::codec::{self, Framer, PACKET_BYTES_MAX, Packet, QoS, ReasonCode, Version};
 use crate::ids::{ConnId, PacketId, Position, ShardId};
-use crate::message::set_aside::resend_topic;
+use crate::message::dead_letters::resend_topic;
 use crate::shard::{SessionRecord, ShardState};
 use crate::topic::TopicFilter;
 use crate::topic::TopicName;
@@ -26,7 +26,7 @@ pub(super) struct LocalConnection {
     setup: Vec<Packet>,
     /// Whether the session is attached and subscribed.
     pub(super) is_ready: bool,
-    /// Why a subscription is missing, or a message cannot be set aside. The bridge runs anyway, since
+    /// Why a subscription is missing, or a message cannot be dead-lettered. The bridge runs anyway, since
     /// draining its queue may free the space.
     pub(super) refusal: Option<String>,
     /// Whether the gateway accepts more packets.

@@ -6,6 +6,7 @@
 mod backoff;
 pub(crate) mod config;
 mod context;
+mod dead_letter_writer;
 mod election;
 mod in_flight;
 mod incoming;
@@ -19,7 +20,6 @@ mod remote;
 mod retained_buffer;
 mod retained_repair;
 mod runner;
-mod set_aside_writer;
 mod stage;
 pub(crate) mod status;
 mod subscriptions;
@@ -34,7 +34,7 @@ use crate::base::rng::Rng;
 use crate::event::Event;
 use crate::gateway::Gateway;
 use crate::ids::{ConnId, NodeId};
-use crate::message::{BRIDGE_ID_PREFIX, set_aside};
+use crate::message::{BRIDGE_ID_PREFIX, dead_letters};
 use context::{Context, ID_RANGE, Shared};
 use members::MemberReport;
 use port::{BridgeEntry, SocketCommand, SocketEvent, SocketId};
@@ -187,9 +187,10 @@ impl Bridges {
                 status.queued_messages += queue.messages;
                 status.queued_bytes += queue.bytes;
             }
-            for stored in set_aside::filter("+").iter().flat_map(|all| shard.retained_matching(Some(all))) {
+            for stored in dead_letters::filter("+").iter().flat_map(|all| shard.retained_matching(Some(all)))
+            {
                 let Some(name) = stored.topic.levels().nth(1) else { continue };
-                all.entry(name).or_insert_with_key(unconfigured).set_aside += 1;
+                all.entry(name).or_insert_with_key(unconfigured).dead_letters += 1;
             }
         }
         all.into_values().collect()

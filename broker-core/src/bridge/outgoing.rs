@@ -2,16 +2,16 @@
 //! remote broker's window, and handles the acknowledgements.
 
 use super::config::BridgeConfig;
+use super::dead_letter_writer::Cause;
 use super::in_flight::InFlight;
 use super::isolation::Next;
 use super::relay::{Endpoints, Sites, Skip, acknowledgement, map, success};
 use super::remote::{describe, quote};
-use super::set_aside_writer::Cause;
 use crate::base::time::{Duration, Instant};
 use crate::codec::packet::{Ack, ConnAck, Publish};
 use crate::codec::{Packet, PublishHead, QoS, ReasonCode, Version};
 use crate::ids::PacketId;
-use crate::message::set_aside::unwrap_resent;
+use crate::message::dead_letters::unwrap_resent;
 use std::collections::VecDeque;
 use std::num::{NonZeroU16, NonZeroU32};
 
@@ -88,11 +88,11 @@ impl Outgoing {
 
     /// Handles a message of the local session.
     pub(super) fn on_publish(&mut self, mut publish: Publish, ends: &mut Endpoints<'_>) {
-        if ends.has_set_aside_store && unwrap_resent(&mut publish) {
+        if ends.has_dead_letter_store && unwrap_resent(&mut publish) {
             ends.isolation.forget_rejections(&publish.topic);
         }
         let Some(id) = publish.id else { return self.send(publish, ends) };
-        let Some(publish) = ends.set_aside.take_retransmission(id, publish) else { return };
+        let Some(publish) = ends.dead_letters.take_retransmission(id, publish) else { return };
         if self.refusal.is_some() {
             return;
         }
@@ -102,7 +102,7 @@ impl Outgoing {
             // No PUBREL follows: a remote broker that held the identifier would have answered the trials. A
             // quarantined message was only ever sent behind a rejected one, so it was not processed either.
             let reason = "the remote broker closes the connection on it, or does not acknowledge it";
-            return set_aside(id, publish, reason.to_owned(), Certainty::Inferred, ends);
+            return dead_letter(id, publish, reason.to_owned(), Certainty::Inferred, ends);
         }
         self.waiting_bytes += publish.payload.len();
         self.waiting.push_back(publish);
@@ -135,7 +135,7 @@ impl Outgoing {
         let reason = describe(ack.reason, ack.properties.reason_string);
         if is_permanent(ack.reason) {
             let reason = format!("the remote broker refused it: {reason}");
-            return set_aside(ack.id, publish, reason, Certainty::Known { awaits_pubrel: false }, ends);
+            return dead_letter(ack.id, publish, reason, Certainty::Known { awaits_pubrel: false }, ends);
         }
         self.refusal.get_or_insert_with(|| {
             format!("the remote broker refuses a message on {}: {reason}", quote(&publish.topic))
@@ -197,7 +197,7 @@ impl Outgoing {
         let awaits_pubrel = result.is_err() && publish.dup && publish.qos == QoS::ExactlyOnce;
         match (result, publish.id) {
             (Err(Skip::Undeliverable(reason)), Some(id)) => {
-                return set_aside(id, publish, reason.to_owned(), Certainty::Known { awaits_pubrel }, ends);
+                return dead_letter(id, publish, reason.to_owned(), Certainty::Known { awaits_pubrel }, ends);
             }
             (Err(skip), _) => ends.record_skip(publish.topic, &skip),
             (Ok(()), _) => {}
@@ -236,13 +236,19 @@ enum Certainty {
     Inferred,
 }
 
-fn set_aside(id: PacketId, publish: Publish, reason: String, certainty: Certainty, ends: &mut Endpoints<'_>) {
+fn dead_letter(
+    id: PacketId,
+    publish: Publish,
+    reason: String,
+    certainty: Certainty,
+    ends: &mut Endpoints<'_>,
+) {
     ends.counters.dropped += 1;
     ends.stall.take_if(|(stalled, _)| *stalled == id);
     let awaits_pubrel = certainty == Certainty::Known { awaits_pubrel: true };
     let acknowledgement = acknowledgement(id, publish.qos, awaits_pubrel);
     let cause = Cause { reason, is_inferred: certainty == Certainty::Inferred, acknowledgement };
-    ends.set_aside.push(id, publish, cause);
+    ends.dead_letters.push(id, publish, cause);
 }
 
 /// Whether a receiver may treat the packet as malformed, as mosquitto does. \[MQTT-1.5.4\]

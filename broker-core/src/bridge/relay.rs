@@ -4,10 +4,10 @@
 //! the two sessions hold the whole state of every exchange, and the bridge holds none that a crash could lose.
 
 use super::config::{BridgeConfig, Rule};
+use super::dead_letter_writer::DeadLetterWriter;
 use super::isolation::Isolation;
 use super::local::LocalConnection;
 use super::remote::RemoteConnection;
-use super::set_aside_writer::SetAsideWriter;
 use super::status::BridgeCounters;
 use super::warnings::Warnings;
 use crate::base::time::Instant;
@@ -29,9 +29,9 @@ pub(super) struct Endpoints<'a> {
     pub(super) counters: &'a mut BridgeCounters,
     pub(super) warnings: &'a mut Warnings,
     pub(super) isolation: &'a mut Isolation,
-    /// Whether all members reserve the topics of set-aside messages. Until then, a wrapper may be forged.
-    pub(super) has_set_aside_store: bool,
-    pub(super) set_aside: &'a mut SetAsideWriter,
+    /// Whether all members reserve the topics of dead letters. Until then, a wrapper may be forged.
+    pub(super) has_dead_letter_store: bool,
+    pub(super) dead_letters: &'a mut DeadLetterWriter,
     /// The exchange whose acknowledgement the remote broker has withheld, and its description.
     pub(super) stall: &'a mut Option<(PacketId, String)>,
     /// The topic of the last dropped message, and the reason.

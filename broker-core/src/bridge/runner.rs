@@ -13,6 +13,7 @@
 use super::backoff::Backoff;
 use super::config::{BridgeConfig, Protocol};
 use super::context::Context;
+use super::dead_letter_writer::DeadLetterWriter;
 use super::election::{Decision, Election, home_shard};
 use super::isolation::Isolation;
 use super::local::LocalConnection;
@@ -21,7 +22,6 @@ use super::relay::Endpoints;
 use super::remote::{Received, RemoteConnection, describe, quote, sets_bridge_flag};
 use super::retained_buffer::RetainedBuffer;
 use super::retained_repair::RetainedRepair;
-use super::set_aside_writer::SetAsideWriter;
 use super::stage::{Failure, Relaying, Stage, Verification};
 use super::status::{BridgeCounters, BridgeState, BridgeStatus};
 use super::warnings::Warnings;
@@ -72,7 +72,7 @@ pub(super) struct Runner {
     /// The address of the last accepted CONNECT.
     connected_to: Option<usize>,
     isolation: Isolation,
-    set_aside: SetAsideWriter,
+    dead_letters: DeadLetterWriter,
     /// The exchange whose acknowledgement the remote broker has withheld. A reconnect does not end the problem.
     stall: Option<(PacketId, String)>,
     warnings: Warnings,
@@ -97,7 +97,7 @@ impl Runner {
             has_sent_retained: false,
             connected_to: None,
             isolation: Isolation::default(),
-            set_aside: SetAsideWriter::default(),
+            dead_letters: DeadLetterWriter::default(),
             stall: None,
             warnings: Warnings::default(),
             counters: BridgeCounters::default(),
@@ -116,7 +116,7 @@ impl Runner {
     /// Returns false if there is no local connection.
     fn close_local(&mut self, cx: &mut Context<'_>) -> bool {
         let Some(mut local) = self.local.take() else { return false };
-        self.set_aside.on_local_closed();
+        self.dead_letters.on_local_closed();
         local.publish_status(self.config.local_status_topic.as_ref(), false);
         local.close(cx);
         true
@@ -128,7 +128,7 @@ impl Runner {
             self.take_over(old.config.outgoing.iter().map(|rule| rule.filter().clone()).collect(), cx);
         }
         (self.counters, self.retained, self.repair) = (old.counters, old.retained, old.repair);
-        (self.has_sent_retained, self.set_aside) = (old.has_sent_retained, old.set_aside);
+        (self.has_sent_retained, self.dead_letters) = (old.has_sent_retained, old.dead_letters);
     }
 
     pub(super) fn has_conn(&self, conn: ConnId) -> bool {
@@ -193,7 +193,7 @@ impl Runner {
         cx: &mut Context<'_>,
     ) {
         if let Some(local) = &mut self.local {
-            self.set_aside.on_response(&self.config.name, number, response, local, cx);
+            self.dead_letters.on_response(&self.config.name, number, response, local, cx);
         }
         if let Some((_, Stage::Verifying { verification, .. })) = &mut self.remote {
             verification.on_response(number, response).unwrap_or_else(|failure| self.fail(failure, cx));
@@ -207,7 +207,7 @@ impl Runner {
         let is_forwarding = self.state() == BridgeState::Connected;
         let Some(local) = &mut self.local else { return self.poll_election(cx) };
         local.publish_status(self.config.local_status_topic.as_ref(), is_forwarding);
-        self.set_aside.submit(&self.config.name, local, cx);
+        self.dead_letters.submit(&self.config.name, local, cx);
         if local.is_ready && self.remote.is_none() && cx.now >= self.backoff.retry_at {
             let remote =
                 RemoteConnection::dial(&self.config, self.key, self.backoff.address(&self.config), cx);
@@ -285,8 +285,8 @@ impl Runner {
     fn blockage(&self) -> Option<String> {
         self.stall.as_ref().map(|(_, problem)| problem.clone()).or_else(|| {
             Some(format!(
-                "the remote broker closes the connection on a message on {}; the message is set aside once a \
-                 later one is accepted",
+                "the remote broker closes the connection on a message on {}; the message is dead-lettered \
+                 once a later one is accepted",
                 quote(self.isolation.suspected_topic()?)
             ))
         })
@@ -303,7 +303,7 @@ impl Runner {
             Decision::StandBy(reason) => self.error = Some(reason),
             Decision::RunsElsewhere => {
                 (self.error, self.retained, self.repair, self.subscribed_at) = Default::default();
-                (self.isolation, self.stall, self.set_aside, self.warnings) = Default::default();
+                (self.isolation, self.stall, self.dead_letters, self.warnings) = Default::default();
             }
         }
     }
@@ -415,8 +415,8 @@ impl Runner {
             counters: &mut self.counters,
             warnings: &mut self.warnings,
             isolation: &mut self.isolation,
-            has_set_aside_store: cx.has_set_aside_store(),
-            set_aside: &mut self.set_aside,
+            has_dead_letter_store: cx.has_dead_letter_store(),
+            dead_letters: &mut self.dead_letters,
             stall: &mut self.stall,
             last_drop: &mut last_drop,
         };

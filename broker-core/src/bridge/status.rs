@@ -25,7 +25,7 @@ pub struct BridgeCounters {
     pub sent: u64,
     /// PUBLISH packets from the remote broker, including retransmissions.
     pub received: u64,
-    /// Messages that could not be forwarded, including those that were set aside.
+    /// Messages that could not be forwarded, including those that were dead-lettered.
     pub dropped: u64,
     /// Messages that were skipped because they had already visited their target.
     #[serde(default)]
@@ -51,9 +51,9 @@ pub struct BridgeStatus {
     pub queued_messages: u64,
     /// Their total size.
     pub queued_bytes: u64,
-    /// The set-aside messages in the shards that this node leads.
+    /// The dead letters in the shards that this node leads.
     #[serde(default)]
-    pub set_aside: u64,
+    pub dead_letters: u64,
     /// The ways in which the remote broker weakens the guarantees. They quote none of its text.
     #[serde(default)]
     pub warnings: Vec<String>,

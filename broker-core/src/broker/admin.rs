@@ -11,7 +11,7 @@ use crate::base::limits::Limits;
 use crate::base::time::Instant;
 use crate::bridge::Bridges;
 use crate::codec::ReasonCode;
-use crate::message::{Message, is_node, set_aside};
+use crate::message::{Message, dead_letters, is_node};
 use crate::shard::admin::{AdminOp, AdminVerdict};
 use crate::shard::{Op, Verdict};
 use bytestring::ByteString;
@@ -134,8 +134,8 @@ impl Node {
                 command,
                 Command::Publish(_)
                     | Command::Backup(_)
-                    | Command::ResendSetAside { .. }
-                    | Command::DiscardSetAside { .. }
+                    | Command::ResendDeadLetter { .. }
+                    | Command::DiscardDeadLetter { .. }
             )
         {
             return Err(AdminError::Unavailable);
@@ -155,13 +155,13 @@ impl Node {
                 check_admin_publish(&message, self.gateway.limits()).map_err(AdminError::Invalid)?;
                 publish(Message { expires_at: None, ..message })
             }
-            Command::ResendSetAside { bridge, .. } | Command::DiscardSetAside { bridge, .. }
+            Command::ResendDeadLetter { bridge, .. } | Command::DiscardDeadLetter { bridge, .. }
                 if bridge.contains(['/', '+', '#', '\0']) || bridge.len() > 1_000 =>
             {
                 return Err(AdminError::Invalid("the name of the bridge is invalid".to_owned()));
             }
-            Command::ResendSetAside { bridge, message } => publish(message.to_resent(&bridge)),
-            Command::DiscardSetAside { bridge, id } => publish(set_aside::deletion(&bridge, id)),
+            Command::ResendDeadLetter { bridge, message } => publish(message.to_resent(&bridge)),
+            Command::DiscardDeadLetter { bridge, id } => publish(dead_letters::deletion(&bridge, id)),
             Command::DeleteSession { client_id } if is_node(&client_id) => {
                 return Err(AdminError::Invalid("a client identifier cannot contain U+0000".to_owned()));
             }
@@ -244,7 +244,7 @@ fn check_admin_publish(message: &Message, limits: &Limits) -> Result<(), String>
     let bytes_max = limits.packet_bytes_max;
     let deletes_retained = message.retain && message.payload.is_empty();
     if message.topic.is_reserved() || is_node(&message.publisher) {
-        Err("topics below $SYS and $set-aside are reserved for the broker; choose another topic".to_owned())
+        Err("topics below $SYS and $dead-letter are reserved for the broker; choose another topic".to_owned())
     } else if deletes_retained {
         // The message may have been retained under higher limits.
         Ok(())

@@ -10,7 +10,7 @@ use crate::base::time::{Instant, WallTime};
 use crate::codec::packet::{QoS, SubscriptionOptions};
 use crate::gateway::Gateway;
 use crate::message::Message;
-use crate::message::set_aside::{self, SetAside};
+use crate::message::dead_letters::{self, DeadLetter};
 use crate::shard::ShardState;
 use crate::topic::TopicFilter;
 pub use crate::view::entries::{
@@ -91,20 +91,20 @@ impl<'n> Browser<'n> {
         self.shards.iter().flat_map(move |&(state, time)| {
             state
                 .retained_matching(filter)
-                .filter(move |message| !message.is_expired(time) && !message.topic.is_set_aside())
+                .filter(move |message| !message.is_expired(time) && !message.topic.is_dead_letter())
         })
     }
 
-    /// The messages that `bridge` has set aside, in no particular order. Expired messages are omitted.
-    pub fn set_aside(&self, bridge: &str) -> impl Iterator<Item = SetAside> {
-        let filter = set_aside::filter(bridge);
+    /// The messages that `bridge` has dead-lettered, in no particular order. Expired messages are omitted.
+    pub fn dead_letters(&self, bridge: &str) -> impl Iterator<Item = DeadLetter> {
+        let filter = dead_letters::filter(bridge);
         self.shards.iter().flat_map(move |&(state, time)| {
             let stored = filter.as_ref().map(|filter| state.retained_matching(Some(filter)));
             stored
                 .into_iter()
                 .flatten()
                 .filter(move |stored| !stored.is_expired(time))
-                .filter_map(SetAside::of)
+                .filter_map(DeadLetter::of)
         })
     }
 

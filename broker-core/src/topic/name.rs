@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 
 /// The first level of the topics on which bridges store the messages that they could not forward.
-pub(crate) const SET_ASIDE_LEVEL: &str = "$set-aside";
+pub(crate) const DEAD_LETTER_LEVEL: &str = "$dead-letter";
 
 /// A valid topic name: at least one character, no wildcard, no U+0000.
 /// \[MQTT-4.7.1-1, 4.7.3-1, 4.7.3-2\]
@@ -80,13 +80,13 @@ impl TopicName {
     /// bridge may publish its state under `$SYS/broker/connection/`.
     pub(crate) fn is_reserved(&self) -> bool {
         if !self.is_dollar() || self.levels().next() != Some("$SYS") {
-            return self.is_set_aside();
+            return self.is_dead_letter();
         }
         !self.as_str().strip_prefix("$SYS/broker/connection/").is_some_and(|rest| rest.ends_with("/state"))
     }
 
-    pub(crate) fn is_set_aside(&self) -> bool {
-        self.is_dollar() && self.levels().next() == Some(SET_ASIDE_LEVEL)
+    pub(crate) fn is_dead_letter(&self) -> bool {
+        self.is_dollar() && self.levels().next() == Some(DEAD_LETTER_LEVEL)
     }
 }
 

@@ -5,7 +5,7 @@ use broker_core::codec::packet::ConnAck;
 use broker_core::codec::{Frame, Framer, PACKET_BYTES_MAX, Packet, PacketType, Version, decode, encode};
 use broker_core::internal::admin::browse::Browser;
 use broker_core::internal::bridge::{
-    self, BridgePort, BridgeStatus, Protocol, SetAside, SocketCommand, SocketEvent, SocketId,
+    self, BridgePort, BridgeStatus, DeadLetter, Protocol, SocketCommand, SocketEvent, SocketId,
 };
 use bytes::BytesMut;
 
@@ -82,11 +82,11 @@ impl Testbed {
         Some(decode(self.remote_version(), frame).expect("the bridge's packets are valid"))
     }
 
-    /// The messages that `bridge` has set aside, oldest first.
-    pub fn set_aside(&self, bridge: &str) -> Vec<SetAside> {
+    /// The messages that `bridge` has dead-lettered, oldest first.
+    pub fn dead_letters(&self, bridge: &str) -> Vec<DeadLetter> {
         let browsers = self.nodes().filter_map(|(_, node)| Browser::of(node, self.now));
         let mut all: Vec<_> =
-            browsers.flat_map(|browser| browser.set_aside(bridge).collect::<Vec<_>>()).collect();
+            browsers.flat_map(|browser| browser.dead_letters(bridge).collect::<Vec<_>>()).collect();
         all.sort_by_key(|stored| stored.id);
         all
     }

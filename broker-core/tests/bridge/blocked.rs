@@ -84,8 +84,8 @@ fn refuses_bad(answer: Answer) -> impl Fn(&Publish) -> Answer {
     move |publish| if publish.payload.starts_with(b"bad") { answer } else { Answer::Accept }
 }
 
-fn set_aside_payloads(bed: &Testbed) -> Vec<String> {
-    let stored = bed.set_aside("central").into_iter();
+fn dead_letter_payloads(bed: &Testbed) -> Vec<String> {
+    let stored = bed.dead_letters("central").into_iter();
     stored.map(|stored| String::from_utf8_lossy(&stored.message.payload).into_owned()).collect()
 }
 
@@ -94,7 +94,7 @@ fn state(bed: &Testbed) -> BridgeState {
 }
 
 #[test]
-fn a_message_that_ends_each_connection_is_set_aside_and_can_be_resent() {
+fn a_message_that_ends_each_connection_is_dead_lettered_and_can_be_resent() {
     for (shape, protocol, answer) in [
         (SINGLE, Protocol::V311, Answer::Close),
         (SINGLE, Protocol::V5, Answer::Disconnect(ReasonCode::PacketTooLarge)),
@@ -106,20 +106,20 @@ fn a_message_that_ends_each_connection_is_set_aside_and_can_be_resent() {
         ["1", "2"].into_iter().for_each(|text| bed.publish(client, message("out/a", text)));
         central.serve(&mut bed, 16, refuses_bad(answer));
         assert_eq!(central.payloads(), ["1", "2"]);
-        assert_eq!((set_aside_payloads(&bed), queued(&bed)), (vec![large.clone()], 0));
+        assert_eq!((dead_letter_payloads(&bed), queued(&bed)), (vec![large.clone()], 0));
         assert_eq!(state(&bed), BridgeState::Connected);
 
         bed.restart();
-        let [stored] = &bed.set_aside("central")[..] else { panic!("expected one message") };
+        let [stored] = &bed.dead_letters("central")[..] else { panic!("expected one message") };
         let (bridge, id) = ("central".to_owned(), stored.id);
-        let resend = Command::ResendSetAside { bridge: bridge.clone(), message: Box::new(stored.clone()) };
+        let resend = Command::ResendDeadLetter { bridge: bridge.clone(), message: Box::new(stored.clone()) };
         assert_eq!(bed.execute(resend), Ok(Outcome::Published { matched: true }));
-        bed.execute(Command::DiscardSetAside { bridge, id }).expect("the cluster is available");
+        bed.execute(Command::DiscardDeadLetter { bridge, id }).expect("the cluster is available");
         let mut central = RemoteBroker::default();
         central.serve(&mut bed, 20, |_| Answer::Accept);
         let [resent] = &central.accepted[..] else { panic!("expected one message: {:?}", central.accepted) };
         assert_eq!((&*resent.topic, payload(resent), resent.retain), ("site/out/a", large, true));
-        assert_eq!((bed.set_aside("central"), queued(&bed)), (Vec::new(), 0));
+        assert_eq!((bed.dead_letters("central"), queued(&bed)), (Vec::new(), 0));
     }
 }
 
@@ -134,7 +134,7 @@ fn a_suspect_that_blocks_nothing_stays_queued_and_qos0_still_flows() {
         assert!(state(&bed) < BridgeState::Connected);
     }
     assert!(!central.accepted.is_empty());
-    assert_eq!((bed.set_aside("central"), queued(&bed)), (Vec::new(), 1));
+    assert_eq!((bed.dead_letters("central"), queued(&bed)), (Vec::new(), 1));
 }
 
 #[test]
@@ -145,12 +145,12 @@ fn a_forbidden_topic_does_not_cost_an_experiment_for_each_message() {
         bed.publish(client, message(topic, text));
     }
     central.serve(&mut bed, 40, refuses_bad(Answer::Close));
-    assert_eq!((central.accepted.len(), bed.set_aside("central").len(), queued(&bed)), (3, 147, 0));
+    assert_eq!((central.accepted.len(), bed.dead_letters("central").len(), queued(&bed)), (3, 147, 0));
     assert!(central.connections <= 24, "{} connections", central.connections);
 }
 
 #[test]
-fn a_withheld_acknowledgement_degrades_the_bridge_until_the_message_is_set_aside() {
+fn a_withheld_acknowledgement_degrades_the_bridge_until_the_message_is_dead_lettered() {
     let (mut bed, client, mut central) = start_outgoing(SINGLE, Protocol::V311);
     bed.publish_qos2(client, message("out/a", "bad"));
     central.serve(&mut bed, 20, refuses_bad(Answer::Ignore));
@@ -162,7 +162,7 @@ fn a_withheld_acknowledgement_degrades_the_bridge_until_the_message_is_set_aside
     bed.publish(client, message("out/b", "good"));
     central.serve(&mut bed, 40, refuses_bad(Answer::Ignore));
     assert_eq!(
-        (central.payloads(), set_aside_payloads(&bed)),
+        (central.payloads(), dead_letter_payloads(&bed)),
         (vec!["good".to_owned()], vec!["bad".to_owned()])
     );
     assert_eq!((state(&bed), queued(&bed)), (BridgeState::Connected, 0));
@@ -183,7 +183,7 @@ fn a_broker_that_refuses_all_messages_for_a_while_gets_them_all() {
             count += 1;
             if count == 2 { Answer::Close } else { Answer::Accept }
         });
-        assert_eq!((bed.set_aside("central"), state(&bed)), (Vec::new(), BridgeState::Connected));
+        assert_eq!((bed.dead_letters("central"), state(&bed)), (Vec::new(), BridgeState::Connected));
         let retained: BTreeMap<_, _> =
             central.accepted.iter().filter(|one| one.retain).map(|one| (&one.topic, payload(one))).collect();
         assert_eq!(retained.into_values().collect::<Vec<_>>(), ["14", "15"], "after {seconds} s");
@@ -213,7 +213,7 @@ fn a_bad_message_is_found_among_similar_ones_and_after_an_outage() {
             central.serve(&mut bed, 60, refuses_bad(Answer::Close));
         }
         assert_eq!(queued(&bed), 0, "{later_topic} after {outage_s} s");
-        let is_retained = bed.set_aside("central")[0].message.retain;
+        let is_retained = bed.dead_letters("central")[0].message.retain;
         assert_eq!(is_retained, later_topic != "out/a", "a resend must not replace the newer value");
     }
 }
@@ -229,15 +229,15 @@ fn a_resend_into_a_full_queue_is_reported() {
     bed.publish(client, message("out/\n", "malformed"));
     central.serve(&mut bed, 3, |_| Answer::Ignore);
     bed.publish(client, message("out/a", "fills the queue"));
-    let message = Box::new(bed.set_aside("central").remove(0));
-    let resend = Command::ResendSetAside { bridge: "central".to_owned(), message };
+    let message = Box::new(bed.dead_letters("central").remove(0));
+    let resend = Command::ResendDeadLetter { bridge: "central".to_owned(), message };
     assert_eq!(bed.execute(resend), Ok(Outcome::Published { matched: false }));
 }
 
 /// The network cuts connections at random times and on random messages. In a cluster, the node that runs the
 /// bridge is also killed.
 #[test]
-fn only_bad_messages_are_set_aside_on_a_flaky_network() {
+fn only_bad_messages_are_dead_lettered_on_a_flaky_network() {
     #[expect(clippy::disallowed_methods, reason = "the variable selects only the number of seeds")]
     let seeds = if std::env::var("QUORATE_CAMPAIGN").as_deref() == Ok("full") { 400 } else { 24 };
     for seed in 0..seeds {
@@ -272,36 +272,36 @@ fn only_bad_messages_are_set_aside_on_a_flaky_network() {
             central.serve(&mut bed, 10, refuses_bad(Answer::Close));
         }
         central.serve(&mut bed, 3, refuses_bad(Answer::Close));
-        let (accepted, stored) = (central.payloads(), set_aside_payloads(&bed));
-        assert!(stored.iter().all(|text| bad.contains(text)), "seed {seed}: {stored:?} were set aside");
+        let (accepted, stored) = (central.payloads(), dead_letter_payloads(&bed));
+        assert!(stored.iter().all(|text| bad.contains(text)), "seed {seed}: {stored:?} were dead-lettered");
         assert!(good.iter().all(|text| accepted.contains(text)), "seed {seed}: only {accepted:?} arrived");
         assert!(stored.len() as u64 + queued(&bed) >= bad.len() as u64, "seed {seed}: a message is lost");
     }
 }
 
 #[test]
-fn queued_messages_that_no_rule_maps_are_set_aside_and_hidden_from_clients() {
+fn queued_messages_that_no_rule_maps_are_dead_lettered_and_hidden_from_clients() {
     let (mut bed, client, mut central) = start_outgoing(THREE, Protocol::V5);
     bed.publish(client, message("out/a", ""));
     bed.config.bridges[0].outgoing = vec![rule("new/#", "", "")];
     bed.restart();
     central.serve(&mut bed, 20, |_| Answer::Accept);
-    assert_eq!((set_aside_payloads(&bed), queued(&bed)), (vec![String::new()], 0));
+    assert_eq!((dead_letter_payloads(&bed), queued(&bed)), (vec![String::new()], 0));
 
     let client = bed.connect("client", true);
-    for filter in ["$set-aside/#", "$share/g/$set-aside/+/+"] {
+    for filter in ["$dead-letter/#", "$share/g/$dead-letter/+/+"] {
         bed.send(client, subscribe(filter, QOS2));
         assert!(
             matches!(bed.next(client), Some(Packet::SubAck(ack)) if ack.reasons == [ReasonCode::NotAuthorized])
         );
     }
-    bed.send(client, publish("$set-aside/central", "forged", QOS2, 1));
+    bed.send(client, publish("$dead-letter/central", "forged", QOS2, 1));
     assert!(matches!(bed.next(client), Some(Packet::PubRec(ack)) if ack.reason == ReasonCode::NotAuthorized));
 
     let file = bed.backup();
     let mut restored = Testbed::new(SINGLE);
     restored.restore(&file).expect("the backup is valid");
-    assert_eq!(restored.set_aside("central"), bed.set_aside("central"));
+    assert_eq!(restored.dead_letters("central"), bed.dead_letters("central"));
 }
 
 #[test]
@@ -316,7 +316,7 @@ fn without_space_only_a_message_with_a_stated_refusal_is_dropped() {
         bed.publish(client, message(topic, text));
     }
     central.serve(&mut bed, 30, refuses_bad(Answer::Close));
-    assert_eq!((bed.set_aside("central"), state(&bed) < BridgeState::Connected), (Vec::new(), true));
+    assert_eq!((bed.dead_letters("central"), state(&bed) < BridgeState::Connected), (Vec::new(), true));
     assert!(central.payloads().iter().all(|text| text == "good") && !central.accepted.is_empty());
     bed.config.limits.retained_bytes_max = 1_000;
     bed.restart();

@@ -197,9 +197,9 @@ fn encode_bridges(out: &mut MetricWriter<'_, '_>, bridges: &[BridgeStatus]) -> f
         each(|bridge| bridge.queued_bytes),
     )?;
     out.gauges(
-        "quorate_bridge_set_aside_messages",
-        "Set-aside messages in the shards that this node leads",
-        each(|bridge| bridge.set_aside),
+        "quorate_bridge_dead_letters",
+        "Dead letters in the shards that this node leads",
+        each(|bridge| bridge.dead_letters),
     )?;
     out.counters(
         "quorate_bridge_messages_sent",
@@ -213,7 +213,7 @@ fn encode_bridges(out: &mut MetricWriter<'_, '_>, bridges: &[BridgeStatus]) -> f
     )?;
     out.counters(
         "quorate_bridge_messages_dropped",
-        "Messages that the bridge could not forward, including those set aside",
+        "Messages that the bridge could not forward, including those dead-lettered",
         each(|bridge| bridge.counters.dropped),
     )?;
     out.counters(

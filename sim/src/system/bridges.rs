@@ -82,7 +82,7 @@ impl BrokerSystem<'_> {
             let active =
                 statuses.iter().map(|status| status.state).filter(|state| *state != BridgeState::Standby);
             active.eq(sites.bridges_of(site).map(|_| BridgeState::Connected))
-                && statuses.iter().all(|status| status.queued_messages + status.set_aside == 0)
+                && statuses.iter().all(|status| status.queued_messages + status.dead_letters == 0)
         })
     }
 

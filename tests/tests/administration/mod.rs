@@ -1,9 +1,9 @@
 //! Tests the HTTP API and the commands for clients, sessions and messages, on real nodes.
 
 mod commands;
+mod dead_letters;
 mod probes;
 mod routes;
-mod set_aside;
 
 use serde_json::Value;
 use std::net::SocketAddr;

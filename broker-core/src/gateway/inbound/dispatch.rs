@@ -16,7 +16,7 @@ use crate::gateway::stats::sys_topics::matches_sys_broker;
 use crate::replication::{Receipt, ResponseKind};
 use crate::shard::DeliveryStep;
 use crate::topic::TopicFilter;
-use crate::topic::name::SET_ASIDE_LEVEL;
+use crate::topic::name::DEAD_LETTER_LEVEL;
 use bytes::Bytes;
 use bytestring::ByteString;
 
@@ -165,8 +165,8 @@ impl Client<'_> {
         filter: &TopicFilter,
         text: &ByteString,
     ) -> Result<TopicFilter, ReasonCode> {
-        // The access rules for a message's own topic could not be applied to its set-aside copy.
-        if filter.levels().next() == Some(SET_ASIDE_LEVEL) {
+        // The access rules for a message's own topic could not be applied to its dead letter.
+        if filter.levels().next() == Some(DEAD_LETTER_LEVEL) {
             if self.conn.is_local_bridge() {
                 return Ok(filter.clone());
             }

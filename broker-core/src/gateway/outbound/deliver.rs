@@ -364,9 +364,9 @@ impl Client<'_> {
         if !maybe_sent && message.is_expired(self.shared.turn.wall) {
             return Err(DropReason::Expired);
         }
-        // A subscription below `$set-aside` may be older than the reservation of those topics.
+        // A subscription below `$dead-letter` may be older than the reservation of those topics.
         if !connected.permissions.allows(Action::Subscribe, &message.topic)
-            || (message.topic.is_set_aside() && !self.conn.is_local_bridge())
+            || (message.topic.is_dead_letter() && !self.conn.is_local_bridge())
         {
             return Err(DropReason::NotAuthorized);
         }

@@ -254,7 +254,7 @@ fn snapshot_is_cached_while_transfers_use_it() {
     subject.turn(true);
     subject.receive(3, &Wire::PieceAck { term, index, taken: 1 }).expect("a delayed message is accepted");
     subject.turn(true);
-    assert_eq!(pieces(&mut subject), [], "a deposed leader sends no more pieces");
+    assert!(pieces(&mut subject).is_empty(), "a deposed leader sends no more pieces");
 }
 
 #[test]

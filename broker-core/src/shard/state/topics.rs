@@ -24,9 +24,7 @@ use crate::shard::retained::RetainedMessages;
 use crate::shard::session::Subscription;
 use crate::shard::shared_subscriptions::dispatch::Dispatcher;
 use crate::shard::shared_subscriptions::peers::Target;
-use crate::shard::shared_subscriptions::{
-    GroupMember, Groups, SharedSubscriptions, may_reassign,
-};
+use crate::shard::shared_subscriptions::{GroupMember, Groups, SharedSubscriptions, may_reassign};
 use crate::shard::verdict::{Effect, Verdict};
 use crate::topic::{TopicFilter, TopicName};
 use std::collections::BTreeMap;
@@ -108,7 +106,7 @@ impl Topics {
         let earlier = effects.len();
         let matched = self.fan_out(message, None, context, effects);
         // The stored copy of a resent message is deleted next, so a drop must not count as a match.
-        let is_lost = message.topic.is_set_aside()
+        let is_lost = message.topic.is_dead_letter()
             && effects[earlier..].iter().any(|effect| matches!(effect, Effect::Dropped { .. }));
         Verdict::Accepted { matched: matched && !is_lost }
     }

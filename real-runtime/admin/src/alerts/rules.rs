@@ -179,13 +179,13 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
             false,
         );
     }
-    for BridgeStatus { name, set_aside, warnings, .. } in &input.bridges {
-        if *set_aside > 0 {
+    for BridgeStatus { name, dead_letters, warnings, .. } in &input.bridges {
+        if *dead_letters > 0 {
             let text = format!(
-                "the bridge {name} has set aside messages that it could not forward; see \
-                 `quorate bridges set-aside {name}`, and resend or discard them"
+                "the bridge {name} has dead letters, which are messages that it could not forward; see \
+                 `quorate bridges dead-letters {name}`, and resend or discard them"
             );
-            add("bridge_messages_set_aside", format!("bridge {name}"), text, Duration::ZERO, false);
+            add("bridge_dead_letters", format!("bridge {name}"), text, Duration::ZERO, false);
         }
         if !warnings.is_empty() {
             let text =

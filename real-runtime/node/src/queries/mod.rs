@@ -2,11 +2,11 @@
 //! blocks the event loop, so it belongs in this optimised crate.
 
 pub mod clients;
+pub mod dead_letters;
 pub mod page;
 pub mod payload;
 pub mod search;
 pub mod sessions;
-pub mod set_aside;
 pub mod topics;
 
 /// An invalid query parameter. The message is a sentence for the operator.

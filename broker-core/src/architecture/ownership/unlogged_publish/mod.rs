@@ -111,7 +111,7 @@ mod tests {
         let divided = |sizes: &[u64]| -> Vec<usize> {
             batches(sizes.to_vec(), |size| *size).map(|batch| batch.len()).collect()
         };
-        assert_eq!(divided(&[]), []);
+        assert!(divided(&[]).is_empty());
         assert_eq!(divided(&[1, PUSH_BYTES - 2, 1]), [3]);
         assert_eq!(divided(&[PUSH_BYTES, 1, 1, 2 * PUSH_BYTES, 3]), [1, 3, 1]);
     }

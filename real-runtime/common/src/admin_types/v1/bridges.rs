@@ -24,14 +24,14 @@ pub struct Bridge {
     pub sent: u64,
     /// PUBLISH packets from the remote broker.
     pub received: u64,
-    /// Messages that could not be forwarded, including those that were set aside.
+    /// Messages that could not be forwarded, including those that were dead-lettered.
     pub dropped: u64,
     /// Messages that were not forwarded because they had already passed through the target broker.
     #[serde(default)]
     pub looped: u64,
-    /// The messages that are now set aside.
+    /// The messages that are now dead-lettered.
     #[serde(default)]
-    pub set_aside: u64,
+    pub dead_letters: u64,
     /// The ways in which the remote broker weakens the bridge's delivery guarantees.
     #[serde(default)]
     pub warnings: Vec<String>,
@@ -39,18 +39,18 @@ pub struct Bridge {
 
 /// An outgoing message that a bridge could not forward.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
-pub struct SetAsideMessage {
-    /// The time at which the message was set aside, in microseconds since 1970.
+pub struct DeadLetter {
+    /// The time at which the message was dead-lettered, in microseconds since 1970.
     pub id: u64,
     pub reason: String,
     /// The message, with its local topic. The publisher is not kept.
     pub message: MessageDetails,
 }
 
-/// Selects a page of the set-aside messages of a bridge.
+/// Selects a page of the dead letters of a bridge.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub struct SetAsideQuery {
+pub struct DeadLetterQuery {
     pub bridge: String,
     /// The maximum number of items: 1 to 1000, by default 100.
     pub limit: Option<usize>,
@@ -58,19 +58,19 @@ pub struct SetAsideQuery {
     pub cursor: Option<String>,
 }
 
-/// Selects one set-aside message of a bridge, or all of them.
+/// Selects one dead letter of a bridge, or all of them.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub struct SetAsideSelection {
+pub struct DeadLetterSelection {
     pub bridge: String,
     pub id: Option<u64>,
-    /// Excludes messages with greater IDs, such as resent messages that are set aside again meanwhile.
+    /// Excludes messages with greater IDs, such as resent messages that are dead-lettered again meanwhile.
     pub id_max: Option<u64>,
 }
 
-/// The result of resending or discarding set-aside messages.
+/// The result of resending or discarding dead letters.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
-pub struct SetAsideRemoved {
+pub struct DeadLettersRemoved {
     pub messages: u64,
     /// The number of selected messages that this request did not process. Repeat the request for them.
     pub remaining: u64,

@@ -112,7 +112,7 @@ section! {
         #[serde(skip_serializing_if = "Option::is_none")]
         #[example = "3600"]
         pub(crate) session_expiry_s: Option<u32> = None,
-        /// The remote broker's packet size limit, if it announces none. Larger messages are set aside.
+        /// The remote broker's packet size limit, if it announces none. Larger messages are dead-lettered.
         pub(crate) packet_bytes_max: u32 = PACKET_BYTES_MAX,
     }
     other_fields {

@@ -1,6 +1,6 @@
 //! `quorate bridges`: shows the state and backlog of each bridge. Its subcommands define bridges.
 
-use super::set_aside;
+use super::dead_letters;
 use crate::commands::admin::api::{Api, connection_args};
 use crate::commands::admin::definitions;
 use crate::commands::admin::render::{json_arg, print_result, table};
@@ -15,7 +15,7 @@ pub(in crate::commands) fn command() -> Command {
         .args(connection_args())
         .arg(json_arg())
         .subcommands(definitions::bridges::commands())
-        .subcommands(set_aside::commands())
+        .subcommands(dead_letters::commands())
 }
 
 /// Runs the subcommand with its parsed arguments.
@@ -24,9 +24,9 @@ pub(in crate::commands) fn execute(matches: &ArgMatches) -> Result<(), Failure> 
         Some(("set", matches)) => definitions::bridges::set(matches),
         Some(("show", matches)) => definitions::bridges::show(matches),
         Some(("remove", matches)) => definitions::bridges::remove(matches),
-        Some(("set-aside", matches)) => set_aside::list(matches),
-        Some(("resend", matches)) => set_aside::remove(matches, true),
-        Some(("discard", matches)) => set_aside::remove(matches, false),
+        Some(("dead-letters", matches)) => dead_letters::list(matches),
+        Some(("resend", matches)) => dead_letters::remove(matches, true),
+        Some(("discard", matches)) => dead_letters::remove(matches, false),
         Some((action, _)) => unreachable!("`bridges {action}` is defined but not dispatched"),
         None => list(matches),
     }
@@ -44,12 +44,9 @@ fn list(matches: &ArgMatches) -> Result<(), Failure> {
             bridge.sent.to_string(),
             bridge.received.to_string(),
             bridge.dropped.to_string(),
-            optional(
-                bridge
-                    .error
-                    .clone()
-                    .or_else(|| (bridge.set_aside > 0).then(|| format!("{} set aside", bridge.set_aside))),
-            ),
+            optional(bridge.error.clone().or_else(|| {
+                (bridge.dead_letters > 0).then(|| format!("{} dead-lettered", bridge.dead_letters))
+            })),
         ]
     };
     print_result(matches, &Api::connect(matches)?.list::<Bridge>("/bridges", None)?, |list| {

@@ -3,8 +3,8 @@
 mod balance;
 pub(in crate::commands) mod bridges;
 pub(in crate::commands) mod clients;
+mod dead_letters;
 mod listing;
 pub(in crate::commands) mod publish;
 pub(in crate::commands) mod retained;
 pub(in crate::commands) mod sessions;
-mod set_aside;

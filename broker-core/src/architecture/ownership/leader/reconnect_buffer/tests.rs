@@ -52,7 +52,7 @@ fn returned_messages_precede_later_ones() {
     buffer.keep_number(8, 2, at(2));
     buffer.keep_number(6, 1, at(3));
     assert_eq!(buffer.take_numbers(at(4)), [5, 6, 7, 8]);
-    assert_eq!(buffer.take_numbers(at(4)), []);
+    assert!(buffer.take_numbers(at(4)).is_empty());
     assert_eq!(buffer.count, 0);
 }
 

@@ -4,7 +4,7 @@ pub(super) mod access;
 pub(super) mod alerts;
 pub(super) mod backup;
 pub(super) mod clients;
+pub(super) mod dead_letters;
 pub(super) mod messages;
 pub(super) mod sessions;
-pub(super) mod set_aside;
 pub(super) mod status;

@@ -56,7 +56,7 @@ pub(in crate::admin_api::v1) fn merge(responses: &Responses<Vec<BridgeStatus>>) 
             received: sum(|status| status.counters.received),
             dropped: sum(|status| status.counters.dropped),
             looped: sum(|status| status.counters.looped),
-            set_aside: sum(|status| status.set_aside),
+            dead_letters: sum(|status| status.dead_letters),
             warnings: best.warnings.clone(),
         })
     };

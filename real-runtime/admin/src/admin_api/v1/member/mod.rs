@@ -6,7 +6,7 @@ pub(super) mod history;
 
 use crate::admin_api::member_handlers::{register, register_read, register_shard_read};
 use quorate_node::production::ProductionNode;
-use quorate_node::queries::{clients, sessions, set_aside, topics};
+use quorate_node::queries::{clients, dead_letters, sessions, topics};
 
 /// Registers the calls on `node`, whose ID is `own`, and starts to record its history.
 pub(in crate::admin_api) fn start(node: &ProductionNode, own: u32) {
@@ -19,7 +19,7 @@ pub(in crate::admin_api) fn start(node: &ProductionNode, own: u32) {
     register(node, async |call: clients::Kick, node| call.run(&node));
     register(node, sessions::DeleteSession::run);
     register(node, bridges::ListBridges::run);
-    register_shard_read(node, |call: set_aside::ListSetAside, browser| Ok(call.run(browser)));
-    register(node, set_aside::RemoveSetAside::run);
+    register_shard_read(node, |call: dead_letters::ListDeadLetters, browser| Ok(call.run(browser)));
+    register(node, dead_letters::RemoveDeadLetter::run);
     history::start(node);
 }

@@ -23,7 +23,7 @@ export const bridgesPanel = panel =>
       { name: "Sent", attributes: NUMBER, cell: bridge => count(bridge.sent) },
       { name: "Received", attributes: NUMBER, cell: bridge => count(bridge.received) },
       { name: "Dropped", attributes: NUMBER, cell: bridge => count(bridge.dropped) },
-      { name: "Set aside", attributes: NUMBER, cell: bridge => count(bridge.set_aside) },
+      { name: "Dead-lettered", attributes: NUMBER, cell: bridge => count(bridge.dead_letters) },
       { name: "Problem", attributes: { class: "wrap" }, cell: bridge => bridge.error && sentence(bridge.error) },
     ],
   });

@@ -29,9 +29,9 @@ fn an_operator_sees_and_resends_a_message_that_blocked_the_bridge() {
     sensor.publish_retained("lab/picture", &picture);
     sensor.publish("lab/temperature", "21.5");
     assert_eq!(logger.next_payload("lab/temperature"), "21.5");
-    node.expect_log("bridge_messages_set_aside");
+    node.expect_log("bridge_dead_letters");
     let run = |line: &str| dir.succeed(&format!("bridges {line} --config near.toml"));
-    let list = run("set-aside up");
+    let list = run("dead-letters up");
     assert!(list.contains("lab/picture") && list.contains("closes the connection"), "{list}");
     assert!(!list.contains('\u{1b}'), "{list:?}");
     dir.run("bridges discard up --config near.toml").error(2);
@@ -41,5 +41,5 @@ fn an_operator_sees_and_resends_a_message_that_blocked_the_bridge() {
     let _generous = start("far", format!("listen = ['{far}']\n"));
     assert_eq!(run("resend up"), "queued 1 message\n");
     poll_until(|| retained("far", "lab/picture"), |text| *text == picture);
-    assert!(!run("set-aside up").contains("lab/picture"));
+    assert!(!run("dead-letters up").contains("lab/picture"));
 }

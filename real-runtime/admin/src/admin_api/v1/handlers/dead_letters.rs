@@ -1,32 +1,32 @@
-//! The routes for the messages that bridges have set aside.
+//! The routes for the messages that bridges have dead-lettered.
 
 use crate::admin_api::v1::body::Json;
 use crate::admin_api::v1::call::Call;
 use crate::admin_api::v1::error::ApiError;
 use quorate_common::admin_types::v1::bridges::{
-    SetAsideMessage, SetAsideQuery, SetAsideRemoved, SetAsideSelection,
+    DeadLetter, DeadLetterQuery, DeadLetterSelection, DeadLettersRemoved,
 };
 use quorate_common::admin_types::v1::{List, Role};
+use quorate_node::queries::dead_letters::{ListDeadLetters, RemoveDeadLetter};
 use quorate_node::queries::page::Pager;
 use quorate_node::queries::payload::Reveal;
-use quorate_node::queries::set_aside::{ListSetAside, RemoveSetAside};
 use serde_json::json;
 
 /// The maximum number of bytes of each payload that a response shows to the admin role.
 const PAYLOAD_BYTES_MAX: usize = 100;
-const NO_SUCH_MESSAGE: &str = "set-aside message of this bridge has this ID";
+const NO_SUCH_MESSAGE: &str = "dead letter of this bridge has this ID";
 
 pub(in crate::admin_api::v1) async fn list(
     call: Call,
-    query: SetAsideQuery,
+    query: DeadLetterQuery,
     (): (),
-) -> Result<Json<List<SetAsideMessage>>, ApiError> {
+) -> Result<Json<List<DeadLetter>>, ApiError> {
     let reveal = match call.role {
         Role::Admin => Reveal::Bytes(PAYLOAD_BYTES_MAX),
         Role::Monitor => Reveal::Nothing,
     };
     let pager = Pager::new(query.limit, query.cursor.as_deref())?;
-    let request = ListSetAside { bridge: query.bridge, reveal, pager };
+    let request = ListDeadLetters { bridge: query.bridge, reveal, pager };
     let members = call.cluster().read_shards(&request).await;
     let list = request.pager.merge(members.responses.into_values(), |stored| stored.id);
     Ok(Json(List { is_complete: members.has_all_shards, ..list }))
@@ -35,27 +35,27 @@ pub(in crate::admin_api::v1) async fn list(
 pub(in crate::admin_api::v1) async fn resend(
     call: Call,
     (): (),
-    Json(selection): Json<SetAsideSelection>,
-) -> Result<Json<SetAsideRemoved>, ApiError> {
+    Json(selection): Json<DeadLetterSelection>,
+) -> Result<Json<DeadLettersRemoved>, ApiError> {
     remove(&call, selection, true).await
 }
 
 pub(in crate::admin_api::v1) async fn discard(
     call: Call,
-    selection: SetAsideSelection,
+    selection: DeadLetterSelection,
     (): (),
-) -> Result<Json<SetAsideRemoved>, ApiError> {
+) -> Result<Json<DeadLettersRemoved>, ApiError> {
     remove(&call, selection, false).await
 }
 
 async fn remove(
     call: &Call,
-    selection: SetAsideSelection,
+    selection: DeadLetterSelection,
     resends: bool,
-) -> Result<Json<SetAsideRemoved>, ApiError> {
+) -> Result<Json<DeadLettersRemoved>, ApiError> {
     call.audit(json!({ "bridge": selection.bridge, "id": selection.id }));
     let pager = Pager { limit: 1, after: None };
-    let oldest = ListSetAside { bridge: selection.bridge.clone(), reveal: Reveal::Nothing, pager };
+    let oldest = ListDeadLetters { bridge: selection.bridge.clone(), reveal: Reveal::Nothing, pager };
     let members = call.cluster().read_shards(&oldest).await;
     if !members.has_all_shards {
         return Err(ApiError::unavailable("a shard has no leader; check `quorate members`, and try again"));
@@ -67,8 +67,8 @@ async fn remove(
     // message that another member holds.
     let until =
         holders.get(1).filter(|_| resends && selection.id.is_none()).map_or(u64::MAX, |(id, _)| id - 1);
-    let (is_one, mut total) = (selection.id.is_some(), SetAsideRemoved::default());
-    for (node, response) in call.cluster().call_all(&RemoveSetAside { selection, resends, until }).await {
+    let (is_one, mut total) = (selection.id.is_some(), DeadLettersRemoved::default());
+    for (node, response) in call.cluster().call_all(&RemoveDeadLetter { selection, resends, until }).await {
         match response {
             Ok(part) => {
                 total.messages += part.messages;

@@ -1,15 +1,15 @@
 //! The stored form of the outgoing messages that a bridge could not forward.
 //!
-//! Each is wrapped in a retained message on `$set-aside/BRIDGE/ID`, so it is replicated and backed up like any
-//! other. To resend it, an administrator publishes the wrapper on `$set-aside/BRIDGE`, to which only the
-//! bridge's session subscribes. Clients can neither publish nor subscribe below `$set-aside`.
+//! Each is wrapped in a retained message on `$dead-letter/BRIDGE/ID`, so it is replicated and backed up like
+//! any other. To resend it, an administrator publishes the wrapper on `$dead-letter/BRIDGE`, to which only
+//! the bridge's session subscribes. Clients can neither publish nor subscribe below `$dead-letter`.
 
 use super::{Message, expires_at};
 use crate::base::format;
 use crate::base::time::WallTime;
 use crate::codec::QoS;
 use crate::codec::packet::Publish;
-use crate::topic::name::SET_ASIDE_LEVEL;
+use crate::topic::name::DEAD_LETTER_LEVEL;
 use crate::topic::{TopicFilter, TopicName};
 use bytes::Bytes;
 use bytestring::ByteString;
@@ -26,10 +26,10 @@ struct Contents {
     payload: Bytes,
 }
 
-/// A message that a bridge has set aside.
+/// A message that a bridge has dead-lettered.
 #[derive(Clone, Debug, PartialEq)]
-pub struct SetAside {
-    /// Identifies the message within its bridge: the time of setting it aside, in microseconds since 1970.
+pub struct DeadLetter {
+    /// Identifies the message within its bridge: the time of dead-lettering it, in microseconds since 1970.
     pub id: u64,
     /// Why the message was not forwarded. It may quote the remote broker.
     pub reason: String,
@@ -37,13 +37,13 @@ pub struct SetAside {
     pub message: Message,
 }
 
-impl SetAside {
+impl DeadLetter {
     /// Unwraps a retained message that matches [`filter`].
     pub(crate) fn of(wrapper: &Message) -> Option<Self> {
         let id = wrapper.topic.levels().nth(2)?.parse().ok()?;
         let Contents { topic, retain, reason, payload } = Contents::decode(&wrapper.payload)?;
         let topic = TopicName::parse(topic).ok()?;
-        Some(SetAside { id, reason, message: Message { topic, retain, payload, ..wrapper.clone() } })
+        Some(DeadLetter { id, reason, message: Message { topic, retain, payload, ..wrapper.clone() } })
     }
 
     pub(crate) fn new(id: u64, publish: Publish, reason: String, now: WallTime) -> Self {
@@ -51,7 +51,7 @@ impl SetAside {
         let expires_at = expires_at(now, properties.message_expiry_s.take());
         properties.subscription_ids.clear();
         let (topic, publisher) = (TopicName::of_parsed(topic), ByteString::new());
-        SetAside {
+        DeadLetter {
             id,
             reason,
             message: Message { topic, payload, qos, retain, properties, publisher, expires_at },
@@ -92,7 +92,7 @@ impl Contents {
 
 /// Replaces a resent wrapper by the message in it. Returns false for any other message.
 pub(crate) fn unwrap_resent(publish: &mut Publish) -> bool {
-    if publish.topic.strip_prefix(SET_ASIDE_LEVEL).is_some_and(|rest| rest.starts_with('/'))
+    if publish.topic.strip_prefix(DEAD_LETTER_LEVEL).is_some_and(|rest| rest.starts_with('/'))
         && let Some(contents) = Contents::decode(&publish.payload)
     {
         (publish.topic, publish.retain, publish.payload) =
@@ -109,15 +109,15 @@ pub(crate) fn deletion(bridge: &str, id: u64) -> Message {
 
 /// Matches the stored messages of `bridge`, or of all bridges for `"+"`. `None` if the name is invalid.
 pub(crate) fn filter(bridge: &str) -> Option<TopicFilter> {
-    TopicFilter::parse(&format!("{SET_ASIDE_LEVEL}/{bridge}/+").into()).ok()
+    TopicFilter::parse(&format!("{DEAD_LETTER_LEVEL}/{bridge}/+").into()).ok()
 }
 
 pub(crate) fn resend_topic(bridge: &str) -> TopicName {
-    TopicName::of_parsed(format!("{SET_ASIDE_LEVEL}/{bridge}").into())
+    TopicName::of_parsed(format!("{DEAD_LETTER_LEVEL}/{bridge}").into())
 }
 
 fn stored_topic(bridge: &str, id: u64) -> TopicName {
-    TopicName::of_parsed(format!("{SET_ASIDE_LEVEL}/{bridge}/{id}").into())
+    TopicName::of_parsed(format!("{DEAD_LETTER_LEVEL}/{bridge}/{id}").into())
 }
 
 #[cfg(test)]

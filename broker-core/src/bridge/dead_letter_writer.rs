@@ -1,4 +1,4 @@
-//! Moves messages from a bridge's queue to the [set-aside store](crate::message::set_aside).
+//! Moves messages from a bridge's queue to its [dead letters](crate::message::dead_letters).
 //!
 //! A message is acknowledged to the local session only after its copy is committed. A crash between the two
 //! steps can store it twice, but cannot lose it.
@@ -12,7 +12,7 @@ use crate::codec::Packet;
 use crate::codec::packet::Publish;
 use crate::event::Event;
 use crate::ids::PacketId;
-use crate::message::set_aside::{self, SetAside};
+use crate::message::dead_letters::{self, DeadLetter};
 use crate::shard::{Op, Verdict};
 use bytestring::ByteString;
 use std::collections::BTreeMap;
@@ -49,7 +49,7 @@ struct Entry {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct SetAsideWriter {
+pub(super) struct DeadLetterWriter {
     /// The latest messages by packet identifier. The local session retransmits a message whose
     /// acknowledgement was lost, and the same ID then overwrites the first copy.
     recent: BTreeMap<PacketId, Entry>,
@@ -64,7 +64,7 @@ pub(super) struct SetAsideWriter {
     usage: Option<(u64, u64, Instant)>,
 }
 
-impl SetAsideWriter {
+impl DeadLetterWriter {
     pub(super) fn push(&mut self, packet: PacketId, publish: Publish, cause: Cause) {
         // The copy keeps the payload's buffer from staying allocated.
         let (topic, checksum) = (ByteString::from(&*publish.topic), crc32c::crc32c(&publish.payload));
@@ -72,7 +72,7 @@ impl SetAsideWriter {
         self.unsubmitted.push((packet, publish, true));
     }
 
-    /// Takes `publish` if it is the retransmission of a message that was set aside, and returns it otherwise.
+    /// Takes `publish` if it is the retransmission of a dead letter, and returns it otherwise.
     pub(super) fn take_retransmission(&mut self, packet: PacketId, publish: Publish) -> Option<Publish> {
         let is_same = |entry: &Entry| {
             entry.topic == publish.topic && entry.checksum == crc32c::crc32c(&publish.payload)
@@ -95,13 +95,13 @@ impl SetAsideWriter {
         }
         for (packet, publish, is_new) in std::mem::take(&mut self.unsubmitted) {
             let has_space =
-                cx.has_set_aside_store() && self.reserve(bridge, publish.payload.len() as u64, cx);
+                cx.has_dead_letter_store() && self.reserve(bridge, publish.payload.len() as u64, cx);
             let Some(entry) = self.recent.get_mut(&packet) else { continue };
             if is_new {
                 self.last_id = (self.last_id + 1).max(cx.gateway.wall().as_millis() * 1_000);
                 entry.id = self.last_id;
             }
-            let stored = SetAside::new(entry.id, publish, entry.cause.reason.clone(), cx.gateway.wall());
+            let stored = DeadLetter::new(entry.id, publish, entry.cause.reason.clone(), cx.gateway.wall());
             let request = cx.shared.next_id();
             self.submitted.insert(request, packet);
             cx.shared.has_local_work = true;
@@ -139,13 +139,13 @@ impl SetAsideWriter {
             Ok(Response::Shard(Verdict::RetainedFull)) | Err(AdminError::RetainedFull | AdminError::DiskFull)
         );
         let outcome = match response {
-            Ok(Response::Shard(Verdict::Accepted { .. })) => "it is set aside",
+            Ok(Response::Shard(Verdict::Accepted { .. })) => "it is dead-lettered",
             // If the queue has filled the disk, only removing messages from it frees space.
-            _ if is_full && !is_inferred => "there is no space to set it aside",
+            _ if is_full && !is_inferred => "there is no space for a dead letter",
             _ => {
                 let problem = if is_full { "there is no space" } else { "its shard is unavailable" };
                 local.refusal.get_or_insert_with(|| {
-                    format!("cannot set a message aside, because {problem}; see `quorate bridges set-aside {bridge}`")
+                    format!("no dead letter stored: {problem}; see `quorate bridges dead-letters {bridge}`")
                 });
                 return;
             }
@@ -174,7 +174,7 @@ impl SetAsideWriter {
     fn reserve(&mut self, bridge: &str, bytes: u64, cx: &Context<'_>) -> bool {
         self.usage.take_if(|(_, _, at)| cx.now >= *at + RECOUNT_INTERVAL);
         let (messages, total, _) = self.usage.get_or_insert_with(|| {
-            let (filter, states) = (set_aside::filter(bridge), cx.routing.machines());
+            let (filter, states) = (dead_letters::filter(bridge), cx.routing.machines());
             let stored = filter.iter().flat_map(|filter| {
                 states.iter().flat_map(move |state| state.retained_matching(Some(filter)))
             });

@@ -1,4 +1,4 @@
-//! `quorate bridges set-aside`, `resend` and `discard`: the messages that a bridge could not forward.
+//! `quorate bridges dead-letters`, `resend` and `discard`: the messages that a bridge could not forward.
 
 use super::listing::{counted, duration, limit_arg, message_row, print_list};
 use crate::commands::admin::api::{Api, with_query};
@@ -7,11 +7,11 @@ use crate::commands::admin::render::print_result;
 use crate::commands::args::value;
 use clap::{Arg, ArgMatches, Command, value_parser};
 use quorate_common::admin_types::v1::List;
-use quorate_common::admin_types::v1::bridges::{SetAsideMessage, SetAsideRemoved, SetAsideSelection};
+use quorate_common::admin_types::v1::bridges::{DeadLetter, DeadLetterSelection, DeadLettersRemoved};
 use quorate_common::error::Failure;
 use quorate_node::util::clock;
 
-const PATH: &str = "/bridge/set-aside";
+const PATH: &str = "/bridge/dead-letters";
 
 /// Defines the subcommands of `quorate bridges`.
 pub(super) fn commands() -> [Command; 3] {
@@ -20,17 +20,17 @@ pub(super) fn commands() -> [Command; 3] {
         Arg::new("id").value_name("ID").value_parser(value_parser!(u64)).help("One message [default: all]")
     };
     [
-        Command::new("set-aside")
+        Command::new("dead-letters")
             .about("List the messages that a bridge could not forward")
             .args([bridge(), limit_arg()]),
-        Command::new("resend").about("Queue set-aside messages again").args([bridge(), id()]),
-        Command::new("discard").about("Delete set-aside messages").args([bridge(), id(), yes_arg()]),
+        Command::new("resend").about("Queue dead letters again").args([bridge(), id()]),
+        Command::new("discard").about("Delete dead letters").args([bridge(), id(), yes_arg()]),
     ]
 }
 
 pub(super) fn list(matches: &ArgMatches) -> Result<(), Failure> {
     let header = ["id", "age", "topic", "qos", "bytes", "reason", "payload"];
-    print_list(matches, PATH, &["bridge"], header, |stored: &SetAsideMessage| {
+    print_list(matches, PATH, &["bridge"], header, |stored: &DeadLetter| {
         let [topic, qos, _, bytes, payload] = message_row(&stored.message);
         let age_s = (clock::wall().as_millis() / 1_000).saturating_sub(stored.id / 1_000_000);
         [stored.id.to_string(), duration(age_s), topic, qos, bytes, stored.reason.clone(), payload]
@@ -41,24 +41,21 @@ pub(super) fn list(matches: &ArgMatches) -> Result<(), Failure> {
 pub(super) fn remove(matches: &ArgMatches, resends: bool) -> Result<(), Failure> {
     let mut api = Api::connect(matches)?;
     let (bridge, id): (String, _) = (value(matches, "bridge"), matches.get_one::<u64>("id").copied());
-    let found: List<SetAsideMessage> = api.list(&with_query(PATH, &[("bridge", &bridge)]), None)?;
+    let found: List<DeadLetter> = api.list(&with_query(PATH, &[("bridge", &bridge)]), None)?;
     if !resends {
         let count = if id.is_some() { 1 } else { found.total };
-        confirm(
-            matches,
-            &format!("delete {} of the bridge \"{bridge}\"", counted(count, "set-aside message")),
-        )?;
+        confirm(matches, &format!("delete {} of the bridge \"{bridge}\"", counted(count, "dead letter")))?;
     }
-    // Bound the IDs so that the loop ends: a resent message can be set aside again while it runs.
+    // Bound the IDs so that the loop ends: a resent message can be dead-lettered again while it runs.
     let id_max = Some(found.items.last().map_or(0, |stored| stored.id));
-    let selection = SetAsideSelection { bridge, id, id_max };
-    let mut total = SetAsideRemoved { messages: 0, remaining: 1 };
+    let selection = DeadLetterSelection { bridge, id, id_max };
+    let mut total = DeadLettersRemoved { messages: 0, remaining: 1 };
     while total.remaining > 0 {
-        let part: SetAsideRemoved = match resends {
+        let part: DeadLettersRemoved = match resends {
             true => api.post("/bridge/resend", &selection)?,
             false => api.delete(&with_query(PATH, &selection))?,
         };
-        total = SetAsideRemoved { messages: total.messages + part.messages, ..part };
+        total = DeadLettersRemoved { messages: total.messages + part.messages, ..part };
     }
     print_result(matches, &total, |total| {
         format!("{} {}", if resends { "queued" } else { "deleted" }, counted(total.messages, "message"))
