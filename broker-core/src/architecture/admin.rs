@@ -30,10 +30,10 @@ pub enum Response {
     Chunk(Chunk),
 }
 
-/// Responses, each with the number of its request.
+/// Responses to administrative requests, each with the number of its request.
 pub type Responses = Vec<(u64, Result<Response, AdminError>)>;
 
-/// The architecture's part of administration.
+/// The administrative operations that each architecture implements in its own way.
 pub trait AdminBackend {
     /// This node's copy of the replicated settings.
     fn settings(&self) -> &Settings;

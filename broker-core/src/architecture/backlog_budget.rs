@@ -1,7 +1,7 @@
 //! One disk budget for the queues of all shards on a node. See `docs/internals/backlog.md`.
 //!
 //! A shard knows only its own part of a session's queue. So the node adds up the parts, and the leader of a
-//! shard logs the sessions that count as full.
+//! shard logs the sessions whose queues count as full.
 
 use crate::base::backlog_policy::BacklogOptions;
 use crate::base::feature_level::FeatureLevel;
@@ -18,7 +18,8 @@ use std::collections::BTreeSet;
 /// so a client that keeps up misses nothing before publishes are refused.
 const SMALL_SHARE: u64 = 256;
 
-/// A measurement visits every queue, so it is less frequent than a sweep.
+/// The interval between measurements of the backlog. Each visits every queue, so it is less frequent than the
+/// periodic sweep of segment files.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The queues of one session or shared subscription in all replicas.
@@ -31,7 +32,7 @@ struct QueueTotal<'a> {
 }
 
 impl QueueTotal<'_> {
-    /// Small messages take much more space than their size.
+    /// The size of the messages plus a fixed overhead for each, which dominates for small messages.
     fn weight(&self) -> u64 {
         self.bytes + self.messages * weight(0)
     }
@@ -41,9 +42,10 @@ impl QueueTotal<'_> {
 pub(super) struct NodeBacklog<'a> {
     states: Vec<&'a ShardState>,
     limits: QueueLimits,
-    /// `None` if the queue limits always apply, so that there is no budget.
+    /// The free disk space below which the budget limits queues. `None` if the configured queue limits always
+    /// apply, so that there is no budget.
     margin_bytes: Option<u64>,
-    /// The space of the queued messages, and an upper bound on their number.
+    /// The disk space of the queued messages. The next field is an upper bound on their number.
     bytes: u64,
     messages: u64,
     totals: OnceCell<Vec<QueueTotal<'a>>>,
@@ -67,8 +69,8 @@ impl<'a> NodeBacklog<'a> {
         }
     }
 
-    /// The entry that updates the full sessions of `state`, if they have changed. Its replicas have
-    /// `free_bytes` for new messages.
+    /// The log entry that updates which sessions of `state` count as having a full queue, if that has
+    /// changed. The shard's replicas have `free_bytes` for new messages.
     pub(super) fn update(&self, state: &ShardState, free_bytes: u64) -> Option<BacklogOp> {
         let applies = is_limited(state) && state.level() >= FeatureLevel::DISK_BUDGET;
         let margin_bytes = self.margin_bytes.filter(|_| applies);
@@ -79,10 +81,10 @@ impl<'a> NodeBacklog<'a> {
     fn full_sessions(&self, state: &ShardState, free_bytes: u64, margin_bytes: u64) -> Vec<Incarnation> {
         let (messages_max, bytes_max) =
             (u64::from(self.limits.queue_messages_max), self.limits.queue_bytes_max);
-        // A lone shard applies the limits itself, without the delay of a sweep.
+        // A node's only shard sees whole queues, so it enforces the queue limits itself, without delay.
         let has_reached =
             |messages, bytes| self.states.len() > 1 && (messages >= messages_max || bytes >= bytes_max);
-        // Queues that together stay within the limit of one lose nothing, however small the disk is.
+        // The disk budget drops no message while all queues together are below the limit for one queue.
         let is_over_budget = self.bytes >= bytes_max && free_bytes < margin_bytes;
         if !is_over_budget && !has_reached(self.messages, self.bytes) {
             return Vec::new();
@@ -109,7 +111,7 @@ impl<'a> NodeBacklog<'a> {
             }
         }
         sessions.dedup();
-        // Subqueues sort after all sessions.
+        // The queues of shared subscriptions have higher IDs than all sessions, so the list stays sorted.
         let subqueues = state
             .participants()
             .filter(|(id, subqueue)| is_subqueue(*id) && groups.contains(&subqueue.client_id));
@@ -117,13 +119,13 @@ impl<'a> NodeBacklog<'a> {
         sessions
     }
 
-    /// The use of the budget, given `free_bytes` for new messages on this node.
+    /// How much of the disk budget for queues is used, given `free_bytes` for new messages on this node.
     fn usage(&self, free_bytes: u64) -> Option<BacklogUsage> {
         let (messages_max, bytes_max) =
             (u64::from(self.limits.queue_messages_max), self.limits.queue_bytes_max);
         let room = free_bytes.saturating_sub(self.margin_bytes?);
         let room = if self.states.iter().any(|state| is_limited(state)) { 0 } else { room };
-        // The limits begin to apply at the first size, and leave the queues at least the second.
+        // Queue limits apply once the backlog reaches `limited_at`, but let it grow to `budget_bytes`.
         let limited_at = self.bytes.saturating_add(room);
         let budget_bytes = limited_at.max(bytes_max.min(self.bytes.saturating_add(free_bytes)));
         let is_small = self.bytes < bytes_max / SMALL_SHARE && self.messages < messages_max / 2;
@@ -186,8 +188,9 @@ fn is_limited(state: &ShardState) -> bool {
     state.segments().policy().is_some_and(|policy| !policy.is_unlimited)
 }
 
-/// The weight from which a queue is full. It falls from `bytes_max` with the square of the free space, so
-/// queues stop growing in the order of their size, and thousands of them still leave space for the log.
+/// The size, including per-message overhead, from which a queue counts as full. It falls from `bytes_max`
+/// with the square of the free space, so queues stop growing in the order of their size, and thousands of
+/// them still leave space for the log.
 fn threshold(bytes_max: u64, free_bytes: u64, margin_bytes: u64) -> u64 {
     let scale = |bytes: u64| (u128::from(bytes) * u128::from(free_bytes) / u128::from(margin_bytes)) as u64;
     scale(scale(bytes_max)).max(bytes_max / SMALL_SHARE)

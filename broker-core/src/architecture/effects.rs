@@ -1,5 +1,5 @@
-//! Turns the results of a committed entry into responses, deliveries and events. A [`Ticket`] says which
-//! of them a proposed entry owes.
+//! Turns the results of a committed entry into responses, deliveries and events. A [`Ticket`] records the
+//! action to perform when a proposed entry commits.
 
 use super::SHARD;
 use crate::base::ids::{ConnId, Incarnation, PacketId};

@@ -9,7 +9,7 @@ use crate::shard::backlog::Lookup;
 use crate::shard::state::export::Exporter;
 use std::collections::BTreeMap;
 
-/// The maximum number of exports. Each keeps alive the messages that its shard has since deleted.
+/// The maximum number of open exports. Each retains the messages that its shard has since deleted.
 const EXPORTS_MAX: usize = 4;
 
 /// An export whose client has been silent, or whose disk has failed, for this long is dropped.
@@ -22,7 +22,8 @@ pub(super) struct Exports(BTreeMap<u64, Export>);
 struct Export {
     exporter: Exporter,
     shard: ShardId,
-    /// Detects a replica that has been removed and has not caught up again.
+    /// The shard's next message offset when the export began. A replica with a lower offset was recreated and
+    /// has not caught up, so it cannot serve the export.
     next_offset: Offset,
     /// The time at which the export began to wait for a disk read.
     blocked_since: Option<Instant>,
@@ -71,7 +72,7 @@ impl Exports {
                 (id, export.ok_or(AdminError::Unavailable)?)
             }
         };
-        // Sealed messages are read through the live state, because their files may have been compacted.
+        // Read messages in segment files through the current state: the files may have been compacted.
         let (state, _) = replica(export.shard)
             .filter(|(state, _)| state.next_offset() >= export.next_offset)
             .ok_or(AdminError::Unavailable)?;

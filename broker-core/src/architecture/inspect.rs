@@ -30,22 +30,22 @@ pub trait Inspect {
         None
     }
 
-    /// The connections of the node's gateway whose sessions have their home in `shard`. Empty for a
-    /// standalone node.
+    /// The connections of the node's gateway whose session records are in `shard`. Empty for a standalone
+    /// node.
     fn attachments_at(&self, _shard: ShardId) -> Vec<Attachment> {
         Vec::new()
     }
 
-    /// Whether this member uses its link to `node`, which may be itself, and has no frame left to send or
-    /// to handle. False for a standalone node.
+    /// Whether this member's link to `node`, which may be the member itself, is up and has no frame left to
+    /// send or to handle. False for a standalone node.
     fn is_drained_towards(&self, _node: NodeId, _gateway: &Gateway) -> bool {
         false
     }
 
-    /// Checks the counters, timers and wake-ups of a drained member's gateway.
+    /// Checks the gateway's counters, timers and wake-ups, after all outputs have been taken.
     ///
     /// # Errors
-    /// The predicate of a sentence about the node.
+    /// A description of the inconsistency, worded to follow the node's name.
     fn audit(&self, _gateway: &Gateway) -> Result<(), String> {
         Ok(())
     }
@@ -73,10 +73,10 @@ pub struct LeaderView<'a> {
     /// Whether the leader has applied all its proposals, has sent all its frames, and has asked for the
     /// resend of all requests that it has refused.
     pub is_idle: bool,
-    /// The session queues that it pushes. A started push has its next position and the end of its send
-    /// window.
+    /// The session queues that the leader pushes to the gateway. A push that has started also has its next
+    /// queue position and the end of its send window.
     pub feeds: Vec<(Attachment, Option<(Position, Position)>)>,
-    /// The hub queues that it pushes, each with its next position.
+    /// The queues for the gateway's clean sessions that the leader pushes, each with its next position.
     pub hub_feeds: Vec<(GatewayId, Position)>,
     /// The requests whose answers wait for other shards.
     pub held_answers: Vec<(GatewayId, u64)>,
@@ -89,21 +89,22 @@ pub struct LeaderView<'a> {
 pub struct StreamView {
     /// The ID under which the gateway uses the shard.
     pub gateway: GatewayId,
-    /// The leader to which it sends requests, and that leader's term.
+    /// The leader to which the gateway sends requests, and that leader's term.
     pub leader: Option<(NodeId, Term)>,
     /// The highest term that a leader has announced.
     pub announced_term: Term,
-    /// The sequence numbers of the unanswered requests that it has sent to `leader`.
+    /// The sequence numbers of the unanswered requests that the gateway has sent to `leader`.
     pub in_flight: Vec<u64>,
-    /// Whether all its requests are answered.
+    /// Whether all the gateway's requests to the shard are answered.
     pub is_answered: bool,
-    /// The next position of its hub queue. `None` while it does not read that queue.
+    /// The next position in the shard's queue for the gateway's clean sessions. `None` while the gateway does
+    /// not read that queue.
     pub hub_next: Option<Position>,
-    /// Its connections whose sessions have their home in the shard.
+    /// The gateway's connections whose session records are in the shard.
     pub attachments: Vec<Attachment>,
-    /// The session queues that its connections read from the shard.
+    /// The session queues that the gateway's connections read from the shard.
     pub queues: Vec<QueueView>,
-    /// The connections whose close it will confirm to `leader`.
+    /// The connections that are being taken over, and whose close the gateway will confirm to `leader`.
     pub yielding: Vec<Attachment>,
 }
 

@@ -57,7 +57,7 @@ pub trait Architecture {
         None
     }
 
-    /// The architecture's part of administration.
+    /// The backend that executes administrative commands, if the architecture has one.
     #[doc(hidden)]
     fn admin(&self) -> Option<&dyn admin::AdminBackend> {
         None

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-/// The maximum numbers of requests in flight. They bound the delay of WAL writes behind them.
+/// The maximum numbers of segment writes and reads in flight. They bound the delay of later WAL writes.
 const WRITES_MAX: usize = 8;
 const READS_MAX: usize = 64;
 
@@ -37,7 +37,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// drained is about to be deleted anyway.
 const COMPACTION_DELAY: Duration = Duration::from_secs(2);
 
-/// The role of a file, as a sweep finds it.
+/// How a segment file is used, as determined by the periodic sweep.
 pub(super) enum Usage<'a> {
     /// A shard's state refers to the file. The flag tells whether this node may propose a compaction.
     Live(&'a Segment, bool),
@@ -48,7 +48,7 @@ pub(super) enum Usage<'a> {
 
 #[derive(Clone, Copy, Default)]
 struct FileState {
-    /// The segment's live weight, and when a sweep first saw that value.
+    /// The size of the segment's still-referenced messages, and when a sweep first saw that value.
     unchanged: Option<(u64, Instant)>,
     /// The WAL record that must be durable before the file is deleted.
     garbage_at: Option<Lsn>,
@@ -65,11 +65,11 @@ pub(super) struct SegmentFiles {
     reading: BTreeSet<Extent>,
     /// The pages that have been read, until their shards are served.
     pages: Vec<(Extent, Bytes)>,
-    /// The failures since the last retry.
+    /// The file ranges that could not be read since the last retry.
     unreadable: BTreeSet<Extent>,
     is_write_refused: bool,
     compactions: BTreeSet<SegmentId>,
-    /// The policy that this node has last proposed for each shard, and in which term.
+    /// The backlog policy that this node has last proposed for each shard, and in which term.
     proposed: BTreeMap<ShardId, (Term, BacklogPolicy)>,
     /// For each shard, the assignment epoch of its last verification, and the files that are still unread.
     verifications: BTreeMap<ShardId, (u64, Vec<SegmentId>)>,
@@ -148,7 +148,7 @@ impl SegmentFiles {
     }
 
     /// Writes a shard's new segments, as far as they fit into `free_bytes`, and serves its cache misses.
-    /// If any reader can continue, returns the sessions among them.
+    /// Returns the sessions whose messages were loaded, or `None` if no read made progress.
     pub(super) fn serve(
         &mut self,
         shard: ShardId,
@@ -203,8 +203,8 @@ impl SegmentFiles {
         }
     }
 
-    /// If a sweep is due, deletes garbage and finds sparse segments, and returns true. The states behind
-    /// `usage` are recoverable once the WAL is durable up to `last`.
+    /// If a sweep is due, deletes unreferenced files, selects sparse segments for compaction, and returns
+    /// true. `usage` reflects the WAL up to `last`, so a file is deleted only once that record is durable.
     pub(super) fn sweep<'a>(
         &mut self,
         usage: impl Fn(SegmentId) -> Usage<'a>,
@@ -258,7 +258,7 @@ impl SegmentFiles {
     /// bound on its size.
     pub(super) fn next_compaction(&mut self, segments: &Segments) -> Option<(BacklogOp, u64)> {
         let segment = self.compactions.iter().find_map(|id| segments.get(*id))?;
-        // Large messages may not fit into the cache together.
+        // Skip the compaction if the segment's messages may not all fit into the cache at once.
         if segment.live_weight > segments.cache_bytes_max() / 2 {
             self.compactions.remove(&segment.id);
             return None;
@@ -269,7 +269,7 @@ impl SegmentFiles {
         Some((BacklogOp::Compact(segment.id, messages), segment.live_weight))
     }
 
-    /// The policy that the leader of `shard` in `term` must propose, if any.
+    /// The backlog policy that the leader of `shard` in `term` must propose, if it needs to change.
     pub(super) fn next_policy(
         &self,
         shard: ShardId,
@@ -307,7 +307,7 @@ impl SegmentFiles {
         false
     }
 
-    /// Reads the missing files that have not been reported, so that the failures report them.
+    /// Tries to read each missing file that has not been reported yet. The failed read emits the report.
     pub(super) fn report_missing(&mut self) {
         let missing = self.damaged.iter().filter(|(_, is_reported)| !**is_reported).map(|(id, _)| *id);
         for id in missing.take(READS_MAX).collect::<Vec<_>>() {
@@ -368,11 +368,12 @@ impl SegmentFiles {
         if now >= self.scrub_at {
             self.scrub_at = now + SCRUB_INTERVAL;
             self.scrub_cursor = self.files.range(after(self.scrub_cursor)).next().map(|(id, _)| *id);
-            // A restarted replica may refer to deleted files until it has caught up.
+            // Skip missing files that are not reported yet: a restarted replica may refer to deleted files
+            // until it has caught up.
             if let Some(id) = self.scrub_cursor.filter(|id| self.damaged.get(id) != Some(&false)) {
                 self.read(id.whole());
             }
-            // An operator may have put a damaged file back.
+            // Read one damaged file again, in case an operator has restored it.
             let mut damaged = self.damaged.range(after(self.damaged_cursor)).chain(&self.damaged);
             self.damaged_cursor = damaged.find(|(_, is_reported)| **is_reported).map(|(id, _)| *id);
             if let Some(id) = self.damaged_cursor {

@@ -103,8 +103,8 @@ impl SnapshotPolicy {
             // Take a snapshot before the log of client acknowledgements uses up the disk space that
             // the snapshot needs, unless the last snapshot was already too large.
             let is_urgent = log_bytes * URGENT_SHARE > space.reserve && !self.was_discarded;
-            // A state that has halved may fit now, but no longer after the pause, because the log
-            // keeps growing. All such attempts together cost less than the first snapshot.
+            // Skip the pause if the state has halved: its snapshot may fit now, but not once the log has
+            // grown. All such retries together write less than the first snapshot.
             let has_halved = 2 * self.cost(state_bytes()) < self.last_bytes;
             return is_urgent || has_halved || now.saturating_since(ended_at) >= self.pause();
         }

@@ -22,8 +22,8 @@ use std::sync::Arc;
 /// whole map to every member, it also limits the whole map.
 pub const SETTINGS_BYTES_MAX: usize = 4 << 20;
 
-/// The maximum total size of all keys and values, from feature level 4 on. Replicas refuse changes by it, so
-/// another value needs another feature level.
+/// The maximum total size of all keys and values, from feature level 4 on. All replicas must refuse the same
+/// changes, so changing this limit needs a new feature level.
 pub const SETTINGS_TOTAL_BYTES_MAX: usize = 64 << 20;
 
 /// The number of applied changes that are remembered for deduplication.

@@ -16,7 +16,7 @@ use crate::view::health::BacklogUsage;
 use bytes::Bytes;
 
 impl Centralized {
-    /// Returns true if the turn has more work.
+    /// Handles segment file I/O and compaction. Returns true if the event-loop turn has more work.
     pub(super) fn advance_segments(&mut self, gateway: &mut Gateway) -> bool {
         let proposed = self.group.proposed();
         let free_bytes = self.disk_quota.space().unreserved();
@@ -39,7 +39,7 @@ impl Centralized {
         self.backlog_gauge.usage.clone()
     }
 
-    /// When an idle node must wake up for a sweep.
+    /// When an idle node must wake up for the periodic sweep of its segment files.
     pub(super) fn sweep_deadline(&self, gateway: &Gateway) -> Option<Instant> {
         self.segment_files.deadline().or_else(|| {
             let wait = self.state.earliest_expiry()?.saturating_since(gateway.wall());

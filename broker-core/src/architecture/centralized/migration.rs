@@ -188,10 +188,10 @@ impl Centralized {
     }
 }
 
-/// A session whose membership may have changed: in one group, or with `None` in any.
+/// A session whose shared subscriptions may have changed: the given one, or any of them if `None`.
 pub(super) type MemberChange = (Incarnation, Option<TopicFilter>);
 
-/// Appends the changes of an operation that has been applied to `state`.
+/// Records which memberships in shared subscriptions an operation applied to `state` may have changed.
 pub(super) fn record_member_changes(
     op: &Op,
     effects: &[Effect],

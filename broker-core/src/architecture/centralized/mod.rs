@@ -92,7 +92,7 @@ pub struct Centralized {
     cut_off: Option<ConnId>,
     pending_wills: PendingWills,
     admin: admin::AdminRequests,
-    /// `None` unless the changes are being recorded.
+    /// The changed memberships in shared subscriptions. `None` unless they are being recorded.
     member_changes: Option<Vec<migration::MemberChange>>,
 }
 

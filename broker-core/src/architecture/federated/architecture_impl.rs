@@ -123,8 +123,8 @@ impl Architecture for Federated {
     }
 
     fn release(&mut self, out: &mut Vec<Output>, gateway: &mut Gateway) {
-        // `Settled` must follow the filters, because a peer answers it once it has committed the routes that
-        // it knows.
+        // Send filter changes before `Settled`, which announces a migrated session: a peer confirms that
+        // frame once it has committed the routes for the filters that it has received so far.
         self.advertise_filter_changes(out);
         self.send_settled(out);
         self.send_settled_notices(out, gateway);

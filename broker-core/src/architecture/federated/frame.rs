@@ -16,7 +16,8 @@ use serde::{Deserialize, Serialize};
 const VERSION: u8 = 32;
 
 /// The bit of [`Hello::end`] that announces support for [`Frame::Groups`] and for the
-/// [audience](crate::message::audience) of messages. Older versions echo it as part of the counter.
+/// [audience](crate::message::audience) of messages. Older versions treat the bit as part of the handshake
+/// counter, and echo it.
 pub(super) const SUPPORTS_GROUPS: u64 = 1 << 63;
 
 /// A message between federated nodes. The variant order is part of the wire format, so append new

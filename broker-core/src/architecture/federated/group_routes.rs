@@ -18,16 +18,18 @@ use crate::topic::TopicFilter;
 use bytestring::ByteString;
 use std::collections::BTreeSet;
 
-/// The new presence of each changed group.
+/// Each changed shared subscription with the state of its most available member, or `None` if withdrawn.
 type GroupChanges = [(TopicFilter, Option<Presence>)];
 
 impl Federated {
-    /// Whether groups are advertised separately to and by `peer`. Assumed until its first handshake.
+    /// Whether this node and `peer` advertise shared subscriptions separately from other filters. Assumed to
+    /// be true until the peer's first handshake.
     pub(super) fn shares_groups_with(&self, peer: NodeId) -> bool {
         self.local_filters.is_some() && self.links.get(&peer).is_some_and(|link| !link.is_legacy)
     }
 
-    /// The identifier of a peer's non-shared subscriptions, which becomes the audience of their messages.
+    /// The subscription identifier for a peer's non-shared filters. It marks the forwarded messages as meant
+    /// for the peer's non-shared subscribers. `None` for an older peer.
     pub(super) fn route_id(&self, peer: NodeId) -> Option<u32> {
         self.shares_groups_with(peer).then_some(NON_SHARED)
     }
@@ -101,9 +103,9 @@ impl Federated {
         unsubscribe(conn, &ended, gateway);
     }
 
-    /// Removes a migrated session from its groups here, once this node has the routes to its new node.
-    /// Messages that still arrive for these groups are passed on. Those of an older peer are not, so in
-    /// a mixed cluster the session stays a member until the migration ends.
+    /// Removes a migrated session from its shared subscriptions on this node, once the routes to its new node
+    /// exist. Messages that still arrive for them are forwarded, unless they come from an older version. So
+    /// in a mixed-version cluster the session stays a member until the migration ends.
     pub(super) fn leave_groups_after_migration(&mut self, key: (NodeId, u64), gateway: &Gateway) {
         let Some(outbound) = self.migrations.outbound.update(key) else { return };
         let is_returning = self.migrations.inbound.of_client(&outbound.client_id).next().is_some()

@@ -82,7 +82,7 @@ impl Federated {
         let open: Vec<(ByteString, bool)> =
             open.map(|((_, client_id), known)| (client_id.clone(), known.clean)).collect();
         for (client_id, clean) in open {
-            // The client has moved on, and its new node asks all peers itself.
+            // The client has since connected to a third node, which requests the session from all peers.
             if self
                 .migrations
                 .outbound

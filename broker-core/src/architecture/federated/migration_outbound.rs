@@ -18,7 +18,8 @@ use bytestring::ByteString;
 use std::collections::BTreeMap;
 
 const CHUNK_BYTES: u64 = 1 << 20;
-/// The first chunk for a late request, whose node may be short of disk space. Each further chunk doubles.
+/// The size of the first chunk for a delayed migration request, whose sender may be short of disk space. The
+/// size doubles with each further chunk.
 const LATE_CHUNK_BYTES: u64 = 16 << 10;
 
 impl Federated {
@@ -203,8 +204,8 @@ impl Federated {
                         marker!(MigrationCatchingUp);
                         outbound.stage = OutboundStage::AwaitingCatchUpAck { upto };
                     } else if session.subscriptions.is_empty() {
-                        // An earlier holder is still passing on messages, which would be lost without this
-                        // copy.
+                        // Keep the local session while a node that held it earlier still sends its messages
+                        // here. They would be lost otherwise.
                         if self.migrations.inbound.of_client(&client_id).next().is_some() {
                             continue;
                         }
@@ -219,8 +220,8 @@ impl Federated {
                         .chain([&self.own])
                         .all(|node| outbound.settled.contains_key(node))
                     {
-                        // Every node now routes to the new node. Until then, only these subscriptions caught
-                        // its messages.
+                        // Every node now routes to the session's new node, so the old subscriptions are no
+                        // longer needed to receive its messages.
                         for filter in session.subscriptions.keys() {
                             self.local_filters
                                 .iter_mut()

@@ -17,7 +17,8 @@ use crate::base::ids::NodeId;
 use crate::base::time::Duration;
 use crate::gateway::Gateway;
 
-/// A link that stays open for this long replaces the repetition of `Settled`. A refusal would close it.
+/// How long to wait for a peer's second `Settled` frame, which confirms that its earlier messages were
+/// accepted. A link that stays open this long proves the same, because a refused message closes the link.
 const REPETITION_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Federated {
@@ -37,7 +38,8 @@ impl Federated {
             }
         } else if holder == self.own {
             let Some(outbound) = self.migrations.outbound.update((requester, number)) else { return };
-            // Confirm only once, because an older requester answers each confirmation with `Settled`.
+            // Confirm the session's arrival only once: an older version answers each confirmation with
+            // another `Settled` frame.
             is_arrival = is_arrival && !std::mem::replace(&mut outbound.has_arrived, true);
             if outbound.settled_early.remove(&from).is_some() || is_caught_up {
                 // Messages that the peer forwarded earlier may not be in the session's queue yet. So record
@@ -53,7 +55,7 @@ impl Federated {
         }
     }
 
-    /// Stops waiting for repetitions of `Settled` that have timed out.
+    /// Stops waiting for a peer's second `Settled` frame once its link has been open for the timeout.
     pub(super) fn expire_early_settled(&mut self, gateway: &Gateway) {
         for key in self.migrations.outbound.keys() {
             let Some(outbound) = self.migrations.outbound.poll(key) else { continue };
@@ -71,7 +73,8 @@ impl Federated {
         }
     }
 
-    /// Tells requesters and holders that the subscriptions of migrated sessions have become routes here.
+    /// Tells the new and the old node of each migrated session that this node now has routes for the
+    /// session's subscriptions.
     pub(super) fn confirm_routes(&mut self, gateway: &mut Gateway) {
         let requesters = self.migrations.awaiting_routes.keys().copied();
         let ready: Vec<NodeId> = requesters.filter(|node| self.is_caught_up_with(*node, gateway)).collect();

@@ -86,8 +86,8 @@ pub(super) struct Migrations {
     /// new node. Each waits until the earlier messages for its recipient are sent.
     /// The key is the requesting node, the source node and the request number.
     pub(super) notices: BTreeMap<(NodeId, NodeId, u64), Notice>,
-    /// By requesting node: the source node and request number of each session that has arrived there,
-    /// until this node has that node's current routes.
+    /// Migrated sessions for which this node still awaits the filters of their new node. The key is the new
+    /// node, and each value is a source node and a request number.
     pub(super) awaiting_routes: BTreeMap<NodeId, Vec<(NodeId, u64)>>,
     /// The `Settled` frames for requesting nodes, which wait until the routes are committed. In log order.
     pub(super) uncommitted_routes: VecDeque<RouteConfirmation>,
@@ -101,7 +101,8 @@ pub(super) struct PendingConnect {
     pub(super) attach: Box<Attach>,
     pub(super) waits_for: BTreeSet<NodeId>,
     pub(super) until: Instant,
-    /// The peers that have not confirmed their routes for the migrated session, and the time limit for that.
+    /// The peers that have not confirmed their routes for the migrated session. The next field is the
+    /// deadline.
     pub(super) unconfirmed_peers: BTreeSet<NodeId>,
     pub(super) confirmation_deadline: Instant,
     pub(super) refused: Option<ReasonCode>,
@@ -149,8 +150,8 @@ pub(super) struct OutboundMigration {
     pub(super) settled_early: BTreeMap<NodeId, (Option<ConnId>, Instant)>,
     /// Whether the requesting node has announced that the session has arrived.
     pub(super) has_arrived: bool,
-    /// The end of the messages that an earlier holder has passed on. They can precede a node's switch of
-    /// routes, although they were queued here after its `Settled` frame.
+    /// The queue position after the last message received from a node that held the session earlier. Such a
+    /// message may predate a node's route switch, although it was queued here after that node's `Settled`.
     pub(super) adopted_end: Position,
 }
 
@@ -174,7 +175,8 @@ pub(super) struct Notice {
     /// The tail position of this node's outgoing queue to `holder`. The frame is sent only after
     /// the messages before this position. `None` until the WAL record `written` is applied.
     pub(super) behind: Option<Position>,
-    /// Whether the frame has been sent once. It is repeated when the messages are acknowledged.
+    /// Whether the `Settled` frame was sent once. It is sent again when the holder has acknowledged the
+    /// messages that precede it.
     pub(super) is_sent: bool,
 }
 

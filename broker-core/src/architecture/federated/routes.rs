@@ -80,7 +80,8 @@ impl Federated {
     pub(super) fn advertise_all_filters(&self, peer: NodeId, gateway: &mut Gateway) {
         let Some(local_filters) = &self.local_filters else { return };
         let mut begun = local_filters.advertised();
-        // The groups go first: after an upgrade, the list of filters removes their former routes.
+        // Advertise shared subscriptions first. After an upgrade, the filter list removes the non-shared
+        // routes that stood in for them.
         if self.shares_groups_with(peer) {
             self.advertise_all_groups(peer, gateway);
         } else {
@@ -120,7 +121,8 @@ impl Federated {
             self.on_group_advertisement(peer, true, &[], gateway);
         }
         if all && let Some(session) = self.local.shard_state().session_of(&self.name_of(peer)) {
-            // The default subscription is renewed too, if it was made for another version of the peer.
+            // Also replace the retained-only subscription to `#` if its identifier has changed, which happens
+            // when the peer runs a different version.
             let asked = session.subscriptions.iter().filter(|(filter, subscription)| {
                 filter.share().is_none() && (!subscription.is_for_retained() || subscription.id != id)
             });

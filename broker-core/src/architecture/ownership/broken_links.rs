@@ -9,16 +9,16 @@ use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{NodeId, ShardId};
 use std::collections::BTreeMap;
 
-/// The time for which a peer must reach more members. Two members notice the loss of a third up to a second
-/// apart, which must move no leadership.
+/// For how many ticks a peer must reach more members than this node before it is given leadership. Two
+/// members may notice the failure of a third up to a second apart, which must not cause a transfer.
 const STABLE_TICKS: u32 = 15;
 
-/// The pause after a transfer, during which the group refused proposals, and which may have failed.
+/// The minimum ticks between two leadership transfers of a group. Each blocks proposals, and may fail.
 const RETRY_TICKS: u32 = 100;
 
 #[derive(Debug, Default)]
 pub(super) struct BrokenLinks {
-    /// The peers that reach more members than this node, each with the ticks for which it has.
+    /// The peers that reach more members than this node, each with the number of ticks since that began.
     better_connected: BTreeMap<NodeId, u32>,
     /// The ticks until each group may be transferred again.
     pauses: BTreeMap<ShardId, u32>,
@@ -31,7 +31,8 @@ impl Ownership {
         theirs.is_some_and(|theirs| self.peers.linked().iter().any(|node| !theirs.contains(node)))
     }
 
-    /// Called each tick. Transfers all groups at once, because the lease of a cut-off gateway is running out.
+    /// Called each tick. Transfers leadership to a peer that reaches more members. All groups move at once,
+    /// because a gateway that cannot reach this node is about to lose its leases.
     pub(super) fn yield_to_better_connected(&mut self, ticks: u32) {
         let before = std::mem::take(&mut self.broken_links.better_connected);
         let is_better = |peer: &&NodeId| {

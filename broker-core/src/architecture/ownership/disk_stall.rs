@@ -21,17 +21,17 @@ use crate::gateway::Turn;
 use crate::view::health::Problem;
 use std::collections::BTreeMap;
 
-/// The bounds of the reference latency. Lower latencies are not reported. The upper bound also applies if no
-/// peer can report, and lets a majority of hung disks be noticed.
+/// The bounds of the reference latency, with which this node's disk latency is compared. Lower latencies are
+/// reported as 0. The upper bound is used if no peer can report, and detects a majority of hung disks.
 const REFERENCE_MIN: Duration = Duration::from_millis(250);
 const REFERENCE_MAX: Duration = Duration::from_secs(5);
 
 const STALL_FACTOR: u32 = 4;
 const RECOVERY_FACTOR: u32 = 2;
-/// The time for which a change must last.
+/// For how many ticks the latency must stay high or low before the disk counts as stalled or recovered.
 const PERIOD_TICKS: u32 = 20;
 
-/// The age of an unsynced write from which a leader stops waiting for its leadership transfers.
+/// Once a write has been unsynced this long, a leader steps down without waiting for a leadership transfer.
 const STEP_DOWN_AGE: Duration = Duration::from_secs(4);
 
 /// The disk latency of this node and of its linked peers.
@@ -73,7 +73,7 @@ impl DiskStalls {
         self.sent.remove(&peer);
     }
 
-    /// A problem for each member with a stalled disk. `own` is this node.
+    /// A health problem to report for each member with a stalled disk. `own` is this node.
     pub(super) fn problems(&self, own: NodeId) -> Vec<Problem> {
         self.stalled_peers().chain(self.is_stalled.then_some(own)).map(Problem::stalled_disk).collect()
     }
@@ -89,7 +89,8 @@ impl DiskStalls {
         Duration::from_millis(median.into()).clamp(REFERENCE_MIN, REFERENCE_MAX)
     }
 
-    /// Judges the `latency` of the last `ticks`. Returns whether the disk has stalled or recovered.
+    /// Compares the disk `latency` over the last `ticks` with `reference`. Returns whether the disk has just
+    /// stalled or recovered.
     fn observe(&mut self, ticks: u32, latency: Duration, reference: Duration) -> bool {
         let is_contrary = if self.is_stalled {
             latency < reference * RECOVERY_FACTOR
@@ -112,7 +113,7 @@ impl DiskStalls {
 }
 
 impl Ownership {
-    /// Called each tick. Judges this node's disk, and reports changes to the peers.
+    /// Called each tick. Checks whether this node's disk is stalled, and reports changes to the peers.
     pub(super) fn check_disk_latency(&mut self, ticks: u32, now: Instant, turn: &mut Turn, out: &mut Frames) {
         // Writes also wait on a full disk, which has its own handling.
         let is_full = self.disk_quota.is_short();
@@ -127,7 +128,7 @@ impl Ownership {
         if self.disk_stalls.is_stalled && age >= STEP_DOWN_AGE {
             self.step_down(false);
         }
-        // Without a new write, the last measurement would decide.
+        // Write a no-op record to measure the latency again. An idle node would keep its last measurement.
         let is_suspect = self.disk_stalls.is_stalled || self.disk_stalls.contrary_ticks > 0;
         if is_suspect && !is_full && self.log.is_idle() {
             self.log.append_noop();

@@ -27,7 +27,7 @@ impl Ownership {
             Ok(Frame::Batch(frames)) => {
                 for bytes in &frames {
                     self.on_decoded(peer, Frame::decode(self.max_level, bytes), bytes, gateway);
-                    // As between inputs, the effects of one frame must precede those of the next.
+                    // Finish the work caused by each frame of the batch before handling the next frame.
                     crate::architecture::settle(self, gateway);
                 }
             }
@@ -374,7 +374,8 @@ impl Ownership {
             Frame::Request { gateway, sequence, answered, wall, op, .. } => {
                 let Some((leader, state, group)) = replica.leading_to_propose() else { return };
                 group.set_full(!has_space);
-                // The first request under a new gateway ID drops the node's earlier ID.
+                // A node's first request under a new gateway ID makes the shard drop its earlier ID. So first
+                // log when each gateway was last alive, which dates its clients' will messages.
                 if sequence == 1 {
                     leader.log_liveness(state, group, self.peers.contacts(), clock);
                 }
@@ -397,7 +398,8 @@ impl Ownership {
             Frame::Volatile { session, wall: theirs, message, .. } => {
                 leader.on_volatile(session, message, theirs, cx);
             }
-            // A node may lead again when a delayed message arrives, after another has delivered later ones.
+            // Accept the QoS 0 publish only in the term that it was sent for. Otherwise it could follow later
+            // messages that another leader has delivered in between.
             Frame::VolatileInTerm { term, session, wall: theirs, message, .. } if term == group.term() => {
                 leader.on_volatile(session, message, theirs, cx);
             }

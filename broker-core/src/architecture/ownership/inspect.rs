@@ -82,7 +82,7 @@ impl Inspect for Ownership {
     }
 
     fn leader_view(&self, shard: ShardId, node: NodeId) -> Option<LeaderView<'_>> {
-        // Paced frames are in transit, although the simulator has not seen them.
+        // Return no view while frames are held for batching: the simulator cannot see them in transit.
         self.replicas.get(shard)?.leader_view(node).filter(|_| !self.peers.holds_frames())
     }
 
@@ -93,7 +93,8 @@ impl Inspect for Ownership {
     }
 }
 
-/// The group, the term and the claim of the Raft message in an encoded frame, if it has one.
+/// The group and term of the Raft message in an encoded frame, and the state that the message claims to be
+/// durable. `None` if the frame makes no such claim.
 pub fn raft_claim(frame: &[u8]) -> Option<(ShardId, Term, RaftClaim)> {
     let [_version, RAFT_FRAME, fields @ ..] = frame else { return None };
     let (group, message): (ShardId, &[u8]) = postcard::from_bytes(fields).ok()?;

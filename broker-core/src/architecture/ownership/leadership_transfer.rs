@@ -188,9 +188,9 @@ impl Ownership {
         self.transfers.disk_fault = since.map(LeadershipHandoff::new);
     }
 
-    /// Leaves the groups that this node still leads to an election. A transfer is impossible while a hung
-    /// disk keeps the leader from applying a configuration change, or the entries of earlier terms. A group
-    /// with a transfer in progress is skipped, unless the caller `aborts_transfers`.
+    /// Steps down in the groups that this node still leads, which forces elections. A transfer is impossible
+    /// while a hung disk keeps the leader from applying a configuration change, or the entries of earlier
+    /// terms. A group with a transfer in progress is skipped, unless the caller `aborts_transfers`.
     pub(super) fn step_down(&mut self, aborts_transfers: bool) {
         let stalled: Vec<NodeId> = self.disk_stalls.stalled_peers().collect();
         for group in self.replicas.groups() {
@@ -302,7 +302,7 @@ impl Ownership {
             // During a reconfiguration, `reconfigure_towards` decides on leadership transfers.
             let settled =
                 self.directory.assignments().get(group).is_some_and(|assignment| assignment.settled);
-            // Behind a backlog the transfer would time out, and the group refuses proposals meanwhile.
+            // Avoid a congested or slow link: the transfer would time out, and block proposals meanwhile.
             let is_prompt =
                 !self.peers.links().has_backlog(to) && !self.peers.slow_members().is_peer_slow(to);
             let eligible = linked && settled && is_prompt && self.replicas.group(*group)?.can_transfer_to(to);
@@ -310,8 +310,9 @@ impl Ownership {
         })
     }
 
-    /// Whether the shard still has the gateway of an unreachable node. A new leader would start that
-    /// gateway's lease again, and double the delay of its wills.
+    /// Whether the shard still holds a lease for the gateway of an unreachable node. A new leader would
+    /// restart that lease, and so double the delay before the will messages of that gateway's clients are
+    /// published.
     fn awaits_lease(&self, group: ShardId) -> bool {
         let mut gateways = self.replicas.get(group).into_iter().flat_map(|replica| replica.state.gateways());
         gateways.any(|gateway| !self.peers.linked().contains(&gateway.node))

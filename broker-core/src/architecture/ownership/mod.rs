@@ -100,7 +100,8 @@ pub struct Ownership {
     /// The random cluster ID that this node proposes as leader of the meta group.
     identity_candidate: u64,
     founding: FoundingGrace,
-    /// Whether this start has founded the cluster above level 1, and has not reported that level yet.
+    /// Whether this process founded the cluster above feature level 1, and has yet to emit the event for
+    /// that.
     owes_level_event: bool,
     /// The peer that reported that this node has lost its data. While set, the node refuses clients
     /// and takes no part in the cluster. See [`Ownership::fence_if_empty`].
@@ -175,7 +176,7 @@ impl Ownership {
     fn tick_groups(&mut self, now: Instant, elapsed: Elapsed, turn: &mut Turn, out: &mut Frames) -> bool {
         self.discard_stale_appends();
         self.extend_snapshot_deadlines(now);
-        // Leaders raise their shards to the cluster's level. Other members may not support this binary's.
+        // Leaders raise their shards only to the cluster's feature level: other members may be older builds.
         let level = self.directory.level();
         let coalesces = elapsed.beats && level >= FeatureLevel::COALESCED_HEARTBEATS;
         let mut heartbeats = Heartbeats::new(coalesces.then_some(self.peers.linked()));

@@ -243,7 +243,8 @@ impl ShardReplica {
         );
         for run in self.group.take_appended() {
             self.arrivals.record(run, cx.turn.arrival_time());
-            // Entries that arrive already committed may be old, and must not set a good clock back.
+            // Entries that arrive already committed may be old. Discard their arrival times, so that they do
+            // not set a synchronized shard clock back.
             let commit = RaftView(&self.group).commit();
             if self.clock.is_synchronized() && run.0 <= commit {
                 self.arrivals.invalidate_through(commit.min(run.1));

@@ -19,7 +19,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 #[derive(Default)]
 pub(super) struct IncomingStates {
     decoding: Option<Decoding>,
-    /// By log index. A slow disk can hold up one snapshot until the next has arrived.
+    /// The decoded states by log index. With a slow disk, a snapshot can arrive before the last is applied.
     decoded: BTreeMap<Index, ShardState>,
 }
 
@@ -34,7 +34,7 @@ struct Decoding {
 }
 
 impl IncomingStates {
-    /// Does the first step for a snapshot that `group` has just received, if any. That completes a small one.
+    /// Starts decoding the snapshot that `group` has just received, if any. A small one is finished at once.
     ///
     /// # Errors
     /// If the snapshot is invalid.
@@ -46,7 +46,7 @@ impl IncomingStates {
     ) -> Result<(), StepError> {
         let Some((index, chunks)) = group.start_snapshot_validation() else { return Ok(()) };
         let (slice, pause) = if buggify!(SlowSnapshotEncoding) {
-            // Most items cost more work than their bytes, so this takes several steps.
+            // Decoding an item usually costs more than twice its size, so this budget forces several steps.
             (chunks.iter().map(|chunk| 2 * chunk.len()).sum(), SLOW_PAUSE)
         } else {
             (SLICE_BYTES_MAX as usize, PAUSE)
@@ -54,18 +54,18 @@ impl IncomingStates {
         let (steps, due) = (ShardState::restore_stepwise(chunks, placement), Instant::ZERO);
         self.decoding = Some(Decoding { shard, index, steps, slice, pause, next_at: due, progress_at: due });
         self.step(group)?;
-        // The disk space for the snapshot was claimed for this turn only. A download of segments claims it
-        // again, so it also installs a snapshot without segments that is decoded later.
+        // Install a snapshot without segment files now, because its disk space is reserved for this turn
+        // only. If decoding finishes later, the segment download reserves the space again and installs it.
         if group.deferred_snapshot().is_some_and(|(_, segments)| segments.is_empty()) {
             group.install_deferred_snapshot();
         }
         Ok(())
     }
 
-    /// Does the next step if it is due.
+    /// Decodes the next slice of the snapshot if it is due.
     ///
     /// # Errors
-    /// The sender, if the snapshot is invalid.
+    /// The ID of the sending node, if the snapshot is invalid.
     pub(super) fn resume(&mut self, group: &mut RaftGroup, now: Instant) -> Result<(), NodeId> {
         let Some(sender) = group.sender_of_unvalidated_snapshot() else {
             self.decoding = None;

@@ -35,7 +35,7 @@ impl Ownership {
         self.encoders.snapshot = Some((snapshot, SnapshotEncoder::new(states, bytes, now)));
     }
 
-    /// Begins a snapshot that the simulator asks for, if a replica is between two states.
+    /// For fault injection: begins a snapshot while a replica has a change that is not yet durable.
     pub(super) fn snapshot_if_changing(&mut self, now: Instant, turn: &mut Turn) {
         let is_changing =
             self.replicas.raft_groups().any(|(_, group)| group.has_unsynced_change(self.log.durable()));

@@ -22,8 +22,8 @@ impl DirectoryUpdate {
         Directory::decode(&self.membership)
     }
 
-    /// Adds the settings to the result of [`DirectoryUpdate::membership`]. `None` if the update does not
-    /// cover the revision in `earlier`.
+    /// Completes `membership` with the settings of `earlier` plus this update's changes. `None` if the
+    /// changes do not apply to the settings revision of `earlier`.
     pub(crate) fn complete(&self, membership: Directory, earlier: &Directory) -> Option<Directory> {
         Some(Directory { settings: earlier.settings.with_delta(&self.settings)?, ..membership })
     }
@@ -45,7 +45,7 @@ impl Directory {
         &self.settings
     }
 
-    /// The result that applying `change` would have.
+    /// Returns the revision or the refusal that `change` would produce, without applying it.
     pub(crate) fn check_settings(
         &self,
         id: ChangeId,
@@ -61,8 +61,8 @@ impl Directory {
         Directory { settings: Settings::default(), ..self.clone() }
     }
 
-    /// The update for a holder of `revision` of the settings. `None` if the whole directory must be used: the
-    /// feature level is too low, there are no settings, or the changes are no longer known.
+    /// The update for a member that has `revision` of the settings. `None` if the whole directory must be
+    /// used: the feature level is too low, there are no settings, or the changes are no longer known.
     pub(crate) fn update_since(&self, revision: u64) -> Option<DirectoryUpdate> {
         if self.level < FeatureLevel::SETTINGS_DELTAS || self.settings.revision() == 0 {
             return None;

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// Brings settings of any revision from `since` to `revision` up to `revision`.
+/// The changes that update the settings to `revision` from any revision between `since` and `revision`.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SettingsDelta {
     since: u64,
@@ -18,8 +18,8 @@ pub(crate) struct SettingsDelta {
 impl Settings {
     /// The sorted keys whose values differ from those in `earlier`, an older state of the same settings.
     ///
-    /// The cost follows the number of changed keys. Only after a whole transfer, or after tens of
-    /// thousands of changes, are all entries compared.
+    /// The cost is proportional to the number of changed keys. All entries are compared only if the journal
+    /// of changes is incomplete: after a full copy of the settings, or tens of thousands of changes.
     pub fn changed_keys<'s>(&'s self, earlier: &'s Settings) -> Vec<&'s str> {
         let differs = |key: &&str| self.get(key) != earlier.get(key);
         if let Some(keys) = self.keys_after(earlier.revision) {

@@ -4,7 +4,7 @@ use super::Key;
 use crate::base::shared_map::SyncMap;
 use std::sync::Arc;
 
-/// The memory for older revisions. It holds tens of thousands of changed keys.
+/// The memory limit of the journal, which is enough for tens of thousands of changed keys.
 const BYTES_MAX: usize = 4 << 20;
 /// The approximate memory for a key, apart from its text.
 const KEY_OVERHEAD_BYTES: usize = 64;
@@ -12,10 +12,10 @@ const KEY_OVERHEAD_BYTES: usize = 64;
 /// A bounded history of changed keys. It is neither stored nor compared, so replicas may differ in it.
 #[derive(Clone, Default)]
 pub(super) struct Journal {
-    /// The revision after which no change is missing.
+    /// The journal holds every change after this revision.
     since: u64,
-    /// For a revision, every key that has changed since the previous item. This includes a key that has
-    /// returned to its earlier value, because another member may be at a revision in between.
+    /// For a revision, every key that has changed since the previous revision in the map. This includes a key
+    /// that has returned to its earlier value, because another member may be at a revision in between.
     keys: SyncMap<u64, Arc<[Key]>>,
     bytes: usize,
 }

@@ -32,7 +32,7 @@ impl Backlog {
 }
 
 impl Ownership {
-    /// Returns true if the turn has more work.
+    /// Handles segment file I/O and transfers. Returns true if the event-loop turn has more work.
     pub(super) fn advance_segments(&mut self, turn: &mut Turn) -> bool {
         // The replicas have not been restored yet, so all files would look like garbage.
         if self.recovery.is_some() {
@@ -65,7 +65,7 @@ impl Ownership {
             let Some(replica) = self.replicas.get(id.shard) else { return Usage::Garbage };
             match replica.state.segments().get(id) {
                 _ if replica.group().expects_segment(id) => Usage::Incoming,
-                // The snapshot is a later committed state, and its segments may need the space.
+                // A received snapshot will replace this state, and its segments may need the disk space.
                 _ if replica.group().deferred_snapshot().is_some() => Usage::Garbage,
                 Some(segment) => Usage::Live(segment, replica.serving_since().is_some()),
                 None => Usage::Garbage,
@@ -95,8 +95,9 @@ impl Ownership {
         true
     }
 
-    /// Lifts the queue limits of a shard while a majority of its replicas has space. The leader's own disk
-    /// has no special weight: if it fills up, another member takes over.
+    /// Proposes each led shard's backlog policy, which suspends the queue limits while a majority of its
+    /// replicas has disk space. The leader's disk counts like any other: if it fills up, another member
+    /// leads.
     fn propose_policies(&mut self, turn: &Turn) -> bool {
         if self.directory.level() < FeatureLevel::MESSAGE_SEGMENTS {
             return false;
@@ -116,8 +117,8 @@ impl Ownership {
         has_proposed
     }
 
-    /// Measures the backlog, and updates the full sessions of each shard that this node leads. Returns
-    /// whether it proposed an entry.
+    /// Measures the backlog, and updates which sessions count as having a full queue in each shard that this
+    /// node leads. Returns whether it proposed an entry.
     fn apply_budget(&mut self, turn: &Turn) -> bool {
         let options = self.backlog.files.port.options;
         let all = NodeBacklog::new(
@@ -126,7 +127,8 @@ impl Ownership {
             options,
         );
         self.backlog.gauge.refresh(&all, self.disk_quota.space().unreserved(), turn.now());
-        // A replica that receives no entries would keep a session full after its client has caught up.
+        // Skip replicas that receive no entries: their stale queues would keep a session marked as full after
+        // its client has caught up.
         let current = self.replicas.iter().filter(|(shard, replica)| {
             let has_leader = matches!(
                 replica.group().role(),

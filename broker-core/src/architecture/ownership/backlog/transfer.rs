@@ -14,12 +14,12 @@ use crate::wal::message_files::SegmentId;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The time after which another peer is asked. A late response is still used.
+/// The time after which a segment is requested from another peer. A late response is still used.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The pause after all peers have failed to supply a segment.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
-/// The limits on one shard's requests in flight.
+/// The maximum number and total size of the segment files that one shard requests at a time.
 const WINDOW_FILES: usize = 16;
 const WINDOW_BYTES: u64 = 1 << 20;
 
@@ -42,7 +42,8 @@ struct Download {
     source: Option<(NodeId, Instant)>,
     /// The number of failed requests, which selects the next peer and segment.
     failures: usize,
-    /// The assignment epoch and the number of damaged files, and `failures` when either last changed.
+    /// The last seen pair of assignment epoch and damaged file count, and the value of `failures` when that
+    /// pair last changed.
     unrepaired: ((u64, usize), usize),
     /// The earliest time of the next request.
     next_at: Instant,
@@ -65,7 +66,8 @@ impl SegmentTransfers {
 }
 
 impl Backlog {
-    /// Keeps waiting for `from`, because a part of a file has arrived. Its responses share one lane.
+    /// Extends the timeout of all downloads from `from`, because a part of a file has arrived from that peer.
+    /// The peer sends files one after another, so the other responses wait behind this file.
     pub(crate) fn extend_deadlines(&mut self, from: NodeId, now: Instant) {
         let sources = self.transfers.downloads.values_mut().filter_map(|download| download.source.as_mut());
         sources.filter(|(peer, _)| *peer == from).for_each(|(_, until)| *until = now + FETCH_TIMEOUT);
@@ -126,7 +128,8 @@ impl Ownership {
         let Some(download) = self.backlog.transfers.downloads.get_mut(&shard) else {
             return is_read && damaged == 0;
         };
-        // Only the failures since the last change in the damage show that a repair is hopeless.
+        // Count failed downloads afresh when the epoch or the number of damaged files changes. Only repeated
+        // failures without progress show that no peer can repair the files.
         if download.unrepaired.0 != (epoch, damaged) {
             download.unrepaired = ((epoch, damaged), download.failures);
         }
@@ -135,7 +138,8 @@ impl Ownership {
                 || download.failures - download.unrepaired.1 >= self.peers.up().len() * (damaged + 1))
     }
 
-    /// A repair, and a replica without which the shard has no quorum, may use half of the disk's reserve.
+    /// Whether segment `id` fits on the disk. It may use half of the disk's reserve if it replaces a damaged
+    /// file, or if the shard needs this replica for a quorum.
     fn has_space_for_segment(&self, id: SegmentId) -> bool {
         let is_urgent =
             self.backlog.files.damaged().any(|damaged| damaged == id) || self.is_needed_for_quorum(id.shard);
@@ -217,7 +221,7 @@ impl Ownership {
             wanted.pop_first();
         }
         let index = deferred.map(|(index, _)| index);
-        // The whole list is checked again before an installation, because files may have been lost since.
+        // Check all segments again before installing the snapshot: files may have been lost meanwhile.
         if std::mem::replace(snapshot, index) != index || wanted.is_empty() || (is_sweep && index.is_none()) {
             *wanted = match deferred {
                 Some((_, segments)) => segments.iter().copied().filter(|id| !files.has(*id)).collect_btree(),
@@ -246,7 +250,7 @@ impl Ownership {
         if download.in_flight.is_empty() {
             download.source = Some((peers[download.failures % peers.len()], now + FETCH_TIMEOUT));
         }
-        // Ask even without disk space: the segment may have become obsolete.
+        // Request segments even without disk space: the peer may reply that they are no longer needed.
         let Some((to, _)) = download.source.filter(|_| !files.is_busy()) else { return };
         for &id in next {
             let bytes: u64 = download.in_flight.iter().map(|id| u64::from(id.len)).sum();

@@ -148,8 +148,8 @@ impl Ownership {
             && now < self.founding.until
             && self.directory.members().keys().any(is_missing)
             && self.is_empty();
-        // A peer of an older version may hold this cluster's data, but cannot fence a founder with a
-        // shard key, because the check of the feature level fails first.
+        // A peer of an older version may hold this cluster's data. It cannot report that this empty node has
+        // lost its data, because their handshake fails earlier, at the feature level check.
         let may_be_upgrade =
             self.directory.version() == 1 && self.peers.has_outdated_peer() && self.is_empty();
         is_in_grace || may_be_upgrade || self.fenced_by.is_some()

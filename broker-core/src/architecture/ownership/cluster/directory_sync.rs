@@ -18,10 +18,10 @@ use crate::membership::directory::DirectoryUpdate;
 use crate::membership::settings::SETTINGS_BYTES_MAX;
 use std::collections::BTreeMap;
 
-/// A larger change is sent only on request, because every member would send it to every other member.
+/// The largest settings change that is sent unrequested, since every member sends it to every other member.
 const UNREQUESTED_BYTES_MAX: usize = 8 << 10;
 
-/// The progress towards the newer directories of peers.
+/// This node's progress in fetching a newer cluster directory from its peers.
 #[derive(Debug, Default)]
 pub(crate) struct DirectorySync {
     /// The peers whose updates could not be applied, each with its directory version.
@@ -102,7 +102,7 @@ impl Ownership {
         false
     }
 
-    /// Called each tick. Continues after the loss of a link, and once there is disk space.
+    /// Called each tick. Resumes a directory update that a lost link or a full disk has interrupted.
     pub(crate) fn poll_directory_sync(&mut self, turn: &mut Turn, out: &mut Frames) {
         let is_due = |(directory, bytes): &mut (Directory, u64)| {
             directory.version() <= self.directory.version()

@@ -144,7 +144,8 @@ impl Ownership {
                 settled.push((shard, wanted.epoch));
             }
         }
-        // Former replicas delete their files once the assignment is settled.
+        // Report a reassignment as complete only after verifying the local segment files, because the former
+        // replicas then delete their copies.
         settled.retain(|(shard, epoch)| self.has_verified_segments(*shard, *epoch));
         if let (Some(meta), Some(wanted)) =
             (self.replicas.meta_mut(), self.directory.assignments().get(&META))
@@ -176,8 +177,8 @@ impl Ownership {
         GroupSetup { group, node: self.node, seed: self.seed, limits: self.group_limits }
     }
 
-    /// Reports the level at which the cluster was founded, at the time when a cluster founded at level 1
-    /// would raise it, unless the level is about to rise. Scripts wait for that event.
+    /// Emits `LevelRisen` for a cluster founded above feature level 1, because scripts wait for that event.
+    /// Does so once all members are connected, unless the feature level is about to rise anyway.
     pub(crate) fn report_founding_level(&mut self, turn: &mut Turn) {
         if self.owes_level_event
             && self.leaders.leader(META).is_some()

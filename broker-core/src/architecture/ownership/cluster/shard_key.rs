@@ -17,7 +17,8 @@ use std::collections::BTreeMap;
 pub struct FoundingKey {
     /// The number of topic levels, or 0 for the whole topic.
     pub levels: u8,
-    /// Whether an operator chose it. It then replaces the key of an earlier start that stored no entry.
+    /// Whether an operator configured the key. It then replaces the key of an earlier start, provided that no
+    /// log entry has been stored since.
     pub is_explicit: bool,
 }
 
@@ -28,7 +29,8 @@ impl FoundingKey {
     /// The key of clusters that were founded below feature level 3.
     pub const WHOLE_TOPIC: FoundingKey = FoundingKey { levels: 0, is_explicit: false };
 
-    /// Applies the key to a founder's directory. The caller records the directory of a first start.
+    /// Sets the shard key in the cluster directory of a founding member that has no log entries yet. On a
+    /// first start, the caller must persist the returned directory.
     pub(crate) fn apply(
         self,
         directory: Directory,
@@ -68,8 +70,8 @@ impl Ownership {
         }
     }
 
-    /// Whether `theirs` is the first directory of a founder with other shard or replica counts. No later
-    /// version need follow that would reveal the difference.
+    /// Whether `theirs` is the initial directory of a founder with different shard or replica counts. Checked
+    /// separately, because the mismatch would otherwise show only if a newer directory version arrived.
     pub(crate) fn is_founded_differently(&self, theirs: &Directory, turn: &mut Turn) -> bool {
         let (cluster, own) = (theirs.shape(), self.directory.shape());
         let differs = (theirs.version(), self.directory.version()) == (1, 1) && cluster != own;

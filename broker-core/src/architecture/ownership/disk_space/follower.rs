@@ -61,7 +61,8 @@ impl Ownership {
             let bytes = replica.state.size();
             replica.group_mut().discard_oversized_snapshot(&self.disks.stalled_peers(shard), bytes);
             let bytes = replica.state.disk_bytes();
-            // A follower with some space can stall too, on an append of messages that are already consumed.
+            // Include followers whose disk is not full: they can lack space for an append too, even if its
+            // messages have since been consumed.
             let larger = self.disks.peers.iter().filter(|(_, status)| {
                 let spare_bytes = if status.is_full { 0 } else { status.credit_bytes / 2 };
                 status.stalled.get(&shard).is_some_and(|held| held.saturating_add(spare_bytes) > bytes)
@@ -105,7 +106,8 @@ impl Ownership {
             && self.disk_quota.for_clients(self.pending_bytes()) >= next_snapshot.saturating_add(bytes)
     }
 
-    /// Whether the snapshot that waits for its segments fits, given the files that it really frees.
+    /// Whether the received snapshot that awaits its segment files fits on the disk, counting the files that
+    /// its installation would delete.
     pub(crate) fn deferred_snapshot_fits(&self, shard: ShardId) -> bool {
         let Some(replica) = self.replicas.get(shard) else { return false };
         let (group, state_bytes) = (replica.group(), replica.state.size());

@@ -1,7 +1,7 @@
 //! Checks a leader's volatile state against the replicated state, for the simulator.
 //!
-//! A later request or a new term repairs a lost proposal or a missed wake-up, so clients seldom see one.
-//! Each error is the predicate of a sentence about the node.
+//! A later request or a new term repairs a lost proposal or a missed wake-up, so clients seldom see one. Each
+//! error text is worded to follow the node's name.
 
 use super::ShardLeader;
 use crate::architecture::inspect::LeaderView;
@@ -50,7 +50,8 @@ impl ShardLeader {
         view
     }
 
-    /// Describes an entry that the leader will not propose again, and whose effect `state` lacks.
+    /// Describes an entry that the leader has proposed and will not repeat, but whose effect is not in
+    /// `state`.
     fn awaited_proposal(&self, state: &ShardState) -> Option<String> {
         if self.tick_proposed {
             return Some("a tick".to_owned());

@@ -36,7 +36,7 @@ pub(super) struct Refused {
     over: bool,
     /// Whether an entry of another shard's outbox was refused since requests were last resumed.
     has_forward: bool,
-    /// The sender that last had a head start.
+    /// The sender that was last told to resend one tick before the others.
     favoured: Option<Sender>,
     /// Whether only `favoured` was told to resend, and the others wait for the next tick.
     others_wait: bool,
@@ -92,7 +92,7 @@ impl Refused {
     /// Starts accepting requests again. Returns the sequence number from which each gateway must
     /// resend its refused requests now.
     fn resume(&mut self) -> BTreeMap<GatewayId, u64> {
-        // After a failed transfer the log has room for all senders.
+        // Senders take turns only after backpressure. After a failed leadership transfer, all resend at once.
         let takes_turns = self.over && !self.others_wait;
         (self.all, self.over) = (false, false);
         let mut resend_from = self.first.clone();
@@ -150,7 +150,8 @@ impl ShardLeader {
         }
     }
 
-    /// A congested hub queue to which an entry with these `effects` has added a message.
+    /// A congested hub queue (a gateway's queue for clean sessions) to which an entry with these `effects`
+    /// has added a message.
     pub(super) fn congested_hub(&self, effects: &[Effect], state: &ShardState) -> Option<GatewayId> {
         effects.iter().find_map(|effect| match effect {
             Effect::HubReady(hub) if self.throttles(*hub, state) => Some(*hub),
@@ -158,7 +159,8 @@ impl ShardLeader {
         })
     }
 
-    /// Sends the answers that wait for `hub`, unless it is still congested.
+    /// Sends the publish answers that were delayed for the queue of gateway `hub`, unless it is still
+    /// congested.
     pub(super) fn release_throttled(&mut self, hub: GatewayId, cx: &mut LeaderContext<'_>) {
         if self.throttled.is_empty() || self.throttles(hub, cx.state) {
             return;
@@ -168,7 +170,8 @@ impl ShardLeader {
         }
     }
 
-    /// A gateway without a link slows no publisher down. Its lease bounds its queue.
+    /// Whether publishers are slowed down for the clean-session queue of gateway `hub`. Not if that gateway
+    /// is disconnected: its queue then grows only until its lease expires.
     fn throttles(&self, hub: GatewayId, state: &ShardState) -> bool {
         state.hub(hub).is_some_and(HubQueue::is_congested) && self.pushes.hub_next(hub).is_some()
     }

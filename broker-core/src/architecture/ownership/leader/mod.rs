@@ -74,7 +74,7 @@ pub(super) struct ShardLeader {
     pub(super) pushes: Pushes,
     outboxes: OutboxStreams,
     waiting: WaitingAnswers,
-    /// The answers that wait for each congested hub queue.
+    /// The publish answers that are delayed as backpressure, by the gateway whose queue is congested.
     throttled: BTreeMap<GatewayId, Vec<ThrottledAnswer>>,
     last_seen: BTreeMap<GatewayId, Instant>,
     liveness_logged_at: Instant,

@@ -77,7 +77,7 @@ impl OutboxStreams {
         }
     }
 
-    /// Describes a removal from the outbox that was proposed, and that `state` lacks.
+    /// Describes a removal of outbox entries that was proposed, but has not been applied to `state`.
     pub(super) fn awaited_trim(&self, state: &ShardState) -> Option<String> {
         self.trimmed.iter().find_map(|(to, upto)| {
             let (first, _) = state.outbox(*to, 0).next()?;

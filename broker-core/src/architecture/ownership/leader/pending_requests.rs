@@ -10,7 +10,8 @@
 use crate::shard::GatewayId;
 use std::collections::BTreeMap;
 
-/// The duplicates of a smaller backlog are cheap to replicate, and are left to the shard.
+/// With fewer unapplied requests than this, resent requests are proposed again. That is cheap, and the shard
+/// discards the duplicates when it applies them.
 const BACKLOG_MIN: u64 = 64;
 
 /// The requests that this leader has proposed and not yet applied.

@@ -24,7 +24,7 @@ struct QueuePush {
     next: Option<Position>,
     /// The end of the send window, as last sent to the gateway.
     end: Position,
-    /// Whether the gateway waits for `FeedFlushed`.
+    /// Whether the gateway waits for `FeedFlushed`, which confirms that all sendable items have been pushed.
     owes_flush: bool,
 }
 
@@ -109,7 +109,8 @@ impl Pushes {
                 });
                 next = next.next();
             }
-            // A gateway whose window is still open learns the new end with the next message.
+            // Send a frame without items only to extend a used-up send window. Otherwise the new end of the
+            // window travels with the next message.
             if items.is_empty() && (end == feed.end || next < feed.end) {
                 break;
             }

@@ -138,8 +138,8 @@ fn with_publisher(frame: Frame, publisher: Attachment, state: &ShardState) -> Fr
     }
 }
 
-/// Adds the connection of `publish` to its QoS 0 frames in `out`, from index `first` on. The same
-/// entry may also have published the wills of other clients.
+/// Adds the publisher's connection to the QoS 0 frames of `publish` in `out`, from index `first` on. Other
+/// frames are skipped, because the same entry may also have published other clients' will messages.
 pub(super) fn name_publisher(publish: &Publish, state: &ShardState, out: &mut Frames, first: usize) {
     let is_own = |frame: &Frame| matches!(frame, Frame::VolatilePush { message, .. } if message.publisher == publish.message.publisher);
     if !out[first..].iter().any(|one| is_own(&one.frame)) {

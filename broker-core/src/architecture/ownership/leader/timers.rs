@@ -24,13 +24,15 @@ const TRANSFER_LEASE_GRACE: Duration = Duration::from_secs(1);
 /// disconnect. After a crash, the disconnect time is estimated from the timestamp of the last
 /// entry, so this interval bounds the error.
 const ALIVE_PERIOD: Duration = Duration::from_secs(4);
-/// Up to this many uncommitted bytes, duplicates are cheap to replicate, and are left to the shard.
+/// Up to this many uncommitted bytes, gateways may resend requests that are already proposed. That is cheap,
+/// and the shard discards the duplicates when it applies them.
 const CHEAP_RESEND_BYTES_MAX: usize = 16 << 10;
 
 const _: () = assert!(ALIVE_PERIOD.as_nanos() < ALIVE_INTERVAL.as_nanos());
 
-/// How long after a sign of life a gateway has surely kept its lease, and with it its clients: the lease
-/// less one renewal interval. It exceeds the age of the logged times, at most 4 s and one renewal interval.
+/// How long after it was last seen a gateway certainly still has its lease and its clients: the lease
+/// duration minus one renewal interval. This exceeds the maximum age of a logged last-seen time, which is 4 s
+/// plus one renewal interval.
 const LEASE_KEPT: Duration = Duration::from_millis(6_500);
 
 impl ShardLeader {
@@ -121,7 +123,8 @@ impl ShardLeader {
                 .copied()
                 .unwrap_or(self.since + TRANSFER_LEASE_GRACE)
                 .max(self.since);
-            // `LEASE` outlasts the gateway's own lease, so its clients are closed before their wills fire.
+            // `LEASE` outlasts the gateway's own lease, so it closes its clients before their will messages
+            // are published.
             let has_ended =
                 clock.now.saturating_since(last_seen) > LEASE || has_restarted(gateway, group.node(), log);
             if has_ended && !self.lost.contains(&gateway) {
@@ -136,9 +139,9 @@ impl ShardLeader {
         self.trim_outboxes(group, clock);
     }
 
-    /// Proposes the latest time at which each gateway was alive, if a connection has a retained will. The
-    /// shard dates the wills of a lost gateway by it. A refused proposal is safe: the shard keeps the earlier
-    /// times.
+    /// Proposes to log when each gateway was last alive, if a connection has a retained will message. The
+    /// shard uses that time as the disconnect time for the will messages of a lost gateway. A refused
+    /// proposal is harmless: the shard keeps the earlier times.
     pub(crate) fn log_liveness(
         &mut self,
         state: &ShardState,
@@ -153,8 +156,8 @@ impl ShardLeader {
             let logged =
                 state.alive_at(gateway).map(|at| clock.now.saturating_sub(clock.time.saturating_since(at)));
             let known = self.last_seen.get(&gateway).copied().max(logged)?;
-            // Frames of an unbroken link prove nothing: the node may have closed its clients, and continued
-            // under a new gateway ID.
+            // A link that is still up does not prove that this gateway ID is alive: the node may have closed
+            // its clients, and continued under a new ID.
             let lost =
                 contacts.first_loss(gateway.node, known, clock.now).filter(|at| *at <= known + LEASE_KEPT);
             Some((gateway, clock.time.saturating_sub(clock.now.saturating_since(lost.unwrap_or(known)))))
@@ -166,8 +169,8 @@ impl ShardLeader {
     }
 }
 
-/// Whether a later process has replaced that of `gateway`, whose lease then protects no connection.
-/// `log` belongs to the node `own`.
+/// Whether the node of `gateway` has restarted since, so that the gateway's connections are gone and its
+/// lease need not be awaited. `log` belongs to the node `own`.
 fn has_restarted(gateway: GatewayId, own: NodeId, log: &NodeLog) -> bool {
     if gateway.node == own {
         return log.boot_epoch() > gateway.life;

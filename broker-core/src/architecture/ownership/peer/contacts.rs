@@ -5,10 +5,11 @@ use crate::base::ids::NodeId;
 use crate::base::time::{Duration, Instant};
 use std::collections::{BTreeMap, VecDeque};
 
-/// A leader and its followers exchange heartbeats five times in this period.
+/// A peer that sends no frame for this long counts as lost. The period covers five Raft heartbeats.
 const SILENCE: Duration = Duration::from_secs(1);
 
-/// The number of earlier losses that are kept for each peer, so that a flapping link hides none.
+/// How many past losses of contact are kept for each peer, so that on a flapping link a later loss does not
+/// overwrite the first.
 const LOSSES_MAX: usize = 8;
 
 #[derive(Debug, Default)]

@@ -103,7 +103,7 @@ pub(crate) enum Frame {
     OpenConnections { shard: ShardId, sessions: Vec<Attachment> },
     /// A gateway renews its lease. `at` is the send time on the gateway's monotonic clock.
     Renew { shard: ShardId, gateway: GatewayId, at: Instant },
-    /// The leader confirms a lease renewal. It has applied or proposed the requests up to `last`.
+    /// The leader confirms a lease renewal. It has applied or proposed the gateway's requests up to `last`.
     Renewed { shard: ShardId, gateway: GatewayId, at: Instant, last: u64 },
     /// An operation from the outbox of shard `from`, for the leader of shard `to`.
     Forward { from: ShardId, to: ShardId, sequence: u64, op: PeerOp },
@@ -258,7 +258,7 @@ pub(crate) enum Frame {
     Batch(Vec<Bytes>),
     /// The latency of the sender's WAL writes, sent when it changes.
     DiskLatency(DiskLatency),
-    /// Asks the leader for `FeedFlushed`. It follows the connection's `Feed`.
+    /// Asks the leader to reply with `FeedFlushed` once it has pushed the session's queue. Sent after `Feed`.
     FlushFeed { shard: ShardId, session: Attachment },
     /// The leader has pushed all of the session's queue that the send window allows.
     FeedFlushed { shard: ShardId, session: Attachment },

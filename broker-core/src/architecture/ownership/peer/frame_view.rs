@@ -57,7 +57,8 @@ fn kind(frame: &Frame) -> String {
 }
 
 impl Frame {
-    /// `None` for frames that concern no client, such as Raft messages.
+    /// Summarizes the frame for the simulator. `None` for frames that concern no client, such as Raft
+    /// messages.
     pub(crate) fn view(&self, placement: Placement) -> Option<Box<FrameView>> {
         let of = |kind, shard: &ShardId| FrameView { kind, shard: *shard, ..FrameView::default() };
         let of_session = |kind, shard, session: &_| FrameView { session: Some(*session), ..of(kind, shard) };

@@ -12,7 +12,8 @@ use crate::gateway::Turn;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
-/// A storm is this many frames that set up sessions within [`STORM_WINDOW`]. It lasts for another window.
+/// A connect storm begins when this many session setup frames are sent within [`STORM_WINDOW`]. It then lasts
+/// for one more such period.
 const STORM_FRAMES: u32 = 100;
 const STORM_WINDOW: Duration = Duration::from_millis(250);
 
@@ -51,7 +52,7 @@ impl Pacer {
         self.held.remove(&peer);
     }
 
-    /// Counts an outgoing frame. All members must support `Frame::Batch`.
+    /// Counts an outgoing frame to detect a connect storm. Requires that all members support `Frame::Batch`.
     pub(super) fn observe(&mut self, frame: &Frame, now: Instant) {
         if !matches!(
             frame,

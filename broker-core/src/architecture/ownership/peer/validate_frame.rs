@@ -102,7 +102,7 @@ impl Frame {
             | Frame::Changed { .. }
             | Frame::Introduction(..)
             | Frame::HandshakeRejected(_) => true,
-            // The parts are validated instead.
+            // Batches are split before validation, and each frame in them is validated separately.
             Frame::PushBatch(_) | Frame::Batch(_) => false,
         }
     }

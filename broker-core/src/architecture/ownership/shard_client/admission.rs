@@ -99,7 +99,7 @@ impl Admission {
     }
 }
 
-/// The credit that a publish of `message` takes.
+/// The bytes that a publish of `message` counts towards the limit on in-flight publishes.
 pub(super) fn bytes_of(message: &Message) -> u64 {
     message.size() + ENTRY_BYTES
 }

@@ -142,7 +142,7 @@ impl ShardClient {
         marker!(AttachRequested);
         attach.expected = Expected::Last(last);
         attach.old = gateway.old_connection(last);
-        // From now on the will may commit, so a CONNACK must not tell the client that it was refused.
+        // From now on the will message may be committed, so CONNACK must not report a refusal.
         gateway.conns.set_will_in_doubt(receipt.conn(), attach.will.is_some());
         self.request_attach(attach.clone(), PendingAttach { receipt, claim, attach }, gateway.now());
     }
@@ -193,7 +193,8 @@ impl ShardClient {
         }
         gateway.confirm_attach(receipt, committed, &Attached { session, present, durable, from: &[] });
         self.feed(session, consuming, gateway, out);
-        // A `Yield` can arrive just before this answer. It found no connection to close.
+        // A takeover's request to close this connection (`Yield`) can arrive just before the answer to its
+        // attach, when there was nothing to close yet. So close it now.
         if self.yields.is_awaited(session) && self.has(session) {
             gateway.close_for_reconnect(session.incarnation);
         }
@@ -214,7 +215,7 @@ impl ShardClient {
             {
                 out.push(OutgoingFrame { to, frame: Frame::Feed { shard, session, next: None } });
             }
-            // Responses do not wait for a shard without a leader.
+            // Client responses wait for the shard's queued messages only if the shard has a known leader.
             if self.level >= FeatureLevel::FEED_FLUSH
                 && let Some(to) = self.stream(shard).requests.leader()
                 && gateway.client_of(session).is_some_and(|mut client| client.await_feed_flush(shard))

@@ -1,7 +1,7 @@
 //! Checks the shard client's counters against the requests that they count, for the simulator.
 //!
-//! A wrong counter stalls or reorders a later packet, if the connection lives that long. Each error is the
-//! predicate of a sentence about the node.
+//! A wrong counter stalls or reorders a later packet, if the connection lives that long. Each error text is
+//! worded to follow the node's name.
 
 use super::ShardClient;
 use super::client::ClientState;
@@ -14,7 +14,7 @@ use crate::shard::UnloggedPublishId;
 use std::collections::BTreeSet;
 
 impl ShardClient {
-    /// Checks the shard client of a drained gateway.
+    /// Checks the shard client's counters, after all of the gateway's outputs have been taken.
     pub(crate) fn audit(&self, gateway: &Gateway) -> Result<(), String> {
         for (id, connected) in gateway.conns.open_clients() {
             let problem = match self.clients.get(&id).filter(|client| client.session == connected.session) {

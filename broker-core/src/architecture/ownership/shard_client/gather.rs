@@ -47,7 +47,8 @@ pub(super) struct Gather {
     session: Attachment,
     remaining: usize,
     kind: GatherKind,
-    /// The shards of each filter that the session's shard stores, with the filter's index.
+    /// For each filter handled by the session's shard: its index in the packet, and the shards that will have
+    /// a queue for the session if the filter is granted.
     feeds: Vec<(usize, ShardSet)>,
     ends: Vec<TopicFilter>,
 }
@@ -157,12 +158,12 @@ pub(super) struct Gathers {
 }
 
 impl Gathers {
-    /// The IDs of the open gathers.
+    /// The IDs of the acknowledgements that still wait for answers from shards.
     pub(super) fn ids(&self) -> impl Iterator<Item = u64> {
         self.open.keys().copied()
     }
 
-    /// The number of open gathers of one connection.
+    /// The number of one connection's acknowledgements that still wait for answers from shards.
     pub(super) fn count_of(&self, conn: ConnId) -> usize {
         self.open.values().filter(|gather| gather.conn() == conn).count()
     }

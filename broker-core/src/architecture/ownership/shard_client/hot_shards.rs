@@ -12,10 +12,10 @@ const WINDOW: Duration = Duration::from_secs(60);
 /// One publish in this many is sampled. A prime seldom matches the period of a publisher's topics.
 const SAMPLE_INTERVAL: u64 = 61;
 
-/// Below this many publishes a second, one leader has enough capacity.
+/// No hot shard is reported below this many publishes a second, which one leader can handle.
 const RATE_MIN: u64 = 1_000;
 
-/// With fewer shards, half of the publishes is close to a fair share.
+/// No hot shard is reported with fewer shards, where half of the publishes is close to a fair share.
 const SHARDS_MIN: u16 = 4;
 
 #[derive(Debug, Default)]
@@ -34,7 +34,8 @@ struct Samples {
 }
 
 impl HotShards {
-    /// Counts a publish, and returns a report at the end of a window with a hot shard.
+    /// Counts a publish. At the end of a sampling period, returns an event if one shard received most of
+    /// them.
     pub(super) fn record(&mut self, placement: Placement, topic: &TopicName, now: Instant) -> Option<Event> {
         self.publishes += 1;
         if !self.publishes.is_multiple_of(SAMPLE_INTERVAL) || placement.shards() < SHARDS_MIN {

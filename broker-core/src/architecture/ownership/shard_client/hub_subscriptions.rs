@@ -88,7 +88,8 @@ impl ShardClient {
         out: &mut Frames,
     ) {
         self.stream(shard).consume_hub_queue(shard, start.0, start.1, out);
-        // Messages that bypass the hub queue match at once, but queued ones only from that position on.
+        // Activate the subscription at once for messages that bypass the gateway's queue. For queued
+        // messages, it becomes active when delivery reaches `start`.
         gateway.hub_activate(conn, &filter, shard, DeliveryPath::Passing);
         self.stream(shard).beginning.insert(start, (conn, filter));
         self.advance_hub_subscriptions(shard, gateway);
@@ -114,7 +115,8 @@ impl ShardClient {
         self.repeat_deferred_subscriptions(shard, gateway.now());
     }
 
-    /// Handles the answer that a subscription must wait until the hub queue is consumed up to `tail`.
+    /// Defers a subscription whose retained messages did not fit into the gateway's queue at the shard. It is
+    /// retried once that queue is consumed up to `tail`.
     pub(super) fn defer_hub_subscription(
         &mut self,
         shard: ShardId,
@@ -138,7 +140,7 @@ impl ShardClient {
             let op = Op::Hear { filter: filter.clone(), retained, tag };
             let part = GatherPart::HubSubscribe { filter: filter.clone(), tag };
             self.request(shard, op, OnAnswer::Part { gather, part }, now);
-            // The first attempt has already counted the subscriber.
+            // The shard reference-counts filters and has counted the first attempt, so undo the second.
             self.request(shard, Op::Unhear { filter }, OnAnswer::Silent, now);
         }
     }

@@ -23,8 +23,9 @@ impl RequestStream {
         })
     }
 
-    /// Checks that each tag belongs to a subscription that is unanswered, or whose start position in the hub
-    /// queue is not yet reached. Any other tag is never removed.
+    /// Checks for leaked tags, which map retained messages to a subscriber. Each must belong to a
+    /// subscription that is unanswered, or whose start position in the queue is not yet reached. No other is
+    /// ever removed.
     pub(super) fn audit_tags(&self, shard: ShardId) -> Result<(), String> {
         if self.tags.is_empty() {
             return Ok(());

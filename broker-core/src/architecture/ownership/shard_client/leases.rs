@@ -30,8 +30,8 @@ impl ShardClient {
         has_overtaken: bool,
     ) {
         let stream = self.stream(shard);
-        // A leader also confirms a stream that it has no state for. The shard cannot have dropped that state
-        // while the lease was valid, so a valid lease proves that the first request is still on its way.
+        // `last` is 0 if the shard has no state for this gateway: either it dropped the state, or the first
+        // request is still on its way. While the lease is valid, only the latter is possible.
         let is_trusted = match stream.applied {
             0 => stream.used_since.max(stream.renewed_at).is_some_and(|since| now <= since + GATEWAY_LEASE),
             _ => last > 0,
@@ -127,7 +127,8 @@ impl ShardClient {
         }
     }
 
-    /// Renews a lease at once if renewals have been lost. The new leader may fail before the next is due.
+    /// Renews the lease at once if recent renewals are unconfirmed, because the shard's new leader may fail
+    /// before the next periodic renewal.
     pub(super) fn renew_if_overdue(&mut self, shard: ShardId, at: Instant, out: &mut Frames) {
         let stream = self.stream(shard);
         let is_overdue = stream

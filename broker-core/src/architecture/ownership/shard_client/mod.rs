@@ -144,7 +144,7 @@ impl ShardClient {
         self.qos0_publishers.entry(shard).or_default().admit(client_id, publisher, now, TOMBSTONE_TTL)
     }
 
-    /// Frees the fences of idle publishers, also for shards that push no further messages.
+    /// Forgets the latest connection of idle QoS 0 publishers, also for shards that send no more messages.
     pub(super) fn evict_idle_publishers(&mut self, now: WallTime) {
         self.qos0_publishers.retain(|_, fencing| {
             fencing.evict_expired(now, TOMBSTONE_TTL);
@@ -169,7 +169,8 @@ impl ShardClient {
             && self
                 .holder(session)
                 .is_some_and(|client| client.session == session && client.has_retained_will);
-        // A grace period means a takeover, whose CONNACK waits for the will.
+        // Log the close time, which dates the will message. Skip that in a takeover (nonzero `grace_ms`),
+        // where the new connection's CONNACK waits for the will message anyway.
         if leaves_will && detach.grace_ms == 0 && self.level >= FeatureLevel::LATE_WILLS {
             let op = WillOp::Closed {
                 session,

@@ -233,7 +233,8 @@ impl ShardClient {
         self.retry_unlogged_through_log(shard, None, gateway.now());
         let paths = self.clients.values_mut().flat_map(|client| &mut client.paths);
         paths.filter(|(to, _)| *to == shard).for_each(|(_, path)| path.on_leader());
-        // Report the connections even to the same leader: an `Evicted` may have been lost with the link.
+        // List the open connections even if the leader is unchanged: an `Evicted` frame, which closes a stale
+        // connection, may have been lost with the link.
         let sessions = self.attachments_at(shard);
         out.push(OutgoingFrame { to: node, frame: Frame::OpenConnections { shard, sessions } });
         self.send_requests(shard, gateway.wall(), out);

@@ -82,7 +82,8 @@ impl ShardClient {
             self.request(session.incarnation.shard(), op, ticket, now);
         }
         for (filter, options, new) in hub_filters {
-            // Live QoS 0 bypasses the hub queue, and must not overtake the retained messages in it.
+            // Hold back live QoS 0 messages: they bypass the gateway's queue, and must not overtake the
+            // retained messages in it.
             self.shards_of(&filter)
                 .into_iter()
                 .for_each(|shard| gateway.conns.raise_retained_barrier(conn, shard));

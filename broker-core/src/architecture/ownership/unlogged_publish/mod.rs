@@ -41,8 +41,8 @@ pub(super) struct Confirmation {
 #[derive(Debug, Default)]
 pub(super) struct UnloggedReceiver {
     dedup: UnloggedDedup,
-    /// The confirmations that delegated answers owe to each leader and shard: the leader's term, and the
-    /// sequence number of its last message.
+    /// The leadership confirmations still to send, after this node answered publishes on a leader's behalf.
+    /// By leader and shard: the leader's term, and the sequence number of its last message.
     deferred: BTreeMap<(NodeId, ShardId), (Term, u64)>,
 }
 
@@ -70,7 +70,8 @@ impl UnloggedReceiver {
         self.dedup.has(shard, unlogged_id)
     }
 
-    /// Confirms `leader` with the next heartbeats. The publishers already have their answers.
+    /// Defers the reply to the leadership check of `leader` until the next heartbeats. The reply is not
+    /// urgent, because this node has already answered the publishers on the leader's behalf.
     pub(super) fn defer_confirmation(&mut self, leader: NodeId, shard: ShardId, term: Term, upto: u64) {
         self.deferred.insert((leader, shard), (term, upto));
     }

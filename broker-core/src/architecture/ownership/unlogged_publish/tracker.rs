@@ -370,8 +370,8 @@ impl UnloggedTracker {
                 let (alone, together) =
                     *upto.get_or_insert_with(|| (confirmed(None), confirmed(Some(from.node))));
                 let has = |node: NodeId| reached(received, node, in_flight.sequence);
-                // The confirmations must be later than the publish. Only then can no newer leader have
-                // accepted a subscription that the message has missed.
+                // A quorum must have confirmed this leader after the publish arrived. That rules out a newer
+                // leader with a subscription that the message has missed.
                 let is_known = in_flight.sequence <= alone
                     && in_flight.subscribers.iter().all(|subscriber| has(subscriber.node));
                 let is_known_there = in_flight.sequence <= together

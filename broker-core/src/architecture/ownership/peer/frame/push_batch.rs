@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-/// The approximate encoded size of a session or a slot.
+/// The approximate encoded size of a session's header or of one queue item, without its message.
 const ITEM_BYTES: u64 = 16;
 
 /// The content of consecutive `Push` frames of one shard.
@@ -41,7 +41,8 @@ impl PushBatch {
             frames.get(batch.queues.len())
             && (*shard, *wall) == (batch.shard, batch.wall)
         {
-            // The first push is not counted, so that the subscribers of a large message still share it.
+            // The first push does not count towards the size limit, so that even a large message is sent only
+            // once for all its subscribers.
             if !batch.queues.is_empty() {
                 bytes += ITEM_BYTES + items.iter().map(|item| batch.added_bytes(item)).sum::<u64>();
             }
@@ -72,7 +73,7 @@ impl PushBatch {
         ITEM_BYTES + group + if self.messages.contains_key(&queued.offset) { 0 } else { message.size() }
     }
 
-    /// The original frames. `None` if a slot's message is missing.
+    /// Restores the original `Push` frames. `None` if an item refers to a message that the batch lacks.
     pub(crate) fn split(self) -> Option<Vec<Frame>> {
         let PushBatch { shard, wall, messages, queues } = self;
         let item = |slot| match slot {

@@ -7,7 +7,7 @@ use crate::membership::{META, Placement};
 use crate::raft;
 
 impl Frame {
-    /// `None` for a control frame, which is small and overtakes all queued frames.
+    /// The frame's lane. `None` for a control frame, which is small and overtakes all queued frames.
     pub(super) fn lane(&self, placement: Placement) -> Option<Lane> {
         Some(match self {
             Frame::Raft { shard, message } => return raft::is_ordered(message).then_some(Lane::Log(*shard)),
@@ -40,7 +40,8 @@ impl Frame {
             Frame::SessionQueryInTerm { client_id, .. } => Lane::ToLeader(placement.session_shard(client_id)),
             Frame::Yielded { session } => Lane::ToLeader(session.incarnation.shard()),
             Frame::Change { .. } | Frame::Settled { .. } => Lane::ToLeader(META),
-            // `LeaderAnnouncement` must follow the sender's pushes of earlier terms, which the gateway drops.
+            // `LeaderAnnouncement` shares the lane of pushes, so that it cannot overtake the sender's pushes
+            // of earlier terms. The gateway must still see those as stale, and drop them.
             Frame::LeaderAnnouncement { shard, .. }
             | Frame::Answer { shard, .. }
             | Frame::FeedStart { shard, .. }
@@ -81,8 +82,7 @@ impl Frame {
         })
     }
 
-    /// Whether a timer repeats this frame byte for byte, so that a copy adds nothing while the original
-    /// waits.
+    /// Whether a timer resends this frame byte for byte, so that a copy can be dropped while one is queued.
     pub(super) fn is_repeated_verbatim(&self) -> bool {
         match self {
             Frame::Forward { .. } => true,

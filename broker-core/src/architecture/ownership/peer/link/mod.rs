@@ -57,7 +57,7 @@ impl Links {
         self.0.remove(&peer);
     }
 
-    /// Whether frames for `peer` wait for the window.
+    /// Whether frames for `peer` are queued because the link's send window is full.
     pub(crate) fn has_backlog(&self, peer: NodeId) -> bool {
         self.0.get(&peer).is_some_and(|link| link.sender.has_backlog())
     }
@@ -89,8 +89,9 @@ impl Peers {
             return self.piggyback.send(to, frame, turn);
         };
         let (sender, now) = (&mut self.links.0.entry(to).or_default().sender, turn.now());
-        // Lease renewals overtake the lane, so no expiry would fence the connection in time. The copy in the
-        // lane is still needed, in case the answer to the connection's attach is queued too.
+        // Send `Evicted` ahead of the queue too. Lease renewals bypass the queue, so the lease would not
+        // expire and close the connection in time. The queued copy is still needed, in case the answer to the
+        // connection's attach is also queued.
         if matches!(frame, Frame::Evicted { .. }) && sender.is_queueing(lane) {
             self.piggyback.send(to, frame, turn);
         }
@@ -123,7 +124,7 @@ impl Ownership {
             LinkFrame::Slow(is_slow) => self.peers.slow_members.on_report(from, is_slow),
             LinkFrame::AckRequest(offset) => out(LinkFrame::Ack(offset).encode()),
             LinkFrame::Ack(offset) => {
-                // The last status may have overtaken a `LeaderAnnouncement` frame that leaves the queue now.
+                // Resend this node's `Status`: the last one may have overtaken a queued `LeaderAnnouncement`.
                 if link.sender.has_backlog() {
                     self.statuses.resend();
                 }

@@ -6,7 +6,7 @@ use crate::codec::PACKET_BYTES_MAX;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
-/// Space for the largest MQTT packet, and for the batch that it ends.
+/// The size limit of a reassembled frame: the largest MQTT packet, plus the other messages of its batch.
 const FRAME_BYTES_MAX: usize = PACKET_BYTES_MAX as usize + (32 << 20);
 
 /// The chunks of each lane's incomplete frame, and their total size.

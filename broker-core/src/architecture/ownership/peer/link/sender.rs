@@ -8,14 +8,15 @@ use crate::base::time::Instant;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// Beyond this backlog, all frames go to the driver at once. The driver closes a link whose queue is too
-/// long, which the core cannot do.
+/// Beyond this many queued bytes, frames go to the driver regardless of the send window. The driver then
+/// closes the link if its own queue gets too long, which the sans-IO core cannot do.
 const QUEUED_BYTES_MAX: usize = 256 << 20;
 
-/// The backlog may always hold this many copies of its largest frame.
+/// The limit on queued bytes is at least this many times the size of the largest queued frame.
 const LARGEST_FRAMES_MIN: usize = 4;
 
-/// While a frame is queued, the window is closed and an acknowledgement is on its way.
+/// The sending side of a link. Frames are queued only while the send window is full, and an acknowledgement
+/// is then always outstanding.
 #[derive(Debug, Default)]
 pub(super) struct LinkSender {
     window: SendWindow,
@@ -36,12 +37,12 @@ struct LaneQueue {
     frames: VecDeque<Bytes>,
     /// The part of the first frame that has been sent.
     sent_bytes: usize,
-    /// The queued frames whose copies are dropped.
+    /// The queued frames that must not be queued a second time.
     unique: BTreeSet<Bytes>,
     is_scheduled: bool,
     /// Whether frames were left after the lane's last turn, so that it needs more than its share of the link.
     is_behind: bool,
-    /// The window's offset after the last chunk.
+    /// The link's byte offset after the last chunk sent from this lane.
     end: u64,
     /// When the peer last acknowledged a part of the window that held chunks of this lane.
     acked_at: Option<Instant>,
@@ -77,7 +78,7 @@ impl LinkSender {
         self.flush(now, out);
     }
 
-    /// Handles an acknowledgement, and sends what the window then allows. Returns false if none was due.
+    /// Handles an acknowledgement, and sends what the window then allows. Returns false if it was unexpected.
     pub(super) fn on_ack(&mut self, offset: u64, now: Instant, out: &mut dyn FnMut(Bytes)) -> bool {
         let (acked, has_backlog) = (self.window.acked(), self.has_backlog());
         if !self.window.on_ack(offset, has_backlog, now) {
@@ -166,7 +167,7 @@ impl LinkSender {
         if !self.has_backlog() {
             self.largest_bytes = 0;
         }
-        // This acknowledgement reopens the window, or tells that the lanes have arrived.
+        // Request an acknowledgement, to reopen the send window or to learn that the sent frames arrived.
         request_ack(self.window.request_ack(now), out);
     }
 }

@@ -17,11 +17,11 @@ use crate::raft::Role;
 use crate::view::health::Problem;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The time for which entries must queue without a break.
+/// For how many consecutive ticks entries must queue for a follower before it is reported as lagging.
 const LAG_TICKS: u32 = 40;
-/// They must have queued this many times as long as those for a majority.
+/// Entries must queue this many times as long for a lagging follower as for a majority of the group.
 const LAG_FACTOR: u32 = 4;
-/// The time for which a verdict outlasts its cause.
+/// How long a `Lagging` report stays in effect after it was last sent or received.
 const HOLD: Duration = Duration::from_secs(10);
 /// The time after which a slow member stops waiting for leadership transfers, which its links delay.
 const STEP_DOWN_AFTER: Duration = Duration::from_millis(1_500);
@@ -29,7 +29,7 @@ const STEP_DOWN_AFTER: Duration = Duration::from_millis(1_500);
 #[derive(Debug, Default)]
 pub(crate) struct SlowMembers {
     lags: BTreeMap<NodeId, Lag>,
-    /// Until when a leader's `Lagging` counts against this node.
+    /// Until when a leader's report that this node lags (`Lagging`) is in effect.
     blamed_until: Instant,
     /// Until when this node counts as fast, because it has seen a follower lag behind its other links.
     blaming_until: Instant,
@@ -40,8 +40,8 @@ pub(crate) struct SlowMembers {
     sent: BTreeSet<NodeId>,
 }
 
-/// The ticks for which entries have queued for one follower, and those in which they queued for a majority
-/// too.
+/// The number of ticks in which entries queued for one follower, and in how many of them they also queued for
+/// a majority of the group.
 #[derive(Debug, Default)]
 struct Lag {
     ticks: u32,
@@ -53,7 +53,7 @@ impl SlowMembers {
         self.slow_since.is_some()
     }
 
-    /// Whether a leader's verdict against this node is in force. It ends by itself after [`HOLD`].
+    /// Whether a leader has reported this node as lagging within the last [`HOLD`].
     pub(crate) fn is_blamed(&self, now: Instant) -> bool {
         now < self.blamed_until
     }
@@ -62,7 +62,7 @@ impl SlowMembers {
         self.received.contains(&peer)
     }
 
-    /// A problem for each slow member. `own` is this node.
+    /// A health problem to report for each member with slow links. `own` is this node.
     pub(crate) fn problems(&self, own: NodeId) -> impl Iterator<Item = Problem> {
         self.received.iter().copied().chain(self.is_slow().then_some(own)).map(Problem::slow_links)
     }
@@ -83,7 +83,8 @@ impl SlowMembers {
 }
 
 impl Ownership {
-    /// Called each tick. Judges the links to this node's followers, and acts on the verdicts of its leaders.
+    /// Called each tick. Reports lagging followers, and gives up leadership if this node is reported as
+    /// lagging.
     pub(crate) fn check_link_lag(&mut self, ticks: u32, now: Instant, out: &mut Frames) {
         self.blame_lagging_followers(ticks, now, out);
         let members = &mut self.peers.slow_members;

@@ -15,7 +15,8 @@ const INITIAL_BYTES: u64 = 64 << 10;
 const BYTES_MIN: u64 = 16 << 10;
 const BYTES_MAX: u64 = 8 << 20;
 
-/// The window at about 40 Mbit/s. Above that rate, a backlog may be due to the peer's processor or disk.
+/// The largest send window of a link that counts as slow, reached at about 40 Mbit/s. Above that rate, a
+/// backlog may be due to the peer's processor or disk.
 const SLOW_BYTES_MAX: u64 = 1 << 20;
 
 /// The largest factor by which the window grows in one round trip.
@@ -24,7 +25,7 @@ const GROWTH: u64 = 4;
 /// A measured rate is trusted for this long.
 const MEASUREMENT_LIFETIME: Duration = Duration::from_secs(1);
 
-/// The counters are offsets in the stream of all bytes that have passed the window.
+/// The send window of a link. Its counters are byte offsets in the stream of all frames sent through it.
 #[derive(Debug)]
 pub(super) struct SendWindow {
     size: u64,
@@ -74,7 +75,7 @@ impl SendWindow {
         self.acked
     }
 
-    /// Whether a saturated link delivers steadily, but slowly. A silent peer has failed in another way.
+    /// Whether a saturated link is slow but still delivers. A peer that stops acknowledging does not count.
     pub(super) fn is_slow(&self, now: Instant) -> bool {
         self.size <= SLOW_BYTES_MAX && now.saturating_since(self.acked_at) <= MEASUREMENT_LIFETIME
     }
@@ -122,7 +123,7 @@ impl SendWindow {
         self.size = if round_trip > target {
             self.size.min(fitting).max(BYTES_MIN)
         } else {
-            // A window that is not used up proves nothing about a larger one.
+            // Grow beyond the initial size only while the window is what limits sending.
             let ceiling = if is_limiting { BYTES_MAX } else { INITIAL_BYTES };
             let grown = self.size + (GROWTH - 1) * (offset - self.acked);
             self.size.max(grown.min(fitting).min(ceiling))

@@ -21,16 +21,19 @@ pub(crate) struct DeferredSubscription {
 /// The deferred subscriptions of one request stream.
 #[derive(Debug, Default)]
 pub(crate) struct DeferredSubscriptions {
-    /// By whether the subscription is large, and then by its tag: small ones first, each kind in order.
+    /// The subscriptions to retry, keyed by whether they have many retained messages and by their unique
+    /// number. So small subscriptions come first, and each kind stays in order.
     waiting: BTreeMap<(bool, u64), DeferredSubscription>,
-    /// The last tag of the batch in flight. A shard answers subscriptions in order.
+    /// The unique number of the last subscription in the unanswered batch. A shard answers in order.
     in_flight: Option<u64>,
-    /// The hub queue position that the gateway must reach before the next batch.
+    /// The position in the clean sessions' queue that the gateway must reach before it retries the next
+    /// batch.
     resume_at: Position,
 }
 
 impl DeferredSubscriptions {
-    /// Notes the answer to any subscription, with the end of the hub queue at that time.
+    /// Records the shard's answer to subscription `tag`. `tail` was then the end of the clean sessions'
+    /// queue.
     pub(crate) fn on_answer(&mut self, tag: u64, tail: Position) {
         if self.in_flight.take_if(|last| *last == tag).is_some() || self.waiting.is_empty() {
             self.resume_at = tail;
