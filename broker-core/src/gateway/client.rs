@@ -202,7 +202,8 @@ impl Client<'_> {
         self.flush();
     }
 
-    /// Lets a bridge receive as many messages as any client, so that it can send later ones first.
+    /// Raises a bridge's in-flight window to `inflight_max`, so that the bridge sees later messages and can
+    /// send them first.
     pub(crate) fn widen_bridge_window(&mut self) {
         let Some(connected) = self.conn.connected_mut() else { return };
         connected.limits.receive_max = self.limits.inflight_max;
@@ -228,9 +229,9 @@ pub(super) struct Shared {
     pub(super) ready: Vec<ConnId>,
     /// Connections with acknowledged deliveries that are not proposed to the log yet.
     pub(super) progressed: Vec<ConnId>,
-    /// The deadlines of the connections' barriers, in order. A barrier may have ended earlier.
+    /// The deadlines of the connections' response and SUBACK barriers, in order. An entry may be stale.
     pub(super) barrier_deadlines: VecDeque<(Instant, ConnId)>,
-    /// The memory that the SUBACK barriers of all connections keep alive.
+    /// The bytes of messages that all connections together hold back until a SUBACK is sent.
     pub(super) suback_barrier_bytes: Rc<Cell<u64>>,
     /// Enhanced authentication steps for the driver to verify.
     pub(super) auth_requests: Vec<AuthRequest>,

@@ -117,9 +117,10 @@ impl ConnectedClient {
         self.local_queue.len() + self.cold.retained_barrier.len() + self.cold.qos0_backlog.len()
     }
 
-    /// Makes room for a retained message that is about to be delivered.
+    /// Raises the connection's queue limits by one retained message that is about to be delivered.
     pub(super) fn grant_retained_credit(&mut self, message: &Message, limits: &Limits) {
-        // Most such messages are sent at once. Granting nothing then leaves the cold state unallocated.
+        // With an empty queue the message is usually sent at once, so skip the credit, which would allocate
+        // `cold`.
         if self.local_queue_bytes > 0 || self.cold.suback_barrier.is_some() {
             let credit = &mut self.cold.retained_credit;
             credit.messages = (credit.messages + 1).min(limits.retained_messages_max as usize);
@@ -127,10 +128,10 @@ impl ConnectedClient {
         }
     }
 
-    /// Reduces the credit to the remaining backlog.
+    /// Shrinks the extra queue capacity granted for retained messages to the size of the remaining backlog.
     pub(super) fn trim_retained_credit(&mut self) {
         let credit = self.cold.retained_credit;
-        // The messages behind a SUBACK barrier have not reached the queues yet.
+        // Keep the credit while messages are held for a SUBACK: they are not counted in the queues yet.
         if credit != RetainedCredit::NONE && self.cold.suback_barrier.is_none() {
             self.cold.retained_credit = RetainedCredit {
                 messages: credit.messages.min(self.queued_messages()),

@@ -56,7 +56,7 @@ pub(crate) struct Attaching {
     pub(crate) permissions: Arc<Permissions>,
 }
 
-/// The end of a bridge that a connection is.
+/// Which end of a broker-to-broker bridge a connection represents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum BridgeRole {
     /// The internal connection of a bridge that this node runs. Access rules and rate limits do not apply.
@@ -94,7 +94,8 @@ pub(crate) struct Conn {
     pub(crate) packet_bytes_max: u32,
     /// Whether the connection is in the gateway's `ready` list, scheduled for delivery.
     pub(crate) ready: bool,
-    /// Set if a reconnect could harm the client, which then must not be redirected.
+    /// Set if a reconnect could lose the session or publish the will message. Such a client is not
+    /// redirected.
     pub(crate) reconnect_risk: Option<ReconnectRisk>,
     pub(crate) counters: ConnCounters,
 }

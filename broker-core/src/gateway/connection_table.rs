@@ -301,8 +301,9 @@ impl ConnectionTable {
         self.block_after(receipt, Blocks::Topic(topic.owned()));
     }
 
-    /// Whether `message` must wait for the outcome of a provisional refusal. If so, the caller must
-    /// pass the publish to [`Self::hold_publish`]. See [`refusal_order`](super::inbound::refusal_order).
+    /// Whether `message` must wait because an earlier QoS 2 publish was refused, but may yet prove to be an
+    /// accepted duplicate. If so, the caller must pass the publish to [`Self::hold_publish`]. See
+    /// [`refusal_order`](super::inbound::refusal_order).
     pub(crate) fn awaits_refusal(&self, conn: ConnId, message: &Message) -> bool {
         message.qos != QoS::AtMostOnce
             && self.connected(conn).is_some_and(|connected| {

@@ -1,4 +1,4 @@
-//! The gateway's accessors and delegates. Most of them are released; none holds logic.
+//! The gateway's accessors and forwarding methods. Most are released public API; none holds logic.
 
 use super::Gateway;
 use super::connection::ConnState;
@@ -134,7 +134,7 @@ impl Gateway {
         self.successors.has_hung_up(id)
     }
 
-    /// Whether the node has no memory for the messages of a backup.
+    /// Whether the node has reached its memory limit, so that it cannot load the messages of a backup.
     pub(crate) fn is_memory_exhausted(&self) -> bool {
         self.shared.load_shedder.is_exhausted()
     }

@@ -1,5 +1,5 @@
 //! Checks the volatile state of the connections, and shows their queue cursors to the simulator's state
-//! monitor. Each error is the predicate of a sentence about the node.
+//! monitor. Error texts omit their subject, the node: "has not armed ...".
 
 use super::Gateway;
 use super::connected_client::ConnectedClient;

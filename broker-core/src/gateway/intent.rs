@@ -123,7 +123,8 @@ pub enum Intent {
     ForgetExchanges {
         /// The session.
         session: Attachment,
-        /// Whether the client has answered all PUBRELs. Otherwise only its own publishes are removed.
+        /// Whether to remove the outbound exchanges as well as the inbound ones, because the client has
+        /// answered all PUBRELs.
         releases_too: bool,
     },
 }
@@ -154,14 +155,15 @@ impl IntentQueue {
         }
     }
 
-    /// Takes the oldest intent. If it is a requeued one, its batch remains the last, even if empty.
+    /// Takes the oldest intent. An emptied batch stays in `requeued` until the next call, for
+    /// `pop_rest_of_batch`.
     #[inline]
     pub(super) fn pop(&mut self) -> Option<Intent> {
         while self.requeued.pop_if(|batch| batch.is_empty()).is_some() {}
         self.requeued.last_mut().unwrap_or(&mut self.new).pop_front()
     }
 
-    /// Takes the rest of the batch of the intent that was popped last, if that was a requeued one.
+    /// Takes the remaining intents of the requeued batch that `pop` last took from, if there is one.
     pub(super) fn pop_rest_of_batch(&mut self) -> Option<VecDeque<Intent>> {
         self.requeued.pop()
     }

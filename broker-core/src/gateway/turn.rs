@@ -10,8 +10,8 @@ use crate::event::Event;
 /// accumulated in its sockets.
 const SOCKET_DRAIN_TIME: Duration = Duration::from_secs(1);
 
-/// The clock, timers, counters and output queue of a node. Replicas, leaders, links and the WAL side get
-/// this instead of the [`Gateway`](super::Gateway), so they cannot reach a client.
+/// The clock, timers, counters and output queue of a node. Replicas, leaders, links and the WAL code get this
+/// instead of the [`Gateway`](super::Gateway), so they cannot access client connections.
 #[derive(Debug)]
 pub(crate) struct Turn {
     pub(super) now: Instant,

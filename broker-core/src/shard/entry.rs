@@ -204,7 +204,7 @@ pub enum Op {
     Backlog(Box<BacklogOp>),
     /// [`Op::Progress`] for several sessions of one gateway.
     ProgressBatch(Vec<(Attachment, Vec<(Position, DeliveryStep)>)>),
-    /// Dates the end of connections that have a retained will.
+    /// Records when connections with a retained will message ended, to detect late will messages.
     Will(WillOp),
 }
 

@@ -20,14 +20,14 @@ use std::collections::BTreeMap;
 #[doc(hidden)]
 pub use crate::compat::names::shard_hub::*;
 
-/// The number of queued retained messages from which a hub queue defers large subscriptions.
+/// Once a gateway's queue holds this many retained messages, subscriptions that match many more must wait.
 pub(crate) const RETAINED_WINDOW: u64 = 4_096;
-/// A subscription with at most this many retained messages is small.
+/// A subscription that matches at most this many retained messages gets `SMALL_RETAINED_WINDOW`.
 pub(crate) const SMALL_SUBSCRIPTION: u64 = 64;
-/// Small subscriptions have a larger window, so that they do not wait for a crowd of large ones.
+/// The higher threshold for subscriptions with few retained messages, so that large ones do not starve them.
 const SMALL_RETAINED_WINDOW: u64 = 16 * RETAINED_WINDOW;
 
-/// The backlog from which a hub queue slows its publishers down.
+/// The length of a gateway's queue for clean sessions at which backpressure is applied to publishers.
 const CONGESTED_MESSAGES: u64 = 16_384;
 const CONGESTED_BYTES: u64 = 256 << 20;
 
@@ -48,7 +48,7 @@ pub struct HubQueue {
     filters: SharedMap<TopicFilter, u32>,
     base: Position,
     entries: SharedQueue<HubEntry>,
-    /// The number of entries with a tag. Recomputed by [`HubQueues::new`].
+    /// The number of retained messages in the queue. Recomputed by [`HubQueues::new`].
     #[serde(skip)]
     retained: u64,
     bytes: u64,

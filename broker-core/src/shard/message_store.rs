@@ -20,7 +20,7 @@ use std::fmt;
 use std::iter;
 use std::rc::Rc;
 
-/// Bounds the pause while a backlog from an older version is sealed.
+/// The most segments that one entry creates. Bounds the pause when an upgrade moves a large backlog to disk.
 const SEALS_PER_ENTRY_MAX: usize = 8;
 
 /// Reference-counted messages by offset. Offsets are never reused.
@@ -32,7 +32,7 @@ pub(super) struct MessageStore {
     /// The total size of the messages in memory.
     #[serde(skip)]
     bytes: u64,
-    /// The offsets of these messages are above those of all segments.
+    /// The newest messages, which may later move to a segment on disk. Their offsets follow all segments.
     #[serde(skip)]
     unsealed: SharedMap<Offset, StoredMessage>,
     #[serde(skip)]
@@ -57,7 +57,8 @@ impl MessageStore {
         self.append_as(message, true)
     }
 
-    /// Adds a message with one reference. Unless it `is_pinned`, only the current entry may add more.
+    /// Adds a message with one reference. If `is_pinned`, it stays in memory. Otherwise it may move to disk,
+    /// so only the log entry being applied may add references.
     pub(super) fn append_as(&mut self, message: Rc<Message>, is_pinned: bool) -> Offset {
         let offset = self.next;
         self.next = offset.next();
@@ -166,7 +167,7 @@ impl MessageStore {
         self.segments.policy.is_some()
     }
 
-    /// Makes the messages from before segments were enabled sealable, except for `pinned`.
+    /// Allows the messages stored before segments were enabled to move to disk, except for `pinned`.
     pub(super) fn unpin_except(&mut self, pinned: &BTreeSet<Offset>) {
         for (offset, stored) in self.by_offset.clone().iter().filter(|(offset, _)| !pinned.contains(offset)) {
             self.by_offset.remove(offset);
@@ -175,7 +176,7 @@ impl MessageStore {
         }
     }
 
-    /// Seals the oldest messages while more than the policy allows are unsealed.
+    /// Moves the oldest messages into segments while the unsealed ones exceed the policy's memory limit.
     pub(super) fn seal_excess(&mut self, shard: ShardId, level: FeatureLevel) {
         let Some(policy) = self.segments.policy else { return };
         for _ in 0..SEALS_PER_ENTRY_MAX {

@@ -389,7 +389,8 @@ impl Participants {
         effects: &mut Vec<Effect>,
     ) -> bool {
         let message = messages.get(offset).clone();
-        // Without group queues, shared messages stay in memory, so their limits always apply.
+        // A shared subscription's message cannot move to disk here, so the queue limits are never lifted for
+        // it.
         let limits = if recipient.group.is_some() {
             *limits
         } else {

@@ -74,7 +74,7 @@ pub enum PeerOp {
         /// The rules. `None` allows every topic.
         rules: Option<Rc<ReadRules>>,
     },
-    /// Like [`PeerOp::Publish`], for a retained will that a newer retained message may have superseded.
+    /// Like [`PeerOp::Publish`], for a retained will message that a newer retained publish may supersede.
     #[non_exhaustive]
     PublishDue {
         /// The message, without its expiry.

@@ -58,7 +58,7 @@ impl RetainedMessages {
         &self.writes
     }
 
-    /// Records that the last [`RetainedMessages::set`], of `message`, was a client's publish at `at`.
+    /// Records `at` as the time at which a client published `message`. Call after [`RetainedMessages::set`].
     pub(super) fn date_write(&mut self, message: &Message, at: WallTime) {
         match self.by_topic.get(&message.topic) {
             Some(offset) => _ = self.writes.stored_at.insert(*offset, at),
@@ -68,8 +68,9 @@ impl RetainedMessages {
 
     /// Whether the last write of the topic of `will` came from another client, and after `due_at`.
     ///
-    /// The will's own client is no rival. Its old connection may have written after `due_at`, which is only a
-    /// lower bound, and its next connection gets no CONNACK before the will is applied.
+    /// A write by the will message's own client does not count. Its old connection may have written after
+    /// `due_at`, which is only a lower bound, and its next connection gets no CONNACK before the will message
+    /// is applied.
     pub(super) fn supersedes(&self, will: &Message, due_at: WallTime, messages: &MessageStore) -> bool {
         match self.by_topic.get(&will.topic) {
             Some(offset) => {

@@ -39,7 +39,7 @@ pub(super) struct Group {
     /// The number of peers in `members`.
     #[serde(skip)]
     peers: usize,
-    /// The cursor over the clients, plus [`NODE_TURN`] times the cursor over the nodes.
+    /// Two round-robin cursors: the low 32 bits select a client, and the high 32 bits a node.
     turn: u64,
 }
 
@@ -324,10 +324,9 @@ impl Groups {
         Some(group.take_turn(chosen))
     }
 
-    /// Chooses the shared subscription member for a message that bypasses the log: the member at
-    /// index `rotation`, wrapping around. The connected members take the turns of the others in
-    /// round-robin order, and only such a turn scans the group. Does not advance the replicated
-    /// round-robin cursor.
+    /// Chooses the shared subscription member for a message that bypasses the log: the member at index
+    /// `rotation`, wrapping around. If that member is disconnected, scans the group and picks among the
+    /// connected members in rotation. Does not advance the replicated round-robin cursor.
     fn pick_volatile(
         &self,
         filter: &TopicFilter,

@@ -200,6 +200,6 @@ pub enum Effect {
         /// The reason.
         reason: DropReason,
     },
-    /// A late will was not published, because another client had written its topic since it was due.
+    /// A late will message was not published, because another client had written its topic since it was due.
     WillSuperseded(Rc<Message>),
 }

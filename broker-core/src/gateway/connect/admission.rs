@@ -127,7 +127,8 @@ impl Admission {
         let keep_alive_s = negotiate_keep_alive(&connect, limits)?;
         let assigned = connect.client_id.is_empty();
         let is_placeholder = is_peer && !is_node(&connect.client_id);
-        // A bridge derives the topic from the identifier that it sends, which may be replaced below.
+        // Detect a bridge's state will message now: its topic contains the client identifier as sent, which
+        // may be replaced below.
         let is_bridge_will =
             connect.will.as_ref().is_some_and(|will| is_bridge_state_of(&connect.client_id, &will.topic));
         if !is_placeholder {
@@ -142,7 +143,7 @@ impl Admission {
         let will =
             connect.will.take().map(|will| validate_will(will, &connect.client_id, &permissions, limits));
         let will = match will.transpose() {
-            // Mosquitto bridges set this will by default, and work without it.
+            // Mosquitto bridges set this will message by default and work without it, so accept the CONNECT.
             Err(refusal) if is_bridge_will && refusal.reason == ReasonCode::NotAuthorized => None,
             will => will?,
         };
@@ -393,7 +394,7 @@ fn session_expiry(connect: &Connect) -> u32 {
     }
 }
 
-/// The risk that follows from a CONNECT and the granted session expiry interval.
+/// Whether forcing this client to reconnect could lose its session or publish its will message.
 fn reconnect_risk(connect: &Connect, is_id_assigned: bool, expiry_s: u32) -> Option<ReconnectRisk> {
     // A client usually repeats its CONNECT, so Clean Start would discard even a durable session.
     if connect.clean_start || is_id_assigned || expiry_s < RECONNECT_TIME_S {

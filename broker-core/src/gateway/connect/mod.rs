@@ -290,7 +290,8 @@ impl Gateway {
             expiry_s: attaching.expiry_s,
             window: attaching.receive_max,
             will,
-            // This queues the old connection's progress ahead of the attach, whose new epoch would fence it.
+            // `freeze` proposes the old connection's delivery progress now. After the attach, the session's
+            // new epoch would fence that progress.
             old: self.freeze(&connect.client_id, &claim),
             expected: Expected::Anything,
         };

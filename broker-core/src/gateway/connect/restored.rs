@@ -15,13 +15,13 @@ use crate::shard::Attachment;
 use crate::shard::admin::record::Exchanges;
 
 impl Gateway {
-    /// Provides the open exchanges of the session whose attach is confirmed next.
+    /// Stores the QoS 2 exchanges, restored from a backup, of the session that gets the next CONNACK.
     pub(crate) fn expect_exchanges(&mut self, session: Attachment, exchanges: Exchanges) {
         self.restored = Some(Box::new((session, exchanges)));
     }
 
-    /// Takes over the exchanges of a connection that was just sent CONNACK. Its PUBRELs precede
-    /// every PUBLISH, so the client frees each identifier before the broker reuses it.
+    /// Hands the restored QoS 2 exchanges to a connection that was just sent CONNACK, and resends their
+    /// PUBRELs. These precede every PUBLISH, so the client frees each identifier before the broker reuses it.
     pub(super) fn resume_exchanges(&mut self, id: ConnId, session: Attachment) {
         let Some((_, exchanges)) = self.restored.take().map(|boxed| *boxed).filter(|(of, _)| *of == session)
         else {
@@ -32,7 +32,7 @@ impl Gateway {
             client.shared.intents.push(Intent::ForgetExchanges { session, releases_too: false });
         }
         client.connected().cold.restored = Some(Box::new(exchanges));
-        // A bridge has no remote connection yet.
+        // A local bridge is not connected to the remote broker yet, so its PUBRELs are resent later.
         if !client.conn.is_local_bridge() {
             self.resend_restored_releases(id);
         }
@@ -53,7 +53,7 @@ impl Gateway {
 }
 
 impl Client<'_> {
-    /// Whether `publish` repeats a message that the source of the backup had accepted.
+    /// Whether `publish` retransmits a QoS 2 message that was accepted before the backup was taken.
     pub(in crate::gateway) fn repeats_restored_publish(&mut self, publish: &Publish) -> bool {
         let Some((packet, exchanges)) = publish.id.zip(self.restored_exchanges()) else { return false };
         let is_repeat = publish.dup && publish.qos == QoS::ExactlyOnce && exchanges.inbound.contains(&packet);

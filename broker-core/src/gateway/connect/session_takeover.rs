@@ -202,7 +202,7 @@ impl Gateway {
     }
 }
 
-/// Spends the receipt of an attach, and returns its connection.
+/// Consumes the receipt (the token for a pending response) of a CONNACK, and returns its connection.
 pub(super) fn spend_connack(receipt: Receipt, committed: Committed) -> ConnId {
     let id = receipt.conn();
     assert_eq!(receipt.spend(committed), ResponseKind::ConnAck, "the response to an attach must be CONNACK");

@@ -165,7 +165,8 @@ impl Client<'_> {
         filter: &TopicFilter,
         text: &ByteString,
     ) -> Result<TopicFilter, ReasonCode> {
-        // The access rules for a message's own topic could not be applied to its dead letter.
+        // Only this node's bridges may subscribe to dead-letter topics. A client could otherwise bypass the
+        // access rules of a message's original topic.
         if filter.levels().next() == Some(DEAD_LETTER_LEVEL) {
             if self.conn.is_local_bridge() {
                 return Ok(filter.clone());

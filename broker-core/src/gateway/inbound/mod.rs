@@ -139,8 +139,9 @@ impl Gateway {
             while let Some(intent) = self.shared.intents.pop() {
                 let Some(id) = ordered_conn(&intent) else { return Some(intent) };
                 let Some(connected) = self.conns.connected_mut(id) else { return Some(intent) };
-                // Otherwise the messages that must precede the SUBACK could not be told from the new
-                // subscription's own, which must follow it.
+                // A SUBSCRIBE waits while the response barrier awaits earlier messages. Those must precede
+                // the SUBACK, and could not be told from the new subscription's messages, which must follow
+                // it.
                 let awaits_messages =
                     matches!(intent, Intent::Subscribe { .. }) && connected.cold.response_barrier.is_some();
                 let is_settled = connected.uncommitted == 0 && !awaits_messages;
@@ -151,7 +152,7 @@ impl Gateway {
                     return Some(intent);
                 }
                 let held_before = connected.order.len() - 1;
-                // The rest of the intent's batch would be held too, so it moves in one step.
+                // The later intents of this batch must wait behind the held one, so hold them all at once.
                 if let Some(rest) = self.shared.intents.pop_rest_of_batch() {
                     connected.order.hold_all(rest);
                 }
@@ -292,7 +293,7 @@ impl Client<'_> {
             let ConnState::Open(connected) = &mut self.conn.state else {
                 return Ok(StopReason::FirstPacket(frame));
             };
-            // A closing connection discards the packet, but its client is not silent.
+            // Restart the keep-alive timeout even if the connection is closing and discards the packet.
             connected.keep_alive.restart(self.shared.turn.now);
             if connected.order.is_closing() {
                 return Ok(StopReason::NoMorePackets);
@@ -413,7 +414,8 @@ impl Client<'_> {
                     self.conn.connected_mut().and_then(|connected| connected.cursors.get_mut(shard))
                     && let Some(cache) = &mut cursor.cache
                 {
-                    // The drop is committed, so these messages cannot reappear behind later ones.
+                    // The log entry that drops these undeliverable messages is committed, so a crash cannot
+                    // redeliver them out of order.
                     cache.drop_below(cursor.dropped);
                 }
                 self.schedule_delivery();

@@ -63,7 +63,8 @@ impl Client<'_> {
             self.connected().cold.rate_limiter.charge_publish(rates, now);
         }
         let topic = self.resolve_topic(&publish)?;
-        // A site in this list would keep the message off the bridges to that site.
+        // Strip the user properties that list the sites a message has visited. A client could forge them to
+        // stop bridges from forwarding the message to those sites.
         if !publish.properties.user.is_empty() && self.conn.bridge.is_none() && !self.conn.is_peer {
             message::remove_sites(&mut publish.properties.user);
         }

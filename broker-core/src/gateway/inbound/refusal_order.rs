@@ -123,7 +123,7 @@ impl UnconfirmedRefusals {
         self.provisional.contains(&id)
     }
 
-    /// Whether a refusal that may still be withdrawn blocks `topic`.
+    /// Whether messages on `topic` must wait for a refused QoS 2 publish whose PUBREC may still be a success.
     pub(crate) fn blocks_provisionally(&self, topic: &TopicName) -> bool {
         self.publishes.iter().any(|(id, blocks)| blocks.covers(topic) && self.is_provisional(*id))
     }

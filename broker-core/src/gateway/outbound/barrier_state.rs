@@ -9,7 +9,7 @@ use crate::topic::trie::SubscriptionTrie;
 use std::cell::Cell;
 use std::rc::Rc;
 
-/// The responses that wait for earlier messages. It exists only while the barrier is up.
+/// Holds back a connection's responses until the queued or retained messages that precede them are sent.
 #[derive(Debug)]
 pub(crate) struct ResponseBarrier {
     pub(super) deadline: Instant,
@@ -21,26 +21,28 @@ pub(crate) struct ResponseBarrier {
 }
 
 impl ResponseBarrier {
-    /// Whether `packet` must wait. PUBREL belongs to a delivery, and a SUBSCRIBE is not even routed while
-    /// the barrier is up.
+    /// Whether `packet` must be held back. PUBREL never is, because it is part of a message delivery. No
+    /// SUBACK can occur, because SUBSCRIBE packets wait while the barrier exists.
     pub(crate) fn holds(&self, packet: &Packet) -> bool {
         use Packet::{PingResp, PubAck, PubComp, PubRec, UnsubAck};
         !self.is_abandoned && matches!(packet, PubAck(_) | PubRec(_) | PubComp(_) | UnsubAck(_) | PingResp)
     }
 }
 
-/// The messages that wait for a SUBACK. Those of a shard's queue wait in that queue instead.
+/// Holds back a new subscription's messages until its SUBACK is sent. Messages from a shard's queue stay in
+/// that queue instead.
 #[derive(Debug)]
 pub(crate) struct SubackBarrier {
     pub(super) filters: SubscriptionTrie<(), ()>,
-    /// Whether the connection had subscriptions before. A message from a shard's queue implies that.
+    /// Whether the connection had subscriptions before this SUBSCRIBE. Receiving a message from a shard's
+    /// queue implies that it had.
     pub(super) has_older_subscriptions: bool,
-    /// Set once a message waits that an older subscription may be owed.
+    /// When to stop waiting for the SUBACK. Set once a held message may also match an older subscription.
     pub(super) deadline: Option<Instant>,
     pub(super) deliveries: Vec<Delivery>,
     /// The number of `deliveries` without RETAIN.
     pub(super) live: u32,
-    /// The memory that `deliveries` keep alive.
+    /// The memory used by the messages in `deliveries`.
     pub(super) bytes: u64,
     /// The sum of `bytes` over all barriers of the node.
     pub(super) node_bytes: Rc<Cell<u64>>,
@@ -57,7 +59,7 @@ impl SubackBarrier {
         self.bytes
     }
 
-    /// Whether a message waits that an older subscription may be owed.
+    /// Whether the wait has a timeout, because a held message may also match an older subscription.
     pub(crate) fn has_deadline(&self) -> bool {
         self.deadline.is_some()
     }

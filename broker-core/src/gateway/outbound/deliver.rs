@@ -364,7 +364,8 @@ impl Client<'_> {
         if !maybe_sent && message.is_expired(self.shared.turn.wall) {
             return Err(DropReason::Expired);
         }
-        // A subscription below `$dead-letter` may be older than the reservation of those topics.
+        // Also withhold dead letters from clients: a subscription may date from before `$dead-letter` was
+        // reserved for bridges.
         if !connected.permissions.allows(Action::Subscribe, &message.topic)
             || (message.topic.is_dead_letter() && !self.conn.is_local_bridge())
         {

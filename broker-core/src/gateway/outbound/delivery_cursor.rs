@@ -72,8 +72,8 @@ impl DeliveryCursor {
         }
     }
 
-    /// Whether the acknowledged messages take a quarter of a pushed queue's limits. They count against those
-    /// limits until they are reported, so the caller must then report them at once.
+    /// Whether acknowledgements must be reported to the shard now, because the acknowledged messages fill a
+    /// quarter of the queue's limits. The shard counts them as queued until they are reported.
     pub(super) fn take_due_progress(&mut self, limits: &Limits) -> bool {
         let (acknowledged, in_flight) = (self.progress.len() as u64, u64::from(self.window.in_flight()));
         let Some(cache) = self.cache.as_mut().filter(|_| acknowledged > 0) else { return false };
@@ -160,7 +160,8 @@ impl DeliveryCursors {
         self.0.awaited.contains(&shard)
     }
 
-    /// Whether `shard` must wait because shards retransmit one at a time, once all have reported their positions.
+    /// Whether delivery from `shard` must wait. Retransmission starts once all shards have reported their
+    /// queue positions, and proceeds one shard at a time.
     pub(crate) fn awaits_retransmissions(&self, shard: ShardId) -> bool {
         let first = self.iter().find(|cursor| cursor.window.has_retransmissions());
         !self.0.awaited.is_empty() || first.is_some_and(|cursor| cursor.shard != shard)

@@ -34,7 +34,7 @@ use crate::shard::{Attachment, ShardState};
 use crate::topic::TopicFilter;
 use std::rc::Rc;
 
-/// The longest time that a packet waits only to keep the order of a single node.
+/// The longest time that a barrier delays a packet to reproduce the packet order of a standalone broker.
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Gateway {
@@ -105,7 +105,8 @@ impl Gateway {
         if let Some(connected) = client.conn.connected_mut() {
             connected.grant_retained_credit(message, client.limits);
         }
-        // No older subscription is owed this copy, so it may wait for as long as the SUBACK does.
+        // This retained message is only for the new subscription, so it waits for the SUBACK without a
+        // timeout.
         if client.awaits_suback(message) {
             return client.hold_for_suback(&mut LiveMessage::owned(message), options);
         }
@@ -191,7 +192,8 @@ impl Gateway {
     ) {
         let Some(conn) = self.conns.of_session(session) else { return };
         if let Some(mut client) = self.client(conn) {
-            // This includes live messages with Retain As Published. A stalled client still loses its backlog.
+            // Any message with RETAIN set raises the queue limits, even a live one with Retain As Published.
+            // The QoS 0 backlog of a stalled client is still dropped.
             if retain && let Some(connected) = client.conn.connected_mut() {
                 connected.grant_retained_credit(message, client.limits);
             }
@@ -268,7 +270,7 @@ impl Gateway {
     /// Like [`Gateway::pump`], for queues that shard leaders push to this gateway.
     pub fn pump_queue_caches(&mut self) {
         self.pump_ready(|client| {
-            // The last retransmission unblocks the shards that the first pass has skipped.
+            // Make two passes: the first skips shards that must wait for another shard's retransmissions.
             if client.conn.connected().is_some_and(|connected| connected.cold.retransmits_first) {
                 client.pump_queue_caches()?;
             }

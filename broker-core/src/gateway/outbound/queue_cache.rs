@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-/// The number of positions beyond the send window that a local slice includes. It bounds the search for
-/// undeliverable messages, which passes the empty slots that expired messages have left.
+/// How many queue positions beyond the send window a `LocalSlice` exposes. This bounds the scan for
+/// undeliverable messages, which must skip the empty slots of expired messages.
 const LOOKAHEAD: u64 = 1 << 16;
 
 /// A request to a shard leader to push a session's queue.

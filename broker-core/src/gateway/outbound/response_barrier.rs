@@ -10,7 +10,7 @@ use crate::base::ids::ShardId;
 use crate::codec::packet::Packet;
 use crate::gateway::client::Client;
 
-/// A barrier is abandoned once it holds this many responses.
+/// Once this many responses are held back, they are sent without waiting for the earlier messages.
 const RESPONSES_MAX: usize = 1_024;
 
 impl Client<'_> {
@@ -35,7 +35,8 @@ impl Client<'_> {
         self.schedule_delivery();
     }
 
-    /// Raises the barrier, unless it is up. The caller must make sure that a delivery pass follows.
+    /// Starts holding back responses, if it has not yet. The caller must make sure that a delivery pass
+    /// follows.
     pub(super) fn raise_response_barrier(&mut self) -> &mut ResponseBarrier {
         let deadline = self.shared.turn.now + BARRIER_TIMEOUT;
         if self.response_barrier().is_none() {

@@ -13,7 +13,7 @@ use crate::probe::Probe;
 use crate::topic::TopicFilter;
 use crate::topic::trie::SubscriptionTrie;
 
-/// The memory that all SUBACK barriers of a node may keep alive.
+/// The maximum bytes of messages that all connections of a node may hold back until a SUBACK.
 const NODE_BYTES_MAX: u64 = 128 << 20;
 
 impl Client<'_> {
@@ -58,8 +58,8 @@ impl Client<'_> {
         let bytes = live.message().size() + size_of::<Message>() as u64;
         barrier.bytes += bytes;
         barrier.node_bytes.update(|sum| sum + bytes);
-        // The order yields to the limits: waiting must not cost a message. Retained messages do not count
-        // in number, because a single node also queues them all at once.
+        // At the queue limits, send the held messages before the SUBACK rather than drop any. Retained
+        // messages are exempt from the count limit, because a standalone node also queues them all at once.
         let bytes_max = limits.queue_bytes_max.saturating_add(limits.outbox_bytes_max.into());
         let is_full = barrier.live >= limits.queue_messages_max || barrier.bytes >= bytes_max;
         if is_full || barrier.node_bytes.get() >= NODE_BYTES_MAX {
@@ -67,8 +67,8 @@ impl Client<'_> {
         }
     }
 
-    /// Limits the wait for a message that may be owed to an older subscription, which a shard without a
-    /// quorum must not block.
+    /// Starts the timeout for holding messages, if the client has older subscriptions. A SUBACK that waits
+    /// for a shard without a quorum must not block their messages indefinitely.
     pub(super) fn start_suback_timeout(&mut self) {
         let deadline = self.shared.turn.now + BARRIER_TIMEOUT;
         let barrier = self.connected().cold.suback_barrier.as_mut().expect("the barrier is up");

@@ -24,17 +24,17 @@ pub enum AdminOp {
     ChangeSettings(SettingsChange),
     /// Ends the session of a client, and closes its connection.
     DeleteSession(ByteString),
-    /// Ends all sessions of a user whose home is this shard.
+    /// Ends those sessions of a user that have this shard as their home shard.
     DeleteSessionsOf(ByteString),
-    /// Changes nothing. A state that has applied it includes everything acknowledged before.
+    /// A no-op read barrier: a replica that has applied it has applied all previously acknowledged writes.
     Barrier,
     /// A step of loading a backup.
     Restore(RestoreOp),
-    /// Removes the inbound [`Exchanges`] of a restored session, which its gateway has taken over.
+    /// Removes a restored session's open inbound QoS 2 [`Exchanges`], which its gateway now tracks.
     ForgetExchanges {
         /// The session.
         session: Incarnation,
-        /// Whether the client has also answered all PUBRELs.
+        /// Whether to remove the outbound exchanges too, because the client has answered all PUBRELs.
         releases_too: bool,
     },
     /// Checks that a bridge's connection is still the latest of its session.

@@ -21,7 +21,7 @@ pub(crate) const ITEM_BYTES: u64 = 32;
 pub enum Record {
     /// A durable session.
     Session(Box<SessionBackup>),
-    /// A will that is due because its session does not survive a restore, or has already ended.
+    /// A will message to publish on restore, because its session is not restored or has already ended.
     Will(WillBackup),
     /// The packet identifiers of a session's QoS 2 publishes that await PUBREL.
     Inbound {
@@ -39,7 +39,7 @@ pub enum Record {
         /// The position in the queue, which determines the packet identifier.
         position: Position,
     },
-    /// A message, and the queues in which it is next.
+    /// A queued message, stored once for all session queues that have it as their next message.
     Queued {
         /// The message.
         message: Rc<Message>,
@@ -57,7 +57,7 @@ pub struct SessionBackup {
     pub key: Incarnation,
     /// The client identifier.
     pub client_id: ByteString,
-    /// The user who owns the session. Without an owner, the first user to resume it becomes one.
+    /// The user who owns the session. If `None`, the first user to resume the session becomes its owner.
     pub owner: Option<Owner>,
     /// The session expiry interval in seconds; `u32::MAX` never expires.
     pub expiry_s: u32,

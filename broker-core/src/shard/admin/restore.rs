@@ -45,8 +45,8 @@ pub enum RestoreOp {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the fields are described with their variants")]
 pub enum RestoreItem {
-    /// Creates a disconnected session on its home shard, without its will and timers. The shards in
-    /// `consuming` have a queue for it.
+    /// Creates a disconnected session on its home shard; `Timers` adds its will message and expiry later. The
+    /// shards in `consuming` have a queue for the session.
     Session { session: Box<SessionBackup>, consuming: ShardSet },
     /// Creates the queue and routes of a session whose home is another shard.
     Participant {

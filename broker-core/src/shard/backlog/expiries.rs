@@ -10,12 +10,13 @@ use std::rc::Rc;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(in crate::shard) struct Expiries {
     pub(super) earliest: WallTime,
-    /// For each message that expires, one more than its seconds after `earliest`, rounded up.
+    /// Each message's expiry in seconds after `earliest`, rounded up, plus 1 to be nonzero. `None` if it
+    /// never expires.
     seconds: Rc<[Option<NonZeroU32>]>,
 }
 
 impl Expiries {
-    /// `None` if no message expires.
+    /// Collects the expiry times of `messages`. `None` if no message expires.
     pub(super) fn of(messages: &[(Offset, StoredMessage)]) -> Option<Self> {
         let times = || messages.iter().map(|(_, stored)| stored.message.expires_at);
         let earliest = times().flatten().min()?;

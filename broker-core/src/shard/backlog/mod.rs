@@ -34,10 +34,11 @@ pub enum BacklogOp {
     SetPolicy(BacklogPolicy),
     /// Replaces a sparse segment by a segment of its remaining messages.
     Compact(SegmentId, Messages),
-    /// Replaces the list of sessions that are full across shards. It is in ascending order.
+    /// Replaces the sorted list of sessions whose queues, summed over all shards, have reached their limit.
     SetFullSessions(Vec<Incarnation>),
-    /// Raises a federated node to level 4 without enabling group queues. Such a node passes the messages of a
-    /// group on to its peers, and migrates them with sessions, so they must stay assigned and in memory.
+    /// Raises a federated node to feature level 4 without enabling a queue for each shared subscription. Such
+    /// a node forwards shared messages to its peers and migrates them with sessions, so the messages must
+    /// stay assigned to a member and in memory.
     ForgoGroupQueues,
     /// Drops the expired messages in these parts of queues, unless they may have been sent.
     DropExpired(Vec<QueueRange>),
@@ -60,7 +61,7 @@ pub(crate) enum Lookup {
     Gone,
 }
 
-/// The bytes that a message of `size` counts towards the sizes of a [`BacklogPolicy`].
+/// The message's `size` plus a fixed overhead, as counted against the byte limits of a [`BacklogPolicy`].
 pub(crate) fn weight(size: u64) -> u64 {
     size + 64
 }

@@ -29,10 +29,10 @@ pub(crate) struct Segment {
     pub(crate) id: SegmentId,
     pages: Rc<[PageEntry]>,
     index: Rc<[IndexEntry]>,
-    /// The weight of all messages in the file, and of those that are still referenced.
+    /// The size, with overhead, of all messages in the file. `live_weight` counts only referenced messages.
     weight: u64,
     pub(crate) live_weight: u64,
-    /// In a snapshot from feature level 4 on, this follows the other fields.
+    /// The messages' expiry times. Snapshots encode them separately, from feature level 4 on.
     #[serde(skip)]
     pub(in crate::shard) expiries: Option<Expiries>,
 }

@@ -42,7 +42,7 @@ pub(crate) struct Segments {
     expiring: BTreeSet<(WallTime, Offset)>,
     /// Node-local: the files that are not on disk yet. The node's own snapshots include them.
     pub(in crate::shard) unwritten: SharedMap<SegmentId, Bytes>,
-    /// Node-local.
+    /// The pages read back from disk. Not replicated.
     cache: PageCache,
     /// Node-local: the cache misses, each with the session to wake. Readers borrow the state immutably.
     misses: RefCell<BTreeSet<(Offset, Option<Incarnation>)>>,
@@ -138,7 +138,7 @@ impl Segments {
     ) {
         let (mut segment, file) =
             Segment::encode(shard, messages, self.policy.map_or(0, |policy| policy.segment_bytes));
-        // A snapshot of a lower level omits the times, so replicas would disagree about them.
+        // Snapshots of lower feature levels omit expiry times, so recording them would make replicas diverge.
         if level >= FeatureLevel::EAGER_EXPIRY {
             segment.expiries = Expiries::of(messages);
         }
@@ -245,7 +245,8 @@ impl Segments {
         offsets().map(|offset| Some((offset, self.cached(offset)?.clone()))).collect()
     }
 
-    /// Requests the pages of a prefix of `offsets`. `session` is woken when the first arrives.
+    /// Requests disk reads for the first `offsets`, up to the read-ahead limit. `session` is woken when the
+    /// first page is loaded.
     pub(in crate::shard) fn request(
         &self,
         offsets: impl Iterator<Item = Offset>,
@@ -293,7 +294,8 @@ impl Segments {
         true
     }
 
-    /// Evicts pages. The readers of all loaded pages must have run since they were woken.
+    /// Evicts pages beyond the cache size. Call this only after the sessions woken for loaded pages have read
+    /// them.
     pub(crate) fn trim_cache(&mut self) {
         self.cache.trim(if buggify!(EvictPages) { 0 } else { self.cache_bytes_max() });
     }

@@ -143,7 +143,8 @@ fn encodings_of_group_queues_are_stable() {
     let options = SubscriptionOptions { qos: QoS::AtLeastOnce, ..SubscriptionOptions::default() };
     let filters = vec![(TopicFilter::parse(&"$share/g/t".into()).expect("valid"), options)];
     apply(&mut state, Op::Subscribe { session, subscription_id: None, filters });
-    // The member takes the first message with a lower QoS, and is lost before the second.
+    // The group's only member is assigned the first message at a lower QoS, and disconnects before the
+    // second.
     for op in [
         Op::Report(Rc::new(message())),
         Op::GatewayLost(GatewayId::default()),
@@ -162,7 +163,7 @@ fn encodings_of_group_queues_are_stable() {
 
 const LATER: WallTime = WallTime::from_millis(10_000);
 
-/// An absent session whose queue has `lasting` messages, and then `expiring` ones.
+/// A disconnected session whose queue has `lasting` messages without expiry, then `expiring` ones with it.
 fn with_expiring(lasting: usize, expiring: u64) -> ShardState {
     let mut state = upgraded(lasting);
     apply(&mut state, Op::Level(FeatureLevel::EAGER_EXPIRY));
@@ -178,7 +179,7 @@ fn with_expiring(lasting: usize, expiring: u64) -> ShardState {
 
 #[test]
 fn expiry_takes_bounded_steps_and_leaves_bounded_gaps() {
-    // Behind a lasting message, the positions 4,095 and 8,191 keep theirs.
+    // Behind an unexpired message, every 4,096th position (4,095 and 8,191) keeps its expired message.
     for (lasting, kept) in [(0, 0), (1, 3)] {
         let snapshot = with_expiring(lasting, 9_000).snapshot();
         let mut state = ShardState::restore_standalone(&snapshot).expect("a fresh snapshot decodes");

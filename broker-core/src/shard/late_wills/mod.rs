@@ -1,4 +1,4 @@
-//! Keeps a late will from replacing a newer retained message.
+//! Prevents a will message that is published late from replacing a newer retained message.
 //!
 //! A single node publishes a will before the device can connect again. A cluster can be later by a lease or
 //! an election, and a device that returns under another client identifier has then already retained
@@ -15,11 +15,11 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 pub(super) use writes::RetainedWrites;
 
-/// A will that reaches its topic within this time is always published, unless its gateway was lost. A
-/// healthy cluster thus publishes every will, also on a topic that other clients write all the time.
+/// A will message delayed by at most this long is always published, unless its gateway was lost. A healthy
+/// cluster thus publishes every will message, even on a topic that other clients write all the time.
 const ON_TIME: Duration = Duration::from_millis(250);
 
-/// Tells a session's home shard when connections with a retained will ended.
+/// Tells a session's home shard when connections with a retained will message ended.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum WillOp {
@@ -43,10 +43,10 @@ pub(super) struct ConnectionEnd {
     is_gateway_lost: bool,
 }
 
-/// When a single node would have published a will.
+/// The time at which a will message was due: when a standalone broker would have published it.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct WillDue {
-    /// In the time of the will's home shard.
+    /// The due time, on the clock of the session's home shard.
     at: WallTime,
     /// The home shard's time when the will was sent to the topic's shard. The clocks of shards differ, so
     /// the receiver uses only the difference from `at`.
@@ -55,22 +55,22 @@ pub struct WillDue {
 }
 
 impl WillDue {
-    /// The time on the receiver's clock, which reads `now`, after which a write supersedes the will. `None`
-    /// if the will is on time.
+    /// The will message's due time on the receiving shard's clock, which reads `now`. A retained publish
+    /// after that time supersedes the will message. `None` if the will message is not late.
     pub(super) fn superseded_after(self, now: WallTime) -> Option<WallTime> {
         let lateness = self.sent_at.saturating_since(self.at);
         (self.is_gateway_lost || lateness > ON_TIME).then(|| now.saturating_sub(lateness))
     }
 }
 
-/// The times from which a home shard derives when its retained wills were due.
+/// The times from which a home shard derives when its sessions' retained will messages were due.
 ///
 /// Expiry and will delays count from the *latest* possible end of a connection, so that they never fire
 /// early. These are the *earliest* possible times, so that a device cannot have returned before them.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct WillTimes {
     pub(super) alive_at: BTreeMap<GatewayId, WallTime>,
-    /// The sessions whose connection has ended, and whose retained will is not published yet.
+    /// The sessions whose connection has ended, and whose retained will message is not published yet.
     pub(super) ends: SharedMap<Incarnation, ConnectionEnd>,
 }
 
@@ -84,7 +84,7 @@ impl WillTimes {
         self.ends.get_or_insert_with(&session, || ConnectionEnd { at, is_gateway_lost });
     }
 
-    /// Ends the connection of `session` at the last time at which its lost `gateway` was alive.
+    /// Records that the connection of `session` ended when its lost `gateway` was last known to be alive.
     pub(super) fn on_orphaned(&mut self, session: Incarnation, gateway: GatewayId) {
         if let Some(at) = self.alive_at.get(&gateway) {
             self.on_closed(session, *at, true);
@@ -95,7 +95,7 @@ impl WillTimes {
         self.alive_at.retain(|gateway, _| !gateway.is_covered_by(lost));
     }
 
-    /// Removes the end of the connection of `session`, and returns when its will with this `delay` was due.
+    /// Takes the recorded disconnect time of `session`, and adds `delay` to get its will message's due time.
     pub(super) fn take_due(
         &mut self,
         session: Incarnation,

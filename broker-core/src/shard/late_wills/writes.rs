@@ -8,18 +8,19 @@ use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use xxhash_rust::xxh64::xxh64;
 
-/// The number of deletions that a shard remembers. A deleted topic counts against no other limit.
+/// How many deletions of retained messages a shard remembers. No other limit bounds them.
 const DELETIONS_MAX: usize = 4_096;
 
-/// The clients' writes of retained messages. Wills are not recorded, so they never supersede each other.
+/// When clients last set or deleted retained messages. Will messages are not recorded, so one never
+/// supersedes another.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(in crate::shard) struct RetainedWrites {
     pub(in crate::shard) stored_at: SharedMap<Offset, WallTime>,
-    /// Oldest first.
+    /// The most recent deletions of retained messages, oldest first.
     pub(in crate::shard) deletions: VecDeque<Deletion>,
 }
 
-/// A retained publish with an empty payload. The names are hashed, because each may have 64 KiB.
+/// A retained publish with an empty payload. Topic and client identifier are hashed, as each may be 64 KiB.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub(in crate::shard) struct Deletion {
     topic: u64,

@@ -12,7 +12,7 @@ use crate::shard::queue::{Queued, Slot};
 use crate::shard::verdict::Effect;
 use bytestring::ByteString;
 
-/// The limits for messages that can move to disk.
+/// The queue limits for messages that can move to disk: none if the backlog policy has lifted them.
 pub(in crate::shard) fn limits(messages: &MessageStore, configured: &QueueLimits) -> QueueLimits {
     if messages.segments.policy.is_some_and(|policy| policy.is_unlimited) {
         QueueLimits { queue_messages_max: u32::MAX, queue_bytes_max: u64::MAX, ..*configured }
@@ -21,14 +21,15 @@ pub(in crate::shard) fn limits(messages: &MessageStore, configured: &QueueLimits
     }
 }
 
-/// Like [`limits`], but allows no growth if `session` is full across shards.
+/// Like [`limits`], but zero if the queues of `session`, summed over all shards, have reached their limit.
 pub(super) fn limits_of(
     session: Incarnation,
     participants: &Participants,
     messages: &MessageStore,
     configured: &QueueLimits,
 ) -> QueueLimits {
-    // The list is up to a sweep old. A client that has emptied this queue meanwhile must miss nothing.
+    // `full_sessions` is updated only periodically. Exempt a connected client that has since emptied this
+    // queue, so that it loses no message.
     let has_caught_up =
         |participant: &Participant| participant.bound.is_some() && participant.queue.backlog().0 == 0;
     let is_full = participants.full_sessions.binary_search(&session).is_ok()
@@ -36,7 +37,7 @@ pub(super) fn limits_of(
     limits_unless_full(is_full, messages, configured)
 }
 
-/// Like [`limits`], but allows no growth if a queue `is_full` across shards.
+/// Like [`limits`], but zero if `is_full`: the queue's total over all shards has reached its limit.
 pub(in crate::shard) fn limits_unless_full(
     is_full: bool,
     messages: &MessageStore,
@@ -48,7 +49,9 @@ pub(in crate::shard) fn limits_unless_full(
     limits(messages, configured)
 }
 
-/// Whether a publish must be refused. A federated peer has already acknowledged its messages.
+/// Whether a publish must be refused because a recipient's queue is full and the policy is `Refuse`. A
+/// message from a federated peer is never refused, because that peer has already acknowledged it to the
+/// publisher.
 pub(in crate::shard) fn refuses(
     message: &Message,
     participants: &Participants,
@@ -80,7 +83,7 @@ pub(in crate::shard) fn drop_oldest(
     effects: &mut Vec<Effect>,
 ) -> bool {
     let Participant { client_id, bound, queue, .. } = participant;
-    // A queue is far above its limits if it grew while they were lifted.
+    // The queue may have outgrown its limit while limits were lifted. Then only keep it from growing.
     let bytes_max = limits.queue_bytes_max.max(queue.backlog().1);
     if !has_policy(messages, Overflow::DropOldest) || bound.is_some() || size > bytes_max {
         return false;
@@ -98,7 +101,7 @@ pub(in crate::shard) fn drop_oldest(
     false
 }
 
-/// Reports the drop of a queued message. Sealed messages are only counted.
+/// Reports the drop of a queued message. For a message on disk, only a count is reported.
 pub(in crate::shard) fn record_drop(
     client_id: &ByteString,
     queued: &Queued,

@@ -13,7 +13,8 @@ use crate::shard::participant::{Participants, Recipient};
 use crate::topic::TopicFilter;
 use serde::{Deserialize, Serialize};
 
-/// A node gets a message again after passing it on once, because a member may have migrated there.
+/// How often one node may be sent the same message. A second time is allowed because a group member may have
+/// migrated there since the node forwarded the message.
 const VISITS_MAX: usize = 2;
 
 /// The state of the most available member of a group at one node, best first. The variant order is part
@@ -34,7 +35,7 @@ impl Presence {
 /// How well a node suits a message. The lowest rank wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Rank {
-    /// The node discards the message, unless a member has connected since its last advertisement.
+    /// Whether the node would discard the message, judging by the member state that it last advertised.
     would_discard: bool,
     /// The number of times that the node has passed the message on.
     visits: usize,
@@ -42,7 +43,7 @@ struct Rank {
     presence: Presence,
 }
 
-/// A group that is owed a message.
+/// A shared subscription group to which a message must be delivered.
 pub(in crate::shard) struct Target {
     pub(in crate::shard) group: TopicFilter,
     /// The nodes that have sent the message, or `None` if it must stay at this node.
@@ -50,7 +51,7 @@ pub(in crate::shard) struct Target {
 }
 
 impl SharedSubscriptions {
-    /// The groups that are owed a newly arrived message.
+    /// The shared subscription groups to which a newly arrived message must be delivered.
     pub(in crate::shard) fn targets(&self, message: &Message) -> Vec<Target> {
         match Audience::of(message) {
             Audience::NonShared => Vec::new(),
@@ -59,7 +60,8 @@ impl SharedSubscriptions {
                 Vec::from_iter(copy.map(|GroupCopy { group, path }| Target { group, path: Some(path) }))
             }
             Audience::All => {
-                // A peer that names no audience has sent the message to every node with a member.
+                // If a peer sent this message without naming a group, it sent it to every node with a member.
+                // So only a local client's message gets a `path` and may be forwarded.
                 let mut targets = Vec::new();
                 self.routes.for_each_match(&message.topic, |group, ()| {
                     let path = (!is_node(&message.publisher)).then(Vec::new);
@@ -107,7 +109,7 @@ impl SharedSubscriptions {
         message: &Message,
         participants: &Participants,
     ) -> Option<Vec<Option<GroupMember>>> {
-        // Nodes refuse each other's statistics.
+        // Never forward on reserved topics such as `$SYS`, which other nodes refuse, or at the hop limit.
         let path =
             target.path.as_ref().filter(|path| !message.topic.is_reserved() && path.len() < HOPS_MAX)?;
         let group = self.groups.groups.get(&target.group)?;
@@ -149,7 +151,7 @@ fn peer_rank(
         QoS::AtMostOnce => is_unreachable || presence != Presence::Connected,
         QoS::AtLeastOnce | QoS::ExactlyOnce => presence == Presence::Absent,
     };
-    // The first sender may have suitable members: it only spreads the load.
+    // Do not count the first sender: it may have suitable members, and have forwarded only to balance load.
     let visits = path.iter().skip(1).filter(|sender| **sender == node).count();
     let visits_max = if would_discard { 1 } else { VISITS_MAX };
     (visits < visits_max).then_some(Rank { would_discard, visits, is_unreachable, presence })

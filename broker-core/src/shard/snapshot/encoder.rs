@@ -25,7 +25,7 @@ use std::rc::Rc;
 /// The maximum size of a chunk.
 const CHUNK_BYTES: usize = 1 << 20;
 
-/// The number of a queue's slots from which an item is complete.
+/// The number of queue slots after which the encoder ends one item, its unit of incremental work.
 const SLOTS_PER_ITEM: usize = 128;
 
 /// A snapshot being encoded. Call [`ShardSnapshotEncoder::encode_step`] until it returns true, then take the
@@ -40,8 +40,8 @@ pub struct ShardSnapshotEncoder {
     item: Vec<u8>,
 }
 
-/// Encodes the next item of a section into the buffer. Returns the least work that the item counts for,
-/// or `None` when the section is exhausted.
+/// Encodes the next item of a section into the buffer. Returns the item's minimum cost against the step's
+/// byte budget, or `None` when the section is exhausted.
 type Section = Box<dyn FnMut(&mut Vec<u8>) -> Option<usize>>;
 
 impl ShardSnapshotEncoder {
@@ -55,8 +55,8 @@ impl ShardSnapshotEncoder {
         }
     }
 
-    /// Encodes about `bytes` more bytes, or fewer if they take more work. Returns true once the snapshot
-    /// is complete.
+    /// Encodes about `bytes` more bytes, or fewer if the items are costly for their size. Returns true once
+    /// the snapshot is complete.
     pub fn encode_step(&mut self, bytes: usize) -> bool {
         let mut done = 0;
         while let Some(section) = self.sections.front_mut() {

@@ -111,13 +111,13 @@ pub(super) struct SnapshotExtension {
     /// The queues of ended sessions that are not released yet.
     #[serde(skip)]
     pub(super) retired: BySession<Participant>,
-    /// The times that decide whether a late will is superseded.
+    /// The disconnect and write times that decide whether a retained publish supersedes a late will message.
     #[serde(skip)]
     pub(super) late_wills: (WillTimes, RetainedWrites),
-    /// The index of the queues of shared subscriptions, whose messages are among the participants.
+    /// The index of the shared subscriptions' queues. The queues themselves are encoded as participants.
     #[serde(skip)]
     pub(super) group_queues: GroupQueues,
-    /// The sessions that are full across shards.
+    /// The sessions whose queues, summed over all shards, have reached their limit.
     #[serde(skip)]
     pub(super) full_sessions: Vec<Incarnation>,
 }

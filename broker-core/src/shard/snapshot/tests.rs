@@ -12,7 +12,7 @@ use crate::shard::{Attachment, Entry, Op, ShardState, SnapshotError, Verdict};
 use crate::topic::{TopicFilter, TopicName};
 use std::rc::Rc;
 
-/// The work of a step, and the most queue slots and other items that it may cover.
+/// The byte budget of one step, followed by the most queue slots and other items that a step may process.
 const STEP: usize = 16 << 10;
 const STEP_SLOTS: usize = 1_024;
 const STEP_ITEMS: usize = 256;
@@ -81,14 +81,14 @@ fn step_covers_a_bounded_number_of_retained_messages() {
         apply(&mut state, Op::Report(Rc::new(Message { topic, retain: true, ..message() })));
     }
     let (encoding, restoring) = steps(&state);
-    // Each has a message and a topic. Restoring also indexes the topics.
+    // Each retained message is two items, the message and its topic. Restoring also indexes the topics.
     assert!(encoding >= 2 * 16 && restoring >= 3 * 16, "{encoding} and {restoring} steps");
 }
 
 #[test]
 fn reference_to_the_wrong_message_is_detected() {
     let mut bytes = with_queues(1, 3).snapshot().concat();
-    // The slots of the offsets 0 and 1, as waiting with QoS 1.
+    // The encoding of two queue slots that hold unacknowledged QoS 1 messages at offsets 0 and 1.
     let slots = [0, 0, 1, 0, 0, 0, 0, 1, 1, 0, 0, 0];
     let at = bytes.windows(slots.len()).rposition(|part| part == slots).expect("the snapshot has the slots");
     bytes[at + 1] = 1;

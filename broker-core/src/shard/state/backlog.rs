@@ -19,12 +19,12 @@ impl ShardState {
         &self.topics.messages.segments
     }
 
-    /// For node-local operations only.
+    /// The message segments, for cache and disk operations that do not change the replicated state.
     pub(crate) fn segments_mut(&mut self) -> &mut Segments {
         &mut self.topics.messages.segments
     }
 
-    /// The list of the last [`BacklogOp::SetFullSessions`].
+    /// The sessions at their queue limit over all shards, as set by [`BacklogOp::SetFullSessions`].
     pub(crate) fn full_sessions(&self) -> &[Incarnation] {
         &self.topics.participants.full_sessions
     }
@@ -34,7 +34,8 @@ impl ShardState {
         self.context.limits
     }
 
-    /// The disk space of the messages that can be sealed, whether or not they are.
+    /// The disk space needed for queued messages: the segment files, plus the messages not yet moved into
+    /// one.
     pub(crate) fn backlog_bytes(&self) -> u64 {
         self.segments().file_bytes() + self.topics.messages.unsealed_weight()
     }

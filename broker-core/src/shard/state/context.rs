@@ -23,8 +23,8 @@ pub(super) struct ShardContext {
 }
 
 impl ShardContext {
-    /// The limits of a hub queue. Below level 4 it had those of one session, and such a log must replay to
-    /// the same state.
+    /// The limits of a gateway's queue for clean sessions: none from feature level 4 on. Below that, one
+    /// session's limits applied, and an old log must replay to the same state.
     pub(super) fn hub_limits(&self) -> Option<&QueueLimits> {
         (self.level < FeatureLevel::LOSSLESS_HUB_QUEUES).then_some(&self.limits)
     }

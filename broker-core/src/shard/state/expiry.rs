@@ -1,4 +1,4 @@
-//! Drops expired messages from session queues before their turn. See `docs/internals/backlog.md`.
+//! Drops expired messages before they reach the front of a session's queue. See `docs/internals/backlog.md`.
 //!
 //! A leader searches the queues, and logs the ranges in which it has found expired messages. Each replica
 //! judges those ranges again, so a stale or repeated entry drops nothing that must stay.
@@ -16,8 +16,9 @@ use crate::shard::participant::{Participant, overflow};
 use crate::shard::queue::Slot;
 use crate::shard::verdict::Effect;
 
-/// Of this many positions, one keeps its expired message until it reaches the front. A dropped message leaves
-/// an empty slot. This bounds the slots that one acknowledgement skips, and those of a queue at its limit.
+/// Every `GAP_MAX`th position keeps its expired message until it reaches the front of the queue. Dropped
+/// messages leave empty slots, so this bounds the slots that one acknowledgement skips and that a full queue
+/// holds.
 const GAP_MAX: u64 = 4_096;
 
 /// The place at which the search for expired messages continues.
@@ -33,7 +34,8 @@ impl Default for ExpiryCursor {
 impl ShardState {
     /// No queued message can be dropped as expired before this time.
     pub(crate) fn earliest_expiry(&self) -> Option<WallTime> {
-        // A restore loads a queue in chunks that must continue at its positions.
+        // Drop nothing during a restore: each loaded chunk must continue at the position where the last
+        // ended.
         let is_enabled = self.level() >= FeatureLevel::EAGER_EXPIRY && !self.is_restoring();
         self.topics.messages.earliest_expiry().filter(|_| is_enabled)
     }
@@ -100,8 +102,8 @@ impl Topics {
     }
 }
 
-/// The position from which no message can have been sent. A delivery that has begun does not expire, and a
-/// gateway begins those within the span without telling the shard. \[MQTT-4.3.3-7\]
+/// The first queue position that cannot have been sent. A message does not expire once its delivery has
+/// begun, and a gateway may send anything in its send window without telling the shard. \[MQTT-4.3.3-7\]
 fn first_unsent(participant: &Participant) -> Position {
     let queue = &participant.queue;
     queue.sent().max(if participant.bound.is_some() { participant.send_end() } else { queue.base() })

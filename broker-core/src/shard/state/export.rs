@@ -31,10 +31,10 @@ const DELIVERIES_MAX: usize = 2_048;
 /// The number of slots that are unpacked at a time for each queue.
 const CURSOR_SLOTS: usize = 32;
 
-/// The prefix of the statistics that nodes publish about themselves, which describe only the source.
+/// The topic prefix of node statistics. They describe the cluster being backed up, so backups omit them.
 const NODE_STATISTICS: &str = "$SYS/brokers/";
 
-/// Whether a retained `message` is a node's statistic or the state of one of the source's own bridges.
+/// Whether a retained `message` describes the cluster being backed up: a node statistic or a bridge's state.
 fn describes_source(message: &Message) -> bool {
     let topic = message.topic.as_str();
     let is_state = topic.strip_prefix("$SYS/broker/connection/").is_some_and(|rest| rest.ends_with("/state"));

@@ -384,7 +384,8 @@ impl ShardState {
         shards.iter().filter_map(last).collect()
     }
 
-    /// Whether a connection has a retained will, so that the leader must log when its gateway was alive.
+    /// Whether a connection has a retained will message, so that the leader must log when gateways were
+    /// alive.
     pub(crate) fn dates_wills(&self) -> bool {
         self.context.level >= FeatureLevel::LATE_WILLS && self.sessions.has_retained_wills()
     }
@@ -414,15 +415,16 @@ impl ShardState {
         }
     }
 
-    /// Records the time of a gateway's request, if it has registered a retained will or written a retained
-    /// message. A standalone node sends no requests, and its wills are never late.
+    /// Records the time of a gateway's request, if it has registered a retained will message or written a
+    /// retained message. A standalone node sends no requests, and its will messages are never late.
     fn date_request(&mut self, producer: Producer, op: &Op, verdict: &Verdict) {
         let Producer::Gateway(gateway) = producer else { return };
         if self.context.level < FeatureLevel::LATE_WILLS {
             return;
         }
         match verdict {
-            // No write from before a connection supersedes its will.
+            // The gateway is alive now, so retained publishes from before this CONNECT cannot supersede its
+            // will message.
             Verdict::Attached { .. } if self.dates_wills() => {
                 self.sessions.will_times.on_alive(gateway, self.context.time);
             }

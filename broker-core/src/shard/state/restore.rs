@@ -76,7 +76,8 @@ impl ShardState {
     fn begin_restore(&mut self, backup: u64, effects: &mut Vec<Effect>) {
         let clean: Vec<Incarnation> = self.sessions().map(|record| record.incarnation).collect();
         for session in clean {
-            // A retained will could reach a shard that has not begun yet, which would then refuse.
+            // Discard the will message. If retained, it could make another shard non-empty before that shard
+            // begins its restore, which it would then refuse.
             self.sessions.get_mut(session).into_iter().for_each(|record| record.will = None);
             self.lifecycle(effects).delete(session);
         }
@@ -120,7 +121,7 @@ impl ShardState {
                     queue_bytes_max: u64::MAX,
                     ..self.context.limits
                 };
-                // A group without durable members is owed nothing.
+                // The result is ignored: if the group has no durable members, nobody needs the message.
                 if queues {
                     self.topics.dispatcher(&limits, effects).publish(group, offset, false);
                 } else {
@@ -215,7 +216,7 @@ impl ShardState {
             return false;
         }
         let queues = self.topics.shared.queues_for(message);
-        // All members are absent, so the group takes back what was never sent.
+        // All members are disconnected after a restore, so unsent messages return to their group's queue.
         let returns = |delivery: &Delivery| queues && !delivery.maybe_sent;
         let is_shared = deliveries.iter().any(|delivery| delivery.group.is_some() && !returns(delivery));
         let offset = self.topics.messages.append_as(self.with_shard_expiry(message), is_shared);

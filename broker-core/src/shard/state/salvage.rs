@@ -8,7 +8,7 @@ use crate::base::ids::Incarnation;
 use crate::shard::deadlines::Timeout;
 use crate::shard::entry::{Entry, Op, QueueLimits};
 
-/// The queues must hold the messages whose acknowledgements are ignored.
+/// No limits apply after a gap: subscribers' acknowledgements are then ignored, so the queues only grow.
 const UNLIMITED: QueueLimits = QueueLimits {
     queue_messages_max: u32::MAX,
     queue_bytes_max: u64::MAX,
@@ -71,7 +71,8 @@ impl ShardState {
             }
         }
         let op = match op {
-            // Neither fence nor deduplicate: a lost CONNECT or PUBREL would suppress the message.
+            // Bypass fencing and QoS 2 deduplication, which could discard the message if the gap held a
+            // CONNECT or PUBREL.
             Op::Publish(publish) => Op::Report(publish.message),
             Op::Progress { .. } => Op::Tick,
             op => op,

@@ -256,7 +256,8 @@ impl SessionLifecycle<'_> {
         let existing = self.sessions.find(client_id);
         let session = existing.unwrap_or_else(|| self.create_disconnected(client_id, user, expiry_s));
         let Some(record) = self.sessions.get_mut(session) else { return Verdict::Fenced };
-        // An interrupted migration leaves a copy behind, whose expiry predates the client's last connection.
+        // The session may remain from an interrupted migration, with an expiry time computed before the
+        // client's last connection. Extend it.
         if level >= FeatureLevel::LOSSLESS_MIGRATION {
             let context = &mut *self.router.context;
             record.extend_expiry(context.time + CONNECT_GRACE, expiry_s, &mut context.deadlines);
@@ -272,7 +273,8 @@ impl SessionLifecycle<'_> {
         for (filter, subscription) in &chunk.subscriptions {
             let is_new =
                 self.sessions.get(session).is_some_and(|record| !record.subscriptions.contains_key(filter));
-            // Below level 3 the limit applied, and such a log must replay to the same state.
+            // Below feature level 3 the subscription limit applied, and an old log must replay to the same
+            // state.
             if is_new && (level >= FeatureLevel::LOSSLESS_MIGRATION || self.has_room_for(session, filter)) {
                 self.add_subscription(session, filter, *subscription);
             }
@@ -377,8 +379,8 @@ impl SessionLifecycle<'_> {
         record.consuming = already_bound.union(shards);
         let (attachment, bind) = (record.attachment(), record.bind());
         for shard in shards.iter() {
-            // These precede the route: a shard ignores the route of an unknown session, and lets a member
-            // without rules read every topic.
+            // Send `Bind` and `ReadRules` before `Route`: a shard ignores the route of an unknown session,
+            // and lets a group member without rules read every topic.
             if !already_bound.contains(shard) {
                 self.router.send(shard, bind.clone());
                 if let Some(rules) = self.router.topics.shared.read_rules().get(&session).cloned() {

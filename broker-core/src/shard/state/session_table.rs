@@ -26,7 +26,7 @@ pub(super) struct SessionTable {
     by_client_id: NameIndex,
     /// Connected sessions whose disconnect will start an expiry or will delay timer.
     timed: BTreeSet<Incarnation>,
-    /// Connected sessions with a retained will.
+    /// Connected sessions with a retained will message.
     retained_wills: BTreeSet<Incarnation>,
     pub(super) will_times: WillTimes,
     close_times: CloseTimes,
@@ -151,7 +151,7 @@ impl SessionTable {
         }
     }
 
-    /// Records whether `session` is connected and has a retained will.
+    /// Records whether `session` is connected and has a retained will message.
     pub(super) fn set_retained_will(&mut self, session: Incarnation, has_will: bool) {
         if has_will {
             self.retained_wills.insert(session);
@@ -160,7 +160,7 @@ impl SessionTable {
         }
     }
 
-    /// Whether any connected session has a retained will.
+    /// Whether any connected session has a retained will message.
     pub(super) fn has_retained_wills(&self) -> bool {
         !self.retained_wills.is_empty()
     }

@@ -105,7 +105,8 @@ impl Topics {
         }
         let earlier = effects.len();
         let matched = self.fan_out(message, None, context, effects);
-        // The stored copy of a resent message is deleted next, so a drop must not count as a match.
+        // Report a dropped dead letter as unmatched. After a match its stored copy is deleted, which would
+        // lose it.
         let is_lost = message.topic.is_dead_letter()
             && effects[earlier..].iter().any(|effect| matches!(effect, Effect::Dropped { .. }));
         Verdict::Accepted { matched: matched && !is_lost }
@@ -272,7 +273,8 @@ impl Topics {
         if !subscription.options.retain_handling.sends_retained(!existed) {
             return;
         }
-        // The queue only refers to these messages, so the subscriber may take them at its own pace.
+        // Raise the queue limits to fit all retained messages. They are already stored, so queueing adds only
+        // references.
         let is_paced = context.level >= FeatureLevel::PACED_RETAINED;
         let limits = if is_paced { self.retained.with_room_for_all(&context.limits) } else { context.limits };
         for offset in self.retained.matching(filter) {
@@ -281,8 +283,8 @@ impl Topics {
             {
                 continue;
             }
-            // No Local. Below level 3 it did not apply here, and such a log must replay to the same
-            // state. [MQTT-3.8.3-3]
+            // No Local. Below feature level 3 it did not apply to retained messages, and an old log must
+            // replay to the same state. [MQTT-3.8.3-3]
             if context.level >= FeatureLevel::RETAINED_NO_LOCAL
                 && self.participants.excludes(session, &subscription, &message)
             {
@@ -415,7 +417,7 @@ impl Topics {
         let recipients = self.recipients(message);
         let groups = if self.shared.queues_for(message) { self.shared.targets(message) } else { Vec::new() };
         let mut matched = !recipients.is_empty() || !queueing_gateways.is_empty();
-        // Separate offsets let a message be sealed for absent sessions while others need it in memory.
+        // Store up to two copies: one pinned in memory, and one that may move to disk with session queues.
         let (mut stored, mut sealable) = (None, None);
         for recipient in recipients {
             if recipient.qos == QoS::AtMostOnce {
@@ -503,7 +505,7 @@ impl Topics {
         effects: &mut Vec<Effect>,
     ) -> bool {
         let message = self.messages.get(offset).clone();
-        // A declined message keeps its path, so that it cannot circle between nodes without a reader.
+        // A declined message keeps its list of visited nodes, so that it cannot be forwarded in a loop.
         let path = declined_by.and_then(|_| GroupCopy::of(&message)).map(|copy| copy.path);
         let target = Target { group: group.clone(), path: Some(path.unwrap_or_default()) };
         if let Some(peer) = self.shared.pick_peer(&target, &message, &self.participants) {
@@ -525,7 +527,8 @@ impl Topics {
     }
 }
 
-/// A peer's copy for a shared subscription has RETAIN only for members with Retain As Published.
+/// Whether to store `message` as retained. A peer's copy for a shared subscription never is: its RETAIN flag
+/// only serves members with Retain As Published.
 fn is_to_be_retained(message: &Message) -> bool {
     message.retain && Audience::of(message) != Audience::Group
 }
