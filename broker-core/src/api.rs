@@ -460,8 +460,8 @@ pub trait Broker {
     fn directory(&self) -> Option<&Directory> {
         None
     }
-    /// Returns the [`Node`](crate::broker::Node) behind this interface, so that the simulator can
-    /// check its internal state. With `None`, a run is judged from the outside only.
+    /// Returns the [`Node`](crate::broker::Node) behind this interface, so that the simulator can check its
+    /// internal state. With `None`, the simulator checks only externally visible behavior.
     #[doc(hidden)]
     fn inspect(&self) -> Option<&dyn Any> {
         None
@@ -472,7 +472,8 @@ pub trait Broker {
         None
     }
 
-    /// The queues for the I/O of message segments.
+    /// The request and completion queues through which the driver reads and writes message segments, the
+    /// files that hold long session queues.
     #[doc(hidden)]
     fn segment_port(&mut self) -> Option<&mut SegmentPort> {
         None

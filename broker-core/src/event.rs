@@ -275,16 +275,16 @@ pub enum Event {
         peer: NodeId,
         /// The number of topic levels in this node's key; 0 is the whole topic.
         own: u8,
-        /// The same for the peer.
+        /// The number of topic levels in the peer's key; 0 is the whole topic.
         theirs: u8,
     },
-    /// Most of the many publishes of this node's clients go to one shard.
+    /// This node's clients publish at a high rate, and most of their messages go to one shard.
     HotShard {
         /// The shard.
         shard: ShardId,
         /// Its share of the publishes.
         percent: u8,
-        /// A frequent shard key among them.
+        /// A shard key that is frequent among those publishes.
         key: String,
     },
     /// A bridge is connected to its remote broker, and all its subscriptions are granted.
@@ -315,11 +315,12 @@ pub enum Event {
         /// The cause.
         reason: String,
     },
-    /// This member's disk hangs, or is much slower than those of the others. It gives up its leaderships.
+    /// This member's disk hangs, or is much slower than those of the others. It transfers its shard
+    /// leaderships.
     DiskStalled,
     /// This member's disk is no longer stalled.
     DiskRecovered,
-    /// A retained will was not published, because it was late and another client had retained a newer
+    /// A retained will message was not published, because it was late and another client had retained a newer
     /// message on its topic.
     WillSuperseded {
         /// The client that registered the will.

@@ -119,7 +119,7 @@ mod compat;
 #[doc(hidden)]
 pub mod internal;
 
-// Implementation modules that were public under the same name in a release.
+// Implementation modules that stay public, but undocumented, because a release exported them.
 #[doc(hidden)]
 pub mod base;
 #[doc(hidden)]

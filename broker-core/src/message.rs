@@ -20,8 +20,9 @@ const NODE_ID_PREFIX: char = '\0';
 /// The prefix of the client identifiers of this site's bridges. Clients may not use it.
 pub(crate) const BRIDGE_ID_PREFIX: &str = "$bridge/";
 
-/// The user property with which sites identify themselves to each other in CONNECT and CONNACK. A bridged
-/// message has one for each site that it has left. Only bridges send and receive it.
+/// The user property with which sites (bridged clusters or nodes) identify themselves in CONNECT and CONNACK.
+/// For loop detection, a bridged message carries one for each site that has forwarded it. Only bridges send
+/// and receive it.
 pub(crate) const SITE_PROPERTY: &str = "quorate-site";
 
 /// The memory overhead of one user property, in addition to its name and value.

@@ -30,7 +30,7 @@ macro_rules! probe {
     }};
 }
 
-/// One step of a node.
+/// A diagnostic trace event: one step in a node's handling of a connection, message or request.
 #[derive(Clone, Debug)]
 #[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum Probe {
@@ -40,22 +40,23 @@ pub enum Probe {
     PublishAccepted { conn: ConnId, payload: Bytes },
     /// The gateway has treated a QoS 2 PUBLISH as a retransmission.
     PublishRepeated { conn: ConnId, id: PacketId, payload: Bytes },
-    /// The gateway has refused, dropped or deferred a PUBLISH. `action` is a verb, and `reason` a clause.
+    /// The gateway has refused, dropped or deferred a PUBLISH. `action` says which and `reason` why, as parts
+    /// of a sentence in the failure report.
     PublishStopped { payload: Bytes, action: &'static str, reason: &'static str },
     /// The node has sent a frame, possibly to itself. A frame is discarded if the link is down.
     FrameSent { to: NodeId, is_link_up: bool, frame: Box<FrameView> },
     /// The node handles a frame.
     FrameReceived { from: NodeId, frame: Box<FrameView> },
-    /// The node has rejected a frame. `frame` is a noun phrase.
+    /// The node has rejected a frame. `frame` describes it for the failure report.
     FrameRejected { from: NodeId, frame: String, reason: String },
     /// The shard's leader has tried to propose an entry.
     Proposed { shard: ShardId, entry: Box<Entry>, is_accepted: bool },
-    /// The node has applied an entry, between the two states that it shows before and after this probe.
-    /// The entries of a standalone node have no index.
+    /// The node has applied an entry. It reports the shard's state just before and after this probe. The
+    /// entries of a standalone node have no index.
     Applied { index: Option<Index>, entry: Box<Entry>, verdict: Verdict },
     /// The gateway has matched a message against the subscriptions of its clean sessions.
     Matched { payload: Bytes, conns: Vec<ConnId> },
-    /// The gateway has put a message into one of a connection's buffers. `buffer` is a noun.
+    /// The gateway has put a message into one of a connection's buffers, which `buffer` names.
     Buffered { conn: ConnId, payload: Bytes, buffer: &'static str },
     /// The gateway has written a PUBLISH to a connection's send buffer.
     Written { conn: ConnId, payload: Bytes },
@@ -96,6 +97,7 @@ pub struct FrameView {
     pub op: Option<Op>,
     /// The verdict of an answer.
     pub verdict: Option<Verdict>,
-    /// The payloads of the messages outside `op`, each with its position in a session queue or a hub queue.
+    /// The payloads of the frame's messages, except those in `op`. Each has its position in a session's queue
+    /// or in the gateway's queue for clean sessions.
     pub items: Vec<(Bytes, Option<Position>)>,
 }

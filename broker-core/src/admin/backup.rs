@@ -13,10 +13,10 @@ use serde::{Deserialize, Serialize};
 pub enum BackupRequest {
     /// Results in [`BackupResponse::Topology`].
     Describe,
-    /// Commits an entry in a shard, after everything that was acknowledged before. Results in
+    /// Commits a barrier entry in a shard, which follows all previously acknowledged entries. Results in
     /// [`BackupResponse::Barrier`].
     Barrier(ShardId),
-    /// Reads records. Results in [`BackupResponse::Chunk`].
+    /// Reads a chunk of a shard's backup records. Results in [`BackupResponse::Chunk`].
     Export(ExportRequest),
     /// Results in [`BackupResponse::Restore`].
     Restore(ShardId, RestoreOp),
@@ -25,9 +25,9 @@ pub enum BackupRequest {
 /// The result of a [`BackupRequest`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum BackupResponse {
-    /// The shape of the node's cluster.
+    /// The shard count, shard key and architecture of the node's cluster.
     Topology(Topology),
-    /// The committed entry.
+    /// The barrier entry that the shard has committed.
     Barrier(Barrier),
     /// The next records of an export.
     Chunk(Chunk),
@@ -50,8 +50,8 @@ pub struct Topology {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the fields are described with their variants")]
 pub enum ExportRequest {
-    /// Captures `part` of a state of `shard` that includes `barrier`, and reads chunk 0. `wall` is
-    /// the current Unix time.
+    /// Starts an export: captures `part` of the state of `shard`, once the entry `barrier` is applied, and
+    /// reads chunk 0. `wall` is the current Unix time.
     Open { id: u64, shard: ShardId, part: ExportPart, barrier: Barrier, wall: WallTime },
     /// Reads chunk number `chunk` from the node `holder`, which has captured the state.
     Next { id: u64, holder: NodeId, chunk: u64 },

@@ -107,6 +107,6 @@ pub trait Admin {
     fn ignore_credentials(&mut self, conn: ConnId);
     /// Sets whether all clients are refused with 0x88 (server unavailable) because a restore is expected.
     fn set_awaiting_restore(&mut self, is_awaiting: bool);
-    /// Takes the users whose sessions have caused another client's CONNECT to be refused.
+    /// Takes the owners of sessions for which a CONNECT was refused because it came from a different user.
     fn take_blocking_owners(&mut self) -> Vec<ByteString>;
 }

@@ -161,7 +161,7 @@ pub(crate) fn is_bridge_state_of(client_id: &str, topic: &TopicName) -> bool {
 }
 
 /// The user name for authentication and authorization. Many devices send an empty name when none is
-/// configured, so that counts as no name. Session owners are stored, and keep the empty name.
+/// configured, so that counts as no name. The stored owner of a session still keeps the empty name.
 pub(crate) fn login_name(user_name: Option<&ByteString>) -> Option<&ByteString> {
     user_name.filter(|name| !name.is_empty())
 }

@@ -58,7 +58,7 @@ impl CallError {
 
     pub(super) fn is_transient(&self) -> bool {
         use AdminError::{Conflict, NotUpgraded, Unavailable, Undecided};
-        // A new cluster raises its feature level shortly after its last member has started.
+        // `NotUpgraded` is transient: a new cluster raises its feature level soon after all members start.
         matches!(
             self,
             CallError::Connection(_) | CallError::Node(Conflict | NotUpgraded | Unavailable | Undecided)

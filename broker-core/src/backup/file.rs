@@ -41,10 +41,11 @@ pub enum Block {
     End {
         /// The totals of the records.
         counts: Counts,
-        /// Sentences on data that is missing or may be stale.
+        /// Human-readable warnings about data that is missing or may be stale.
         warnings: Vec<String>,
     },
-    /// From version 2 on, between the header and the settings: the levels of the source's shard key.
+    /// The number of topic levels in the source cluster's shard key. From format version 2 on, this block
+    /// lies between the header and the settings.
     ShardKey(u8),
 }
 

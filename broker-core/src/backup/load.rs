@@ -17,7 +17,7 @@ pub(super) struct Loader {
 }
 
 struct ShardBatch {
-    /// The number of items that the shard had applied when this attempt began.
+    /// The number of items that the shard had already applied when this restore attempt began.
     applied: u64,
     /// The number of items that precede `items`.
     first: u64,

@@ -24,7 +24,7 @@ use std::rc::Rc;
 /// Items, each with the shard that must apply it.
 pub(super) type Items = Vec<(ShardId, RestoreItem)>;
 
-/// The result of reading a whole backup for a target.
+/// The assignment of a backup's contents to the target cluster's shards, from a first pass over the file.
 pub(super) struct Plan {
     pub(super) summary: Summary,
     layout: Layout,
@@ -83,12 +83,14 @@ impl Plan {
         Ok(Plan { summary: reader.into_summary(), layout, first_sessions: Vec::new() })
     }
 
-    /// Whether packet identifiers survive, because the target has as many shards as the source.
+    /// Whether queue positions, and the packet identifiers derived from them, are preserved. That requires
+    /// the target to have as many shards as the source.
     pub(super) fn keeps_positions(&self) -> bool {
         self.layout.keeps_positions()
     }
 
-    /// Whether [`Plan::activate`] has items for records other than sessions and wills.
+    /// Whether the backup has shared-subscription messages queued for a session that it does not contain.
+    /// [`Plan::activate`] must then also see the queued messages, to reassign them.
     pub(super) fn has_orphans(&self) -> bool {
         self.layout.has_orphans
     }
@@ -127,8 +129,8 @@ impl Plan {
         }
     }
 
-    /// Adds the items for `record` that append to queues, now or when a timer fires. They must wait
-    /// until all shards have stored the backup.
+    /// Adds the restore items for `record` that can append to queues, at once or when a timer fires. Send
+    /// them only after all shards have stored the backup, so that restored messages come first.
     pub(super) fn activate(&self, record: Record, wall: WallTime, items: &mut Items) {
         let placement = self.layout.placement;
         match record {

@@ -54,13 +54,14 @@ pub async fn restore(
 
     let progress = begin(cluster, placement, backup).await?;
     plan.first_sessions = progress.iter().map(|shard| shard.first_session).collect();
-    // Once a shard accepts clients, the settings may have been changed on purpose.
+    // Skip the settings if a shard already accepts clients: an operator may have changed them since.
     if !progress.iter().any(|shard| shard.is_finished) {
         let imported =
             retry(cluster, async |cluster| cluster.import_settings(plan.summary.settings.clone()).await)
                 .await;
         if let Err(error) = imported {
-            // A repetition would fail too, so shards that are still empty must accept clients again.
+            // A retry would fail too, so abort the restore if nothing is loaded yet. Clients can then
+            // connect.
             if !error.is_transient() && progress.iter().all(|shard| shard.items == 0) {
                 for shard in placement.all() {
                     submit(cluster, shard, RestoreOp::Abort { backup }).await?;
@@ -105,7 +106,7 @@ async fn begin(
     if let Some(progress) = statuses.iter().map(own).collect() {
         return Ok(progress);
     }
-    // A client has stored data in a shard that had not begun yet. Let the others serve again.
+    // A client stored data in a shard before the restore began there. Abort it on the other shards.
     for (shard, status) in placement.all().zip(&statuses) {
         if own(status).is_some() {
             submit(cluster, shard, RestoreOp::Abort { backup }).await?;

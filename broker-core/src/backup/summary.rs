@@ -17,8 +17,8 @@ pub struct Header {
     pub created_at: WallTime,
     /// The source's number of shards, on which its packet identifiers depend.
     pub shards: u16,
-    /// The number of topic levels in the shard key, or 0 for the whole topic.
-    /// The file has it in a block of its own.
+    /// The number of topic levels in the shard key, or 0 for the whole topic. The file stores this field in a
+    /// separate block.
     #[serde(skip)]
     pub key_levels: u8,
     /// A description of the source.
@@ -53,7 +53,7 @@ pub struct Summary {
     pub settings: SettingsEntries,
     /// The totals of its records.
     pub counts: Counts,
-    /// Sentences on data that is missing or may be stale.
+    /// Human-readable warnings about data that is missing or may be stale.
     pub warnings: Vec<String>,
     /// The size of the file.
     pub bytes: u64,

@@ -51,7 +51,7 @@ pub async fn take(
                     Err(BackupError::Cluster(error)) => retries.after(error, cluster).await?,
                     Err(error) => return Err(error),
                 }
-                // Another capture of the shard has other records, so start this part again.
+                // The retry exports a newer state of the shard, so discard the records of the failed attempt.
                 writer.rewind(checkpoint)?;
             }
         }

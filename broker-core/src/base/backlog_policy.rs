@@ -15,7 +15,7 @@ pub enum Overflow {
     Refuse,
 }
 
-/// The settings that affect the outcome of entries, and are therefore part of a shard's log.
+/// The backlog settings that affect how entries are applied, and are therefore replicated in a shard's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BacklogPolicy {
     /// The approximate size of a message segment.
@@ -34,8 +34,8 @@ pub struct BacklogPolicy {
 pub struct BacklogOptions {
     /// The policy while disk space is ample.
     pub policy: BacklogPolicy,
-    /// The space for new messages below which the queue limits apply, so that one abandoned
-    /// session cannot fill the disk.
+    /// When the free disk space for new messages falls below this, the per-session queue limits are enforced,
+    /// so that one abandoned session cannot fill the disk.
     pub margin_bytes: u64,
 }
 
@@ -56,8 +56,8 @@ impl BacklogOptions {
         }
     }
 
-    /// The policy that should follow `current`, given `free_bytes` for new messages. The limits are
-    /// lifted again only at twice the margin.
+    /// The policy to use after `current`, given `free_bytes` of disk space for new messages. Once enforced,
+    /// the queue limits are lifted only at twice `margin_bytes` (hysteresis).
     pub(crate) fn policy_for(&self, free_bytes: u64, current: Option<BacklogPolicy>) -> BacklogPolicy {
         let is_limited = current.is_some_and(|current| !current.is_unlimited);
         let margin = if is_limited { 2 * self.margin_bytes } else { self.margin_bytes };

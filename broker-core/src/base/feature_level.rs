@@ -20,7 +20,7 @@ impl FeatureLevel {
     /// Sessions are owned by the user who created them, and every stored or transmitted type has
     /// its own format version.
     pub const OWNED_SESSIONS: FeatureLevel = FeatureLevel(2);
-    // The numbered levels are for tables of format versions. Code that gates a capability names it.
+    // Use `SECOND` to `FOURTH` only in tables of format versions. Feature checks use the named constants.
     const SECOND: FeatureLevel = FeatureLevel::OWNED_SESSIONS;
     pub(crate) const THIRD: FeatureLevel = FeatureLevel(3);
     pub(crate) const FOURTH: FeatureLevel = FeatureLevel(4);
@@ -29,7 +29,7 @@ impl FeatureLevel {
     pub(crate) const CLOCK_OFFSETS: FeatureLevel = FeatureLevel::SECOND;
     /// One frame carries the heartbeats of all idle groups.
     pub(crate) const COALESCED_HEARTBEATS: FeatureLevel = FeatureLevel::SECOND;
-    /// A gateway can ask for a QoS 2 packet identifier without releasing it.
+    /// A gateway can query whether a shard holds a QoS 2 packet identifier, without releasing it.
     pub(crate) const PACKET_ID_QUERIES: FeatureLevel = FeatureLevel::SECOND;
     /// Every stored or transmitted type has its own format version.
     pub(crate) const VERSIONED_FORMATS: FeatureLevel = FeatureLevel::SECOND;
@@ -56,36 +56,37 @@ impl FeatureLevel {
     pub(crate) const MESSAGE_SEGMENTS: FeatureLevel = FeatureLevel::THIRD;
     /// One entry carries the delivery progress of several sessions.
     pub(crate) const PROGRESS_BATCHES: FeatureLevel = FeatureLevel::THIRD;
-    /// QoS 0 frames name the leader's term and the publisher's connection.
+    /// QoS 0 frames carry the leader's term and the publisher's connection, so that stale ones are fenced.
     pub(crate) const QOS0_FENCING: FeatureLevel = FeatureLevel::THIRD;
-    /// Shards know the read rules of shared subscribers, which can decline a message.
+    /// Shards store the read permissions of shared subscribers, and a subscriber can decline a message.
     pub(crate) const READ_RULES: FeatureLevel = FeatureLevel::THIRD;
     /// No Local also applies to the retained messages of a subscription.
     pub(crate) const RETAINED_NO_LOCAL: FeatureLevel = FeatureLevel::THIRD;
     /// Only the first levels of a topic select its shard.
     pub(crate) const SHARD_KEYS: FeatureLevel = FeatureLevel::THIRD;
-    /// A session query names the leader's term.
+    /// A gateway's query for a session carries the Raft term of the leader that it is meant for.
     pub(crate) const SESSION_QUERY_TERMS: FeatureLevel = FeatureLevel::THIRD;
 
-    /// Leadership moves away from the ends of a broken link.
+    /// Shard leadership is transferred away from members whose link to each other is broken.
     pub(crate) const BROKEN_LINKS: FeatureLevel = FeatureLevel::FOURTH;
     /// The topics below `$dead-letter` are reserved for the messages that bridges could not forward.
     pub(crate) const DEAD_LETTER: FeatureLevel = FeatureLevel::FOURTH;
     /// Members report their disk latency.
     pub(crate) const DISK_LATENCY: FeatureLevel = FeatureLevel::FOURTH;
-    /// Hub queues apply backpressure instead of dropping messages.
+    /// A shard's queue for a gateway's clean sessions (hub queue) applies backpressure instead of dropping.
     pub(crate) const LOSSLESS_HUB_QUEUES: FeatureLevel = FeatureLevel::FOURTH;
-    /// The long queue of an ended session is released in steps.
+    /// The long queue of an ended session is freed incrementally instead of all at once.
     pub(crate) const RETIRED_QUEUES: FeatureLevel = FeatureLevel::FOURTH;
-    /// A late retained will does not replace a newer retained message.
+    /// A retained will message that is published late does not replace a newer retained message.
     pub(crate) const LATE_WILLS: FeatureLevel = FeatureLevel::FOURTH;
     /// A shared subscription has a queue of its own, from which its members take messages.
     pub(crate) const GROUP_QUEUES: FeatureLevel = FeatureLevel::FOURTH;
-    /// Segments record the expiry of their messages, and expired messages leave a queue before their turn.
+    /// Message segments record expiry times, and expired messages are removed before they reach the head of
+    /// their queue.
     pub(crate) const EAGER_EXPIRY: FeatureLevel = FeatureLevel::FOURTH;
-    /// Leaders log the sessions that have exceeded their share of a node's disk.
+    /// Leaders record in the Raft log which sessions have exceeded their share of a node's disk.
     pub(crate) const DISK_BUDGET: FeatureLevel = FeatureLevel::FOURTH;
-    /// A leader confirms on request that it has pushed a session's queue.
+    /// A gateway can ask a shard's leader to confirm that it has sent a session's queued messages.
     pub(crate) const FEED_FLUSH: FeatureLevel = FeatureLevel::FOURTH;
     /// Links carry large frames in chunks, and a leader renews a lease before the gateway's first request.
     pub(crate) const LINK_LANES: FeatureLevel = FeatureLevel::FOURTH;

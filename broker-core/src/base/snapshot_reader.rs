@@ -7,7 +7,7 @@ use super::stepwise::{Budget, ITEM_WORK};
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 
-/// The number of bytes that are copied for one unit of work.
+/// The number of copied bytes that are charged as one unit of the step's [`Budget`].
 const COPIED_BYTES_PER_WORK: usize = 16;
 
 /// A position in a snapshot.

@@ -1,6 +1,7 @@
-//! Counts the work of restoring a snapshot, and suspends it when a step has done its share.
+//! Splits the restoring of a snapshot into steps of bounded work, so that it does not block the event loop.
 //!
-//! The restoring code is `async` only so that it can be suspended. It waits for no event and needs no runtime.
+//! The restoring code is `async` only so that it can be suspended. It waits for no event and needs no
+//! runtime.
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -8,19 +9,19 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
-/// The least work of an item, since even a small one costs a memory lookup. The unit of work is the time
-/// that one byte of a snapshot takes to encode or decode.
+/// The minimum cost charged for a snapshot item, since even a small one needs a memory lookup. The unit is
+/// the time that one byte of a snapshot takes to encode or decode.
 pub(crate) const ITEM_WORK: usize = 64;
 
-/// The work of a queue slot, although a packed one has only about two bytes.
+/// The cost charged for one queued message, in snapshot bytes. Its encoding takes only about two.
 pub(crate) const SLOT_WORK: usize = 16;
 
-/// The work that is left in the current step.
+/// The work, in snapshot bytes, that the current step may still do before it yields.
 #[derive(Clone, Default)]
 pub(crate) struct Budget(Rc<Cell<usize>>);
 
 impl Budget {
-    /// Counts `work` that was just done. If none is left, the caller continues in the next step.
+    /// Deducts `work` from the budget. If that exhausts it, the future is pending until the next step.
     pub(crate) fn spend(&self, work: usize) -> impl Future<Output = ()> {
         self.0.set(self.0.get().saturating_sub(work));
         poll_fn(move |_| if self.0.get() > 0 { Poll::Ready(()) } else { Poll::Pending })
@@ -39,7 +40,8 @@ impl<T> Stepwise<T> {
         Stepwise { future: Box::pin(start(budget.clone())), budget }
     }
 
-    /// Does about `work` more. Must not be called again after it has returned the result.
+    /// Runs the computation for about `work` units, and returns the result if it has finished. Must not be
+    /// called again after that.
     pub(crate) fn step(&mut self, work: usize) -> Option<T> {
         self.budget.0.set(work.max(1));
         match self.future.as_mut().poll(&mut Context::from_waker(Waker::noop())) {

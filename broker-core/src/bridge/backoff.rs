@@ -28,7 +28,7 @@ impl Backoff {
         config.backoff_min.saturating_mul(1 << rounds).min(config.backoff_max)
     }
 
-    /// Schedules the next attempt. After a connection that `was_stable`, it starts over with the first address.
+    /// Schedules the next attempt. If the lost connection `was_stable`, starts over with the first address.
     pub(super) fn on_failure(&mut self, config: &BridgeConfig, was_stable: bool, now: Instant) {
         if was_stable {
             self.failures = 0;

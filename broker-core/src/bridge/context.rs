@@ -11,8 +11,8 @@ use bytestring::ByteString;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// The numbers of the bridges' connections and shard requests. Drivers count from 1, and the federated
-/// architectures from the end of this range.
+/// The IDs of the bridges' local connections and shard requests. They cannot collide with those of drivers,
+/// which count from 1, or of the federated architectures, which start at the end of this range.
 pub(super) const ID_RANGE: Range<u64> = 1 << 62..1 << 63;
 
 /// The state that all bridges of a node share.
@@ -20,9 +20,10 @@ pub(super) const ID_RANGE: Range<u64> = 1 << 62..1 << 63;
 pub(super) struct Shared {
     ids_used: u64,
     pub(super) commands: Vec<(SocketId, SocketCommand)>,
-    /// Whether a bridge has given the gateway or the shards work in this pass of the turn.
+    /// Whether a bridge has given the gateway or the shards new work, which this event-loop turn must
+    /// process.
     pub(super) has_local_work: bool,
-    /// The results of the driver's polls, by the session of each configured bridge.
+    /// The other members' reports on each configured bridge, keyed by the bridge's client identifier.
     pub(super) members: BTreeMap<ByteString, Members>,
 }
 
@@ -46,7 +47,7 @@ impl Context<'_> {
         self.routing.directory().is_none_or(|directory| directory.level() >= FeatureLevel::DEAD_LETTER)
     }
 
-    /// Borrows the gateway for a change, which makes the turn run another pass.
+    /// Borrows the gateway mutably, and flags that this event-loop turn must process the resulting work.
     pub(super) fn dirty_gateway(&mut self) -> &mut Gateway {
         self.shared.has_local_work = true;
         self.gateway

@@ -18,21 +18,23 @@ use bytestring::ByteString;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-/// The capacity of one bridge's store.
+/// Maximum number of dead letters stored for one bridge.
 const MESSAGES_MAX: u64 = 10_000;
 const BYTES_MAX: u64 = 64 << 20;
 
-/// How long a count of the stored messages is used.
+/// How long the cached count of a bridge's dead letters stays valid.
 const RECOUNT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The time in which the local session commits an acknowledgement, after which it retransmits nothing.
+/// The time allowed for the local session to commit an acknowledgement. After that, the acknowledged message
+/// is assumed not to be retransmitted.
 const COMMIT_DELAY: Duration = Duration::from_secs(5);
 
 /// The reason why a message is not forwarded.
 #[derive(Clone, Debug)]
 pub(super) struct Cause {
     pub(super) reason: String,
-    /// Whether the reason is inferred from closed connections. Such a message is never dropped.
+    /// Whether the reason is only inferred from closed connections. If so, the message stays queued instead
+    /// of being dropped when there is no space for a dead letter.
     pub(super) is_inferred: bool,
     /// The packet that removes the message from the local session.
     pub(super) acknowledgement: Packet,
@@ -50,23 +52,23 @@ struct Entry {
 
 #[derive(Debug, Default)]
 pub(super) struct DeadLetterWriter {
-    /// The latest messages by packet identifier. The local session retransmits a message whose
-    /// acknowledgement was lost, and the same ID then overwrites the first copy.
+    /// Recent dead letters by packet identifier. If an acknowledgement is lost, the local session retransmits
+    /// the message, which is then stored under the same dead-letter ID instead of twice.
     recent: BTreeMap<PacketId, Entry>,
-    /// The messages to store, and whether each is new.
+    /// The dead letters to store. The flag is false for a retransmission, which already has an ID.
     unsubmitted: Vec<(PacketId, Publish, bool)>,
-    /// The uncommitted messages, by the numbers of their requests.
+    /// The packet identifiers of the dead letters that await their commit, by shard request number.
     submitted: BTreeMap<u64, PacketId>,
     /// When to forget the messages whose acknowledgements are committed.
     prune_at: Option<Instant>,
     last_id: u64,
-    /// The stored messages, their size, and the time of the count.
+    /// The cached number and total size of the stored dead letters, and when they were counted.
     usage: Option<(u64, u64, Instant)>,
 }
 
 impl DeadLetterWriter {
     pub(super) fn push(&mut self, packet: PacketId, publish: Publish, cause: Cause) {
-        // The copy keeps the payload's buffer from staying allocated.
+        // Copy the topic, because a slice would keep the whole packet buffer alive.
         let (topic, checksum) = (ByteString::from(&*publish.topic), crc32c::crc32c(&publish.payload));
         self.recent.insert(packet, Entry { id: 0, topic, checksum, cause, acknowledged_at: None });
         self.unsubmitted.push((packet, publish, true));
@@ -87,7 +89,8 @@ impl DeadLetterWriter {
 
     /// Submits the pushed messages to their shards.
     pub(super) fn submit(&mut self, bridge: &str, local: &mut LocalConnection, cx: &mut Context<'_>) {
-        // Packet identifiers are reused, and a new message can equal an old one.
+        // Prune old entries, or a new message that reuses a packet identifier could pass for a
+        // retransmission.
         if self.prune_at.take_if(|at| *at <= cx.now).is_some() {
             self.recent.retain(|_, entry| entry.acknowledged_at.is_none_or(|at| cx.now < at + COMMIT_DELAY));
             let remaining = self.recent.values().any(|entry| entry.acknowledged_at.is_some());
@@ -140,7 +143,7 @@ impl DeadLetterWriter {
         );
         let outcome = match response {
             Ok(Response::Shard(Verdict::Accepted { .. })) => "it is dead-lettered",
-            // If the queue has filled the disk, only removing messages from it frees space.
+            // Drop the message: if the bridge's queue has filled the disk, nothing else frees space.
             _ if is_full && !is_inferred => "there is no space for a dead letter",
             _ => {
                 let problem = if is_full { "there is no space" } else { "its shard is unavailable" };
@@ -165,12 +168,12 @@ impl DeadLetterWriter {
             }
         }
         self.submitted.clear();
-        // The last acknowledgements may be lost, so their messages stay known until they are retransmitted.
+        // The last acknowledgements may be lost, so keep the entries to recognize the retransmissions.
         self.recent.values_mut().for_each(|entry| entry.acknowledged_at = None);
     }
 
-    /// Counts a further message, unless the store is full. Only this node's replicas can be counted; the
-    /// limits on retained messages bound the rest.
+    /// Reserves space for one more dead letter; false if the store is full. Only the dead letters in this
+    /// node's replicas are counted. The limits on retained messages bound the others.
     fn reserve(&mut self, bridge: &str, bytes: u64, cx: &Context<'_>) -> bool {
         self.usage.take_if(|(_, _, at)| cx.now >= *at + RECOUNT_INTERVAL);
         let (messages, total, _) = self.usage.get_or_insert_with(|| {

@@ -15,12 +15,12 @@ use crate::topic::name::DEAD_LETTER_LEVEL;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How long a follower of the session's shard leaves a detached session to the leader, which may be draining
-/// or lack the bridge in its configuration.
+/// How long a follower of the session's shard waits for the leader to start a stopped bridge, before it does
+/// so itself. The leader may be draining, or lack the bridge in its configuration.
 const FOLLOWER_DELAY: Duration = Duration::from_secs(2);
 
-/// The number of consecutive polls without a runner after which any member takes over. The replicas of the
-/// session's shard are usually faster.
+/// The number of consecutive polls that must find no node running the bridge before any member may take it
+/// over. The replicas of the session's shard usually take over sooner.
 const VACANT_POLLS_MIN: u32 = 2;
 
 #[derive(Debug)]
@@ -33,7 +33,7 @@ pub(super) struct Election {
 pub(super) enum Decision {
     Wait,
     TakeOver,
-    /// The bridge has no runner, and this node would narrow its subscriptions.
+    /// No node runs the bridge, but this node must not either: its rules would remove subscriptions.
     StandBy(String),
     RunsElsewhere,
 }

@@ -14,7 +14,8 @@ pub(super) struct InFlight {
     /// The total size of the unacknowledged payloads.
     bytes: usize,
     packets_sent: u64,
-    /// The number of the oldest unanswered packet, and since when the remote broker is known to have read it.
+    /// The sequence number of the oldest unacknowledged packet, and the time since which the remote broker is
+    /// known to have read that packet.
     oldest_read: Option<(u64, Instant)>,
 }
 
@@ -59,7 +60,7 @@ impl InFlight {
         Some(publish)
     }
 
-    /// Counts an exchange between the remote broker's PUBREC and the local session's PUBREL.
+    /// Keeps a QoS 2 exchange in the send window from the remote broker's PUBREC to the local PUBREL.
     pub(super) fn reserve(&mut self, id: PacketId) {
         self.awaiting_pubrel.insert(id);
     }

@@ -15,11 +15,13 @@ use std::collections::BTreeSet;
 #[derive(Debug)]
 pub(super) struct Incoming {
     sites: Sites,
-    /// The temporary refusal that has stopped the messages until the next connection.
+    /// Why this site has temporarily refused a message. Incoming messages then stop until the next
+    /// connection.
     pub(super) refusal: Option<String>,
-    /// The QoS 2 identifiers from earlier connections that the remote broker has not mentioned yet.
+    /// The incoming QoS 2 packet identifiers that the local session still holds from earlier connections, and
+    /// that the remote broker has not used on this one yet.
     unreleased: BTreeSet<PacketId>,
-    /// The identifiers that the bridge itself is releasing. The remote broker expects no PUBCOMP for them.
+    /// The QoS 2 identifiers for which the bridge sent its own PUBREL. Their PUBCOMPs are not forwarded.
     releasing: BTreeSet<PacketId>,
 }
 

@@ -18,33 +18,39 @@ use crate::ids::PacketId;
 use bytestring::ByteString;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// The strikes before and after a control, unless earlier suspects have proved innocent.
+/// The number of connections that must end on a message (strikes) before it is rejected, both before and
+/// after the remote broker accepts another message. False suspicions raise the number temporarily.
 const STRIKES_MIN: u32 = 4;
 const STRIKES_MAX: u32 = 15;
 
-/// The number of failed trials in a row after which the backoff applies again.
+/// The number of consecutive connections that end on a message, after which reconnects back off again.
 const FAST_RETRIES_MAX: u32 = 20;
 
-/// The strikes for a missing acknowledgement. It is stronger evidence, because the connection still works.
+/// A missing acknowledgement counts as this many closed connections (strikes) against a message. It is
+/// stronger evidence, because the connection still works.
 const STRIKES_PER_STALL: u32 = 4;
 
-/// How long an innocent suspect raises the required strikes, and a rejection counts against its topic.
+/// How long a false suspicion raises the number of failures required to reject a message, and how long a
+/// topic's rejections are remembered.
 const CAUTION_PERIOD: Duration = Duration::from_secs(600);
 
-/// The idle time grows by this step with each strike, up to five steps.
+/// A connection idles before it sends a suspected message. Each failure of that message lengthens the idle
+/// time by this step, up to five steps.
 const IDLE_STEP: Duration = Duration::from_millis(200);
 
-/// The number of messages that go one at a time, if none of them is struck.
+/// Maximum number of messages that are sent one at a time, if none of them ends the connection.
 const TRIALS_MAX: usize = 20;
 
-/// The time after which a later message of similar size may overtake a suspect on the same topic.
+/// The time after which a later message of similar size may overtake a suspected message on the same topic.
 const ORDER_PERIOD: Duration = Duration::from_secs(20);
 
-/// How long a topic with repeated rejections is not tried again. For as long afterwards, one strike suffices.
+/// How long messages on a topic with repeated rejections are dead-lettered without being sent. For an equal
+/// period afterwards, one failed attempt suffices to reject a message.
 const QUARANTINE_PERIOD: Duration = Duration::from_secs(60);
 const REJECTED_TOPICS_MAX: usize = 1_000;
 
-/// The evidence about a bridge's outgoing messages. It outlives the connections, but not the process.
+/// Tracks which outgoing messages are suspected of making the remote broker close the connection. The state
+/// survives reconnects, but not a restart.
 #[derive(Debug, Default)]
 pub(super) struct Isolation {
     /// The messages that were unacknowledged when the last connection ended.
@@ -52,12 +58,13 @@ pub(super) struct Isolation {
     trials_left: usize,
     suspects: BTreeMap<PacketId, Suspect>,
     rejected_topics: BTreeMap<ByteString, RejectedTopic>,
-    /// The strikes that are required in addition to [`STRIKES_MIN`], and the time at which they lapse.
+    /// The failures (strikes) required for a rejection beyond [`STRIKES_MIN`], and when that increase ends.
     extra_strikes: Option<(u32, Instant)>,
     strikes_since_acceptance: u32,
-    /// The time from the last struck message to the end of its connection.
+    /// The time from sending the last suspected message until its connection ended.
     last_time_to_close: Duration,
-    /// The end of the current connection's idle time. `None` while no message waits for its trial.
+    /// Until when the connection stays idle, to rule out a network fault before a message is tested. `None`
+    /// while no message waits to be tested.
     idle_until: Option<Instant>,
     /// Whether the remote broker has accepted the last message on the current connection.
     is_control_accepted: bool,
@@ -70,18 +77,18 @@ struct Suspect {
     strikes: u32,
     first_strike_at: Instant,
     last_strike_at: Instant,
-    /// Whether a strike has directly followed an accepted control.
+    /// Whether this message has ended a connection right after another message was accepted on it.
     is_confirmed: bool,
     is_rejected: bool,
-    /// Whether a later retained message on the topic has overtaken the suspect.
+    /// Whether a later retained message on the same topic has overtaken this message.
     is_superseded: bool,
 }
 
-/// The rejections on a topic since the remote broker last accepted such a message.
+/// The messages rejected on one topic, since the remote broker last accepted one of at least their size.
 #[derive(Debug)]
 struct RejectedTopic {
     rejections: u32,
-    /// The smallest rejected payload.
+    /// The size of the smallest rejected payload.
     bytes: usize,
     last_at: Instant,
 }
@@ -93,17 +100,18 @@ pub(super) enum Next {
     Send(usize),
     /// Send nothing until then, not even QoS 0.
     IdleUntil(Instant),
-    /// Only suspects wait, and the first is retried then.
+    /// Only suspected messages are waiting. The next retry is due at this time.
     RetryAt(Instant),
 }
 
 impl Isolation {
-    /// Whether messages go one at a time.
+    /// Whether messages are sent one at a time, to find the one that the remote broker does not accept.
     pub(super) fn is_active(&self) -> bool {
         self.trials_left > 0 || !self.suspects.is_empty()
     }
 
-    /// Whether a QoS 0 message would spoil a trial, because it could end the connection itself.
+    /// Whether a message is being tested. QoS 0 messages must not be sent then, because one of them could end
+    /// the connection instead.
     pub(super) fn is_in_trial(&self) -> bool {
         self.is_active() && self.idle_until.is_some()
     }
@@ -125,7 +133,7 @@ impl Isolation {
         (self.idle_until, self.is_control_accepted) = (None, false);
     }
 
-    /// Whether `publish` must be dead-lettered without a further trial.
+    /// Whether `publish` must be dead-lettered without being sent again.
     pub(super) fn take_rejection(&mut self, id: PacketId, publish: &Publish, now: Instant) -> bool {
         if let Some(suspect) = self.suspects.get(&id) {
             let is_same = suspect.topic == publish.topic && suspect.bytes == publish.payload.len();
@@ -167,7 +175,8 @@ impl Isolation {
         }
     }
 
-    /// Whether the suspects need a control from beyond the `waiting` messages.
+    /// Whether a suspected message has failed so often that a later message, possibly beyond those `waiting`,
+    /// must be sent to test whether the remote broker accepts any.
     pub(super) fn needs_more_messages(&self, waiting: &VecDeque<Publish>, now: Instant) -> bool {
         let first = waiting.iter().find_map(|publish| self.suspect(publish));
         first.is_some_and(|suspect| suspect.strikes >= self.required_strikes(now))
@@ -186,7 +195,7 @@ impl Isolation {
         self.trials_left = self.trials_left.saturating_sub(1);
         (self.strikes_since_acceptance, self.is_control_accepted) = (0, true);
         let innocent = self.suspects.remove(&id);
-        // The messages of a topic get their first strikes in the order of the queue.
+        // A topic's messages first fail in queue order, so this time shows which ones were overtaken.
         let struck_at = innocent.as_ref().map_or(now, |innocent| innocent.first_strike_at);
         for suspect in self.suspects.values_mut().filter(|suspect| suspect.topic == publish.topic) {
             suspect.is_superseded |= publish.retain && suspect.first_strike_at < struck_at;
@@ -201,7 +210,7 @@ impl Isolation {
         }
     }
 
-    /// Forgets the suspects that have left the queue in another way.
+    /// Forgets the suspected messages that are no longer queued.
     pub(super) fn retain_suspects(&mut self, is_queued: impl Fn(PacketId) -> bool) {
         self.suspects.retain(|id, _| is_queued(*id));
     }
@@ -226,7 +235,8 @@ impl Isolation {
         }
     }
 
-    /// Records that a connection has ended for a reason other than a message, which voids the strikes.
+    /// Records that a connection has ended for a reason other than a message, which clears all suspicions
+    /// except those that have already led to a rejection.
     pub(super) fn on_network_failure(&mut self) {
         self.suspects.retain(|_, suspect| suspect.is_rejected);
         self.last_unacknowledged.clear();
@@ -239,7 +249,7 @@ impl Isolation {
         let is_repeated = self.repeated_rejection(publish, now).is_some();
         let bytes = publish.payload.len();
         let suspect = self.suspects.entry(id).or_insert_with(|| Suspect {
-            // The copy keeps the payload's buffer from staying allocated.
+            // Copy the topic, because a slice would keep the whole packet buffer alive.
             topic: ByteString::from(&*publish.topic),
             bytes,
             strikes: 0,
@@ -250,7 +260,7 @@ impl Isolation {
             is_superseded: false,
         });
         if self.is_control_accepted && !suspect.is_confirmed && suspect.strikes >= required {
-            // The strikes so far may come from an outage that has just ended.
+            // Restart the count: the earlier failures may be due to an outage that has just ended.
             (suspect.is_confirmed, suspect.strikes) = (true, 0);
         }
         (suspect.strikes, suspect.last_strike_at) = (suspect.strikes.saturating_add(strikes), now);
@@ -272,9 +282,9 @@ impl Isolation {
     fn choose(&self, waiting: &VecDeque<Publish>, retry_delay: Duration, now: Instant) -> Next {
         let required = self.required_strikes(now);
         let last_strike_at = self.suspects.values().map(|suspect| suspect.last_strike_at).max();
-        // The first suspect of each topic, and the topics on which an untried message waits behind one.
+        // The first suspected message of each topic, and the topics on which an untried message follows it.
         let (mut heads, mut blocked) = (Vec::<(usize, &Suspect)>::new(), BTreeSet::new());
-        // The possible controls on the topic of a suspect, each with the time of its last strike.
+        // Messages that may overtake a suspected one on their topic, each with the time of its last failure.
         let mut controls = Vec::new();
         for (index, publish) in waiting.iter().enumerate() {
             let head = heads.iter().map(|(_, head)| *head).find(|head| head.topic == publish.topic);
@@ -284,10 +294,11 @@ impl Isolation {
                     return Next::Send(index);
                 }
                 (Some(suspect), None) => heads.push((index, suspect)),
-                // Overtaking directly after a strike makes it unlikely that an outage ends in between.
+                // Only the message that failed last may be overtaken, so that an outage is unlikely to end
+                // between its failure and the next message.
                 (_, Some(head)) if Some(head.last_strike_at) != last_strike_at => {}
                 (Some(suspect), Some(_)) => controls.push((Some(suspect.last_strike_at), index)),
-                // A control overtakes only suspects, so that the other messages of a topic stay in order.
+                // Only suspected messages are overtaken, so that the topic's other messages stay in order.
                 (None, Some(head)) => {
                     if blocked.insert(&head.topic) && head.yields_to(publish, now) {
                         controls.push((None, index));
@@ -322,8 +333,8 @@ impl Isolation {
 }
 
 impl Suspect {
-    /// Whether `later`, on the same topic, may be the control. If the suspect then proves innocent, the two
-    /// have swapped places.
+    /// Whether `later`, on the same topic, may overtake this suspected message to test the remote broker. If
+    /// this message is accepted after all, the two arrive out of order.
     fn yields_to(&self, later: &Publish, now: Instant) -> bool {
         later.payload.len() < self.bytes / 2 || now >= self.first_strike_at + ORDER_PERIOD
     }

@@ -16,7 +16,8 @@ use bytestring::ByteString;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// The packet identifier of the SUBSCRIBE for resent messages. The bridge also works if it is refused.
+/// The packet identifier of the SUBSCRIBE to the topic on which dead letters are resent. The bridge runs even
+/// if that subscription is refused.
 const RESEND_REQUEST: u16 = u16::MAX;
 
 #[derive(Debug)]
@@ -26,21 +27,21 @@ pub(super) struct LocalConnection {
     setup: Vec<Packet>,
     /// Whether the session is attached and subscribed.
     pub(super) is_ready: bool,
-    /// Why a subscription is missing, or a message cannot be dead-lettered. The bridge runs anyway, since
-    /// draining its queue may free the space.
+    /// Why a subscription was refused, or a message cannot be dead-lettered. The bridge runs anyway, since
+    /// draining its queue may free the disk space or memory that was lacking.
     pub(super) refusal: Option<String>,
     /// Whether the gateway accepts more packets.
     pub(super) is_writable: bool,
     /// The value that this connection has last published on the local status topic.
     published_status: Option<bool>,
     framer: Framer,
-    /// The received bytes that still count against the gateway's send buffer.
+    /// Bytes received from the gateway and not yet reported as sent, so they still occupy its send buffer.
     uncredited_bytes: usize,
     outgoing: BytesMut,
 }
 
 impl LocalConnection {
-    /// Attaches to `session`. The gateway delivers no queued message until its window is opened.
+    /// Attaches to `session`. The gateway delivers no queued message until the bridge opens the send window.
     pub(super) fn open(session: &ByteString, config: &BridgeConfig, cx: &mut Context<'_>) -> Self {
         let setup =
             setup_requests(home_shard(cx.routing, session).and_then(|home| home.session_of(session)), config);
@@ -122,7 +123,8 @@ impl LocalConnection {
         }
     }
 
-    /// The positions of the session's unacknowledged messages in each of this node's replicas.
+    /// The range of queue positions of the session's unacknowledged messages, in each of this node's
+    /// replicas.
     pub(super) fn queued(&self, cx: &Context<'_>) -> BTreeMap<ShardId, Range<Position>> {
         let session = cx.gateway.conns.attachment(self.conn);
         let positions = |state: &ShardState| {
@@ -132,13 +134,13 @@ impl LocalConnection {
         cx.routing.machines().into_iter().filter_map(positions).collect_btree()
     }
 
-    /// Retains the bridge's state on `topic`, if it has changed.
+    /// Publishes the bridge's state as a retained message on `topic`, if the state has changed.
     pub(super) fn publish_status(&mut self, topic: Option<&TopicName>, is_forwarding: bool) {
         if let Some(topic) = topic
             && self.is_ready
             && self.published_status.replace(is_forwarding) != Some(is_forwarding)
         {
-            // QoS 0, because the remote broker chooses the packet identifiers of this direction.
+            // Use QoS 0, which has no packet identifier that could collide with those of incoming messages.
             let status = Publish::new(topic.text().clone(), if is_forwarding { "1" } else { "0" });
             self.send(&Packet::Publish(Publish { retain: true, ..status }));
         }
@@ -159,7 +161,7 @@ impl LocalConnection {
     }
 
     pub(super) fn close(mut self, cx: &mut Context<'_>) {
-        // The last acknowledgements save retransmissions.
+        // Flush the pending acknowledgements, so that their messages are not retransmitted.
         self.flush(true, cx);
         cx.dirty_gateway().on_connection_lost(self.conn);
     }

@@ -1,7 +1,8 @@
-//! A node's knowledge of the other members' part in a bridge, which the driver polls.
+//! The other members' configuration and state of a bridge, which the driver polls from them.
 //!
-//! Members that define a bridge in their own files may differ in it. The polls let a member without a
-//! replica of the session's shard take over, and keep a member with narrower rules from doing so.
+//! Members that define a bridge in their own configuration files may have different rules. The polls let a
+//! member without a replica of the session's shard take over, and prevent a takeover by a member with
+//! narrower rules.
 
 use super::config::Rule;
 use crate::auth::covers;
@@ -21,14 +22,14 @@ pub(super) type Filters = Vec<(TopicFilter, QoS)>;
 pub struct MemberReport {
     /// The filters in the member's configuration.
     pub(super) filters: Filters,
-    /// Only the leader of the session's shard reports this.
+    /// The state of the bridge's session. Only the leader of the session's shard reports it.
     pub(super) session: Option<SessionReport>,
 }
 
 /// The state of a bridge's session.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct SessionReport {
-    /// The attached node, unless the leader cannot reach it.
+    /// The node that runs the bridge. `None` if there is none, or the shard's leader cannot reach it.
     pub(super) runner: Option<NodeId>,
     pub(super) filters: Filters,
 }
@@ -40,9 +41,9 @@ pub(super) struct Members {
     pub(super) may_differ: bool,
     /// The last known filters of each member.
     filters: BTreeMap<NodeId, Filters>,
-    /// The leader's answer to the latest poll.
+    /// The state of the bridge's session, as its shard's leader reported it in the latest poll.
     pub(super) session: Option<SessionReport>,
-    /// The number of consecutive polls that found no runner.
+    /// The number of consecutive polls that found no node running the bridge.
     pub(super) vacant_polls: u32,
 }
 
@@ -57,7 +58,8 @@ impl Members {
         self.vacant_polls = if is_vacant { self.vacant_polls.saturating_add(1) } else { 0 };
     }
 
-    /// Discards the leader's answers, which a takeover outdates. Returns the filters that it has reported.
+    /// Discards the polled session state, which is stale once this node takes over the bridge. Returns the
+    /// filters that the session was subscribed to.
     pub(super) fn on_takeover(&mut self) -> Vec<TopicFilter> {
         self.vacant_polls = 0;
         self.session
@@ -68,8 +70,8 @@ impl Members {
             .collect()
     }
 
-    /// Why `own` must leave a session with the `subscribed` filters to another member: its `rules` lack a
-    /// filter that the other member has, or may have. A member that is down keeps its last known filters.
+    /// Why the node `own` must not run the bridge: its `rules` lack one of the `subscribed` filters that
+    /// another member has, or may have. A member that is down is assumed to have its last known filters.
     pub(super) fn reason_to_stand_by(
         &self,
         own: NodeId,

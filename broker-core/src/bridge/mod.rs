@@ -48,7 +48,7 @@ pub(crate) struct Bridges {
     runners: Vec<Runner>,
     /// The configuration that the next turn applies.
     pending: Option<Vec<BridgeEntry>>,
-    /// Whether the node has ever had a bridge. A removed one still causes outputs and responses.
+    /// Whether the node has ever had a bridge. Outputs and responses can still arrive for a removed bridge.
     is_used: bool,
     /// Seeds the jitter of the backoffs.
     seed: u64,
@@ -197,7 +197,7 @@ impl Bridges {
     }
 }
 
-/// Replaces the `runners` whose keys have changed, and stops those that `entries` lack.
+/// Restarts the bridges whose configuration has changed (a new key), and stops those not in `entries`.
 fn apply(runners: &mut Vec<Runner>, entries: Vec<BridgeEntry>, rng: &Rng, cx: &mut Context<'_>) {
     let mut former = std::mem::take(runners);
     for BridgeEntry { key, config, may_differ } in entries {

@@ -18,7 +18,7 @@ use std::num::{NonZeroU16, NonZeroU32};
 /// The assumed Receive Maximum of an MQTT 3 broker: mosquitto's default for `max_inflight_messages`.
 const RECEIVE_MAX_V3: u16 = 20;
 
-/// The size of the waiting and unacknowledged payloads above which the gateway gets no credit.
+/// The total size of waiting and unacknowledged payloads above which the gateway gets backpressure.
 const BYTES_MAX: usize = 64 << 20;
 
 #[derive(Debug)]
@@ -32,14 +32,16 @@ pub(super) struct Outgoing {
     packet_bytes_max: u32,
     /// Whether messages keep their RETAIN flag.
     pub(super) retain: bool,
-    /// The QoS 1 and 2 messages that are not sent yet. Only an isolation makes them wait.
+    /// The QoS 1 and 2 messages that are not sent yet. They wait only while `Isolation` tests messages
+    /// singly.
     waiting: VecDeque<Publish>,
     waiting_bytes: usize,
     pub(super) in_flight: InFlight,
     /// When the next waiting message is due.
     pub(super) resume_at: Option<Instant>,
-    /// The temporary refusal that has stopped the messages. Only a new connection makes the gateway retransmit
-    /// them. The other direction continues until then, since that may free the missing space.
+    /// Why the remote broker has temporarily refused a message. Outgoing messages stop until the next
+    /// connection, on which the gateway retransmits them. Incoming messages continue, which may free space at
+    /// the remote broker.
     pub(super) refusal: Option<String>,
 }
 
@@ -50,9 +52,9 @@ impl Outgoing {
             if config.protocol.version() == Version::V3 { RECEIVE_MAX_V3 } else { u16::MAX };
         let receive_max = offered.receive_max.map_or(default_receive_max, NonZeroU16::get);
         let qos_max = offered.qos_max.unwrap_or(QoS::ExactlyOnce);
-        // Other brokers count the open QoS 2 exchanges of earlier connections against their limit. After a
-        // crash it is unknown which shards hold those exchanges, so each crash during the retransmissions can
-        // add one window. Three windows fit into the limit.
+        // Other brokers count unfinished QoS 2 exchanges of earlier connections against their Receive
+        // Maximum. After a crash it is unknown which shards hold those exchanges, so each crash during the
+        // retransmissions can leave one more send window of them. So use a third of the limit as the window.
         let has_qos2 = config.outgoing.iter().any(|rule| rule.qos.min(qos_max) == QoS::ExactlyOnce);
         let retransmits_first = has_qos2 && shards > 1 && sites.remote.is_none();
         Outgoing {
@@ -81,7 +83,7 @@ impl Outgoing {
         &self.waiting
     }
 
-    /// Whether the message or its release is waiting or in flight.
+    /// Whether the PUBLISH or PUBREL with this packet identifier is waiting or in flight.
     pub(super) fn contains(&self, id: PacketId) -> bool {
         self.in_flight.contains(id) || self.waiting.iter().any(|publish| publish.id == Some(id))
     }
@@ -99,8 +101,9 @@ impl Outgoing {
         let is_superseded = ends.isolation.is_superseded(&publish);
         if ends.isolation.take_rejection(id, &publish, ends.now) {
             let publish = Publish { retain: publish.retain && !is_superseded, ..publish };
-            // No PUBREL follows: a remote broker that held the identifier would have answered the trials. A
-            // quarantined message was only ever sent behind a rejected one, so it was not processed either.
+            // No PUBREL is needed: a remote broker that held the packet identifier would have acknowledged a
+            // retry. A message of a quarantined topic was only sent after a rejected one, so it was not
+            // processed either.
             let reason = "the remote broker closes the connection on it, or does not acknowledge it";
             return dead_letter(id, publish, reason.to_owned(), Certainty::Inferred, ends);
         }
@@ -112,7 +115,8 @@ impl Outgoing {
     /// Handles a PUBREL of the local session.
     pub(super) fn on_pubrel(&mut self, id: PacketId, ends: &mut Endpoints<'_>) {
         if self.qos_max < QoS::ExactlyOnce {
-            // The exchange began with a broker that supported QoS 2.
+            // The remote broker supported QoS 2 when the exchange began, but no longer does. Complete it
+            // here.
             return ends.local.send(&Packet::PubComp(success(id)));
         }
         self.in_flight.insert(id, None, ends.remote.pings_sent, ends.now);
@@ -156,7 +160,7 @@ impl Outgoing {
         Some(ends.stall.insert(stall).1.clone())
     }
 
-    /// Sends the waiting messages that the window and the isolation allow.
+    /// Sends the waiting messages, as far as the send window and the testing of suspected messages allow.
     pub(super) fn send_waiting(&mut self, ends: &mut Endpoints<'_>) {
         self.resume_at = None;
         while self.refusal.is_none() && self.in_flight.len() < usize::from(self.window) {
@@ -230,9 +234,9 @@ impl Outgoing {
 /// How the bridge knows that a message cannot be forwarded.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Certainty {
-    /// From its own settings, or from a reason code.
+    /// The bridge's own settings or the remote broker's reason code show it.
     Known { awaits_pubrel: bool },
-    /// From an isolation.
+    /// The remote broker repeatedly closed the connection on the message, or never acknowledged it.
     Inferred,
 }
 
@@ -264,7 +268,7 @@ fn has_disallowed_characters(publish: &Publish, version: Version) -> bool {
     texts.filter(|_| version == Version::V5).chain([&publish.topic]).any(|text| text.contains(is_disallowed))
 }
 
-/// Whether a retransmission would be refused too, and so would block all later messages.
+/// Whether a refusal with `reason` is permanent, so that retrying the message would block all later ones.
 fn is_permanent(reason: ReasonCode) -> bool {
     matches!(
         reason,

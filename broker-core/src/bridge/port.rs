@@ -11,7 +11,7 @@ pub struct BridgeEntry {
     pub key: usize,
     /// The settings.
     pub config: BridgeConfig,
-    /// Whether the other members may have other rules. The driver must then poll them.
+    /// Whether other members may have different rules for this bridge. The driver must then poll their rules.
     pub may_differ: bool,
 }
 
@@ -45,7 +45,7 @@ pub enum SocketCommand {
     },
     /// Writes bytes after all earlier ones. The driver must keep reading meanwhile.
     Send(Bytes),
-    /// Pauses or resumes reading. A new socket is read.
+    /// Pauses or resumes reading. Reading is enabled on a new socket.
     SetReading(bool),
     /// Closes the socket, and discards its unsent bytes.
     Close,

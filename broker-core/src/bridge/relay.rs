@@ -29,7 +29,7 @@ pub(super) struct Endpoints<'a> {
     pub(super) counters: &'a mut BridgeCounters,
     pub(super) warnings: &'a mut Warnings,
     pub(super) isolation: &'a mut Isolation,
-    /// Whether all members reserve the topics of dead letters. Until then, a wrapper may be forged.
+    /// Whether all members reserve the `$dead-letter` topics. Until then, a client could forge a dead letter.
     pub(super) has_dead_letter_store: bool,
     pub(super) dead_letters: &'a mut DeadLetterWriter,
     /// The exchange whose acknowledgement the remote broker has withheld, and its description.
@@ -49,7 +49,7 @@ pub(super) struct Sites {
 /// The reason why a message is not forwarded.
 #[derive(Clone, Copy)]
 pub(super) enum Skip {
-    /// The target has the message already.
+    /// The message has already visited the target site, so forwarding it would create a loop.
     Loop,
     Undeliverable(&'static str),
 }
@@ -69,7 +69,8 @@ impl Sites {
         user: &mut UserProperties,
         source_and_target: impl Fn(&'s ByteString) -> (&'s ByteString, &'s ByteString),
     ) -> Result<(), Skip> {
-        // Other products never receive the property, so any that comes from them is forged.
+        // Only Quorate exchanges the visited-sites property. Strip it for other brokers: theirs would be
+        // forged.
         let Some((source, target)) = self.remote.as_ref().map(source_and_target) else {
             remove_sites(user);
             return Ok(());

@@ -13,7 +13,7 @@ use bytes::{Bytes, BytesMut};
 use bytestring::ByteString;
 use std::num::{NonZeroU16, NonZeroU32};
 
-/// The number of unwritten bytes above which the gateway gets no credit for further messages.
+/// The number of bytes not yet written to the socket above which the gateway gets backpressure.
 const CONGESTION_BYTES: usize = 256 << 10;
 
 /// Maximum number of characters that an error quotes.
@@ -27,7 +27,7 @@ pub(super) enum Received {
     /// A DISCONNECT.
     Disconnect {
         reason: String,
-        /// Whether a message can be the cause.
+        /// Whether a message that the bridge sent may have caused the DISCONNECT.
         may_blame_message: bool,
     },
 }
@@ -111,7 +111,7 @@ impl RemoteConnection {
 
     pub(super) fn on_written(&mut self, bytes: usize, now: Instant) {
         self.unwritten_bytes = self.unwritten_bytes.saturating_sub(bytes);
-        // On a slow link, PINGREQ waits behind a large message. A full socket drains only if the link works.
+        // On a slow link, PINGREQ waits behind a large message, so write progress also counts as liveness.
         if self.unwritten_bytes > 0 {
             self.received_at = now;
         }
@@ -156,7 +156,7 @@ impl RemoteConnection {
         if cx.now >= self.received_at + self.timeout() {
             return Err(format!("the remote broker has not responded for {} s", self.timeout().as_secs()));
         }
-        // The gateway's send buffer bounds the messages, but not the acknowledgements.
+        // Backpressure bounds the buffered messages, but not the acknowledgements, so limit the total.
         let limits = cx.gateway.limits();
         let buffered = CONGESTION_BYTES + limits.outbox_bytes_max as usize + limits.packet_bytes_max as usize;
         if self.unwritten_bytes > buffered.saturating_mul(16) {
@@ -231,7 +231,8 @@ fn may_blame_message(reason: ReasonCode) -> bool {
     ) || !reason.is_error()
 }
 
-/// The flag affects only subscriptions, and some brokers refuse it.
+/// Whether CONNECT sets mosquitto's bridge flag. Some brokers refuse the flag, and it affects only
+/// subscriptions, so it is omitted without incoming rules.
 pub(super) fn sets_bridge_flag(config: &BridgeConfig) -> bool {
     config.try_private && config.protocol.version() == Version::V3 && !config.incoming.is_empty()
 }

@@ -11,7 +11,8 @@ use crate::topic::{TopicFilter, TopicName};
 use bytestring::ByteString;
 use std::collections::BTreeMap;
 
-/// The time in which the local replica catches up with the forwarded message, and a QoS 2 exchange ends.
+/// The delay before a forwarded retained message is compared with the local one. Long enough for the local
+/// replica to catch up, and for a QoS 2 exchange to end.
 const CHECK_DELAY: Duration = Duration::from_secs(1);
 
 /// Maximum memory for topics. Further topics are not corrected.
@@ -21,7 +22,7 @@ const BYTES_MAX: usize = 16 << 20;
 pub(super) struct RetainedRepair {
     /// The topics that have had a retained QoS 0 message, each with the time of its pending check.
     topics: BTreeMap<ByteString, Option<Instant>>,
-    /// The pending checks, and whether the queued message was a deletion.
+    /// The pending checks by due time and topic. The flag is true if the forwarded message was a deletion.
     checks: BTreeMap<(Instant, ByteString), bool>,
     bytes: usize,
 }
@@ -29,7 +30,7 @@ pub(super) struct RetainedRepair {
 impl RetainedRepair {
     /// Records a retained message from the local session.
     pub(super) fn record(&mut self, publish: &Publish, now: Instant) {
-        // A copy keeps the payload's buffer from staying allocated.
+        // Copy the topic, because a slice would keep the whole packet buffer alive.
         let topic = || ByteString::from(&*publish.topic);
         let is_queued = publish.qos != QoS::AtMostOnce;
         if let Some(check_at) = self.topics.get_mut(&publish.topic) {
@@ -50,7 +51,8 @@ impl RetainedRepair {
         self.checks.keys().next().map(|(at, _)| *at)
     }
 
-    /// Whether a message that was recorded by `at` still awaits its check.
+    /// Whether a retained message recorded at or before `at` is yet to be compared with the topic's current
+    /// one.
     pub(super) fn has_check_from(&self, at: Instant) -> bool {
         self.deadline().is_some_and(|deadline| deadline <= at + CHECK_DELAY)
     }
@@ -69,8 +71,8 @@ impl RetainedRepair {
     }
 }
 
-/// The topic's retained message or its deletion. `None` if the queue carries that message, or if this node has
-/// no replica of the topic.
+/// The PUBLISH that sets or deletes the topic's retained message at the remote broker. `None` if that message
+/// has QoS 1 or 2, so that the bridge's queue delivers it, or if this node has no replica of the topic.
 fn correction(topic: ByteString, cx: &Context<'_>) -> Option<Publish> {
     let shard = cx.routing.admin()?.placement().topic_shard(&TopicName::of_parsed(topic.clone()));
     let state = cx.routing.machines().into_iter().find(|state| state.shard() == shard)?;

@@ -48,12 +48,13 @@ const REELECTION_DELAY: Duration = Duration::from_millis(500);
 /// A connection that has lasted this long resets the backoff.
 const STABLE_AFTER: Duration = Duration::from_secs(10);
 
-/// Minimum time for which one direction continues after a temporary refusal in the other.
+/// Minimum time for which a bridge keeps forwarding in one direction before it reconnects, after a message in
+/// the other direction was temporarily refused.
 const REFUSAL_DELAY_MIN: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(super) struct Runner {
-    /// The key of the configuration.
+    /// Identifies the version of the bridge's configuration. A new key restarts the bridge.
     pub(super) key: usize,
     pub(super) config: BridgeConfig,
     /// The client identifier of the local session.
@@ -65,15 +66,17 @@ pub(super) struct Runner {
     remote: Option<(RemoteConnection, Stage)>,
     retained: RetainedBuffer,
     repair: RetainedRepair,
-    /// The address whose session certainly has all subscriptions.
+    /// The index of the remote address at which the bridge's session is known to have all its subscriptions.
     subscribed_at: Option<usize>,
-    /// Whether a backlog has drained since the retained messages were last queued.
+    /// Whether the outgoing queue has drained since the retained messages were last queued, so that they must
+    /// be queued again if the remote broker loses its data.
     has_sent_retained: bool,
     /// The address of the last accepted CONNECT.
     connected_to: Option<usize>,
     isolation: Isolation,
     dead_letters: DeadLetterWriter,
-    /// The exchange whose acknowledgement the remote broker has withheld. A reconnect does not end the problem.
+    /// The exchange whose acknowledgement the remote broker has withheld, and a description. Kept on
+    /// reconnect.
     stall: Option<(PacketId, String)>,
     warnings: Warnings,
     counters: BridgeCounters,
@@ -149,7 +152,7 @@ impl Runner {
             }
             Output::ReadClient { on, .. } => return local.is_writable = on,
             Output::CloseClient { .. } => Err(Failure::Local("the local session was closed".to_owned())),
-            // The bridge reports its own events.
+            // Ignore the gateway's events for this connection, because the bridge emits its own.
             _ => return,
         };
         result.unwrap_or_else(|failure| self.fail(failure, cx));
@@ -251,7 +254,7 @@ impl Runner {
         }
     }
 
-    /// The status, without the stored messages.
+    /// The bridge's status, without the counts of queued messages and dead letters.
     pub(super) fn status(&self) -> BridgeStatus {
         let is_relaying = matches!(self.remote, Some((_, Stage::Relaying(_))));
         BridgeStatus {
@@ -281,7 +284,7 @@ impl Runner {
         }
     }
 
-    /// Describes the outgoing message that the remote broker has not taken on earlier connections.
+    /// Describes the outgoing message that blocks the queue, because the remote broker does not accept it.
     fn blockage(&self) -> Option<String> {
         self.stall.as_ref().map(|(_, problem)| problem.clone()).or_else(|| {
             Some(format!(
@@ -308,7 +311,8 @@ impl Runner {
         }
     }
 
-    /// Attaches to the session. Without a replica, this node knows its filters only from `former` and the polls.
+    /// Starts running the bridge by attaching to its session. Without a replica of the session's shard, this
+    /// node knows the session's filters only from `former` and from polling the other members.
     fn take_over(&mut self, mut former: Vec<TopicFilter>, cx: &mut Context<'_>) {
         let members = cx.shared.members.get_mut(&self.session).expect("the bridge is configured");
         former.extend(members.on_takeover());
@@ -396,7 +400,7 @@ impl Runner {
     fn forward(&mut self, cx: &mut Context<'_>) -> Result<(), Failure> {
         let Some(local) = &mut self.local else { return Ok(()) };
         let Some((remote, Stage::Relaying(relaying))) = &mut self.remote else {
-            // The window is closed, so only QoS 0 messages arrive.
+            // The gateway's send window stays closed until the relay starts, so only QoS 0 messages arrive.
             while let Some(packet) = local.next_packet().map_err(Failure::Local)? {
                 if let Packet::Publish(publish @ Publish { retain: true, .. }) = packet {
                     self.repair.record(&publish, cx.now);
@@ -482,15 +486,16 @@ impl Runner {
             self.report(reason, cx);
         }
         if let Some((remote, stage)) = self.remote.take() {
-            // Without DISCONNECT, the remote broker publishes the will on `status_topic`.
+            // Close without DISCONNECT, so that the remote broker publishes the will message on
+            // `status_topic`.
             cx.shared.commands.push((remote.socket, SocketCommand::Close));
-            // An unanswered CONNECT may have created a new session.
+            // An unanswered CONNECT may have created a new remote session, which has no subscriptions.
             self.subscribed_at.take_if(|_| is_local || matches!(stage, Stage::AwaitingConnAck { .. }));
             let mut was_stable = false;
             if let Stage::Relaying(relaying) = &stage {
                 let healthy_until = relaying.restart_at.map_or(cx.now, |_| relaying.since);
                 was_stable = healthy_until >= relaying.since + STABLE_AFTER;
-                // Only a new local connection makes the gateway retransmit.
+                // Reopen the local connection too, because only then does the gateway retransmit messages.
                 reelection_at.get_or_insert(cx.now);
             }
             if matches!(stage, Stage::Relaying(_)) && self.isolation.is_collecting_strikes() {

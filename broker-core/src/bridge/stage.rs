@@ -34,7 +34,7 @@ pub(super) enum Stage {
     AwaitingConnAck {
         until: Instant,
     },
-    /// Packets that follow CONNACK wait in the framer.
+    /// The bridge checks that no other node has taken it over. Packets after CONNACK stay buffered meanwhile.
     Verifying {
         until: Instant,
         verification: Verification,
@@ -42,7 +42,7 @@ pub(super) enum Stage {
     Relaying(Box<Relaying>),
 }
 
-/// The connection that has failed, with the reason.
+/// A failure of the bridge's local or remote connection, with the reason.
 pub(super) enum Failure {
     Local(String),
     Remote(String),
@@ -58,7 +58,7 @@ impl From<&AdminError> for Failure {
     }
 }
 
-/// The check that the local connection is still the latest of its session.
+/// The check, by the session's epoch, that no other node has taken over the bridge.
 #[derive(Debug)]
 pub(super) struct Verification {
     connack: ConnAck,
@@ -69,14 +69,15 @@ pub(super) struct Verification {
 }
 
 impl Verification {
-    /// Asks the session's shard and, if QoS 2 messages can come in, all others.
+    /// Sends the epoch check to the session's home shard and, if an incoming rule has QoS 2, to all shards.
     pub(super) fn start(
         config: &BridgeConfig,
         connack: ConnAck,
         local: &LocalConnection,
         cx: &mut Context<'_>,
     ) -> Result<Self, AdminError> {
-        // A new remote session never releases the identifiers of its predecessor. MQTT 3.1 has no Session Present.
+        // A new remote session sends no PUBREL for the old one's QoS 2 identifiers, so release them now.
+        // MQTT 3.1 has no Session Present flag to detect that.
         let release_inbound =
             config.clean_start || (!connack.session_present && config.protocol != Protocol::V31);
         let asks_all = config.incoming.iter().any(|rule| rule.qos == QoS::ExactlyOnce);
@@ -123,7 +124,8 @@ pub(super) struct Relaying {
     pub(super) is_window_widened: bool,
     pub(super) subscriptions: Subscriptions,
     pub(super) since: Instant,
-    /// The messages that were queued when the connection began, in the shards that still have some of them.
+    /// For each shard, the queue positions that were waiting when the connection began, until they are
+    /// drained.
     pub(super) backlog: BTreeMap<ShardId, Range<Position>>,
     /// The last time at which `backlog` was not empty.
     backlog_seen_at: Instant,
@@ -223,7 +225,7 @@ impl Relaying {
                 repair.record(publish, cx.now);
             }
             match packet {
-                // As during an outage, only the retained QoS 0 messages wait.
+                // While a suspected message is tested, QoS 0 messages are dropped, or buffered if retained.
                 Packet::Publish(publish) if publish.id.is_none() && ends.isolation.is_in_trial() => {
                     if publish.retain {
                         retained.insert(publish, cx.gateway.wall());
@@ -253,7 +255,8 @@ impl Relaying {
         }
         let is_backlog_sent =
             self.backlog.is_empty() && retained.is_empty() && !repair.has_check_from(self.backlog_seen_at);
-        // After a refusal or behind a suspect, the backlog cannot drain on this connection.
+        // After a refusal or behind a suspected message, the queue cannot drain, so subscribe without
+        // waiting.
         let is_blocked = ends.isolation.suspected_topic().is_some() && !ends.isolation.is_in_trial();
         if is_backlog_sent || is_blocked || self.refusal().is_some() {
             self.subscriptions.request_deferred(&ends.config.incoming, ends.remote);

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// A node's part in a bridge. The cluster's state is the greatest that any member reports.
+/// A bridge's state on one node. Its state in the cluster is the greatest variant that any member reports.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum BridgeState {
     /// This node does not run the bridge.
@@ -39,7 +39,7 @@ pub struct BridgeCounters {
 pub struct BridgeStatus {
     /// The name of the bridge.
     pub name: String,
-    /// This node's part.
+    /// The bridge's state on this node.
     pub state: BridgeState,
     /// The address of the current or next attempt. `None` if this node's configuration lacks the bridge.
     pub address: Option<String>,
@@ -54,7 +54,8 @@ pub struct BridgeStatus {
     /// The dead letters in the shards that this node leads.
     #[serde(default)]
     pub dead_letters: u64,
-    /// The ways in which the remote broker weakens the guarantees. They quote none of its text.
+    /// Warnings about limitations of the remote broker that weaken delivery guarantees. They never contain
+    /// text sent by the remote broker.
     #[serde(default)]
     pub warnings: Vec<String>,
 }

@@ -13,7 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RemoteSession {
     New,
-    /// An earlier connection may have ended before its SUBSCRIBE, or have had other rules.
+    /// The session exists, but may lack subscriptions: an earlier connection may have ended before its
+    /// SUBSCRIBE, or have had other rules.
     Present,
     /// The session certainly has all subscriptions.
     Subscribed,
@@ -22,19 +23,20 @@ pub(super) enum RemoteSession {
 /// The subscriptions of one connection that are not granted yet, by the numbers of their rules.
 #[derive(Debug, Default)]
 pub(super) struct Subscriptions {
-    /// Two-way rules wait for the backlog, or they would fetch retained messages that the backlog replaces.
+    /// The rules for topics that are bridged both ways. They subscribe after the outgoing queue has drained,
+    /// or they would fetch stale retained messages that queued ones are about to replace.
     after_backlog: BTreeSet<u16>,
     /// The rules that fetch the retained messages even if their subscriptions exist.
     refetching: BTreeSet<u16>,
     unanswered: BTreeSet<u16>,
     refused: BTreeMap<u16, String>,
     pub(super) retry_at: Option<Instant>,
-    /// The first PINGRESP since the last SUBACK that found a request unanswered.
+    /// When a PINGRESP first arrived while a SUBSCRIBE was unanswered, since the last SUBACK.
     unanswered_since: Option<Instant>,
 }
 
 impl Subscriptions {
-    /// Sends the subscriptions that need not wait for the backlog.
+    /// Sends the subscriptions that need not wait until the outgoing queue has drained.
     pub(super) fn start(
         config: &BridgeConfig,
         session: RemoteSession,
@@ -45,8 +47,9 @@ impl Subscriptions {
         let is_v3 = config.protocol.version() == Version::V3;
         for (number, rule) in (1..).zip(&config.incoming) {
             let is_two_way = rule.is_two_way(&config.outgoing);
-            // The remote broker queues no retained QoS 0 messages. Fetching them repeats the others, which QoS 2
-            // and bridges between sites must avoid, and echoes the messages of a two-way rule.
+            // The remote broker queues no retained QoS 0 messages, so they must be fetched again. That also
+            // duplicates the retained messages of higher QoS, which is unacceptable with QoS 2 or between
+            // Quorate sites, and echoes the bridge's own messages on topics that are bridged both ways.
             let refetches = match rule.qos {
                 QoS::AtMostOnce => true,
                 QoS::AtLeastOnce => !is_two_way && !is_quorate,
@@ -58,7 +61,8 @@ impl Subscriptions {
             } else if is_v3 && session == RemoteSession::Subscribed {
                 continue;
             }
-            // A first subscription goes ahead of the backlog, because it would fetch the backlog's retained messages back.
+            // A new session subscribes before the outgoing queue is sent. Subscribing afterwards would fetch
+            // the retained messages that the bridge has just forwarded.
             let is_repeated =
                 session != RemoteSession::New || config.clean_start || config.protocol == Protocol::V31;
             if is_two_way && is_repeated && (refetches || is_v3 || config.clean_start) {
@@ -70,7 +74,7 @@ impl Subscriptions {
         subscriptions
     }
 
-    /// Sends the subscriptions that have waited for the backlog.
+    /// Sends the subscriptions that have waited for the outgoing queue to drain.
     pub(super) fn request_deferred(&mut self, rules: &[Rule], remote: &mut RemoteConnection) {
         while let Some(number) = self.after_backlog.pop_first() {
             self.request(number, &rules[usize::from(number) - 1], remote);

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 /// How long the loss of the remote session is reported.
 const SESSION_LOSS_PERIOD: Duration = Duration::from_secs(300);
 
-/// The warnings about the remote broker. They quote no text of the remote broker.
+/// The warnings about the remote broker. They never contain text that it sent.
 #[derive(Debug, Default)]
 pub(super) struct Warnings {
     /// The warnings that last as long as the connection.

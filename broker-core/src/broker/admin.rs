@@ -246,7 +246,7 @@ fn check_admin_publish(message: &Message, limits: &Limits) -> Result<(), String>
     if message.topic.is_reserved() || is_node(&message.publisher) {
         Err("topics below $SYS and $dead-letter are reserved for the broker; choose another topic".to_owned())
     } else if deletes_retained {
-        // The message may have been retained under higher limits.
+        // Deletions skip the limits, because the retained message may have been stored under higher ones.
         Ok(())
     } else if !limits.allow_topic(message.topic.as_str()) {
         Err("the topic exceeds `limits.topic_levels_max` or `limits.topic_bytes_max`".to_owned())

@@ -21,8 +21,9 @@ impl<'n> BridgePort<'n> {
         broker.inspect_mut()?.downcast_mut().map(BridgePort)
     }
 
-    /// Sets the bridges, before the first turn. Their keys are their indexes. A node without bridges needs
-    /// the call too, because other sites identify a standalone node by its `data`.
+    /// Sets the bridges, before the first event-loop turn. Each bridge's key is its index in `bridges`. Call
+    /// this even without bridges, because other sites identify a standalone node by its data directory ID,
+    /// `data`.
     pub fn configure(self, bridges: Vec<BridgeConfig>, data: DataId) {
         self.0.bridges = Bridges::new(data.0);
         let entry = |(key, config)| BridgeEntry { key, config, may_differ: false };
@@ -61,8 +62,8 @@ impl<'n> BridgePort<'n> {
         self.0.bridges.take_commands()
     }
 
-    /// Whether all bridges queue their outgoing messages, as far as this node's replicas show, or
-    /// wait for a restore.
+    /// Whether every bridge's session has its outgoing subscriptions, as far as this node's replicas show.
+    /// Also true while the node waits for a restore.
     pub fn are_subscribed(&self) -> bool {
         self.0.gateway.admission.restore_refusal(false).is_some()
             || self.0.bridges.are_subscribed(&*self.0.routing)
@@ -76,8 +77,8 @@ pub fn statuses(broker: &dyn Broker) -> Vec<BridgeStatus> {
 }
 
 impl Node {
-    /// Prepares the answer to `conn`, which may be another site's bridge. An older cluster has no identity, and no
-    /// bridges that could form a loop.
+    /// Refuses `conn` if it is another site's bridge and this site's identity, needed for loop detection, is
+    /// not known yet. A cluster below the bridges' feature level has no identity and cannot form a loop.
     pub(super) fn check_remote_bridge(&mut self, conn: ConnId) {
         self.update_site();
         if !self.bridges.is_empty()
@@ -94,7 +95,8 @@ impl Node {
         }
     }
 
-    /// Runs the bridges on the `outputs` so far. Returns true if the turn needs another pass.
+    /// Runs the bridges on the gateway's `outputs`. Returns true if that gave the gateway or the shards new
+    /// work.
     pub(super) fn advance_bridges(&mut self, outputs: &mut Vec<Output>) -> bool {
         self.update_site();
         self.dispatch_responses();

@@ -30,14 +30,14 @@ impl<'n> Browser<'n> {
     pub fn of(broker: &'n dyn Broker, now: Instant) -> Option<Self> {
         let node = broker.inspect()?.downcast_ref::<Node>()?;
         let backend = node.routing.admin()?;
-        // The node's clocks stand still between inputs.
+        // The node's clocks advance only on inputs, so add the time since the last one.
         let idle = now.saturating_since(node.now);
         let led = node.routing.led_machines().into_iter();
         let shards = led.map(|state| (state, backend.shard_time(state.shard(), &node.gateway) + idle));
         Some(Browser { gateway: &node.gateway, shards: shards.collect() })
     }
 
-    /// The node's counters and latencies, without shards. The cost does not depend on the shards.
+    /// The node's counters and latencies, without per-shard statistics, which makes this call cheap.
     pub fn traffic(&self) -> NodeView {
         self.gateway.view()
     }

@@ -1,4 +1,4 @@
-//! Released names within modules that still exist. Each of those modules re-exports its entry here.
+//! Former names of items whose modules still exist. Each such module re-exports its namesake from this file.
 
 pub(crate) mod auth {
     pub use crate::auth::AuthProvider as Gatekeeper;

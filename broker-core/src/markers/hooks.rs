@@ -13,23 +13,24 @@ pub trait Hooks {
     /// Whether the core takes the rare path at `point` this time.
     fn buggify(&self, point: BuggifyPoint) -> bool;
 
-    /// An audit of the core's volatile state has failed. `problem` is the predicate of a sentence about the
-    /// node.
+    /// An internal consistency check has failed. `problem` completes a sentence that starts with the node's
+    /// name.
     fn fail_audit(&self, problem: String) {
         drop(problem);
     }
 
-    /// Whether the core reports its steps to [`Hooks::record`].
+    /// Whether the core should report its probes (diagnostic trace events) to [`Hooks::record`].
     fn is_recording(&self) -> bool {
         false
     }
 
-    /// The core has taken the step `probe`. The value is a `Probe`, whose type belongs to a higher layer.
+    /// Records a diagnostic trace event. `probe` is a `Probe`, passed as `Any` because that type is defined
+    /// in a higher layer.
     fn record(&self, probe: Box<dyn Any>) {
         drop(probe);
     }
 
-    /// The core shows a `ShardState` that it holds now.
+    /// Lets the simulator inspect the current state of a shard. `state` is a `ShardState`.
     fn record_state(&self, state: &dyn Any) {
         let _ = state;
     }

@@ -38,7 +38,7 @@ named_enum! {
         SnapshotDiscarded = "snapshot-discarded",
         /// A snapshot has its final file name.
         SnapshotStored = "snapshot-stored",
-        /// The WAL releases the segments before its older snapshot.
+        /// The WAL releases the segments that the older of its two snapshots covers.
         WalCompacted = "wal-compacted",
         /// The WAL deletes its older snapshot for lack of disk space.
         WalFallbackReleased = "wal-fallback-released",
@@ -50,7 +50,7 @@ named_enum! {
         DiskFreed = "disk-freed",
         /// A follower drops an append for lack of disk space.
         FollowerStalled = "follower-stalled",
-        /// A leader compacts its log so that a full follower gets a snapshot.
+        /// A leader compacts its log so that a follower with a full disk gets a snapshot instead of entries.
         CompactedPastFollower = "compacted-past-follower",
         /// A candidate requests a vote.
         VoteRequested = "vote-requested",
@@ -84,9 +84,9 @@ named_enum! {
         SnapshotInstalling = "snapshot-installing",
         /// A follower has replaced its state with a received snapshot.
         SnapshotInstalled = "snapshot-installed",
-        /// A leader proposes a change of its group.
+        /// A leader proposes a membership change of its Raft group.
         ConfigurationProposed = "configuration-proposed",
-        /// A replica applies a change of its group.
+        /// A replica applies a membership change of its Raft group.
         ConfigurationApplied = "configuration-applied",
         /// A replica enters a joint configuration.
         JointConsensusEntered = "joint-consensus-entered",
@@ -112,7 +112,7 @@ named_enum! {
         OutboxForwarded = "outbox-forwarded",
         /// A leader resends unconfirmed operations to another shard.
         OutboxRetransmitted = "outbox-retransmitted",
-        /// A leader sends an answer that waited for another shard.
+        /// A leader sends a response that was held until another shard confirmed a forwarded operation.
         HeldAnswerReleased = "held-answer-released",
         /// A SUBSCRIBE waits for several shards.
         SubscribeAcrossShards = "subscribe-across-shards",
@@ -126,9 +126,9 @@ named_enum! {
         UnloggedPublishSent = "unlogged-publish-sent",
         /// A leader passes an unlogged publish to its subscribers.
         UnloggedPublishAccepted = "unlogged-publish-accepted",
-        /// A leader asks the only subscriber gateway to answer the publisher.
+        /// A leader delegates the response to an unlogged publish to the only gateway with subscribers.
         UnloggedAnswerDelegated = "unlogged-answer-delegated",
-        /// A subscriber gateway has declined to answer for the leader.
+        /// A subscribers' gateway has declined to respond to an unlogged publish on the leader's behalf.
         UnloggedDelegationDeclined = "unlogged-delegation-declined",
         /// A leader has all confirmations for an unlogged publish.
         UnloggedPublishConfirmed = "unlogged-publish-confirmed",
@@ -144,9 +144,9 @@ named_enum! {
         TakeoverYielding = "takeover-yielding",
         /// A gateway suspends a connection for a takeover.
         ConnectionFrozen = "connection-frozen",
-        /// A gateway requests an attach.
+        /// A gateway asks a shard to attach a connection to its session.
         AttachRequested = "attach-requested",
-        /// A gateway probes a shard before it sends a will.
+        /// A gateway tests that a shard can commit, before it submits a CONNECT that has a will message.
         WillProbeSent = "will-probe-sent",
         /// A shard gives a connected session to a new connection.
         SessionTakenOver = "session-taken-over",
@@ -154,21 +154,22 @@ named_enum! {
         SessionDetached = "session-detached",
         /// A shard removes a session.
         SessionEnded = "session-ended",
-        /// A shard removes a will and publishes it.
+        /// A shard removes a will message from its session and publishes it.
         WillSent = "will-sent",
         /// A shard detaches a session whose gateway is lost or has restarted.
         SessionOrphaned = "session-orphaned",
-        /// A home shard adds a subscription, which the shards of its topics do not know yet.
+        /// A session's home shard adds a subscription, which the shards that own the topics do not know yet.
         SubscriptionAdded = "subscription-added",
-        /// A gateway returns a QoS 0 message whose session has moved.
+        /// A gateway returns a QoS 0 message to the shard's leader, because the target connection has closed.
         Qos0Returned = "qos0-returned",
-        /// A QoS 2 publish waits until its session knows the target shard.
+        /// A QoS 2 publish waits until the session's home shard has recorded which shard will hold its
+        /// identifier.
         Qos2ShardRegistering = "qos2-shard-registering",
         /// A gateway sends PUBREC.
         Qos2PublishAnswered = "qos2-publish-answered",
         /// A PUBREL waits for several shards.
         Qos2ReleaseAcrossShards = "qos2-release-across-shards",
-        /// A refusal of a QoS 2 publish waits until no shard holds its identifier.
+        /// Before it refuses a QoS 2 publish, a gateway checks that no shard holds the packet identifier.
         Qos2RefusalChecking = "qos2-refusal-checking",
         /// A subscriber's PUBREC is not committed yet.
         Qos2ReceiptCommitting = "qos2-receipt-committing",
@@ -178,7 +179,7 @@ named_enum! {
         LazyCommit = "lazy-commit",
         /// A federated node asks a peer for a session.
         MigrationRequested = "migration-requested",
-        /// A federated node asks a peer that was unreachable at the CONNECT.
+        /// A federated node asks for a session from a peer that was unreachable when the client connected.
         MigrationRequestedLate = "migration-requested-late",
         /// A federated node closes a session that a peer has asked for.
         MigrationStarted = "migration-started",
@@ -202,7 +203,7 @@ named_enum! {
         MessageSegmentCompacting = "message-segment-compacting",
         /// A replica has received a message segment from a peer.
         MessageSegmentFetched = "message-segment-fetched",
-        /// A paced link sends several frames as one.
+        /// A link between nodes sends several delayed frames as one batch.
         FramesBatched = "frames-batched",
     }
 }
@@ -218,7 +219,7 @@ named_enum! {
         EarlyCompaction = "early-compaction",
         /// A leader gives up a snapshot transfer before its timeout.
         AbortSnapshotTransfer = "abort-snapshot-transfer",
-        /// A member lets a write wait for a later sync.
+        /// A member defers the fsync of a WAL write until a later write.
         DeferredSync = "deferred-sync",
         /// A leader transfers its leadership to any voter that has caught up.
         EarlyLeadershipTransfer = "early-leadership-transfer",
@@ -228,9 +229,9 @@ named_enum! {
         ResendRequests = "resend-requests",
         /// A leader resends its outbox before the timeout.
         EarlyOutboxRetransmit = "early-outbox-retransmit",
-        /// A leader has one outbox operation in flight.
+        /// A leader limits its requests to another shard to one in flight.
         SmallOutboxWindow = "small-outbox-window",
-        /// A leader ends a push frame early.
+        /// A leader puts fewer messages than would fit into a frame for a gateway.
         SmallPushFrames = "small-push-frames",
         /// A batch of unlogged publishes ends early.
         SmallUnloggedBatches = "small-unlogged-batches",
@@ -242,7 +243,7 @@ named_enum! {
         EarlyUnloggedRetry = "early-unlogged-retry",
         /// A connection returns to unlogged publishes without a backoff.
         SkipUnloggedBackoff = "skip-unlogged-backoff",
-        /// A subscriber gateway declines to answer for the leader.
+        /// A subscribers' gateway declines to respond to an unlogged publish on the leader's behalf.
         DeclineDelegation = "decline-delegation",
         /// A gateway proposes delivery progress almost at once.
         EarlyProgress = "early-progress",
@@ -254,14 +255,14 @@ named_enum! {
         RefuseInternalProposal = "refuse-internal-proposal",
         /// A leader pushes queue items again, as it does after a repeated request for the queue.
         ResendPushedItems = "resend-pushed-items",
-        /// A snapshot in the WAL follows a piece of another one, as it does after a torn write.
+        /// A snapshot in the WAL is preceded by a leftover piece of another snapshot, as after a torn write.
         OrphanedSnapshotPiece = "orphaned-snapshot-piece",
         /// A batch of Raft entries spans several WAL records or snapshot chunks, as a large batch does.
         SmallEntryBatches = "small-entry-batches",
         /// A node takes a snapshot while a new replica, a received snapshot or a configuration change is
         /// not synced.
         SnapshotDuringChange = "snapshot-during-change",
-        /// A node paces its links as if many clients were connecting.
+        /// A node delays and batches its frames to peers, as it does when many clients connect at once.
         ConnectStorm = "connect-storm",
         /// A shard evicts the cached pages of its message segments.
         EvictPages = "evict-pages",

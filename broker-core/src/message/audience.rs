@@ -15,11 +15,12 @@ use crate::base::ids::NodeId;
 use crate::base::limits::Limits;
 use crate::topic::TopicFilter;
 
-/// The identifier of all non-shared subscriptions of a peer that advertises its groups separately.
+/// The Subscription Identifier that addresses a forwarded message to all non-shared subscriptions of a peer.
+/// Its shared subscriptions get separate copies.
 pub(crate) const NON_SHARED: u32 = 1;
 const GROUP: u32 = 2;
 
-/// The maximum number of links that a [`GroupCopy`] crosses in search of a member.
+/// Maximum number of hops that a message for a shared subscription is forwarded to find a subscriber.
 pub(crate) const HOPS_MAX: usize = 128;
 
 /// The subscriptions that a message is for.
@@ -27,7 +28,7 @@ pub(crate) const HOPS_MAX: usize = 128;
 pub(crate) enum Audience {
     All,
     NonShared,
-    /// The group that [`GroupCopy::of`] returns.
+    /// One shared subscription, which [`GroupCopy::of`] returns.
     Group,
 }
 
@@ -41,7 +42,7 @@ impl Audience {
     }
 }
 
-/// The address of a message that was forwarded for one shared subscription.
+/// The destination and route of a message that was forwarded for one shared subscription.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct GroupCopy {
     pub(crate) group: TopicFilter,
@@ -60,8 +61,8 @@ impl GroupCopy {
         Some(GroupCopy { group: TopicFilter::parse(&group.into()).ok()?, path })
     }
 
-    /// The identifiers for a copy that has reached this node along `path`. None of them is 0, because a
-    /// filter cannot contain U+0000.
+    /// Encodes `group` and the `path` so far as Subscription Identifiers, one per character. None is 0, which
+    /// MQTT forbids, because a filter cannot contain U+0000.
     pub(crate) fn encode(group: &TopicFilter, path: &[NodeId]) -> Vec<u32> {
         let path: Vec<String> = path.iter().map(|node| node.0.to_string()).collect();
         let text = format!("{} {group}", path.join(","));
@@ -69,15 +70,16 @@ impl GroupCopy {
     }
 }
 
-/// The maximum size of a peer's PUBLISH with an audience. Each byte of its text takes at most two.
+/// The maximum size of a peer's PUBLISH, including the Subscription Identifiers that encode its target group
+/// and path. Each byte of that text takes at most two bytes in the packet.
 pub(crate) fn packet_bytes_max(limits: &Limits) -> u32 {
     const PATH_BYTES_MAX: u32 = 2_048;
     const { assert!(HOPS_MAX * "4294967295,".len() < PATH_BYTES_MAX as usize) };
     limits.peer_packet_bytes_max().saturating_add(2 * (u32::from(limits.topic_bytes_max) + PATH_BYTES_MAX))
 }
 
-/// The identifiers to send to a peer. Overlapping subscriptions repeat [`NON_SHARED`], and an older
-/// version closes the link on any identifier.
+/// The Subscription Identifiers to send to a peer. Repeats of [`NON_SHARED`] from overlapping subscriptions
+/// are removed. An older version gets none, because it would close the link.
 pub(crate) fn for_link(ids: &[u32], is_supported: bool) -> &[u32] {
     match ids {
         _ if !is_supported => &[],

@@ -17,7 +17,8 @@ use serde::{Deserialize, Serialize};
 
 const VERSION: u8 = 1;
 
-/// The payload of a wrapper. The wrapper itself has the message's QoS, properties and expiry.
+/// The payload of the retained message that wraps a dead letter. The original QoS, properties and expiry are
+/// those of the wrapping message.
 #[derive(Debug, Serialize, Deserialize)]
 struct Contents {
     topic: ByteString,
@@ -58,12 +59,12 @@ impl DeadLetter {
         }
     }
 
-    /// The retained message that stores this one.
+    /// The retained message that stores this dead letter.
     pub(crate) fn to_stored(&self, bridge: &str) -> Message {
         self.wrap(stored_topic(bridge, self.id), true)
     }
 
-    /// The message that puts this one at the end of the queue of `bridge`, and of no other subscriber.
+    /// The message that appends this dead letter to the queue of `bridge`, and of no other subscriber.
     pub(crate) fn to_resent(&self, bridge: &str) -> Message {
         self.wrap(resend_topic(bridge), false)
     }
@@ -90,7 +91,7 @@ impl Contents {
     }
 }
 
-/// Replaces a resent wrapper by the message in it. Returns false for any other message.
+/// If `publish` wraps a resent dead letter, replaces it by the original message. Otherwise returns false.
 pub(crate) fn unwrap_resent(publish: &mut Publish) -> bool {
     if publish.topic.strip_prefix(DEAD_LETTER_LEVEL).is_some_and(|rest| rest.starts_with('/'))
         && let Some(contents) = Contents::decode(&publish.payload)
@@ -102,7 +103,7 @@ pub(crate) fn unwrap_resent(publish: &mut Publish) -> bool {
     false
 }
 
-/// The message that deletes a stored one.
+/// The empty retained message that deletes a stored dead letter.
 pub(crate) fn deletion(bridge: &str, id: u64) -> Message {
     Message { retain: true, ..Message::new(stored_topic(bridge, id), Bytes::new(), QoS::AtMostOnce) }
 }

@@ -435,7 +435,7 @@ impl RaftGroup {
             self.send_before_fsync(ready.take_messages(), out);
         }
         self.commits.extend(ready.take_committed_entries().into_iter().map(PendingCommit::Entry));
-        // A `Ready` without records waits for the previous one, on which its messages may depend.
+        // A `Ready` that writes nothing waits for the previous one's fsync: its messages may depend on that.
         let step = Unsynced { ready: ready.number(), needs: self.recorded, messages, snapshot, reconfigures };
         step.append_to(&mut self.unsynced);
         self.raw.advance_append_async(ready);
@@ -546,7 +546,7 @@ impl RaftGroup {
     }
 
     /// Counts a heartbeat response for the leader's quorum check, without sending entries in return. Returns
-    /// false if `message` is anything else than such a response to this leader, and must be stepped.
+    /// false for any other message, which the caller must then pass to [`RaftGroup::step`].
     pub(crate) fn note_responsive(&mut self, from: NodeId, message: &[u8]) -> bool {
         let is_current = self.is_leader()
             && matches!(Wire::decode(message), Ok(Wire::HeartbeatResponse { term, .. }) if term == self.term());

@@ -69,11 +69,11 @@ impl<'a> RaftView<'a> {
         members_of(&self.0.raw.raft.prs().conf().to_conf_state(), self.0.members().epoch)
     }
 
-    /// Checks that the replica's volatile state agrees with that of raft-rs. A new term or a restart
-    /// repairs a difference, so clients seldom see one.
+    /// Checks that the replica's volatile state agrees with that of raft-rs. A new term or a restart repairs
+    /// a mismatch, so checks of client-visible behavior would seldom find one.
     ///
     /// # Errors
-    /// The difference, as the predicate of a sentence about the replica.
+    /// A description of the mismatch, which completes a sentence that starts with the replica's name.
     pub fn check(self) -> Result<(), String> {
         let (group, raft) = (self.0, &self.0.raw.raft);
         let (applied, reported) = (group.applied(), raft.raft_log.applied);
@@ -128,7 +128,8 @@ impl RaftGroup {
             || self.unsynced.iter().any(|step| step.reconfigures)
     }
 
-    /// Describes the transient state of this replica, which a healthy node with disk space releases promptly.
+    /// Describes the replica's pending work, such as transfers. A healthy node with disk space ends it
+    /// promptly.
     pub(crate) fn outstanding_work(&self) -> impl Iterator<Item = String> {
         let (group, term) = (self.setup.group, self.term());
         let transfer = self.transfer_target().map(|to| format!("a leadership transfer to node {to}"));

@@ -90,8 +90,9 @@ impl RaftGroup {
         responsive.map(|progress| Index(progress.matched.max(progress.pending_snapshot) + 1)).min()
     }
 
-    /// Keeps more entries from the start of a snapshot transfer with segments until the follower has caught
-    /// up. Otherwise a busy log would outrun every transfer. Call this on each tick.
+    /// From the start of a snapshot transfer that includes message segments until the follower has caught up,
+    /// keeps more log entries than usual. Otherwise, under load, the entries after the snapshot would be
+    /// compacted before each transfer ends. Call this on each tick.
     pub(crate) fn retain_for_catch_up(&mut self, has_segments: bool) {
         let is_active = !self.sending.is_empty() || self.raw.store().catch_up_from.is_some();
         let mut from = None;

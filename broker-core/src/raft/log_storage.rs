@@ -28,7 +28,8 @@ const ENTRY_BYTES: usize = size_of::<Entry>() + 32;
 /// The entry buffer is not shrunk while its capacity is at most this.
 const CAPACITY_MIN: usize = 64;
 
-/// The factor by which the limits grow for entries that a follower needs after a transfer of segments.
+/// The factor by which the log's size limits grow while a follower catches up after a snapshot transfer that
+/// includes message segments.
 const CATCH_UP_FACTOR: usize = 8;
 
 /// A snapshot prepared for lagging followers, with its log position.
@@ -72,7 +73,7 @@ pub(super) struct GroupLog {
     pinned_after: Option<Index>,
     /// Ticks since a transfer last used `prepared`.
     idle_ticks: u32,
-    /// The first entry that such a follower needs.
+    /// The first entry needed by a follower that is catching up after a snapshot with message segments.
     pub(super) catch_up_from: Option<Index>,
     /// Whether a follower needs a snapshot and no suitable one is cached.
     wanted: Cell<bool>,
@@ -252,7 +253,7 @@ impl GroupLog {
         self.pinned_after
     }
 
-    /// The true and the counted size of the payloads, if they differ. A long log is not checked.
+    /// The actual and the tracked total size of the payloads, if they differ. A long log is not checked.
     pub(super) fn miscounted_bytes(&self) -> Option<(usize, usize)> {
         let payloads = self.entries.iter().map(|entry| entry.data.len());
         let bytes = (payloads.len() <= CAPACITY_MIN).then(|| payloads.sum())?;

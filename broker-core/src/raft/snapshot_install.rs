@@ -69,7 +69,8 @@ impl RaftGroup {
         Ok(())
     }
 
-    /// Returns the index and the chunks of each complete snapshot once. The caller must accept or discard it.
+    /// Returns the index and the chunks of a fully received snapshot that needs validation, only once. The
+    /// caller must then accept or discard the snapshot.
     pub(crate) fn start_snapshot_validation(&mut self) -> Option<(Index, Vec<Bytes>)> {
         let deferred =
             self.receiving.deferred.as_mut().filter(|known| known.validation == Validation::Due)?;
@@ -83,7 +84,7 @@ impl RaftGroup {
         (deferred.validation == Validation::Running).then_some(deferred.from)
     }
 
-    /// Records that the deferred snapshot is valid, and refers to `segments`, in ascending order.
+    /// Records that the received snapshot is valid. `segments` are its message segments, in ascending order.
     pub(crate) fn accept_deferred_snapshot(&mut self, segments: Vec<SegmentId>) {
         if let Some(deferred) = &mut self.receiving.deferred {
             deferred.validation = Validation::Passed;
@@ -91,7 +92,8 @@ impl RaftGroup {
         }
     }
 
-    /// The index and the segments of the valid snapshot that waits for its segments.
+    /// The index and message segments of the validated snapshot, which waits until they are on this node's
+    /// disk.
     pub(crate) fn deferred_snapshot(&self) -> Option<(Index, &[SegmentId])> {
         let deferred = self.receiving.deferred.as_ref()?;
         (deferred.validation == Validation::Passed)
@@ -124,7 +126,8 @@ impl RaftGroup {
             .sum()
     }
 
-    /// Whether the last received snapshot refers to a segment, and has not been applied or overtaken.
+    /// Whether the last received snapshot refers to message segment `id`, and is still ahead of the applied
+    /// index.
     pub(crate) fn expects_segment(&self, id: SegmentId) -> bool {
         let (index, segments) = &self.receiving.segments;
         self.applied() < *index && segments.binary_search(&id).is_ok()
@@ -135,7 +138,7 @@ impl RaftGroup {
         !self.is_quarantined && self.applied() >= index
     }
 
-    /// Keeps the leader's transfer of the deferred snapshot from timing out.
+    /// Keeps the leader's snapshot transfer from timing out while the installation is deferred.
     pub(crate) fn extend_snapshot_transfer(&mut self) {
         self.discard_stale_snapshot();
         if let Some(DeferredSnapshot { from, term, base, count, .. }) = &self.receiving.deferred {
@@ -144,7 +147,7 @@ impl RaftGroup {
         }
     }
 
-    /// Passes the deferred snapshot to raft-rs. Its segments must be durable or obsolete.
+    /// Passes the validated snapshot to raft-rs. Its message segments must be on disk, or no longer needed.
     pub(crate) fn install_deferred_snapshot(&mut self) {
         self.discard_stale_snapshot();
         let valid = self.receiving.deferred.take_if(|deferred| deferred.validation == Validation::Passed);

@@ -218,7 +218,7 @@ impl SnapshotReceiver {
 pub(super) struct IncomingSnapshot {
     pub(super) partial: Option<SnapshotReceiver>,
     pub(super) deferred: Option<DeferredSnapshot>,
-    /// The index and the segments of the last complete snapshot.
+    /// The log index and the message segments of the last fully received snapshot.
     pub(super) segments: (Index, Vec<SegmentId>),
 }
 

@@ -1,11 +1,11 @@
-//! The steps of a Raft group that wait for an fsync.
+//! The raft-rs `Ready`s of a group that wait for an fsync.
 
 use crate::base::ids::{Index, Lsn};
 use bytes::Bytes;
 use raft::eraftpb::Message;
 use std::collections::VecDeque;
 
-/// The number of consecutive steps that may wait for the same WAL record.
+/// Maximum number of consecutive `Ready`s that may wait for the same WAL record.
 const WAITING_MAX: usize = 1_024;
 
 /// A raft-rs `Ready` whose WAL records may not be synced yet.
@@ -25,10 +25,10 @@ pub(super) struct Unsynced {
 }
 
 impl Unsynced {
-    /// Appends this step to `steps`. Behind a hung write, each heartbeat adds a response for as long as the hang
-    /// lasts. Raft tolerates lost messages, so beyond a bound the step replaces its predecessor.
+    /// Appends this `Ready` to `steps`. While a disk write hangs, each heartbeat adds one with a response.
+    /// Raft tolerates lost messages, so beyond [`WAITING_MAX`] the new one replaces the last.
     pub(super) fn append_to(self, steps: &mut VecDeque<Unsynced>) {
-        // The replaced step has written nothing, so it has neither a snapshot nor a configuration change.
+        // The replaced `Ready` wrote no record, so no snapshot or configuration change is lost with it.
         if steps.len().checked_sub(WAITING_MAX).is_some_and(|first| steps[first].needs == self.needs) {
             steps.pop_back();
         }

@@ -5,7 +5,7 @@ use crate::base::ids::{ConnId, NodeId, ShardId};
 use crate::codec::packet::SubscriptionOptions;
 use crate::topic::{TopicFilter, TopicName};
 
-/// A connection's settings that [`ClientView`] omits.
+/// A connected client: its [`ClientView`], and the settings that the view omits.
 #[derive(Debug)]
 pub struct ClientEntry<'n> {
     /// The connection's identity and counters.
@@ -58,7 +58,7 @@ pub const RECONNECT_TIME_S: u32 = 30;
 pub enum ReconnectRisk {
     /// The session can expire, or the client would not resume it.
     Session,
-    /// The will can be published.
+    /// The client's will message can be published.
     Will,
     /// The connection has carried QoS 0 messages, which are neither queued nor resent.
     Qos0,
@@ -73,6 +73,6 @@ pub struct RedirectEntry<'n> {
     pub client: &'n str,
     /// The remote address.
     pub address: &'n str,
-    /// The first risk that the gateway has observed.
+    /// The first known way in which a reconnect could harm the client, if any.
     pub risk: Option<ReconnectRisk>,
 }

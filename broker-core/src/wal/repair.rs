@@ -15,7 +15,7 @@ pub(super) fn repair(data: &mut [u8], seed: u32, expected: u32) -> bool {
     let is_in_checksum = syndrome.to_le_bytes().iter().filter(|byte| **byte != 0).count() <= 1;
     let mut candidates = Vec::new();
     for position in (0..data.len()).rev() {
-        // Undo the eight shifts of one byte. An error in that byte is all that remains.
+        // Rewind the CRC by one byte. If the error is in that byte, the syndrome now equals the flipped bits.
         for _ in 0..8 {
             syndrome = if syndrome >> 31 == 1 { (syndrome ^ POLYNOMIAL) << 1 | 1 } else { syndrome << 1 };
         }

@@ -26,7 +26,7 @@ pub(crate) struct Salvaged {
     pub(crate) records: Vec<Record>,
     /// The last record that is known to have been durable. It may be lost.
     pub(crate) last: Lsn,
-    /// Sentences on the damaged files.
+    /// Human-readable descriptions of the damage that was found.
     pub(crate) findings: Vec<String>,
 }
 
@@ -106,8 +106,8 @@ impl Salvaged {
         Ok((NodeId(u32_at(header, 24)), bytes))
     }
 
-    /// Selects the newest readable snapshot. A snapshot is corrected only if neither an older one
-    /// nor the log, which starts at `first`, can replace it.
+    /// Selects the newest readable snapshot. Error correction is tried on a damaged snapshot only if neither
+    /// an older snapshot nor the log, which starts at `first`, can replace it.
     fn choose_snapshot(
         &mut self,
         disk: &mut impl Disk,

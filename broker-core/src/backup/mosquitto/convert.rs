@@ -35,7 +35,8 @@ pub struct Options<'a> {
     /// Whether sessions belong to their saved users. This must be false if anonymous clients could
     /// connect: mosquitto 2.0.11 saves their sessions with the user of the preceding session.
     pub keeps_owners: bool,
-    /// Mosquitto withholds a retained message if its publisher no longer passes this check.
+    /// Whether a client may publish to a topic. Mosquitto does not deliver a retained message whose publisher
+    /// has lost that permission.
     pub may_publish: PublishCheck<'a>,
 }
 
@@ -142,7 +143,7 @@ impl<'a, 'o> Conversion<'a, 'o> {
             self.warn("Expired messages left out", message.topic.as_str());
             return None;
         }
-        // No Local must still keep a bridge from returning a message to its origin.
+        // Rename a bridge publisher to its new client identifier, so that No Local still prevents echoes.
         Some(match self.options.bridges.get(&*message.publisher) {
             Some(bridge) => {
                 Rc::new(Message { publisher: bridge.client_id.as_str().into(), ..Message::clone(message) })
@@ -183,7 +184,8 @@ impl<'a, 'o> Conversion<'a, 'o> {
             let has_owner = self.options.keeps_owners && !session.user.is_empty();
             backup.owner = has_owner.then(|| Owner::User(session.user.clone()));
             backup.expires_in_ms = session.expires_at.map(|at| at.as_millis() - now.as_millis());
-            // `persistent_client_expiration` gives a deadline to sessions that asked for none.
+            // Mosquitto's `persistent_client_expiration` also gives an expiry time to sessions that asked
+            // never to expire. Such a session gets the longest finite interval.
             backup.expiry_s = session.expiry_s.min(NEVER_S - u32::from(session.expires_at.is_some()));
             backup.subscriptions.extend(session.subscriptions.clone());
         }
@@ -217,7 +219,7 @@ impl<'a, 'o> Conversion<'a, 'o> {
         self.queued.entry(order).or_insert((message, Vec::new())).1.push(Delivery {
             session: session.backup.key,
             position: Position(session.queue_length),
-            // The client has not seen the packet identifier of this position.
+            // The import assigns a new packet identifier, which the client cannot have seen.
             maybe_sent: false,
             qos: entry.qos,
             retain: entry.retain,

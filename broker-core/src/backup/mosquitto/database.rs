@@ -72,7 +72,7 @@ pub struct Requirements {
     pub retained_bytes: u64,
 }
 
-/// The outcome of a session under the new broker's users and rules, with the warning for the report.
+/// How a session is imported, given the new broker's users and access rules, with any warning to report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SessionVerdict {
     /// The session is imported as it is.
@@ -85,7 +85,7 @@ pub enum SessionVerdict {
     Skip(&'static str),
 }
 
-/// Increases in the order in which mosquitto received the messages.
+/// Mosquitto's ID of a stored message. IDs increase in the order in which messages were received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct MessageId(u64);
 
@@ -225,7 +225,7 @@ impl Database {
             CHUNK_SESSION => self.add_session(body)?,
             _ => return Err("a chunk has an unknown type"),
         }
-        // Padding or an unused `time_t` may remain. Anything longer could hide another chunk.
+        // Up to 8 bytes of padding or an unused `time_t` may remain. More suggests a corrupt chunk length.
         if body.0.len() <= 8 { Ok(()) } else { Err("a chunk is longer than its fields") }
     }
 
@@ -241,7 +241,8 @@ impl Database {
             (shutdown, id_bytes, last_id) = (body.u8()?, body.u8()?, body.u64_le()?);
         }
         self.is_final = shutdown != 0;
-        // A wrong guess only makes the backup larger, because queues then share fewer messages.
+        // Guess the writer's byte order. A wrong guess only enlarges the backup, because it missorts the
+        // message IDs, so queues share fewer messages.
         self.is_big_endian = last_id.trailing_zeros() >= 32;
         if id_bytes == 8 { Ok(()) } else { Err("message identifiers do not have 8 bytes") }
     }

@@ -35,7 +35,7 @@ impl fmt::Display for DatabaseError {
 
 impl std::error::Error for DatabaseError {}
 
-/// A value, or the defect of the chunk that should hold it.
+/// A parsed value, or a description of why its chunk is malformed.
 pub(super) type Parsed<T> = Result<T, &'static str>;
 
 const TOO_SHORT: &str = "a chunk is shorter than its fields";
@@ -130,7 +130,7 @@ impl Fields {
             return Err("a property list has the wrong length");
         }
         let (mut kept, mut counts) = (Vec::new(), [0; 256]);
-        // The length of an unknown or truncated property is unknown, so it ends the list.
+        // Stop at an unknown or truncated property, because the start of the next one cannot be found.
         while let Ok(property) = list.property() {
             let count = &mut counts[usize::from(property[0])];
             let count_max = if property[0] == USER_PROPERTY { USER_PROPERTIES_MAX } else { 1 };

@@ -15,7 +15,7 @@ use crate::wal::Recovered;
 use crate::wal::salvage::Salvaged;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The best of the data directories that have been read.
+/// The most recent state found in the members' data directories that have been read so far.
 #[derive(Default)]
 pub(super) struct Members {
     directory: Option<Directory>,
@@ -136,7 +136,8 @@ impl Members {
         assignment.settled && absent <= assignment.replicas.len() / 2
     }
 
-    /// Returns the subject of a sentence on `groups`, and a sentence that names their other holders.
+    /// Returns two parts of a warning: the phrase that names `groups`, and a sentence that names the other
+    /// nodes with replicas of them.
     fn describe(&self, groups: &[ShardId], directory: &Directory) -> (String, String) {
         let list = |items: Vec<String>| items.join(", ");
         let count = directory.shape().0;

@@ -125,7 +125,7 @@ impl Salvage {
         let mut sealed = SegmentReader::new(disks);
         for part in [ExportPart::Sessions, ExportPart::Messages] {
             for (state, clock) in shards.values() {
-                // Sessions must not expire because their nodes were down. Messages do.
+                // The nodes' downtime counts towards message expiry, but not towards session expiry.
                 let time = match part {
                     ExportPart::Sessions => state.time(),
                     ExportPart::Messages => clock.time_at_start(state.time(), wall),
@@ -135,7 +135,8 @@ impl Salvage {
                     let mut records;
                     (records, is_last) =
                         exporter.next_chunk(|offset| sealed.lookup(state.segments(), offset));
-                    // A rebuilt session is newer than a session with the same client identifier.
+                    // Skip an exported session if a rebuilt one, which is newer, has the same client
+                    // identifier.
                     records.retain(|record| !matches!(record, Record::Session(old) if rebuilt.contains_key(&old.client_id)));
                     writer.write_records(records)?;
                     on_progress(writer.bytes());
@@ -173,7 +174,7 @@ fn rebuild_sessions(shards: &Shards) -> BTreeMap<ByteString, SessionBackup> {
             .subscriptions
             .extend(participant.routes.iter().map(|(filter, options)| (filter.clone(), *options)));
     }
-    // Shards hold only the shared subscriptions of a clean session.
+    // Skip sessions with only shared subscriptions: they may be clean sessions, which are not backed up.
     by_key.retain(|_, session| session.subscriptions.iter().any(|(filter, _)| filter.share().is_none()));
     let sessions = by_key.into_values().map(|mut session| {
         session.subscriptions.sort_by(|one, other| one.0.cmp(&other.0));

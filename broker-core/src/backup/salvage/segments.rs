@@ -1,4 +1,4 @@
-//! Reads sealed messages from any data directory that has an intact copy of their page.
+//! Reads queued messages from message segment files, using any data directory that has an intact copy.
 
 use crate::base::ids::Offset;
 use crate::shard::backlog::segment::decode_page;

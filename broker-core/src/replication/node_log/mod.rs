@@ -29,7 +29,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 /// A node's WAL. Tracks which records are buffered, in flight and synced.
 #[derive(Debug)]
 pub struct NodeLog {
-    /// Has no replicas, because their groups own them.
+    /// The node's metadata. Its `replicas` map stays empty, because the Raft groups own the replicas.
     node: NodeRecord,
     last: Lsn,
     durable: Lsn,
@@ -143,7 +143,7 @@ impl NodeLog {
     /// those writes, which the caller must advance.
     pub fn persisted(&mut self, write: WriteId) -> BTreeSet<ShardId> {
         let mut groups = BTreeSet::new();
-        // A later write may have been submitted after this fsync began, so it does not count.
+        // Complete only the writes up to `write`: later ones may have been submitted after its fsync began.
         while let Some(mut writing) = self.writes.pop_front_if(|writing| writing.id <= write) {
             (self.durable, self.durable_since) = (writing.last, writing.at);
             groups.append(&mut writing.groups);
@@ -205,7 +205,7 @@ impl NodeLog {
     pub fn begin_snapshot(&mut self, replicas: BTreeMap<ShardId, Replica>) -> NodeSnapshot {
         assert!(self.unwritten.is_empty(), "take the pending write before starting a snapshot");
         self.log_bytes = 0;
-        // The snapshot replaces the records of removed replicas, whose votes must survive.
+        // Keep the votes of removed replicas, because the snapshot replaces the records that store them.
         let node_state = NodeRecord { replicas, ..self.node.clone() };
         NodeSnapshot { upto: self.last, node_state }
     }

@@ -99,7 +99,7 @@ pub(super) fn encode(node_state: NodeRecord) -> Vec<Bytes> {
         chunks.extend(replica.machine);
         chunks.extend(entries);
     }
-    // Later levels have added records, but kept the header.
+    // Later feature levels added WAL record types, but did not change the snapshot header's format.
     let version = VERSIONS.of(level.min(FeatureLevel::VERSIONED_FORMATS));
     chunks[0] = if level == FeatureLevel::FIRST {
         format::encode(

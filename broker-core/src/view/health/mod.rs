@@ -49,8 +49,8 @@ pub struct Health {
     /// Problems that keep a node from serving clients: those of the reporting node, and those of
     /// peers whose links it refuses.
     pub problems: Vec<Problem>,
-    /// The reachable members whose disks are full. They lead no shard if another member can, but still admit
-    /// consumers, so they have no [`Problem`].
+    /// The reachable members whose disks are full. They lead no shard if another member can, but still accept
+    /// subscribers that drain their queues, so they have no [`Problem`].
     pub full_disks: BTreeSet<NodeId>,
     /// Why the reporting node deliberately refuses new clients, for example because it is drained.
     pub closed: Option<String>,
@@ -236,11 +236,11 @@ impl fmt::Display for Tolerance {
 pub struct BacklogUsage {
     /// The disk space of the queued messages. A message that several sessions wait for counts once.
     pub bytes: u64,
-    /// The size that they can reach before queues count as full, or the disk does.
+    /// The size that the queued messages can reach before the queues count as full, or the disk is full.
     pub budget_bytes: u64,
     /// How near the largest queue is to its limit, from 0 to 100.
     pub percent: u8,
-    /// The queue that meets its limit first. `None` while the backlog is small.
+    /// The queue that will reach its limit first. `None` while few messages are queued.
     pub largest_queue: Option<QueueSize>,
 }
 

@@ -408,7 +408,7 @@ impl<D: Disk> Wal<D> {
     }
 
     fn write_attest(&mut self) -> Result<(), DiskError> {
-        // The frame claims that all earlier records are durable, so it must not share their sync.
+        // Sync first: the attestation frame claims that all earlier records are already durable.
         self.sync_frames()?;
         // Skip the attestation frame, which marks the records as synced, if the segment has no
         // space for it. The next append then creates a new segment, whose existence proves the

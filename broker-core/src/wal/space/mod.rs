@@ -165,11 +165,11 @@ impl Space {
         Ok(spare.or_else(|| self.reserve.take_if(|reserve| reserve.bytes >= needed)))
     }
 
-    /// Deletes the reserve file if a segment of `least` bytes needs a part of its space. As one long
-    /// segment, the file would withhold its unwritten space from the snapshot that frees the log.
+    /// Deletes the reserve file, so that a short segment of `least` bytes can use part of its space. If the
+    /// whole file became one segment, its unwritten part would be unavailable to the next snapshot.
     ///
-    /// The log always leaves free space for a small snapshot. If that space is gone, another program
-    /// is filling the disk and would take the file's space too, so the file is kept.
+    /// The log always leaves free space for a small snapshot. If that space is gone, another program is
+    /// filling the disk and would take the file's space too, so the file is kept.
     fn split_reserve<D: Disk>(&mut self, disk: &mut D, least: u64) -> Result<(), DiskError> {
         let must_split = self.last_refusal.is_none() && self.has_free(0) && !self.has_free(least);
         let bytes_min = least + self.segment_bytes_min();
