@@ -1,8 +1,8 @@
 //! Cluster membership and data placement: a consistent-hash ring of nodes, the Raft groups placed
 //! on it, and the directory that records both.
 //!
-//! The mapping of topics and sessions to shards depends only on the number of shards. It must be
-//! the same on every platform and in every version, because stored data was placed by it.
+//! The mapping of topics and sessions to shards depends only on the number of shards and the shard key. It
+//! must be the same on every platform and in every version, because stored data was placed by it.
 
 pub(crate) mod directory;
 pub(crate) mod identity;

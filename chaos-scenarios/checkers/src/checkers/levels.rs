@@ -180,7 +180,7 @@ fn not_understood(model: &Model<'_>) -> Option<Violation> {
 }
 
 /// Context for a rejected frame, because the broker's event names neither the frame nor the reason. In the
-/// simulator, the failure diagnosis later replaces this text with the frame and the reason.
+/// simulator, the account of the run later replaces this text with the frame and the reason.
 fn rejection_context(model: &Model<'_>, node: NodeId, peer: NodeId, place: RecordIndex) -> String {
     let mut leaders: BTreeMap<ShardId, NodeId> = BTreeMap::new();
     let mut new_replicas: Vec<ShardId> = Vec::new();

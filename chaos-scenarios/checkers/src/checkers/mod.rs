@@ -270,7 +270,7 @@ impl Violation {
         &self.what[..end.unwrap_or(self.what.len())]
     }
 
-    /// The cause that the diagnosis has appended to the message.
+    /// The observations that the account of the run has appended to the message.
     #[doc(hidden)]
     pub fn diagnosed_cause(&self) -> Option<&str> {
         self.what.split_once(CAUSE_SEPARATOR).map(|(_, cause)| cause)

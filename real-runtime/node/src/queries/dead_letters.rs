@@ -7,7 +7,7 @@ use crate::node::member_calls::{MemberCall, ShardRead};
 use crate::production::ProductionNode;
 use broker_core::internal::admin::browse::Browser;
 use broker_core::internal::admin::{Command, Outcome};
-use broker_core::internal::bridge::DeadLetter;
+use broker_core::internal::bridge::DeadLetter as StoredDeadLetter;
 use futures_util::future::join_all;
 use quorate_common::admin_types::v1::bridges::{DeadLetter, DeadLetterSelection, DeadLettersRemoved};
 use serde::{Deserialize, Serialize};
@@ -40,25 +40,25 @@ impl ListDeadLetters {
 
 /// Removes the oldest selected messages, after queueing them again if `resends` is set.
 #[derive(Serialize, Deserialize)]
-pub struct RemoveDeadLetter {
+pub struct RemoveDeadLetters {
     pub selection: DeadLetterSelection,
     pub resends: bool,
     /// The highest message ID to remove. It keeps resends in order: another member has the next message.
     pub until: u64,
 }
 
-impl MemberCall for RemoveDeadLetter {
+impl MemberCall for RemoveDeadLetters {
     const NAME: &'static str = "dead_letters.remove";
     type Response = DeadLettersRemoved;
 }
 
-impl RemoveDeadLetter {
+impl RemoveDeadLetters {
     pub async fn run(self, node: ProductionNode) -> Result<DeadLettersRemoved, String> {
         let DeadLetterSelection { bridge, id, id_max } = &self.selection;
-        let is_selected = |stored: &DeadLetter| {
+        let is_selected = |stored: &StoredDeadLetter| {
             id.is_none_or(|id| stored.id == id) && id_max.is_none_or(|id_max| stored.id <= id_max)
         };
-        let mut selected: Vec<DeadLetter> = {
+        let mut selected: Vec<StoredDeadLetter> = {
             let node = node.borrow();
             node.browse()
                 .map_err(|error| error.to_string())?
@@ -76,7 +76,7 @@ impl RemoveDeadLetter {
     }
 
     /// Deletes the dead letter after any resend, so a failure can duplicate the message but not lose it.
-    async fn remove(&self, node: &ProductionNode, stored: DeadLetter) -> Result<(), String> {
+    async fn remove(&self, node: &ProductionNode, stored: StoredDeadLetter) -> Result<(), String> {
         let execute =
             async |command| Node::execute_command(node, command).await.map_err(|error| error.to_string());
         let (bridge, id) = (self.selection.bridge.clone(), stored.id);

@@ -7,7 +7,7 @@ use quorate_common::admin_types::v1::bridges::{
     DeadLetter, DeadLetterQuery, DeadLetterSelection, DeadLettersRemoved,
 };
 use quorate_common::admin_types::v1::{List, Role};
-use quorate_node::queries::dead_letters::{ListDeadLetters, RemoveDeadLetter};
+use quorate_node::queries::dead_letters::{ListDeadLetters, RemoveDeadLetters};
 use quorate_node::queries::page::Pager;
 use quorate_node::queries::payload::Reveal;
 use serde_json::json;
@@ -68,7 +68,7 @@ async fn remove(
     let until =
         holders.get(1).filter(|_| resends && selection.id.is_none()).map_or(u64::MAX, |(id, _)| id - 1);
     let (is_one, mut total) = (selection.id.is_some(), DeadLettersRemoved::default());
-    for (node, response) in call.cluster().call_all(&RemoveDeadLetter { selection, resends, until }).await {
+    for (node, response) in call.cluster().call_all(&RemoveDeadLetters { selection, resends, until }).await {
         match response {
             Ok(part) => {
                 total.messages += part.messages;

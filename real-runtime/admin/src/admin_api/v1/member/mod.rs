@@ -20,6 +20,6 @@ pub(in crate::admin_api) fn start(node: &ProductionNode, own: u32) {
     register(node, sessions::DeleteSession::run);
     register(node, bridges::ListBridges::run);
     register_shard_read(node, |call: dead_letters::ListDeadLetters, browser| Ok(call.run(browser)));
-    register(node, dead_letters::RemoveDeadLetter::run);
+    register(node, dead_letters::RemoveDeadLetters::run);
     history::start(node);
 }
