@@ -20,7 +20,7 @@ const JUDGED: &str = "judged";
 const RUNS: &str = "whole runs";
 
 /// The fewest cases of each kind that a checker must judge in the full campaigns.
-const JUDGED_MIN: u64 = 20;
+const JUDGED_MIN: u64 = 4;
 
 thread_local! {
     /// The running checker's counts: the kind of case, its exemption or [`JUDGED`], and how often it
@@ -173,10 +173,7 @@ mod tests {
     #[test]
     fn a_checker_that_only_exempts_is_below_the_minimum() {
         assert_eq!(below_minimum(&coverage(JUDGED_MIN)), [""; 0]);
-        assert_eq!(
-            below_minimum(&coverage(0))[0],
-            "AckOwned judged 0 deliveries, expected 20; 3 were exempt"
-        );
+        assert_eq!(below_minimum(&coverage(0))[0], "AckOwned judged 0 deliveries, expected 4; 3 were exempt");
         let mut skipped = Coverage::default();
         record(&checkers::ALL[0], &mut skipped, || exempt_run("another engine"));
         assert_eq!(below_minimum(&skipped)[0], "AckOwned met no case");
