@@ -3,7 +3,8 @@
 use crate::error::{Error, Result};
 use std::str::FromStr;
 
-/// The arguments that a task has not taken yet. Take the options first, and then call [`Args::rest`].
+/// The command-line arguments that a task has not consumed yet. Consume the options first, and then call
+/// [`Args::rest`].
 pub(crate) struct Args(pub(crate) Vec<String>);
 
 impl Args {
@@ -48,7 +49,7 @@ pub(crate) fn number<T: FromStr>(name: &str, text: &str) -> Result<T> {
     text.parse().map_err(|_| Error::Usage(format!("'{text}' is not a valid number for {name}; see --help")))
 }
 
-/// Whether `name` contains one of `parts`. No parts select every name.
+/// Whether `name` contains one of the substrings in `parts`. An empty list matches every name.
 pub(crate) fn selects(parts: &[String], name: &str) -> bool {
     parts.is_empty() || parts.iter().any(|part| name.contains(part))
 }

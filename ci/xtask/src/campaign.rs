@@ -29,8 +29,8 @@ impl Failure {
         format!("{} {}", self.scenario, self.seed)
     }
 
-    /// Whether the campaign as a whole violates a latency bound. `seed` then holds the number of runs, and
-    /// cannot be replayed.
+    /// Whether the failure is a latency bound violated across all runs of the campaign, rather than in one
+    /// run. The `seed` field then holds the number of runs, so there is no seed to replay.
     pub(crate) fn is_campaign_wide(&self) -> bool {
         self.scenario == "campaign"
     }
@@ -61,7 +61,7 @@ impl Summary {
     }
 }
 
-/// The single-node and cluster families of `chaos list`.
+/// The names of the single-node and cluster scenario families that `chaos list` prints.
 pub(crate) fn families(chaos: &Path) -> Result<Vec<String>> {
     let listing = Command::new(chaos).arg("list").read()?;
     let names: Vec<_> = listing.lines().filter_map(|line| Some(line.split_once(' ')?.0.to_owned())).collect();

@@ -12,7 +12,7 @@ const INTEGRATION: &str = "integration";
 /// A cargo command that builds a program.
 pub(crate) struct Build {
     command: Command,
-    /// Relative to the target directory.
+    /// The path of the built executable, relative to the target directory.
     program: &'static str,
     captures_errors: bool,
 }
@@ -23,7 +23,8 @@ impl Build {
         self.run_in(Path::new("."), &target_dir())
     }
 
-    /// Builds the program from the sources in `tree`, and returns its path. Cargo's output goes to standard error.
+    /// Builds the program from the sources in `tree`, and returns its path. Cargo's output goes to standard
+    /// error.
     pub(crate) fn run_in(mut self, tree: &Path, target_dir: &Path) -> Result<PathBuf> {
         let target_dir = crate::files::absolute(target_dir)?;
         let command = self.command.current_dir(tree).env("CARGO_TARGET_DIR", &target_dir);
@@ -74,13 +75,14 @@ fn build(args: &str, program: &'static str) -> Build {
     Build { command: cargo(&format!("build --quiet --locked {args}")), program, captures_errors: false }
 }
 
-/// `chaos` as `cargo test` builds it. Naming a test target gives the dependencies the same features, so nothing is rebuilt.
+/// Builds `chaos` exactly as `cargo test` does. Naming a test target makes cargo select the same features for
+/// the dependencies, so nothing is rebuilt.
 pub(crate) fn chaos_of_cargo_test() -> Build {
     build(&format!("--profile test --bin chaos --test {INTEGRATION}"), "debug/chaos")
 }
 
-/// `chaos` on the dependencies of `cargo test`, without compiling the tests. Naming a test target gives the dependencies
-/// the same features, and the target `madsim` is empty in this build.
+/// Builds `chaos` without the tests, reusing the dependencies that `cargo test` compiled. Naming a test
+/// target makes cargo select the same features for them; `madsim` is named because it is empty in this build.
 pub(crate) fn chaos_of_workspace() -> Build {
     build("--profile test --bin chaos --test madsim", "debug/chaos")
 }
@@ -90,7 +92,8 @@ pub(crate) fn chaos_with_assertions() -> Build {
     build("--profile test -p chaos-scenarios --bin chaos", "debug/chaos")
 }
 
-/// `chaos` for frequent changes to the runtime: only crates that are built once are optimised.
+/// Builds `chaos` so that it rebuilds quickly after each patch to the node runtime: the crates that are
+/// recompiled every time are not optimised.
 pub(crate) fn chaos_with_unoptimised_runtime(madsim: bool) -> Build {
     let mut build = if madsim { chaos_with_assertions() } else { chaos_of_workspace() };
     if madsim {
@@ -118,24 +121,25 @@ pub(crate) fn cross_compile_quorate(triple: &str, linker: &str) -> Result<PathBu
     Ok(target_dir().join(triple).join(program))
 }
 
-/// Builds a released `quorate`, reusing the compiled dependencies of `cargo test`. Naming a test target gives
-/// them the same features, and the target `odd_machines` needs only one small extra crate.
+/// Builds a released version of `quorate`, reusing the dependencies that `cargo test` compiled. Naming a test
+/// target makes cargo select the same features for them; `odd_machines` is named because it needs only one
+/// small extra crate.
 pub(crate) fn released_quorate_on_test_dependencies() -> Build {
     let mut build = build("--profile test --bin quorate --test odd_machines", "debug/quorate");
-    // Do not optimise these two: they depend on the workspace member `protobuf-build`, so they are rebuilt
-    // anyway.
+    // Do not optimise the Raft crates: they depend on the workspace member `protobuf-build`, so their
+    // compiled form cannot be reused anyway.
     for package in ["raft", "raft-proto"] {
         build.command.arg("--config").arg(format!("profile.test.package.{package}.opt-level=0"));
     }
     build
 }
 
-/// `chaos`, with `quorate` and `bench` next to it.
+/// The release build of `chaos`, which also puts `quorate` and `bench` in the same directory.
 pub(crate) fn release_binaries() -> Build {
     build("--release", "release/chaos")
 }
 
-/// The `bench` binary, and `quorate` next to it.
+/// The release build of `bench`, which also puts `quorate` in the same directory.
 pub(crate) fn release_bench() -> Build {
     build("--release -p real-runtime --bins", "release/bench")
 }
@@ -145,12 +149,14 @@ pub(crate) fn release_bare_example() -> Build {
     build("--release -p real-runtime --example bare", "release/examples/bare")
 }
 
-/// The fixed workload whose instructions `ci/count` counts. `cargo test` compiles the core as a release build does.
+/// Builds the `load` example, a fixed workload whose instructions `ci/count` counts. The test profile is
+/// valid for this measurement, because it compiles the broker core as a release build does.
 pub(crate) fn load_example() -> Build {
     build("--profile test --example load", "debug/examples/load")
 }
 
-/// `chaos` as `cargo madsim` builds it: less optimised than in `cargo test`, and with debug assertions in the core.
+/// `chaos` as `cargo madsim` builds it: less optimised than in `cargo test`, and with debug assertions in the
+/// core.
 pub(crate) fn chaos_of_cargo_madsim() -> Result<PathBuf> {
     build(
         "--config ci/madsim.toml --profile test -p chaos-scenarios --bin chaos --test madsim",
@@ -185,7 +191,8 @@ pub(crate) fn rustdoc_json(crates: &[&str]) -> Command {
     command
 }
 
-/// Lists the libraries `crates` and their dependencies. The line of a local package ends with its path in parentheses.
+/// Lists the libraries `crates` and their dependencies. The line of a local package ends with its path in
+/// parentheses.
 pub(crate) fn dependencies(crates: &[&str]) -> Command {
     let mut command = cargo("tree --quiet --locked --edges normal --prefix none");
     command.args(crates.iter().map(|name| format!("--package={}", name.replace('_', "-"))));
@@ -208,7 +215,8 @@ fn ignored_test(name: &str) -> Command {
     cargo(&format!("test --test {INTEGRATION} -- --ignored --exact --nocapture {name}"))
 }
 
-/// Runs the tests that the `Judge:` line of a seeded bug selects.
+/// The command that runs the tests named in the `Judge:` line of a seeded bug's patch, which are expected to
+/// detect that bug.
 pub(crate) fn selected_tests(judge: &str) -> Command {
     cargo(&format!("test --locked -p {judge}"))
 }

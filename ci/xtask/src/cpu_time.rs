@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// The CPU time that a program may use between the interrupt and its exit. It is killed after that.
+/// The CPU time that a program may still use after SIGINT before it is killed.
 const GRACE: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The unit of the times in `/proc/PID/stat` (`USER_HZ`).

@@ -15,8 +15,8 @@ pub(crate) fn write(path: impl AsRef<Path>, contents: impl AsRef<[u8]>) -> Resul
     fs::write(&path, contents).map_err(Error::file(&path))
 }
 
-/// Copies a file with its permissions, and creates the parent directories first. The copy gets the current time, so that
-/// cargo rebuilds it.
+/// Copies a file with its permissions, and creates the parent directories first. The copy's modification time
+/// is the current time, so that cargo treats the file as changed.
 pub(crate) fn copy(from: &Path, to: &Path) -> Result<()> {
     write(to, fs::read(from).map_err(Error::file(from))?)?;
     let permissions = from.metadata().map_err(Error::file(from))?.permissions();
@@ -48,7 +48,8 @@ pub(crate) fn absolute(path: impl AsRef<Path>) -> Result<PathBuf> {
     path::absolute(&path).map_err(Error::file(&path))
 }
 
-/// Resolves a path against the root of the repository in a unit test, whose working directory is this package.
+/// Resolves a path against the root of the repository in a unit test, whose working directory is this
+/// package.
 #[cfg(test)]
 pub(crate) fn in_repository(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path)

@@ -1,7 +1,7 @@
 //! Development and CI tasks: `cargo xtask TASK [ARGUMENTS]`. The script `ci/TASK` does the same.
 //!
-//! The exit code is 0 on success, 1 if a check failed, and 2 for a usage error. If a program that a task depends on
-//! fails, its exit code is passed on.
+//! The exit code is 0 on success, 1 if a check failed, and 2 for a usage error. If a program that a task
+//! depends on fails, its exit code is passed on.
 
 mod args;
 mod campaign;
@@ -53,7 +53,7 @@ fn run(name: &str, args: &[String]) -> Result<()> {
     (task.run)(args)
 }
 
-/// The nearest directory, from the working directory upwards, that contains this tool.
+/// Finds the repository root: the nearest directory, from the working directory upwards, that contains xtask.
 fn repository_root() -> Result<PathBuf> {
     let current = files::absolute(".")?;
     let root = current.ancestors().find(|dir| dir.join("ci/xtask").is_dir());

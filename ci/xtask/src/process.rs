@@ -37,7 +37,8 @@ pub(crate) trait CommandExt {
     /// Runs the program with this process's output streams. Fails unless the exit status is 0.
     fn run(&mut self) -> Result<()>;
 
-    /// Returns the program's standard output and passes its standard error through. Fails unless the exit status is 0.
+    /// Returns the program's standard output and passes its standard error through. Fails unless the exit
+    /// status is 0.
     fn read(&mut self) -> Result<String>;
 
     /// Captures the streams that were not redirected. Any exit status is accepted.

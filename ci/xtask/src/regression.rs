@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 pub(crate) const DIR: &str = "chaos-scenarios/regressions";
 const BUG_PREFIX: &str = "# Seeded bug: ";
 
-/// How many seeds of a scenario file the check tries. At the recorded failure rate of 1 % or more, all of
-/// them pass with a probability below 10^-13.
+/// How many seeds are tried to check that a regression scenario still exposes its seeded bug. Scenarios are
+/// recorded with a failure rate of 1 % or more, so the chance that no seed fails is below 10^-13.
 pub(crate) const CHECK_SEEDS: u64 = 3_000;
 
 #[derive(Debug, PartialEq)]
@@ -33,12 +33,12 @@ impl Regression {
         Ok(if path.exists() { Regression::parse(&path, &files::read(&path)?) } else { None })
     }
 
-    /// The comment at the top of a file.
+    /// The comment at the top of a regression scenario file, which describes and names the seeded bug.
     pub(crate) fn header(bug: &SeededBug) -> String {
         format!("# {}\n{BUG_PREFIX}{}\n", bug.description, bug.name)
     }
 
-    /// Returns `None` if the file names no seeded bug.
+    /// Parses a regression scenario file. Returns `None` if its header names no seeded bug.
     pub(crate) fn parse(path: &Path, text: &str) -> Option<Self> {
         let top_level = |key: &str| {
             text.lines().take_while(|line| !line.starts_with('[')).find_map(|line| line.strip_prefix(key))
@@ -55,7 +55,7 @@ impl Regression {
         self.path.file_stem().unwrap_or_default().to_string_lossy().into_owned()
     }
 
-    /// The range of seeds in which at least one must fail with the seeded bug.
+    /// The seeds to run this scenario with. At least one of them must fail when the seeded bug is enabled.
     pub(crate) fn stage(&self) -> Stage {
         Stage::new(&[&self.path.to_string_lossy()], self.seed..self.seed + CHECK_SEEDS)
     }

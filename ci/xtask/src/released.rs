@@ -7,7 +7,8 @@ use std::env;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Oldest first. `tests/tests/fixtures/releases.rs` has the same list, and checks this line.
+/// The released commits, oldest first. `tests/tests/fixtures/releases.rs` has the same list, and checks that
+/// this line matches it.
 pub(crate) const COMMITS: &[&str] = &["9b8caab", "0726505", "8076adcb"];
 
 pub(crate) const LAST: &str = COMMITS[COMMITS.len() - 1];
@@ -50,8 +51,8 @@ pub(crate) fn build_optimised(commit: &str) -> Result<PathBuf> {
     Ok(dir)
 }
 
-/// Like [`build_optimised`], in the least time: the release's own crates are not optimised, and the dependencies are those
-/// that `cargo test` has compiled. They are shared as in a [`Sandbox`](crate::sandbox::Sandbox).
+/// A faster [`build_optimised`]: it does not optimise the release's own crates, and it reuses the
+/// dependencies that `cargo test` compiled, as a [`Sandbox`](crate::sandbox::Sandbox) does.
 pub(crate) fn build_unoptimised(commit: &str) -> Result<PathBuf> {
     let tree = tree_of(&format!("{commit}-unoptimised"))?;
     let dir = tree.join("target/debug");
@@ -60,7 +61,7 @@ pub(crate) fn build_unoptimised(commit: &str) -> Result<PathBuf> {
         eprintln!("building the released version {commit} without optimisation, once");
         let (manifest, wrapper) = (tree.join("Cargo.toml"), tree.join(".cargo/rustc-wrapper"));
         files::write(&manifest, with_profiles(&files::read(&manifest)?, &files::read("Cargo.toml")?))?;
-        // Overwriting the release's own wrapper keeps the file executable.
+        // Overwrite the release's existing rustc wrapper script, so that the file keeps its executable bit.
         files::write(&wrapper, UNOPTIMISED_WRAPPER)?;
         let build_dir = files::absolute(cargo::target_dir())?;
         cargo::released_quorate_on_test_dependencies()

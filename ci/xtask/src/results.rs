@@ -1,5 +1,6 @@
-//! The results of the seeded bugs: one line of JSON for each patch. `docs/reference/seeded-bugs.md`
-//! describes the fields. The tasks write only `measurement`; a test of `chaos-scenarios` derives the others.
+//! The file that records how each seeded bug was detected, with one line of JSON per bug.
+//! `docs/reference/seeded-bugs.md` describes the fields. The tasks write only the `measurement` field; a test
+//! in `chaos-scenarios` derives the other fields.
 
 use crate::campaign::Failure;
 use crate::error::{Error, Result};
@@ -12,7 +13,7 @@ use std::process::Command;
 
 pub(crate) const FILE: &str = "chaos-scenarios/mistakes/results.jsonl";
 
-/// The rows by the names of their bugs.
+/// The JSON rows of the results file, keyed by the name of the seeded bug.
 #[derive(Default)]
 pub(crate) struct Results(BTreeMap<String, Value>);
 
@@ -31,27 +32,28 @@ impl Results {
         files::write(path, self.0.values().map(|row| format!("{row}\n")).collect::<String>())
     }
 
-    /// The seeds and the scenario family with which the campaign caught `bug`, when it was last measured.
+    /// How many seeds it took to catch `bug` when it was last measured, and which scenario family caught it.
     pub(crate) fn detection(&self, bug: &str) -> Option<(u64, &str)> {
         let campaign = &self.0.get(bug)?["measurement"]["campaigns"][0];
         Some((campaign["seeds"].as_u64()?, campaign["family"].as_str()?))
     }
 
-    /// Replaces the measurement of `bug`. Each of `campaigns` comes from [`campaign`].
+    /// Replaces the recorded detection results of `bug`. Each element of `campaigns` comes from [`campaign`].
     pub(crate) fn record(&mut self, bug: &str, campaigns: &[Value], detected_by: &[&str], commit: &str) {
         let row = self.0.entry(bug.to_owned()).or_insert_with(|| json!({ "bug": bug }));
         row["measurement"] = json!({ "campaigns": campaigns, "commit": commit, "detected_by": detected_by });
     }
 }
 
-/// The result of a campaign on one engine, in which `seeds` seeds ran.
+/// The JSON record of a campaign that ran `seeds` seeds on the simulation engine `engine`.
 pub(crate) fn campaign(engine: &str, seeds: u64, failure: Option<&Failure>) -> Value {
     let family = failure.map(|failure| &failure.scenario);
     let violated: Vec<&str> = failure.iter().flat_map(|failure| failure.violated.split(", ")).collect();
     json!({ "engine": engine, "family": family, "seeds": seeds, "violated": violated })
 }
 
-/// The measured commit, with `-dirty` if tracked files other than the results differ from it.
+/// The hash of the current commit, with `-dirty` appended if a tracked file other than the results file has
+/// uncommitted changes.
 pub(crate) fn commit() -> Result<String> {
     let changes = Command::new("git").args(["diff", "--name-only", "HEAD"]).read()?;
     Ok(sample::commit()? + if changes.lines().all(|path| path == FILE) { "" } else { "-dirty" })

@@ -9,7 +9,7 @@ use std::process::Command;
 /// The 97.5th percentile of the standard normal distribution.
 const Z_95: f64 = 1.959_964;
 
-/// The abbreviated hash of the current commit, which is the default key of a sample.
+/// The abbreviated hash of the current commit. It is the default `--sample-key`, which seeds the sampling.
 pub(crate) fn commit() -> Result<String> {
     Ok(Command::new("git").args(["rev-parse", "HEAD"]).read()?.chars().take(12).collect())
 }
@@ -30,12 +30,13 @@ impl Sample {
         }
     }
 
-    /// The options that repeat this sample.
+    /// The command-line options that reproduce this random sample.
     pub(crate) fn options(&self) -> String {
         format!("--sample {} --sample-key {}", self.size, self.key)
     }
 
-    /// Chooses distinct items, and keeps their order. The choice depends only on the key and the names.
+    /// Draws a sample of `items` without replacement, and keeps their order. The result depends only on
+    /// `--sample-key` and the items' names.
     pub(crate) fn choose<T>(&self, items: Vec<T>, name: impl Fn(&T) -> &str) -> Vec<T> {
         let mut ranked: Vec<(usize, T)> = items.into_iter().enumerate().collect();
         ranked.sort_by_cached_key(|(_, item)| hash(format!("{}\0{}", self.key, name(item)).as_bytes()));
@@ -45,7 +46,8 @@ impl Sample {
     }
 }
 
-/// FNV-1a with the finalizer of SplitMix64. Unlike the standard library's hash, it is the same in every Rust version.
+/// FNV-1a with the finalizer of SplitMix64. Unlike the standard library's hash, it is the same in every Rust
+/// version.
 pub(crate) fn hash(bytes: &[u8]) -> u64 {
     let fnv = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3);
     let hash = bytes.iter().fold(0xcbf2_9ce4_8422_2325, fnv);

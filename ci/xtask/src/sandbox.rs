@@ -1,4 +1,4 @@
-//! A copy of the repository in which tasks plant seeded bugs and mutants.
+//! A scratch copy of the repository, to which tasks apply seeded bugs and mutants.
 
 use crate::cargo::{self, Build};
 use crate::error::{Error, Result};
@@ -11,13 +11,15 @@ use std::iter;
 use std::path::{Component, Path, PathBuf};
 use std::process::Command;
 
-/// The environment variable that enables one seeded bug or mutant of the shared build, by its number.
+/// The environment variable that selects, by number, which of the seeded bugs or mutants compiled into a
+/// binary is enabled at run time.
 pub(crate) const CHANGE_VARIABLE: &str = "QUORATE_CHANGE";
 
 /// A directory below `target/` with a copy of the sources, its own target directory, and log files.
 ///
-/// Intermediate build files go to the repository's target directory, so that the dependencies are compiled only once. Cargo
-/// keeps the files of workspace members apart by the path of the workspace's rustc wrapper, which is in the sandbox.
+/// Intermediate build files go to the repository's target directory, so that the dependencies are compiled
+/// only once. The workspace's own crates do not collide there: cargo keys their files by the path of the
+/// rustc wrapper, and each sandbox has its own wrapper.
 pub(crate) struct Sandbox {
     dir: PathBuf,
     tree: PathBuf,
@@ -28,11 +30,12 @@ pub(crate) struct Sandbox {
 /// How a seeded bug or a mutant can be built.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Fate {
-    /// It is in the shared build, and [`CHANGE_VARIABLE`] enables it.
+    /// The seeded bug or mutant shares one binary with the others. [`CHANGE_VARIABLE`] enables it at run
+    /// time.
     Switched,
-    /// It needs a build of its own.
+    /// The seeded bug or mutant cannot be enabled at run time, so it needs a separate build.
     Alone,
-    /// It does not compile.
+    /// The seeded bug or mutant does not compile.
     Refused,
 }
 
@@ -60,12 +63,13 @@ impl Sandbox {
         Sandbox { rustc_wrapper, ..self }
     }
 
-    /// The path of a file that is not part of the copied sources.
+    /// The path of a log or other working file in the sandbox directory, outside the copied sources.
     pub(crate) fn file(&self, name: &str) -> PathBuf {
         self.dir.join(name)
     }
 
-    /// Makes the copy equal to the files that Git tracks. Equal files are not touched, so cargo rebuilds only what changed.
+    /// Restores the sandbox's sources from the repository's tracked files. Identical files are not touched,
+    /// so cargo rebuilds only what changed.
     pub(crate) fn reset(&self) -> Result<()> {
         let tracked = tracked_files()?;
         self.remove_untracked(&self.tree, &tracked)?;
@@ -89,14 +93,14 @@ impl Sandbox {
         Ok(())
     }
 
-    /// Resets the copy and applies one seeded bug.
+    /// Restores the sandbox's sources, and applies the patch of one seeded bug.
     pub(crate) fn plant(&self, bug: &SeededBug) -> Result<()> {
         self.reset()?;
         copy_patched_files(bug, &self.tree)
     }
 
-    /// Applies each patch to copies of its files, for [`Sandbox::plant_switched`]. Returns the error messages of the patches
-    /// that do not apply, by name.
+    /// Applies each seeded bug's patch to separate copies of the files that it changes, as input for
+    /// [`Sandbox::plant_switched`]. Returns the error of each patch that does not apply, keyed by bug name.
     pub(crate) fn prepare_patches(&self, bugs: &[SeededBug]) -> Result<BTreeMap<String, String>> {
         let (patched, mut rejected) = (self.file("changed"), BTreeMap::new());
         files::remove_dir(&patched)?;
@@ -115,18 +119,20 @@ impl Sandbox {
         Ok(rejected)
     }
 
-    /// Resets the copy and adds the prepared patches, each behind a switch if possible. `check` compiles the core and prints
-    /// JSON diagnostics. Returns the input of [`Change::parse_all`].
+    /// Restores the sandbox's sources and adds the seeded bugs from [`Sandbox::prepare_patches`], each behind
+    /// a run-time switch if possible. `check` must compile the broker core and print JSON diagnostics.
+    /// Returns one line per bug, which [`Change::parse_all`] parses.
     pub(crate) fn plant_switched(&self, check: &Command) -> Result<String> {
         self.switches("seeded-bugs", &self.file("changed"), check)
     }
 
-    /// Resets the copy and adds the mutants in `list`, the JSON output of cargo-mutants, each behind a switch if possible.
+    /// Restores the sandbox's sources and adds the mutants in `list`, the JSON output of cargo-mutants, each
+    /// behind a run-time switch if possible.
     pub(crate) fn mutate_switched(&self, list: &Path) -> Result<Vec<Change>> {
         Change::parse_all(&self.switches("mutants", list, &cargo::check_core_as_json())?)
     }
 
-    /// Resets the copy and applies one of the mutants in `list`.
+    /// Restores the sandbox's sources, and applies one of the mutants in `list`.
     pub(crate) fn mutate(&self, list: &Path, mutant: &Change) -> Result<()> {
         self.reset()?;
         Command::new(cargo::switches()?).arg("mutant").args([&self.tree, list]).arg(&mutant.number).run()
@@ -139,7 +145,8 @@ impl Sandbox {
             .arg(mode)
             .args([&self.tree, input])
             .args(iter::once(check.get_program()).chain(check.get_args()));
-        // `check` must get its own environment, or cargo would rebuild dependencies.
+        // Forward the environment of the `check` command through the `switches` tool, which runs it.
+        // Otherwise cargo would rebuild dependencies.
         for (name, value) in check.get_envs() {
             match value {
                 Some(value) => switches.env(name, value),
@@ -149,17 +156,17 @@ impl Sandbox {
         self.enter(switches).read()
     }
 
-    /// Builds a program from the copy, and returns its path.
+    /// Builds a program from the sandbox's sources, and returns its path.
     pub(crate) fn build(&self, build: Build) -> Result<PathBuf> {
         self.build_into(build.with_env(self.shared_dependencies()), "target")
     }
 
-    /// Like [`Sandbox::build`], with a target directory that shares nothing: for builds with other compiler flags.
+    /// Like [`Sandbox::build`], but in a separate target directory, for builds with different compiler flags.
     pub(crate) fn build_into(&self, build: Build, target_dir: &str) -> Result<PathBuf> {
         build.run_in(&self.tree, &self.file(target_dir))
     }
 
-    /// Makes `command` run in the copy, with the sandbox's target directory.
+    /// Makes `command` run in the sandbox's source tree, with the sandbox's target directory.
     pub(crate) fn enter(&self, mut command: Command) -> Command {
         command
             .current_dir(&self.tree)
@@ -172,8 +179,9 @@ impl Sandbox {
         [("CARGO_BUILD_BUILD_DIR", &self.build_dir), ("RUSTC_WORKSPACE_WRAPPER", &self.rustc_wrapper)]
     }
 
-    /// Runs the tests that the `Judge:` line of the applied `bug` names, if any, and returns the names of
-    /// those that failed. `switch` is the number that enables the bug in the shared build.
+    /// Runs the tests named in the `Judge:` line of the bug's patch, if any, and returns the names of the
+    /// failed tests. `bug` must already be applied. `switch` is the number that enables it at run time, if
+    /// the sources contain several bugs.
     pub(crate) fn run_judge(&self, bug: &SeededBug, switch: Option<&str>) -> Result<Vec<String>> {
         let Some(judge) = &bug.judge else { return Ok(Vec::new()) };
         let mut tests = self.enter(cargo::selected_tests(judge));
@@ -181,14 +189,14 @@ impl Sandbox {
         let log = self.file(&format!("{}.judge", bug.name));
         files::write(&log, format!("{}{}", output.stderr, output.stdout))?;
         if !output.stdout.lines().any(|line| line.starts_with("test ") && !line.starts_with("test result:")) {
-            eprintln!("{}: no judge test ran; see {}", bug.name, log.display());
+            eprintln!("{}: no test named in its `Judge:` line ran; see {}", bug.name, log.display());
         }
         Ok(failed_tests(&output.stdout))
     }
 }
 
 impl Change {
-    /// Parses the output of `switches`.
+    /// Parses the output of the `switches` tool, which has one line per seeded bug or mutant.
     pub(crate) fn parse_all(output: &str) -> Result<Vec<Self>> {
         let parse = |line| {
             Change::parse(line).ok_or_else(|| Error::format("switches", format!("unexpected line '{line}'")))

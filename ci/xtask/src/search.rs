@@ -13,7 +13,8 @@ use std::time::Duration;
 /// A `chaos` program that contains a seeded bug.
 pub(crate) struct Subject {
     pub(crate) chaos: PathBuf,
-    /// The number that enables the bug in the shared build. `None` if the bug has a build of its own.
+    /// The number that enables the seeded bug at run time, in a binary that contains many bugs. `None` if the
+    /// bug was built separately and is always enabled.
     pub(crate) switch: Option<String>,
     /// A `chaos` program without the bug.
     pub(crate) baseline: PathBuf,
@@ -35,7 +36,7 @@ pub(crate) struct SearchResult {
     pub(crate) failure: Option<Failure>,
     /// The first line of the failure's report.
     pub(crate) report: String,
-    /// Seeds that also fail without the bug, and campaigns that ended abnormally.
+    /// Warnings about seeds that also fail without the seeded bug, and about campaigns that ended abnormally.
     pub(crate) warnings: Vec<String>,
 }
 
@@ -55,7 +56,7 @@ impl Stage {
         Stage::new(&["--scenario", family], seeds)
     }
 
-    /// The arguments of `chaos` that run this stage on one thread.
+    /// The arguments that make `chaos` run this range of seeds on one thread.
     pub(crate) fn arguments(&self) -> Vec<String> {
         let Range { start, end } = self.seeds;
         let options = ["--jobs=1".to_owned(), format!("--from={start}"), format!("--seeds={}", end - start)];
@@ -78,14 +79,15 @@ impl Subject {
         command
     }
 
-    /// [`Subject::command`], for a shell.
+    /// The shell command line that runs `chaos` with the seeded bug enabled.
     pub(crate) fn command_line(&self) -> String {
         let switch = self.switch.as_ref().map(|number| format!("{CHANGE_VARIABLE}={number} "));
         format!("{}{}", switch.unwrap_or_default(), self.chaos.display())
     }
 
-    /// Runs `stages` in order until a seed fails or `budget` is used up. A seed that also fails without the bug does not
-    /// count. The output of the last campaign is in `LOG.out` and `LOG.err`.
+    /// Runs the seed ranges in `stages` in order, until a seed fails or the CPU time `budget` is used up. A
+    /// seed that also fails without the seeded bug is skipped. The output of the last `chaos run` is in
+    /// `LOG.out` and `LOG.err`.
     pub(crate) fn search(
         &self,
         stages: Vec<Stage>,
@@ -107,9 +109,10 @@ impl Subject {
                 result.seeds += summary.seeds;
                 let Some(failure) = summary.failure else {
                     if !run.status.success() {
-                        result
-                            .warnings
-                            .push(format!("no seed failed, but the campaign did ({})", run.status));
+                        result.warnings.push(format!(
+                            "no seed failed, but `chaos run` exited with an error ({})",
+                            run.status
+                        ));
                     }
                     break;
                 };
@@ -118,8 +121,9 @@ impl Subject {
                     return Ok(SearchResult { failure: Some(failure), report, ..result });
                 }
                 result.warnings.push(format!("{} also fails without the bug", failure.run()));
-                // Continue after this seed. Use the larger of two estimates: a fault-free check reports its
-                // own seed numbers, and the count of runs omits the skipped regression seeds.
+                // Resume after the failing seed. Both ways to compute the next seed can be too low, so take
+                // the larger: the run count omits skipped regression seeds, and the campaign's fault-free
+                // checks number their seeds separately.
                 let (counted, next) = (stage.seeds.start + summary.seeds.max(1), failure.seed + 1);
                 stage.seeds.start = counted.max(next);
             }
@@ -157,7 +161,8 @@ mod tests {
     use std::fs::{self, Permissions};
     use std::os::unix::fs::PermissionsExt;
 
-    /// Stands in for `chaos`. Seed 3 fails in any case, seed 7 fails only with switch 1, and switch 4 is slow.
+    /// A fake `chaos`. Seed 3 always fails, seed 7 fails only with seeded bug 1 enabled, and seeded bug 4
+    /// violates a latency bound.
     const CHAOS: &str = r#"#!/bin/sh
 case "$QUORATE_CHANGE $*" in
 " replay swarm 3") exit 1 ;;
@@ -174,7 +179,8 @@ esac
     fn only_a_failure_that_the_bug_causes_counts() {
         let dir = std::env::temp_dir().join(format!("xtask-search-{}", std::process::id()));
         let chaos = dir.join("chaos");
-        // A child process writes the script, so that no other test's fork inherits a descriptor that keeps it busy.
+        // Write the script from a child process. If this process opened it, another test's fork could inherit
+        // the descriptor, and executing the script would fail with `ETXTBSY`.
         files::create_dir(&dir).unwrap();
         Command::new("sh").args(["-c", "printf %s \"$0\" >\"$1\"", CHAOS]).arg(&chaos).run().unwrap();
         fs::set_permissions(&chaos, Permissions::from_mode(0o755)).unwrap();

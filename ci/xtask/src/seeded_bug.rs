@@ -34,12 +34,12 @@ impl Kind {
         }
     }
 
-    /// The default number of seeds in the campaign.
+    /// The default number of seeds to run against a seeded bug of this kind.
     pub(crate) fn campaign_seeds(self) -> u64 {
         if self == Kind::Cluster { 5000 } else { 2000 }
     }
 
-    /// The options of `chaos run` that select the campaign in which such a bug can show.
+    /// The options of `chaos run` that select the scenarios that can expose a seeded bug of this kind.
     pub(crate) fn campaign_options(self) -> Vec<&'static str> {
         match self {
             Kind::SingleNode => vec![],
@@ -59,8 +59,8 @@ pub(crate) struct SeededBug {
     pub(crate) kind: Kind,
     /// The first line of the patch.
     pub(crate) description: String,
-    /// The tests that must fail if no campaign catches the bug: the patch's line `Judge: PACKAGE TESTS`, for
-    /// `cargo test -p`.
+    /// The tests that must fail if no simulation campaign catches the bug, as arguments for `cargo test -p`.
+    /// They come from the patch's line `Judge: PACKAGE TESTS`.
     pub(crate) judge: Option<String>,
     /// The files that the patch changes.
     pub(crate) files: Vec<PathBuf>,
@@ -98,7 +98,8 @@ impl SeededBug {
         }
     }
 
-    /// Applies the patch in `dir`. Fuzz is not allowed, because it could put the bug in the wrong place.
+    /// Applies the patch in `dir`. The context must match exactly (no fuzz factor), or the bug could end up
+    /// in the wrong place.
     pub(crate) fn apply(&self, dir: &Path) -> Result<()> {
         let output = Command::new("patch")
             .args(["--silent", "--force", "--fuzz=0", "--no-backup-if-mismatch", "--strip=1", "--input"])
@@ -124,14 +125,15 @@ pub(crate) struct Options {
 }
 
 impl Options {
-    /// Takes the remaining arguments, so a task takes its own options first.
+    /// Parses the options that the seeded-bug tasks share. It consumes all remaining arguments, so a task
+    /// must extract its own options first.
     pub(crate) fn parse(mut args: Args) -> Result<Self> {
         let (seeds, table) = (args.number("--seeds")?, args.value("--table")?.map(PathBuf::from));
         Ok(Options { seeds, table, patches: None, name_parts: args.rest()? })
     }
 
-    /// Loads the bugs that the command line selects, sorted by name. Checks the file of `--table`, so that
-    /// a long run does not fail at its end.
+    /// Loads the seeded bugs that the command line selects, sorted by name. Also validates the results file
+    /// given with `--table` now, so that a long run does not fail at its end.
     pub(crate) fn select(&self, has_kind: impl Fn(Kind) -> bool) -> Result<Vec<SeededBug>> {
         let dir = self.patches.as_deref().unwrap_or(Path::new(DIR));
         let mut bugs = SeededBug::load_all(dir)?;
@@ -146,7 +148,8 @@ impl Options {
         Ok(bugs)
     }
 
-    /// Records the outcomes at `commit` in the file of `--table`. Fails if a required bug was missed.
+    /// Records the outcomes, measured at `commit`, in the results file given with `--table`. Fails if a
+    /// seeded bug that had to be caught was missed.
     pub(crate) fn report(&self, outcomes: &[Outcome<'_>], commit: &str) -> Result<()> {
         if let Some(path) = &self.table {
             let mut results = Results::read(path)?;
@@ -162,7 +165,9 @@ impl Options {
         };
         match (names(true).as_str(), names(false).as_str()) {
             ("", "") => println!("{} seeded bugs, all caught", outcomes.len()),
-            ("", names) => println!("not caught by a short search; to decide, run `ci/mistakes {names}`"),
+            ("", names) => {
+                println!("not caught by a short search; for a full search, run `ci/mistakes {names}`")
+            }
             (names, _) => return Err(Error::Check(format!("not caught: {names}"))),
         }
         Ok(())
@@ -172,10 +177,11 @@ impl Options {
 /// The result of testing one seeded bug.
 pub(crate) struct Outcome<'a> {
     pub(crate) name: &'a str,
-    /// The campaign result of each engine. Empty if the bug could not be measured; its earlier measurement is
-    /// then kept.
+    /// One campaign result per simulation engine. Empty if the bug could not be tested; the results file then
+    /// keeps the bug's previous entry.
     pub(crate) campaigns: Vec<Value>,
-    /// Any of `campaign`, `judge` and `regression`.
+    /// What detected the seeded bug: `campaign` (a simulation seed), `judge` (a test that its patch names) or
+    /// `regression` (its regression scenario).
     pub(crate) detected_by: Vec<&'static str>,
     /// Whether the task fails if the bug is not caught.
     pub(crate) is_required: bool,

@@ -1,5 +1,5 @@
-//! One build of `chaos` that contains all seeded bugs of the core, each behind a run-time switch. The tasks reuse it
-//! until a source file or a patch changes.
+//! One build of `chaos` that contains all seeded bugs of the core, each behind a run-time switch. The tasks
+//! reuse it until a source file or a patch changes.
 
 use crate::cargo;
 use crate::error::{Error, Result};
@@ -18,19 +18,21 @@ const NOT_COMPILED: [&str; 4] = [seeded_bug::DIR, regression::DIR, "ci/xtask/src
 
 pub(crate) struct SharedBuild {
     pub(crate) sandbox: Sandbox,
-    /// A copy of the program, because the build of a single bug replaces the original.
+    /// The path of a copy of the `chaos` binary. Cargo's output file is overwritten whenever a seeded bug is
+    /// built separately.
     pub(crate) chaos: PathBuf,
-    /// The switch numbers, by the names of the bugs.
+    /// The number that enables each seeded bug at run time, keyed by bug name.
     switches: BTreeMap<String, String>,
-    /// The error messages of the patches that do not apply, by name.
+    /// The error message of each patch that does not apply, keyed by bug name.
     rejected: BTreeMap<String, String>,
 }
 
 impl SharedBuild {
-    /// Builds `chaos` with `selected` and the bugs of the repository, unless the last build contains `selected`.
+    /// Builds one `chaos` binary with the `selected` seeded bugs and those of the repository. Reuses the
+    /// previous binary if it is up to date and contains all of `selected`.
     ///
-    /// The tests of a patch's `Judge:` line need the sandbox's sources to contain the switches too, so
-    /// `needs_sources` always rebuilds.
+    /// `needs_sources` forces a rebuild, which also writes the bugs into the sandbox's sources. The tests
+    /// that a patch names in its `Judge:` line are compiled from those sources.
     pub(crate) fn new(selected: &[SeededBug], needs_sources: bool) -> Result<Self> {
         let sandbox = Sandbox::open("mistakes")?;
         let mut bugs = selected.to_vec();
@@ -39,7 +41,8 @@ impl SharedBuild {
         bugs.extend(others.filter(|bug| bug.kind != Kind::Runtime && is_other(bug)));
         let rejected = sandbox.prepare_patches(&bugs)?;
 
-        // The manifest has a line for each input of the build. `changes` is the output of `switches`.
+        // `manifest` lists the hashes of the sources and patches of the last build. `changes` holds the
+        // output of the `switches` tool, with the number that enables each seeded bug.
         let [chaos, manifest, changes] = ["chaos", "manifest", "changes"].map(|name| sandbox.file(name));
         let sources = sources_hash()?;
         let inputs = |bugs: &[SeededBug]| -> BTreeSet<String> {
@@ -64,19 +67,20 @@ impl SharedBuild {
         Ok(SharedBuild { sandbox, chaos, switches, rejected })
     }
 
-    /// The program with `bug`, if the bug is in the shared build.
+    /// The shared `chaos` binary with `bug` enabled. `None` if that binary does not contain the bug.
     pub(crate) fn switched(&self, bug: &SeededBug) -> Option<Subject> {
         let switch = Some(self.switches.get(&bug.name)?.clone());
         Some(Subject { chaos: self.chaos.clone(), switch, baseline: self.chaos.clone() })
     }
 
-    /// Whether the patch of `bug` applies, but changes more than function bodies.
+    /// Whether `bug` needs a separate build: its patch applies, but cannot be enabled at run time because it
+    /// changes more than function bodies.
     pub(crate) fn needs_own_build(&self, bug: &SeededBug) -> bool {
         !self.switches.contains_key(&bug.name) && !self.rejected.contains_key(&bug.name)
     }
 
-    /// The program with `bug`, which is built on its own if it has no switch. The inner error says that the patch does not
-    /// apply or does not compile.
+    /// A `chaos` binary with `bug` enabled. Builds a separate binary if the shared one does not contain the
+    /// bug. The inner error means that the patch does not apply or does not compile.
     pub(crate) fn subject(&self, bug: &SeededBug) -> Result<std::result::Result<Subject, String>> {
         if let Some(error) = self.rejected.get(&bug.name) {
             return Ok(Err(error.clone()));
@@ -84,7 +88,7 @@ impl SharedBuild {
         if let Some(subject) = self.switched(bug) {
             return Ok(Ok(subject));
         }
-        eprintln!("{}: has no switch, and is built on its own", bug.name);
+        eprintln!("{}: cannot be enabled at run time; building it separately", bug.name);
         self.sandbox.plant(bug)?;
         let chaos = self.sandbox.file(&format!("{}.chaos", bug.name));
         match self.sandbox.build(cargo::chaos_of_workspace().capturing_errors()) {

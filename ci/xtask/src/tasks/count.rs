@@ -23,9 +23,10 @@ const PAGE: &str = "docs/reference/performance.md";
 /// A traffic pattern of the `load` example.
 struct Shape {
     argument: &'static str,
-    /// Its name in the table of [`PAGE`].
+    /// The name of the traffic pattern in the table of [`PAGE`].
     label: &'static str,
-    /// The number of rounds in the short run. The long run has three times as many.
+    /// The number of traffic rounds in the shorter of the two measured runs. The longer run has three times
+    /// as many.
     rounds: u32,
 }
 
@@ -33,7 +34,8 @@ const PAIRS: Shape = Shape { argument: "point", label: "50 pairs", rounds: 20 };
 const ONE_BY_ONE: Shape = Shape { argument: "single", label: "one by one", rounds: 20 };
 const FAN_IN: Shape = Shape { argument: "fan-in", label: "fan-in 50:1", rounds: 20 };
 const FAN_OUT: Shape = Shape { argument: "fan-out", label: "fan-out 1:50", rounds: 20 };
-/// Messages that go through the Raft log take valgrind several times as long.
+/// Traffic with a durable session. It has few rounds, because messages that go through the Raft log take
+/// several times as long under valgrind.
 const DURABLE: Shape = Shape { argument: "kept", label: "50 pairs and a durable session", rounds: 5 };
 const DURABLE_PAIRS: Shape = Shape { argument: "durable-point", label: "durable, 50 pairs", rounds: 5 };
 const DURABLE_ONE_BY_ONE: Shape =
@@ -48,7 +50,7 @@ struct Case {
 }
 
 impl Case {
-    /// The first two cells of its row in [`PAGE`].
+    /// The first two table cells, which identify this measurement's row in [`PAGE`].
     fn key(&self) -> [String; 2] {
         [self.nodes.to_string(), format!("{}, QoS {}", self.shape.label, self.qos)]
     }
@@ -131,7 +133,8 @@ fn measure(load: &Path, case: &Case, rounds: u32, count_allocations: bool) -> Re
     })
 }
 
-/// Divides the difference of two runs by the difference in messages, so that start-up and connecting do not count.
+/// The cost per message: the difference between a long and a short run, divided by the difference in their
+/// message counts. This cancels out the cost of start-up and connecting.
 fn per_message(short: Counters, long: Counters) -> Counters {
     std::array::from_fn(|index| (long[index] - short[index]) / (long[0] - short[0]))
 }
@@ -163,7 +166,7 @@ fn compare_with_page(costs: &[Counters]) -> Result<()> {
     for (case, [.., instructions, _]) in CASES.iter().zip(costs) {
         let (now, recorded) = (instructions.trunc(), recorded_instructions(&page, case)?);
         println!(
-            "nodes {}, {}, QoS {}: {now} instructions a message, {recorded} on record",
+            "nodes {}, {}, QoS {}: {now} instructions per message, {recorded} documented",
             case.nodes, case.shape.argument, case.qos
         );
         within_limit &= now * 10.0 <= recorded * 11.0;

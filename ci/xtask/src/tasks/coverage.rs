@@ -29,9 +29,10 @@ const CORE: &str = "broker-core/src/";
 const OTHER_ARCHITECTURES: [&str; 6] =
     ["flooding", "flooding-memory", "routes", "routes-refusing", "single-log", "tree"];
 
-/// Instruments the core, the simulator, which instantiates the core's generic and inline functions, and the program, which
-/// writes the profile. The dependencies stay as they are, so that their build is reused. Full optimisation would take longer
-/// than the campaigns.
+/// A rustc wrapper that adds coverage instrumentation to the broker core, the simulator (which instantiates
+/// the core's generic and inline functions) and the executable (which writes the profile). Dependencies are
+/// not instrumented, so that their build is reused. Optimisation is reduced, because a fully optimised build
+/// would take longer than the campaigns.
 const RUSTC_WRAPPER: &str = r#"#!/bin/sh
 case "$CARGO_CRATE_NAME" in
 broker_core | sim | chaos) exec "$@" -C instrument-coverage -C opt-level=1 ;;
@@ -44,7 +45,7 @@ exec "$@"
 #[derive(Debug, Default, PartialEq)]
 struct FileCoverage {
     lines: BTreeMap<usize, u64>,
-    /// By the first line of each function, summed over its instantiations.
+    /// Execution counts of functions, keyed by first line and summed over generic instantiations.
     functions: BTreeMap<usize, u64>,
 }
 
@@ -66,7 +67,7 @@ pub(super) fn run(args: &[String]) -> Result<()> {
     let mut stages = vec![Stage::new(&["--cluster"], 0..seeds), Stage::new(&[], 0..seeds)];
     stages
         .extend(OTHER_ARCHITECTURES.map(|name| Stage::new(&["--architecture", name], 0..seeds.div_ceil(10))));
-    // The counters are not atomic, so each campaign runs on one thread.
+    // LLVM's coverage counters are not atomic, so each campaign runs on one thread.
     let summaries = process::parallel_map(&stages, |stage| {
         let mut campaign = Command::new(&chaos);
         let output = campaign
@@ -147,7 +148,7 @@ fn parse_lcov(tracefile: &str) -> BTreeMap<String, FileCoverage> {
     tracefile.split("end_of_record").filter_map(parse_record).collect()
 }
 
-/// The total, and then the files with the most uncovered lines first.
+/// Formats the coverage table: the total first, then the files in descending order of uncovered lines.
 fn table(coverage: &BTreeMap<String, FileCoverage>) -> String {
     let uncovered = |file: &FileCoverage| file.lines.values().filter(|count| **count == 0).count();
     let mut rows: Vec<_> =
@@ -162,7 +163,8 @@ fn table(coverage: &BTreeMap<String, FileCoverage>) -> String {
     table
 }
 
-/// The names of the functions that never ran. Closures and derived functions have no `fn` in their first line.
+/// The names of the functions that never ran. Closures and derived functions have no `fn` in their first
+/// line.
 fn uncovered_functions<'a>(coverage: &FileCoverage, source: &'a str) -> Vec<&'a str> {
     let lines: Vec<&str> = source.lines().collect();
     let uncovered = coverage.functions.iter().filter(|(_, count)| **count == 0);

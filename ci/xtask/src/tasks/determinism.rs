@@ -55,8 +55,8 @@ pub(super) fn run(args: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// Assigns a scenario to each seed. Few seeds are spread over the whole list, so that they include single-node and
-/// cluster scenarios.
+/// Assigns a scenario to each seed. With fewer seeds than scenarios, it picks evenly spaced scenarios, so
+/// that both single-node and cluster scenarios are included.
 fn spread<T>(seeds: usize, scenarios: &[T]) -> Vec<(&T, usize)> {
     let count = scenarios.len();
     (0..seeds)

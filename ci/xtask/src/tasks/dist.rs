@@ -63,7 +63,7 @@ fn git(args: &[&str]) -> Option<String> {
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Architecture {
     debian: &'static str,
-    /// The name that Rust, GCC and QEMU use.
+    /// The name of the CPU architecture, as Rust, GCC and QEMU spell it.
     cpu: &'static str,
 }
 
@@ -76,7 +76,8 @@ impl Architecture {
         format!("{}-unknown-linux-gnu", self.cpu)
     }
 
-    /// Fails with the commands that install the missing tools.
+    /// Checks that the packaging tools are installed. The error lists the commands that install the missing
+    /// tools.
     fn check_tools(&self) -> Result<()> {
         let Architecture { debian, cpu } = self;
         let mut fixes = Vec::new();
@@ -114,7 +115,7 @@ impl Architecture {
         let mut build = Command::new("real-runtime/deploy/debian/build");
         build.env("DEB_HOST_ARCH", debian).env("SOURCE_DATE_EPOCH", epoch);
         let program = if self.is_host() {
-            // With `--target`, cargo would not reuse an ordinary release build.
+            // Build for the host without `--target`, so that cargo reuses an ordinary release build.
             build.env_remove("CROSS_COMPILE").env_remove("EMULATOR");
             cargo::release_quorate().run()?
         } else {

@@ -20,7 +20,7 @@ const DIR: &str = "docs/gallery";
 const PAGE: &str = "docs/gallery/README.md";
 const SECTION: &str = "gallery";
 
-/// The directory and the seeded bug of each entry.
+/// The directory name and the seeded bug of each example failure in the gallery.
 const ENTRIES: [(&str, &str); 2] =
     [("1", "02-forget-inbound-ids-on-restart"), ("2", "cluster-10-no-eviction-at-another-node")];
 
@@ -34,7 +34,7 @@ pub(super) fn run(args: &[String]) -> Result<()> {
     markdown::replace_section(PAGE, SECTION, &table)
 }
 
-/// Rewrites the directory of an entry, and returns its table row.
+/// Regenerates the directory of one example failure, and returns its row in the gallery's table.
 fn regenerate(sandbox: &Sandbox, entry: &str, bug: &SeededBug) -> Result<String> {
     sandbox.plant(bug)?;
     let chaos = sandbox.build(cargo::chaos_with_assertions())?;
@@ -43,7 +43,8 @@ fn regenerate(sandbox: &Sandbox, entry: &str, bug: &SeededBug) -> Result<String>
         .failure
         .ok_or_else(|| Error::Check(format!("none of {} seeds caught {}", summary.seeds, bug.name)))?;
 
-    // The exit code of `chaos shrink` reports the planted failure, so only a new report shows that it succeeded.
+    // `chaos shrink` exits with an error even if shrinking works, because the seeded bug fails the run.
+    // Remove the old report, so that the presence of a new report shows success.
     let out = Path::new(DIR).join(entry);
     files::remove_dir(&out)?;
     let shrink = Command::new(&chaos)
@@ -63,7 +64,7 @@ fn regenerate(sandbox: &Sandbox, entry: &str, bug: &SeededBug) -> Result<String>
     Ok(markdown::row(&[&link, verdict, reduced, &description]))
 }
 
-/// The verdict of a report, and its line about the effect of shrinking.
+/// Extracts the verdict and the `reduced: ` line, which summarizes the shrinking, from a failure report.
 fn parse_report(report: &str) -> Option<(&str, &str)> {
     let (_, verdict) = report.lines().next()?.rsplit_once(": ")?;
     Some((verdict, report.lines().find_map(|line| line.strip_prefix("reduced: "))?))

@@ -60,7 +60,8 @@ fn search(sandbox: &Sandbox, engine: &str, seeds: u64) -> Result<Option<Summary>
         match campaign::until_failure(&chaos, &options, &sandbox.file(engine)) {
             Ok(summary) if summary.failure.is_some() => return Ok(Some(summary)),
             Ok(summary) => last = Some(summary),
-            // A bug may crash the engine. That does not count as caught, and the other engine still gets its turn.
+            // A seeded bug may crash the simulation engine. A crash does not count as a detection, and the
+            // bug is still tested on the other engine.
             Err(error @ Error::Format { .. }) => eprintln!("ci/mistakes-runtime: {error}"),
             Err(error) => return Err(error),
         }

@@ -25,7 +25,7 @@ pub(crate) struct Task {
     pub(crate) name: &'static str,
     /// The text of `--help`. Its first line is the summary in the list of tasks.
     pub(crate) help: &'static str,
-    /// Takes the arguments that follow the task's name.
+    /// The task's entry point. It receives the arguments that follow the task's name.
     pub(crate) run: fn(&[String]) -> Result<()>,
 }
 

@@ -40,7 +40,8 @@ const MUTATED: &[&str] = &[
     "broker-core/src/wal/engine/**",
     "broker-core/src/wal/recovery.rs",
 ];
-/// The self-checks of a shard are tests, although they are compiled into the broker.
+/// The file with a shard's invariant checks. It is not mutated because it is test code, although it is
+/// compiled into the broker.
 const NOT_MUTATED: &str = "broker-core/src/shard/state/invariants.rs";
 
 const CAMPAIGN_SECONDS_MAX: u64 = 120;
@@ -60,7 +61,8 @@ pub(super) fn run(args: &[String]) -> Result<()> {
     let mut journals = sandbox.file("");
     if let Some(sample) = &sample {
         listed = sample.choose(listed, |mutant| mutant["name"].as_str().unwrap_or_default());
-        // A sample measures the current code, so it uses no earlier results.
+        // With `--sample`, discard the results of earlier runs, so that the score reflects only the current
+        // code.
         journals.push("sample");
         files::remove_dir(&journals)?;
         files::create_dir(&journals)?;
@@ -197,7 +199,8 @@ fn limited(program: &Path, seconds: u64, switch: Option<&Change>) -> Command {
         .arg(format!("ulimit -v 16000000 && exec timeout --signal=KILL {seconds} \"$0\" \"$@\""))
         .arg(program)
         .envs(switch.map(|mutant| (CHANGE_VARIABLE, &mutant.number)))
-        // Nobody reads the backtraces, and failures of mutants must not be stored as snapshots or regression cases.
+        // Nobody reads the backtraces, and failures of mutants must not be stored as snapshots or regression
+        // cases.
         .envs([
             ("RUST_BACKTRACE", "0"),
             ("INSTA_UPDATE", "no"),

@@ -1,4 +1,5 @@
-//! `cargo xtask regressions`: checks that each regression scenario still exposes its seeded bug, and records new ones.
+//! `cargo xtask regressions`: checks that each regression scenario still exposes its seeded bug, and records
+//! new ones.
 
 use crate::args::{self, Args};
 use crate::campaign::{Failure, Summary};
@@ -30,13 +31,13 @@ build is that of ci/mistakes.
   --scenario FAMILY   search this scenario family before the whole campaign
   --cpu-seconds N     the CPU time for each search and each reduction while recording (default: 120)";
 
-/// A recorded scenario must fail with `RATE_FAILURES_MIN` of `RATE_SEEDS` other seeds, so that it does not depend on the
-/// timing of one seed.
+/// A new regression scenario must fail with at least `RATE_FAILURES_MIN` of this many fresh seeds, so that it
+/// does not depend on the timing of one seed.
 const RATE_SEEDS: u64 = 400;
 const RATE_FAILURES_MIN: u64 = 4;
-/// A reduction that stops early can leave a script of thousands of steps.
+/// The maximum length of a regression scenario file. Shrinking that stops early can leave thousands of steps.
 const LINES_MAX: usize = 500;
-/// The failing runs that are reduced before recording gives up.
+/// How many failing runs are shrunk in search of a reliable regression scenario before giving up.
 const ATTEMPTS: usize = 5;
 
 pub(super) fn run(args: &[String]) -> Result<()> {
@@ -59,7 +60,8 @@ pub(super) fn run(args: &[String]) -> Result<()> {
     }
 }
 
-/// The regression scenarios that name a seeded bug. Only `cargo test` runs the others.
+/// Loads the regression scenarios that match `name_parts` and name a seeded bug. Scenarios without a seeded
+/// bug are run only by `cargo test`.
 fn select(name_parts: &[String]) -> Result<Vec<Regression>> {
     let mut selected = Vec::new();
     for path in files::list(DIR)? {
@@ -76,8 +78,8 @@ fn select(name_parts: &[String]) -> Result<Vec<Regression>> {
     Ok(selected)
 }
 
-/// Checks that each regression scenario fails with its seeded bug. With `renewal_budget`, those that no
-/// longer do are recorded again.
+/// Checks that each regression scenario fails with its seeded bug enabled. If `renewal_budget` is given,
+/// scenarios that no longer fail are recorded again.
 fn check(regressions: &[Regression], renewal_budget: Option<Duration>) -> Result<()> {
     let bugs =
         regressions.iter().map(|regression| SeededBug::load(&regression.bug)).collect::<Result<Vec<_>>>()?;
@@ -118,7 +120,8 @@ fn exposes(regression: &Regression, build: &SharedBuild, subject: &Subject) -> R
     Ok(result.failure.is_some())
 }
 
-/// Finds a failing run, reduces it and writes the file. Returns false if no reduced scenario fails reliably.
+/// Finds a run that fails with the seeded bug, shrinks it and saves it as a regression scenario. Returns
+/// false if no shrunk scenario fails reliably.
 fn record(
     regression: &Regression,
     build: &SharedBuild,
@@ -146,7 +149,8 @@ fn record(
     Ok(false)
 }
 
-/// Shrinks a failing run, and returns the text of its scenario file. The inner error says why the result is unsuitable.
+/// Shrinks a failing run, and returns the text of its scenario file. The inner error says why the result is
+/// unsuitable.
 fn reduce(
     subject: &Subject,
     failure: &Failure,

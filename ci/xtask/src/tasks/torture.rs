@@ -24,7 +24,7 @@ const TABLE_HEAD: &str = "\
 | broker | seeds | message lost (1) | QoS 2 duplicate (3) | reordered (15) | session lost (19) | others |
 |---|---:|---:|---:|---:|---:|---|
 ";
-/// The invariants that have their own column in [`TABLE_HEAD`].
+/// The numbers of the invariants that have their own column in [`TABLE_HEAD`].
 const COLUMNS: [u8; 4] = [1, 3, 15, 19];
 
 pub(super) fn run(args: &[String]) -> Result<()> {
@@ -44,7 +44,8 @@ pub(super) fn run(args: &[String]) -> Result<()> {
 
 fn write_reports(reports: &Path, seeds: u64) -> Result<()> {
     let chaos = cargo::release_binaries().run()?;
-    // The recipe that tests Quorate itself, as a control, must find this checkout's `quorate` on the `PATH`.
+    // One broker recipe (a file that says how to start a broker) runs Quorate itself as a control, so put
+    // this checkout's `quorate` on the `PATH`.
     let mut search_path = chaos.with_file_name("").into_os_string();
     search_path.push(":");
     search_path.push(env::var_os("PATH").unwrap_or_default());
@@ -72,7 +73,8 @@ fn write_reports(reports: &Path, seeds: u64) -> Result<()> {
             .env("PATH", &search_path)
             .stderr(Stdio::inherit())
             .capture()?;
-        // Other exit codes only report violated invariants, which are the results that this task records.
+        // Only exit code 2 or death by a signal is an error. Other exit codes report violated invariants,
+        // which are the results that this task records.
         if output.status.code().is_none_or(|code| code == 2) {
             return Err(Error::Check(format!(
                 "chaos torture could not run {} ({})",
@@ -105,7 +107,7 @@ fn summary_row(report: &str) -> Option<String> {
     Some(format!("| {name} | {seeds} | {} | {others} |\n", counts.join(" | ")))
 }
 
-/// The first word of a recipe's start command.
+/// The broker's executable: the first word of the start command in the recipe file `recipe`.
 fn broker_program(recipe: &str) -> Option<&str> {
     recipe.lines().find_map(|line| line.strip_prefix("start = \"")?.split([' ', '"']).next())
 }

@@ -8,11 +8,11 @@ use std::ops::Range;
 /// How a mutant or seeded bug can be built. This program prints the variants' names.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Fate {
-    /// In the shared build, behind a switch.
+    /// The mutant or seeded bug shares one binary with the others, and is enabled at run time.
     Switched,
-    /// It cannot be built, because it does not compile.
+    /// The mutant or seeded bug does not compile.
     Refused,
-    /// Only in a build of its own.
+    /// The mutant or seeded bug cannot be enabled at run time, so it needs a separate build.
     Alone,
 }
 
@@ -21,7 +21,7 @@ pub(crate) struct Change {
     pub(crate) name: String,
     pub(crate) file: String,
     pub(crate) genre: String,
-    /// The return type of the enclosing function. `None` in a constant.
+    /// The return type of the mutated function. `None` if the mutant is in a constant.
     returns: Option<String>,
     pub(crate) range: Range<usize>,
     pub(crate) replacement: String,
@@ -29,7 +29,7 @@ pub(crate) struct Change {
 }
 
 impl Change {
-    /// `sources` has the text of each file by its path.
+    /// Parses one mutant from the JSON of cargo-mutants. `sources` maps each file's path to its text.
     pub(crate) fn read(change: &Value, sources: &BTreeMap<String, String>) -> Result<Self, String> {
         let file = text(change, "/file")?;
         let offset = |end: &str| -> Result<usize, String> {

@@ -1,4 +1,4 @@
-//! Attributes compile errors in a tree with switches to the changes that caused them.
+//! Attributes compile errors to the mutants or seeded bugs that caused them, in sources that contain many.
 
 use crate::change::{Fate, text};
 use crate::render::change_at;
@@ -34,7 +34,8 @@ pub(crate) fn refused(compiler: &[&str], tree: &Path) -> Result<Vec<(usize, Fate
             number = number.or(change_at(&file, usize::try_from(start)?));
         }
         match number {
-            // A switch cannot be read in a constant expression.
+            // E0015: the run-time check that enables a mutant or seeded bug is not allowed in a const
+            // context.
             Some(number) if message.pointer("/message/code/code") == Some(&Value::from("E0015")) => {
                 refused.push((number, Fate::Alone));
             }
@@ -42,11 +43,12 @@ pub(crate) fn refused(compiler: &[&str], tree: &Path) -> Result<Vec<(usize, Fate
             None => others += text(&message, "/message/rendered")?,
         }
     }
-    // Other errors count only if no change has one, because they may be consequences of an error in a change.
+    // Report unattributed errors only if no mutant or seeded bug caused an error, because they may be
+    // follow-on errors.
     if refused.is_empty() && !check.status.success() {
         let stderr = String::from_utf8_lossy(&check.stderr);
         return Err(format!(
-            "the core does not compile, and no switched change is the cause:\n{others}{stderr}"
+            "the core does not compile, and no mutant or seeded bug is the cause:\n{others}{stderr}"
         )
         .into());
     }

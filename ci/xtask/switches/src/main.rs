@@ -1,5 +1,5 @@
-//! Compiles many mutants or seeded bugs into one copy of the core, each behind a run-time switch, so that a thousand of
-//! them need one build. The tasks `mutants` and `mistakes` run this program.
+//! Compiles many mutants or seeded bugs into one copy of the core, each behind a run-time switch, so that a
+//! thousand of them need one build. The tasks `mutants` and `mistakes` run this program.
 //!
 //! ```text
 //! switches mutants TREE LIST CHECK...       adds the mutants in LIST, the output of `cargo mutants --list --json`
@@ -7,11 +7,12 @@
 //! switches mutant TREE LIST NUMBER          applies one mutant, without a switch
 //! ```
 //!
-//! `TREE` is a copy of the workspace, and its files are rewritten. `CHECK...` is a command that type-checks the core there
-//! and prints JSON diagnostics. A program built from `TREE` enables the change whose number is in `QUORATE_CHANGE`.
+//! `TREE` is a copy of the workspace, and its files are rewritten. `CHECK...` is a command that type-checks
+//! the core there and prints JSON diagnostics. A program built from `TREE` enables the change whose number is
+//! in `QUORATE_CHANGE`.
 //!
-//! Standard output has one line for each change, with three tab-separated columns: its number, its [`change::Fate`] and its
-//! name.
+//! Standard output has one line for each change, with three tab-separated columns: its number, its
+//! [`change::Fate`] and its name.
 
 mod change;
 mod compiler;

@@ -1,4 +1,4 @@
-//! Switches for the mutants that cargo-mutants lists.
+//! Compiles the mutants that cargo-mutants lists into one source tree, each behind a run-time switch.
 
 use crate::change::{Change, Fate, text};
 use crate::compiler;
@@ -47,14 +47,16 @@ pub(crate) fn add_switched(tree: &Path, list: &Path, compiler: &[&str]) -> Resul
             let sites = sites(&mut changes, file, source, &places[file]);
             fs::write(tree.join(file), render(source, sites))?;
         }
-        // Each error removes one mutant. That can reveal further errors, so the check is repeated.
+        // Drop each mutant that causes a compile error. That can reveal further errors, so repeat the type
+        // check.
         let refused = compiler::refused(compiler, tree)?;
         if refused.is_empty() {
             break;
         }
         for (number, fate) in refused {
             let change = &mut changes[number - 1];
-            // In a function that returns `impl Trait`, the error may come from the switch's boxed type.
+            // A function that returns `impl Trait` is rewritten to box its result. The boxing may be what
+            // fails to compile, so retry the mutant in a separate build.
             change.fate = if change.hidden_type().is_some() { Fate::Alone } else { fate };
         }
     }
@@ -64,7 +66,7 @@ pub(crate) fn add_switched(tree: &Path, list: &Path, compiler: &[&str]) -> Resul
     Ok(())
 }
 
-/// The switches for the mutants of one file.
+/// The code insertions that put each mutant of `file` behind a run-time switch.
 fn sites(changes: &mut [Change], file: &str, source: &str, places: &Places) -> Vec<Site> {
     let mut sites = Vec::new();
     for (index, change) in changes.iter_mut().enumerate() {

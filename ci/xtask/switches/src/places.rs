@@ -1,4 +1,4 @@
-//! Finds the expressions and match arms at which a switch can be inserted.
+//! Finds the expressions and match arms where a run-time switch for a mutant can be inserted.
 
 use std::ops::Range;
 use syn::spanned::Spanned;
@@ -8,13 +8,13 @@ use syn::{Arm, BinOp, Expr};
 /// An arm of a `match`.
 pub(crate) struct ArmPlace {
     whole: Range<usize>,
-    /// The offset of the end of its pattern.
+    /// The byte offset of the end of the match arm's pattern.
     pub(crate) pattern_end: usize,
-    /// Its guard, without `if`.
+    /// The byte range of the match arm's guard, without `if`.
     pub(crate) guard: Option<Range<usize>>,
 }
 
-/// The possible switch positions of a file, as byte ranges.
+/// The byte ranges in a source file where a run-time switch for a mutant can be inserted.
 #[derive(Default)]
 pub(crate) struct Places {
     /// Expressions that can be replaced regardless of their context.
@@ -106,8 +106,9 @@ mod tests {
 
     /// The expression that is replaced when the first occurrence of `what` is mutated.
     fn around<'a>(source: &'a str, what: &str) -> Option<&'a str> {
-        let start = source.find(what).expect("it is there");
-        let place = Places::of(source).expect("it is Rust").expression(&(start..start + what.len()));
+        let start = source.find(what).expect("the test source contains the substring");
+        let place =
+            Places::of(source).expect("the test source parses").expression(&(start..start + what.len()));
         place.map(|place| &source[place])
     }
 

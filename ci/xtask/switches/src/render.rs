@@ -1,4 +1,4 @@
-//! Writes a file with its switches.
+//! Rewrites a source file so that it contains mutants or seeded bugs, each behind a run-time `if` (a switch).
 
 use crate::places::ArmPlace;
 use std::iter::Peekable;
@@ -7,7 +7,8 @@ use std::path::Path;
 use std::vec::IntoIter;
 use std::{fs, io};
 
-/// The module that reads the selected change. It is appended to the core's `lib.rs`.
+/// The source of a module that reads the number of the enabled mutant or seeded bug from the environment. It
+/// is appended to the broker core's `lib.rs`.
 const SWITCH: &str = r#"
 mod change {
     use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
@@ -29,13 +30,15 @@ mod change {
 }
 "#;
 
-/// Adds [`SWITCH`] to the core in `tree`.
+/// Appends the module [`SWITCH`], which selects a mutant or seeded bug at run time, to the broker core in
+/// `tree`.
 pub(crate) fn add_switch(tree: &Path) -> io::Result<()> {
     let root = tree.join("broker-core/src/lib.rs");
     fs::write(&root, format!("#![allow(warnings)]\n{}{SWITCH}", fs::read_to_string(&root)?))
 }
 
-/// The text that one switch inserts before and after a byte range.
+/// The code to insert before and after a byte range of a source file, to add one mutant or seeded bug that
+/// can be enabled at run time.
 pub(crate) struct Site {
     range: Range<usize>,
     before: String,
@@ -43,15 +46,16 @@ pub(crate) struct Site {
 }
 
 impl Site {
-    /// Makes the function whose body begins at `start` return `value`.
+    /// Makes the function whose body begins at `start` return `value` when mutant or seeded bug `number` is
+    /// enabled.
     pub(crate) fn return_early(number: usize, start: usize, value: &str) -> Self {
         let before =
             format!("/*<{number}*/if crate::change::on({number}) {{ return {value}; }}/*{number}>*/\n");
         Site { range: start..start, before, after: "" }
     }
 
-    /// Like [`Site::return_early`], for a function that returns `impl ITEMS`. Both results are boxed,
-    /// so that they have the same type.
+    /// Like [`Site::return_early`], for a function that returns `impl Trait`, where `items` is the trait. The
+    /// original and the mutated result are both boxed, so that they have the same type.
     pub(crate) fn return_other(number: usize, body: Range<usize>, value: &str, items: &str) -> Self {
         let boxed = format!("let items: Box<dyn {items} + '_> = Box::new");
         let before = format!(
@@ -60,7 +64,7 @@ impl Site {
         Site { range: body, before, after: " }); items" }
     }
 
-    /// Makes an arm match nothing.
+    /// Disables a match arm when mutant `number` is enabled.
     pub(crate) fn skip_arm(number: usize, arm: &ArmPlace) -> Self {
         let off = format!("/*<{number}*/!crate::change::on({number})/*{number}>*/");
         match &arm.guard {
@@ -69,7 +73,8 @@ impl Site {
         }
     }
 
-    /// Computes the expression `around` with `replacement` in the place of `range`.
+    /// When mutant `number` is enabled, evaluates the expression `around` with `replacement` substituted for
+    /// the bytes in `range`.
     pub(crate) fn instead(
         number: usize,
         source: &str,
@@ -85,10 +90,11 @@ impl Site {
     }
 }
 
-/// Inserts the switches into `source`. At most one is on at a time, so the changed branch of a switch
-/// contains no others.
+/// Inserts the run-time switches for mutants or seeded bugs into `source`. At most one is enabled at a time,
+/// so nested switches are inserted only into the branch with the original code.
 pub(crate) fn render(source: &str, mut sites: Vec<Site>) -> String {
-    // Outer ranges come first. An insertion precedes a range that starts at the same offset.
+    // Sort enclosing ranges before nested ranges, and empty ranges before others that start at the same
+    // offset.
     sites.sort_by_key(|site| (site.range.start, !site.range.is_empty(), usize::MAX - site.range.end));
     let mut text = String::new();
     write(source, 0..source.len(), &mut sites.into_iter().peekable(), &mut text);
@@ -107,7 +113,7 @@ fn write(source: &str, range: Range<usize>, sites: &mut Peekable<IntoIter<Site>>
     text.push_str(&source[at..range.end]);
 }
 
-/// The change that the byte at `offset` of a file with switches belongs to.
+/// The number of the mutant or seeded bug whose inserted code contains the byte at `offset` of `text`.
 pub(crate) fn change_at(text: &str, offset: usize) -> Option<usize> {
     let (_, rest) = text[..offset].rsplit_once("/*<")?;
     let (number, inside) = rest.split_once("*/")?;

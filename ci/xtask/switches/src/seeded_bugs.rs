@@ -63,7 +63,8 @@ pub(crate) fn add_switched(tree: &Path, folder: &Path, compiler: &[&str]) -> Res
         if refused.is_empty() {
             break;
         }
-        // Two bodies can conflict in one function, for example if both return an `impl Trait`.
+        // A patched body may fail to compile next to the original, for example if the function returns
+        // `impl Trait`. Such a bug gets a separate build.
         refused.into_iter().for_each(|(number, _)| bugs[number - 1].bodies = None);
     }
     for (number, bug) in (1..).zip(&bugs) {
@@ -82,7 +83,8 @@ fn sites(bugs: &[SeededBug], file: &Path) -> Vec<Site> {
     sites
 }
 
-/// The bodies in `changed` that differ from those in `source`. `None` if anything else differs.
+/// The function bodies in `changed` that differ from those in `source`. `None` if the files also differ
+/// outside function bodies.
 fn changed_bodies(source: &str, changed: &str) -> syn::Result<Option<Vec<Body>>> {
     let (old, new) = (Bodies::of(source)?, Bodies::of(changed)?);
     if old.around(source) != new.around(changed) {
@@ -106,7 +108,7 @@ impl Bodies {
         Ok(bodies)
     }
 
-    /// The text outside the blocks.
+    /// The pieces of `source` that lie outside all brace-delimited blocks of statements.
     fn around<'a>(&self, source: &'a str) -> Vec<&'a str> {
         let starts = [0].into_iter().chain(self.0.iter().map(|body| body.end));
         let ends = self.0.iter().map(|body| body.start).chain([source.len()]);
@@ -144,12 +146,12 @@ mod tests {
         "const MAX: u8 = 3;\nfn a() -> u8 { 1 }\nimpl B { fn b(&self) { if c() { d(); } } }\n";
 
     fn after(from: &str, to: &str) -> Option<Vec<Body>> {
-        changed_bodies(SOURCE, &SOURCE.replace(from, to)).expect("both are Rust")
+        changed_bodies(SOURCE, &SOURCE.replace(from, to)).expect("both test sources parse")
     }
 
     #[test]
     fn a_changed_function_body_is_copied_whole() {
-        let start = SOURCE.find(" if c()").expect("it is there");
+        let start = SOURCE.find(" if c()").expect("the test source contains the substring");
         assert_eq!(after("d();", "e();"), Some(vec![Body { start, text: "{ if c() { e(); } }".to_owned() }]));
     }
 

@@ -14,7 +14,7 @@ use super::rustdoc::{Api, Item, list, tagged, text};
 use super::syntax::{Generics, Imports, Printer, each, enclose};
 use serde_json::Value;
 
-/// The lifetime that the checks use where the original signature elides one.
+/// The named lifetime that generated API checks use where the original signature elides a lifetime.
 const ELIDED: &str = "'e";
 
 /// Traits that are unstable, or whose implementations are not part of the compatibility promise.
@@ -29,17 +29,17 @@ const IGNORED_TRAITS: [&str; 8] = [
     "UnwindSafe",
 ];
 
-/// The checks for one crate.
+/// The generated API compatibility checks for one crate.
 #[derive(Default)]
 pub(crate) struct Program {
     pub(crate) source: String,
     pub(crate) paths: usize,
     pub(crate) checks: usize,
-    /// Items whose signature mentions a type without a public path. Fields and functions among them
-    /// are still checked by name, except generic methods.
+    /// Items whose signature cannot be checked, because it mentions a type without a public path. For fields
+    /// and functions, except generic methods, a check that the name exists is still generated.
     pub(crate) unchecked: Vec<String>,
-    /// The checks that earlier releases have for the current item path, without the numbers in generated
-    /// names.
+    /// The source of the checks that earlier releases generated for the current item, used to skip
+    /// duplicates. Serial numbers are stripped from its generated names.
     earlier: String,
 }
 
@@ -92,7 +92,8 @@ impl Program {
         self.source.push('\n');
     }
 
-    /// Adds a function. `qualifiers` precede `fn`, and `signature` starts with the parameter list.
+    /// Appends a function to the generated source. `qualifiers` precede `fn`, and `signature` starts with the
+    /// parameter list.
     fn push_function(&mut self, qualifiers: &str, generics: &Generics, signature: &str, body: &str) {
         let mut generics = generics.clone();
         if signature.split(|c: char| c != '\'' && !c.is_alphanumeric()).any(|word| word == ELIDED) {
@@ -132,7 +133,8 @@ impl Program {
         let mut types = each(inputs, |input| printer.ty(&input[1]))?;
         let mut result = printer.output(output)?;
 
-        // A free function has no receiver from which its result could borrow implicitly.
+        // The generated check is a free function, so lifetime elision cannot tie its result to `&self`. Name
+        // the lifetime explicitly.
         let explicit = Printer { elided: Some(ELIDED), ..printer };
         let borrows_self = inputs[0][0] == "self" && types[0].starts_with('&') && !types[0].starts_with("&'");
         if borrows_self && explicit.output(output)? != result {
@@ -238,7 +240,8 @@ impl Program {
         }
     }
 
-    /// Checks an `impl` block. Traits that need no generics go to `traits`, to share one line.
+    /// Generates the checks for an `impl` block. A trait implemented without generics is appended to `traits`
+    /// instead, so that the caller can check all such traits in one line.
     fn implementation(&mut self, printer: Printer, block: Item, traits: &mut Vec<String>) -> Option<()> {
         let inner = block.inner().1;
         let trait_name = text(&inner["trait"]["path"]);
@@ -309,7 +312,7 @@ impl Program {
             self.push_function("", &generics, &format!("(_: &dyn {bound})"), "");
         }
 
-        // Implementations for our own types are checked with those types.
+        // Skip trait implementations for this crate's own types: each type's checks already cover them.
         for block in item.children(&inner["implementations"]) {
             let is_ours = item.get(&block.inner().1["for"]["resolved_path"]["id"]).is_some();
             if !is_ours {
@@ -318,7 +321,8 @@ impl Program {
         }
 
         if members.is_empty() {
-            // A marker trait has only its blanket implementation, with which a stub would overlap.
+            // Generate no stub implementation of a marker trait: it would overlap with the blanket
+            // implementation.
             return Some(());
         }
 
@@ -348,7 +352,8 @@ impl Program {
                 }
             }
         }
-        // The parameter `Any` defers the check of supertraits, which the stub does not implement.
+        // The generated stub type does not implement the supertraits. An extra type parameter, `Any`, makes
+        // the compiler defer checking them.
         generics.parameters.push("Any".to_owned());
         generics.names.push("Any".to_owned());
         generics.predicates.push(format!("Self: {}", printer.bounds(&inner["bounds"])?));

@@ -1,4 +1,5 @@
-//! `cargo xtask api`: checks the released API, or generates that check from rustdoc's JSON output.
+//! `cargo xtask api`: checks that the API of released versions still compiles, or generates the source of
+//! that check from rustdoc's JSON output.
 
 mod checks;
 mod rustdoc;
@@ -22,10 +23,11 @@ Without an argument, type-checks tests/released-api, as ci/lint also does.
 With a released COMMIT, first generates the checks that this release adds, in
 tests/released-api/src/release_COMMIT. Declare a new module in the lib.rs beside it.";
 
-/// The crates whose API is promised, each after its dependencies.
+/// The crates whose public API must stay backward compatible, each listed after its dependencies.
 const CRATES: [&str; 5] = ["broker_core", "sans_io_sim", "sim", "real_runtime", "chaos_scenarios"];
 
-/// Public modules that are exempt from the promise. Hidden items are exempt too.
+/// Public modules that are exempt from the API compatibility guarantee. `#[doc(hidden)]` items are exempt
+/// too.
 const EXEMPT: [&str; 1] = ["sans_io_sim::parts"];
 
 pub(super) fn run(args: &[String]) -> Result<()> {
@@ -42,7 +44,8 @@ pub(super) fn run(args: &[String]) -> Result<()> {
     cargo::check("tests/released-api").run()
 }
 
-/// The local crates in the output of [`cargo::dependencies`]: [`CRATES`], and the internal crates that they re-export.
+/// The local crates in the output of [`cargo::dependencies`]: [`CRATES`], and the internal crates that they
+/// re-export.
 fn local_crates(dependencies: &str) -> Vec<&str> {
     let local = dependencies.lines().filter(|line| line.contains(" (/"));
     local.filter_map(|line| line.split(' ').next()).collect::<BTreeSet<_>>().into_iter().collect()
@@ -52,7 +55,7 @@ fn dir_of(commit: &str) -> String {
     format!("tests/released-api/src/release_{commit}")
 }
 
-/// The checks of the crate `name` in the releases before `commit`.
+/// The source of the API checks that were generated for the crate `name` in the releases before `commit`.
 fn earlier_checks(commit: &str, name: &str) -> Result<String> {
     let earlier = released::COMMITS.iter().take_while(|earlier| **earlier != commit);
     let paths = earlier.map(|earlier| format!("{}/{name}.rs", dir_of(earlier)));
@@ -76,7 +79,7 @@ fn generate(commit: &str, crates: &[&str], json_dir: &Path) -> Result<()> {
         files::write(format!("{dir}/{name}.rs"), format!("{header}{}", program.source))?;
         println!("{name}: {} paths, {} new checks", program.paths, program.checks);
         for item in program.unchecked {
-            println!("  signature not checked, because it has a type without a promised path: {item}");
+            println!("  signature not checked, because it uses a type outside the stable API: {item}");
         }
     }
     files::write(format!("{dir}/mod.rs"), header + &CRATES.map(|name| format!("mod {name};\n")).concat())

@@ -65,7 +65,7 @@ pub(crate) struct Definition {
     kind: String,
 }
 
-/// One public path.
+/// One public path at which an item can be imported.
 pub(crate) struct Export<'a> {
     pub(crate) path: String,
     /// `None` for a re-export from a third-party crate.
@@ -81,9 +81,9 @@ pub(crate) struct Api<'a> {
 }
 
 impl<'a> Api<'a> {
-    /// Collects all public paths of the `promised` crates, except those at or below the `excluded`
-    /// modules. `promised` lists each crate after its dependencies. `documents` also has the internal
-    /// crates whose items they re-export.
+    /// Collects all public paths of the `promised` crates (those with a stable API), except paths in the
+    /// `excluded` modules. `promised` lists each crate after its dependencies. `documents` holds the rustdoc
+    /// JSON of these crates and of the internal crates whose items they re-export.
     pub(crate) fn new(documents: &'a [Value], promised: &[&str], excluded: &[&str]) -> Result<Self, String> {
         let (mut definitions, mut roots) = (BTreeMap::new(), BTreeMap::new());
         let mut api = Api { crate_names: Vec::new(), exports: Vec::new(), primary_paths: BTreeMap::new() };
@@ -169,9 +169,10 @@ impl<'a> Api<'a> {
     }
 }
 
-/// Third-party items are often defined in private modules and re-exported by an ancestor. Each entry
-/// maps a prefix of the definition's path to the module that exports the item. Without an entry, that
-/// is the crate's root, or a top-level module of `std`. A missing entry shows as an unresolved import.
+/// Maps a prefix of a third-party item's definition path to the public module that exports the item, because
+/// such items are often defined in private modules. Items without an entry are assumed to be exported by the
+/// crate root, or by a top-level module of `std`. If that is wrong, the generated code has an unresolved
+/// import.
 const THIRD_PARTY_MODULES: &[(&str, &str)] = &[
     ("alloc::collections::btree::map::Keys", "std::collections::btree_map"),
     ("proptest::strategy::", "proptest::strategy"),

@@ -12,7 +12,8 @@ use std::collections::BTreeMap;
 pub(crate) struct Imports(RefCell<BTreeMap<String, String>>);
 
 impl Imports {
-    /// Imports `path` and returns its last segment, unless another item already has that name.
+    /// Imports `path` and returns its last segment. Returns the full path if another import already has that
+    /// name.
     pub(crate) fn shorten(&self, path: String) -> String {
         let name = path.rsplit("::").next().unwrap_or(&path).to_owned();
         let mut imports = self.0.borrow_mut();
@@ -71,12 +72,12 @@ pub(crate) fn enclose(open: &str, parts: &[String], close: &str) -> String {
     if parts.is_empty() { String::new() } else { format!("{open}{}{close}", parts.join(", ")) }
 }
 
-/// Prints syntax that occurs within one item.
+/// Prints the types, bounds and generics of one rustdoc item as Rust source.
 #[derive(Clone, Copy)]
 pub(crate) struct Printer<'a> {
     pub(crate) api: &'a Api<'a>,
     pub(crate) imports: &'a Imports,
-    /// Any item of the crate whose ids the syntax uses.
+    /// An item of the crate being printed, through which rustdoc ids are resolved.
     pub(crate) scope: Item<'a>,
     /// The replacement for `Self`.
     pub(crate) self_type: &'a str,

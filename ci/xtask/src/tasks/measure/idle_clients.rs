@@ -7,7 +7,8 @@ use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
 use std::process::{Child, Command, Stdio};
 
-/// `xtask measure FLAG ADDRESS COUNT` runs a worker.
+/// The internal flag that makes xtask a worker process holding idle connections:
+/// `xtask measure FLAG ADDRESS COUNT`.
 pub(super) const WORKER_FLAG: &str = "--idle-worker";
 
 /// An MQTT 3.1.1 CONNACK that accepts a clean session.

@@ -25,7 +25,8 @@ Usage: ci/measure EXPERIMENT [NUMBER]
 Needs an otherwise idle Linux host. RMQTT and mosquitto are skipped unless they are installed.
 CI does not run this task, because timings are not tested.";
 
-/// Runs one measurement. Its number, such as a count of rounds or clients, comes from the command line.
+/// A function that runs one measurement. The `u32` is a command-line parameter, such as the number of rounds
+/// or clients.
 type Experiment = fn(&mut Testbed, u32) -> Result<()>;
 
 fn run(args: &[String]) -> Result<()> {

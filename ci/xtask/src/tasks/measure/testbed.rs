@@ -19,8 +19,8 @@ const BASELINE: &str = "127.0.65.1";
 const MQTT_PORT: u16 = 21883;
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Waits until its standard input is closed, then removes the directory `$0` and kills its own
-/// process group. This cleans up even if the task is ended by a signal.
+/// A cleanup script that waits until its standard input is closed, then removes the directory `$0` and kills
+/// its process group, which contains the brokers. It works even if a signal ends xtask.
 const JANITOR_SCRIPT: &str = r#"read -r _; rm -rf "$0"; kill -KILL 0"#;
 
 /// The running brokers. Dropping this kills them and removes their files.
@@ -33,7 +33,8 @@ pub(super) struct Testbed {
     brokers: Vec<(&'static str, Child)>,
     /// The arguments of `quorate bench` that select all started brokers.
     bench_targets: Vec<String>,
-    /// Runs [`JANITOR_SCRIPT`], and leads a process group that contains only it and the brokers.
+    /// The cleanup process, which runs [`JANITOR_SCRIPT`]. It leads a process group that contains only itself
+    /// and the brokers.
     janitor: Child,
     janitor_input: Option<PipeWriter>,
 }
@@ -62,7 +63,7 @@ impl Testbed {
         })
     }
 
-    /// Starts one Quorate node, which is the first column of every comparison.
+    /// Starts a standalone Quorate node, whose results are the first column of every comparison table.
     pub(super) fn start_standalone(&mut self) -> Result<()> {
         self.spawn_quorate(STANDALONE, "error", "")?;
         self.add_target(None, &[STANDALONE])
@@ -80,7 +81,8 @@ impl Testbed {
         self.add_target(Some("three"), &CLUSTER)
     }
 
-    /// Three nodes with the Raft plugin, without a session database.
+    /// Starts a three-node RMQTT cluster, if RMQTT is installed, with its Raft plugin and no session
+    /// database.
     pub(super) fn start_rmqtt_if_installed(&mut self) -> Result<()> {
         let Some(program) = find_or_skip("rmqttd") else { return Ok(()) };
         let peers =
@@ -138,14 +140,14 @@ max_inflight = 1000
     pub(super) fn bench(&self, targets: &[String], options: &str) -> Result<BenchCommand> {
         let mut command = Command::new(&self.quorate);
         command.arg("bench").args(targets).args(options.split_whitespace());
-        // While the benchmark holds the janitor's pipe, the brokers stay up. It can therefore finish
-        // and print its results after Ctrl-C has ended this task.
+        // The cleanup process kills the brokers when its input pipe closes. Give the benchmark a handle to
+        // that pipe, so that it can finish and print its results after Ctrl-C has ended xtask.
         let input = self.janitor_input.as_ref().expect("the pipe is closed only on drop").try_clone();
         command.stdin(input.map_err(|source| Error::Spawn { command: "quorate bench".to_owned(), source })?);
         Ok(BenchCommand(command))
     }
 
-    /// Waits until the brokers on `hosts` serve the probe workload together.
+    /// Waits until a trial `quorate bench` run against all brokers on `hosts` succeeds.
     pub(super) fn wait_until_serving(&mut self, hosts: &[&str]) -> Result<()> {
         let options = format!("--workload {} --rate 100 --seconds 1 --warm-up 0", self.probe_workload);
         let deadline = Instant::now() + START_TIMEOUT;
@@ -190,7 +192,8 @@ max_inflight = 1000
         self.brokers.iter().map(|(host, _)| files::read(self.dir.join(host).join("log"))).collect()
     }
 
-    /// Waits for the brokers on `hosts`, and adds them to the comparison as one column.
+    /// Waits until the brokers on `hosts` are ready, and adds them as one target of `quorate bench`, which is
+    /// one column in its results.
     fn add_target(&mut self, name: Option<&str>, hosts: &[&str]) -> Result<()> {
         self.wait_until_serving(hosts)?;
         match name {
@@ -253,12 +256,12 @@ impl Drop for Testbed {
 pub(super) struct BenchCommand(Command);
 
 impl BenchCommand {
-    /// Prints the results.
+    /// Runs the benchmark, and prints its results.
     pub(super) fn run(mut self) -> Result<()> {
         self.0.stdout(Stdio::inherit()).read().map(drop)
     }
 
-    /// Discards the results.
+    /// Runs the benchmark, and discards its results.
     pub(super) fn run_quietly(mut self) -> Result<()> {
         self.0.read().map(drop)
     }

@@ -63,13 +63,14 @@ struct Settings {
     report: Option<PathBuf>,
 }
 
-/// The result of one seeded bug.
+/// The result of trying to detect one seeded bug.
 struct Measurement<'a> {
     bug: &'a SeededBug,
-    /// The error says that the patch does not apply or does not compile.
+    /// The tested binary and the result of its search for a failing seed, or an error if the bug's patch does
+    /// not apply or does not compile.
     search: std::result::Result<(Subject, SearchResult), String>,
-    /// Which test caught the bug: `judge` for a test of its `Judge:` line, `regression` if only its
-    /// regression scenario did.
+    /// Which test caught the seeded bug: `judge` for a test named in its patch's `Judge:` line, or
+    /// `regression` if only its regression scenario did.
     judged: Option<&'static str>,
     is_required: bool,
 }
@@ -87,11 +88,11 @@ pub(super) fn run(args: &[String]) -> Result<()> {
     let runs_judges = !settings.is_search_only();
     let build = SharedBuild::new(&bugs, runs_judges && bugs.iter().any(|bug| bug.judge.is_some()))?;
     if let Some(sample) = &settings.sample {
-        // Sample only bugs of the shared build, because separate builds would make the duration depend on the
-        // sample. A patch that does not apply stays in, and fails the check.
+        // Sample only seeded bugs that need no separate build, so that the task's duration does not depend on
+        // which bugs are drawn. A patch that does not apply remains eligible, and fails the task if drawn.
         bugs.retain(|bug| !build.needs_own_build(bug));
         if bugs.is_empty() {
-            return Err(Error::Usage("none of these bugs has a switch; remove --sample".to_owned()));
+            return Err(Error::Usage("each selected bug needs a separate build; remove --sample".to_owned()));
         }
         println!("sampling from {} seeded bugs; repeat with `ci/mistakes {}`", bugs.len(), sample.options());
         bugs = sample.choose(bugs, |bug| &bug.name);
@@ -114,7 +115,8 @@ pub(super) fn run(args: &[String]) -> Result<()> {
     };
     let judge =
         |measurement: &mut Measurement<'_>| if runs_judges { measurement.judge(&build) } else { Ok(()) };
-    // Building a single bug replaces the sandbox's sources, so test the bugs of the shared build first.
+    // A separate build of one seeded bug overwrites the sandbox's sources, so first test the bugs that share
+    // one binary.
     let (switched, alone): (Vec<_>, Vec<_>) = bugs.iter().partition(|bug| build.switched(bug).is_some());
     let mut measurements = process::parallel_map(&switched, |bug| measure(*bug))?;
     measurements.iter_mut().try_for_each(judge)?;
@@ -171,8 +173,8 @@ impl Measurement<'_> {
         self.search.as_ref().is_ok_and(|(_, result)| result.failure.is_some())
     }
 
-    /// Runs the tests of the patch's `Judge:` line, and the regression scenario if nothing else catches the
-    /// bug. The bug must be applied in the sandbox.
+    /// Runs the tests named in the `Judge:` line of the seeded bug's patch, and then the bug's regression
+    /// scenario if nothing else has caught it. The bug must already be applied in the sandbox.
     fn judge(&mut self, build: &SharedBuild) -> Result<()> {
         let Ok((subject, _)) = &self.search else { return Ok(()) };
         if !build.sandbox.run_judge(self.bug, subject.switch.as_deref())?.is_empty() {

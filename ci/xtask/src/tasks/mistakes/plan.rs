@@ -8,18 +8,18 @@ use crate::search::Stage;
 use crate::seeded_bug::{Kind, SeededBug};
 use std::time::Duration;
 
-/// With `--sample`, a bug must be caught if its recorded detection took at most this many seeds: a tenth of
-/// the cluster campaign.
+/// With `--sample`, a seeded bug must be caught again if it was last caught within this many seeds. The value
+/// is a tenth of the default for cluster bugs.
 const SAMPLED_SEEDS_MAX: u64 = 500;
-/// With `--sample`, the CPU time spent on a bug that need not be caught.
+/// With `--sample`, the CPU time spent searching for a seeded bug whose miss does not fail the task.
 const SHORT_SEARCH: Duration = Duration::from_secs(20);
-/// With `--sample`, a bug's campaign runs at least this multiple of the seeds that its recorded detection
-/// took.
+/// With `--sample`, the seed limit for a seeded bug is at least this factor times the number of seeds that it
+/// last took to catch the bug.
 const SAMPLED_SEEDS_FACTOR: u64 = 10;
 /// With `--sample`, the scenario family that last caught a bug runs this many seeds before the whole
 /// campaign.
 const FAMILY_SEEDS: u64 = 500;
-/// More seeds than any campaign runs in a second of CPU time.
+/// An upper bound on the seeds that a campaign runs per second of CPU time.
 const SEEDS_PER_SECOND_MAX: u64 = 1_000;
 /// Randomized (swarm) scenario families take turns, with this many seeds each.
 const ROUND_SEEDS: u64 = 10;
@@ -32,22 +32,22 @@ pub(super) fn is_general(family: &str) -> bool {
 pub(super) struct Plan<'a> {
     pub(super) settings: &'a Settings,
     pub(super) recorded: &'a Results,
-    /// The single-node and cluster families of `chaos list`.
+    /// The names of the single-node and cluster scenario families that `chaos list` prints.
     pub(super) families: Vec<String>,
 }
 
-/// The search for one bug.
+/// The seed ranges and the CPU budget with which to search for one seeded bug.
 #[derive(Debug, PartialEq)]
 pub(super) struct Trial {
     pub(super) stages: Vec<Stage>,
     pub(super) cpu_budget: Option<Duration>,
-    /// Whether a miss fails the task.
+    /// Whether the task fails if the search does not catch the seeded bug.
     pub(super) is_required: bool,
 }
 
 impl Plan<'_> {
-    /// Plans the search for `bug`. CI draws another sample for each commit, so with `--sample` only bugs that
-    /// are known to be caught quickly must be caught.
+    /// Plans the search for `bug`. CI samples different bugs for each commit, so with `--sample` a miss fails
+    /// the task only for bugs that are known to be caught quickly.
     pub(super) fn trial(&self, bug: &SeededBug, regression: Option<Regression>) -> Result<Trial> {
         let Settings { cpu_budget, general, ref sample, .. } = *self.settings;
         let is_quick =
@@ -55,8 +55,8 @@ impl Plan<'_> {
         let (stages, cpu_budget, is_required) = match regression {
             _ if sample.is_none() || is_quick => (self.stages(bug)?, cpu_budget, true),
             Some(regression) if !general => (vec![regression.stage()], cpu_budget, true),
-            // Search only briefly: the bug's `Judge:` tests would need their own build, and a whole campaign
-            // takes minutes.
+            // Search only briefly, and tolerate a miss: the tests that the bug's patch names would need a
+            // separate build, and a whole campaign takes minutes.
             _ => (self.stages(bug)?, cpu_budget.or(Some(SHORT_SEARCH)), false),
         };
         Ok(Trial { stages, cpu_budget, is_required })
@@ -88,7 +88,7 @@ impl Plan<'_> {
             })
             .collect();
         let round = match families.len() {
-            0 => return Err(Error::format("chaos list", format!("no general family for {kind:?}"))),
+            0 => return Err(Error::format("chaos list", format!("no swarm scenario family for {kind:?}"))),
             1 => seeds.max(1),
             _ => ROUND_SEEDS,
         };

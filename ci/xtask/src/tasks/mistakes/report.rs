@@ -55,8 +55,8 @@ pub(super) fn table(measurements: &[Measurement<'_>]) -> String {
     parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("\n")
 }
 
-/// A table of the targeted scenario families that are recorded as catching one of these bugs. Each row lists
-/// those of its bugs that the randomized (swarm) families missed.
+/// A table of the targeted (non-swarm) scenario families that caught these seeded bugs in the recorded
+/// results. For each family, it lists the bugs that the randomized swarm families missed in this run.
 pub(super) fn named_families(measurements: &[Measurement<'_>], recorded: &Results) -> String {
     let mut families: BTreeMap<&str, Vec<&Measurement<'_>>> = BTreeMap::new();
     for measurement in measurements {
@@ -112,7 +112,10 @@ mod tests {
                         1 caught, 1 not caught, 1 do not apply or compile.\n\n    \
                         QUORATE_CHANGE=4 chaos shrink swarm 6  # a\n";
         assert!(table(&measurements).ends_with(expected), "{}", table(&measurements));
-        assert!(measurements[2].outcome().is_required, "a patch that does not apply fails even a sample");
+        assert!(
+            measurements[2].outcome().is_required,
+            "a patch that does not apply must fail the task even with --sample"
+        );
 
         let recorded = caught(&[("a", 1, "x"), ("b", 1, "y"), ("c", 1, "swarm")]);
         assert!(named_families(&measurements, &recorded).ends_with("|\n| x | 1 | none |\n| y | 1 | b |\n"));

@@ -14,10 +14,10 @@ pub(super) fn run(bugs: &[SeededBug]) -> Result<()> {
     let changes = Change::parse_all(&sandbox.plant_switched(&cargo::check_core_as_json())?)?;
     let alone: Vec<_> = changes.iter().filter(|change| change.fate != Fate::Switched).collect();
     let switched = changes.len() - alone.len();
-    println!("{switched} seeded bugs type-check behind switches; checking {} one at a time", alone.len());
+    println!("{switched} seeded bugs type-check in one build; checking {} separately", alone.len());
     let mut broken = Vec::new();
     for bug in bugs.iter().filter(|bug| alone.iter().any(|change| change.name == bug.name)) {
-        println!("{}: has no switch", bug.name);
+        println!("{}: needs a separate build", bug.name);
         sandbox.plant(bug)?;
         let packages: BTreeSet<&str> =
             bug.files.iter().filter_map(|file| Some(file.to_str()?.split_once("/src/")?.0)).collect();
