@@ -8,10 +8,11 @@ use sim::history::{Packet, Publish, Qos, What};
 use std::collections::BTreeMap;
 
 /// Exemptions:
-/// - Only refusals by a client in PUBREC are judged. A later PUBLISH or accepting PUBREC with the
-///   identifier begins a new exchange.
-/// - A PUBREL on a later connection, for a message that is recorded as forbidden or too large for the
-///   client. The refusal may have been lost, and MQTT treats such a message as sent (MQTT-3.1.2-25).
+/// - Refusals other than a client's PUBREC with an error code. A later PUBLISH or successful PUBREC with the
+///   same packet identifier begins a new exchange.
+/// - A PUBREL on a later connection, for a message that the broker recorded as unauthorized or too large for
+///   the client. The client's refusal may have been lost, and MQTT treats such a message as sent
+///   (MQTT-3.1.2-25).
 pub(super) const NACK_FINAL: Checker = Checker {
     number: 12,
     name: "NackFinal",
@@ -21,8 +22,8 @@ pub(super) const NACK_FINAL: Checker = Checker {
 };
 
 /// Exemptions:
-/// - The number of reasons in an UNSUBACK of MQTT 3.1.1, which has none.
-/// - Missing answers, which checkers 38 and 46 judge.
+/// - The number of reason codes in an UNSUBACK of MQTT 3.1.1, which has none.
+/// - Missing acknowledgements, which `Converges` and `AnsweredInTime` report.
 pub(super) const ACK_ID_MATCHES: Checker = Checker {
     number: 14,
     name: "AckIdMatches",

@@ -1,7 +1,7 @@
-//! Acknowledged messages arrive (checkers 1 and 2).
+//! Checks that acknowledged messages are delivered (checkers 1 and 2).
 //!
-//! Checkers 4, 5, 21, 24 and 25 check the same invariant where it is most fragile.
-//! Checkers 45 and 47 judge clients that do not wait for answers.
+//! Checkers 4, 5, 21, 24 and 25 check the same invariant around packet identifier reuse, session resumption
+//! and SUBSCRIBE. Checkers 45 and 47 cover clients that pipeline their packets.
 
 use super::messages::may_drop_unseen;
 use super::{Checker, Verdict, Violation, if_durable};
@@ -14,11 +14,13 @@ use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
 /// Exemptions:
-/// - Non-durable runs.
-/// - Messages that are not owed to the session. `NoGap` covers sessions that end or unsubscribe.
-/// - Messages that have a recorded reason or may have expired before the run ended, and sessions that
-///   set a Maximum Packet Size or may have lacked the right to the topic: the broker may drop these.
-///   Checker 2 requires a true reason for each. A message may expire 2 s plus twice the clock error early.
+/// - Runs that may lose acknowledged data, such as a crash with `async` durability.
+/// - Messages that the session need not receive, for example because it ends or unsubscribes. `NoGap` covers
+///   those two cases.
+/// - Messages that have a recorded drop reason or may have expired before the run ended, and sessions that
+///   set a Maximum Packet Size or may have lacked the permission for the topic: the broker may drop these.
+///   `NoSilentDrop` (checker 2) requires a valid reason for each drop. A message may expire 2 s plus twice
+///   the clock error early.
 pub(super) const ACK_OWNED: Checker = Checker {
     number: 1,
     name: "AckOwned",
@@ -29,34 +31,35 @@ pub(super) const ACK_OWNED: Checker = Checker {
 
 /// Exemptions:
 /// - Histories without the broker's events are not judged.
-/// - Non-durable runs, except that recorded reasons must still be true.
-/// - Messages that are not owed.
-/// - Only the first record of a reason for a message and a client is judged. Its cause counts at any
-///   time since the message was sent, with the tolerances of checker 50.
+/// - Runs that may lose acknowledged data. Recorded drop reasons must be valid even then.
+/// - Messages that the session need not receive.
+/// - Only the first record of a drop reason for each message and client is checked. The reason may have
+///   applied at any time since the publish, with the tolerances of `RefusalJustified` (checker 50).
 /// - `Expired` may be recorded 1 s (0.25 s in the simulator, unless nodes are federated) plus the clock
 ///   error early. `SessionEnded` may be recorded 1 s plus the clock error before a
 ///   session expiry.
-/// - For expired messages on disk, the broker records only their number. That record is a reason for each
-///   message of that queue that may have expired by then.
+/// - For expired messages on disk, the broker records only their number. That record excuses each message of
+///   that queue that may have expired by then.
 /// - An expired message counts towards `QueueFull`, except in a simulation at feature level 4 in which no
-///   fault occurred and its client was away, from 2 s before it was sent until 2 s after its expiry.
-/// - `QueueFull` and `SlowConsumer` count a message until its client has acknowledged it, it was
-///   dropped, or a new session began; during a fault, for longer. For the queue of another node,
-///   everything sent so far counts. Subscribers of `$SYS` are not judged.
-/// - A group's queue counts a message until a member has acknowledged it. For a member, a shared message
-///   also counts in its later sessions. A group may end unless one session surely stayed a member.
+///   fault occurred and its client was offline, from 2 s before it was sent until 2 s after its expiry.
+/// - `QueueFull` and `SlowConsumer` count a message until its client has acknowledged it, it was dropped, or
+///   a new session began; during a fault they count it for longer. For the queue of another node, everything
+///   sent so far counts. Subscribers of `$SYS` are not judged.
+/// - A shared subscription's queue counts a message until a member has acknowledged it. For a member, a
+///   shared message also counts in its later sessions. A group may end unless one session surely stayed a
+///   member.
 /// - Below feature level 4, all clean sessions of a gateway share one limit, against which all sent and all
-///   requested retained messages count. A shard has reached its cluster's feature level after 2 s without a
-///   fault.
-/// - `SlowConsumer` needs a quarter of `outbox_bytes_max`, and a message or a matching subscription
-///   that may have had QoS 0.
+///   requested retained messages count. A shard is assumed to have reached its cluster's feature level after
+///   2 s without a fault.
+/// - `SlowConsumer` is valid only with a backlog of a quarter of `outbox_bytes_max`, and with a message or a
+///   matching subscription that may have had QoS 0.
 /// - `NotAuthorized` follows the access rules of the last second or, for a member of a shared
 ///   subscription, of any earlier time. `PacketTooLarge` may be recorded about 20 bytes early.
-/// - For a shared subscription, a reason recorded for any client counts, with two limits.
-///   `SessionEnded` counts only for QoS 2 in a group with a QoS 2 member. `NotAuthorized` counts
-///   against a member that may always read only for such QoS 2 at a client that connected more than
-///   once, or at a node below feature level 3. The broker only counts the drops of messages on disk, so a
-///   count for `SessionEnded` excuses that many such QoS 2 messages.
+/// - For a shared subscription, a drop reason recorded for any client is accepted, with two limits.
+///   `SessionEnded` is accepted only for a QoS 2 message in a group with a QoS 2 member. If some member is
+///   always authorized, `NotAuthorized` is accepted only for such a message at a client that connected more
+///   than once, or at a node below feature level 3. For messages on disk the broker records only the number
+///   of drops, so a count for `SessionEnded` excuses that many such QoS 2 messages.
 pub(super) const NO_SILENT_DROP: Checker = Checker {
     number: 2,
     name: "NoSilentDrop",
@@ -67,7 +70,7 @@ pub(super) const NO_SILENT_DROP: Checker = Checker {
 };
 
 /// Exemptions:
-/// - Those of `AckOwned` (checker 1).
+/// - The exemptions of `AckOwned` (checker 1).
 pub(super) const QOS2_NEW_AFTER_COMP: Checker = Checker {
     number: 4,
     name: "Qos2NewAfterComp",
@@ -77,7 +80,7 @@ pub(super) const QOS2_NEW_AFTER_COMP: Checker = Checker {
 };
 
 /// Exemptions:
-/// - Those of `AckOwned` (checker 1).
+/// - The exemptions of `AckOwned` (checker 1).
 pub(super) const QOS1_NEW_AFTER_ACK: Checker = Checker {
     number: 5,
     name: "Qos1NewAfterAck",
@@ -87,8 +90,8 @@ pub(super) const QOS1_NEW_AFTER_ACK: Checker = Checker {
 };
 
 /// Exemptions:
-/// - Those of `AckOwned` (checker 1).
-/// - For QoS 0, those of `SubackEffective` (checker 24).
+/// - The exemptions of `AckOwned` (checker 1).
+/// - For QoS 0, the exemptions of `SubackEffective` (checker 24).
 pub(super) const RESUMED_ROUTABLE: Checker = Checker {
     number: 21,
     name: "ResumedRoutable",
@@ -103,21 +106,22 @@ pub(super) const RESUMED_ROUTABLE: Checker = Checker {
 };
 
 /// Exemptions:
-/// - Those of `AckOwned` (checker 1).
-/// - QoS 0 unless no fault was active from 2 s before to 2 s after the publish, and both connections stayed
-///   open for 2 s: QoS 0 is never resent. `NoGap` needs neither.
-/// - QoS 0 that was refused, sent twice, may have expired before the run ended, has a recorded
-///   reason, or whose publisher or subscriber may have lacked the right. Wills, which checker 29 judges.
-/// - QoS 0 for shared subscriptions, which another member may get; for subscriptions that were
-///   removed later; and a session's own messages if it has any No Local.
-/// - QoS 0 for subscribers that are half-open or were still receiving in the last second, and for
-///   sessions not at rest whose overlapping subscription raises the QoS: the message may be on its
-///   way.
+/// - The exemptions of `AckOwned` (checker 1).
+/// - QoS 0 messages, unless no fault was active from 2 s before to 2 s after the publish, and both
+///   connections stayed open for 2 s: QoS 0 is never resent. `NoGap` checks QoS 0 without these two
+///   conditions.
+/// - A QoS 0 message that was refused, was sent twice, may have expired before the run ended, has a recorded
+///   drop reason, or whose publisher or subscriber may have lacked the permission. Will messages, which
+///   `WillSent` (checker 29) covers.
+/// - QoS 0 messages for shared subscriptions, which another member may get, or for subscriptions that were
+///   removed later. A session's own QoS 0 messages, if any of its subscriptions has No Local.
+/// - QoS 0 messages that may still be in transit: the subscriber is half-open or was still receiving in the
+///   last second, or an overlapping subscription raises the QoS and the session is not idle at the end.
 /// - A subscriber with a Maximum Packet Size, in histories without the broker's events.
 pub(super) const SUBACK_EFFECTIVE: Checker = Checker {
     number: 24,
     name: "SubackEffective",
-    statement: "from SUBACK on, matching messages are delivered; QoS 0 while no fault is active",
+    statement: "after SUBACK, every matching message is delivered; QoS 0 messages may be lost only during faults",
     clause: "MQTT-3.8.4-1",
     check: |model| {
         if_durable(model, || {
@@ -128,7 +132,7 @@ pub(super) const SUBACK_EFFECTIVE: Checker = Checker {
 };
 
 /// Exemptions:
-/// - Those of `AckOwned` (checker 1).
+/// - The exemptions of `AckOwned` (checker 1).
 pub(super) const RESUBSCRIBE_NO_LOSS: Checker = Checker {
     number: 25,
     name: "ResubscribeNoLoss",
@@ -138,9 +142,9 @@ pub(super) const RESUBSCRIBE_NO_LOSS: Checker = Checker {
 };
 
 /// Exemptions:
-/// - Non-durable runs.
-/// - Messages and connections that checker 24 exempts for QoS 0, here with any QoS. QoS 1 and 2
-///   without an acknowledgement.
+/// - Runs that may lose acknowledged data, such as a crash with `async` durability.
+/// - The QoS 0 exemptions of `SubackEffective` (checker 24), which apply here to every QoS. QoS 1 and 2
+///   messages without an acknowledgement.
 /// - Sessions with any No Local subscription. Subscriptions that are shared, not granted, or
 ///   replaced later.
 pub(super) const PACKETS_IN_TURN: Checker = Checker {
@@ -152,9 +156,9 @@ pub(super) const PACKETS_IN_TURN: Checker = Checker {
 };
 
 /// Exemptions:
-/// - Non-durable runs.
+/// - Runs that may lose acknowledged data, such as a crash with `async` durability.
 /// - Connections that were refused, or whose DISCONNECT may have been lost.
-/// - Messages and subscribers that checker 24 exempts for QoS 0, here with any QoS. The publisher
+/// - The QoS 0 exemptions of `SubackEffective` (checker 24), which apply here to every QoS. The publisher
 ///   need not stay connected.
 pub(super) const HEARD_OUT: Checker = Checker {
     number: 47,
@@ -164,8 +168,8 @@ pub(super) const HEARD_OUT: Checker = Checker {
     check: |model| if_durable(model, || missed(model, was_read_before_disconnect, |_, _, _| true)),
 };
 
-/// The first message that did not come back to its own connection, although the connection had
-/// subscribed before it sent the message, and no fault was active.
+/// The first message that was not delivered back to its publisher, although the same connection had sent a
+/// matching SUBSCRIBE before the PUBLISH, and no fault was active.
 fn out_of_turn(model: &Model<'_>) -> Option<Violation> {
     let arrived = LazyCell::new(|| arrivals(model));
     let sent_once = |message: &&Published<'_>| message.will_of.is_none() && message.sent.len() == 1;
@@ -210,13 +214,14 @@ fn lost(model: &Model<'_>, concerned: impl Fn(&Owed) -> bool) -> Option<Violatio
     first_missing(model, concerned).map(|owed| report(model, owed))
 }
 
-/// Like [`lost`], without the report.
+/// The first missing delivery that is required and that `concerned` selects. [`lost`] turns it into a
+/// violation.
 pub(super) fn first_missing<'m>(model: &'m Model<'_>, concerned: impl Fn(&Owed) -> bool) -> Option<&'m Owed> {
     model.owed.iter().find(|owed| concerned(owed) && is_lost("owed deliveries", owed, true))
 }
 
-/// Whether a required delivery is missing without a recorded reason. With `may_drop`, a message that MQTT
-/// allows the broker to drop is exempt. Otherwise each drop needs a recorded reason.
+/// Whether a required delivery is missing without a recorded drop reason. With `may_drop`, a message that
+/// MQTT allows the broker to drop is exempt. Otherwise each drop needs a recorded drop reason.
 fn is_lost(kind: &'static str, owed: &Owed, may_drop: bool) -> bool {
     is_judged!(kind,
         may_drop && owed.excusable => "the message may expire, or be forbidden or too large",
@@ -224,8 +229,8 @@ fn is_lost(kind: &'static str, owed: &Owed, may_drop: bool) -> bool {
     ) && owed.missing == Missing::Silently
 }
 
-/// The first required delivery for which [`is_lost`] holds. Also counts, as exempt cases, the acknowledged
-/// messages that match a session's subscription but need not reach it.
+/// The first required delivery that is missing without a recorded drop reason (see [`is_lost`]). Also adds to
+/// the coverage statistics the acknowledged messages that match a subscription but need not be delivered.
 fn first_loss(model: &Model<'_>, may_drop: bool) -> Option<Violation> {
     let kind = |life: &SessionLifetime<'_>| match model.conns[&life.conns[0]].expiry_s() {
         (0, _) => "acknowledged messages for clean sessions",
@@ -283,7 +288,8 @@ fn while_resubscribing(model: &Model<'_>, owed: &Owed) -> bool {
     })
 }
 
-/// The exemption of a missing message whose drop is on record. Checker 2 requires that the reason is true.
+/// The exemption label for a missing message whose drop the broker recorded. The checker `NoSilentDrop`
+/// verifies the recorded reason.
 pub(super) const HAS_REASON: &str = "the broker recorded a drop reason";
 
 /// The maximum delivery time of a QoS 0 message while no fault is active.

@@ -9,7 +9,8 @@ use sim::history::{What, group_name};
 use sim::scenario::FaultKind;
 
 /// Exemptions:
-/// - A fenced member or a foreign cluster, in runs that wipe or damage a disk.
+/// - In runs that wipe or damage a disk, a member may fence itself, or report that a peer belongs to another
+///   cluster.
 pub(super) const SINGLE_HISTORY: Checker = Checker {
     number: 49,
     name: "SingleHistory",

@@ -1,4 +1,4 @@
-//! Messages that expire (checkers 31 and 32).
+//! Checks the Message Expiry Interval (checkers 31 and 32).
 
 use super::{Checker, Verdict, Violation, if_durable};
 use crate::cases::is_judged;
@@ -7,15 +7,16 @@ use broker_core::time::{Duration, Instant};
 use sim::history::{Packet, What};
 
 /// Exemptions:
-/// - Times may be off by the clock error without pauses, plus 1 s. If the simulator's nodes were undisturbed,
-///   the healthy delay replaces the 1 s. MQTT 3.1.1 has no forwarded interval to judge.
+/// - Times may be off by the clock drift plus 1 s. In a simulation without recent faults, the normal network
+///   and disk delay replaces the 1 s. MQTT 3.1.1 forwards no expiry interval.
 /// - A message's waiting time counts from its acknowledgement; messages without one are not judged. It ends
-///   at the subscriber's CONNECT, or at the delivery if the simulator's run was calm and the connection had
-///   no backlog.
-/// - Copies after the first, topics that a shared subscription matches, and messages that another
-///   connection of the client may have been sent. Their interval must still not grow, nor shrink too much.
-/// - The interval may shrink by the time since the message was first sent (for a will: since its CONNECT),
-///   plus 2 s and twice the clock error of the whole run.
+///   at the subscriber's CONNECT, or at the delivery if the run was simulated, no fault was active and the
+///   connection had no backlog.
+/// - The waiting time is not checked for duplicates, for topics that a shared subscription matches, or for
+///   messages that may have been sent on another connection of the client. Their expiry interval must still
+///   not grow, nor shrink too much.
+/// - The interval may shrink by the time since the message was first sent (for a will message: since its
+///   CONNECT), plus 2 s and twice the clock error of the whole run.
 pub(super) const MESSAGE_EXPIRY: Checker = Checker {
     number: 31,
     name: "MessageExpiry",
@@ -26,7 +27,7 @@ pub(super) const MESSAGE_EXPIRY: Checker = Checker {
 };
 
 /// Exemptions:
-/// - Those of `OwedPubrel` and `ResendUnacked` (checkers 7 and 8).
+/// - The exemptions of `OwedPubrel` and `ResendUnacked` (checkers 7 and 8).
 pub(super) const NO_EXPIRY_INFLIGHT: Checker = Checker {
     number: 32,
     name: "NoExpiryInflight",
@@ -81,9 +82,11 @@ fn message_expiry(model: &Model<'_>, lifetime: &SessionLifetime<'_>) -> Option<V
         }
         let waited = waited(model, lifetime, message, delivery, conn);
         let (sent_at, delivered_at) = (model.at(message.first().place), model.at(delivery.place));
-        // Within a second, no message expires and no interval shrinks.
+        // Expiry intervals count whole seconds, so a wait of less than a second has no visible effect.
         let may_have_waited = delivered_at >= sent_at + Duration::from_secs(1);
-        is_judged!("deliveries with an expiry", waited.is_none() && may_have_waited => "the wait is unknown");
+        is_judged!("deliveries with an expiry",
+            waited.is_none() && may_have_waited => "the message's time in the queue is unknown",
+        );
         let Some(waited) = waited else { continue };
         let is_exact = model.ground.has_exact_timing() && !model.ground.disturbed(sent_at, delivered_at);
         let margin = if is_exact { model.ground.healthy_delay().min(MARGIN) } else { MARGIN };
@@ -123,7 +126,7 @@ fn waited(
     // A message of a shared subscription may have been sent to another member before. A retained
     // message is judged like a queued one.
     let shared = model.subs_of(lifetime.no).iter().any(|sub| sub.is_shared() && sub.matches(&message.topic));
-    // A connection without a CONNACK counts too. The broker may have accepted it and sent the message on it.
+    // Include connections without a CONNACK: the broker may have accepted one and sent the message there.
     let list = model.by_client_id.get(lifetime.client_id).into_iter().flatten().map(|id| &model.conns[id]);
     let sent_at = model.at(message.first().place);
     let earlier_conn = list.filter(|other| other.id != conn.id).any(|other| {
@@ -137,7 +140,8 @@ fn waited(
     until_connect.max(until_transmission(model, conn, delivery, accepted_at))
 }
 
-/// The time from `from` until the broker wrote `delivery`, if nothing can have delayed those bytes.
+/// The minimum time from `from` until the broker sent `delivery`. `None` if a fault or a backlog may have
+/// delayed the packet in transit.
 fn until_transmission(
     model: &Model<'_>,
     conn: &Conn<'_>,

@@ -1,4 +1,4 @@
-//! Packet identifiers and quotas of deliveries (checkers 13 and 33).
+//! Checks the packet identifiers of deliveries, and the client's Receive Maximum (checkers 13 and 33).
 
 use super::{Checker, Verdict, Violation, if_durable};
 use crate::cases;
@@ -8,8 +8,8 @@ use sim::history::{Packet, Qos, Tag, What};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Exemptions:
-/// - Non-durable runs.
-/// - Two untagged messages on one topic count as the same message.
+/// - Runs that may lose acknowledged data, such as a crash with `async` durability.
+/// - Two messages on one topic count as the same message if neither has a test identifier in its payload.
 pub(super) const ID_UNIQUE: Checker = Checker {
     number: 13,
     name: "IdUnique",
@@ -30,7 +30,7 @@ pub(super) const RECEIVE_MAXIMUM: Checker = Checker {
 };
 
 fn id_unique(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
-    // The message of each in-flight identifier, or its topic if the message has no tag.
+    // For each in-flight packet identifier: the message's test identifier (if any), topic and history record.
     let mut open: BTreeMap<u16, (Option<Tag>, &ByteString, RecordIndex)> = BTreeMap::new();
     for place in model.places_of(life) {
         match &model.record(place).what {

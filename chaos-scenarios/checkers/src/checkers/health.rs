@@ -4,7 +4,7 @@
 //! node won the latest election. Only a node itself knows that it has stepped down, so the winner of
 //! an election counts as the leader while it says so and is linked to a majority of the voters.
 //!
-//! A report may be wrong for [`LAG_MAX`] after each change.
+//! A health report may be wrong for [`LAG_MAX`] after each change in the cluster.
 
 use super::{Checker, Verdict, Violation};
 use crate::cases::{self, is_judged};
@@ -22,11 +22,11 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Exemptions:
 /// - While a fault delays frames, disks or timers, because the lag has no bound then. Packet loss
 ///   delays a frame by up to 6.2 s.
-/// - While a node reports a problem, because a refused link is up but unused. The checker then only
-///   requires that a refused node reports its problem and is not ready.
+/// - While a node reports a problem, because a link whose handshake was refused is up but unused. The checker
+///   then only requires that a refused node reports its problem and is not ready.
 /// - A partial partition below feature level 3, where nodes infer leaders from their own links.
-/// - Below feature level 3, a restarted node that is no voter of a group may count the target of a replica
-///   move as a voter. No format of those levels carries the current voters.
+/// - Below feature level 3, a restarted node outside a Raft group may count the destination of a replica move
+///   as a voter, because no frame of those levels lists the current voters.
 pub(super) const TRUE_HEALTH: Checker = Checker {
     number: 48,
     name: "TrueHealth",
@@ -39,7 +39,7 @@ pub(super) const TRUE_HEALTH: Checker = Checker {
 /// report may be 0.7 s old.
 pub const LAG_MAX: Duration = Duration::from_secs(4);
 
-/// The first wrong report that outlasts [`LAG_MAX`].
+/// The first wrong health report that outlasts [`LAG_MAX`].
 fn lasting_error(model: &Model<'_>) -> Option<Violation> {
     let mut truth = Truth::default();
     let mut wrong: Option<(RecordIndex, String)> = None;
@@ -96,7 +96,7 @@ fn unreported_refusal(model: &Model<'_>) -> Option<Violation> {
 /// Whether a fault delayed frames, disks or timers between two records.
 fn is_delayed(model: &Model<'_>, from: RecordIndex, until: RecordIndex) -> bool {
     let windows = model.ground.windows.iter();
-    // A sync that begins during the fault keeps its delay.
+    // An fsync that begins during the slow-disk fault is delayed even if the fault ends first.
     let end = |window: &Window<'_>| match *window.kind {
         FaultKind::SlowSync { extra_ms, .. } => window.until + Duration::from_millis(extra_ms),
         _ => window.until,
@@ -125,12 +125,13 @@ enum Change {
     Report,
 }
 
-/// The state of the simulated cluster, and the latest reports.
+/// The state of the simulated cluster, and the latest health reports of its nodes.
 #[derive(Default)]
 struct Truth<'a> {
     /// The ends of links that are up, as (node, peer).
     link_ends: BTreeSet<(NodeId, NodeId)>,
-    /// The latest term of each group, and its winner while that process runs.
+    /// The latest term of each Raft group, and the leader elected in it (`None` once that node has gone
+    /// down).
     elected: BTreeMap<ShardId, (u64, Option<NodeId>)>,
     levels: BTreeMap<NodeId, FeatureLevel>,
     /// The nodes that have been down.
@@ -234,7 +235,7 @@ impl<'a> Truth<'a> {
             && !group.outgoing.contains(&node)
     }
 
-    /// The node that leads a group and can commit, with its own view of the group.
+    /// The leader of a Raft group, if it reaches a quorum, and the group's health as that leader reports it.
     fn leader_of(&self, group: ShardId) -> Option<(NodeId, &'a GroupHealth)> {
         let winner = self.elected.get(&group)?.1?;
         let own = self.reports.get(&winner)?.groups.iter().find(|own| own.group == group)?;
@@ -252,8 +253,8 @@ fn has_majority(group: &GroupHealth, works: impl Fn(NodeId) -> bool) -> bool {
     decides(&group.voters) && (group.outgoing.is_empty() || decides(&group.outgoing))
 }
 
-/// The number of further failures that a group always survives. Tries every set of failed voters,
-/// which is independent of the formula under test.
+/// The number of further failures that a Raft group always survives. Tries every set of failed voters, so
+/// that the result does not depend on the broker's own formula.
 fn survived_failures(group: &GroupHealth, works: impl Fn(NodeId) -> bool) -> usize {
     let mut working: Vec<NodeId> =
         group.voters.iter().chain(&group.outgoing).copied().filter(|voter| works(*voter)).collect();

@@ -31,7 +31,7 @@ pub(crate) struct HistoryBuilder {
 }
 
 impl HistoryBuilder {
-    /// A single node, and nothing has happened yet.
+    /// Starts an empty history of a single node.
     pub(crate) fn new() -> Self {
         HistoryBuilder {
             scenario: Scenario::single_node("tale", 0),
@@ -45,7 +45,7 @@ impl HistoryBuilder {
         }
     }
 
-    /// A cluster of three nodes, and nothing has happened yet. Clients connect to the first node.
+    /// Starts an empty history of a three-node cluster. Clients connect to the first node.
     pub(crate) fn of_cluster() -> Self {
         HistoryBuilder { scenario: Scenario::cluster("tale", 0, 3, 4, 3), ..HistoryBuilder::new() }
     }
@@ -56,7 +56,7 @@ impl HistoryBuilder {
         (checker.check)(&Model::new(&self.scenario, &self.history))
     }
 
-    /// The violation that the checker with this number must find.
+    /// Runs the checker with this number and returns its violation. Panics if it finds none.
     pub(crate) fn violation(&self, number: u8) -> Violation {
         match self.verdict(number) {
             Verdict::Violated(because) => because,
@@ -89,14 +89,14 @@ impl HistoryBuilder {
         self.now = self.now + Duration::from_millis(ms);
     }
 
-    /// A connected client that keeps its session for an hour.
+    /// Adds and connects a client that keeps its session for an hour.
     pub(crate) fn durable(&mut self, client_id: &str) -> ClientNo {
         let client = self.scenario.client(ClientSpec::durable(client_id, Version::V5));
         self.join(client);
         client
     }
 
-    /// A connected client whose session ends with its connection.
+    /// Adds and connects a client whose session ends with its connection.
     pub(crate) fn clean(&mut self, client_id: &str) -> ClientNo {
         let client = self.scenario.client(ClientSpec::clean(client_id, Version::V5));
         self.join(client);
@@ -193,7 +193,7 @@ impl HistoryBuilder {
         self.push(What::Received { client, conn, packet })
     }
 
-    /// SUBSCRIBE and a SUBACK that grants it.
+    /// Records a SUBSCRIBE and the SUBACK that grants it.
     pub(crate) fn subscribes(&mut self, client: ClientNo, filter: &str, qos: Qos) {
         self.subscribes_with(client, Subscription::plain(filter, qos), None);
     }
@@ -221,7 +221,7 @@ impl HistoryBuilder {
         tag
     }
 
-    /// PUBLISH with an identifier (0 with QoS 0).
+    /// Records that the client sends a PUBLISH with packet identifier `id` (0 for QoS 0).
     pub(crate) fn publishes(&mut self, client: ClientNo, topic: &str, qos: Qos, id: u16) -> Tag {
         self.publishes_with(client, Publish { topic: topic.into(), qos, id, ..Publish::default() })
     }
@@ -234,13 +234,13 @@ impl HistoryBuilder {
         tag
     }
 
-    /// The same PUBLISH again, with DUP.
+    /// Records that the client resends the message `tag`, with DUP set.
     pub(crate) fn republishes(&mut self, client: ClientNo, tag: Tag) {
         let publish = Publish { dup: true, ..self.sent[&tag].clone() };
         self.sends(client, Packet::Publish(publish));
     }
 
-    /// PUBACK, or the whole QoS 2 handshake, for the client's publish with `id`.
+    /// Records the PUBACK, or the whole QoS 2 handshake, for the client's message `tag`.
     pub(crate) fn acknowledged(&mut self, client: ClientNo, tag: Tag) {
         let publish = self.sent[&tag].clone();
         match publish.qos {
@@ -256,14 +256,14 @@ impl HistoryBuilder {
         }
     }
 
-    /// PUBLISH and its acknowledgement, with identifier 7.
+    /// Records a PUBLISH and its acknowledgement. QoS 1 and 2 use packet identifier 7.
     pub(crate) fn says(&mut self, client: ClientNo, topic: &str, qos: Qos) -> Tag {
         let tag = self.publishes(client, topic, qos, if qos == QOS0 { 0 } else { 7 });
         self.acknowledged(client, tag);
         tag
     }
 
-    /// PUBLISH and its acknowledgement, retained.
+    /// Records a retained QoS 1 PUBLISH and its PUBACK.
     pub(crate) fn retains(&mut self, client: ClientNo, topic: &str) -> Tag {
         let tag = self.publishes_with(
             client,
@@ -284,7 +284,7 @@ impl HistoryBuilder {
         self.got(client, Packet::Publish(publish))
     }
 
-    /// A message arrives, and the client completes its exchange.
+    /// Records that the client receives the message `tag` and completes its acknowledgement.
     pub(crate) fn takes(&mut self, client: ClientNo, tag: Tag, id: u16) {
         let publish = self.copy(tag, id);
         self.takes_as(client, publish);
@@ -325,7 +325,7 @@ impl HistoryBuilder {
         self.push(What::NodeUp { node: NODE });
     }
 
-    /// The node goes down, and the connections of these clients with it.
+    /// Records that the node goes down, and that the connections of `clients` close.
     pub(crate) fn goes_down(&mut self, why: NodeDown, clients: &[ClientNo]) {
         self.push(What::NodeDown { node: NODE, why });
         for client in clients {

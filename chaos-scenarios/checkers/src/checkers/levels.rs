@@ -12,11 +12,11 @@ use sim::scenario::FaultKind;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Exemptions:
-/// - A member that was not listed both before and after the feature level rose, and the first level that a
-///   node reports.
-/// - A lower feature level on a node whose disk was ever wiped or damaged, or after it went down other than
-///   by an orderly stop or by a kill after the write. A full disk or a pause delays the write, and an orderly
-///   stop discards a write that still waits for space.
+/// - A member that joined or left while the feature level rose. The first level that a node reports.
+/// - A node may return to a lower feature level if its disk was ever wiped or damaged, or if it may have lost
+///   the write that recorded the higher level. Only an orderly stop, or a kill after that write, preserves
+///   it. A full disk or a pause delays the write, and an orderly stop discards a write that still waits for
+///   space.
 pub(super) const LEVEL_OF_ALL: Checker = Checker {
     number: 42,
     name: "LevelOfAll",
@@ -47,8 +47,8 @@ struct MemberReport<'a> {
     members: &'a [NodeId],
 }
 
-/// A member that uses a feature level which another member does not support. Only members that it already
-/// knew before it raised the level count.
+/// A member that uses a feature level which another member does not support. Members that joined while the
+/// level rose are ignored.
 fn too_early(model: &Model<'_>) -> Option<Violation> {
     let mut known: BTreeMap<NodeId, MemberReport<'_>> = BTreeMap::new();
     for account in accounts(model) {
@@ -90,8 +90,8 @@ fn falls_back(model: &Model<'_>) -> Option<Violation> {
     })
 }
 
-/// Whether a write that `node` began at the record `write` may still wait for disk space at the record
-/// `place`: the disk was full when the write was due, and is full at `place`.
+/// Whether a disk write of `node` may still be waiting for free space at the history record `place`. The
+/// write began at the record `write`. True if the disk was full both when the write was due and at `place`.
 fn waits_for_space(model: &Model<'_>, node: NodeId, write: RecordIndex, place: RecordIndex) -> bool {
     let due_at = model.ground.written_at(node, model.at(write));
     let due = (write..place).find(|later| model.at(*later) > due_at).unwrap_or(place);
@@ -120,9 +120,9 @@ fn has_lost_its_disk(model: &Model<'_>, node: NodeId) -> bool {
     })
 }
 
-/// A member that does not use the newest feature level at the end, although all members support it: once the
-/// faults have ended, all run the same version. The level rises only while all members are linked, so with an
-/// absent member the expected level is the highest that any member has reported.
+/// Finds a member that does not use the newest feature level at the end of the run, when all members run the
+/// newest version. The level rises only while all members are linked, so with an absent member the expected
+/// level is the highest that any member has reported.
 pub(super) fn left_behind(model: &Model<'_>, end: RecordIndex) -> Option<Violation> {
     let last: BTreeMap<NodeId, MemberReport<'_>> =
         accounts(model).map(|account| (account.node, account)).collect();
@@ -180,7 +180,7 @@ fn not_understood(model: &Model<'_>) -> Option<Violation> {
 }
 
 /// Context for a rejected frame, because the broker's event names neither the frame nor the reason. In the
-/// simulator, the account of the run later replaces this text with the frame and the reason.
+/// simulator, the failure diagnosis later replaces this text with the frame and the reason.
 fn rejection_context(model: &Model<'_>, node: NodeId, peer: NodeId, place: RecordIndex) -> String {
     let mut leaders: BTreeMap<ShardId, NodeId> = BTreeMap::new();
     let mut new_replicas: Vec<ShardId> = Vec::new();

@@ -13,12 +13,12 @@ use sim::scenario::{Direction, FaultKind};
 use std::collections::BTreeMap;
 
 /// Exemptions:
-/// - 0.5 s plus the clock error plus the healthy delay, either way.
-/// - Connections that were ever half-open or delayed, except that a stalled client must not be
-///   answered after too long a silence. That too is exempt with latency, fragmentation, a half-open
-///   connection, or any paused node, wrong clock rate or slow sync.
-/// - Silence while the nodes were disturbed, or during which any node went down.
-/// - An early close is found only by its reason 0x8D, so not in MQTT 3.1.1.
+/// - The close may be early or late by 0.5 s, plus the clock error and the normal network and disk delay.
+/// - Connections that were ever half-open or delayed. A stalled client must still get no response after its
+///   keep alive has run out, unless its connection had latency or fragmentation or was half-open, or any node
+///   had a pause, clock drift or slow fsyncs.
+/// - Idle periods during or just after a fault in the cluster, or during which any node went down.
+/// - An early close is detected only by its reason code 0x8D, which MQTT 3.1.1 lacks.
 pub(super) const KEEP_ALIVE: Checker = Checker {
     number: 37,
     name: "KeepAlive",
@@ -28,14 +28,14 @@ pub(super) const KEEP_ALIVE: Checker = Checker {
 };
 
 /// Exemptions:
-/// - Histories without an end, and a node that refuses its damaged disk, are not judged.
+/// - Runs that were cut short, or in which a node refuses to start from its damaged disk.
 /// - Nodes that left or were replaced. A node that panicked, which fails the run anyway.
-/// - A client that is not at rest in a non-durable run.
-/// - A client last refused with 0x87 that may have lacked the right to its will, or whose
-///   identifier another user has.
+/// - A client with unfinished exchanges, if the run may lose acknowledged data.
+/// - A client whose last CONNECT was refused with 0x87, if it may have lacked the permission for its will
+///   topic, or its client identifier belongs to another user.
 /// - A client whose session was replaced by a CONNECT without an answer, so that its open exchanges
 ///   never end.
-/// - Which nodes lead, unless the scenario waits for the preferred leaders. The feature level of a node that
+/// - Leader placement, unless the scenario waits for the preferred leaders. The feature level of a node that
 ///   is down.
 /// - A feature level that no member has reached, if a member has failed permanently and is not removed: the
 ///   level rises only while all members are linked.
@@ -105,7 +105,7 @@ fn keep_alive(model: &Model<'_>, conn: &Conn<'_>) -> Option<Violation> {
     let until = conn.closed.map_or(model.ground.last_at, |(_, at, _)| at);
     let silences = sent.windows(2).map(|pair| (pair[0], model.at(pair[1])));
     let silent = silences.chain([(last_sent, until)]).find(|(from, until)| {
-        // A client whose requests wait for a quorum does not count as silent.
+        // The broker does not enforce the keep alive while a client's requests wait for a quorum.
         let waits = model.ground.disturbed(model.at(*from), *until);
         // A client does not notice that its node has lost power.
         let is_held = model.ground.is_up_throughout(conn.node, model.at(accepted), model.at(*from));
@@ -122,8 +122,8 @@ fn keep_alive(model: &Model<'_>, conn: &Conn<'_>) -> Option<Violation> {
     Some(Violation::at(model, from, what).after([accepted]))
 }
 
-/// A client that was silent for longer than `limit` and was answered afterwards, so the broker had kept its
-/// connection. This finds suspended clients, and clients whose bytes were held up on their way.
+/// Finds a client that sent nothing for longer than `limit` and still got a response, which proves that the
+/// broker missed the keep-alive timeout. Covers suspended clients and stalled connections.
 fn served_after_silence(
     model: &Model<'_>,
     conn: &Conn<'_>,
@@ -235,7 +235,8 @@ fn converges(model: &Model<'_>) -> Verdict {
     Verdict::first(wrong_leader(model, end).or_else(|| levels::left_behind(model, end)))
 }
 
-/// A shard that its preferred leader does not lead at the end, in a run that waits for the preferred leaders.
+/// Finds a shard whose leader at the end is not its preferred one, if the scenario waits for leader
+/// rebalancing.
 fn wrong_leader(model: &Model<'_>, end: RecordIndex) -> Option<Violation> {
     if !model.scenario.phases.until_led {
         return None;
@@ -312,7 +313,7 @@ fn is_taken_over_unseen(model: &Model<'_>, before: &Conn<'_>, last: &Conn<'_>) -
 }
 
 /// Whether the client's last CONNACK rightly refused it: it may not publish its own will message, or the
-/// session belongs to another user. Such a client counts as served.
+/// session belongs to another user. The liveness check does not require that such a client connects.
 fn is_shut_out(model: &Model<'_>, client: ClientNo) -> bool {
     let answered = model.conns.values().rev().find(|conn| conn.client == client && conn.connack.is_some());
     answered.is_some_and(|conn| {

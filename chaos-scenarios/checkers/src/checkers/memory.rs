@@ -1,4 +1,4 @@
-//! Limits on what the broker holds for a client (checker 39).
+//! Checks the broker's limits on connections, subscriptions, queues and packet size (checker 39).
 
 use super::flow::beyond;
 use super::{Checker, Verdict, Violation};
@@ -12,11 +12,11 @@ use std::collections::BTreeSet;
 /// Exemptions:
 /// - All nodes are assumed to have the limits of the first node.
 /// - Packet size counts only topic and payload.
-/// - Subscriptions that were ever given up, or are inherited by an uncertain session.
-/// - The queue is judged only by live messages that were sent and acknowledged while the client was
-///   surely away, against the limit times the number of shards. Its bytes are not judged, nor are the
+/// - Subscriptions that were ever removed, or that an unanswered CONNECT may have discarded.
+/// - The queue limit is checked only with messages that were published and acknowledged while the client was
+///   surely offline, and is multiplied by the number of shards. Queued bytes are not checked, nor are the
 ///   messages of shared subscriptions, which have their own queues outside the federated architectures.
-/// - A connection counts only until its last answered request.
+/// - A connection counts towards the connection limit only until its last answered request.
 pub(super) const BOUNDED: Checker = Checker {
     number: 39,
     name: "Bounded",
@@ -125,7 +125,7 @@ fn connections(model: &Model<'_>, limits: &Limits) -> Option<Violation> {
     let accepted: Vec<&Conn<'_>> = model.conns.values().filter(|conn| conn.accepted().is_some()).collect();
     accepted.iter().find_map(|conn| {
         let place = conn.accepted()?;
-        // The broker surely held a connection when the client sent the last answered request on it.
+        // Count a connection as open only until its client sent the last request that was answered.
         let held = accepted.iter().filter(|other| {
             other.node == conn.node
                 && other.accepted().is_some_and(|begun| begun <= place)

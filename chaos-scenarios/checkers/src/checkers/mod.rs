@@ -1,10 +1,10 @@
 //! The invariants that a broker must keep. Each checker judges one invariant, as a pure function of the
 //! history.
 //!
-//! A checker judges only what the history proves, and mostly what clients saw. An operation without an answer
-//! may or may not have happened. So a checker neither demands its effect nor blames the broker for it. Some
-//! checkers also look at more. For example, `NoSilentDrop` reads the recorded reasons, `Converges` whether
-//! the run converged, and `Bounded` the configured limits.
+//! A checker relies only on what the history proves, mostly the packets that clients saw. An unanswered
+//! operation is indeterminate, so a checker neither requires nor forbids its effect. Some checkers read more:
+//! `NoSilentDrop` reads the broker's drop reasons, `Converges` whether the run converged, and `Bounded` the
+//! configured limits.
 
 mod acknowledgements;
 pub(crate) mod backup;
@@ -50,18 +50,18 @@ use serde::{Deserialize, Serialize};
 use sim::history::{ClientNo, Tag};
 use std::fmt;
 
-/// One invariant, with the function that judges it.
+/// One invariant, with the function that checks it against a history.
 #[derive(Clone, Copy, Debug)]
 pub struct Checker {
-    /// Its number in `docs/reference/invariants.md`.
+    /// The invariant's number in `docs/reference/invariants.md`.
     pub number: u8,
-    /// Its name.
+    /// The invariant's name, such as `AckOwned`.
     pub name: &'static str,
     /// The invariant, in a sentence.
     pub statement: &'static str,
     /// The source of the invariant: clauses of MQTT 5.0, or `ours` for this broker's own guarantees.
     pub clause: &'static str,
-    /// The function that judges it.
+    /// Checks the invariant against the history of a run.
     pub check: fn(&Model<'_>) -> Verdict,
 }
 
@@ -103,7 +103,7 @@ const NOT_AT_REST: &str = "the session is not connected and idle at the end";
 /// Separates the message of a violation from the events of its run that may explain it.
 pub(crate) const CONTEXT_SEPARATOR: &str = "; context: ";
 
-/// Separates the message of a violation from the observations inside the broker.
+/// Separates the message of a violation from the diagnosis that is appended to it.
 #[doc(hidden)]
 pub const CAUSE_SEPARATOR: &str = "; observed: ";
 
@@ -240,7 +240,8 @@ pub fn judge(model: &Model<'_>) -> Vec<(&'static Checker, Verdict)> {
     judge_and_count(model, &mut Coverage::default())
 }
 
-/// Like [`judge`], and adds the judged and exempt cases of each checker to `coverage`.
+/// Like [`judge`], and counts in `coverage` how many cases (such as deliveries) each checker verified or
+/// skipped.
 #[doc(hidden)]
 pub fn judge_and_count(model: &Model<'_>, coverage: &mut Coverage) -> Vec<(&'static Checker, Verdict)> {
     let is_bridged = model.scenario.bridge_count() > 0;
@@ -270,13 +271,13 @@ impl Violation {
         &self.what[..end.unwrap_or(self.what.len())]
     }
 
-    /// The observations that the account of the run has appended to the message.
+    /// The diagnosed cause that was appended to the violation's text after the run, if any.
     #[doc(hidden)]
     pub fn diagnosed_cause(&self) -> Option<&str> {
         self.what.split_once(CAUSE_SEPARATOR).map(|(_, cause)| cause)
     }
 
-    /// A violation that the record at `place` proves.
+    /// Creates a violation that was observed at the history record with index `place`.
     fn at(model: &Model<'_>, place: RecordIndex, what: String) -> Self {
         let record = model.record(place);
         Violation {
@@ -325,8 +326,8 @@ impl fmt::Display for Violation {
     }
 }
 
-/// `Unknown` if this run cannot demand that acknowledged data stayed on disk. Otherwise the verdict
-/// is what `judge` finds.
+/// Runs `judge`, unless the run may legitimately lose acknowledged data, for example in a crash with `async`
+/// durability. The verdict is then `Unknown`.
 fn if_durable(model: &Model<'_>, judge: impl FnOnce() -> Option<Violation>) -> Verdict {
     match model.ground.forgetful() {
         Some(why) => {

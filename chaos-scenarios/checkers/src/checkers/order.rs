@@ -8,19 +8,19 @@ use sim::scenario::Architecture;
 use std::collections::BTreeMap;
 
 /// Exemptions:
-/// - Non-durable runs.
-/// - Wills, which the broker publishes at a time of its own, and copies after the first.
+/// - Runs that may lose acknowledged data, such as a crash with `async` durability.
+/// - Will messages, whose publish time the broker chooses, and duplicates.
 /// - Topics that a shared subscription of the session matches: a group may reassign a message late.
 /// - Messages that differ in the QoS of their publish or of their delivery: MQTT orders only within
 ///   a QoS.
 /// - A retained message is compared only with messages that were published with RETAIN, because the
 ///   others do not replace it.
-/// - A message that was sent again after the later one, or last sent on another connection that got
-///   no CONNACK: the broker cannot know the order. It counts nevertheless if both were first sent
-///   on one connection, unless it expires, a drop of it is on record (refusals by access rules and
-///   retained limits are drops), the subscription was not surely in force, Retain As Published
-///   delivered an earlier copy, or it has QoS 1 in a federated architecture.
-/// - Below feature level 3, a QoS 0 publish without RETAIN whose leader was elected again before the
+/// - A message that was resent after the later one, or last sent on another connection that got no CONNACK:
+///   the broker cannot know the order. If both were first sent on one connection, the order is still checked,
+///   with five exceptions: the message expires, the broker recorded its drop (including a refusal by access
+///   rules or retained limits), the subscription was not surely in force, Retain As Published delivered an
+///   earlier copy, or the message has QoS 1 in a federated architecture.
+/// - Below feature level 3, a QoS 0 publish without RETAIN whose shard leader was re-elected before the
 ///   delivery. The frames of those levels carry no Raft term, which is a documented limitation.
 pub(super) const ORDER: Checker = Checker {
     number: 15,
@@ -59,8 +59,9 @@ fn order(model: &Model<'_>) -> Option<Violation> {
                     let is_ordered = entirely_before(model, message, later)
                         || first_sending_counts(model, life, delivery, message, later);
                     let is_judged = is_judged!(DELIVERIES,
-                        !is_ordered => "the publisher resent it after the later message",
-                        may_be_stale_qos0(model, message, other, delivery) => "QoS 0 below feature level 3",
+                        !is_ordered => "the message was resent after the later one",
+                        may_be_stale_qos0(model, message, other, delivery)
+                            => "feature levels below 3 may reorder QoS 0",
                     );
                     if !is_judged {
                         continue;
@@ -82,19 +83,19 @@ fn order(model: &Model<'_>) -> Option<Violation> {
     None
 }
 
-/// Deliveries with equal values here must be in order. \[MQTT-4.6.0-5\]
+/// The ordering key: deliveries with the same key must arrive in publish order. \[MQTT-4.6.0-5\]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Ordered<'a> {
     publisher: ClientNo,
     topic: &'a str,
     /// The quality of service as published, and as delivered.
     qos: (Qos, Qos),
-    /// Whether only messages that were published with RETAIN count.
+    /// Whether this ordering key covers only the messages that were published with RETAIN.
     only_retained: bool,
 }
 
 /// Whether the QoS 0 `message` may have been delayed on its way to a leader, and accepted after that leader's
-/// reelection. The gateway sent it before the `overtaking` delivery.
+/// reelection. `overtaking` is the delivery of the later message that arrived first.
 fn may_be_stale_qos0(
     model: &Model<'_>,
     message: &Published<'_>,
@@ -118,13 +119,13 @@ fn entirely_before(model: &Model<'_>, message: &Published<'_>, later: &Published
     })
 }
 
-/// Whether `message` must precede `later` although it was resent afterwards. The broker read both on
-/// one connection, in this order. So it either accepted `message` first, or it refused `message` and
-/// had to wait until the client knew that.
+/// Whether `message` must precede `later` although it was resent afterwards. The broker read both on one
+/// connection, in this order. So it either accepted `message` first, or refused it and then had to hold back
+/// later publishes until the client knew of the refusal.
 ///
-/// The first transmission does not count if it may not have been routed to the session: a drop is on record,
-/// the message expires, or the subscription was not surely in force with QoS 1 or 2. Federated nodes learn of
-/// subscriptions late, so there the rule covers only QoS 2, which is accepted once.
+/// The first transmission does not count if it may not have been routed to the session: the broker recorded a
+/// drop, the message expires, or the subscription was not surely in force with QoS 1 or 2. Federated nodes
+/// learn of subscriptions late, so there the rule covers only QoS 2, which is accepted once.
 fn first_sending_counts(
     model: &Model<'_>,
     life: &SessionLifetime<'_>,

@@ -8,11 +8,11 @@ use sim::history::{Packet, Qos, Tag, What};
 use std::collections::BTreeMap;
 
 /// Exemptions:
-/// - Non-durable runs.
+/// - Runs that may lose acknowledged data, such as a crash with `async` durability.
 /// - A message that its publisher sent in more than one session, or on a connection that was not
 ///   accepted: packet identifiers end with their session.
-/// - One further copy for each matching shared subscription, which MQTT requires. Copies with
-///   RETAIN, which checker 28 counts.
+/// - One further copy for each matching shared subscription, which MQTT requires. Copies with RETAIN, which
+///   `RetainHandling` (checker 28) counts.
 pub(super) const QOS2_NO_DUPLICATE: Checker = Checker {
     number: 3,
     name: "Qos2NoDuplicate",
@@ -22,8 +22,8 @@ pub(super) const QOS2_NO_DUPLICATE: Checker = Checker {
 };
 
 /// Exemptions:
-/// - Non-durable runs.
-/// - A PUBLISH without DUP, which may be a new copy. Checker 3 counts those.
+/// - Runs that may lose acknowledged data, such as a crash with `async` durability.
+/// - A PUBLISH without DUP, which may be a new copy. `Qos2NoDuplicate` (checker 3) counts such copies.
 pub(super) const NO_PUBLISH_AFTER_REL: Checker = Checker {
     number: 6,
     name: "NoPublishAfterRel",
@@ -33,8 +33,8 @@ pub(super) const NO_PUBLISH_AFTER_REL: Checker = Checker {
 };
 
 /// Exemptions:
-/// - Non-durable runs.
-/// - Sessions that are not at rest: the PUBREL may still come.
+/// - Runs that may lose acknowledged data, such as a crash with `async` durability.
+/// - Sessions that are not connected and idle at the end: the PUBREL may still come.
 /// - Exchanges that the client refused or completed, or whose identifier was used again.
 pub(super) const OWED_PUBREL: Checker = Checker {
     number: 7,
@@ -56,7 +56,7 @@ fn no_duplicate(model: &Model<'_>) -> Option<Violation> {
             let Some(message) = model.published.get(&tag) else { continue };
             let exact = message.qos == Qos::ExactlyOnce
                 && is_judged!("received QoS 2 messages",
-                    !model.sent_in_one_life(message) => "the publisher may have sent it in several sessions",
+                    !model.sent_in_one_life(message) => "the message may have been sent in several sessions",
                 );
             let (Some(first), Some(last)) = (copies.first(), copies.last()) else { continue };
             if exact && copies.len() > routes(subs, message, last.place) {
@@ -121,7 +121,7 @@ fn no_publish_after_rel(model: &Model<'_>) -> Option<Violation> {
     None
 }
 
-/// The packets that the connections of a session lifetime processed, in order.
+/// The packets that the client received on all connections of one session, in order.
 fn received_in<'a>(
     model: &Model<'a>,
     life: &SessionLifetime<'_>,
@@ -129,7 +129,8 @@ fn received_in<'a>(
     packets(model, life).filter_map(|(place, sent, _, packet)| (!sent).then_some((place, packet)))
 }
 
-/// The packets of a session lifetime in order: record index, whether the client sent it, connection, packet.
+/// The packets on all connections of one session, in order. Each item is: record index, whether the client
+/// sent it, connection, packet.
 fn packets<'a>(
     model: &Model<'a>,
     life: &SessionLifetime<'_>,

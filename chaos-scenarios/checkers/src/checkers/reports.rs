@@ -8,7 +8,7 @@ use sim::history::{Packet, Publish, Qos, What};
 use std::collections::BTreeMap;
 
 /// Exemptions:
-/// - Values other than `uptime`. Under `$SYS/broker/` only its form is judged.
+/// - The values of statistics other than `uptime`. For `$SYS/broker/uptime`, only the format is checked.
 /// - An uptime may fall once for each restart of its node.
 pub(super) const NODES_TELL: Checker = Checker {
     number: 41,

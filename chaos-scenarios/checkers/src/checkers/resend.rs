@@ -9,13 +9,13 @@ use sim::history::{Packet, Publish, Qos, Tag, What};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Exemptions:
-/// - Non-durable runs.
-/// - A missing resend is found only on the last connection of a session at rest, because an earlier
-///   connection may have ended first.
-/// - A message that the client answered on the new connection before its resend, or that has a
-///   recorded reason.
-/// - A new identifier, if the session got the message more than once, has any shared subscription,
-///   or the publisher sent it again: it may be another copy.
+/// - Runs that may lose acknowledged data, such as a crash with `async` durability.
+/// - A missing resend is reported only on a session's last connection, and only if that is idle at the end.
+///   An earlier connection may have closed before the resend.
+/// - A message that the client answered on the new connection before its resend, or that has a recorded drop
+///   reason.
+/// - A resend with a new packet identifier may be a separate copy, if the session got the message more than
+///   once or has a shared subscription, or if the publisher resent the message.
 /// - Order is compared only within one topic and QoS, as MQTT defines it.
 pub(super) const RESEND_UNACKED: Checker = Checker {
     number: 8,
@@ -26,7 +26,7 @@ pub(super) const RESEND_UNACKED: Checker = Checker {
 };
 
 /// Exemptions:
-/// - A PUBLISH without DUP, after the client has answered that identifier.
+/// - A PUBLISH without DUP, after the client has acknowledged that packet identifier.
 /// - A further PUBREL after a further PUBREC.
 pub(super) const NO_OTHER_RESEND: Checker = Checker {
     number: 9,
@@ -37,9 +37,10 @@ pub(super) const NO_OTHER_RESEND: Checker = Checker {
 };
 
 /// Exemptions:
-/// - Messages sent before the subscriber's CONNACK or, in a cluster, before the nodes had caught up
-///   after it, if another connection had the client identifier. That connection may have been sent them.
-/// - Copies after the first.
+/// - Messages that may first have been sent to an earlier connection with the same client identifier. These
+///   were published before the subscriber's CONNACK or, in a cluster, before all shards had learned of the
+///   new connection.
+/// - Duplicate deliveries.
 pub(super) const DUP_NOT_PROPAGATED: Checker = Checker {
     number: 10,
     name: "DupNotPropagated",
@@ -51,7 +52,7 @@ pub(super) const DUP_NOT_PROPAGATED: Checker = Checker {
 };
 
 /// Exemptions:
-/// - Those of `DupNotPropagated` (checker 10). None for QoS 0.
+/// - The exemptions of `DupNotPropagated` (checker 10). They do not apply to QoS 0.
 pub(super) const FIRST_SEND_DUP0: Checker = Checker {
     number: 11,
     name: "FirstSendDup0",
@@ -63,15 +64,17 @@ pub(super) const FIRST_SEND_DUP0: Checker = Checker {
 /// A delivery that the client has not acknowledged.
 #[derive(Clone, Copy)]
 struct Unanswered<'a> {
-    /// The record of its latest arrival.
+    /// The history record of the message's latest arrival at the client.
     place: RecordIndex,
-    /// The record of its first arrival. A lost acknowledgement does not change its position in the order.
+    /// The history record of the message's first arrival, which fixes its place in the resend order even if
+    /// an acknowledgement is lost.
     first: RecordIndex,
     publish: &'a Publish,
     tag: Tag,
 }
 
-/// The first message that was not sent again as it must be, among those that `concerned` picks.
+/// The first unacknowledged message that was not correctly resent after a reconnect. `concerned` selects the
+/// messages to check.
 pub(super) fn resend_unacked(model: &Model<'_>, concerned: impl Fn(Tag) -> bool) -> Option<Violation> {
     model.lives.iter().find_map(|life| {
         let mut unanswered: Vec<Unanswered<'_>> = Vec::new();
@@ -89,7 +92,7 @@ pub(super) fn resend_unacked(model: &Model<'_>, concerned: impl Fn(Tag) -> bool)
     })
 }
 
-/// Adds the deliveries of `conn`, and removes those that its client acknowledged.
+/// Adds the deliveries of `conn` to `unanswered`, and removes those that its client acknowledged.
 fn note_deliveries<'a>(
     model: &Model<'a>,
     conn: &Conn<'a>,
@@ -224,8 +227,8 @@ fn no_other_resend(model: &Model<'_>, conn: &Conn<'_>) -> Option<Violation> {
             What::Sent {
                 packet: Packet::PubAck(ack) | Packet::PubRec(ack) | Packet::PubComp(ack), ..
             } => {
-                // The broker answers a PUBREC as often as the client sends it. It even answers one
-                // that belongs to no exchange, since MQTT 3.1.1 has no reason code to say so.
+                // The broker answers every PUBREC with a PUBREL, even if the packet identifier is unknown,
+                // because MQTT 3.1.1 has no reason code for that error.
                 if matches!(&model.record(place).what, What::Sent { packet: Packet::PubRec(_), .. }) {
                     released.remove(&ack.id);
                 }
@@ -239,8 +242,8 @@ fn no_other_resend(model: &Model<'_>, conn: &Conn<'_>) -> Option<Violation> {
     None
 }
 
-/// The first delivery with DUP of a message that its publisher sent only after the connection had
-/// begun. No earlier connection can have carried that message. `concerned` picks the messages.
+/// Finds a first transmission that has DUP set. Checks only messages that were published after the subscriber
+/// connected, which no earlier connection can have received. `concerned` picks the messages.
 fn first_with_dup(model: &Model<'_>, concerned: impl Fn(&Published<'_>) -> bool) -> Option<Violation> {
     let deliveries = model.deliveries.iter().flatten().filter(|delivery| delivery.copy == Copy::First);
     for delivery in deliveries.filter(|it| it.publish.dup || it.publish.qos != Qos::AtMostOnce) {

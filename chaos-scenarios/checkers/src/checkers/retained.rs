@@ -13,27 +13,28 @@ use sim::scenario::Architecture;
 use std::collections::BTreeMap;
 
 /// Exemptions:
-/// - Non-durable runs.
-/// - An outdated message, unless a newer retained publish (a write) was complete before every SUBSCRIBE that
-///   may have asked for it. A write is complete once it is acknowledged, is delivered to any client, or
-///   precedes an acknowledged publish on its connection and topic. Only the acknowledgement counts for other
-///   brokers, federated architectures, resent writes and low retained quotas.
-/// - An old message for a session that has requested Retain As Published on the topic, because it may
-///   be a live copy. Copies after the first.
-/// - A missing message for a subscription that is shared, was removed later, is inherited by an
-///   uncertain session, or has Retain Handling 1 after any earlier request for the filter: MQTT
-///   does not require it.
-/// - A missing message if the client may have lacked the right, or if a write that may be the latest
-///   has a recorded reason, or is the client's own under No Local. Without the broker's events, also
-///   if the client set a Maximum Packet Size.
-/// - The client's own message despite No Local, in other brokers and federated architectures; for a
-///   session with Retain As Published on the topic or with inherited subscriptions; and for a durable
+/// - Runs that may lose acknowledged data, such as a crash with `async` durability.
+/// - An outdated retained message, unless a newer retained publish (a write) was complete before every
+///   SUBSCRIBE that may have requested it. A write is complete once it is acknowledged, is delivered to any
+///   client, or precedes an acknowledged publish on its connection and topic. Only an acknowledgement
+///   completes a write in other brokers and federated architectures, with low retained quotas, or if the
+///   write was resent.
+/// - An old message for a session that has requested Retain As Published on the topic, because it may be a
+///   live copy. Duplicate deliveries.
+/// - A missing message for a subscription that is shared, was removed later, may have been discarded by an
+///   unanswered CONNECT, or has Retain Handling 1 after any earlier request for the filter: MQTT does not
+///   require it.
+/// - A missing message if the client may have lacked the permission, or if a write that may be the latest has
+///   a recorded drop reason, or is the client's own under No Local. Without the broker's events, also if the
+///   client set a Maximum Packet Size.
+/// - The client's own message despite No Local, in other brokers and federated architectures; for a session
+///   with Retain As Published on the topic or with subscriptions of an earlier session; and for a durable
 ///   session in a cluster or an upgrade, whose shard may be below feature level 3.
 /// - A missing message that may have been deleted, or have expired by 1 s plus the clock error
 ///   after SUBACK.
-/// - A missing message for a session not at rest, or with QoS 0 for a durable session, unless the
-///   run was calm and the connection open from SUBSCRIBE until 2 s after SUBACK: it may be on its
-///   way or lost.
+/// - A missing message that may be in transit (the session is not connected and idle at the end) or lost
+///   (QoS 0 for a durable session). It is still required if no fault was active and the connection was open
+///   from SUBSCRIBE until 2 s after SUBACK.
 pub(super) const RETAINED_LATEST: Checker = Checker {
     number: 27,
     name: "RetainedLatest",
@@ -55,14 +56,15 @@ pub(super) const RETAINED_LATEST: Checker = Checker {
 };
 
 /// Exemptions:
-/// - One copy with RETAIN for each SUBSCRIBE that may have asked for it. With Retain As Published
-///   also each live copy, for each sending and each group.
-/// - A message both live and retained, if it was sent again, several subscriptions match, or the
-///   subscription is shared, inherited or has Retain As Published.
-/// - A message that arrives neither live nor retained (a gap) in non-durable runs, for sessions not at rest,
-///   and for the subscriptions and clients that checker 27 exempts.
-/// - A gap for a write with QoS 0, an expiry, no acknowledgement, a recorded reason, a publisher
-///   that may have lacked the right, or another write of the topic at the same time.
+/// - Each SUBSCRIBE that may have requested a message allows one copy with RETAIN. Retain As Published allows
+///   one more for each transmission by the publisher and each shared subscription.
+/// - A message may arrive both live and retained if it was resent, if several subscriptions match, or if the
+///   subscription is shared, is from an earlier session or has Retain As Published.
+/// - A message may arrive neither live nor retained (a gap) if the run may lose acknowledged data, if the
+///   session is not connected and idle at the end, or if `RetainedLatest` (checker 27) exempts the
+///   subscription or client.
+/// - A gap is also allowed if the retained publish has QoS 0, an expiry, no acknowledgement or a recorded
+///   drop reason, may have been unauthorized, or is concurrent with another one on its topic.
 pub(super) const RETAIN_HANDLING: Checker = Checker {
     number: 28,
     name: "RetainHandling",
@@ -145,7 +147,7 @@ fn disagreement(model: &Model<'_>, writes: &Writes<'_>) -> Option<Violation> {
         });
         if let Some(other) = conflict {
             let what = format!(
-                "two subscriptions read {} and {} as the retained message of '{}', although both writes were complete",
+                "two subscriptions read {} and {} as the retained message of '{}', although both publishes were complete",
                 other.tag, read.tag, read.topic
             );
             let causes =
@@ -261,9 +263,9 @@ fn is_excluded_by_no_local(
     sub.options.no_local && write.sent.iter().any(|(_, conn)| own(conn))
 }
 
-/// Proves that the topic had a retained message from `asked` to `answered`. Returns a write that surely took
-/// effect before `asked`, and the writes that may have replaced it. None of them may clear the topic or
-/// expire by `answered`.
+/// Proves that a topic had a retained message from the SUBSCRIBE (`asked`) to the SUBACK (`answered`).
+/// Returns a retained publish that surely took effect before `asked`, and those that may have replaced it.
+/// `None` if one of them may have cleared the topic or expired by `answered`.
 fn surely_held<'w>(
     model: &Model<'_>,
     writes: &'w [Write],
@@ -286,8 +288,8 @@ fn surely_held<'w>(
     })
 }
 
-/// Whether the session, after its SUBSCRIBE, received any message that was written to the topic before
-/// `answered`.
+/// Whether the session, after its SUBSCRIBE, received any of the retained publishes in `writes` that were
+/// sent before the history record `answered`.
 fn was_given(
     model: &Model<'_>,
     life: &SessionLifetime<'_>,
@@ -300,7 +302,8 @@ fn was_given(
     since.filter_map(|delivery| delivery.tag).any(early)
 }
 
-/// Whether the broker recorded a reason for not delivering one of `writes` to the session.
+/// Whether the broker recorded a reason for not delivering one of the retained publishes in `writes` to the
+/// session.
 fn has_reason(model: &Model<'_>, life: &SessionLifetime<'_>, writes: &[&Write]) -> bool {
     let mut tags = writes.iter().filter_map(|write| write.tag);
     tags.any(|tag| model.reasons(life.client_id, tag).next().is_some())
@@ -350,8 +353,8 @@ fn flags_and_counts(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Vio
     live_and_retained(model, life)
 }
 
-/// How often a message may come with RETAIN set. Each SUBSCRIBE that may ask for it allows one
-/// copy. Retain As Published also allows the live copies.
+/// How many copies of a message a session may receive with RETAIN set. Each SUBSCRIBE that may ask for it
+/// allows one copy. Retain As Published also allows the live copies.
 fn retained_copies_allowed(
     model: &Model<'_>,
     subs: &[Sub<'_>],
@@ -380,8 +383,8 @@ fn retained_copies_allowed(
     triggers + if as_published { live * (1 + groups) } else { 0 }
 }
 
-/// The first message that came both live and retained, although the session subscribed to it only
-/// once.
+/// The first message that was delivered both live and as a retained message, although only one SUBSCRIBE
+/// matched it.
 fn live_and_retained(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
     let subs = model.subs_of(life.no);
     let mut live: BTreeMap<Tag, &Delivery<'_>> = BTreeMap::new();
@@ -405,7 +408,8 @@ fn live_and_retained(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Vi
     })
 }
 
-/// The first retained message, sent around a SUBSCRIBE, that came neither as retained nor live.
+/// The first retained publish, concurrent with a SUBSCRIBE, that was delivered neither live nor as a retained
+/// message.
 fn gap(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
     if !life.at_rest {
         return None;
@@ -419,7 +423,7 @@ fn gap(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
             }
             for write in writes {
                 let (Some(tag), Some(done)) = (write.tag, write.acknowledged) else { continue };
-                // No Local also counts on a subscription that replaced this one before the write took effect.
+                // Also honour No Local on a subscription that replaced `sub` before the publish took effect.
                 let replaced_by = model.subs_of(life.no).iter().filter(|other| {
                     other.options.filter == sub.options.filter
                         && (sub.requested..done).contains(&other.requested)
@@ -434,11 +438,12 @@ fn gap(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
                 let exact = write.qos.min(granted) != Qos::AtMostOnce && write.expiry_s.is_none();
                 let publisher = &model.conns[&write.sent[0].1];
                 let is_judged = around
-                    && is_judged!("writes during a SUBSCRIBE",
-                        !alone => "another write was concurrent",
+                    && is_judged!("retained publishes during a SUBSCRIBE",
+                        !alone => "another retained publish was concurrent",
                         !exact => "the message has QoS 0 or an expiry",
                         has_reason(model, life, &[write]) => HAS_REASON,
-                        model.allowed(publisher, Action::Publish, topic) != Some(true) => "it may be forbidden",
+                        model.allowed(publisher, Action::Publish, topic) != Some(true)
+                            => "the publish may be unauthorized",
                     );
                 if is_judged && !was_given(model, life, std::slice::from_ref(write), sub, usize::MAX) {
                     let what = format!(

@@ -9,19 +9,20 @@ use sim::history::{Packet, Qos, Tag, What};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Exemptions:
-/// - Non-durable runs.
+/// - Runs that may lose acknowledged data, such as a crash with `async` durability.
 /// - Members that have another subscription matching the topic, because a delivery does not name its
 ///   subscription. Randomly generated scenarios include members that have no other subscription.
-/// - Messages sent in more than one session of their publisher, and QoS 1 that was sent again: the
-///   broker takes them for two messages.
-/// - Two copies for one session, or for an uncertain session and the one before it.
-/// - A second member, if the first got QoS 1 (or QoS 2, and the second less) and may have ended its session,
-///   left the group or reconnected without the right. Its PUBACK rules this out only if a later request was
-///   answered, and no crash or disturbance followed, because acknowledgements are written to disk lazily.
+/// - Messages that the publisher sent in more than one session, and resent QoS 1 messages: the broker treats
+///   each transmission as a new message.
+/// - Two copies for one session, or for two sessions of one client that may be the same.
+/// - Redelivery to a second member, if the first may have ended its session, left the group or reconnected
+///   without the permission, and the two deliveries are not both QoS 2. A QoS 0 delivery is never repeated.
+///   The first member's PUBACK forbids redelivery only if a later request was answered and no fault followed,
+///   because acknowledgements are written to disk lazily.
 pub(super) const SHARED_ONCE: Checker = Checker {
     number: 34,
     name: "SharedOnce",
-    statement: "one member of a group gets each message; a second only if the first left or lost the read right before acknowledging it, and never with QoS 2",
+    statement: "each message of a shared subscription goes to one member; it is redelivered to another only if the first left or lost its read permission before acknowledging it, and never with QoS 2",
     clause: "MQTT-4.8.2-4, MQTT-4.8.2-5, MQTT-4.8.2-6",
     check: |model| {
         if_durable(model, || {
@@ -58,14 +59,14 @@ fn shared_once(model: &Model<'_>, filter: &TopicFilter, members: &BTreeSet<Lifet
         // A QoS 1 message that was sent twice may be two messages.
         let is_resent =
             !model.sent_in_one_life(message) || (message.qos == Qos::AtLeastOnce && message.was_resent());
-        if !is_judged!("messages of groups", is_resent => "the publisher resent it") {
+        if !is_judged!("messages of groups", is_resent => "the message was resent") {
             return None;
         }
         list.windows(2).find_map(|pair| {
             let [(first_life, first), (second_life, second)] = pair else { return None };
             let (one, other) = (model.life(*first_life), model.life(*second_life));
-            // Either member may have been given the message first, since a client that is paused
-            // reads it late.
+            // The broker may have sent the message to either member first, because a paused client reads
+            // late.
             let legal = first_life == second_life
                 || is_perhaps_the_same(one, other)
                 || may_be_reassigned(model, one, filter, first, second)
@@ -90,14 +91,14 @@ fn only_by_group(model: &Model<'_>, life: LifetimeId, filter: &TopicFilter, mess
     matching.peek().is_some() && matching.all(|sub: &Sub<'_>| sub.filter == *filter)
 }
 
-/// Whether the second session lifetime may be a continuation of the first.
+/// Whether `other` may be the same session as `one`, because it is unknown whether a CONNECT replaced it.
 fn is_perhaps_the_same(one: &SessionLifetime<'_>, other: &SessionLifetime<'_>) -> bool {
     one.client_id == other.client_id && other.began == Began::Perhaps
 }
 
-/// Whether a message that one member had may legitimately have gone to another. The first member's session
-/// may have ended, it may have left the group, or it may have reconnected without the right to the topic,
-/// before it acknowledged a QoS 1 delivery. Only the broker knows when it noticed that.
+/// Whether the broker may redeliver a shared message to another member. It may if, before acknowledging a
+/// QoS 1 delivery, the first member may have lost its session, left the group, or reconnected without the
+/// permission for the topic. The history does not show when the broker noticed such a change.
 fn may_be_reassigned(
     model: &Model<'_>,
     life: &SessionLifetime<'_>,

@@ -1,4 +1,4 @@
-//! Response times without faults, on every engine (checker 46).
+//! Checks response times while no fault is active, in simulated and real runs (checker 46).
 
 use super::{Checker, Verdict, Violation};
 use crate::cases::is_judged;
@@ -8,10 +8,10 @@ use sim::history::{Closer, Packet, What};
 use std::collections::BTreeMap;
 
 /// Exemptions:
-/// - Any wait during which the run was not calm, the node was down, or the connection was half-open
-///   or delayed.
-/// - Connections on which the client sent garbage, requests sent before CONNACK, and waits after
-///   the client opened another connection.
+/// - Any wait during or just after a fault, or while the node was down, or the connection was half-open or
+///   delayed.
+/// - Connections on which the client sent malformed bytes, requests sent before CONNACK, and waits after the
+///   client opened another connection.
 /// - A CONNECT gets the client's timeout and longest backoff on top of the 3 s. Clients that do not wait for
 ///   CONNACK, give up early or stop retrying are not judged.
 /// - A refusal counts as an answer, unless it is 0x88, 0x89, 0x8B, 0x9C or 0x9D.
@@ -70,8 +70,7 @@ fn unanswered(model: &Model<'_>) -> Option<Violation> {
         let Some(accepted) = conn.accepted().filter(|_| !is_garbled(model, conn)) else { continue };
         let mut waiting: BTreeMap<Request, RecordIndex> = BTreeMap::new();
         let mut late = None;
-        // Requests take effect in order. A client that sends seventy at once waits for seventy
-        // answers.
+        // The broker answers pipelined requests in order, so each wait counts from the previous response.
         let mut answered_at = Instant::ZERO;
         for place in conn.places.iter().copied().filter(|place| *place > accepted) {
             match &model.record(place).what {
@@ -103,8 +102,7 @@ fn unanswered(model: &Model<'_>) -> Option<Violation> {
     None
 }
 
-/// Whether the client sent a malformed packet. The broker may take the next packet for the rest of those
-/// bytes.
+/// Whether the client sent a malformed packet. The broker may then parse the next packet as part of it.
 fn is_garbled(model: &Model<'_>, conn: &Conn<'_>) -> bool {
     let mut places = conn.places.iter();
     places.any(|place| matches!(model.record(*place).what, What::Sent { packet: Packet::Garbage { .. }, .. }))

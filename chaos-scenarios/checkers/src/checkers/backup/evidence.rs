@@ -6,10 +6,10 @@ use crate::model::{Model, RecordIndex, SessionLifetime};
 use sim::history::{BackupEvent, ClientNo, Packet, Publish, Qos, RestoreRun, Tag, Version, What};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A session with a shorter expiry interval may end before its client connects to the target.
+/// A session with a shorter expiry interval may end before its client connects to the restored cluster.
 const SESSION_EXPIRY_MIN_S: u32 = 3_600;
 
-/// A completed backup and its restore.
+/// The histories of a backed-up cluster and of the cluster restored from it, indexed for comparison.
 pub(super) struct Evidence<'m, 'a> {
     pub(super) source: &'m Model<'a>,
     pub(super) target: &'a RestoreRun,
@@ -50,7 +50,8 @@ pub(super) struct Receipt {
 }
 
 impl<'m, 'a> Evidence<'m, 'a> {
-    /// `None` if the run has no restore, or if `RestoreCompletes` reports its failure.
+    /// Indexes the backup and the restore of a run. `None` if the run has no restore or has access rules, or
+    /// if the restore failed, which the checker `RestoreCompletes` reports.
     pub(super) fn read(source: &'m Model<'a>) -> Option<Self> {
         let events: Vec<_> = super::events(source.history).collect();
         let [(began, _), .., (ended, _), (restored, BackupEvent::Restored(target))] = events[..] else {

@@ -16,7 +16,8 @@ pub(super) fn find(evidence: &Evidence<'_, '_>) -> Option<Violation> {
     let mut sessions = evidence.sessions.iter().filter(|session| source.subs_of(session.life.no).len() <= 1);
     sessions.find_map(|session| {
         let (tag, reason) = extra_delivery(evidence, session).or_else(|| reordering(evidence, session))?;
-        let message = format!("the target delivered {tag} to '{}', {reason}", session.life.client_id);
+        let message =
+            format!("the restored cluster delivered {tag} to '{}', {reason}", session.life.client_id);
         Some(evidence.violation(session.client, message).about(tag))
     })
 }
@@ -32,7 +33,7 @@ fn extra_delivery(evidence: &Evidence<'_, '_>, session: &Session<'_, '_>) -> Opt
         };
         let receipt = session.receipt(*tag);
         let is_unique = is_judged!("deliveries",
-            !is_published_once(evidence, message) => "a will, or the publisher resent it",
+            !is_published_once(evidence, message) => "the message is a will, or was resent",
         );
         let reason = if *publish.topic != *message.topic.as_str() {
             "with another topic"
@@ -43,11 +44,11 @@ fn extra_delivery(evidence: &Evidence<'_, '_>, session: &Session<'_, '_>) -> Opt
         } else if receipt.from_target > 1 {
             "more than once"
         } else if receipt.released.is_some_and(|released| released < evidence.began) {
-            "although the source had released it before the backup began"
+            "although the original cluster had sent its PUBREL before the backup began"
         } else if receipt.acknowledged.is_some_and(|ack| is_committed(evidence, ack)) {
             "although its acknowledgement was committed before the backup began"
         } else if keeps_packet_ids && publish.qos == Qos::ExactlyOnce && receipt.from_source > 0 {
-            "with QoS 2, although the client had it from the source"
+            "with QoS 2, although the original cluster had already delivered the message"
         } else {
             return None;
         };

@@ -84,8 +84,10 @@ fn lost_session(evidence: &Evidence<'_, '_>, session: &Session<'_, '_>) -> Optio
         _ => None,
     });
     (is_present != Some(true)).then(|| {
-        evidence
-            .violation(session.client, format!("the target lacks the session '{}'", session.life.client_id))
+        evidence.violation(
+            session.client,
+            format!("the restored cluster lacks the session '{}'", session.life.client_id),
+        )
     })
 }
 
@@ -97,7 +99,7 @@ fn lost_subscription(evidence: &Evidence<'_, '_>, session: &Session<'_, '_>) -> 
         (session.receipt(*tag).from_target == 0).then(|| {
             let (client_id, filter) = (session.life.client_id, &sub.filter);
             let message = format!(
-                "the subscription '{filter}' of '{client_id}' did not receive a new message on '{topic}' at the target"
+                "the subscription '{filter}' of '{client_id}' did not receive a new message on '{topic}' after the restore"
             );
             evidence.violation(session.client, message)
         })
@@ -110,12 +112,12 @@ fn lost_message(evidence: &Evidence<'_, '_>) -> Option<Violation> {
         let receipt = session.receipt(*tag);
         receipt.from_target == 0 && !receipt.is_retransmitted
     })?;
-    let message = format!("the target did not deliver {tag}, which is owed to '{}'", session.life.client_id);
+    let message = format!("the restored cluster never delivered {tag} to '{}'", session.life.client_id);
     Some(evidence.violation(session.client, message).about(tag))
 }
 
-/// Finds a retained message that the restored cluster lacks or should not have. It must hold the result of a
-/// retained publish that no other had replaced before the backup began.
+/// Finds a retained message that the restored cluster lacks or should not have. Each topic must hold the
+/// result of a retained publish that had not surely been replaced when the backup began.
 fn wrong_retained_message(evidence: &Evidence<'_, '_>) -> Option<Violation> {
     let retained = evidence.received(evidence.reader).filter_map(|packet| match packet {
         Packet::Publish(publish) if publish.retain => Some((&*publish.topic, publish.tag()?)),
@@ -137,9 +139,11 @@ fn wrong_retained_message(evidence: &Evidence<'_, '_>) -> Option<Violation> {
         (!is_explained).then(|| {
             let message = match found {
                 Some(tag) => {
-                    format!("the target retains {tag} on '{topic}', which was not current in the backup")
+                    format!(
+                        "the restored cluster retains {tag} on '{topic}', but the backup should not have it"
+                    )
                 }
-                None => format!("the target lacks the retained message on '{topic}'"),
+                None => format!("the restored cluster lacks the retained message on '{topic}'"),
             };
             evidence.violation(evidence.reader, message).about(found)
         })

@@ -17,8 +17,8 @@ pub(super) const RESTORE_COMPLETES: Checker = Checker {
     number: 73,
     name: "RestoreCompletes",
     statement: "after the faults have ended, a backup and its restore complete, also a restore that is \
-                killed and repeated; no node of the target panics or violates an invariant of its internal \
-                state, and its clients finish their exchanges",
+                killed and repeated; no restored node panics or violates an invariant of its internal \
+                state, and the clients of the restored cluster finish their exchanges",
     clause: "ours",
     check: |model| Verdict::first(incomplete(model)),
 };
@@ -26,13 +26,13 @@ pub(super) const RESTORE_COMPLETES: Checker = Checker {
 /// Exemptions:
 /// - Sessions that may have ended, expire within an hour, share their client identifier, or use a shared
 ///   subscription or Retain As Published. Runs with access rules.
-/// - Messages that the subscriber acknowledged at the source before the backup ended, that have an
-///   expiry, or that the source dropped with a recorded reason.
-/// - Wills with a delay.
+/// - Messages that the subscriber acknowledged before the backup ended, that have an expiry, or that the
+///   original cluster dropped with a recorded drop reason.
+/// - Will messages with a Will Delay Interval.
 pub(super) const RESTORE_LOSES_NOTHING: Checker = Checker {
     number: 74,
     name: "RestoreLosesNothing",
-    statement: "the restored cluster has the durable sessions, subscriptions, wills, retained messages and owed messages that were acknowledged before the backup began, and delivers the publishes that clients resend to it",
+    statement: "the restored cluster has the durable sessions, subscriptions, wills, retained messages and undelivered messages that were acknowledged before the backup began, and delivers the publishes that clients resend to it",
     clause: "ours",
     check: |model| Evidence::read(model).map_or(Verdict::Holds, |it| if_durable(model, || losses::find(&it))),
 };
@@ -94,17 +94,17 @@ fn target_failure(history: &History) -> Option<String> {
         What::Backup(BackupEvent::Failed(why)) => Some(format!("the restore failed: {why}")),
         What::Opened { .. } if !is_restored => Some("the restore did not complete in time".to_owned()),
         What::StateViolation(violation) => {
-            Some(format!("the target violates {:?}: {}", violation.invariant, violation.message))
+            Some(format!("the restored cluster violates {:?}: {}", violation.invariant, violation.message))
         }
         What::NodeDown { node, why: NodeDown::Panicked(message) } => {
-            Some(format!("node {node} of the target panicked: {message}"))
+            Some(format!("node {node} of the restored cluster panicked: {message}"))
         }
-        What::NodeRefused { node, why } => Some(format!("node {node} of the target refuses to start: {why}")),
+        What::NodeRefused { node, why } => Some(format!("restored node {node} refuses to start: {why}")),
         What::Undecodable { client, why, .. } => {
-            Some(format!("the target sent {client} invalid bytes: {why}"))
+            Some(format!("the restored cluster sent {client} invalid bytes: {why}"))
         }
         What::End { restless } => {
-            restless.first().map(|client| format!("{client} has unfinished work at the target"))
+            restless.first().map(|client| format!("{client} has unfinished work at the restored cluster"))
         }
         _ => None,
     })

@@ -1,4 +1,4 @@
-//! Access lists (checker 36).
+//! Checks that deliveries respect the access rules (checker 36).
 
 use crate::cases::is_judged;
 use crate::checkers::{Checker, Verdict, Violation};
@@ -6,10 +6,10 @@ use crate::model::Model;
 use broker_core::auth::Action;
 
 /// Exemptions:
-/// - A subscriber that had the right at any time between the message's sending, or its own CONNECT
-///   if later, and the delivery.
-/// - A publisher that had the right at any time between one of its sendings, or the CONNECT for a
-///   will, and the delivery.
+/// - The subscriber was authorized at some time before the delivery, and after both the publish and its own
+///   CONNECT.
+/// - The publisher was authorized at some time between sending the PUBLISH (for a will message, the CONNECT)
+///   and the delivery.
 pub(in crate::checkers) const ACL_ON_REPLAY: Checker = Checker {
     number: 36,
     name: "AclOnReplay",
@@ -32,7 +32,7 @@ fn denied(model: &Model<'_>) -> Option<Violation> {
         let sent_at = message.map_or(connected_at, |message| model.at(message.first().place));
         let there = (sent_at.max(connected_at), received_at);
         let may_read = model.allowed_between(conn.client, Action::Subscribe, topic, there);
-        if is_judged!("deliveries under access rules", may_read.is_none() => "the right changed meanwhile")
+        if is_judged!("deliveries under access rules", may_read.is_none() => "the access rules changed")
             && may_read == Some(false)
         {
             let what = format!("a message on '{topic}' was delivered to a client that may not receive it");

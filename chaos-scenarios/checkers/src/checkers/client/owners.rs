@@ -1,4 +1,4 @@
-//! Sessions belong to users (checker 43).
+//! Checks that only the user who created a session can resume it or take it over (checker 43).
 
 use crate::cases;
 use crate::checkers::{Checker, Verdict, Violation};
@@ -11,7 +11,8 @@ use std::collections::BTreeMap;
 /// Exemptions:
 /// - Sessions that may end: their client ever asks for a clean start, or their expiry is below an
 ///   hour.
-/// - Sessions attached before every node reported feature level 2, or on a single node with an older version.
+/// - Sessions that connected before every node reported feature level 2, which ties sessions to users, or on
+///   a single node with an older version.
 pub(in crate::checkers) const OWNERS_ONLY: Checker = Checker {
     number: 43,
     name: "OwnersOnly",
@@ -61,8 +62,8 @@ pub(in crate::checkers) fn differ(model: &Model<'_>, one: ClientNo, other: Clien
     one != other && (own(one) || own(other))
 }
 
-/// Whether the session outlives every run: its user never requests a clean start, and its expiry exceeds any
-/// absence.
+/// Whether the session outlives every run: its user never requests a clean start, and its expiry interval is
+/// longer than the client is ever offline.
 fn lives_on(spec: &ClientSpec) -> bool {
     spec.keeps_session() && spec.clean_start == CleanStart::Never && spec.session_expiry_s >= 3_600
 }

@@ -1,4 +1,4 @@
-//! Sessions begin, are resumed, and end (checkers 18, 19, 20, 22 and 23).
+//! Checks when sessions are created, resumed and discarded (checkers 18, 19, 20, 22 and 23).
 
 use super::subscriptions::{Unsolicited, unsolicited};
 use crate::cases::{self, is_judged};
@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 /// Exemptions:
-/// - Uncertain sessions, which an unanswered CONNECT may have replaced.
+/// - Sessions that a CONNECT without a CONNACK may have replaced.
 /// - Deliveries that a subscription of the new session may explain.
 /// - A PUBREL that the client caused with a PUBREC, and one PUBREL for each message recorded as
 ///   `NotAuthorized` or `PacketTooLarge` for the client.
@@ -24,12 +24,12 @@ pub(in crate::checkers) const CLEAN_START_DISCARDS: Checker = Checker {
 };
 
 /// Exemptions:
-/// - Non-durable runs.
-/// - Another CONNECT may have taken effect in between that has Clean Start or no expiry, or is
-///   unanswered and changed the expiry in DISCONNECT.
-/// - The session may have expired, counted from the last answered request plus the clock error,
-///   with the shorter expiry if a DISCONNECT may have been lost. A takeover with 0x8E proves that
-///   it had not.
+/// - Runs that may lose acknowledged data, such as a crash with `async` durability.
+/// - Another connection may have ended the session in between: it had Clean Start or no session expiry, or it
+///   got no CONNACK and changed the expiry in its DISCONNECT.
+/// - The session may have expired. Its expiry counts from the last answered request, allowing for clock
+///   error. If a DISCONNECT that changed the interval may have been lost, the shorter interval applies. A
+///   takeover (0x8E) proves that the session had not expired.
 /// - No earlier connection had its CONNACK before this CONNECT.
 pub(in crate::checkers) const RESUME: Checker = Checker {
     number: 19,
@@ -40,11 +40,11 @@ pub(in crate::checkers) const RESUME: Checker = Checker {
 };
 
 /// Exemptions:
-/// - Any earlier CONNECT with the identifier that may have created a session, also a refused or
-///   unanswered one.
-/// - A session without expiry may be resumed until its end was surely noticed: after the normal network and
-///   disk delay if no fault was active, otherwise once the nodes had settled, and never if the connection was
-///   half-open.
+/// - An earlier CONNECT with the same client identifier may have created a session, even if it was refused or
+///   unanswered.
+/// - A session with expiry 0 may be resumed until the broker has surely noticed the end of its connection.
+///   That takes the normal network and disk delay, or lasts until the nodes have recovered from any fault. A
+///   half-open connection may never be noticed.
 pub(in crate::checkers) const SESSION_PRESENT_TRUE: Checker = Checker {
     number: 20,
     name: "SessionPresentTrue",
@@ -54,8 +54,8 @@ pub(in crate::checkers) const SESSION_PRESENT_TRUE: Checker = Checker {
 };
 
 /// Exemptions:
-/// - Those of `Resume` (checker 19) for the session, and those of `AckOwned` (checker 1) for its messages.
-/// - Messages of shared subscriptions, which checker 1 judges.
+/// - The exemptions of `Resume` (checker 19) for the session, and of `AckOwned` (checker 1) for its messages.
+/// - Messages of shared subscriptions, which `AckOwned` covers.
 pub(in crate::checkers) const KEEP_UNTIL_EXPIRY: Checker = Checker {
     number: 22,
     name: "KeepUntilExpiry",
@@ -65,13 +65,13 @@ pub(in crate::checkers) const KEEP_UNTIL_EXPIRY: Checker = Checker {
 };
 
 /// Exemptions:
-/// - 1 s plus the clock error after the expiry, with the longer expiry if a DISCONNECT may have
-///   been lost.
-/// - If the run was not calm, the expiry counts from when the nodes had settled, plus 10 s: a crash
-///   is dated only by the last entry on disk.
-/// - A session whose connection's end may not have been noticed, or that another CONNECT may have
-///   resumed in between.
-/// - For deliveries, those of checker 18.
+/// - A session may outlive its expiry by 1 s plus the clock error. If a DISCONNECT that changed the interval
+///   may have been lost, the longer interval applies.
+/// - After a fault, the expiry counts from 10 s after the nodes have recovered, because the broker can only
+///   estimate the time of a crash from its last log entry.
+/// - A session whose disconnect the broker may not have noticed, or that another CONNECT may have resumed in
+///   between.
+/// - For deliveries, the exemptions of `CleanStartDiscards` (checker 18).
 pub(in crate::checkers) const DISCARD_AT_EXPIRY: Checker = Checker {
     number: 23,
     name: "DiscardAtExpiry",
@@ -84,8 +84,8 @@ pub(in crate::checkers) const DISCARD_AT_EXPIRY: Checker = Checker {
     },
 };
 
-/// A delivery that only a subscription of an earlier session with the same client identifier explains.
-/// `clean` selects the sessions that began with a clean start, or else the others.
+/// Finds a delivery that matches only a subscription of an earlier session with the same client identifier.
+/// Searches the sessions that began with Clean Start if `clean` is true, and the other new sessions if not.
 fn leftover(model: &Model<'_>, clean: bool) -> Option<Violation> {
     let lifetimes = model.lives.iter().filter(|lifetime| lifetime.began == Began::Anew);
     lifetimes.filter(|lifetime| began_clean(model, lifetime) == clean).find_map(|lifetime| {

@@ -9,11 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Exemptions:
 /// - Messages first sent before UNSUBACK, and retained messages: MQTT lets the broker finish queued
-///   deliveries. Untagged messages, whose time of publish is unknown.
+///   deliveries. Messages without a test identifier in their payload, whose publish time is unknown.
 /// - Subscriptions without SUBACK. In a cluster, those refused with 0x80 or 0x83, which may have
 ///   been in force for a while.
-/// - An uncertain session may have the subscriptions of the session before it, or any if none is
-///   known.
+/// - If an unanswered CONNECT may have replaced a session, it may still have its earlier subscriptions, or
+///   any subscription if the history shows no earlier session.
 pub(in crate::checkers) const UNSUBSCRIBE_STOPS: Checker = Checker {
     number: 26,
     name: "UnsubscribeStops",
@@ -23,11 +23,11 @@ pub(in crate::checkers) const UNSUBSCRIBE_STOPS: Checker = Checker {
 };
 
 /// Exemptions:
-/// - Messages that were sent again, and wills: the time at which they were routed is unknown.
-///   Copies with RETAIN, which belong to one subscription.
-/// - Messages for which a matching subscription is shared, inherited, refused with 0x80 or 0x83 in
-///   a cluster, or may have changed between sending and delivery: the set of subscriptions is
-///   unknown.
+/// - Resent messages and will messages: the time at which they were routed is unknown. Copies with RETAIN,
+///   which belong to one subscription.
+/// - Messages for which a matching subscription is shared, may be left from an earlier session, was refused
+///   with 0x80 or 0x83 in a cluster, or may have changed between sending and delivery: the set of
+///   subscriptions is unknown.
 /// - Subscription identifiers, for clients of MQTT 3.1.1, which has none.
 pub(in crate::checkers) const OVERLAP_AND_IDS: Checker = Checker {
     number: 35,
@@ -37,7 +37,7 @@ pub(in crate::checkers) const OVERLAP_AND_IDS: Checker = Checker {
     check: |model| Verdict::first(model.lives.iter().find_map(|life| overlap(model, life))),
 };
 
-/// The reason why no subscription explains a delivery.
+/// Why a session had no matching subscription for a message that it received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::checkers) enum Unsolicited {
     /// The session had unsubscribed. The value is the record of the UNSUBACK.
@@ -48,7 +48,7 @@ pub(in crate::checkers) enum Unsolicited {
     NeverAsked,
 }
 
-/// The first delivery to `life` that none of its subscriptions explains.
+/// The first delivery to the session `life` that matches none of its subscriptions.
 pub(in crate::checkers) fn unsolicited(
     model: &Model<'_>,
     life: &SessionLifetime<'_>,
@@ -60,8 +60,8 @@ pub(in crate::checkers) fn unsolicited(
     model.deliveries_of(life.no).iter().find_map(|delivery| {
         let topic = TopicName::parse(delivery.publish.topic.clone()).ok()?;
         let message = delivery.tag.and_then(|tag| model.published.get(&tag));
-        // A retained message is read at SUBSCRIBE and may arrive after UNSUBACK. The same applies to an
-        // untagged message, whose time of sending is unknown.
+        // A retained message is read at SUBSCRIBE and may arrive after UNSUBACK. The same applies to a
+        // message without a test identifier (tag), whose publish time is unknown.
         let sent = message.filter(|_| !delivery.retained).map_or(0, |message| message.first().place);
         let explained = subs.iter().any(|sub| sub.perhaps(sent, delivery.place) && sub.matches(&topic));
         if explained {
@@ -79,16 +79,17 @@ pub(in crate::checkers) fn unsolicited(
             (None, None) => (Unsolicited::NeverAsked, None),
         };
         let because = match why {
-            Unsolicited::Unsubscribed(_) => "it had unsubscribed before the message was sent",
-            Unsolicited::OfEarlierLife(_) => "only an earlier session had subscribed to it",
-            Unsolicited::NeverAsked => "it never subscribed to it",
+            Unsolicited::Unsubscribed(_) => "the client had unsubscribed before the message was sent",
+            Unsolicited::OfEarlierLife(_) => "only an earlier session had subscribed to the topic",
+            Unsolicited::NeverAsked => "the client never subscribed to the topic",
         };
         let what = format!("a message on '{topic}' was delivered to '{}', but {because}", life.client_id);
         Some((Violation::at(model, delivery.place, what).about(delivery.tag).after(cause), why))
     })
 }
 
-/// Whether `life` may have resumed a session that the history does not show, with unknown subscriptions.
+/// Whether the session `life` may continue an earlier one that the history does not show, with unknown
+/// subscriptions.
 fn is_unknown(life: &SessionLifetime<'_>) -> bool {
     life.began == Began::Perhaps && life.previous.is_none()
 }
@@ -115,8 +116,8 @@ fn overlap(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
         let last = copies.last()?;
         let subs = settled(model, life, message, last.place);
         let is_judged = is_judged!("received messages",
-            message.was_resent() => "the publisher resent it, perhaps to other subscriptions",
-            subs.is_none() => "a will, or a matching subscription is shared or may have changed",
+            message.was_resent() => "a resend of the message may have matched other subscriptions",
+            subs.is_none() => "the message is a will, or a subscription is shared or may have changed",
         );
         let subs = subs.filter(|_| is_judged)?;
         if subs.iter().all(|sub| sub.options.no_local) && message.client_id == Some(life.client_id) {

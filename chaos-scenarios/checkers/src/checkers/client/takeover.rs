@@ -1,4 +1,4 @@
-//! One connection for each client identifier (checkers 16 and 17).
+//! Checks session takeover: each client identifier has one live connection (checkers 16 and 17).
 
 use crate::cases::is_judged;
 use crate::checkers::{Checker, Verdict, Violation};
@@ -8,13 +8,13 @@ use sim::history::{Closer, Packet, What};
 use sim::scenario::{Architecture, FaultKind};
 
 /// Exemptions:
-/// - Two connections, unless the older one had its CONNACK before the newer one sent CONNECT.
-/// - Another reason than 0x8E, if a node went down or the nodes were disturbed meanwhile, or the
-///   client sent DISCONNECT, garbage or a second CONNECT, sent more publishes than the broker's
-///   Receive Maximum, or was closed for its silence.
-/// - The reason and the DISCONNECT packet, for MQTT 3.1.1 and for clients that sent DISCONNECT.
-/// - A half-open connection may stay open, and so may any connection in a run that did not heal and
-///   end. Checker 17 bounds the time of the close.
+/// - Concurrent connects: the older connection had no CONNACK yet when the newer one sent CONNECT.
+/// - The reason code may differ from 0x8E during or just after a fault. It may also differ if the client sent
+///   DISCONNECT, malformed bytes or a second CONNECT, exceeded the broker's Receive Maximum, or missed its
+///   keep alive.
+/// - The broker need not send DISCONNECT in MQTT 3.1.1, or to a client that sent DISCONNECT itself.
+/// - A half-open connection may stay open, and so may any connection in a run that was cut short. `Fencing`
+///   (checker 17) bounds the time of the close.
 pub(in crate::checkers) const ONE_CONNECTION: Checker = Checker {
     number: 16,
     name: "OneConnection",
@@ -26,17 +26,17 @@ pub(in crate::checkers) const ONE_CONNECTION: Checker = Checker {
 };
 
 /// Exemptions:
-/// - Two connections, unless the older one had its CONNACK before the newer one sent CONNECT.
-/// - In `ownership`, requests and messages sent before the nodes had caught up after the new
-///   CONNACK, but **never more than 10.5 s after it**. Time in which any node is paused, or that a
-///   slow clock loses, adds to the 10.5 s.
-/// - In federated architectures, requests and messages sent before the nodes had caught up, without
-///   a bound.
-/// - An answer whose packet identifier also fits a request from before that time. PINGRESP.
-/// - The close is judged only in `ownership`, with the healthy delay as margin, and not if the old
-///   node went down or the connection was half-open or delayed.
-/// - Simulated clients ignore a connection that was taken over, except for its end. In their
-///   histories only the close is judged.
+/// - Concurrent connects: the older connection had no CONNACK yet when the newer one sent CONNECT.
+/// - In the `ownership` architecture, requests and messages sent before all shards had learned of the
+///   takeover, but **never more than 10.5 s after the new CONNACK**. Time in which any node is paused, or
+///   that a slow clock loses, adds to the 10.5 s.
+/// - In federated architectures, requests and messages sent before all nodes had learned of the takeover,
+///   however long that takes.
+/// - PINGRESP, and an acknowledgement whose packet identifier also matches such an earlier request.
+/// - The time of the close is checked only in `ownership`, allowing for the normal network and disk delay,
+///   and not if the old node went down or the connection was half-open or delayed.
+/// - Simulated clients ignore a connection that was taken over, except for its end. So for these clients only
+///   the close is checked.
 pub(in crate::checkers) const FENCING: Checker = Checker {
     number: 17,
     name: "Fencing",
@@ -55,8 +55,8 @@ pub(in crate::checkers) const FENCING: Checker = Checker {
 /// Reason code 0x8D, Keep Alive timeout.
 const KEEP_ALIVE_TIMEOUT: u8 = 0x8d;
 
-/// How long after a takeover a gateway may still serve the old connection, whatever the network
-/// does. A deposed leader confirms renewals for up to 2 s, a confirmed renewal lasts 8 s, and the
+/// How long after a takeover a gateway may still serve the old connection, whatever the network does. A
+/// deposed leader confirms the gateway's lease renewals for up to 2 s, a confirmed renewal lasts 8 s, and the
 /// gateway needs up to 0.5 s to notice the end of its lease.
 const FENCING_BOUND: Duration = Duration::from_millis(10_500);
 
@@ -85,7 +85,7 @@ fn one_connection(model: &Model<'_>, old: &Conn<'_>, new: &Conn<'_>) -> Option<V
         let is_other = dismissed.reason != TAKEN_OVER && old.is_v5();
         let is_judged = is_judged!("reason codes of takeovers",
             is_other && sooner => "a node or link had a fault",
-            is_other && (old.left.is_some() || !behaved(model, old)) => "the client gave another cause",
+            is_other && (old.left.is_some() || !behaved(model, old)) => "the client left or misbehaved",
         );
         if is_judged && is_other {
             let what =
@@ -111,9 +111,9 @@ fn one_connection(model: &Model<'_>, old: &Conn<'_>, new: &Conn<'_>) -> Option<V
     }
 }
 
-/// Whether the client gave the broker no other reason to close the connection. It sent only
-/// packets, one CONNECT, and no more messages than the broker's Receive Maximum. The broker did not
-/// close it for its silence either.
+/// Whether the client gave the broker no other reason to close the connection. The client sent only
+/// well-formed packets, one CONNECT and no more messages than the broker's Receive Maximum, and did not miss
+/// its keep alive.
 fn behaved(model: &Model<'_>, conn: &Conn<'_>) -> bool {
     let sent = |wanted: &dyn Fn(&Packet) -> bool| {
         let packets = conn.places.iter().filter_map(|place| match &model.record(*place).what {
@@ -138,8 +138,8 @@ fn fenced_at(model: &Model<'_>, taken_at: Instant) -> Option<Instant> {
     told_at.into_iter().chain(lease_end(model, taken_at)).min()
 }
 
-/// An old connection that is still open at the end of its gateway's lease. Simulated clients ignore
-/// a connection that was taken over, so its end is all that their histories show.
+/// Finds a connection that is still open when its gateway's lease has ended after a takeover. Simulated
+/// clients ignore packets after a takeover, so only the time of the close can be checked.
 fn outlives_lease(model: &Model<'_>, old: &Conn<'_>, new: &Conn<'_>) -> Option<Violation> {
     let (ground, taken) = (&model.ground, new.accepted()?);
     let due_at = lease_end(model, model.at(taken))? + ground.healthy_delay();
@@ -159,8 +159,8 @@ fn outlives_lease(model: &Model<'_>, old: &Conn<'_>, new: &Conn<'_>) -> Option<V
     })
 }
 
-/// [`FENCING_BOUND`] after `taken_at`, plus the time that a node could not count meanwhile: it was
-/// paused, or its clock was slow. `None` in architectures without leases.
+/// The latest end of the old gateway's lease after a takeover at `taken_at`: [`FENCING_BOUND`] later, plus
+/// the time that nodes lost to pauses or slow clocks. `None` in architectures without leases.
 fn lease_end(model: &Model<'_>, taken_at: Instant) -> Option<Instant> {
     if !matches!(model.scenario.architecture, Architecture::Ownership { .. }) {
         return None;

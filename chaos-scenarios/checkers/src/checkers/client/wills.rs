@@ -14,23 +14,24 @@ use sim::history::{Disconnect, Qos, What};
 use sim::scenario::Architecture;
 
 /// Exemptions:
-/// - Non-durable runs.
-/// - Connections that got no accepting CONNACK, sent DISCONNECT with another reason than 0x04, may
-///   have lacked the right to the will's topic, or whose end may not have been noticed.
-/// - A delayed will, if another CONNECT of the client was sent before it was surely due.
-/// - A will is due 1 s plus the clock error after its delay. If the run was not calm, that counts
-///   from when the nodes had settled and the last node had restarted, and a delayed will gets 10 s
-///   more after a node went down or in a cluster.
-/// - A missing will that has a recorded reason, may have expired, or was not due before the run ended.
-/// - A retained will message that was recorded as superseded, which checker 78 judges.
-/// - A missing delivery with QoS 0, which is never resent, unless the subscriber was connected and the
-///   run calm from 2 s before the last answered request of the will's connection to 2 s after the will
-///   was due, and no disk ever filled up.
-/// - A missing will for a subscriber that is not at rest, set a Maximum Packet Size or may have
-///   lacked the right, or whose subscription is shared, has No Local, came after the
-///   will's CONNECT, or was ever given up.
-/// - A will up to 2 s late. Later too if the run was not calm, or the subscriber connected late,
-///   was busy, half-open or delayed.
+/// - Runs that may lose acknowledged data, such as a crash with `async` durability.
+/// - Connections that were not accepted, sent DISCONNECT with a reason other than 0x04, may have lacked the
+///   permission for the will topic, or whose close the broker may not have noticed.
+/// - A delayed will message, if the client sent another CONNECT before the delay had surely ended.
+/// - A will message is due 1 s plus the clock error after its delay. After a fault, the delay counts from
+///   when all nodes had restarted and recovered. A nonzero delay then gets 10 s more in a cluster, or if a
+///   node went down.
+/// - A missing will message that has a recorded drop reason, may have expired, or was not due before the run
+///   ended.
+/// - A retained will message that was recorded as superseded, which `PresenceCurrent` (checker 78) covers.
+/// - A missing delivery with QoS 0, which is never resent, unless the subscriber was connected and no fault
+///   was active from 2 s before the last answered request of the closed connection to 2 s after the will
+///   message was due, and no disk ever filled up.
+/// - A subscriber that is not connected and idle at the end, set a Maximum Packet Size or may have lacked the
+///   permission. A subscription that is shared, has No Local, was ever removed, or was made after the CONNECT
+///   that carried the will message.
+/// - A will message may arrive 2 s late. It may be later during a fault, or if the subscriber connected late,
+///   was busy, or had a half-open or delayed connection.
 /// - One further copy for each matching shared subscription. Copies with RETAIN.
 pub(in crate::checkers) const WILL_SENT: Checker = Checker {
     number: 29,
@@ -49,14 +50,14 @@ pub(in crate::checkers) const WILL_SENT: Checker = Checker {
 };
 
 /// Exemptions:
-/// - Non-durable runs.
+/// - Runs that may lose acknowledged data, such as a crash with `async` durability.
 /// - A CONNECT without any CONNACK, which is indeterminate.
 /// - A DISCONNECT that may have been lost. A DISCONNECT on a connection without CONNACK.
-/// - A client that came back later than 1 s plus the clock error before the end of the delay or of
-///   the session, counted from its last answered request; an uncertain session; a will that came
-///   before the new CONNACK.
-/// - A client that came back at another federated node while the nodes were disturbed, unless they refuse
-///   connects in a partition: it may have resumed a second session.
+/// - A client that reconnected too late: less than 1 s plus the clock error before the will delay or the
+///   session ended, counted from its last answered request. A session that an unanswered CONNECT may have
+///   replaced. A will message that arrived before the new CONNACK.
+/// - A client that reconnected to another federated node during or just after a fault, unless nodes refuse
+///   connects in a partition: the client may have resumed a second session.
 pub(in crate::checkers) const WILL_SUPPRESSED: Checker = Checker {
     number: 30,
     name: "WillSuppressed",
@@ -100,7 +101,8 @@ fn twice(model: &Model<'_>, will: &Published<'_>) -> Option<Violation> {
     None
 }
 
-/// The time by which the broker must have published the will of `conn`. `None` if it need not have.
+/// The time by which the broker must have published the will message of `conn`. `None` if the broker is not
+/// required to publish it.
 fn due_at(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<Instant> {
     let accepted = conn.accepted()?;
     let (_, _, connect) = conn.connect?;
@@ -128,8 +130,8 @@ fn due_at(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<In
     (delay_s == 0 || !later.any(in_time)).then_some(due_at)
 }
 
-/// Like [`due_at`], for runs with faults. A node that is down publishes nothing. After its restart, it
-/// publishes the overdue wills at once.
+/// The deadline for publishing the will message of `conn` in a run with faults. A node that is down publishes
+/// nothing. After its restart, it publishes the overdue wills at once.
 fn due_after_faults(
     model: &Model<'_>,
     conn: &Conn<'_>,
@@ -256,8 +258,8 @@ fn is_qos0_due(
             && reader.kept_until >= until
             && reachable(model, will, reader)
     };
-    // A competing CONNECT makes that time unknown: a takeover publishes the will message while the old
-    // connection may still get responses.
+    // A competing CONNECT makes the will message's publish time unknown: a takeover publishes the will
+    // message while the old connection may still get responses.
     let is_rival = |other: &Conn<'_>| {
         other.id != conn.id
             && other.opened_at <= conn.alive_at
@@ -303,8 +305,8 @@ fn wrongly_sent(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Opt
     Some(Violation::at(model, place, what).about(will.tag).after([will.first().place, cause]))
 }
 
-/// Why the will of `conn` must not have been published, with the record that proves it. A subscriber received
-/// the will at `seen`.
+/// Why the will message of `conn` should not have been published, with the index of the history record that
+/// proves this. `seen` is the record at which a subscriber received the message.
 fn suppressed(model: &Model<'_>, conn: &Conn<'_>, seen: RecordIndex) -> Option<(&'static str, RecordIndex)> {
     if let Some((place, ..)) = conn.connack.filter(|(_, _, connack)| connack.reason != 0) {
         return Some(("its CONNECT was refused", place));
@@ -338,8 +340,9 @@ fn suppressed(model: &Model<'_>, conn: &Conn<'_>, seen: RecordIndex) -> Option<(
     (goes_on && in_time && kept && seen > back).then_some(("its session was resumed within the delay", back))
 }
 
-/// Whether `next`, accepted at `back_at`, may have resumed another session than that of `conn`. A federated
-/// node that cannot reach a session begins a second one, and the client may miss that CONNACK.
+/// Whether the client's next connection, accepted at `back_at`, may have resumed a different session than
+/// that of `conn`. A federated node that cannot reach a session creates a second one, and the client may miss
+/// the CONNACK that says so.
 fn may_have_second_session(model: &Model<'_>, conn: &Conn<'_>, next: &Conn<'_>, back_at: Instant) -> bool {
     let Architecture::Federated(federation) = model.scenario.architecture else { return false };
     federation.apart.register == Availability::Serve

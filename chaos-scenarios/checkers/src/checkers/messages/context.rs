@@ -1,4 +1,4 @@
-//! Notable events in the life of a message, which point from a violation to the faulty mechanism.
+//! Adds context to a violation about a message: the reconnects, refusals and elections that may explain it.
 
 use crate::checkers::{CONTEXT_SEPARATOR, Violation};
 use crate::model::{Conn, Model, Published, RecordIndex};
@@ -6,7 +6,8 @@ use broker_core::event::Event;
 use sim::history::What;
 use sim::scenario::Architecture;
 
-/// Appends the notable events to a violation about a message in a cluster.
+/// Appends related reconnects, refusals and elections to the text of a violation about a message. Does
+/// nothing for a single node.
 pub fn add_context(model: &Model<'_>, violation: &mut Violation) {
     let message = violation.message.and_then(|tag| model.published.get(&tag));
     let Some(message) = message.filter(|_| model.ground.is_cluster() && model.has_events()) else { return };
@@ -23,7 +24,7 @@ pub fn add_context(model: &Model<'_>, violation: &mut Violation) {
     }
 }
 
-/// The refusal of the previous publish with the same packet identifier.
+/// Describes the refusal of the publisher's previous PUBLISH with the packet identifier of `message`, if any.
 fn refused_predecessor(model: &Model<'_>, message: &Published<'_>) -> Option<String> {
     let first = Some(message.first()).filter(|first| first.id != 0)?;
     let earlier = model.published.range(..message.tag).rev().map(|(_, other)| other);
@@ -31,13 +32,13 @@ fn refused_predecessor(model: &Model<'_>, message: &Published<'_>) -> Option<Str
     let previous = own.find(|other| other.first().id == first.id)?;
     let (_, reason) = previous.refused?;
     Some(format!(
-        "it reuses packet identifier {} of {}, which was refused with {reason:#04x}",
+        "the message reuses packet identifier {} of {}, which was refused with {reason:#04x}",
         first.id, previous.tag
     ))
 }
 
-/// Describes how the publisher of `message` reconnected, if the message was then unacknowledged or is its
-/// will.
+/// Describes how the publisher of `message` reconnected, if the message was then unacknowledged or is the
+/// publisher's will message.
 fn end_of_connection(model: &Model<'_>, message: &Published<'_>, until: RecordIndex) -> Option<String> {
     let conn = &model.conns[&message.first().conn];
     let next = successor(model, conn)?;

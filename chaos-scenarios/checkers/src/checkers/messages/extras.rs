@@ -1,4 +1,4 @@
-//! A session receives no message twice without a cause, and none from before its subscription.
+//! Checks that a session receives no unexplained duplicate, and no message from before its subscription.
 
 use super::if_ordered;
 use super::stability::Stability;
@@ -11,13 +11,16 @@ use sim::history::{Packet, Qos, What};
 use std::cell::LazyCell;
 
 /// Exemptions:
-/// - Non-durable runs, other brokers and federated architectures: MQTT allows them further QoS 1 copies,
-///   and they acknowledge a message before they route it.
-/// - Messages that their publisher sent again, and wills, which checker 29 counts.
-/// - Copies with RETAIN, which checker 28 counts.
-/// - Topics that a shared or inherited subscription matches: a group passes older messages on.
+/// - Runs that may lose acknowledged data, other brokers and federated architectures: MQTT allows them
+///   further QoS 1 copies, and they acknowledge a message before they route it.
+/// - Messages that their publisher sent again, and will messages, whose copies `WillSent` (checker 29)
+///   counts.
+/// - Copies with RETAIN, which `RetainHandling` (checker 28) counts.
+/// - Topics that a shared subscription matches, because a group redelivers older messages. Topics that a
+///   subscription of a possibly resumed earlier session matches.
 /// - A resend after PUBACK, unless the old connection answered a later request and ended with 0x8E while
-///   leaders, links and nodes were stable: progress is written lazily. This needs the simulator's exact time.
+///   leaders, links and nodes were stable: the broker persists acknowledgements lazily. Only simulated runs
+///   are timed exactly enough for this check.
 pub(in crate::checkers) const NO_EXTRA_DELIVERY: Checker = Checker {
     number: 66,
     name: "NoExtraDelivery",
@@ -33,7 +36,7 @@ fn first_extra(model: &Model<'_>) -> Option<Violation> {
             let message = model.published.get(&delivery.tag?)?;
             let is_special = |sub: &Sub<'_>| (sub.is_shared() || sub.carried) && sub.matches(&message.topic);
             let is_plain = is_judged!("live deliveries",
-                message.sent.len() > 1 || message.will_of.is_some() => "a will, or the publisher resent it",
+                message.sent.len() > 1 || message.will_of.is_some() => "the message is a will or was resent",
                 subs.iter().any(is_special) => "a shared or inherited subscription matches",
             );
             match delivery.copy {

@@ -1,4 +1,4 @@
-//! No message is missing before a later message of its publisher.
+//! Checks for gaps: a session that receives a message has also received its publisher's earlier messages.
 
 use super::if_ordered;
 use super::stability::Stability;
@@ -12,14 +12,15 @@ use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Exemptions:
-/// - Non-durable runs, other brokers and federated architectures: they may lose or reorder messages.
-/// - A message with a recorded reason, which checker 2 judges, that was refused, or that may have
+/// - Runs that may lose acknowledged data, other brokers and federated architectures: they may lose or
+///   reorder messages.
+/// - A message that has a recorded drop reason (which `NoSilentDrop` verifies), was refused, or may have
 ///   expired before the later message arrived.
-/// - A message whose publisher or subscriber may have lacked the right to it.
-/// - A session whose matching subscriptions are shared, inherited or changing, or that has No Local and
-///   published the message: the message may not have been routed to the session.
-/// - A QoS 0 delivery, unless both messages used the same two connections, and leaders, links and nodes
-///   were stable in between: QoS 0 is never resent. This needs the simulator's exact time.
+/// - A message whose publisher or subscriber may have lacked the permission for its topic.
+/// - A session whose matching subscriptions are shared, changing or from an earlier session, or that has No
+///   Local and published the message: the message may not have been routed to the session.
+/// - A QoS 0 delivery, unless both messages used the same two connections, and leaders, links and nodes were
+///   stable in between: QoS 0 is never resent. Only simulated runs are timed exactly enough for this check.
 /// - A QoS 0 delivery followed by 200 messages for the same session, within a second and before the later
 ///   message arrived: a leader buffers only 256 for a session that changes gateways.
 pub(in crate::checkers) const NO_GAP: Checker = Checker {
@@ -50,10 +51,11 @@ fn first_gap(model: &Model<'_>) -> Option<Violation> {
             let later = &model.published[&delivery.tag?];
             let (sub, qos) = claim(model, session, subs, missing, delivery.place)?;
             let is_due = is_judged!(MESSAGES,
-                !is_accepted_before(model, missing, later) => "the broker may not have accepted it first",
-                is_excused(model, session, missing, delivery.place) => "it was dropped, or may have expired",
+                !is_accepted_before(model, missing, later) => "the acceptance order is unknown",
+                is_excused(model, session, missing, delivery.place)
+                    => "the message was dropped, or may have expired",
                 qos == Qos::AtMostOnce && !is_qos0_due(model, &stability, subs, missing, later, delivery)
-                    => "QoS 0 during a fault or a reconnect",
+                    => "a QoS 0 message may be lost in a fault or a reconnect",
             );
             is_due.then(|| {
                 let what = format!(
@@ -136,8 +138,8 @@ fn is_excused(
         || model.reasons(session.client_id, message.tag).next().is_some()
 }
 
-/// Whether `message` had to arrive even with QoS 0, because it took the same fault-free path as `later`,
-/// which `delivery` brought.
+/// Whether `message` had to arrive even with QoS 0, because it took the same fault-free path as the message
+/// `later`, which arrived as `delivery`.
 fn is_qos0_due(
     model: &Model<'_>,
     stability: &Stability,

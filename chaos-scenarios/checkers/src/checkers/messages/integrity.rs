@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 /// Exemptions:
 /// - `$SYS` messages, and messages whose topic alias cannot be resolved.
-/// - The properties of wills, and of deliveries in MQTT 3.1.1 or between bridged sites.
+/// - The properties of will messages, and of deliveries in MQTT 3.1.1 or between bridged clusters.
 pub(in crate::checkers) const UNALTERED: Checker = Checker {
     number: 76,
     name: "Unaltered",

@@ -1,7 +1,8 @@
 //! Exact delivery: a session receives each publisher's messages unaltered, without gaps or extras.
 //!
-//! These checkers need neither a session that is at rest nor a calm run, because a later delivery
-//! proves that the earlier ones were due. Most rely on guarantees of this broker that go beyond MQTT.
+//! These checkers also work during faults and for sessions that are still busy at the end, because a later
+//! delivery proves that the earlier ones were due. Most rely on guarantees of this broker that go beyond
+//! MQTT.
 
 mod context;
 mod extras;

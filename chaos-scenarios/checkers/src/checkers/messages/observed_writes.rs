@@ -1,4 +1,4 @@
-//! Infers when writes of retained messages took effect, including writes that get no acknowledgement.
+//! Infers when retained publishes took effect, including those that get no acknowledgement.
 
 use super::has_ordered_topics;
 use crate::model::{Model, RecordIndex, Write};
@@ -10,7 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// With a lower limit on retained bytes, a retained QoS 0 message may be delivered but not stored.
 const AMPLE_BYTES: u64 = 16 << 20;
 
-/// The writes of each topic, with `acknowledged` set to the earliest proof that the write was committed.
+/// The retained publishes (writes) of each topic, with `acknowledged` set to the earliest proof that the
+/// write was committed.
 ///
 /// The broker delivers a retained message only after it has stored the message, and it commits the publishes
 /// of one connection to one topic in order. So a delivery proves a write, and so does the acknowledgement of

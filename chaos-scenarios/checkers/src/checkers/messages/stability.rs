@@ -1,4 +1,4 @@
-//! Periods in which the paths between nodes were stable, so that the broker loses not even QoS 0.
+//! Finds the periods in which leaders, links and nodes were stable, so that even QoS 0 messages must arrive.
 
 use crate::model::{Model, Window};
 use broker_core::event::Event;
@@ -14,8 +14,8 @@ const AFTER_FAULT: Duration = Duration::from_millis(3_200);
 /// The time in which all nodes learn of a new leader or link, and resend their requests.
 const AFTER_CHANGE: Duration = Duration::from_millis(1_500);
 
-/// The longest time that a session's move to another gateway may take, because a leader waits only one
-/// second. The move takes at most five trips between nodes and four syncs.
+/// The longest time in which a session can move to another gateway without losing QoS 0 messages, which the
+/// shard leader buffers for only one second. The move takes at most five network hops and four fsyncs.
 const HANDOVER_US_MAX: u64 = 800_000;
 
 /// The periods in which a leader, a link or a node was unreliable.

@@ -1,4 +1,5 @@
-//! Tests of the exact-delivery checkers and of observed writes, on hand-built histories.
+//! Tests of the exact-delivery checkers and of when retained publishes count as committed, on hand-built
+//! histories.
 
 use super::{NO_EXTRA_DELIVERY, NO_GAP};
 use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1};

@@ -1,5 +1,6 @@
 //! The invariants of the broker's internal state. The simulator's state monitor checks them while a run
-//! proceeds, and these checkers report its finding. Other engines have no monitor, so their runs always pass.
+//! proceeds, and these checkers report its finding. Runs outside the simulator have no monitor, so they
+//! always pass.
 
 #[cfg(test)]
 mod tests;
@@ -12,15 +13,16 @@ use broker_core::ids::ShardId;
 use broker_core::membership::META;
 use sim::history::{StateInvariant, What};
 
-/// The number of the first checker in this module.
+/// The invariant number (see `docs/reference/invariants.md`) of the first checker in this module.
 const FIRST: u8 = 54;
 
 /// The number of earlier crashes, elections and snapshot transfers that a violation cites.
 const CONTEXT_RECORDS: usize = 5;
 
 /// Exemptions:
-/// - Log indexes between two comparisons. A replica is compared after a restart, after an installed snapshot,
-///   at the end of the run, and every 64 entries plus 4 for each of its sessions and messages.
+/// - Log indexes between two comparisons. A replica is compared with a replay of the log after a restart,
+///   after an installed snapshot, at the end of the run, and every 64 entries plus 4 for each of its sessions
+///   and messages.
 pub(super) const REPLICAS_AGREE: Checker = Checker {
     number: FIRST,
     name: "ReplicasAgree",
@@ -44,7 +46,8 @@ pub(super) const SNAPSHOT_RESTORES: Checker = Checker {
 ///   with a leader at most every 300 ms.
 /// - A leader that lacks an entry which another replica has applied.
 /// - Volatile Raft state between two checks, which are 0.1 s apart.
-/// - Copies of sessions while their home shard has operations in transit, or a backup is being loaded.
+/// - Other shards' copies of a session, while the shard that owns it has requests to them in transit, or a
+///   backup is being loaded.
 pub(super) const STATE_CONSISTENT: Checker = Checker {
     number: FIRST + 2,
     name: "StateConsistent",
@@ -55,7 +58,7 @@ pub(super) const STATE_CONSISTENT: Checker = Checker {
 
 /// Exemptions:
 /// - Pre-votes.
-/// - The logs of a voter and its candidate, if the term or a later one already has a leader.
+/// - A vote for a candidate with an outdated log, if the term or a later one already has a leader.
 pub(super) const ELECTION_SAFETY: Checker = Checker {
     number: FIRST + 3,
     name: "ElectionSafety",
@@ -65,12 +68,12 @@ pub(super) const ELECTION_SAFETY: Checker = Checker {
 };
 
 /// Exemptions:
-/// - The entries in a leader's appends, pre-votes, and acknowledgements of snapshot pieces.
+/// - The entries in a leader's appends, pre-votes, and acknowledgements of snapshot chunks.
 /// - A message whose sender has synced a later term.
 pub(super) const DURABLE_BEFORE_SEND: Checker = Checker {
     number: FIRST + 4,
     name: "DurableBeforeSend",
-    statement: "a Raft message leaves only after the term, the vote and the entries that it claims are synced",
+    statement: "a Raft message is sent only after the term, the vote and the entries that it reports are synced to disk",
     clause: "Raft",
     check: |model| finding(model, StateInvariant::DurableBeforeSend),
 };
@@ -96,12 +99,13 @@ pub(super) const DURABLE_COMMIT: Checker = Checker {
 };
 
 /// Exemptions:
-/// - Most syncs. A power loss and a recovery are simulated on a copy of the disk only at the 1st, 2nd, 4th,
-///   8th ... occasion. An occasion is a stored snapshot, or a sync that leaves unsynced data.
+/// - Most fsyncs, because recovery is only sampled. A power loss and a recovery are simulated on a copy of
+///   the disk at the 1st, 2nd, 4th, 8th ... time that a node stores a snapshot or an fsync leaves unsynced
+///   data.
 /// - Most prefixes of a member's WAL. A second broker instance is started from up to eight prefixes in each
 ///   run, mostly next to an installed snapshot, a removed replica, a truncation or the middle of an append.
-/// - Most power losses within a WAL operation. Each run tries a sample of them, just before a sync.
-/// - The fallback to the older snapshot, except after the 2nd, 5th, 17th ... snapshot of a node.
+/// - Most power losses within a WAL operation. Each run simulates a sample of them, just before an fsync.
+/// - Recovery from the previous snapshot is tested only after the 2nd, 5th, 17th ... snapshot of a node.
 pub(super) const RECOVERY_COMPLETE: Checker = Checker {
     number: FIRST + 7,
     name: "RecoveryComplete",
@@ -116,7 +120,7 @@ pub(super) const RECOVERY_COMPLETE: Checker = Checker {
 pub(super) const MEMBERSHIP_AGREES: Checker = Checker {
     number: FIRST + 8,
     name: "MembershipAgrees",
-    statement: "each replica's Raft membership follows from the committed changes, a voter keeps its replica, a leader is a voter and promotes only caught-up learners, and each version of the directory is the same on all nodes, follows from the earlier ones and settles only committed configurations",
+    statement: "each replica's Raft membership follows from the committed changes, a voter keeps its replica, a leader is a voter and promotes only caught-up learners, and each version of the cluster directory is the same on all nodes, follows from the earlier ones and marks a replica move as complete only after it is committed",
     clause: "ours",
     check: |model| finding(model, StateInvariant::MembershipAgrees),
 };
@@ -134,16 +138,16 @@ pub(super) const REPLICAS_CATCH_UP: Checker = Checker {
 };
 
 /// Exemptions:
-/// - Those of `ReplicasCatchUp`.
-/// - The state of a former gateway may stay 11 s longer, for its lease.
+/// - The exemptions of `ReplicasCatchUp`.
+/// - A leader may keep the state of a former gateway 11 s longer, until that gateway's lease expires.
 /// - While a group's quorum needs a replica that is receiving a snapshot. `ReplicasCatchUp` requires that
 ///   the transfer progresses.
 /// - A replica move whose target is down or is catching up.
-/// - In federated architectures, all but deadlines and compaction.
+/// - In federated architectures, only deadlines and compaction are checked.
 pub(super) const NO_LEAK: Checker = Checker {
     number: FIRST + 10,
     name: "NoLeak",
-    statement: "after all faults end, no request, outbox operation, passed deadline, overdue compaction, replica move, leadership transfer or outdated directory, and no state of a closed connection, removed replica or former gateway, stays for 4 s (1 s on a single node)",
+    statement: "after all faults end, no client request, request between shards, passed deadline, overdue compaction, replica move, leadership transfer or outdated directory, and no state of a closed connection, removed replica or former gateway, stays for 4 s (1 s on a single node)",
     clause: "ours",
     check: |model| finding(model, StateInvariant::NoLeak),
 };

@@ -3,7 +3,7 @@ use broker_core::time::Instant;
 use sim::history::{ClientNo, Closer, Publish, Tag};
 use sim::scenario::{AccessAction, AccessList, AccessRule};
 
-/// Alice sends Bob a message that lives for 5 s while he is away. Bob is back after `away_ms`.
+/// Alice sends Bob a message that expires in 5 s while he is offline. Bob reconnects after `away_ms`.
 fn bob_was_away(away_ms: u64) -> (HistoryBuilder, ClientNo, Tag) {
     let mut builder = HistoryBuilder::new();
     let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));

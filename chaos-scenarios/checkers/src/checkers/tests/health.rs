@@ -9,7 +9,7 @@ use sim::history::{NodeDown, What};
 const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 const LEADER: NodeId = NODES[0];
 
-/// The report of a node that is linked to `linked`, and names the same leader for all groups.
+/// The health report of a node that is linked to `linked`, and names the same leader for all groups.
 fn report(node: NodeId, linked: &[NodeId], leader: Option<NodeId>) -> Health {
     let directory = Directory::bootstrap(1, 3, NODES.map(|node| (node, Member::plain(node, ""))).into());
     let mut health = Health::from_links(node, &directory, |peer| linked.contains(&peer));

@@ -64,7 +64,7 @@ fn who_leaves_before_the_level_rises_or_joins_after_it_is_not_asked() {
 
 #[test]
 fn a_level_falls_back_only_where_writes_may_be_lost() {
-    // A sync takes 3 ms at most.
+    // The fsync that persists the feature level takes at most 3 ms.
     for (why, after_ms, may_fall) in [
         (NodeDown::Killed, 3, true),
         (NodeDown::Killed, 4, false),

@@ -1,7 +1,7 @@
 use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1, QOS2};
 use sim::history::{Ack, ClientNo, Closer, NodeDown, Packet, Publish, Subscription, Tag};
 
-/// Bob has not answered two messages. He loses his connection and comes back.
+/// Bob has not acknowledged two messages. He loses his connection and reconnects.
 fn bob_is_back() -> (HistoryBuilder, ClientNo, [Tag; 2]) {
     let mut builder = HistoryBuilder::new();
     let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));

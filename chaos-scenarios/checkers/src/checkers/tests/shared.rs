@@ -105,8 +105,8 @@ fn a_member_that_ended_excuses_the_loss_of_qos_2_only() {
         builder.ends();
         match excused {
             true => builder.holds(&[1, 2]),
-            // The message reached Bob, although he did not acknowledge it. Carol must receive only the
-            // messages that reached no other member.
+            // A loss is not reported: the message reached one member of the group (Bob), although he did not
+            // acknowledge it.
             false => builder.holds(&[1]),
         }
     }
