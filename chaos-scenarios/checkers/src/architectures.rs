@@ -12,11 +12,11 @@ use sim::scenario::Architecture as Kind;
 /// A broker architecture.
 #[derive(Clone, Copy, Debug)]
 pub struct Architecture {
-    /// Its name on the command line and in the configuration.
+    /// The architecture's name on the command line and in the configuration.
     pub name: &'static str,
-    /// The simulator's configuration for it.
+    /// The simulator's configuration for the architecture.
     pub kind: Kind,
-    /// Its known limitations.
+    /// The architecture's known limitations.
     pub shortcomings: &'static [Shortcoming],
 }
 
@@ -25,24 +25,26 @@ pub struct Architecture {
 pub struct Shortcoming {
     /// The limitation, in one sentence.
     pub what: &'static str,
-    /// The invariants that it can violate, by their numbers in `docs/reference/invariants.md`. A single run
-    /// may violate some of them, or none.
+    /// The invariants that the limitation can violate, by their numbers in `docs/reference/invariants.md`. A
+    /// single run may violate some of them, or none.
     pub breaks: &'static [u8],
-    /// The condition under which it exempts a violation.
+    /// The condition under which the limitation excuses an invariant violation.
     pub when: Occasion,
 }
 
-/// The condition under which a limitation exempts a violation.
+/// The condition under which an architecture's known limitation excuses an invariant violation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Occasion {
-    /// At any time.
+    /// A violation is excused at any time.
     Always,
-    /// For messages published during, or just before, a disruption between nodes.
-    Unrest,
-    /// At any time after a disruption between nodes. The violation may appear only when a client changes
+    /// A violation is excused if its message was published during, or just before, a disruption between
     /// nodes.
+    Unrest,
+    /// A violation is excused at any time after a disruption between nodes, because it may appear only when a
+    /// client moves to another node.
     Apart,
-    /// For messages published before the subscription could propagate to the other nodes.
+    /// A violation is excused if its message was published before the subscription could propagate to the
+    /// other nodes.
     Untold,
 }
 
@@ -116,7 +118,8 @@ const RETAINED: Shortcoming = Shortcoming {
     when: Occasion::Always,
 };
 
-/// Effects of resending after a broken link. MQTT allows the QoS 1 duplicates.
+/// A node resends messages after a link breaks, so they can arrive late or twice. MQTT allows the QoS 1
+/// duplicates.
 const TWICE: Shortcoming = Shortcoming {
     what: "a message in transit on a link that breaks arrives late or expired, and QoS 1 may be duplicated",
     breaks: &[15, 28, 29, MESSAGE_EXPIRY],

@@ -13,23 +13,26 @@ use crate::coverage::{CASES_PREFIX, Coverage};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-/// The label of a case that was checked, in the place of an exemption's name.
+/// The outcome label of a case that a checker verified. A skipped case is labelled with the name of its
+/// exemption instead.
 const JUDGED: &str = "judged";
 
-/// The kind of case under which a run is counted if a checker skips all of it.
+/// The label under which a run is counted if a checker skips the whole run.
 const RUNS: &str = "whole runs";
 
-/// The fewest cases of each kind that a checker must judge in the full campaigns.
+/// The fewest cases of each kind (deliveries, requests, ...) that a checker must verify in the full
+/// campaigns.
 const JUDGED_MIN: u64 = 4;
 
 thread_local! {
-    /// The running checker's counts: the kind of case, its exemption or [`JUDGED`], and how often it
-    /// occurred.
+    /// The running checker's counters. Each holds the kind of case (such as deliveries), the outcome (an
+    /// exemption's name or [`JUDGED`]), and the number of such cases.
     static COUNTS: RefCell<Vec<(&'static str, &'static str, u64)>> = const { RefCell::new(Vec::new()) };
 }
 
-/// Counts one case that a checker has met. Evaluates to `true` if the checker must judge it, which is when no
-/// exemption's condition holds. Otherwise the case is counted under the first such exemption.
+/// Counts one case, such as a delivery, for the running checker. Evaluates to `true` if no
+/// `condition => exemption` pair applies, so that the checker must verify the case. Otherwise the case is
+/// counted under the first exemption that applies.
 macro_rules! is_judged {
     ($kind:expr $(, $condition:expr => $exemption:expr)* $(,)?) => {
         $crate::cases::count_one($kind, $(if $condition { Some($exemption) } else)* { None })
@@ -37,18 +40,18 @@ macro_rules! is_judged {
 }
 pub(crate) use is_judged;
 
-/// Counts one case, and returns whether it is judged.
+/// Counts one case for the running checker. Returns `true` if the case has no exemption and must be verified.
 pub(crate) fn count_one(kind: &'static str, exemption: Option<&'static str>) -> bool {
     count(kind, exemption, 1);
     exemption.is_none()
 }
 
-/// Counts one judged case.
+/// Counts one case, such as a delivery, that the running checker has verified.
 pub(crate) fn judged(kind: &'static str) {
     count(kind, None, 1);
 }
 
-/// Counts one exempt case.
+/// Counts one case, such as a delivery, that the running checker skips because of `exemption`.
 pub(crate) fn exempt(kind: &'static str, exemption: &'static str) {
     count(kind, Some(exemption), 1);
 }
@@ -58,7 +61,8 @@ pub(crate) fn exempt_run(exemption: &'static str) {
     exempt(RUNS, exemption);
 }
 
-/// Counts several cases, which are judged unless they have an exemption.
+/// Adds `cases` to the running checker's counter for `kind`: as skipped if there is an `exemption`, otherwise
+/// as verified.
 pub(crate) fn count(kind: &'static str, exemption: Option<&'static str>, cases: usize) {
     let outcome = exemption.unwrap_or(JUDGED);
     COUNTS.with_borrow_mut(|counts| {
@@ -71,7 +75,8 @@ pub(crate) fn count(kind: &'static str, exemption: Option<&'static str>, cases: 
     });
 }
 
-/// Calls `check`, and adds the cases that it counts to those of `checker` in `coverage`.
+/// Runs `check`, and stores in `coverage`, under the name of `checker`, how many cases it verified or
+/// exempted.
 pub(crate) fn record<T>(checker: &Checker, coverage: &mut Coverage, check: impl FnOnce() -> T) -> T {
     COUNTS.take();
     let result = check();
@@ -87,13 +92,13 @@ pub(crate) fn record<T>(checker: &Checker, coverage: &mut Coverage, check: impl 
 pub struct Cases<'c> {
     /// The checker.
     pub checker: &'static Checker,
-    /// The kind of case, in the plural.
+    /// The plural name of the checked items, such as "deliveries".
     pub kind: &'c str,
     outcomes: &'c BTreeMap<String, u64>,
 }
 
 impl<'c> Cases<'c> {
-    /// The cases in `coverage`, in the order of the checkers' numbers.
+    /// The counts of verified and exempt cases that `coverage` holds, ordered by checker number.
     pub fn all(coverage: &'c Coverage) -> Vec<Self> {
         let all = coverage.faults.iter().filter_map(|(key, outcomes)| {
             let (name, kind) = key.strip_prefix(CASES_PREFIX)?.split_once(": ")?;
@@ -113,7 +118,7 @@ impl<'c> Cases<'c> {
         self.kind == RUNS
     }
 
-    /// The number of judged cases.
+    /// The number of cases that the checker verified against its invariant.
     pub fn judged(&self) -> u64 {
         self.outcomes.get(JUDGED).copied().unwrap_or(0)
     }

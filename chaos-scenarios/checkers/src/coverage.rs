@@ -9,7 +9,8 @@ use sim::history::{ClientNo, History, Packet, Qos, What};
 use sim::scenario::Scenario;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// For this long after a restart or an election, a fault counts as following that event.
+/// A fault that begins within this time after a node restart or an election is counted in the protocol phase
+/// "node just up" or "leader just new".
 const RECENT: Duration = Duration::from_millis(500);
 
 /// The protocol phases in which a fault can begin. The names are keys in result files.
@@ -59,7 +60,7 @@ const PACKETS: [&str; 26] = [
 /// The start of the keys in [`Coverage::faults`] that hold latency histograms.
 pub(crate) const HISTOGRAM_PREFIX: &str = "latency: ";
 
-/// The start of the keys in [`Coverage::faults`] that hold the judged and exempt cases of a checker.
+/// The prefix of the keys in [`Coverage::faults`] that count the cases which a checker verified or exempted.
 pub(crate) const CASES_PREFIX: &str = "cases: ";
 
 /// The coverage of one run, or of many runs together.
@@ -67,8 +68,9 @@ pub(crate) const CASES_PREFIX: &str = "cases: ";
 pub struct Coverage {
     /// The count of each packet type. Refusals and errors are listed with their reason code.
     pub packets: BTreeMap<String, u64>,
-    /// For each fault kind, its count by the protocol phase at its start. A key that starts with `latency: `
-    /// holds a histogram instead, and one that starts with `cases: ` the judged and exempt cases of a checker.
+    /// For each fault kind, how often it began in each protocol phase. The map also stores two other things:
+    /// latency histograms under keys that start with `latency: `, and each checker's counts of verified and
+    /// exempt cases under keys that start with `cases: `.
     pub faults: BTreeMap<String, BTreeMap<String, u64>>,
 }
 
@@ -115,7 +117,8 @@ impl Coverage {
         self.breadth() > before
     }
 
-    /// The number of distinct covered items.
+    /// The number of distinct packet types, plus the number of distinct pairs of fault kind and protocol
+    /// phase.
     fn breadth(&self) -> usize {
         let is_fault = |name: &str| !name.starts_with(HISTOGRAM_PREFIX) && !name.starts_with(CASES_PREFIX);
         let faults = self.faults.iter().filter(|(name, _)| is_fault(name));

@@ -14,14 +14,16 @@ use broker_core::time::{Duration, Instant};
 use sim::scenario::FaultKind;
 use std::fmt;
 
-/// The fewest samples with which the median and the 99th percentile are judged.
+/// The fewest samples needed to check the median, and the 99th percentile, against their bounds.
 const SAMPLES_MIN: [u64; 2] = [50, 1_000];
 const PERCENTS: [u64; 2] = [50, 99];
 /// The most response times of one kind that a run contributes, so that no run dominates.
 const RESPONSES_PER_RUN: usize = 8;
-/// Failovers are sampled only if a commit takes at most this long, because their bounds do not scale with it.
+/// Failover times are sampled only in runs whose Raft commits take at most this long, because the failover
+/// bounds are fixed and do not grow with the commit latency.
 const COMMIT_MAX: Duration = Duration::from_millis(150);
-/// A response counts as healthy if nothing was impaired for this long before the request.
+/// A response time counts as fault-free only if no node or link was impaired for this long before the
+/// request.
 const QUIET: Duration = Duration::from_secs(1);
 
 /// A measured quantity.
@@ -114,7 +116,8 @@ impl fmt::Display for Distribution {
     }
 }
 
-/// Adds the samples of a run. Only the simulator's runs have any.
+/// Adds a run's failover, leadership transfer and fault-free response times to the histograms in `coverage`.
+/// Only simulated runs provide samples.
 #[doc(hidden)]
 pub fn sample(model: &Model<'_>, coverage: &mut Coverage) {
     let Some(availability) = Availability::new(model) else { return };

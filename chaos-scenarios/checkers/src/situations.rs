@@ -130,7 +130,8 @@ pub fn names_of_cluster() -> impl Iterator<Item = &'static str> {
 /// families. It is at least 1.
 #[doc(hidden)]
 pub fn minimum_runs(name: &str, runs: u64) -> u64 {
-    // Require only 1 run in 1,000, because a single scenario family gets about 5 in 1,000.
+    // A coverage point that is derived from the history must be reached in only 1 of 1,000 runs, because it
+    // may need one scenario family, and each family gets about 5 of 1,000 runs.
     let of_history = || names().chain(names_of_cluster()).any(|known| known == name).then_some(1);
     let per_mille = markers::minimum_per_mille(name).or_else(of_history).unwrap_or(0);
     (runs * per_mille / 1_000).max(1)
@@ -291,7 +292,7 @@ fn wills_after_crash(model: &Model<'_>) -> usize {
     after.count()
 }
 
-/// Messages to a shared group that two members received.
+/// Counts the messages that were delivered to more than one member of a shared subscription.
 fn moved(model: &Model<'_>) -> usize {
     let mut holders: BTreeMap<sim::history::Tag, Vec<&str>> = BTreeMap::new();
     for (life, subs, deliveries) in model.sessions() {

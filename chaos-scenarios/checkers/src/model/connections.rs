@@ -18,15 +18,15 @@ pub const TAKEN_OVER: u8 = 0x8e;
 /// One connection.
 #[derive(Debug)]
 pub struct Conn<'a> {
-    /// Its number.
+    /// The connection's identifier.
     pub id: ConnId,
-    /// The client that opened it.
+    /// The client that opened the connection.
     pub client: ClientNo,
-    /// The node that it leads to.
+    /// The node that the client connected to.
     pub node: NodeId,
-    /// The record of its opening.
+    /// The index of the history record in which the client opened the connection.
     pub opened: RecordIndex,
-    /// When it was opened.
+    /// When the client opened the connection.
     pub opened_at: Instant,
     /// The CONNECT, with its record and time.
     pub connect: Option<(RecordIndex, Instant, &'a Connect)>,
@@ -34,11 +34,11 @@ pub struct Conn<'a> {
     pub connack: Option<(RecordIndex, Instant, &'a ConnAck)>,
     /// The DISCONNECT that the client sent.
     pub left: Option<(RecordIndex, &'a Disconnect)>,
-    /// Whether the broker surely received that DISCONNECT.
+    /// Whether the broker certainly received the client's DISCONNECT.
     pub goodbye_heard: bool,
     /// The DISCONNECT that the broker sent.
     pub dismissed: Option<(RecordIndex, &'a Disconnect)>,
-    /// The record and the time of its close, and the closing party.
+    /// The history record and the time of the connection's close, and the side that closed it.
     pub closed: Option<(RecordIndex, Instant, Closer)>,
     /// A time at which the broker surely still held the connection: the time at which the client
     /// sent the last request that was answered.
@@ -50,7 +50,7 @@ pub struct Conn<'a> {
     pub heard_at: Option<Instant>,
     /// Whether CONNACK reported a timeout, which leaves the outcome of the CONNECT open.
     pub put_off: bool,
-    /// The indexes of all its records, in ascending order.
+    /// The indexes of all history records of this connection, in ascending order.
     pub places: Vec<RecordIndex>,
 }
 
@@ -71,7 +71,7 @@ impl<'a> Conn<'a> {
         self.connack.filter(|(_, _, connack)| connack.reason == 0).map(|(place, _, _)| place)
     }
 
-    /// Whether it was accepted with Session Present.
+    /// Whether the broker accepted the connection with Session Present set.
     pub fn resumed(&self) -> bool {
         self.connack.is_some_and(|(_, _, connack)| connack.reason == 0 && connack.session_present)
     }
@@ -101,7 +101,7 @@ impl<'a> Conn<'a> {
         self.dismissed.is_some_and(|(told, sent)| told > place && sent.reason == TAKEN_OVER)
     }
 
-    /// Whether it speaks MQTT 5.0.
+    /// Whether the connection uses MQTT 5.0.
     pub fn is_v5(&self) -> bool {
         self.connect.is_some_and(|(_, _, connect)| connect.version == Version::V5)
     }
@@ -111,7 +111,7 @@ impl<'a> Conn<'a> {
         self.connect.map_or(u16::MAX, |(_, _, connect)| connect.receive_max)
     }
 
-    /// Whether it was open at `place`, as its client saw it.
+    /// Whether the client considered the connection open at the history record `place`.
     pub fn open_at(&self, place: RecordIndex) -> bool {
         self.opened <= place && self.closed.is_none_or(|(closed, _, _)| place < closed)
     }
@@ -128,8 +128,9 @@ impl<'a> Conn<'a> {
         ground.settles_at(self.noticed_at(ground)?)
     }
 
-    /// When the session surely counted as detached, which means without a connection. This is known only if
-    /// no fault was active from the end of the connection until `until`. Otherwise see [`Conn::settled_at`].
+    /// The time by which the broker had certainly marked the session as disconnected. `None` unless the run
+    /// was free of faults from the end of the connection to `until`; [`Conn::settled_at`] also allows for
+    /// faults.
     pub fn detached_at(&self, ground: &FaultTimeline<'_>, until: Instant) -> Option<Instant> {
         let (_, closed_at, _) = self.closed?;
         // A node that went down lost the connection before its client noticed.

@@ -1,4 +1,5 @@
-//! The deliveries to each session lifetime: first copies, resends, and further copies.
+//! The PUBLISH packets that each session received, classified as first deliveries, retransmissions and
+//! duplicates.
 
 use super::{LifetimeId, Model, RecordIndex};
 use broker_core::ids::ConnId;
@@ -8,36 +9,35 @@ use std::collections::{BTreeMap, BTreeSet};
 /// One PUBLISH that a client processed.
 #[derive(Clone, Debug)]
 pub struct Delivery<'a> {
-    /// The record at which the client processed it.
+    /// The index of the history record in which the client processed the PUBLISH.
     pub place: RecordIndex,
-    /// The connection that it came on.
+    /// The connection on which the PUBLISH arrived.
     pub conn: ConnId,
-    /// The client of the scenario that received it.
+    /// The simulated client that received the PUBLISH.
     pub client: ClientNo,
     /// The packet.
     pub publish: &'a Publish,
-    /// The message; `None` for an empty payload.
+    /// The tag in the payload that identifies the message; `None` for an empty payload.
     pub tag: Option<Tag>,
-    /// Whether it is a first copy, a resend or a further copy.
+    /// Whether the PUBLISH is the message's first delivery, a retransmission or a duplicate.
     pub copy: Copy,
-    /// Whether it may be a retained message that a SUBSCRIBE asked for. Such a message has RETAIN
-    /// set.
+    /// Whether the PUBLISH has RETAIN set, and so may be a retained message that a SUBSCRIBE asked for.
     pub retained: bool,
 }
 
 /// The relation of a PUBLISH to the earlier deliveries of its session lifetime.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Copy {
-    /// The first copy of its message of this kind (live or retained).
+    /// The first delivery of the message to the session. Deliveries with and without RETAIN count separately.
     First,
-    /// A resend in an exchange that this session lifetime had begun. It has the same identifier and message,
-    /// QoS 1 or 2, and the exchange was not seen to end.
+    /// A retransmission of a QoS 1 or 2 PUBLISH to the same session, with the same packet identifier and
+    /// message. The broker may not have seen the client's final acknowledgement.
     Resend {
-        /// The record at which the exchange began.
+        /// The index of the history record of the original PUBLISH.
         of: RecordIndex,
     },
-    /// A further copy of a message that this session lifetime already had. It is neither the first copy nor a
-    /// resend.
+    /// A duplicate: the session had already received the message, and this PUBLISH is not a retransmission of
+    /// that delivery.
     Further {
         /// The record of the first copy.
         of: RecordIndex,
@@ -45,7 +45,7 @@ pub enum Copy {
 }
 
 impl Delivery<'_> {
-    /// Whether the delivery began an exchange, rather than repeating one.
+    /// Whether the delivery is a new PUBLISH, rather than a retransmission.
     pub fn begins(&self) -> bool {
         !matches!(self.copy, Copy::Resend { .. })
     }
@@ -62,7 +62,7 @@ pub(super) fn read<'a>(model: &Model<'a>) -> Vec<Vec<Delivery<'a>>> {
     model.lives.iter().map(|life| read_life(model, &life.conns)).collect()
 }
 
-/// An exchange that the broker began with a client.
+/// A QoS 1 or 2 delivery to a client, remembered in order to recognize its retransmissions.
 struct Exchange {
     tag: Option<Tag>,
     place: RecordIndex,

@@ -13,22 +13,22 @@ use sim::history::{ClientNo, History, NodeDown, What};
 use sim::scenario::{Architecture, FaultKind, Scenario};
 use std::collections::BTreeMap;
 
-/// After a crash, the broker may date a session's disconnect up to this much too late. It knows the moment of
-/// the crash only from the last entry on disk (`docs/internals/shards.md`).
+/// After a crash, the broker may record a session's disconnect time up to this much too late, because it
+/// estimates the time of the crash from the last log entry on disk (`docs/internals/shards.md`).
 pub const LATE_DETACH: Duration = Duration::from_secs(10);
 
 /// How long a cluster must be free of faults until every earlier change has reached all nodes. This is longer
 /// than a gateway's lease and an election together.
 pub const SETTLING: Duration = Duration::from_secs(12);
 
-/// How long an undisturbed cluster takes to tell every shard what one shard has decided, elections
-/// included.
+/// How long a fault-free cluster takes, elections included, to propagate one shard's committed change to all
+/// other shards.
 const CATCHING_UP: Duration = Duration::from_secs(3);
 
 /// How long nodes take to elect new leaders after a disturbance.
 const ELECTION: Duration = Duration::from_secs(5);
 
-/// The conditions of a run, as far as a checker may know them.
+/// The faults, node downtimes and clock errors of a run, for use by the checkers.
 #[derive(Debug)]
 pub struct FaultTimeline<'a> {
     scenario: &'a Scenario,
@@ -41,7 +41,7 @@ pub struct FaultTimeline<'a> {
     /// When the nodes of a cluster were disturbed: by faults, by nodes that were down, by links
     /// that came up or broke, or by a change of leader. Unordered. Empty for a single node.
     disturbances: Vec<(Instant, Instant)>,
-    /// Each time that a node was down: the node, the beginning and the end.
+    /// Each downtime of a node: the node, when it went down, and when it was up again.
     outages: Vec<(NodeId, Instant, Instant)>,
     /// When the gateway removed each connection. Empty unless the access rules change during the run.
     pub(super) gateway_closes: BTreeMap<ConnId, Instant>,
@@ -67,7 +67,8 @@ pub struct Window<'a> {
 }
 
 impl Window<'_> {
-    /// Whether the fault makes the operator move replicas.
+    /// Whether the fault is an operator action that moves replicas, such as adding, removing or draining a
+    /// node.
     pub(crate) fn changes_membership(&self) -> bool {
         changes_membership(self.kind)
     }
@@ -76,13 +77,13 @@ impl Window<'_> {
 /// A node that went down.
 #[derive(Debug)]
 pub struct Down<'a> {
-    /// The index of the record.
+    /// The index of the history record that reports the node as down.
     pub place: RecordIndex,
-    /// The time.
+    /// When the node went down.
     pub at: Instant,
-    /// The node.
+    /// The node that went down.
     pub node: NodeId,
-    /// The reason.
+    /// Why the node went down.
     pub why: &'a NodeDown,
 }
 
@@ -143,21 +144,21 @@ impl<'a> FaultTimeline<'a> {
         self.scenario.architecture != Architecture::Centralized
     }
 
-    /// The time by which all inputs of the nodes up to `at` had surely taken effect. On a single node that is
-    /// at once. In a cluster it is once the nodes had stayed undisturbed for long enough. `None` if they
-    /// never did.
+    /// The time by which everything that the nodes received up to `at` had certainly taken effect. On a
+    /// single node that is `at`. A cluster must first run for [`SETTLING`] without faults or leader changes;
+    /// `None` if it never did.
     pub fn settles_at(&self, at: Instant) -> Option<Instant> {
         self.undisturbed_for(at, SETTLING)
     }
 
-    /// The time by which every shard had surely learned all decisions up to `at`. `None` if that may never
-    /// have happened.
+    /// The time by which every shard had certainly learned of all changes that other shards committed up to
+    /// `at`. `None` if that may never have happened.
     pub fn caught_up_at(&self, at: Instant) -> Option<Instant> {
         self.undisturbed_for(at, CATCHING_UP)
     }
 
-    /// Whether the nodes of a cluster were disturbed between the two times, or shortly before.
-    /// Never true for a single node.
+    /// Whether a cluster had a fault, a node or link that went down or up, or a leader change between the two
+    /// times or shortly before. Always false for a single node.
     pub fn disturbed(&self, from: Instant, until: Instant) -> bool {
         let from = Instant::from_nanos(from.as_nanos().saturating_sub(ELECTION.as_nanos() as u64));
         self.disturbances.iter().any(|(begin, end)| *begin <= until && from <= *end)
@@ -178,9 +179,9 @@ impl<'a> FaultTimeline<'a> {
         }
     }
 
-    /// Why this run cannot demand that acknowledged data stayed on disk, or `None` if it can. One reason is a
-    /// crash of a node with asynchronous durability. The other is flipped bits at the end of a single node's
-    /// log, where damage looks the same as a torn write.
+    /// The reason why acknowledged data may legitimately have been lost in this run, or `None` if it must be
+    /// durable. Either a node with asynchronous durability crashed, or a single node suffered bit rot, which
+    /// looks like a torn write at the end of its log.
     pub fn forgetful(&self) -> Option<&'static str> {
         let background = self.scenario.topology.nodes.iter().any(|node| node.durability == Durability::Async);
         if background && self.crashes().next().is_some() {
@@ -200,7 +201,7 @@ impl<'a> FaultTimeline<'a> {
         self.downs.iter().any(|down| (from..until).contains(&down.place))
     }
 
-    /// Whether no fault or disturbance was active from `from` to `until`.
+    /// Whether the time from `from` to `until` was free of faults, node failures, link changes and elections.
     pub fn calm(&self, from: Instant, until: Instant) -> bool {
         let faulty = self.windows.iter().any(|window| window.from <= until && from <= window.until);
         let down = self.downs.iter().any(|down| from <= down.at && down.at <= until);
@@ -335,7 +336,8 @@ impl<'a> FaultTimeline<'a> {
         self.clock_errors.drift(from, until)
     }
 
-    /// Whether the simulator made the run, so that the scenario names all its delays.
+    /// Whether the run comes from the deterministic simulator, where all delays are specified by the
+    /// scenario.
     pub(crate) fn has_exact_timing(&self) -> bool {
         self.has_exact_timing
     }
@@ -356,7 +358,8 @@ fn outages(ground: &FaultTimeline<'_>, history: &History) -> Vec<(NodeId, Instan
     ground.downs.iter().map(outage).collect()
 }
 
-/// When the nodes of a cluster were disturbed.
+/// The intervals and moments in which a cluster had a fault, a node or link that went down or up, or a leader
+/// change.
 fn disturbances(ground: &FaultTimeline<'_>, history: &History) -> Vec<(Instant, Instant)> {
     let faults = ground.windows.iter().map(|window| (window.from, window.until));
     let downs = ground.outages.iter().map(|(_, down, up)| (*down, *up));
@@ -370,8 +373,8 @@ fn disturbances(ground: &FaultTimeline<'_>, history: &History) -> Vec<(Instant, 
     faults.chain(downs).chain(moments).collect()
 }
 
-/// When the last replica had moved because of a change of the members. Leaders change until then,
-/// as they do during a fault.
+/// For a fault that changes the membership, the time of the run's last replica move or election. The fault
+/// counts as active until then, because leaders keep changing. `None` for other faults.
 fn last_move_at(history: &History, kind: &FaultKind) -> Option<Instant> {
     if !changes_membership(kind) {
         return None;

@@ -47,9 +47,9 @@ pub type RecordIndex = usize;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LifetimeId(pub usize);
 
-/// The recorded reasons for not delivering a message, by client identifier and message. The client
-/// identifier `None` stands for all clients: the message reached no session, or it did not reach
-/// another node.
+/// The broker's recorded reasons for dropping a message, by subscriber's client identifier and message. The
+/// identifier is `None` if the drop affects all subscribers: the broker routed the message to no session, or
+/// did not forward it to another node.
 pub type Drops<'a> = BTreeMap<(Option<&'a str>, Tag), Vec<(RecordIndex, DropReason)>>;
 
 /// A history, with the data that is derived from it.
@@ -65,7 +65,7 @@ pub struct Model<'a> {
     pub conns: BTreeMap<ConnId, Conn<'a>>,
     /// Connections by MQTT client identifier, in the order of their CONNECT.
     pub by_client_id: BTreeMap<&'a str, Vec<ConnId>>,
-    /// The session lifetimes, grouped by client identifier and in order.
+    /// The lifetimes of sessions, from creation to replacement, sorted by client identifier and then by time.
     pub lives: Vec<SessionLifetime<'a>>,
     /// The session lifetime of each accepted connection.
     pub life_of: BTreeMap<ConnId, LifetimeId>,
@@ -155,7 +155,7 @@ impl<'a> Model<'a> {
         self.lives.iter().map(|life| (life, &self.subs[life.no.0][..], &self.deliveries[life.no.0][..]))
     }
 
-    /// One session lifetime.
+    /// The session lifetime with the index `no`.
     pub fn life(&self, no: LifetimeId) -> &SessionLifetime<'a> {
         &self.lives[no.0]
     }

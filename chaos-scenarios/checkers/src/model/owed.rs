@@ -25,9 +25,9 @@ pub struct Owed {
     pub sub: usize,
     /// The share group, if the subscription is shared. The message may go to any member.
     pub group: Option<String>,
-    /// The record of its first transmission.
+    /// The index of the history record in which the publisher first sent the message.
     pub sent: RecordIndex,
-    /// The record of its acknowledgement.
+    /// The index of the history record in which the publisher received PUBACK or PUBREC.
     pub acknowledged: RecordIndex,
     /// Whether the broker may drop the message: it may expire, be forbidden to the client, or exceed the
     /// client's Maximum Packet Size.
@@ -39,11 +39,11 @@ pub struct Owed {
 /// Whether a message that a session must receive is missing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Missing {
-    /// It arrived.
+    /// The message arrived.
     No,
-    /// It did not arrive, and the broker recorded why.
+    /// The message did not arrive, and the broker recorded a reason for dropping it.
     Excused(RecordIndex, DropReason),
-    /// It did not arrive, and the broker recorded no reason.
+    /// The message did not arrive, and the broker recorded no reason.
     Silently,
 }
 
@@ -72,8 +72,8 @@ pub(super) fn read(model: &Model<'_>) -> Vec<Owed> {
 }
 
 impl Model<'_> {
-    /// Calls `visit` for each acknowledged message that matches a QoS 1 or 2 subscription in force, but is
-    /// exempt from delivery to it. The second argument names the exemption.
+    /// Calls `visit` for each acknowledged message that matches an active QoS 1 or 2 subscription, but that
+    /// the checkers do not require to be delivered. `visit` gets the subscriber's session and the reason.
     pub(crate) fn for_each_unowed(&self, mut visit: impl FnMut(LifetimeId, &'static str)) {
         let mut subscribers = BTreeMap::new();
         let mut owed = self.owed.iter().map(|owed| (owed.tag, owed.life, owed.sub)).peekable();
@@ -112,9 +112,9 @@ impl Model<'_> {
     }
 }
 
-/// A QoS 2 message that may have been sent to a shared subscription's member is dropped when that member's
-/// session ends. \[MQTT-4.8.2-5\] For messages on disk, the broker records only their number. This excuses
-/// that many missing earlier messages of the member's groups.
+/// Excuses missing QoS 2 messages of shared subscriptions. The broker drops such a message when the session
+/// of its chosen member ends. \[MQTT-4.8.2-5\] For messages on disk, it reports only how many it dropped, so
+/// up to that many earlier missing messages of the member's shared subscriptions are excused.
 fn excuse_counted_drops(model: &Model<'_>, owed: &mut [Owed]) {
     let mut missing: Vec<&mut Owed> =
         owed.iter_mut().filter(|owed| owed.group.is_some() && owed.missing == Missing::Silently).collect();
@@ -131,7 +131,8 @@ fn excuse_counted_drops(model: &Model<'_>, owed: &mut [Owed]) {
         let subs =
             lives.flat_map(|life| model.subs_of(life.no)).filter(|sub| sub.options.qos == Qos::ExactlyOnce);
         let groups: BTreeSet<String> = subs.map(|sub| sub.filter.to_string()).collect();
-        // `missing` lists a message once for each member of its group, but it uses up only one counted drop.
+        // `missing` lists a message once for each member of its shared subscription. This set makes each
+        // message count only once against the reported number of drops.
         let mut excused = BTreeSet::new();
         for owed in missing.iter_mut().filter(|owed| owed.missing == Missing::Silently && owed.sent < place) {
             let Some(group) = owed.group.as_ref().and_then(|group| groups.get(group)) else { continue };
@@ -155,7 +156,8 @@ fn bridged_from(model: &Model<'_>) -> RecordIndex {
     found.unwrap_or(RecordIndex::MAX)
 }
 
-/// A subscription to a topic, with the facts that hold for all messages of that topic.
+/// A subscription that matches one topic, with its session's No Local option and access rights for that
+/// topic.
 struct Subscriber<'m, 'a> {
     life: &'m SessionLifetime<'a>,
     /// The index of `sub` among the subscriptions of `life`.
@@ -163,8 +165,8 @@ struct Subscriber<'m, 'a> {
     sub: &'m Sub<'a>,
     /// Whether the session ever subscribed to the filter with No Local.
     no_local: bool,
-    /// Whether one of its connections may have lacked the right to the topic, or limited the size of
-    /// packets.
+    /// Whether a connection of the session may have lacked read access to the topic, or set a Maximum Packet
+    /// Size.
     is_restricted: bool,
     /// For a shared subscription: whether the session had the right to the topic during the whole
     /// run.
@@ -198,8 +200,8 @@ fn subscribed<'m, 'a>(model: &'m Model<'a>, topic: &TopicName) -> Vec<Subscriber
     found
 }
 
-/// Whether the broker must deliver a message. The message must be acknowledged and must not be a
-/// will. `WillSent` judges wills.
+/// Whether the broker must deliver `message`: it is an authorized and acknowledged QoS 1 or 2 publish. Will
+/// messages are excluded, because the `WillSent` checker covers them.
 fn is_binding(model: &Model<'_>, message: &Published<'_>) -> bool {
     // In 3.1.1 a publish that is not allowed is acknowledged like any other.
     // [MQTT-3.3.5-2 of 3.1.1]
@@ -229,12 +231,13 @@ fn debt(
     if model.surely(no, sub, sent, acknowledged)? == Qos::AtMostOnce {
         return None;
     }
-    // A member that takes QoS 0 may have been given the message and lost it.
+    // A shared subscription's member with QoS 0 may have been given the message and lost it.
     let wants_less = |other: &Sub<'_>| other.filter == sub.filter && other.options.qos == Qos::AtMostOnce;
     if sub.is_shared() && model.subs.iter().flatten().any(wants_less) {
         return None;
     }
-    // A message that this member may not read waits for another member, which may never come back.
+    // If this member of the shared subscription may not read the message, the message waits for another
+    // member, which may never reconnect.
     let is_absent_member = |other: &SessionLifetime<'_>| {
         !other.at_rest && model.subs_of(other.no).iter().any(|theirs| theirs.filter == sub.filter)
     };
@@ -249,7 +252,8 @@ fn debt(
     };
     let excuse = || {
         let own = model.reasons(life.client_id, message.tag).next();
-        // The message may also have waited in the queue of its group, of another member, or for another node.
+        // The message may also have expired in the queue of the shared subscription, of another member, or of
+        // a link to another node.
         let may_hold = |holder: &str| holder == life.client_id || sub.is_shared() || is_node(holder);
         let own = own.or_else(|| counted_expiry(model, message, may_hold));
         // Another member of the group may have had the message and lost it for a reason of its own.
@@ -263,8 +267,8 @@ fn debt(
     Some(Owed { tag: message.tag, life: no, sub: place, group, sent, acknowledged, excusable, missing })
 }
 
-/// The first event that reports a number of expired messages which can include `message`, for a queue that
-/// `may_hold` accepts. The broker drops messages on disk without reading them, so it cannot name them.
+/// The first `BacklogDropped` event that can cover the expiry of `message`, in a queue whose owner satisfies
+/// `may_hold`. The event has only a count, because the broker drops messages on disk without reading them.
 fn counted_expiry(
     model: &Model<'_>,
     message: &Published<'_>,
@@ -282,13 +286,12 @@ fn counted_expiry(
     })
 }
 
-/// A drop reason that was recorded for any member of the shared subscription. The end of a session counts
-/// only for QoS 2, where the message stays with its member. A QoS 1 message goes to another member instead.
-/// \[MQTT-4.8.2-5\]
+/// A recorded reason for dropping `message` for any member of the shared subscription `sub`. `SessionEnded`
+/// counts only for QoS 2, because a QoS 1 message must then go to another member. \[MQTT-4.8.2-5\]
 ///
-/// `NotAuthorized` for another member does not count if this member `may_always_read` the topic. There are
-/// two exceptions: QoS 2 that an earlier connection of that member may have received, and a drop below
-/// feature level 3, where a shard cannot reassign a message.
+/// `NotAuthorized` does not count if the member that holds `sub` may always read the topic, because the
+/// broker must then reassign the message. It cannot do so below feature level 3, or for a QoS 2 message that
+/// the denied member may have received on an earlier connection.
 fn any_reason(
     model: &Model<'_>,
     message: &Published<'_>,

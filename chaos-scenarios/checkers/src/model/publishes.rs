@@ -1,5 +1,5 @@
-//! Messages by tag: the records at which each was sent, resent, acknowledged or refused. Wills are included,
-//! as messages that the broker publishes.
+//! The published messages, with the history records in which each was sent, resent, acknowledged or refused.
+//! Will messages are included, as messages that the broker publishes.
 
 use super::{Model, RecordIndex};
 use broker_core::TopicName;
@@ -16,19 +16,20 @@ const EXPIRY_MARGIN: Duration = Duration::from_secs(2);
 pub struct Published<'a> {
     /// The tag that identifies the message, and with which its payload begins.
     pub tag: Tag,
-    /// Its topic.
+    /// The message's topic.
     pub topic: TopicName,
-    /// The quality of service it was published with.
+    /// The QoS with which the message was published.
     pub qos: Qos,
-    /// Its RETAIN flag.
+    /// The message's RETAIN flag.
     pub retain: bool,
     /// Message Expiry Interval in seconds.
     pub expiry_s: Option<u32>,
-    /// The MQTT client identifier of its publisher, if known.
+    /// The MQTT client identifier of the publisher, if known.
     pub client_id: Option<&'a str>,
     /// For a will message, the connection whose CONNECT carried it.
     pub will_of: Option<ConnId>,
-    /// Its transmissions, in order (for a will: the CONNECT). There is at least one.
+    /// The message's transmissions by its publisher, in order. There is at least one. For a will message, it
+    /// is the CONNECT.
     pub sent: Vec<Sending>,
     /// The record of the first PUBACK or PUBREC with a reason below 0x80.
     pub acknowledged: Option<RecordIndex>,
@@ -36,7 +37,7 @@ pub struct Published<'a> {
     pub refused: Option<(RecordIndex, u8)>,
     /// The record of the PUBACK or PUBCOMP that ended the exchange.
     pub completed: Option<RecordIndex>,
-    /// The message that used its packet identifier before, if that exchange was completed.
+    /// The earlier message of the same client that had this packet identifier, if its QoS flow had completed.
     pub reuses_id_of: Option<Tag>,
 }
 
@@ -45,30 +46,30 @@ pub struct Published<'a> {
 pub struct Sending {
     /// The record of the transmission.
     pub place: RecordIndex,
-    /// The connection that it was sent on.
+    /// The connection on which the message was sent.
     pub conn: ConnId,
-    /// Its packet identifier; 0 with QoS 0.
+    /// The packet identifier of the PUBLISH; 0 with QoS 0.
     pub id: u16,
-    /// Its DUP flag.
+    /// The DUP flag of the PUBLISH.
     pub dup: bool,
 }
 
 impl Published<'_> {
-    /// The record of its first transmission.
+    /// The message's first transmission.
     pub fn first(&self) -> &Sending {
         self.sent.first().expect("a message gets its tag at its first transmission")
     }
 
-    /// Whether it was sent again, on another connection.
+    /// Whether the publisher sent the message again on another connection.
     pub fn was_resent(&self) -> bool {
         self.sent.iter().any(|sending| sending.conn != self.first().conn)
     }
 }
 
 impl Model<'_> {
-    /// The greatest age that the broker may have measured for `message` by `at`. The age of a will
-    /// counts from its CONNECT. The clock error counts twice, because the expiry is converted to the
-    /// shard's clock and back.
+    /// The greatest age that the broker may have measured for `message` by `at`. The age of a will message
+    /// counts from its CONNECT. The clock error counts twice, because the broker converts the expiry time to
+    /// the shard's clock and back.
     pub(crate) fn greatest_age(&self, message: &Published<'_>, at: Instant) -> Duration {
         at.saturating_since(self.at(message.first().place)) + self.ground.clock_slack() * 2 + EXPIRY_MARGIN
     }

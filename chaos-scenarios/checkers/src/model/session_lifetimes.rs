@@ -17,29 +17,30 @@ use std::collections::BTreeMap;
 /// A lifetime of a session.
 #[derive(Debug)]
 pub struct SessionLifetime<'a> {
-    /// Its index in `Model::lives`.
+    /// This lifetime's index in `Model::lives`.
     pub no: LifetimeId,
     /// The MQTT client identifier.
     pub client_id: &'a str,
-    /// Its accepted connections, in order.
+    /// The session's accepted connections, in order.
     pub conns: Vec<ConnId>,
-    /// How it began.
+    /// Whether the session was certainly new, or may continue the previous one.
     pub began: Began,
     /// The previous lifetime with the same client identifier.
     pub previous: Option<LifetimeId>,
     /// The first record at which the lifetime may have ended, if there is one.
     pub may_end: Option<RecordIndex>,
-    /// Whether its client is connected and idle at the end of the run. If so, all its messages must have
-    /// arrived.
+    /// Whether the session's client is connected and idle at the end of the run. If so, all messages for the
+    /// session must have arrived.
     pub at_rest: bool,
 }
 
-/// How a lifetime began.
+/// Whether a session lifetime certainly began with a new session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Began {
-    /// With a CONNACK without Session Present.
+    /// The session is new: its first CONNACK had Session Present unset.
     Anew,
-    /// With Session Present, but an unanswered CONNECT may have replaced the previous session.
+    /// The session may be new: CONNACK had Session Present set, but an earlier unanswered CONNECT may have
+    /// replaced the previous session.
     Perhaps,
 }
 
@@ -66,7 +67,7 @@ pub enum Gone {
     NeverWas,
     /// The session ended with its connection.
     EndedWithConnection,
-    /// Its expiry interval had passed.
+    /// The session's expiry interval had passed.
     Expired,
 }
 
@@ -207,9 +208,9 @@ fn in_order_of_acceptance<'c, 'a>(list: &[&'c Conn<'a>]) -> Vec<&'c Conn<'a>> {
     accepted
 }
 
-/// Whether `conn` may discard the existing session, or make it end with the connection. If `conn` got no
-/// CONNACK, it may or may not have been attached. Then a DISCONNECT with a new expiry interval counts too,
-/// because the session may end soon after it.
+/// Whether `conn` may discard the existing session, or make it end with the connection. A connection without
+/// a CONNACK may still have taken over the session, so its DISCONNECT counts too if it sets a new expiry
+/// interval.
 fn may_reset(conn: &Conn<'_>) -> bool {
     let shortened =
         conn.connack.is_none() && conn.left.is_some_and(|(_, left)| left.session_expiry_s.is_some());
@@ -321,7 +322,7 @@ fn restless(history: &History, ground: &FaultTimeline<'_>) -> Vec<ClientNo> {
     }
 }
 
-/// The seconds from one time to the other, for messages.
+/// The seconds from `earlier` to `later`, for use in violation reports.
 pub fn seconds_between(earlier: Instant, later: Instant) -> f64 {
     later.saturating_since(earlier).as_secs_f64()
 }

@@ -1,4 +1,5 @@
-//! Finds frames from a gateway that a reelected leader cannot recognize as belonging to its earlier term.
+//! Detects whether a gateway's frame, sent to a leader in one Raft term, can have arrived after that node was
+//! reelected. A frame that carries no term is then accepted as current.
 
 use super::{Model, RecordIndex};
 use broker_core::FeatureLevel;

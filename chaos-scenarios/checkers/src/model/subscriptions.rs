@@ -17,7 +17,7 @@ pub struct Sub<'a> {
     pub options: &'a Subscription,
     /// The Subscription Identifier.
     pub id: Option<u32>,
-    /// The connection that it was requested on.
+    /// The connection on which the SUBSCRIBE was sent.
     pub conn: ConnId,
     /// The record of the SUBSCRIBE.
     pub requested: RecordIndex,
@@ -28,8 +28,8 @@ pub struct Sub<'a> {
     pub unsubscribing: Option<RecordIndex>,
     /// The record of the UNSUBACK that ends the subscription.
     pub unsubscribed: Option<RecordIndex>,
-    /// Whether it is inherited from an earlier lifetime that may be the same session. The subscription may
-    /// then explain deliveries, but no delivery is required.
+    /// Whether the subscription was copied from the client's previous session, because the history does not
+    /// show whether that session survived. It can then explain deliveries, but no delivery is required.
     pub carried: bool,
 }
 
@@ -40,9 +40,8 @@ pub enum Grant {
     Granted(Qos),
     /// Refused with this reason code.
     Refused(u8),
-    /// Refused with a reason code that may come from a cluster that ran out of time. The cluster
-    /// may have made the subscription and taken it back later, so it may have been in force for a
-    /// while.
+    /// Refused with a reason code that may mean a timeout in the cluster. The cluster may have created the
+    /// subscription and rolled it back later, so the subscription may have been active for a while.
     Undone(u8),
 }
 
@@ -65,7 +64,7 @@ impl Sub<'_> {
         self.filter.matches(topic)
     }
 
-    /// Whether it is a shared subscription.
+    /// Whether this is a shared subscription.
     pub fn is_shared(&self) -> bool {
         self.filter.share().is_some()
     }
@@ -78,7 +77,8 @@ impl Sub<'_> {
         }
     }
 
-    /// Whether it may have been in force at any time from `from` to `until`.
+    /// Whether the subscription may have been active at any time between the history records `from` and
+    /// `until`.
     pub fn perhaps(&self, from: RecordIndex, until: RecordIndex) -> bool {
         let refused = matches!(self.answered, Some((_, Grant::Refused(_))));
         self.requested < until && !refused && self.unsubscribed.is_none_or(|ended| from < ended)
@@ -91,9 +91,9 @@ impl<'a> Model<'a> {
         &self.subs[life.0]
     }
 
-    /// The lowest quality of service that `life` surely had through the filter of `sub` from `from`
-    /// to `until`. The message was first sent at `from` and accepted at `until`. `None` if the
-    /// subscription was not surely in force, or if the client has unsubscribed since.
+    /// The lowest QoS that the session `life` was certainly granted for the filter of `sub`, between the
+    /// history records `from` (a message's first transmission) and `until` (its acknowledgement). `None` if
+    /// the subscription may have been inactive then, or if the client unsubscribed later.
     pub fn surely(
         &self,
         life: LifetimeId,

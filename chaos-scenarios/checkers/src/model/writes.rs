@@ -8,26 +8,27 @@ use std::collections::BTreeMap;
 /// One write of a topic's retained message; an empty payload clears it.
 #[derive(Clone, Debug)]
 pub struct Write {
-    /// The message; `None` for one that clears.
+    /// The tag that identifies the message; `None` for an empty payload, which clears the retained message.
     pub tag: Option<Tag>,
-    /// Its quality of service.
+    /// The QoS of the retained publish.
     pub qos: Qos,
     /// Message Expiry Interval in seconds.
     pub expiry_s: Option<u32>,
-    /// The client that sent it.
+    /// The client that published the retained message.
     pub client: ClientNo,
-    /// The record and the connection of each transmission, in order. For a will: the CONNECT.
+    /// The history record and the connection of each transmission, in order. For a will message, that is its
+    /// CONNECT.
     pub sent: Vec<(RecordIndex, ConnId)>,
-    /// The record of its acknowledgement. QoS 0 and wills have none.
+    /// The history record of the PUBACK or PUBREC. QoS 0 publishes and will messages have none.
     pub acknowledged: Option<RecordIndex>,
-    /// Whether it was refused with a reason code, or its sender may not be allowed to publish it.
+    /// Whether the broker refused the publish with a reason code, or the access rules may have denied it.
     pub refused: bool,
-    /// Whether it is a will.
+    /// Whether the retained message is a will message.
     pub will: bool,
 }
 
 impl Write {
-    /// The record of its first transmission.
+    /// The index of the history record in which the retained message was first sent.
     pub fn first(&self) -> RecordIndex {
         self.sent[0].0
     }
@@ -47,7 +48,8 @@ impl Write {
         answered || in_line
     }
 
-    /// Whether it surely took effect before `place`.
+    /// Whether the broker had acknowledged and accepted this retained publish before the history record
+    /// `place`.
     pub fn surely_done(&self, place: RecordIndex) -> bool {
         self.acknowledged.is_some_and(|done| done < place) && !self.refused
     }
@@ -56,9 +58,9 @@ impl Write {
 /// The session that a packet identifier belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Owner<'a> {
-    /// The session of whoever connects with this client identifier.
+    /// The session that all clients with this MQTT client identifier share.
     Named(&'a str),
-    /// The session of this client alone: the broker assigns its identifier.
+    /// The session of a client that connected with an empty client identifier. No other client can share it.
     Unnamed(ClientNo),
 }
 
@@ -68,14 +70,14 @@ impl<'a> Owner<'a> {
     }
 }
 
-/// The writes of each topic, in the order of their first sending.
+/// The retained publishes of each topic, in the order of their first transmission.
 pub(super) fn read(history: &History) -> BTreeMap<&str, Vec<Write>> {
     let mut writes: BTreeMap<&str, Vec<Write>> = BTreeMap::new();
     // Clients with the same identifier share a session, so one client may resend what another one
     // sent.
     let mut owners: BTreeMap<ClientNo, Owner<'_>> = BTreeMap::new();
-    // The write of each packet identifier: a topic and an index into its list. `None` if the message is not
-    // retained.
+    // Maps each session's packet identifiers to their latest retained publish, as a topic and an index into
+    // `writes[topic]`. The value is `None` if the latest publish was not retained.
     let mut open: BTreeMap<(Owner<'_>, u16), Option<(&str, usize)>> = BTreeMap::new();
     for (place, record) in history.records.iter().enumerate() {
         match &record.what {

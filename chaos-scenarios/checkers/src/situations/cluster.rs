@@ -226,8 +226,8 @@ fn silences(model: &Model<'_>) -> usize {
     lost.count()
 }
 
-/// Connections that resumed a session on another node. Each comes with the accepted connection
-/// before it.
+/// The pairs of a session's consecutive connections in which the second one resumed the session on another
+/// node.
 fn resumed_elsewhere<'m, 'a>(model: &'m Model<'a>) -> Vec<(&'m Conn<'a>, &'m Conn<'a>)> {
     let pairs = model.lives.iter().flat_map(|life| life.conns.windows(2));
     let pairs = pairs.map(|pair| (&model.conns[&pair[0]], &model.conns[&pair[1]]));

@@ -1,5 +1,5 @@
-//! Coverage points for the core's markers and buggify points. The lists come from the core, so campaigns must
-//! reach a new marker without any change here.
+//! Makes a coverage point of each marker (a named code location) and each buggify point in the broker core.
+//! The core lists them, so campaigns must reach a new marker without any change here.
 
 use broker_core::RoutingPolicy;
 use broker_core::internal::markers::{BuggifyPoint, Marker};
@@ -7,11 +7,11 @@ use sim::ObservedRun;
 use sim::scenario::Architecture;
 use std::sync::LazyLock;
 
-/// The architectures that contain a marker or buggify point.
+/// The broker architectures in which a coverage marker or a buggify point can be reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Scope {
     All,
-    /// A standalone node, or a federation of such nodes.
+    /// The architectures without Raft replication: a standalone node, or a federation of such nodes.
     Standalone,
     Ownership,
     /// Federations in which sessions migrate.
@@ -92,7 +92,7 @@ impl Source {
     }
 }
 
-/// All markers and buggify points, each with the name of its coverage point.
+/// All coverage markers and buggify points of the broker core, each with its name in coverage reports.
 static ALL: LazyLock<Vec<(String, Source)>> = LazyLock::new(|| {
     let markers =
         Marker::ALL.iter().map(|marker| (format!("marker: {}", marker.name()), Source::Marker(*marker)));
@@ -101,8 +101,8 @@ static ALL: LazyLock<Vec<(String, Source)>> = LazyLock::new(|| {
     markers.chain(points).collect()
 });
 
-/// How many of 1,000 runs must reach the coverage point `name`. `None` unless it is a marker or a buggify
-/// point.
+/// How many of 1,000 runs must reach the coverage point `name`. `None` unless `name` belongs to a coverage
+/// marker or a buggify point of the broker core.
 pub fn minimum_per_mille(name: &str) -> Option<u64> {
     ALL.iter().find(|(known, _)| known == name).map(|(_, source)| source.minimum_per_mille())
 }

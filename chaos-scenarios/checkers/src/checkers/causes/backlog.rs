@@ -19,8 +19,8 @@ const PROGRESS_DELAY: Duration = Duration::from_millis(300);
 /// The time within which a shard drops an expired message, or learns that a client has left.
 const EXPIRY_DELAY: Duration = Duration::from_secs(2);
 
-/// Of this many queued messages, the broker keeps one past its expiry, until it reaches the front. So expiry
-/// releases nothing in a queue that may be this long.
+/// In a long queue, the broker keeps one in this many messages past its expiry, until that message reaches
+/// the front. So the checker assumes that expiry frees nothing in a queue that may be this long.
 const EXPIRY_GAP: usize = 4_096;
 
 /// The bytes that a queue counts for a user property beyond its text.
@@ -46,7 +46,7 @@ impl Load {
     }
 }
 
-/// One PUBLISH or will, as a client sent it.
+/// A PUBLISH or a will message, as a client sent it.
 struct Sending {
     at: Instant,
     tag: Option<Tag>,
@@ -93,7 +93,7 @@ impl Ledger {
         }
     }
 
-    /// The message copies that the queue may hold at some time in `period`.
+    /// An upper bound on the number and size of the messages in the queue at any time in `period`.
     fn load(&self, period: Period) -> Load {
         let added = self.added.partition_point(|(at, _)| *at <= period.until);
         let released = self.released.partition_point(|(at, _)| *at < period.from);
@@ -110,9 +110,11 @@ pub(super) struct Backlogs<'a> {
     by_client_id: BTreeMap<&'a str, Ledger>,
     /// The queue of each shared subscription, by its filter.
     by_group: BTreeMap<String, Ledger>,
-    /// Every PUBLISH and will message that clients sent. Each counts as released once it was routed.
+    /// Every PUBLISH and will message that clients sent. Each counts from its transmission until the broker
+    /// has routed it.
     sent: Ledger,
-    /// The retained messages that clean sessions requested by subscribing. The bound never releases them.
+    /// The retained messages that clean sessions requested by subscribing. As an overestimate, they count as
+    /// queued for the rest of the run.
     requested: Ledger,
     /// The size of the largest retained message of each topic.
     retained_bytes: BTreeMap<TopicName, u64>,
@@ -149,8 +151,9 @@ impl<'a> Backlogs<'a> {
         Backlogs { by_client_id, by_group, sent, requested, retained_bytes }
     }
 
-    /// The messages that the broker may hold for a client or a group in `period`. `None` for an
-    /// identifier that no client has seen, such as an assigned one whose CONNACK was lost.
+    /// An upper bound on the messages queued in `period` for `name`, a client identifier or a shared
+    /// subscription. `None` for an identifier that no client has seen, such as an assigned one whose CONNACK
+    /// was lost.
     pub(super) fn of(&self, name: &str, period: Period) -> Option<Load> {
         self.by_client_id.get(name).or_else(|| self.by_group.get(name)).map(|ledger| ledger.load(period))
     }
@@ -184,11 +187,13 @@ impl<'a> Backlogs<'a> {
 #[derive(Default)]
 struct Queue<'s> {
     copies: Vec<HeldCopy>,
-    /// For each message, the indexes of its copies from live routing that are still held, oldest first.
+    /// For each message, the indexes in `copies` that came from its publish (not from the retained store) and
+    /// are still queued, oldest first.
     live: BTreeMap<Tag, Vec<usize>>,
-    /// For each topic, the indexes of the still held copies of its retained message, oldest first.
+    /// For each topic, the indexes in `copies` of its retained messages that are still queued, oldest first.
     retained: BTreeMap<&'s str, Vec<usize>>,
-    /// The indexes of the live copies that have an expiry interval, each with its latest expiry time.
+    /// The indexes in `copies` of the non-retained deliveries that can expire, each with its latest possible
+    /// expiry time.
     expiring: Vec<(usize, Instant)>,
     /// Whether a live delivery can have RETAIN set, because of Retain As Published.
     keeps_retain: bool,
@@ -236,8 +241,9 @@ impl<'s> Queue<'s> {
                     queue.live.entry(tag).or_default().push(queue.copies.len());
                 }
                 let Sending { at, bytes, routed_at, expiry_s, .. } = *sending;
-                // Copies for shared subscriptions get no routing time, so the end of a session does not
-                // release them: the group's queue outlives the session, and can deliver them to the next one.
+                // Leave `routed_at` unset for shared subscriptions, so that the message still counts as
+                // queued after the session ends. The shared queue outlives the session, and can deliver to
+                // the client's next one.
                 let routed_at = routed_at.filter(|_| nth >= shared);
                 if let Some((routed_at, expiry_s)) = routed_at.zip(expiry_s) {
                     queue
@@ -250,7 +256,7 @@ impl<'s> Queue<'s> {
         queue
     }
 
-    /// Releases the queued copies that have expired while the client was surely offline.
+    /// Marks queued messages as removed if they expired while the client was certainly offline.
     fn release_expired(&mut self, model: &Model<'_>, client_id: &str, transit: Duration) {
         let (ground, level) = (&model.ground, FeatureLevel::new(4));
         let is_federated = matches!(model.scenario.architecture, Architecture::Federated(_));
@@ -281,15 +287,17 @@ impl<'s> Queue<'s> {
         }
     }
 
-    /// Marks the queued copies that the broker has surely removed, each with the time of its removal.
+    /// Marks the queued messages that the broker has certainly removed, each with the time of its removal.
     fn release(&mut self, model: &Model<'_>, client_id: &str, transit: Duration) {
         let ground = &model.ground;
         let is_federated = matches!(model.scenario.architecture, Architecture::Federated(_));
-        // A lost disk write or an interrupted migration can bring released messages back.
+        // Treat no message as removed if a lost disk write or an interrupted session migration can bring it
+        // back.
         if ground.forgetful().is_some() || (is_federated && !ground.windows.is_empty()) {
             return;
         }
-        // Release only one copy of each message, because a redelivery looks like a further copy.
+        // Mark at most one queued copy of each message as removed, because a retransmission cannot be told
+        // from the delivery of a second copy.
         let mut released: BTreeSet<(Tag, bool)> = BTreeSet::new();
         for conn in model.by_client_id[client_id].iter().map(|id| &model.conns[id]) {
             for (publish, received_at, at) in settled_deliveries(model, conn, transit) {
@@ -331,8 +339,9 @@ impl<'s> Queue<'s> {
     }
 }
 
-/// The queue of the shared subscription `group`. Each matching message stays in it until a member that has no
-/// other subscription has acknowledged it.
+/// An upper bound on the queue of the shared subscription `group` over time. A matching message counts as
+/// queued until a member acknowledges it. Members with other subscriptions are ignored, because they may have
+/// received the message through those.
 fn group_ledger(model: &Model<'_>, group: &TopicFilter, sendings: &[Sending], transit: Duration) -> Ledger {
     let mut queue = Queue::default();
     for sending in sendings.iter().filter(|sending| group.matches(&sending.topic)) {
@@ -385,7 +394,8 @@ fn requested_by_clean_sessions(
     copies
 }
 
-/// Marks one message copy as released at `at`: the latest of `candidates` that was queued by `seen_at`.
+/// Marks one queued message as removed at `at`. Of the `candidates` (indexes into `copies`), it picks the
+/// last one that was queued by `seen_at`.
 fn release_one(copies: &mut [HeldCopy], candidates: Option<&mut Vec<usize>>, seen_at: Instant, at: Instant) {
     let Some(candidates) = candidates else { return };
     if let Some(position) = candidates.iter().rposition(|index| copies[*index].added <= seen_at) {

@@ -1,7 +1,7 @@
 //! The conditions under which a broker may refuse service, derived from the injected faults.
 //!
-//! In simulated runs the broker's own events are never a cause: a node that provokes an election or
-//! reports a full disk does not justify its refusals with that.
+//! In simulated runs, the broker's own events never count as a cause. Otherwise a faulty node could justify
+//! its refusals by starting an election or by reporting a full disk.
 
 use super::backlog::Backlogs;
 use super::period::Period;
@@ -22,21 +22,21 @@ use std::collections::BTreeSet;
 /// The time that a cluster needs after a fault to restore its links and to elect leaders.
 const RECOVERY: Duration = Duration::from_secs(4);
 
-/// The shortest outage that expires a gateway lease: its 8 s, less the renewal interval of 1.5 s and
-/// a margin.
+/// The shortest outage that can expire a gateway's lease: the lease duration of 8 s, minus the renewal
+/// interval of 1.5 s and a margin.
 const LEASE_OUTAGE: Duration = Duration::from_millis(6_300);
 
 /// The time until all nodes know that a drain has ended, or that a disk has space again. A node checks
 /// its disk every second.
 const NEWS: Duration = Duration::from_millis(2_500);
 
-/// The time after which the operator repeats a request that an outage has lost.
+/// The time after which the simulated operator retries an admin request that was lost in an outage.
 const OPERATOR_RETRY: Duration = Duration::from_secs(6);
 
 /// The time until a snapshot has released the disk space of delivered messages.
 const COMPACTION: Duration = Duration::from_secs(6);
 
-/// Scheduling delays of the production runtime.
+/// The allowance for scheduling delays in runs outside the deterministic simulator.
 const NOISE: Duration = Duration::from_secs(2);
 
 /// Added latency up to this value cannot make a heartbeat or a lease renewal time out.
@@ -58,9 +58,10 @@ enum Impact {
 /// The faults of a run, indexed to answer whether a reason to refuse service existed in a period.
 pub(super) struct Conditions<'m, 'a> {
     pub(super) model: &'m Model<'a>,
-    /// Whether the deterministic simulator made the run, so that only injected faults delay anything.
+    /// Whether the run comes from the deterministic simulator, where only injected faults cause delays.
     pub(super) is_simulated: bool,
-    /// The longest time between a decision of a healthy node and its observation by a client.
+    /// The longest time from a healthy node's action, such as a refusal or a close, until its client observes
+    /// it.
     pub(super) transit: Duration,
     recovery: Duration,
     disruptions: Vec<(Period, Impact)>,
@@ -131,8 +132,8 @@ impl<'m, 'a> Conditions<'m, 'a> {
         self.disruptions.iter().any(|(during, _)| during.overlaps(period.since(self.recovery)))
     }
 
-    /// Extends `period` backwards, because a node may act on outdated state. An update takes `delay` to reach
-    /// the node, and does not reach it at all during a node failure or an outage.
+    /// Extends `period` backwards to cover the outdated cluster state that a node may still act on. A state
+    /// update takes `delay` to reach the node, and is held up for the length of any node failure or outage.
     pub(super) fn with_stale_news(&self, period: Period, delay: Duration) -> Period {
         let mut period = period.since(delay + self.transit);
         loop {
@@ -185,7 +186,8 @@ impl<'m, 'a> Conditions<'m, 'a> {
         })
     }
 
-    /// The availability of the shards, if the simulator made the run.
+    /// When each shard had to be available, given the injected faults. `None` outside the simulator, and for
+    /// federated architectures.
     fn availability(&self) -> Option<&Availability> {
         self.availability.get_or_init(|| Availability::new(self.model)).as_ref()
     }
@@ -197,8 +199,8 @@ impl<'m, 'a> Conditions<'m, 'a> {
             && self.model.level_reached_at(FeatureLevel::new(4)).is_some_and(|at| at < period.from)
     }
 
-    /// Whether the shards may really have been unavailable to `node` for long enough to end a lease in
-    /// `period`. Outages add up if no renewal fits between them.
+    /// Whether the shards may have been unreachable from `node` for long enough to expire its gateway's lease
+    /// in `period`. Consecutive outages count as one if no lease renewal fits between them.
     fn has_long_outage(&self, node: NodeId, period: Period) -> bool {
         self.availability().is_none_or(|availability| {
             let gap = RENEWAL_INTERVAL + availability.budget.commits(3);
@@ -211,7 +213,8 @@ impl<'m, 'a> Conditions<'m, 'a> {
         })
     }
 
-    /// The earliest leader change of a shard after which a gateway may not have renewed its lease by `at`.
+    /// The time of the earliest shard election within one lease renewal interval before `at`. A gateway's
+    /// renewal can be lost in that election, and the next one is not due by `at`.
     fn unrenewed_leader_change(&self, at: Instant) -> Option<Instant> {
         let recent = Period::ending(at, RENEWAL_INTERVAL + self.transit);
         self.model.history.events().find_map(|(elected_at, _, event)| {
@@ -298,8 +301,8 @@ impl<'m, 'a> Conditions<'m, 'a> {
 
     /// Whether `node` may have been draining, or no longer a member, in `period`.
     pub(super) fn is_draining(&self, node: NodeId, period: Period) -> bool {
-        // Read the scenario's faults, because the fault timeline ends a membership change with its last
-        // replica move instead.
+        // Use the scenario's fault times. The model's fault timeline would end a drain at the last replica
+        // move, not when the operator ends it.
         let retried = self.with_stale_news(period, NEWS + OPERATOR_RETRY);
         let had_outage = retried.from < period.since(NEWS + OPERATOR_RETRY + self.transit).from;
         let stale = if had_outage { retried } else { self.with_stale_news(period, NEWS) };
@@ -342,7 +345,7 @@ impl<'m, 'a> Conditions<'m, 'a> {
         self.had_fault(at, |kind| damaged_node(kind) == Some(node))
     }
 
-    /// Whether the access rules of `client` fail `allows` at some time in `period`.
+    /// Whether the predicate `allows` is false for the permissions of `client` at some time in `period`.
     pub(super) fn denies(
         &self,
         client: ClientNo,
@@ -385,8 +388,8 @@ impl<'m, 'a> Conditions<'m, 'a> {
     }
 }
 
-/// When and how a fault affects the nodes. `None` for crashes: those are read from the history, which names
-/// the node that went down.
+/// The period and the severity of a fault's effect on the nodes. `None` if it affects no node's availability,
+/// and for crashes, which the caller reads from the history's `NodeDown` records.
 fn disruption(model: &Model<'_>, window: &Window<'_>) -> Option<(Period, Impact)> {
     let last_at = model.ground.last_at;
     let (period, for_good) = (Period::of(window), Period::new(window.from, last_at));

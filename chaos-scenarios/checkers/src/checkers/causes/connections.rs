@@ -1,4 +1,5 @@
-//! The causes of refused CONNECTs and of connections that the broker closes.
+//! Checks that each refused CONNECT, and each connection that the broker closes, has a cause that matches its
+//! reason code.
 
 use super::conditions::Conditions;
 use super::exchanges::{self, Exchange, Exchanges};
@@ -21,16 +22,17 @@ const LOG_STALL: Duration = Duration::from_secs(10);
 /// A Maximum Packet Size below this value may be too small for a CONNACK or a SUBACK.
 const RESPONSE_BYTES_MAX: u32 = 64;
 
-/// A node without memory disconnects only clients for which it buffers this many bytes.
+/// A node that is out of memory disconnects a client only if it buffers at least this many bytes for that
+/// client.
 const SHED_BYTES_MIN: u64 = 64 << 10;
 
 /// A reason code, the cause that it requires, and the test for that cause.
 type Rule = (u8, &'static str, fn(&Ending<'_, '_, '_>) -> bool);
 
-/// The reason codes of CONNACK.
+/// The error reason codes of CONNACK, each with the cause that justifies it.
 const REFUSALS: [Rule; 9] = [
     (0x85, "an invalid client identifier or keep alive", |end| end.has_invalid_identity()),
-    (0x87, "a will that the access rules deny, a session of another user, or a late AUTH", |end| {
+    (0x87, "an unauthorized will topic, another user's session, or an AUTH timeout", |end| {
         end.has_denied_will() || end.has_foreign_session() || end.has_late_auth()
     }),
     (0x88, "a lost quorum, a stalled disk or a fenced node", |end| end.cannot_attach()),
@@ -55,14 +57,14 @@ const REFUSALS: [Rule; 9] = [
 /// The reason codes that MQTT 3.1.1 reports as Server Unavailable.
 const UNAVAILABLE_IN_V311: [u8; 5] = [0x88, 0x89, 0x8B, 0x97, 0x9C];
 
-/// The reason codes of DISCONNECT.
+/// The reason codes of the broker's DISCONNECT, each with the cause that justifies it.
 const DISCONNECTS: [Rule; 11] = [
     (0x8E, "another CONNECT with the client identifier", |end| end.has_rival() || end.has_stale_query()),
     (0x82, "a protocol violation by the client", |end| end.has_violated_protocol()),
     (0x83, "a partition under a policy that refuses requests", |end| {
         refuses_in_partition(end.cx, end.period)
     }),
-    (0x89, "a lost quorum, a stalled disk, or a publish that would overtake a refused one", |end| {
+    (0x89, "a lost quorum, a stalled disk, or a publish queued behind a refused publish", |end| {
         end.cx.may_lose_lease(end.conn.node, end.period) || end.has_stalled_log() || end.must_resend()
     }),
     (0x8B, "a node that is shutting down", |end| end.cx.is_stopping(end.conn.node, end.period)),
@@ -114,7 +116,7 @@ pub(super) fn first_unjustified_close(cx: &Conditions<'_, '_>) -> Option<Violati
         let refusals = REFUSALS.iter().filter(|_| conn.connack.is_none());
         let is_justified =
             end.was_interrupted() || DISCONNECTS.iter().chain(refusals).any(|(_, _, holds)| holds(&end));
-        let why = "but no fault, takeover, limit, timeout or protocol violation explains that";
+        let why = "but no fault, takeover, limit, timeout or protocol violation explains the close";
         (!is_justified).then(|| end.violation("was closed without a reason code", why))
     })
 }
@@ -169,8 +171,8 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
         Period::new(self.conn.opened_at, self.period.until)
     }
 
-    /// The period in which the broker decided to close, extended back to the oldest unacknowledged QoS 1 or 2
-    /// publish.
+    /// The period in which the broker can have closed the connection, extended back to the client's oldest
+    /// unacknowledged QoS 1 or 2 publish.
     fn since_request(&self) -> Period {
         let mut requests =
             self.exchanges.unanswered_publishes().filter(|(_, publish)| publish.qos != Qos::AtMostOnce);
@@ -221,8 +223,9 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
         })
     }
 
-    /// Whether `other` cannot have caused a takeover: its node dropped it before this connection was opened,
-    /// and had no link to a leader of the session's shard meanwhile, so its CONNECT never reached that shard.
+    /// Whether the CONNECT of `other` never reached the session's shard, and so cannot have caused a
+    /// takeover. That holds if its node had no link to the shard's leader, and closed `other` before this
+    /// connection was opened.
     fn has_ended_without_leader(&self, other: &Conn<'_>) -> bool {
         let (cx, model) = (self.cx, self.cx.model);
         let (Architecture::Ownership { shards, .. }, Some(client_id)) =
@@ -255,9 +258,9 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
         false
     }
 
-    /// Whether the connection can have taken over itself: its gateway's request for the session can have
-    /// reached a leader after that leader's reelection. Below feature level 3, that request carries no Raft
-    /// term.
+    /// Whether this connection's own CONNECT can have caused its takeover. Below feature level 3, the
+    /// gateway's request for the session carries no Raft term, so a leader that was reelected meanwhile can
+    /// mistake the delayed request for a new one.
     fn has_stale_query(&self) -> bool {
         let (model, conn) = (self.cx.model, self.conn);
         let (Architecture::Ownership { shards, .. }, Some(client_id)) =
@@ -332,7 +335,8 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
             && (cx.lacks_disk_space_for(node, period) || cx.is_out_of_memory(node, period))
     }
 
-    /// Whether memory was exhausted, and the broker may have buffered enough for the client to shed it.
+    /// Whether the node was out of memory, and may have buffered enough bytes for the client to disconnect it
+    /// for that reason.
     fn may_be_shed(&self) -> bool {
         let backlog = || {
             let load = self.cx.backlogs().of(self.conn.client_id()?, self.period)?;
@@ -353,7 +357,8 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
             || (cx.is_federated() && self.has_rival())
     }
 
-    /// Whether the log of a node without replicas can have stalled for long enough to close clients.
+    /// Whether the write-ahead log of an unreplicated node can have stalled for so long that the node closes
+    /// its client connections.
     fn has_stalled_log(&self) -> bool {
         let (cx, node, period) = (self.cx, self.conn.node, self.period);
         let stall = period.since(LOG_STALL + cx.drift());
@@ -418,7 +423,8 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
         let mut silences = times.windows(2).map(|pair| Period::new(pair[0], pair[1]));
         silences.any(|silence| silence.length() + slack >= timeout && silence.overlaps(self.period.since(slack)))
             || cx.delayed_since(conn, self.period.since(timeout)).is_some()
-            // A connection is not read while a takeover is pending.
+            // The broker does not read a connection while its takeover is pending, so the keep alive can
+            // expire.
             || (self.has_rival() && cx.is_disrupted(self.period.since(timeout)))
     }
 

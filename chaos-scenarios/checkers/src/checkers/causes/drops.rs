@@ -23,7 +23,8 @@ pub(in crate::checkers) fn first_unjustified_drop(model: &Model<'_>) -> Option<V
         return None;
     }
     let cx = Conditions::new(model);
-    // Judge only the first record of each drop: a replay of the log repeats it long after the decision.
+    // Check only the first `Dropped` event for each message, client and reason: a node that replays its log
+    // repeats the event much later.
     let mut judged = BTreeSet::new();
     model.history.records.iter().enumerate().find_map(|(place, record)| {
         let What::Broker { node, event: Event::Dropped { client_id, payload, reason, .. } } = &record.what
@@ -60,7 +61,8 @@ struct Dropped<'c, 'm, 'a> {
 }
 
 impl<'m, 'a> Dropped<'_, 'm, 'a> {
-    /// Judges a message that reached no session, or no clean session of a gateway.
+    /// Checks the `reason` for a drop that names no client: the message reached no session, or no clean
+    /// session of one gateway. Returns the contradiction, if any.
     fn of_publish(&self, reason: DropReason) -> Option<String> {
         let (cx, message) = (self.cx, self.message);
         let mut senders = message.sent.iter().map(|sending| cx.model.conns[&sending.conn].client);
@@ -89,12 +91,14 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
             DropReason::QueueFull => self.fits_queue(cx.backlogs().of_gateway(self.period.until)),
             DropReason::Expired => self.has_not_expired(),
             DropReason::SlowConsumer | DropReason::SessionEnded | DropReason::PacketTooLarge => {
-                Some("that reason requires a session".to_owned())
+                Some("that drop reason applies only to a single session".to_owned())
             }
         }
     }
 
-    /// Whether all shards had surely logged feature level 4 before the message was sent, or before it was dropped.
+    /// Whether a gateway's queue for clean sessions had no limit that could drop the message. That holds if
+    /// all shards had certainly reached feature level 4 before the message was sent, or before it was
+    /// dropped.
     fn has_lossless_hub_queues(&self) -> bool {
         let Some(raised_at) = self.cx.model.level_reached_at(FeatureLevel::new(4)) else { return false };
         let delay = Duration::from_secs(2);
@@ -103,7 +107,8 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
             .any(|at| raised_at + delay <= at && !self.cx.is_disrupted(Period::ending(at, delay)))
     }
 
-    /// Judges a message that a federated node did not forward.
+    /// Checks the `reason` why a federated node did not forward the message to a peer. Returns the
+    /// contradiction, if any.
     fn of_peer(&self, reason: DropReason) -> Option<String> {
         let cx = self.cx;
         match reason {
@@ -118,11 +123,14 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
             DropReason::NotAuthorized
             | DropReason::PacketTooLarge
             | DropReason::RetainedFull
-            | DropReason::NoRoom => Some("that reason does not apply between nodes".to_owned()),
+            | DropReason::NoRoom => {
+                Some("that drop reason does not apply to forwarding between nodes".to_owned())
+            }
         }
     }
 
-    /// Judges a message that was dropped from the queue of a shared subscription.
+    /// Checks the `reason` why the message was dropped from the queue of the shared subscription `group`.
+    /// Returns the contradiction, if any.
     fn of_group(&self, group: &str, reason: DropReason) -> Option<String> {
         let (model, sent) = (self.cx.model, self.message.first().place);
         match reason {
@@ -133,7 +141,10 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
                     life.may_end.is_none()
                         && subs.any(|sub| model.surely(life.no, sub, sent, self.place).is_some())
                 });
-                unless(!stays || model.ground.forgetful().is_some(), "a member has never left the group")
+                unless(
+                    !stays || model.ground.forgetful().is_some(),
+                    "the shared subscription still had a member",
+                )
             }
             DropReason::Expired => self.has_not_expired(),
             DropReason::SlowConsumer
@@ -141,16 +152,20 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
             | DropReason::PacketTooLarge
             | DropReason::RetainedFull
             | DropReason::Apart
-            | DropReason::NoRoom => Some("that reason does not apply to a group".to_owned()),
+            | DropReason::NoRoom => {
+                Some("that drop reason does not apply to a shared subscription".to_owned())
+            }
         }
     }
 
-    /// Judges a message that did not reach the session of `client_id`.
+    /// Checks the `reason` why the message was dropped for the session of `client_id`. Returns the
+    /// contradiction, if any.
     fn of_session(&self, client_id: &str, reason: DropReason) -> Option<String> {
         let (cx, model) = (self.cx, self.cx.model);
         let conns = model.by_client_id.get(client_id)?.iter().map(|id| &model.conns[id]);
         let mut conns = conns.filter(|conn| conn.opened < self.place);
-        // The history does not list the `$SYS` reports that a client was sent.
+        // The backlog of a `$SYS` subscriber is unknown, because the history does not list the `$SYS`
+        // messages queued for it.
         let reads_reports = || self.all_subs(client_id).any(|sub| sub.options.filter.contains("$SYS"));
         let backlog = || cx.backlogs().of(client_id, self.period).filter(|_| !reads_reports());
         match reason {
@@ -159,7 +174,7 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
                 let is_reliable =
                     |sub: &Sub<'_>| sub.granted().is_some_and(|(_, qos)| qos != Qos::AtMostOnce);
                 if self.message.qos != Qos::AtMostOnce && self.subs(client_id).all(is_reliable) {
-                    return Some("it was to be delivered with QoS 1 or 2".to_owned());
+                    return Some("the message had to be delivered with QoS 1 or 2".to_owned());
                 }
                 self.fits_send_buffer(backlog()?)
             }
@@ -168,7 +183,8 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
                 "no clean start or expiry can have ended the session since the message was sent",
             ),
             DropReason::NotAuthorized => {
-                // Shards remember the rules of a group member while it is offline.
+                // Shards keep the access rules of a shared subscription's member while it is offline, so any
+                // earlier rule can explain the drop.
                 let is_member = self.subs(client_id).any(Sub::is_shared);
                 let recently = cx.with_stale_news(
                     Period::new(self.period.until, self.period.until),
@@ -184,7 +200,7 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
                             rules.allows(Action::Subscribe, &self.message.topic)
                         })
                     }),
-                    "the access rules allowed the client to read it at that time",
+                    "the access rules allowed the client to read the topic at that time",
                 )
             }
             DropReason::PacketTooLarge => {
@@ -192,12 +208,12 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
                 let mut limits = conns.filter_map(|conn| conn.connect?.2.packet_bytes_max);
                 unless(
                     limits.any(|max| bytes > max.into()),
-                    &format!("its packet has at most {bytes} bytes, which the client accepts"),
+                    &format!("the PUBLISH has at most {bytes} bytes, within the client's limit"),
                 )
             }
             DropReason::Expired => self.has_not_expired(),
             DropReason::RetainedFull | DropReason::Apart | DropReason::NoRoom => {
-                Some("that reason refuses a message for all sessions".to_owned())
+                Some("that drop reason applies to a whole publish, not to one session".to_owned())
             }
         }
     }
@@ -260,7 +276,7 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
 
     fn has_not_expired(&self) -> Option<String> {
         let Some(expiry_s) = self.message.expiry_s else {
-            return Some("it has no expiry interval".to_owned());
+            return Some("the message has no expiry interval".to_owned());
         };
         let lasted = self.period.length();
         let ground = &self.cx.model.ground;
@@ -269,7 +285,7 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
         let margin = Duration::from_millis(if is_exact { 250 } else { 1_000 });
         let slack = ground.clock_slack_between(self.period.from, self.period.until) + margin;
         let is_early = lasted + slack < Duration::from_secs(expiry_s.into());
-        is_early.then(|| format!("only {:.1} s of {expiry_s} s had passed", lasted.as_secs_f64()))
+        is_early.then(|| format!("only {:.1} s of its {expiry_s} s expiry had passed", lasted.as_secs_f64()))
     }
 
     /// Refutes `QueueFull` if `load`, which includes the dropped message, is within the queue limits.
@@ -281,8 +297,8 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
         })
     }
 
-    /// Refutes `SlowConsumer` if `load` is below a quarter of the send buffer. Only above that does a QoS 0
-    /// backlog persist.
+    /// Describes why the drop reason `SlowConsumer` is false, if `load` is below a quarter of the send
+    /// buffer. Only above that size does a backlog of QoS 0 messages persist.
     fn fits_send_buffer(&self, load: Load) -> Option<String> {
         let bytes = load.wire_bytes();
         let fits = bytes < self.cx.limit(|limits| limits.outbox_bytes_max) / 4;

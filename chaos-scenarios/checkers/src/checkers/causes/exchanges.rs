@@ -42,14 +42,14 @@ enum Awaits {
 /// The traffic of one connection.
 #[derive(Default)]
 pub(super) struct Exchanges<'a> {
-    /// In the order of the requests.
+    /// The client's requests with their responses, in the order of sending.
     pub(super) list: Vec<Exchange<'a>>,
     /// The packet identifiers that the client acknowledged although the broker awaited no such
     /// acknowledgement.
     pub(super) unsolicited: BTreeSet<u16>,
     /// The largest number of QoS 1 and 2 publishes that the client had in flight.
     pub(super) in_flight_max: usize,
-    /// Whether the client sent a second CONNECT, or an AUTH out of turn.
+    /// Whether the client sent a second CONNECT, or an AUTH that answered no challenge from the broker.
     pub(super) has_misplaced_packet: bool,
 }
 
@@ -124,7 +124,8 @@ impl<'a> Exchanges<'a> {
     }
 }
 
-/// Whether the client sent bytes that the history does not describe. They may form any packet.
+/// Whether the client sent arbitrary bytes (`Packet::Garbage`), which the broker may have parsed as any
+/// packet.
 pub(super) fn has_sent_garbage(model: &Model<'_>, conn: &Conn<'_>) -> bool {
     let mut records = conn.places.iter().map(|place| &model.record(*place).what);
     records.any(|what| matches!(what, What::Sent { packet: Packet::Garbage { .. }, .. }))
@@ -139,7 +140,8 @@ pub(super) fn parse_filter(text: &ByteString) -> Option<TopicFilter> {
 
 /// An upper bound on the size of a PUBLISH packet without subscription identifiers.
 pub(super) fn packet_bytes(publish: &Publish) -> u64 {
-    // The fixed header, the lengths, the packet identifier, the expiry interval and a topic alias.
+    // The bytes for the fixed header, the topic and property lengths, the packet identifier, the expiry
+    // interval and a topic alias.
     const FRAMING: usize = 4 + 2 + 2 + 2 + 5 + 3;
     let user = publish.user_properties.iter().map(|(name, value)| 5 + name.len() + value.len());
     let response = publish.response_topic.as_ref().map_or(0, |topic| 3 + topic.len());

@@ -26,23 +26,23 @@ use conditions::Conditions;
 pub(super) use drops::first_unjustified_drop;
 
 /// Exemptions:
-/// - A cause counts at any time between CONNECT and CONNACK.
-/// - Connections, sessions, subscriptions, queued messages and retained messages count against their
-///   limit until the broker has surely released them.
-/// - A full disk or a drain counts for 2.5 s after its end, plus any outage during which a node cannot learn
-///   of the end. In a replicated cluster the disk of any member counts.
+/// - A refusal is justified if its cause held at any time between CONNECT and CONNACK.
+/// - Connections, sessions, subscriptions, queued messages and retained messages count against their limit
+///   until the broker has certainly removed them.
+/// - A full disk or a drain remains a cause for 2.5 s after its end, plus any outage during which a node
+///   cannot learn of the end. In a replicated cluster, a full disk of any member is a cause.
 /// - A small disk counts as full if the undelivered, retained and recently sent bytes could fill it.
-/// - A gateway lease can expire after an outage of 6.3 s. An outage is a fault that may cost the node
-///   its quorum, plus 4 s of recovery. The failure of a minority of the other nodes counts only 4 s.
-///   A leader change can lose a renewal, so an outage that begins before the next renewal counts from
-///   that change. In the simulator, the shards must also have been unavailable to the node for 5 s, and a
-///   disk counts only once a write has found it full.
-/// - From feature level 4 on, a node that has been in a healthy majority for 10 s has no excuse for a lost
-///   lease or a timeout of 10 s. This needs the simulator, and a majority without broken links inside it or
-///   healthy links out of it, because members do not relay.
+/// - A gateway lease can expire after an outage of 6.3 s. An outage is a fault that may cost the node its
+///   quorum, plus 4 s of recovery. The failure of a minority of the other nodes is an outage of only 4 s. A
+///   leader change can lose a lease renewal, so an outage that begins before the next renewal is measured
+///   from that change. In the simulator, the shards must also have been unavailable to the node for 5 s, and
+///   a full disk is an outage only once a write has found it full.
+/// - From feature level 4 on, a node that has been in a healthy majority for 10 s must not lose its lease or
+///   reach a timeout of 10 s. This is checked only in the simulator, and only if the majority is fully
+///   connected and has no healthy link to other members, because members do not relay traffic.
 /// - Outside the simulator (`des`), a lost link or an election counts as an outage, and times have 2 s of
 ///   slack.
-/// - Connections that sent garbage.
+/// - Connections that sent malformed bytes are not checked.
 pub(super) const REFUSAL_JUSTIFIED: Checker = Checker {
     number: 50,
     name: "RefusalJustified",
@@ -52,16 +52,16 @@ pub(super) const REFUSAL_JUSTIFIED: Checker = Checker {
 };
 
 /// Exemptions:
-/// - Those of `RefusalJustified` (checker 50). A cause counts at any time between the request and its
-///   response.
-/// - No Matching Subscribers is judged only against subscriptions that were surely in force, and not
-///   in federated architectures or non-durable runs. Shared subscriptions count only without access
-///   rules, and only if the member never asked for QoS 0.
-/// - No Subscription Existed and Packet Identifier Not Found are judged across connections only in
-///   durable runs, and not after federated nodes were disturbed.
-/// - Packet Identifier Not Found after a resent publish, in runs with builds of feature level 1, or
-///   while the cluster of the receiving node is still at that level.
-/// - Packet identifiers for which the client sent an unsolicited or repeated acknowledgement.
+/// - All exemptions of `RefusalJustified` (checker 50) apply. The cause may hold at any time between the
+///   request and its response.
+/// - The reason No Matching Subscribers is checked only against subscriptions that were certainly active, and
+///   not in federated architectures or in runs that may lose acknowledged data. Shared subscriptions count
+///   only without access rules, and only if the member never asked for QoS 0.
+/// - The reasons No Subscription Existed and Packet Identifier Not Found are checked against the state of
+///   earlier connections only in durable runs, and not after a disruption between federated nodes.
+/// - Packet Identifier Not Found is allowed after a resent publish if the run has builds of feature level 1,
+///   or while the cluster of the receiving node is still at that level.
+/// - Packet identifiers for which the client sent an unsolicited or repeated acknowledgement are not checked.
 pub(super) const NACK_JUSTIFIED: Checker = Checker {
     number: 51,
     name: "NackJustified",
@@ -71,20 +71,21 @@ pub(super) const NACK_JUSTIFIED: Checker = Checker {
 };
 
 /// Exemptions:
-/// - Those of `RefusalJustified` (checker 50).
-/// - A cause counts from the earliest time at which the broker can have closed the connection, given
-///   the latency, the faults of the client and the data ahead of the close.
-/// - Without a DISCONNECT, the cause of any reason code counts, as does a node that went down. A
-///   fault of the client's connection counts too, but in the simulator not for a graceful close.
-/// - A CONNECT that was unanswered, timed out or redirected can cause a takeover until the nodes have
-///   settled, because its session query may be in transit. In the simulator, this requires that its node was
-///   linked to a leader of the session's shard while the connection was open.
-/// - Below feature level 3, a takeover by the connection's own session query, if the queried node has
-///   become the leader again since.
-/// - A keep-alive timeout of a client that kept sending, if another CONNECT of the client was pending
-///   during a fault: a connection is not read during its takeover.
-/// - 0x95 if the client's Maximum Packet Size is below 64 bytes, because a response may not fit.
-/// - A close that the client did not observe, or that follows its own DISCONNECT.
+/// - All exemptions of `RefusalJustified` (checker 50) apply.
+/// - The cause may hold at any time from the earliest moment at which the broker can have closed the
+///   connection, given the latency, the client's faults and the data that the client still had to read.
+/// - A close without a DISCONNECT is justified by the cause of any reason code, or by a node that went down.
+///   A fault of the client's connection justifies it too, except for a graceful close in the simulator.
+/// - A CONNECT that was unanswered, timed out or redirected can cause a takeover until the cluster has
+///   settled, because its request to the session's shard may be in transit. In the simulator, its node must
+///   have had a link to a leader of that shard while the connection was open.
+/// - Below feature level 3, a connection may take over itself, if its own request for the session reaches the
+///   shard's leader after that node was reelected.
+/// - A client that kept sending may get a keep-alive timeout if another CONNECT of that client was pending
+///   during a fault, because the broker does not read a connection during its takeover.
+/// - Packet Too Large (0x95) is allowed if the client's Maximum Packet Size is below 64 bytes, because a
+///   response may not fit.
+/// - A close is not checked if the client did not observe it, or had sent DISCONNECT before.
 pub(super) const CLOSE_JUSTIFIED: Checker = Checker {
     number: 52,
     name: "CloseJustified",
@@ -94,10 +95,11 @@ pub(super) const CLOSE_JUSTIFIED: Checker = Checker {
 };
 
 /// Exemptions:
-/// - Those of `RefusalJustified` (checker 50).
-/// - Kills and power losses, which only faults cause, and panics, which fail the run anyway.
-/// - Elections and expired leases within 12 s of a node fault or of the start. Each new leader restarts the
-///   leases. Elections on other engines than the simulator.
+/// - All exemptions of `RefusalJustified` (checker 50) apply.
+/// - Kills and power losses are not checked, because only faults cause them. Panics fail the run anyway.
+/// - Elections and expired leases are allowed within 12 s of a node fault or of the start of the run. For
+///   leases, each election restarts the 12 s.
+/// - Elections outside the simulator are not checked.
 pub(super) const NODE_FAILURE_JUSTIFIED: Checker = Checker {
     number: 53,
     name: "NodeFailureJustified",

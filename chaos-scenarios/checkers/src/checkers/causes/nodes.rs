@@ -1,4 +1,5 @@
-//! The causes of nodes that exit, refuse their disks or their peers, or lose a lease or a leadership.
+//! Checks that an injected fault explains each node that exits, rejects its data directory or a peer, or
+//! loses a lease or a leadership.
 
 use super::conditions::Conditions;
 use super::period::Period;
@@ -46,7 +47,8 @@ pub(super) fn first_unjustified(cx: &Conditions<'_, '_>) -> Option<Violation> {
 fn has_slow_disk(cx: &Conditions<'_, '_>, node: NodeId, at: Instant) -> bool {
     let is_slowed = cx.model.ground.windows.iter().any(|window| match *window.kind {
         FaultKind::SlowSync { node: slow, extra_ms } if slow == node => {
-            // A write that began during the fault keeps its delay, and a node checks once a second.
+            // The disk stays slow after the fault ends: a write that began during the fault keeps its delay,
+            // and a node checks its disk only once a second.
             (window.from..=window.until + Duration::from_millis(2 * extra_ms + 1_000) + cx.transit)
                 .contains(&at)
         }
@@ -78,19 +80,19 @@ fn unexplained_event(cx: &Conditions<'_, '_>, node: NodeId, event: &Event, at: I
             format!("node {node} fenced itself after a report of node {by}, but its disk had lost no data")
         }
         Event::StrangerRefused { peer, .. } if !has_lost_data(peer) => {
-            format!("node {node} refused node {peer} for lost data, but that disk had lost none")
+            format!("node {node} refused node {peer} for data loss, but node {peer} had lost no data")
         }
         Event::TakenForStranger { peer, .. } if !has_lost_data(node) => {
-            format!("node {peer} refused node {node} for lost data, but that disk had lost none")
+            format!("node {peer} refused node {node} for data loss, but node {node} had lost no data")
         }
         Event::ProgramTooOld { .. } if !is_old(node) => {
-            format!("node {node} reported that its build is too old, but it runs the newest")
+            format!("node {node} reported that its build is too old, but it runs the newest build")
         }
         Event::PeerProgramTooOld { peer, .. } if !is_old(peer) => {
-            format!("node {node} refused the build of node {peer}, which is the newest")
+            format!("node {node} refused node {peer} as too old, but that node runs the newest build")
         }
         Event::OtherShape { .. } => {
-            format!("node {node} refused the shard and replica counts of its cluster, which are its own")
+            format!("node {node} reported other shard or replica counts than its cluster, but they match")
         }
         Event::GatewayDropped { shard, node: gateway } if !cx.is_disrupted(lease_period(cx, shard, at)) => {
             format!("shard {shard} expired the lease of node {gateway}, but no node or link had a fault")
@@ -109,8 +111,8 @@ fn unexplained_event(cx: &Conditions<'_, '_>, node: NodeId, event: &Event, at: I
     })
 }
 
-/// The period since the last renewal of a lease that expired at `at`. Each new leader of `shard`
-/// grants a full lease again.
+/// The period in which a fault can explain a gateway lease that expired at `at`. It reaches further back past
+/// each election in `shard`, because a new leader restarts all leases.
 fn lease_period(cx: &Conditions<'_, '_>, shard: ShardId, at: Instant) -> Period {
     let records = cx.model.history.records.iter().rev().filter(|record| {
         matches!(record.what, What::Broker { event: Event::Leading { shard: led, .. }, .. } if led == shard)
@@ -121,7 +123,7 @@ fn lease_period(cx: &Conditions<'_, '_>, shard: ShardId, at: Instant) -> Period 
     })
 }
 
-/// Whether a leader began to transfer the shard of `elected` to `node` in `period`.
+/// Whether the election event `elected` follows a leadership transfer to `node` that began in `period`.
 fn was_transferred(cx: &Conditions<'_, '_>, elected: &Event, node: NodeId, period: Period) -> bool {
     cx.model.history.events().any(|(at, _, event)| {
         matches!((event, elected), (Event::HandingOver { shard, to }, Event::Leading { shard: led, .. }) if shard == led && *to == node)
@@ -129,8 +131,8 @@ fn was_transferred(cx: &Conditions<'_, '_>, elected: &Event, node: NodeId, perio
     })
 }
 
-/// Whether a disk call of `node` can have failed at `place`. Each injected error explains one exit.
-/// A full disk explains only a failed start, because a running node waits for space.
+/// Whether a fault explains that `node` exited with an I/O error at the history record `place`. Each injected
+/// error explains one exit. A full disk explains only a failed start, because a running node waits for space.
 fn may_fail_io(cx: &Conditions<'_, '_>, node: NodeId, place: RecordIndex) -> bool {
     let (ground, at) = (&cx.model.ground, cx.model.at(place));
     let errors = ground.windows.iter().filter(|window| {

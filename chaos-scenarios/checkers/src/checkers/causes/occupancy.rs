@@ -29,7 +29,7 @@ pub(super) fn sessions_are_full(cx: &Conditions<'_, '_>, conn: &Conn<'_>, period
     if model.conns.len() as u64 + peer_slots(cx) < limit {
         return false;
     }
-    // A connection without a known identifier has a session of its own.
+    // A connection whose client identifier is unknown counts as a separate session.
     let holders =
         model.conns.values().filter(|other| other.id != conn.id && may_hold_session(cx, other, period));
     let others = holders.filter(|other| other.client_id().is_none() || other.client_id() != conn.client_id());
@@ -43,7 +43,7 @@ fn peer_slots(cx: &Conditions<'_, '_>) -> u64 {
     if cx.is_federated() { (2 * scenario.topology.nodes.len() + scenario.clients.len()) as u64 } else { 0 }
 }
 
-/// When the broker had surely released a connection.
+/// The time by which the broker had certainly removed `conn`, so that it no longer counts against a limit.
 fn released_at(model: &Model<'_>, conn: &Conn<'_>) -> Option<Instant> {
     let detached_at = conn.closed.and_then(|(_, at, _)| conn.detached_at(&model.ground, at));
     detached_at.or_else(|| conn.settled_at(&model.ground))
@@ -175,7 +175,8 @@ fn has_reports(model: &Model<'_>) -> bool {
     model.scenario.topology.nodes.iter().any(|node| node.report_every_ms.is_some())
 }
 
-/// Whether a topic may have a retained message between two records, given its retained publishes (`writes`).
+/// Whether a topic may have had a retained message between the history records `from` and `until`, given its
+/// retained publishes (`writes`).
 fn may_be_retained(
     cx: &Conditions<'_, '_>,
     writes: &[Write],

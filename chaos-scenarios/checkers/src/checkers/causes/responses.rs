@@ -1,4 +1,4 @@
-//! The causes of negative acknowledgements.
+//! Checks that each negative acknowledgement from the broker has a cause that matches its reason code.
 
 use super::conditions::Conditions;
 use super::connections::refuses_in_partition;
@@ -26,8 +26,8 @@ const QUOTA_EXCEEDED: u8 = 0x97;
 
 const UNKNOWN_REASON: &str = "no cause is known for that reason code";
 const NO_PARTITION: &str = "no partition policy refused requests at that time";
-const WITHIN_TOPIC_LIMITS: &str = "it is within the topic limits";
-const ALLOWED: &str = "the access rules allowed it at that time";
+const WITHIN_TOPIC_LIMITS: &str = "the topic is within the length and depth limits";
+const ALLOWED: &str = "the access rules allowed the request at that time";
 
 /// The first negative acknowledgement that has no cause.
 pub(super) fn first_unjustified(cx: &Conditions<'_, '_>) -> Option<Violation> {
@@ -93,7 +93,8 @@ struct Judge<'c, 'm, 'a> {
 }
 
 impl<'m, 'a> Judge<'_, 'm, 'a> {
-    /// Describes a response that the history contradicts.
+    /// Describes why the reason code in the broker's response to `exchange` is unjustified. `None` if it is
+    /// justified.
     fn contradiction(&mut self, conn: &Conn<'a>, exchange: &Exchange<'a>) -> Option<String> {
         let (place, response) = exchange.response?;
         let places = (exchange.sent, place);
@@ -133,7 +134,7 @@ impl<'m, 'a> Judge<'_, 'm, 'a> {
                             0 => None,
                             NO_SUBSCRIPTION_EXISTED => (!is_repeated
                                 && self.is_subscribed(conn, filter, exchange.sent))
-                            .then_some("the session had that subscription"),
+                            .then_some("the session was subscribed to that filter"),
                             IMPLEMENTATION_SPECIFIC_ERROR => {
                                 (!refuses_in_partition(self.cx, self.period(places))).then_some(NO_PARTITION)
                             }
@@ -192,7 +193,7 @@ impl<'m, 'a> Judge<'_, 'm, 'a> {
         cases::judged("results of a SUBSCRIBE");
         if code < UNSPECIFIED_ERROR {
             return (code != requested)
-                .then(|| format!("it asked for QoS {requested}, which the broker supports"));
+                .then(|| format!("the client asked for QoS {requested}, which the broker supports"));
         }
         let filter = exchanges::parse_filter(&options.filter);
         let is_denied =
@@ -208,7 +209,7 @@ impl<'m, 'a> Judge<'_, 'm, 'a> {
         ];
         // MQTT 3.1.1 has one code for all causes.
         if !conn.is_v5() {
-            let why = "no access rule, limit or fault explains that";
+            let why = "no access rule, limit or fault explains the refusal";
             return (!causes.iter().any(|(_, holds, _)| *holds)).then(|| why.to_owned());
         }
         match causes.iter().find(|(known, ..)| *known == code) {
@@ -238,8 +239,9 @@ impl<'m, 'a> Judge<'_, 'm, 'a> {
         })
     }
 
-    /// Whether the session of `conn` surely held the packet identifier when it got the PUBREL. That
-    /// is so if the PUBREL follows an accepting PUBREC, and is the only one since the PUBLISH.
+    /// Whether the session of `conn` certainly had the QoS 2 packet identifier `id` in use when the PUBREL
+    /// arrived. That holds if the PUBREL follows a successful PUBREC, and is the only PUBREL since the
+    /// PUBLISH.
     fn is_unreleased(&self, conn: &Conn<'a>, id: u16, (sent, answered): (RecordIndex, RecordIndex)) -> bool {
         let model = self.cx.model;
         let life = model.life_of.get(&conn.id);
@@ -259,8 +261,8 @@ impl<'m, 'a> Judge<'_, 'm, 'a> {
                 Packet::PubRel(ack) if is_sent && ack.id == id && is_related(&model.conns[on]) => {
                     return false;
                 }
-                // After a PUBCOMP for an earlier PUBREL, it is uncertain which PUBREL the judged PUBCOMP
-                // answers.
+                // If an earlier PUBCOMP had the same packet identifier, it is unknown which PUBREL the
+                // checked PUBCOMP answers.
                 Packet::PubComp(ack) if !is_sent && ack.id == id && *on == conn.id => return false,
                 Packet::PubRec(ack)
                     if !is_sent && ack.id == id && place < sent && is_related(&model.conns[on]) =>
@@ -276,8 +278,9 @@ impl<'m, 'a> Judge<'_, 'm, 'a> {
                     }
                     is_accepted = true;
                 }
-                // At feature level 1, the broker can look up the packet identifier of a refused resend only
-                // by releasing it.
+                // At feature level 1, the broker's only way to check whether it knows the packet identifier
+                // of a refused retransmission is to release that identifier. A later PUBREL may then not find
+                // it.
                 Packet::Publish(publish)
                     if is_sent
                         && publish.id == id
@@ -302,7 +305,8 @@ impl<'m, 'a> Judge<'_, 'm, 'a> {
         false
     }
 
-    /// A subscription that surely matched a publish of `conn` from its sending to its response.
+    /// A subscription that matches `publish`, and was certainly active from the PUBLISH until its
+    /// acknowledgement.
     fn sure_subscriber(
         &mut self,
         conn: &Conn<'a>,
@@ -344,7 +348,7 @@ fn subscribers<'m, 'a>(
         let alive_at =
             life.conns.iter().map(|conn| model.conns[conn].alive_at).max().unwrap_or(Instant::ZERO);
         let exists_until = if life.at_rest { model.ground.last_at } else { alive_at };
-        // A group does not choose a member that may not read the topic, or is offline with QoS 0.
+        // A shared subscription skips a member that may not read the topic, or that is offline with QoS 0.
         let is_eligible = |sub: &Sub<'_>| {
             let mut requests = subs.iter().filter(|other| other.filter == sub.filter);
             model.scenario.acl.is_empty() && requests.all(|other| other.options.qos != Qos::AtMostOnce)

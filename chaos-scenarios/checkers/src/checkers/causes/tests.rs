@@ -1,4 +1,5 @@
-//! Each test shows one refusal with its cause, and the same refusal without the cause or after it.
+//! Tests that the checkers accept a refusal while its cause holds, and report it as a violation if the cause
+//! is absent or has ended.
 
 mod leases;
 mod levels;
@@ -23,7 +24,7 @@ const NODES: u8 = super::NODE_FAILURE_JUSTIFIED.number;
 
 const NODE: NodeId = NodeId(1);
 
-/// A simulated run, long after its start.
+/// Marks `run` as simulated, starts its node, and lets 30 s pass so that startup excuses no refusal.
 fn started(mut run: HistoryBuilder) -> HistoryBuilder {
     run.scenario.phases.safety_ms = 100_000;
     run.push(What::ExactTiming);

@@ -13,19 +13,19 @@ use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Exemptions:
-/// - Other engines than the simulator, the federated architectures, and non-durable runs.
+/// - Runs outside the simulator, the federated architectures, and runs that may lose acknowledged data.
 /// - The deadline restarts after each outage of any shard, after a fault that delays the client, with each
-///   message that the client receives, and when it has completed all its exchanges.
+///   message that the client receives, and when the client has acknowledged all its deliveries.
 /// - The deadline also restarts at the SUBACK for a matching filter, which must precede the message.
-/// - A delivery with QoS 0 to a resumed session waits 1 s for the gateway of the previous connection, if
-///   a node or link has been impaired since the session began.
-/// - Wills that never arrive, and other messages without an acknowledgement.
-/// - A shared subscription gets twice the time, and is judged from feature level 4 on, unless a member
-///   requested QoS 0. Its message is due at any member, also at one that joined later, if the group has
-///   surely existed since the publish, and no other member can have been connected since then.
-/// - A message that never arrives, if it may have expired before the run ended, has a recorded reason, or
-///   may be forbidden or too large, or if the session was not surely subscribed with QoS 1 or 2 and without
-///   No Local.
+/// - A QoS 0 delivery to a resumed session may wait 1 s for the gateway of the previous connection, if a node
+///   or link has been impaired since the session began.
+/// - Will messages that never arrive, and publishes that the broker did not acknowledge, are not checked.
+/// - A shared subscription gets twice the time. It is checked only from feature level 4 on, and only if no
+///   member requested QoS 0. A message is due at any member, even one that joined later, if the group has
+///   certainly existed since the publish and no other member can have been connected since then.
+/// - A message need not arrive if it may have expired before the run ended, has a recorded drop reason, or
+///   may be forbidden or too large. It also need not arrive unless the session was certainly subscribed with
+///   QoS 1 or 2 and without No Local.
 pub(in crate::checkers) const DELIVERED_IN_TIME: Checker = Checker {
     number: 70,
     name: "DeliveredInTime",
@@ -54,8 +54,8 @@ pub(in crate::checkers) const DELIVERED_IN_TIME: Checker = Checker {
 /// A leader buffers QoS 0 for a resumed session at most this long.
 const RECONNECT_BUFFER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The messages that the broker has accepted, in that order. A will message has no acknowledgement, so it
-/// counts from the last `WillSent` event of its client before its first delivery.
+/// The messages that the broker has accepted, in the order of their acknowledgement. A will message has no
+/// acknowledgement, so the last `WillSent` event of its client before its first delivery takes that role.
 fn acknowledged<'m, 'a>(model: &'m Model<'a>) -> Vec<Acknowledged<'m, 'a>> {
     let messages = model.published.values();
     let mut acknowledged: Vec<_> =
@@ -195,13 +195,13 @@ fn wait_for_previous_gateway(
     if may_wait { availability.budget.timeout(RECONNECT_BUFFER_TIMEOUT) } else { Duration::ZERO }
 }
 
-/// Whether `message` matches a shared subscription of `session`, so that another member may have had it
-/// first.
+/// Whether `message` matches a shared subscription of `session`. If so, the broker may first have assigned
+/// the message to another member.
 fn is_shared(model: &Model<'_>, session: &SessionLifetime<'_>, message: &Published<'_>) -> bool {
     model.subs_of(session.no).iter().any(|sub| sub.is_shared() && sub.matches(&message.topic))
 }
 
-/// Whether the session must receive a message that it never received.
+/// Whether `session` was required to receive `message`. Called only for messages that never arrived.
 fn is_owed(model: &Model<'_>, session: &SessionLifetime<'_>, message: &Published<'_>) -> bool {
     let (Some(acknowledged), None) = (message.acknowledged, message.refused) else {
         return false;

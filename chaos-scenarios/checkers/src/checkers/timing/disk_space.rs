@@ -1,4 +1,4 @@
-//! Neither one member's small disk nor one session's backlog costs other clients a message.
+//! Checks that clients lose no messages because of one member's small disk, or another session's backlog.
 
 use super::if_exact;
 use crate::cases;
@@ -14,10 +14,12 @@ use sim::scenario::{Architecture, CleanStart, FaultKind};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Exemptions:
-/// - Other engines than the simulator, clusters below feature level 4, and clusters in which a member lacks a
+/// - Runs outside the simulator, clusters below feature level 4, and clusters in which a member lacks a
 ///   replica of some shard.
-/// - Runs with any other fault than small disks, and runs whose queue limits always apply.
-/// - A leader whose disk has just become full refuses publishes for up to 3 s, until it has handed over.
+/// - Runs with any fault other than small disks, and runs whose queues are limited even while disks have
+///   space.
+/// - A leader whose disk has just become full may refuse publishes for up to 3 s, until it has transferred
+///   its leadership.
 pub(in crate::checkers) const SMALL_MINORITY_TOLERATED: Checker = Checker {
     number: 83,
     name: "SmallMinorityTolerated",
@@ -36,7 +38,10 @@ pub(in crate::checkers) const SMALL_MINORITY_TOLERATED: Checker = Checker {
 };
 
 /// Exemptions:
-/// - The first two exemptions of `SmallMinorityTolerated` (checker 83).
+/// - Runs outside the simulator, clusters below feature level 4, and clusters in which a member lacks a
+///   replica of some shard.
+/// - Runs with any fault other than small disks, and runs whose queues are limited even while disks have
+///   space.
 /// - Runs with a disk of less than six times `queue_bytes_max`, or in which more than one client with a
 ///   subscription disconnects. Small queues are never limited, so many of them can fill a disk.
 pub(in crate::checkers) const BACKLOG_ISOLATED: Checker = Checker {
@@ -65,7 +70,8 @@ const NEWS: Duration = Duration::from_secs(3);
 /// A member, and the times at which its disk became full and had space again.
 type FullSpell = (NodeId, Instant, Instant);
 
-/// The capacity of each small disk, if the run is judged.
+/// The capacity of each disk that a `SmallDisk` fault limits. `None` if the disk space checkers skip this
+/// run.
 fn small_disks(model: &Model<'_>) -> Option<BTreeMap<NodeId, u64>> {
     let (scenario, nodes) = (model.scenario, &model.scenario.topology.nodes);
     let Architecture::Ownership { replicas, .. } = scenario.architecture else { return None };
@@ -99,8 +105,8 @@ fn full_spells(model: &Model<'_>) -> Vec<FullSpell> {
     spells
 }
 
-/// The first message that was dropped as `QueueFull` for a durable client which `is_protected` selects, or
-/// that was refused with Quota Exceeded although `may_refuse` is false for the time of its publish.
+/// The first message that was lost to a limit: either dropped as `QueueFull` for a durable session that
+/// satisfies `is_protected`, or refused with Quota Exceeded at a time that does not satisfy `may_refuse`.
 fn first_loss(
     model: &Model<'_>,
     is_protected: impl Fn(&str) -> bool,

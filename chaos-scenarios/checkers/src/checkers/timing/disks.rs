@@ -12,16 +12,16 @@ use sim::scenario::{Architecture, FaultKind};
 use std::collections::BTreeMap;
 
 /// Exemptions:
-/// - Other engines than the simulator, clusters below feature level 4, and clusters with fewer than three
-///   members or in which a member lacks a replica of some shard.
-/// - Any other impairment of a node or link, from 2 s before the fault to its end, and clusters whose
-///   other disks take 0.1 s or more for a sync.
-/// - A stall shows only with a write, so the 5 s begin with the first CONNACK for a connection that was
-///   opened during the fault.
+/// - Runs outside the simulator, clusters below feature level 4, and clusters with fewer than three members
+///   or in which a member lacks a replica of some shard.
+/// - Disk stalls that overlap another node or link impairment, or follow one within 2 s, and clusters whose
+///   other disks take 0.1 s or more for an fsync.
+/// - Only a write reveals a stalled disk, so the 5 s deadline starts with the first CONNACK for a connection
+///   that was opened during the stall.
 pub(in crate::checkers) const STALL_HANDLED_IN_TIME: Checker = Checker {
     number: 77,
     name: "StallHandledInTime",
-    statement: "within 5 s, a member whose syncs take 1.5 s longer than those of the others leads no group, and every member reports its problem",
+    statement: "within 5 s, a member whose syncs take 1.5 s longer than those of the others leads no Raft group, and every member reports it as unhealthy",
     clause: "ours",
     check: |model| {
         if_exact(model, |availability| {
@@ -44,7 +44,8 @@ fn unhandled_stall(model: &Model<'_>, availability: &Availability, fault: &Windo
     );
     let connects = model.conns.values().filter(|conn| is_judged && conn.opened_at >= fault.from);
     let due_at = model.at(connects.filter_map(|conn| conn.accepted()).min()?) + DEADLINE;
-    // For each member, whether its latest health report misses the stall.
+    // For each member, whether its latest health report still shows the stalled node as healthy or as a
+    // leader.
     let mut reports = BTreeMap::new();
     for (place, record) in
         model.history.records.iter().enumerate().take_while(|(_, record)| record.at < fault.until)

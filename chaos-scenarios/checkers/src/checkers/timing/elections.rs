@@ -7,11 +7,11 @@ use crate::model::Model;
 use crate::model::availability::Availability;
 
 /// Exemptions:
-/// - Other engines than the simulator, and the federated architectures.
-/// - The deadline restarts when a voter, or a link between voters, fails or recovers. It does not run while
-///   one of them is slow.
-/// - 2 s more for each split vote, up to five terms. 2 s more if the old leader still reaches a node, and
-///   for the first election.
+/// - Runs outside the simulator, and the federated architectures.
+/// - The deadline restarts when a voter, or a link between voters, fails or recovers. It is suspended while a
+///   voter or such a link is slow.
+/// - The deadline grows by 2 s for each split vote, up to five terms. It also grows by 2 s if the old leader
+///   still reaches a node, and for the first election.
 /// - After a membership change, any member counts as a voter.
 pub(in crate::checkers) const ELECTED_IN_TIME: Checker = Checker {
     number: 67,
@@ -22,10 +22,10 @@ pub(in crate::checkers) const ELECTED_IN_TIME: Checker = Checker {
 };
 
 /// Exemptions:
-/// - Other engines than the simulator, and the federated architectures.
+/// - Runs outside the simulator, and the federated architectures.
 /// - Leadership transfers, and all terms after a membership change.
-/// - A leader that has not been connected to all voters for 1 s since it last lacked a quorum, at least
-///   one election ago. A voter may have a higher term from that time.
+/// - After a leader has lacked a quorum, a voter may have a higher term and depose it. This is allowed until
+///   the leader has been connected to all voters for 1 s, and the time for one election has passed.
 pub(in crate::checkers) const STABLE_LEADER: Checker = Checker {
     number: 68,
     name: "StableLeader",

@@ -1,6 +1,6 @@
-//! Deadlines that hold while faults persist.
+//! Checkers for deadlines that the broker must meet even while faults are active.
 //!
-//! These checkers need the simulator's exact time. They skip the histories of other engines and of the
+//! They need the simulator's exact time, so they skip runs outside the simulator. They also skip the
 //! federated architectures. [`Availability`] says when a shard had to serve, and how long an operation may
 //! take.
 
@@ -78,8 +78,8 @@ fn transfer_time(
         + availability.queueing(from).max(availability.queueing(until))
 }
 
-/// When the client first sent a malformed packet. The broker may take the following packets for the rest of
-/// those bytes.
+/// When the client first sent a malformed packet. The broker may then misread later packets as the remainder
+/// of the malformed one.
 fn garbled_at(model: &Model<'_>, conn: &Conn<'_>) -> Option<Instant> {
     let mut records = conn.places.iter().map(|place| model.record(*place));
     let garbage =
@@ -99,12 +99,12 @@ fn served_until(model: &Model<'_>, conn: &Conn<'_>) -> Instant {
     disconnects.chain(ends).fold(conn.kept_until, Instant::min)
 }
 
-/// A time in seconds, for messages.
+/// Formats a time in seconds, for violation reports.
 fn seconds(at: Instant) -> String {
     format!("{:.3} s", at.saturating_since(Instant::ZERO).as_secs_f64())
 }
 
-/// The intervals in which the client of `conn` had completed all inbound exchanges, and received no
+/// The intervals in which the client of `conn` had no unacknowledged QoS 1 or 2 delivery, and received no
 /// message.
 fn idle_intervals(model: &Model<'_>, conn: &Conn<'_>) -> Vec<Interval> {
     let end = served_until(model, conn);

@@ -18,24 +18,25 @@ use sim::scenario::{Architecture, FaultKind};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Exemptions:
-/// - Other engines than the simulator, and clusters that received more than 64 KiB of messages below feature
-///   level 4.
-/// - Runs with any other fault, or with a link below 1 Mbit/s. Checker 52 judges those without a fault.
+/// - Runs outside the simulator, and clusters that received more than 64 KiB of messages below feature level
+///   4.
+/// - Runs with a fault other than a bandwidth limit, or with a link below 1 Mbit/s. `CloseJustified` (checker
+///   52) covers runs without any fault.
 pub(in crate::checkers) const ISOLATED: Checker = Checker {
     number: 80,
     name: "Isolated",
-    statement: "on low-bandwidth links, no message or burst makes a node close a connection as unavailable; \
-                checkers 1 and 2 require that no message is lost",
+    statement: "on low-bandwidth links, no message or burst makes a node disconnect a client as Server Busy; \
+                message loss is covered by checkers 1 and 2",
     clause: "ours",
     check: |model| if_exact(model, |_| narrowest_rate(model).and_then(|_| lost_connection(model))),
 };
 
 /// Exemptions:
-/// - Those of `Isolated` (checker 80).
-/// - A shard orders its requests, so they wait for its bulk data. The deadline starts when the slowest link
-///   could have carried all messages so far: each as a request, a Raft append, a resend to a new leader, and
-///   a push to each subscriber. This applies only to shards that got more than 64 KiB since that link was
-///   last idle.
+/// - All exemptions of `Isolated` (checker 80) apply.
+/// - A shard processes requests in order, so a PUBLISH may wait behind the shard's bulk data: more than 64
+///   KiB since the slowest link was last idle. The deadline then starts when that link could have carried all
+///   messages so far. Each message counts as a request, a Raft append, a resend to a new leader, and a push
+///   to each subscriber.
 /// - The deadline restarts at the response to an earlier request of the connection.
 pub(in crate::checkers) const SERVED_ON_NARROW_LINKS: Checker = Checker {
     number: 81,
@@ -54,28 +55,31 @@ pub(in crate::checkers) const SERVED_ON_NARROW_LINKS: Checker = Checker {
 };
 
 /// Exemptions:
-/// - Those of `Isolated` (checker 80), and clusters with fewer than three members or in which a member lacks
-///   a replica.
-/// - Runs in which the narrow links are not exactly those of one member, with one rate of at most 20 Mbit/s.
-/// - A message counts as load only if its gateway and its shard's leader are other members. Only such traffic
-///   lets a leader compare the member's links with faster ones.
+/// - All exemptions of `Isolated` (checker 80) apply.
+/// - Clusters with fewer than three members, or in which a member lacks a replica.
+/// - Runs are checked only if exactly the links of one member are limited, all to the same bandwidth of at
+///   most 20 Mbit/s.
+/// - A message counts towards the backlog only if neither its gateway nor its shard's leader is the slow
+///   member. Only such traffic lets a leader compare that member's links with faster ones.
 pub(in crate::checkers) const NARROW_MEMBER_HANDLED: Checker = Checker {
     number: 82,
     name: "NarrowMemberHandled",
-    statement: "10 s after a leader has a 7 s backlog for the only member with low-bandwidth links, that \
-                member leads no group, and every member reports its problem; checker 69 then requires timely \
-                answers at the others",
+    statement: "if one member has low-bandwidth links and falls 7 s behind a leader, then within 10 s it \
+                leads no Raft group, and every member reports it as unhealthy; checker 69 then requires \
+                timely responses at the other members",
     clause: "ours",
     check: |model| if_exact(model, |availability| unhandled_member(model, availability)),
 };
 
 /// Exemptions:
-/// - Other engines than the simulator, and clusters that reached feature level 4 less than 1 s before the fault.
-/// - Runs with any other fault, and clusters with other than three members that hold all replicas.
+/// - Runs outside the simulator, and clusters that reached feature level 4 less than 1 s before the link
+///   broke.
+/// - Runs with any fault other than the one broken link.
+/// - Clusters that do not consist of exactly three members, each with a replica of every shard.
 pub(in crate::checkers) const BROKEN_LINK_TOLERATED: Checker = Checker {
     number: 85,
     name: "BrokenLinkTolerated",
-    statement: "while two members have no link but both reach the third, no node closes a connection as unavailable",
+    statement: "while two members have no link but both reach the third, no node disconnects a client as Server Busy",
     clause: "ours",
     check: |model| {
         if_exact(model, |_| {
@@ -91,7 +95,7 @@ pub(in crate::checkers) const BROKEN_LINK_TOLERATED: Checker = Checker {
 
 const OVERLOAD: Duration = Duration::from_secs(7);
 const HANDLING: Duration = Duration::from_secs(10);
-/// The lowest link bandwidth that is judged: 1 Mbit/s.
+/// Runs with a link slower than this (1 Mbit/s) are not checked.
 const BYTES_PER_MS_MIN: u64 = 125;
 /// The extra time that a publish may take: with QoS 2 it crosses up to eight links, each with half a second
 /// of other data in flight.
@@ -109,7 +113,8 @@ struct Load {
     subscribers: u64,
 }
 
-/// An interval in which the slowest link may have been busy, and the payload bytes of each shard.
+/// An interval in which the slowest link may have been busy, and the payload bytes published to each shard
+/// during it.
 type BusyPeriod = (Interval, BTreeMap<ShardId, u64>);
 
 /// The bandwidth of the slowest link in bytes per millisecond. `None` if the run is exempt.

@@ -11,16 +11,17 @@ use broker_core::time::Duration;
 use sim::history::{Packet, Qos, What};
 
 /// Exemptions:
-/// - Other engines than the simulator, the federated architectures, and everything after the first fault.
-/// - Connections of a cluster that began less than 1 s after it reached feature level 4, or during which
-///   a shard changed its leader.
-/// - A message may precede a SUBACK if an earlier subscription matches it too, or if the run's messages
-///   could fill a queue.
+/// - Runs outside the simulator, the federated architectures, and everything after the first fault.
+/// - Connections that began less than 1 s after their cluster reached feature level 4, or during which a
+///   shard changed its leader.
+/// - A message may precede a SUBACK if an earlier subscription matches it too, or if the run's messages could
+///   fill a queue.
 /// - A response may precede a message if its request was sent before the CONNACK or SUBACK, or if flow
-///   control may have delayed the message: the connection has received a window of messages, or a quarter
-///   of `outbox_bytes_max`, or a message for the session was dropped.
-/// - It may also precede a message of a shared subscription, a retained message that several subscriptions
-///   match, QoS 0 for a resumed session, and the backlog that a single node may have to read from disk.
+///   control may have delayed the message: the connection has received enough messages to fill its in-flight
+///   window or a quarter of `outbox_bytes_max`, or a message for the session was dropped.
+/// - A response may also precede a message of a shared subscription, a retained message that several
+///   subscriptions match, a QoS 0 message for a resumed session, and queued messages that a single node may
+///   have to read from disk.
 pub(in crate::checkers) const PACKET_ORDER: Checker = Checker {
     number: 79,
     name: "PacketOrder",

@@ -13,19 +13,20 @@ use sim::history::{Tag, What};
 use sim::scenario::FaultKind;
 
 /// Exemptions:
-/// - Other engines than the simulator, the federated architectures, non-durable runs, and connections
-///   from less than 2 s after their cluster reached feature level 4.
-/// - A message of the will's own client identifier, or one that was sent less than 0.25 s, a response time
-///   and the clock error after the will was due.
-/// - A delayed will on a single node, whose crash may postpone the delay.
-/// - Faults of nodes or their links other than crashes, stops and isolation for more than a lease, from the
-///   will's CONNECT to its delivery. They can delay the frames that carry the time of the loss.
-/// - A will may be superseded by a message from up to 7 s before its connection was last known to work, or
-///   before an impairment at that time.
+/// - Runs outside the simulator, the federated architectures, runs that may lose acknowledged data, and
+///   connections opened less than 2 s after their cluster reached feature level 4.
+/// - A will message may overwrite a retained message from its own client identifier, or one that was sent
+///   shortly after the will message was due: within 0.25 s plus a response time and the clock error.
+/// - Delayed will messages on a single node, because a crash may extend the delay.
+/// - Will messages with a node or link fault between their CONNECT and their delivery, because it can delay
+///   the report of when the connection was lost. Crashes, stops and isolation for more than a lease do not
+///   count.
+/// - A retained message may suppress a will message even if it was published up to 7 s before the will's
+///   connection was last known to work, or before an impairment at that time began.
 pub(in crate::checkers) const PRESENCE_CURRENT: Checker = Checker {
     number: 78,
     name: "PresenceCurrent",
-    statement: "a retained will message does not replace, or arrive after, a retained message that another client published after the will was due; only such a message suppresses it",
+    statement: "a retained will message does not replace, or arrive after, a retained message that another client published after the will was due; the will message is suppressed only for such a newer message",
     clause: "ours",
     check: |model| {
         if_exact(model, |availability| {
@@ -42,12 +43,13 @@ pub(in crate::checkers) const PRESENCE_CURRENT: Checker = Checker {
 
 /// A will message that is at most this late is always published, even over a newer retained message.
 const ON_TIME: Duration = Duration::from_millis(250);
-/// A shard's record of when a gateway was alive is at most this old.
+/// A shard's timestamp of when a gateway was last alive lags by at most this much.
 const LIVENESS_AGE: Duration = Duration::from_secs(7);
 /// The time after which all shards use a feature level that their cluster has reached.
 const LEVEL_DELAY: Duration = Duration::from_secs(2);
 
-/// The first record that the broker suppressed `will` in favour of a newer retained message.
+/// The first history record in which the broker reports that it suppressed the will message `will` in favour
+/// of a newer retained message.
 pub(in crate::checkers) fn superseded_at(model: &Model<'_>, will: &Published<'_>) -> Option<RecordIndex> {
     let is_superseded = |what: &What| match what {
         What::Broker { event: Event::WillSuperseded { payload, .. }, .. } => {
@@ -149,8 +151,9 @@ fn was_sent(model: &Model<'_>, write: &Write) -> bool {
         || model.sessions().any(|(_, _, deliveries)| deliveries.iter().any(|one| one.tag == write.tag))
 }
 
-/// When the cluster must assume that `conn` was lost, as of `until`. If its gateway failed, that is the time
-/// of the failure, because an earlier close may not have been reported.
+/// The time at which the broker must consider `conn` lost. If its node crashed or was isolated by `until`,
+/// that is the time of the failure, because the node may not have reported an earlier close. Otherwise it is
+/// the time of the close.
 fn lost_at(model: &Model<'_>, conn: &Conn<'_>, until: Instant) -> Option<Instant> {
     let accepted_at = model.at(conn.accepted()?);
     let crashes = model.ground.crashes().filter(|down| down.node == conn.node).map(|down| down.at);
@@ -200,7 +203,7 @@ fn wrongly_superseded(
     };
     (!rival_writes(model, will).any(is_newer)).then(|| {
         let what = format!(
-            "the will {} on '{}' was withheld, although no other client had written that topic since {}",
+            "the will {} on '{}' was suppressed, although no other client had written that topic since {}",
             will.tag,
             will.topic,
             seconds(earliest)

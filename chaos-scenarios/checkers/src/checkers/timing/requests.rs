@@ -13,21 +13,22 @@ use broker_core::time::{Duration, Instant};
 use sim::history::{Packet, What};
 
 /// Exemptions:
-/// - Other engines than the simulator, and the federated architectures.
+/// - Runs outside the simulator, and the federated architectures.
 /// - The deadline restarts after each outage of a shard that the request needs, after a fault that delays the
-///   client, and at the answer to an earlier request. A PUBLISH needs the shards of its session and of its
+///   client, and at the response to an earlier request. A PUBLISH needs the shards of its session and of its
 ///   connection's topics. Any other request needs all shards.
-/// - A CONNECT waits 1 s for the previous connection of its session, if that connection has unanswered
-///   requests or any node or link is impaired. It waits four commits for each competing CONNECT.
-/// - A CONNECT waits until its node has applied the packets of a closed earlier connection, for at most
+/// - A CONNECT may wait 1 s for the previous connection of its session, if that connection has unanswered
+///   requests or any node or link is impaired. It may wait four commits for each competing CONNECT.
+/// - A CONNECT may wait until its node has applied the packets of a closed earlier connection, for at most
 ///   three commits for each unanswered SUBSCRIBE or UNSUBSCRIBE: these are applied one at a time.
-/// - A PUBLISH to a clean session waits 2 s for an unlogged delivery if a node or link fails or is slow. Any
-///   other PUBLISH waits 0.25 s for its leader to ask further voters while a node or link is impaired.
-/// - For 1 s after a resumed session's CONNACK or a SUBACK, a PUBLISH needs all shards, because its answer
-///   follows their messages.
-/// - The time after a DISCONNECT, after garbage, after the client's next connection, and after the end
-///   of the node's process.
-/// - A refusal and a close count as answers.
+/// - If a node or link fails or is slow, a PUBLISH to a clean session may wait 2 s for a delivery that
+///   bypasses the Raft log to time out. Any other PUBLISH may then wait 0.25 s for its leader to ask further
+///   voters.
+/// - For 1 s after a resumed session's CONNACK or a SUBACK, a PUBLISH needs all shards, because its
+///   acknowledgement must follow the queued or retained messages of every shard.
+/// - No response is due after a DISCONNECT, malformed bytes, the client's next connection, or the end of the
+///   node's process.
+/// - A refusal and a close count as responses.
 pub(in crate::checkers) const SERVED_IN_TIME: Checker = Checker {
     number: 69,
     name: "ServedInTime",
@@ -41,14 +42,16 @@ pub(in crate::checkers) const SERVED_IN_TIME: Checker = Checker {
     },
 };
 
-/// A leader waits this long for the gateway of a session's previous connection.
+/// During a session takeover, the shard leader waits at most this long for the previous connection's gateway.
 const YIELD_TIMEOUT: Duration = Duration::from_secs(1);
-/// A leader asks all voters to confirm an unlogged publish after 50 ms, and may skip an idle tick.
+/// If the first voters do not confirm a publish that bypasses the Raft log, the leader asks all voters after
+/// this time: 50 ms, plus a timer tick that an idle node may skip.
 const ASK_ALL_VOTERS: Duration = Duration::from_millis(150);
-/// A response waits at most this long for the messages that must precede it, including a timer tick that an
-/// idle node skips.
+/// After a CONNACK or SUBACK, the broker holds back later responses at most this long, so that queued or
+/// retained messages go first. This includes a timer tick that an idle node skips.
 const BARRIER_TIMEOUT: Duration = Duration::from_millis(1_100);
-/// A gateway retries an unlogged publish through the log after this time.
+/// A gateway retries a publish that bypassed the Raft log through the log, if it is unconfirmed after this
+/// time.
 const UNLOGGED_TIMEOUT: Duration = Duration::from_secs(2);
 
 fn late_request(model: &Model<'_>, availability: &Availability, conn: &Conn<'_>) -> Option<Violation> {
@@ -138,8 +141,8 @@ fn barrier_outages(
     outages.filter(|(begin, _)| *begin < end).map(|(begin, until)| (begin, until.min(end))).collect()
 }
 
-/// The number of other CONNECTs with the same identifier that may be pending between the opening of `conn`
-/// and `until`. The broker attaches one after the other, even if their clients have left.
+/// The number of other CONNECTs with the same client identifier that may be pending between the opening of
+/// `conn` and `until`. The broker processes them one at a time, even if their clients have disconnected.
 fn competing_connects(model: &Model<'_>, conn: &Conn<'_>, until: Instant) -> u32 {
     let timeouts = model.scenario.topology.nodes.iter().map(|spec| spec.limits.connect_timeout_ms);
     let timeout = Duration::from_millis(timeouts.max().unwrap_or(0).into());
@@ -192,8 +195,9 @@ fn published_topic(model: &Model<'_>, place: usize) -> Option<TopicName> {
     }
 }
 
-/// The shards that a PUBLISH may wait for: those of its session, and of all publishes so far on its
-/// connection. `None` if its packet identifier may be in use in any shard.
+/// The shards that a PUBLISH may wait for: its session's shard, and the shards of all topics published so far
+/// on its connection. `None` means all shards: in a resumed session, any shard may hold the packet identifier
+/// of a QoS 2 publish.
 pub(super) fn publish_shards(
     model: &Model<'_>,
     availability: &Availability,

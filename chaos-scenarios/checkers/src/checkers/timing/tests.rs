@@ -57,7 +57,7 @@ fn inject(run: &mut HistoryBuilder, kind: FaultKind) {
 fn violates(mut run: HistoryBuilder, checker: &Checker) -> bool {
     run.push(What::Healed);
     let check = |run: &HistoryBuilder| (checker.check)(&Model::new(&run.scenario, &run.history));
-    assert_eq!(check(&run), Verdict::Holds, "the histories of other engines are not judged");
+    assert_eq!(check(&run), Verdict::Holds, "runs outside the simulator must not be checked");
     run.push(What::ExactTiming);
     check(&run).violation().is_some()
 }
@@ -346,7 +346,8 @@ fn outages_add_up_only_if_no_renewal_is_due_between_them() {
     assert_eq!(coalesce(outages, RENEWAL_INTERVAL), [(at(0), at(7)), (at(9), at(10))]);
 }
 
-/// A run in which `device` has a retained will, and `listener` subscribes to its topic.
+/// A history in which the client `device` has a retained will message, and `listener` subscribes to its
+/// topic.
 fn retained_will() -> (HistoryBuilder, [ClientNo; 3], Tag) {
     let mut run = cluster();
     run.push(What::Cluster { node: NODES[0], level: FeatureLevel::new(4), members: NODES.to_vec() });
@@ -392,7 +393,7 @@ fn will_is_superseded_only_by_a_recent_write() {
     }
 }
 
-/// A cluster that has long been at feature level 4, and an operator.
+/// A history of a cluster that has been at feature level 4 for 2 s, and its connected client "operator".
 fn at_level_4() -> (HistoryBuilder, ClientNo) {
     let mut run = cluster();
     run.push(What::Cluster { node: NODES[0], level: FeatureLevel::new(4), members: NODES.into() });

@@ -1,6 +1,6 @@
-//! Will delays and session expiry intervals end on time, whichever way the connection ended.
+//! Checks that will delays and session expiry intervals end on time, however the connection ended.
 //!
-//! The broker's events show when a will was published or a session ended, so no client has to watch.
+//! The broker's events show when a will message was published or a session ended, so no subscriber is needed.
 
 use super::{client_delays, garbled_at, if_exact, seconds};
 use crate::cases::{self, is_judged};
@@ -18,9 +18,9 @@ use sim::history::{Closer, What};
 use std::collections::BTreeMap;
 
 /// Exemptions:
-/// - Those of `ExpiresOnTime`.
-/// - Connections that sent DISCONNECT with another reason than 0x04, or may have lacked the right to the
-///   will's topic.
+/// - All exemptions of the session expiry checker `ExpiresOnTime` apply.
+/// - Connections that sent DISCONNECT with a reason other than 0x04 (Disconnect with Will Message), or that
+///   may have lacked permission to publish to the will topic.
 pub(in crate::checkers) const WILL_ON_TIME: Checker = Checker {
     number: 71,
     name: "WillOnTime",
@@ -30,17 +30,18 @@ pub(in crate::checkers) const WILL_ON_TIME: Checker = Checker {
 };
 
 /// Exemptions:
-/// - Other engines than the simulator, the federated architectures, and non-durable runs.
-/// - Connections that were not accepted or sent garbage. A non-zero interval, if another CONNECT with the
-///   identifier may have taken effect before the deadline. A node still carries out a CONNECT after its
-///   client has closed, if further packets follow that CONNECT.
-/// - Early by 0.15 s plus the clock error of the interval. Late by that error, three commits and 0.25 s
-///   in which the session's shard is available.
-/// - A lost gateway counts as connected until a leader has not heard from it for 10 s, or for 11 s since
-///   its election, or until the restarted node has attached a session in that shard.
+/// - Runs outside the simulator, the federated architectures, and runs that may lose acknowledged data.
+/// - Connections that were not accepted or sent malformed bytes.
+/// - A non-zero expiry interval is not checked if another CONNECT with the same client identifier may have
+///   taken effect before the deadline. A node still carries out a CONNECT after its client has closed, if
+///   further packets follow that CONNECT.
+/// - The session may end early by 0.15 s plus the clock error over the interval. It may end late by that
+///   error, three commits and 0.25 s in which the session's shard is available.
+/// - The connections of a failed gateway count as open until a leader has not heard from the gateway for 10 s
+///   (11 s after the leader's election), or until the restarted node has attached a session in that shard.
 /// - A gateway may lose its lease in an outage of 5 s. Outages less than a renewal interval apart add up.
 /// - A new leader's clock may lag by the length of each earlier impairment of its node or links.
-/// - A missing event, if the leader failed after the earliest time for the event.
+/// - The broker's event for the expiry may be missing if the leader failed after the earliest time for it.
 /// - Sessions without an expiry interval on a single node, which logs them lazily.
 pub(in crate::checkers) const EXPIRES_ON_TIME: Checker = Checker {
     number: 72,
@@ -52,12 +53,13 @@ pub(in crate::checkers) const EXPIRES_ON_TIME: Checker = Checker {
 
 /// DISCONNECT 0x04: Disconnect with Will Message.
 const WITH_WILL: u8 = 0x04;
-/// Clock offsets are recorded in steps of 0.1 s, and entries carry whole milliseconds.
+/// The rounding error of the broker's expiry times: nodes record their clock offsets in steps of 0.1 s, and
+/// log entries carry whole milliseconds.
 const CLOCK_RESOLUTION: Duration = Duration::from_millis(150);
-/// A new leader extends all leases by this time.
+/// A newly elected leader extends every gateway's lease by this time.
 const LEASE_GRACE: Duration = Duration::from_secs(1);
-/// A fault of a node or link may delay a timer's log entry, or a follower's clock, for this long after its
-/// end.
+/// For this long after a node or link fault has ended, it may still delay the log entry of a will or expiry
+/// timer, or make a follower's clock lag.
 const AFTERMATH: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -69,7 +71,8 @@ enum Timer {
 struct Timers<'m, 'a> {
     model: &'m Model<'a>,
     availability: &'m Availability,
-    /// The events that show that a timer has fired, by client identifier.
+    /// The history records of the broker's `WillSent` and `SessionEnded` events, by timer and client
+    /// identifier.
     fired: BTreeMap<(Timer, &'a str), Vec<RecordIndex>>,
     /// When each connection's gateway closed it, and with which reason code.
     closed: BTreeMap<ConnId, (Instant, u8)>,
@@ -106,7 +109,8 @@ impl<'m, 'a> Timers<'m, 'a> {
         violations.min_by_key(|violation| violation.at)
     }
 
-    /// The shortest and the longest possible duration of the timer that starts when `conn` ends.
+    /// The shortest and the longest possible will delay or session expiry interval that starts when `conn`
+    /// ends.
     fn length(&self, timer: Timer, conn: &Conn<'a>) -> Option<(Duration, Duration)> {
         conn.accepted()?;
         let (shortest_s, longest_s) = conn.expiry_s();
@@ -124,7 +128,8 @@ impl<'m, 'a> Timers<'m, 'a> {
         garbled_at(self.model, conn).is_none().then(|| (length(shortest_s), length(longest_s)))
     }
 
-    /// The events of `timer` for the identifier of `conn`, from its CONNECT on.
+    /// The history records that report `timer` as fired for the client identifier of `conn`, since `conn` was
+    /// opened.
     fn events(&self, timer: Timer, conn: &Conn<'a>) -> &[RecordIndex] {
         let all = conn.client_id().and_then(|client_id| self.fired.get(&(timer, client_id)));
         all.map_or(&[], |all| &all[all.partition_point(|place| *place < conn.opened)..])
@@ -175,13 +180,13 @@ impl<'m, 'a> Timers<'m, 'a> {
             return None;
         }
         let Some((detached_at, cause)) = self.latest_detach(conn, shard) else {
-            cases::exempt("timers", "the shard need not have learned of the close");
+            cases::exempt("timers", "the shard may not know that the connection closed");
             return None;
         };
         let due_at = self.fires_by(shard, ended_at, detached_at + longest);
         let is_late = fired_at > due_at;
         let is_judged = is_judged!("timers",
-            is_late && !longest.is_zero() && self.has_rival(conn, due_at) => "another CONNECT may have come",
+            is_late && !longest.is_zero() && self.has_rival(conn, due_at) => "the client may have returned",
             is_late && self.may_lose_event(shard, ended_at + shortest, due_at) => "the leader failed",
         );
         (is_judged && is_late).then(|| {
@@ -307,7 +312,7 @@ impl<'m, 'a> Timers<'m, 'a> {
             ));
             bounds.push((self.first_request_after(conn.node, shard, exit), "its gateway had restarted"));
         }
-        bounds.push((self.silent_lease_end(conn, shard), "its gateway had been silent for a lease"));
+        bounds.push((self.silent_lease_end(conn, shard), "its silent gateway's lease had expired"));
         bounds.into_iter().filter(|(at, _)| *at < self.model.ground.last_at).min()
     }
 
@@ -322,7 +327,7 @@ impl<'m, 'a> Timers<'m, 'a> {
         by_client.into_iter().chain(self.closed.get(&conn.id).map(|(at, _)| *at)).min()
     }
 
-    /// The time by which the frames have arrived that `node` sent before `at`.
+    /// The time by which all frames that `node` sent to other nodes before `at` have arrived.
     fn last_frame(&self, node: NodeId, at: Instant) -> Instant {
         let delaying = self.availability.impaired(at, at).filter(|one| {
             matches!(one.target, Target::Link(a, b) if a == node || b == node) && one.effect != Effect::Down
@@ -336,7 +341,8 @@ impl<'m, 'a> Timers<'m, 'a> {
         (0..terms).find_map(|term| self.lease_end_in(shard, term, from, until)).unwrap_or(NEVER)
     }
 
-    /// Like [`Timers::lease_end`], for the leader of one term.
+    /// The time by which the leader of `term` must have expired the lease of a gateway that is silent from
+    /// `from` to `until`. `None` if the term or the silence ends first.
     fn lease_end_in(&self, shard: ShardId, term: usize, from: Instant, until: Instant) -> Option<Instant> {
         let (availability, budget) = (self.availability, &self.availability.budget);
         let leadership = &availability.shards[usize::from(shard.0)];
@@ -377,8 +383,8 @@ impl<'m, 'a> Timers<'m, 'a> {
         ends.fold(NEVER, Instant::min)
     }
 
-    /// The time by which a later process of `node` has had a request committed in `shard`. That ends the
-    /// connections of all earlier processes.
+    /// The time by which `node`, restarted after `exit`, has had a request committed in `shard`. The shard
+    /// then considers all connections of the node's earlier processes closed.
     fn first_request_after(&self, node: NodeId, shard: ShardId, exit: Instant) -> Instant {
         let availability = self.availability;
         if !self.model.ground.is_cluster() {
@@ -393,7 +399,8 @@ impl<'m, 'a> Timers<'m, 'a> {
         attached.min().map_or(NEVER, |place| self.model.at(place))
     }
 
-    /// The time by which a timer must have fired that started after `started_at` and is due at `due_at`.
+    /// The latest time at which a will or expiry timer may fire, given outages and clock errors. The timer
+    /// started no earlier than `started_at`, and is nominally due at `due_at`.
     fn fires_by(&self, shard: ShardId, started_at: Instant, due_at: Instant) -> Instant {
         let (availability, budget) = (self.availability, &self.availability.budget);
         let outages = match availability.shards.is_empty() {
@@ -429,8 +436,9 @@ impl<'m, 'a> Timers<'m, 'a> {
         }
     }
 
-    /// How far the shard's expiry clock may have fallen behind through leader changes between two times. A
-    /// follower counts from the arrival of its last entry, so it lags by as long as that entry was delayed.
+    /// How far leader changes between two times may have set back the shard's expiry clock. A follower
+    /// advances that clock from the arrival of its last log entry, so as the new leader it lags by that
+    /// entry's delay.
     fn clock_lag(&self, shard: ShardId, from: Instant, until: Instant) -> Duration {
         let Some(leadership) = self.availability.shards.get(usize::from(shard.0)) else {
             return CLOCK_RESOLUTION;
@@ -475,7 +483,8 @@ impl Timer {
         }
     }
 
-    /// Says that the timer of `conn` has fired or, with `negation`, that it has not. For violation messages.
+    /// Describes, for a violation report, that the will message of `conn` was published or its session ended.
+    /// `negation` is either empty or " not".
     fn outcome(self, conn: &Conn<'_>, negation: &str) -> String {
         let (client_id, node) = (conn.client_id().unwrap_or_default(), conn.node);
         match self {

@@ -1,6 +1,6 @@
 //! Time bounds that follow from a run's latencies and the broker's documented timeouts.
 //!
-//! The timeouts are restated here, so that a changed constant in the broker is a violation.
+//! The timeouts are copied here instead of imported, so that the checkers notice if the broker changes one.
 
 use crate::model::Model;
 use broker_core::time::Duration;
@@ -18,9 +18,10 @@ pub(super) const ELECTION_MAX: Duration = Duration::from_secs(2);
 pub(super) const LINK_TIMEOUT: Duration = Duration::from_secs(3);
 /// A leader drops a silent gateway after this time.
 pub(crate) const LEASE: Duration = Duration::from_secs(10);
-/// A gateway keeps its lease through an outage of this length: it renews every 1.5 s, for 8 s.
+/// A gateway's lease survives an outage of this length, because the gateway renews the 8 s lease every 1.5 s.
 pub(crate) const LEASE_SURVIVES: Duration = Duration::from_secs(5);
-/// A gateway renews its lease with the first heartbeat after 1.5 s, and does not resend a lost renewal.
+/// The longest time between a gateway's lease renewals. It renews with the first heartbeat after 1.5 s, and
+/// does not resend a lost renewal.
 pub(crate) const RENEWAL_INTERVAL: Duration = Duration::from_millis(1_700);
 /// The most terms that one election may take. Each split vote costs a term.
 const TERMS_MAX: u64 = 5;
@@ -30,9 +31,10 @@ const TERMS_MAX: u64 = 5;
 pub(crate) struct Budget {
     /// A round trip between a client and its node.
     pub(crate) client_round_trip: Duration,
-    /// One request to a shard: a round trip to the leader, one to its followers, and two syncs.
+    /// The longest time for one request to a shard: a round trip to the leader, one to its followers, and two
+    /// fsyncs.
     pub(crate) commit: Duration,
-    /// One check of credentials.
+    /// The longest time that the broker takes to check a client's credentials.
     pub(crate) authentication: Duration,
     /// The batching delay of a non-urgent disk write, plus the transmission time of the largest messages.
     batching: Duration,
@@ -73,7 +75,8 @@ impl Budget {
         (nominal + TICK) * 1_000_000 / self.clock_rate_ppm
     }
 
-    /// The bound for the broker's part of an operation that needs `commits` requests in sequence.
+    /// The broker's time limit for an operation that needs `commits` sequential Raft commits, without the
+    /// client's round trip.
     pub(crate) fn commits(&self, commits: u32) -> Duration {
         self.commit * commits + self.batching + self.timeout(Duration::ZERO)
     }
@@ -83,8 +86,9 @@ impl Budget {
         self.client_round_trip + self.commits(3)
     }
 
-    /// The time limit for a CONNACK. It allows six commits, for the session lookup, the previous connection's
-    /// detach and will message, the attach, and one retry after a concurrent attach.
+    /// The time limit for a CONNACK. It allows six Raft commits in total: to look up the session, to detach
+    /// the previous connection and publish its will message, to attach the new connection, and to retry once
+    /// after a concurrent CONNECT.
     pub(crate) fn connack(&self) -> Duration {
         self.client_round_trip * 2 + self.authentication + self.commits(6)
     }

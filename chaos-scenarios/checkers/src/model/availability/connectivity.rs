@@ -1,4 +1,5 @@
-//! The state of all nodes and links between two changes, and the quorums that it allows.
+//! Splits a run into intervals in which no node or link fails or recovers, and finds the quorums that are
+//! possible in each.
 
 use super::impairments::{Effect, Impairment, Target};
 use broker_core::ids::NodeId;
@@ -79,8 +80,8 @@ pub(super) struct Segment {
     pub(super) absent: NodeSet,
 }
 
-/// Splits the run at each change, and at the times in `splits`. A node or link is healthy again
-/// `catch_up` after the end of its impairment.
+/// Splits the run into intervals wherever a node or link fails or recovers, and at the times in `splits`. A
+/// node or link counts as healthy again once `catch_up` has passed since its impairment ended.
 pub(super) fn segments(
     nodes: &[NodeId],
     impairments: &[Impairment],
@@ -118,8 +119,9 @@ pub(super) fn segments(
 }
 
 impl Segment {
-    /// Whether `node` and its healthy peers are fully connected, include `quorum`, and have no healthy link
-    /// to any other node. Only then must every leader be able to reach `node`, because nodes do not relay.
+    /// Whether `node` and its healthy peers form a fully connected majority of the voters, with no healthy
+    /// link to any other node. Only then can every possible leader reach `node`, because nodes do not relay
+    /// traffic.
     pub(super) fn is_in_majority(&self, node: usize, quorum: Quorum) -> bool {
         let peers = self.healthy.peers(node);
         quorum.is_reached_by(&self.healthy, node)

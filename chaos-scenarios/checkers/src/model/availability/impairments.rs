@@ -18,10 +18,10 @@ const TOLERATED_DRIFT_PPM: u32 = 200_000;
 /// A node notices free disk space within this time, and tells its peers.
 const SPACE_CHECK: Duration = Duration::from_millis(1_500);
 
-/// The bound for the transfer of a snapshot, including one retry after a timeout of 2 s.
+/// The longest time that a snapshot transfer may take, including one retry after a timeout of 2 s.
 const SNAPSHOT_TRANSFER: Duration = Duration::from_secs(3);
 
-/// With smaller snapshot chunks than this, a snapshot transfer has no time limit.
+/// If a run's snapshot chunks are smaller than this, the checkers put no time limit on snapshot transfers.
 const SMALL_PIECE_BYTES: usize = 4 << 10;
 
 /// The node or link that an impairment (a fault's effect) applies to.
@@ -33,7 +33,7 @@ pub(crate) enum Target {
 }
 
 impl Target {
-    /// Whether the traffic between two nodes passes through the target.
+    /// Whether the traffic between two nodes passes through this node or link.
     pub(crate) fn is_on_path(self, one: NodeId, other: NodeId) -> bool {
         match self {
             Target::Node(node) => node == one || node == other,
@@ -42,7 +42,7 @@ impl Target {
     }
 }
 
-/// The effect of an impairment.
+/// How a fault affects a node or a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
     /// The node or link may work, but with an unbounded delay.
@@ -105,7 +105,8 @@ impl Reader<'_, '_> {
         pairs.filter(|(a, b)| a < b && self.model.scenario.nodes_have_links()).collect()
     }
 
-    /// The times before a node's first start, during its graceful shutdowns, and while it was down.
+    /// Adds each node's impairments from its process state: before its first start, during graceful
+    /// shutdowns, and while it was down.
     fn read_processes(&mut self) {
         let model = self.model;
         for spec in &model.scenario.topology.nodes {
@@ -150,7 +151,8 @@ impl Reader<'_, '_> {
         stops.flat_map(|window| [window.from, window.until])
     }
 
-    /// A new node is absent until the operator adds it, and serves once it knows that it is a member.
+    /// Marks a joining node as absent until the operator adds it, and then as slow until it learns that it is
+    /// a member.
     fn read_join(&mut self, node: NodeId) {
         let added = self.model.ground.windows.iter().find(|window| {
             matches!(window.kind, FaultKind::Join { node: new } | FaultKind::Replace { new, .. } if *new == node)
@@ -163,7 +165,8 @@ impl Reader<'_, '_> {
         self.add(Target::Node(node), Effect::Slow, added_at, joined.map_or(NEVER, |record| record.at));
     }
 
-    /// A leaving node works like a drained node until any member reports its removal. It then shuts down.
+    /// Marks a leaving node as slow from the time when any member reports its removal, because it then shuts
+    /// down. Until then the node works normally.
     fn read_removal(&mut self, node: NodeId, requested_at: Instant) {
         let mut records = self.model.history.records.iter().skip_while(|record| record.at < requested_at);
         let removed = records.find(|record| {
@@ -174,7 +177,7 @@ impl Reader<'_, '_> {
         }
     }
 
-    /// The times during which either end of a link had no connection.
+    /// Marks each link as down for the times during which either of its nodes had no connection to the other.
     fn read_links(&mut self) {
         let ends = self.links().into_iter().flat_map(|(a, b)| [(a, b), (b, a)]);
         let mut down_since: BTreeMap<(NodeId, NodeId), Instant> =
@@ -267,7 +270,7 @@ impl Reader<'_, '_> {
                         | BuggifyPoint::SmallOutboxWindow
                 ) => {}
             _ if kind.client().is_some() => {}
-            // Any other fault makes its node slow, or else all nodes.
+            // Any other fault counts as slowing down its node, or all nodes if the fault names none.
             _ => {
                 for node in kind.node().map_or_else(|| self.nodes.clone(), |node| vec![node]) {
                     self.add(Target::Node(node), Effect::Slow, from, until + SPACE_CHECK);

@@ -12,12 +12,12 @@ use broker_core::time::{Duration, Instant};
 pub(crate) struct Term {
     pub(crate) number: u64,
     pub(crate) leader: NodeId,
-    /// The record of the leader's first applied entry.
+    /// The index of the history record in which the leader reported that it had applied its first entry.
     pub(crate) place: RecordIndex,
     pub(crate) from: Instant,
     /// When the leader's process ended, if it did.
     pub(crate) exited_at: Option<Instant>,
-    /// The leadership transfers that the leader began.
+    /// The history records of the leadership transfers that the leader began.
     pub(crate) transfers: Vec<RecordIndex>,
 }
 
@@ -29,8 +29,8 @@ pub(crate) struct Vacancy {
     pub(crate) term: Option<usize>,
     pub(crate) from: Instant,
     pub(crate) until: Instant,
-    /// Whether the interval begins with a clean failure: the old leader could commit until then, and is now
-    /// cut off from all nodes.
+    /// Whether the leaderless interval begins with an abrupt failure: the old leader could commit until then,
+    /// and is now cut off from all nodes.
     pub(crate) is_fresh: bool,
     /// The longest time that the election may take.
     pub(crate) bound: Duration,
@@ -39,7 +39,7 @@ pub(crate) struct Vacancy {
 /// The leadership of one shard during a run.
 #[derive(Debug, Default)]
 pub(crate) struct Leadership {
-    /// In rising order.
+    /// The Raft terms that had a leader, in ascending order.
     pub(crate) terms: Vec<Term>,
     pub(crate) vacancies: Vec<Vacancy>,
     /// The indexes of the terms whose leader deposed a healthy leader without a fault or a transfer.
@@ -53,7 +53,8 @@ pub(super) struct Conditions<'c> {
     pub(super) nodes: &'c [NodeId],
     pub(super) segments: &'c [Segment],
     pub(super) budget: &'c Budget,
-    /// From this time on, the voters are unknown.
+    /// The time of the first membership change. From then on, the checker does not know which nodes are
+    /// voters.
     pub(super) reconfigured_at: Instant,
     pub(super) quorum: &'c dyn Fn(&Segment) -> Quorum,
     pub(super) time_of: &'c dyn Fn(RecordIndex) -> Instant,
@@ -173,9 +174,9 @@ impl Leadership {
         }
     }
 
-    /// Extends outages past their fault. A leader that regains its quorum may have stepped down, or an
-    /// election may have begun, so the outage may last until the next term. If another outage comes first,
-    /// that is unknown.
+    /// Extends each loss of quorum into an outage that lasts until the next term, if that term begins soon:
+    /// the leader may have stepped down, or an election may have begun. If the quorum is lost again first,
+    /// the outage lasts until then.
     fn add_aftermaths(&mut self, conditions: &Conditions<'_>, without_quorum: &[Interval]) {
         for (index, &(began_at, ended_at)) in without_quorum.iter().enumerate() {
             let Some(term) = self.term_at(ended_at).filter(|term| self.terms[*term].from < ended_at) else {
@@ -190,8 +191,9 @@ impl Leadership {
         }
     }
 
-    /// A leader accepts no requests during a transfer. Among healthy voters, that takes a few commits.
-    /// Otherwise the transfer may time out, or cause an election.
+    /// Adds an outage for each leadership transfer in `term`, because a leader accepts no requests during
+    /// one. Among healthy voters, a transfer takes a few commits. Otherwise it may time out, or cause an
+    /// election.
     fn add_transfers(&mut self, conditions: &Conditions<'_>, term: usize) {
         let budget = conditions.budget;
         for at in self.terms[term].transfers.iter().map(|place| (conditions.time_of)(*place)) {
@@ -209,9 +211,10 @@ impl Leadership {
         }
     }
 
-    /// Records a term that deposed a healthy leader without a cause. Raft lets a voter with a higher term
-    /// depose a leader, but a voter gets such a term only while the leader lacks a quorum. The leader learns
-    /// of it as soon as both are connected. After that, only a fault or a transfer may depose it.
+    /// Classifies the election that ended `term` as either disruptive (`usurpers`) or an excused outage. A
+    /// voter can reach a higher term only while the leader lacks a quorum, and deposes the leader as soon as
+    /// both are connected again. So once the leader has been connected to all voters, only a fault or a
+    /// leadership transfer may depose it.
     fn add_deposition(&mut self, conditions: &Conditions<'_>, term: usize, without_quorum: &[Interval]) {
         let Some(deposed_at) = self.successor(Some(term)).map(|next| next.from) else { return };
         let Term { from, transfers, .. } = &self.terms[term];

@@ -32,7 +32,7 @@ use sim::scenario::{Architecture, FaultKind};
 use std::collections::BTreeSet;
 use throttling::Throttling;
 
-/// A start and an end.
+/// A time interval, as its start and its end.
 pub(crate) type Interval = (Instant, Instant);
 
 /// The time `span` before `at`, or the start of the run.
@@ -61,8 +61,8 @@ pub(crate) fn coalesce(mut intervals: Vec<Interval>, gap: Duration) -> Vec<Inter
     intervals
 }
 
-/// The first time at which an uninterrupted `length` has passed since `from`. Each `excused` interval
-/// restarts the wait.
+/// The end of the first stretch of `length`, from `from` on, that overlaps no `excused` interval. In effect,
+/// each excused interval restarts the timeout.
 pub(crate) fn deadline(mut from: Instant, length: Duration, mut excused: Vec<Interval>) -> Instant {
     excused.sort_unstable();
     for (begin, end) in excused {
@@ -77,9 +77,9 @@ pub(crate) fn deadline(mut from: Instant, length: Duration, mut excused: Vec<Int
 /// The shards that an operation needs.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Scope<'s> {
-    /// These shards, independently of each other.
+    /// The operation needs these shards, but no links between their leaders.
     Shards(&'s [ShardId]),
-    /// All shards, and the links between their leaders.
+    /// The operation needs all shards, and the links between their leaders.
     All,
 }
 
@@ -99,7 +99,7 @@ pub(crate) struct Availability {
     unreachable: Vec<Vec<Vec<Interval>>>,
     /// When the leaders of two shards were not connected.
     leaders_apart: Vec<Interval>,
-    /// By node: when it was not in a healthy majority of every shard's voters.
+    /// For each node, the intervals in which it was not part of a healthy majority of every shard's voters.
     outside_majority: Vec<Vec<Interval>>,
 }
 
@@ -142,8 +142,8 @@ impl Availability {
         Some(availability)
     }
 
-    /// The intervals that end after `from`, and in which `gateway` may have been unable to use the shards
-    /// of `scope`.
+    /// The intervals in which the node `gateway` may have been unable to use the shards of `scope`. Intervals
+    /// that end by `from` are omitted.
     pub(crate) fn outages(&self, gateway: NodeId, scope: Scope<'_>, from: Instant) -> Vec<Interval> {
         let index = self.nodes.iter().position(|node| *node == gateway).expect("a node of the topology");
         let (shards, apart): (Vec<ShardId>, &[Interval]) = match scope {
@@ -257,7 +257,7 @@ impl Availability {
     }
 }
 
-/// The terms of each shard.
+/// The Raft terms of each shard, with their leaders, as the broker's events report them.
 fn read_terms(model: &Model<'_>) -> Vec<Leadership> {
     let count = if model.scenario.has_leaders() { model.scenario.shards() } else { 0 };
     let mut shards: Vec<Leadership> = (0..count).map(|_| Leadership::default()).collect();

@@ -16,7 +16,8 @@ const ENTRY_BYTES: u64 = 128;
 pub(super) struct Throttling {
     /// A leader at its limit accepts at least this many bytes in each replication round.
     bytes_per_round: u64,
-    /// The time of each packet that clients sent, and the size of the entries for all packets so far.
+    /// For each packet that a client sent: its time, and the cumulative size of the log entries for all
+    /// packets up to it.
     load: Vec<(Instant, u64)>,
 }
 

@@ -20,7 +20,7 @@ const STEP_MS: u64 = 100;
 pub(super) struct ClockErrors {
     /// The start, the end and the deviation in parts per million of each wrong clock rate.
     drifts: Vec<(Instant, Instant, u32)>,
-    /// The time of each error of a wall clock, and its size as far as it affects expiry.
+    /// When each wall clock jump or initial skew occurred, and by how much it can shift expiry times.
     steps: Vec<(Instant, Duration)>,
     pauses: Vec<(Instant, Instant)>,
 }
@@ -71,9 +71,9 @@ impl ClockErrors {
     }
 }
 
-/// The initial skew between the nodes' wall clocks, as far as it can affect expiry. After all replicas of a
-/// shard were down, the next leader uses its own wall clock. A node that has held a replica for a while has
-/// recorded its offset from the shard's clock. If all nodes have, at most `STEP_MS` of skew remains.
+/// The initial skew between the nodes' wall clocks, as far as it can shift expiry times. The skew matters
+/// after all replicas of a shard were down, because the next leader then reads its own wall clock. Once every
+/// node has recorded its offset from the shard's clock, at most `STEP_MS` of the skew remains.
 fn apart_ms(ground: &FaultTimeline<'_>, history: &History, scenario: &Scenario) -> u64 {
     let nodes = &scenario.topology.nodes;
     let walls = nodes.iter().map(|node| node.wall_ms);
@@ -104,8 +104,8 @@ fn is_noticed(ground: &FaultTimeline<'_>, history: &History, node: NodeId, at: I
     !hindered && ground.is_up_throughout(node, at, until)
 }
 
-/// The first time, from `at` on, at which `node` can record its clock offset. That needs feature level 2, in
-/// the node's version and in its cluster.
+/// The first time, from `at` on, at which `node` can record the offset between its wall clock and a shard's
+/// clock. Both the node's build and its cluster need feature level 2 for that.
 fn able_at(ground: &FaultTimeline<'_>, history: &History, node: NodeId, at: Instant) -> Option<Instant> {
     if !ground.is_cluster() {
         return (ground.program(node, at) >= FeatureLevel::OWNED_SESSIONS).then_some(at);
