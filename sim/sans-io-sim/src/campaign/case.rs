@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const VERSION: u64 = 2;
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
-/// The fields that all versions share.
+/// The fields that all versions of the case file format share.
 #[derive(Deserialize)]
 struct Header {
     /// The version of the file format. `None` in version 1, which has no such field.
@@ -53,8 +53,8 @@ enum SendTime {
     AfterNs(u64),
 }
 
-/// A case file of format version 1. It selects and retimes the faults and requests that the seed generates
-/// without guided search. Times are in nanoseconds.
+/// A case file (a saved failing run) of format version 1. It lists which of the seed's random faults and
+/// requests to keep, and their new times in nanoseconds.
 #[derive(Deserialize)]
 struct CaseV1 {
     run_seed: u64,
@@ -138,7 +138,7 @@ fn read(file: &str) -> Result<String, String> {
 }
 
 impl<M: Machine> Campaign<M> {
-    /// Runs the case in `file` once, unless another test wrote it.
+    /// Replays the failing run that is saved in `file`. Does nothing if a different test wrote the file.
     ///
     /// # Panics
     /// If the file is unreadable or invalid, or does not fit this campaign.
@@ -169,12 +169,12 @@ impl<M: Machine> Campaign<M> {
         }
     }
 
-    /// Parses the plan from the case file `text` of a failure, which must come from this campaign.
+    /// Parses the faults and requests from the `text` of a case file. Panics unless they fit this campaign.
     pub(super) fn plan_of_case(&self, text: &str) -> Plan<M::Request> {
         self.parse_case(text).unwrap_or_else(|error| panic!("the failure is from another campaign: {error}"))
     }
 
-    /// The plan in the text of a case file.
+    /// Parses the text of a case file into the faults and requests to replay.
     pub(super) fn parse_case(&self, text: &str) -> Result<Plan<M::Request>, String> {
         let header: Header = parse(text)?;
         match header.version {

@@ -49,7 +49,8 @@ impl<M: Machine> Campaign<M> {
         initial: S,
         step: impl Fn(&mut S, &M::Request, Option<&M::Answer>) -> bool + Sync + 'static,
     ) -> Self {
-        // Prefer to report the write that invalidated the answer: the last write may be to an unrelated key.
+        // Report the write that made the rejected answer stale, if there is one. The last write overall may
+        // be to an unrelated key.
         self.linearizable_with(
             |_| (),
             initial,

@@ -1,4 +1,4 @@
-//! Converts the run of a machine into a [`Timeline`].
+//! Converts a simulated run into a [`Timeline`], the data of an HTML sequence diagram.
 
 use super::steps::{Analysis, Source, Step, disk_event};
 use crate::fault::{Fault, FaultId};
@@ -10,9 +10,9 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The maximum number of messages, of routine events and of state changes on a timeline page. The latest ones
 /// are kept, and so are all events that the failure report lists as steps.
 const ITEMS_MAX: usize = 10_000;
-/// The length of a label, in characters.
+/// The maximum length of a label on the timeline page, in characters.
 const LABEL_MAX: usize = 200;
-/// The length of a description or of a field's value, in characters.
+/// The maximum length of an event's description or of a state field's value, in characters.
 const DETAIL_MAX: usize = 2_000;
 
 /// Draws a failing run. The caller adds the title and the replay command.
@@ -76,7 +76,7 @@ struct Drawing<'a, M: Machine> {
     outcome: &'a Outcome<M>,
     steps: &'a [Step],
     operations: Vec<Operation<'a, M>>,
-    /// The clients that send a request, sorted. Their lanes precede those of the nodes.
+    /// The clients that send a request, sorted. In the diagram, their columns precede those of the nodes.
     clients: Vec<usize>,
 }
 
@@ -93,7 +93,7 @@ impl<M: Machine> Drawing<'_, M> {
         self.clients.len() + node.0
     }
 
-    /// The lane of a node that a trace event names.
+    /// The diagram column (lane) of a node, given the node's number in a trace event.
     fn traced_lane(&self, node: u64) -> usize {
         self.lane(Node(usize::try_from(node).expect("the number was a node's index")))
     }
@@ -102,8 +102,8 @@ impl<M: Machine> Drawing<'_, M> {
         self.clients.binary_search(&client).expect("every client of an operation has a lane")
     }
 
-    /// The index of the report's step that shows a history record or a message. For a message, the step that
-    /// handles it takes precedence over the step that sends it.
+    /// Finds `source`, a history record or a message, in the failure report's list of events, and returns its
+    /// index. If both the sending and the handling of a message are listed, returns the handling.
     fn step(&self, source: Source) -> Option<usize> {
         self.steps.iter().rposition(|step| step.of == source)
     }
@@ -165,7 +165,7 @@ impl<M: Machine> Drawing<'_, M> {
         arrows
     }
 
-    /// The faults, the downtimes and the roles.
+    /// Builds the diagram's time spans: active faults, node downtimes and node roles.
     fn spans(&self) -> Vec<Span> {
         let mut spans: Vec<Span> = Vec::new();
         let mut open: BTreeMap<OpenSpan, usize> = BTreeMap::new();
@@ -208,7 +208,7 @@ impl<M: Machine> Drawing<'_, M> {
         spans
     }
 
-    /// The records of the history that concern one lane, and the syncs, in the order of time.
+    /// Builds the diagram's marks, sorted by time: events of a single node or client, including disk syncs.
     fn marks(&self) -> Vec<Mark> {
         let divergence = self.run.divergence();
         let clients: BTreeMap<RequestId, usize> =
@@ -265,7 +265,7 @@ impl<M: Machine> Drawing<'_, M> {
         marks
     }
 
-    /// The completed syncs and the disk errors.
+    /// Builds a mark in the diagram for each completed fsync and each disk error.
     fn syncs(&self) -> impl Iterator<Item = Mark> {
         self.outcome.trace.iter().filter_map(|event| {
             let (kind, node) = match (event.kind, &event.numbers[..]) {
@@ -289,12 +289,13 @@ impl<M: Machine> Drawing<'_, M> {
         })
     }
 
-    /// The changes of each node's fields. A restart shows as the difference to the last state before it.
+    /// Lists the changes of each node's state. The state after a restart is compared with the state before.
     fn states(&self, notes: &mut Vec<String>) -> Vec<StateUpdate> {
         let states = self.outcome.states.iter();
         let mut states: Vec<_> =
             states.filter_map(|change| Some((change.at, change.node, change.fields.as_deref()?))).collect();
-        // Keep each node's last state before the cutoff, because later states are shown as differences to it.
+        // The page omits early states and shows later ones as diffs, so keep each node's last state before
+        // the cutoff as the base of those diffs.
         let omitted = &states[..states.len().saturating_sub(ITEMS_MAX)];
         let bases: BTreeMap<Node, _> = omitted.iter().map(|(at, node, _)| (*node, *at)).collect();
         notes.extend(keep_latest(&mut states, "state changes", |(at, node, _)| bases.get(node) != Some(at)));
@@ -313,7 +314,8 @@ impl<M: Machine> Drawing<'_, M> {
         updates
     }
 
-    /// The lane and the time at which the violation shows. `None` if nothing points to a lane.
+    /// The diagram column and the time at which to draw the violation. `None` if the violation cannot be
+    /// attributed to a node or a client.
     fn locate(&self) -> Option<(usize, u64)> {
         let violation = self.run.violation;
         let at_end = |node: Node| (self.lane(node), self.outcome.end.as_micros());
@@ -336,7 +338,8 @@ fn arrow(from: usize, to: usize, sent_us: u64, text: &str) -> Arrow {
     Arrow { from, to, sent_us, arrived_us: None, label, detail, cause: None }
 }
 
-/// Removes the middle of a text that is longer than `max` characters. Logs tend to differ at their end.
+/// Removes the middle of a text longer than `max` characters. The end is kept because replicas' logs tend to
+/// differ there.
 fn shorten(text: &str, max: usize) -> String {
     let length = text.chars().count();
     if length <= max {
@@ -345,7 +348,7 @@ fn shorten(text: &str, max: usize) -> String {
     text.chars().take(max / 2).chain(['…']).chain(text.chars().skip(length - max / 2)).collect()
 }
 
-/// Removes the earliest optional items beyond [`ITEMS_MAX`], and returns a note about them.
+/// Keeps only the latest [`ITEMS_MAX`] of the optional items. Returns a note that says how many were dropped.
 fn keep_latest<T>(items: &mut Vec<T>, name: &str, is_optional: impl Fn(&T) -> bool) -> Option<String> {
     let excess = items.iter().filter(|item| is_optional(item)).count().saturating_sub(ITEMS_MAX);
     let mut removed = 0;

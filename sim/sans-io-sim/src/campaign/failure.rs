@@ -23,11 +23,12 @@ const EVENTS_MAX: usize = 100_000;
 #[non_exhaustive]
 #[derive(Clone, Debug)]
 pub struct Failure {
-    /// The seed. `None` if the campaign as a whole fails, and no single run.
+    /// The seed of the failing run. `None` if the failure concerns the whole campaign rather than one run.
     pub seed: Option<u64>,
     /// The name of the violated invariant.
     pub invariant: &'static str,
-    /// The same as `invariant`, except that built-in invariants keep the names they had in release `0726505`.
+    /// The name of the violated invariant. For compatibility, a built-in invariant has the name here that it
+    /// had in release `0726505`.
     pub promise: &'static str,
     /// The message of the check that failed.
     pub because: String,
@@ -38,15 +39,15 @@ pub struct Failure {
     pub steps: Vec<String>,
     /// The sizes of the run before and after shrinking.
     pub reduced: String,
-    /// The run as a page for a browser.
+    /// The run as a sequence diagram, which can be rendered as an HTML page.
     pub timeline: Timeline,
     /// Every event of the trace, one on each line.
     pub events: String,
-    /// The plan of the run, for `SIM_CASE`.
+    /// The run's faults and requests as JSON, in the file format that `SIM_CASE` replays.
     pub(super) case: String,
     /// The time at which the violation became visible.
     pub(super) seen_at: Instant,
-    /// For each of `steps`, a second line with the node's state or its changes. It may be empty.
+    /// For each event in `steps`, a second line of the report: the node's state or its changes. May be empty.
     details: Vec<String>,
     /// The number of events that `steps` leaves out.
     hidden: usize,
@@ -121,7 +122,7 @@ impl Failure {
         }
     }
 
-    /// Writes the timeline, the events and the case to files, and returns the report with their paths.
+    /// Writes the HTML timeline, the event list and the replay file. Returns the report with their paths.
     pub(super) fn with_files(&self) -> String {
         let mut text = self.to_string();
         let Some(seed) = self.seed else { return text };
@@ -174,7 +175,7 @@ pub(super) fn format_event(event: &TraceEvent) -> String {
     format!("{:.6} s {kind} {numbers:?} {}", at.as_nanos() as f64 / 1e9, String::from_utf8_lossy(bytes))
 }
 
-/// The command that repeats this campaign with an environment variable. A test's thread has the test's name.
+/// The shell command that reruns this test with `variable` set. The test's name comes from its thread.
 fn command(variable: &str, value: &str) -> String {
     match std::thread::current().name() {
         None | Some("main") => format!("the same command, with {variable}={value} before it"),
@@ -194,7 +195,7 @@ pub(super) fn name_of_the_test() -> String {
 
 /// The folder for the files of failures: `target/sim`, or `sim` in the temporary folder.
 fn folder() -> PathBuf {
-    // target/debug/deps/name-0123456789abcdef
+    // A test executable has a path like `target/debug/deps/name-0123456789abcdef`.
     let program = std::env::current_exe().unwrap_or_default();
     let is_built =
         program.parent().is_some_and(|folder| folder.ends_with("deps") || folder.ends_with("examples"));

@@ -41,7 +41,7 @@ impl<M: Machine> Campaign<M> {
         Plan { seed, workload_seed: seed, requests, faults, heal_at, buggify: true }
     }
 
-    /// Adds the faults that every strategy has: the script, the joins and the upgrades.
+    /// Adds the faults that do not depend on the search strategy: scripted faults, node joins and upgrades.
     pub(super) fn add_fixed_faults(&self, faults: &mut Vec<ScheduledFault>, seed: u64, heal_at: Instant) {
         for (trigger, duration, fault) in self.script.iter().cloned() {
             faults.push(ScheduledFault::new(FaultId(faults.len() as u32), trigger, duration, fault));
@@ -58,7 +58,8 @@ impl<M: Machine> Campaign<M> {
         }
     }
 
-    /// Draws faults that start while the clients are `busy`. Each seed leaves out some classes.
+    /// Draws random faults that start within `busy`, the period in which clients send requests. Each seed
+    /// disables some fault classes.
     fn random_faults(&self, rng: &mut Rng, busy: Duration) -> Vec<ScheduledFault> {
         let possible = self.fault_classes.iter().filter(|class| self.setup.nodes > 1 || !class.needs_peers());
         let classes: Vec<_> = possible.copied().filter(|_| rng.chance(1, 2)).collect();
@@ -77,7 +78,7 @@ impl<M: Machine> Campaign<M> {
         faults.collect()
     }
 
-    /// The joins and upgrades of a run.
+    /// Draws the node joins and version upgrades of a run.
     fn deployment_changes(&self, rng: &mut Rng) -> Vec<Fault> {
         let nodes = (0..self.setup.nodes).map(Node);
         let mut changes: Vec<Fault> = nodes.clone().rev().take(self.joining).map(Fault::Join).collect();

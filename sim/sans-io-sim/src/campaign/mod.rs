@@ -1,4 +1,4 @@
-//! Campaigns: many seeds in an ordinary `#[test]`.
+//! A campaign simulates a system with many seeds inside an ordinary `#[test]`, and checks each run.
 
 mod case;
 mod checks;
@@ -31,7 +31,7 @@ use checks::Check;
 use std::any::Any;
 use std::ops::{Range, RangeInclusive};
 
-/// Draws a request.
+/// A generator of random client requests.
 type Workload<M> = Box<dyn Fn(&mut Rng) -> <M as Machine>::Request + Sync>;
 
 const FAULT_PERIOD: Duration = Duration::from_secs(4);
@@ -97,8 +97,8 @@ pub struct Campaign<M: Machine> {
 }
 
 impl<M: Machine> Campaign<M> {
-    /// Three nodes, the faults of [`FaultClass::USUAL`], and two clients that each send 12 requests from
-    /// `workload` to random nodes. [`Rng::next_u64`] gives values that are unique in practice.
+    /// Creates a campaign with three nodes, the faults of [`FaultClass::USUAL`], and two clients that each
+    /// send 12 requests from `workload` to random nodes. For unique request values, use [`Rng::next_u64`].
     pub fn new(workload: impl Fn(&mut Rng) -> M::Request + Sync + 'static) -> Self {
         Campaign { workload: Some(Box::new(workload)), ..Campaign::without_clients() }
     }
@@ -217,7 +217,7 @@ impl<M: Machine> Campaign<M> {
         self
     }
 
-    /// Keeps the last `nodes` nodes absent at first. Each joins at a random time before the heal.
+    /// Keeps the last `nodes` nodes absent at first. Each joins at a random time before all faults end.
     #[must_use]
     pub fn joining(mut self, nodes: usize) -> Self {
         self.joining = nodes;
@@ -232,15 +232,16 @@ impl<M: Machine> Campaign<M> {
         self
     }
 
-    /// Connects the nodes with datagrams instead of links.
+    /// Makes the nodes communicate with datagrams instead of connections.
     #[must_use]
     pub fn datagrams(mut self) -> Self {
         self.setup.network = Network::Datagrams;
         self
     }
 
-    /// Sends `request` to each node `settle` after the heal, and requires an answer. Clients stop halfway
-    /// through that time. Checks find the answers with [`History::last_answers`](crate::History::last_answers).
+    /// Adds a final request: once all faults have been over for `settle`, each node gets `request` and must
+    /// answer. Ordinary clients stop halfway through `settle`. Checks find the answers with
+    /// [`History::last_answers`](crate::History::last_answers).
     #[must_use]
     pub fn last(mut self, request: M::Request, settle: Duration) -> Self {
         (self.setup.last_request, self.setup.settle) = (Some(request), settle);
@@ -253,7 +254,7 @@ impl<M: Machine> Campaign<M> {
     ///
     /// Three variables add details to the report of a failure: `SIM_STEP=1` prints every
     /// [step](Failure::transitions), `SIM_AT=1.25s` the [state at that time](Failure::state_at), and
-    /// `SIM_WHY=1` the [decisive moment](Campaign::why).
+    /// `SIM_WHY=1` [when the failure became likely](Campaign::why).
     ///
     /// # Panics
     /// After printing the report of the first failure.
@@ -315,7 +316,8 @@ impl<M: Machine> Campaign<M> {
         let summary = self
             .search(seeds, strategy)
             .map_err(|failed| Box::new(self.explain(failed.seed, failed.plan, self.threads)))?;
-        // A single run cannot be expected to reach every marker.
+        // Require all coverage markers only if several seeds ran: a single run cannot be expected to reach
+        // them all.
         let unreached = || summary.unreached(&self.required_markers).filter(|_| summary.runs > 1);
         match summary.vacuous().or_else(unreached) {
             Some(failure) => Err(Box::new(failure)),

@@ -9,7 +9,7 @@ use std::ops::RangeInclusive;
 
 /// One of this many runs is repeated to detect nondeterminism.
 const RUNS_PER_REPETITION: u64 = 64;
-/// The number of blind runs whose results are held in memory.
+/// The number of runs whose results are held in memory at once during unguided search.
 const BLIND_BATCH: u64 = 4_096;
 
 /// The way in which a campaign chooses the faults of its runs. With both strategies, a run depends
@@ -19,8 +19,8 @@ const BLIND_BATCH: u64 = 4_096;
 pub enum Strategy {
     /// Each run has up to six faults at random times, and is independent of all other runs.
     Blind,
-    /// Faults are injected at events of the run, and runs that reach rare events are mutated. To replay
-    /// one seed, up to 2,047 earlier seeds are run first.
+    /// Coverage-guided search: events of the run trigger the faults, and runs that reach rare events are
+    /// mutated. Replaying one seed first runs up to 2,047 earlier seeds to rebuild the corpus.
     #[default]
     Guided,
 }

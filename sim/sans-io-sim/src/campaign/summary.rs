@@ -76,7 +76,8 @@ impl Summary {
         (!list.is_empty()).then(|| Failure::general("reachability", &because))
     }
 
-    /// Reports a vacuous campaign: no request was answered, or no run was decided.
+    /// Returns a failure if the campaign tested nothing: no request was answered, or the linearizability
+    /// check ran out of budget in every run.
     pub(super) fn vacuous(&self) -> Option<Failure> {
         if self.runs > 0 && self.undecided == self.runs {
             let because = format!(

@@ -39,7 +39,8 @@ fn campaign() -> Campaign<Relay> {
     Campaign::new(|rng| rng.below(1_000)).clients(2, 4).last(999, Duration::from_millis(10))
 }
 
-/// The plans of 100 guided runs with a corpus. Each plan must replay its run, also from a case file.
+/// Runs 100 seeds of guided search and returns their plans. Asserts that each plan, saved as a case file and
+/// parsed again, reproduces its run.
 fn guided_plans(campaign: &Campaign<Relay>) -> Vec<Plan<u64>> {
     let mut corpus = Corpus::default();
     let plans = (0..100).map(|seed| {
@@ -157,7 +158,7 @@ impl Machine for CombinationLock {
 
 #[test]
 fn mutation_reaches_a_state_that_is_too_rare_for_independent_runs() {
-    // An independent run opens the lock with a probability of 8^-6.
+    // A purely random run guesses all six digits with a probability of 8^-6.
     let lock =
         || Campaign::<CombinationLock>::new(|rng| rng.index(8)).nodes(1).clients(1, 24).fault_classes(&[]);
     let seed = lock().first_failing_seed(0..4_096).expect("guided search opens the lock");

@@ -13,9 +13,10 @@ use std::rc::Rc;
 pub(super) struct Intervals {
     /// For each operation, its index in the caller's history.
     indices: Vec<usize>,
-    /// For each completion, the completed operations invoked since the previous completion.
+    /// Entry `i` lists the operations invoked between completions `i - 1` and `i`, except those that never
+    /// complete.
     invoked: Vec<Vec<OperationId>>,
-    /// For each completion, the number of incomplete operations invoked until then.
+    /// Entry `i` counts the operations that never complete and were invoked by the time of completion `i`.
     incomplete_invoked: Vec<u32>,
 }
 
@@ -49,7 +50,7 @@ impl Intervals {
         self.invoked.len() as u32
     }
 
-    /// The number of incomplete operations that may precede `due`.
+    /// The number of incomplete operations that were invoked by the time that the operation `due` completed.
     pub(super) fn incomplete_before(&self, due: OperationId) -> u32 {
         self.incomplete_invoked[due as usize]
     }
@@ -60,17 +61,18 @@ impl Intervals {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Pending {
     pub(super) id: OperationId,
-    /// The operation was valid, and without effect, in some state since its invocation. So it can be
-    /// linearized there, and reads cause no branching. It stays pending because it may have an effect
-    /// in a later state, as a write of the current value does.
+    /// Whether the model has accepted this operation without a state change at some time since its
+    /// invocation. The operation can be linearized at that time, so reads cause no branching. It stays
+    /// pending because it might instead change a later state, as a write of the current value can.
     pub(super) is_satisfied: bool,
 }
 
-/// The incomplete operations that have taken effect, numbered from 0.
+/// A bit set of the incomplete (never answered) operations that a partial linearization has applied.
 #[derive(Clone, Default)]
 pub(super) struct UsedSet {
     bits: Rc<[u64]>,
-    /// The number of operations in the set. After an intersection, the smaller count of the two operands.
+    /// The number of operations in the set. The intersection of two sets keeps the smaller of their counts,
+    /// which may be too high.
     pub(super) count: u32,
 }
 
@@ -105,10 +107,11 @@ impl UsedSet {
 /// Everything about a partial linearization that affects how it can continue.
 #[derive(Clone)]
 pub(super) struct Configuration {
-    /// The earliest-completing operation that is not linearized yet. At the end, [`Intervals::completed`].
+    /// The earliest-completing operation that is not linearized yet. Equals [`Intervals::completed`] once all
+    /// completed operations are linearized.
     pub(super) due: OperationId,
     pub(super) state: StateId,
-    /// The operations in progress, sorted by id, so `due` is first.
+    /// The operations in progress, sorted by id, which is the order of their completion.
     pub(super) pending: Rc<[Pending]>,
     pub(super) used: UsedSet,
 }
@@ -118,7 +121,8 @@ pub(super) struct Configuration {
 pub(super) enum Move {
     /// Linearizes an operation that changes the state.
     Apply(OperationId),
-    /// Moves past the next operation to complete, which was already valid without changing the state.
+    /// Linearizes the next operation to complete as a no-op, because an earlier state already accepted it
+    /// unchanged.
     Pass,
 }
 
@@ -130,7 +134,7 @@ impl Configuration {
         Self::normalized(0, 0, INITIAL_STATE, Vec::new(), UsedSet::default(), intervals, model)
     }
 
-    /// The configuration after a move, or `None` if the move is impossible or has no effect.
+    /// The partial linearization after the move `next`. `None` if the move is impossible or has no effect.
     pub(super) fn after<S: Clone + Ord>(
         &self,
         next: Move,
@@ -156,9 +160,9 @@ impl Configuration {
         Self::normalized(self.due, self.due + 1, state, pending, used, intervals, model).map(Some)
     }
 
-    /// Advances `due` to the next operation that is not linearized, adds the operations invoked on the way,
-    /// and sets their `is_satisfied`. `pending` already includes the operations that were invoked before
-    /// operation `admitted - 1` completed.
+    /// Builds a configuration: advances `due` to the next operation that is not linearized, adds the
+    /// operations invoked until then to `pending`, and marks those that `state` accepts without changing. On
+    /// entry, `pending` covers the invocations up to the completion of operation `admitted - 1`.
     fn normalized<S: Clone + Ord>(
         mut due: OperationId,
         admitted: OperationId,
@@ -182,7 +186,8 @@ impl Configuration {
         }
         for operation in &mut pending {
             if operation.is_satisfied {
-                // Charge a step, so that the step budget also bounds the length of all `pending` lists.
+                // Count this operation against the step budget, so that the budget also bounds the memory of
+                // `pending` lists.
                 model.charge_step()?;
             } else {
                 operation.is_satisfied = model.step(state, operation.id)? == Some(state);
@@ -196,8 +201,8 @@ impl Configuration {
         if (self.due, self.state) != (other.due, other.state) || !self.used.is_subset(&other.used) {
             return false;
         }
-        // An operation with `is_satisfied` may be applied later or skipped, so it covers both cases in
-        // `other`: still pending, or already linearized.
+        // An operation that was already accepted as a no-op (`is_satisfied`) may be applied later or skipped.
+        // So it matches `other` whether `other` still has it pending or has linearized it.
         let mut theirs = other.pending.iter().peekable();
         self.pending.iter().all(|ours| match theirs.next_if(|theirs| theirs.id == ours.id) {
             Some(theirs) => ours.is_satisfied || !theirs.is_satisfied,

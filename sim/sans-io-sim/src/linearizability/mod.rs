@@ -103,9 +103,9 @@ pub fn check_by_key<I, O, K: Ord, S: Clone + Ord>(
     report
 }
 
-/// Checks the operations on one key. Tracking every set of incomplete operations that leads to a state is
-/// exponential, so two approximations come first: one that may miss a valid order, and one that may find an
-/// invalid order. Each is trusted only where it cannot err.
+/// Checks the operations on one key. The exact search is exponential in the number of incomplete operations,
+/// so two approximations run first. The first may miss a valid order, so only its successes are trusted. The
+/// second may accept an invalid order, so only its violations are trusted.
 fn decide<S: Clone + Ord>(
     intervals: &Intervals,
     model: &mut Model<'_, S>,
@@ -116,7 +116,8 @@ fn decide<S: Clone + Ord>(
     if under.is_exact {
         return Ok(Verdict::Violation(under.conflict));
     }
-    // If this approximation exceeds its budget, ignore it: the exact search may still find an order.
+    // If this over-approximating search runs out of budget, go on: the exact search may still find a valid
+    // order.
     let over = search(Merge::Intersect).unwrap_or(None);
     if over.as_ref().is_some_and(|over| over.conflict.operation == under.conflict.operation) {
         return Ok(Verdict::Violation(under.conflict));

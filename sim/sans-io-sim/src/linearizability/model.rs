@@ -60,7 +60,8 @@ impl<'a, S: Clone + Ord> Model<'a, S> {
         &self.states[id as usize]
     }
 
-    /// Whether the operation is valid in the state. This only explains a verdict, so it uses no budget.
+    /// Whether the model accepts `operation` in `state`. Only used to explain a violation, so it costs no
+    /// budget.
     pub(super) fn accepts(&self, state: StateId, operation: OperationId) -> bool {
         (self.apply)(&mut self.state(state).clone(), operation)
     }

@@ -1,8 +1,8 @@
-//! The search for a linearization: a graph search over configurations, with memoization.
+//! The search for a linearization: a memoized graph search over partial linearizations (*configurations*).
 //!
-//! From each new configuration the search linearizes due operations for as long as the model accepts
-//! them. The alternatives, which put another operation before the due one, wait in queues. Three
-//! reductions hold for any deterministic model:
+//! From each new configuration, the search linearizes the next operation to complete (the *due* operation)
+//! for as long as the model accepts it. The alternatives, which put another operation before the due one,
+//! wait in queues. Three reductions hold for any deterministic model:
 //!
 //! - An incomplete operation is applied only where it changes the state.
 //! - A configuration is dropped if an otherwise equal one has used a subset of its incomplete
@@ -16,27 +16,31 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 use std::rc::Rc;
 
-/// The steps spent on reordering after a dead end, before incomplete operations are tried.
+/// The initial step budget of a search round. After a dead end, the first steps go to reordering completed
+/// operations, before incomplete operations are tried.
 const FIRST_QUANTUM_STEPS: u64 = 1_024;
-/// The minimum step budget of a task queue in one round. A queue that would get less waits for a later round.
+/// The minimum number of model steps that a search round gives to a queue of untried moves. A queue whose
+/// share would be smaller waits for a later round.
 const SHARE_STEPS_MIN: u64 = 32;
 
-/// How to merge two configurations that differ only in the set of incomplete operations that they have
-/// applied, when neither set contains the other.
+/// How to merge two partial linearizations that differ only in which incomplete operations they have applied,
+/// when neither set of operations contains the other.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Merge {
-    /// Keeps the smaller set of applied operations. Any order found is valid, but the search may miss one.
+    /// Keeps only the smaller set of applied incomplete operations. Any linearization found is valid, but the
+    /// search may miss one.
     KeepSmallest,
-    /// Keeps the intersection of the sets. The search misses no order, but may find an invalid one.
+    /// Keeps only the incomplete operations that both sides have applied. The search misses no linearization,
+    /// but may accept an invalid one.
     Intersect,
-    /// Keeps every set of applied operations, so the search is exact.
+    /// Keeps every set of applied incomplete operations separately, so the search is exact.
     KeepAll,
 }
 
-/// The result of a search that found no order.
+/// The result of a search that found no linearization.
 pub(super) struct DeadEnd<S> {
     pub(super) conflict: Conflict<S>,
-    /// No configuration was lost or altered by a merge.
+    /// Whether the search was exact: it never dropped or altered a partial linearization by merging two.
     pub(super) is_exact: bool,
 }
 
@@ -47,18 +51,20 @@ type Visited = BTreeMap<(StateId, Rc<[Pending]>), Vec<NodeId>>;
 struct Node {
     configuration: Configuration,
     origin: Option<(NodeId, Move)>,
-    /// Whether this node only applies one more operation than its parent, without advancing `due`.
+    /// Whether this search node linearizes another operation ahead of the next one to complete (`due`).
     is_detour: bool,
-    /// A later node has replaced this node.
+    /// Whether a later search node has made this one redundant, so that it need not be expanded.
     is_superseded: bool,
 }
 
-/// The untried moves from a search node. The heap yields the node furthest in the history, then the oldest.
+/// The untried moves from a search node. The priority queue prefers the node that has linearized the most of
+/// the history, then the oldest node.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Task {
     due: OperationId,
     node: Reverse<NodeId>,
-    /// Whether the alternatives are the incomplete operations or the pending ones.
+    /// Whether this task tries operations that never completed, rather than concurrent ones that complete
+    /// later.
     is_incomplete: bool,
     tried: u32,
 }
@@ -70,7 +76,8 @@ pub(super) struct Search<'a, 'm, S> {
     nodes_max: usize,
     nodes: Vec<Node>,
     visited: Vec<Visited>,
-    /// The tasks, indexed by *level*: the number of incomplete operations applied after the task's move.
+    /// The queues of untried moves. A queue's index (*level*) is the number of incomplete operations that are
+    /// applied once its move is made.
     queues: Vec<BinaryHeap<Task>>,
     /// The search node that got furthest in the history; of several, the first with the fewest incomplete
     /// operations applied.
@@ -100,7 +107,9 @@ impl<'a, 'm, S: Clone + Ord> Search<'a, 'm, S> {
                 return Ok(Some(DeadEnd { conflict: self.conflict(), is_exact: self.is_exact }));
             };
             if self.merge == Merge::Intersect {
-                // Expect an exhaustive search. Trying few incomplete operations first minimizes revisits.
+                // This mode runs only after a first search has failed, so it will probably visit every node.
+                // Starting with the fewest applied incomplete operations avoids visiting nodes again after a
+                // merge.
                 self.work_on(lowest, u64::MAX)?;
             } else if self.round(quantum)? {
                 quantum = FIRST_QUANTUM_STEPS;
@@ -115,11 +124,12 @@ impl<'a, 'm, S: Clone + Ord> Search<'a, 'm, S> {
         self.nodes[self.best].configuration.due
     }
 
-    /// Tries to get past the furthest dead end, and returns whether that succeeded.
+    /// Tries to linearize the operation at which the search is stuck, and returns whether that succeeded.
     ///
-    /// The fix may be to reorder much earlier operations, or to apply several incomplete operations now.
-    /// Exhausting either option first can take exponential time, so all task queues share the step budget.
-    /// The closer a queue is to the best node's number of incomplete operations, the more steps it gets.
+    /// That may require reordering much earlier operations, or applying several incomplete operations now.
+    /// Exhausting either option first can take exponential time, so all task queues share the step budget. A
+    /// queue gets more steps the closer its count of applied incomplete operations is to that of the furthest
+    /// node.
     fn round(&mut self, quantum: u64) -> Result<bool, OutOfBudget> {
         let focus = self.nodes[self.best].configuration.used.count as usize;
         let reach = usize::try_from((quantum / SHARE_STEPS_MIN).isqrt()).unwrap_or(usize::MAX);
@@ -133,7 +143,8 @@ impl<'a, 'm, S: Clone + Ord> Search<'a, 'm, S> {
         Ok(false)
     }
 
-    /// Runs the tasks in `queues[level]` for about `steps`. Returns whether the search got further.
+    /// Tries moves from `queues[level]` for about `steps` model steps. Returns whether the search linearized
+    /// more of the history than before.
     fn work_on(&mut self, level: usize, steps: u64) -> Result<bool, OutOfBudget> {
         let (furthest, until) = (self.furthest(), self.model.steps().saturating_add(steps));
         while self.furthest() == furthest && self.model.steps() < until {
@@ -145,8 +156,8 @@ impl<'a, 'm, S: Clone + Ord> Search<'a, 'm, S> {
         Ok(self.furthest() > furthest)
     }
 
-    /// Tries alternatives until one gets past the due operation, or until the step count is `until`.
-    /// Returns the rest of the task.
+    /// Tries the task's moves until one lets the next operation to complete be linearized, or until the step
+    /// count reaches `until`. Returns the task if it may have moves left.
     fn expand(&mut self, mut task: Task, until: u64) -> Result<Option<Task>, OutOfBudget> {
         let Reverse(node) = task.node;
         if self.nodes[node].is_superseded {
@@ -181,16 +192,18 @@ impl<'a, 'm, S: Clone + Ord> Search<'a, 'm, S> {
         Ok(None)
     }
 
-    /// The model state of the parent node, if `node` only adds an incomplete operation whose effect no
-    /// pending operation observed. A move that overwrites that effect is better made from the parent.
+    /// The parent's model state, if search node `node` only applies an incomplete operation that no pending
+    /// operation observed. Used to prune moves that overwrite that operation: the parent reaches the same
+    /// state without it.
     fn state_before_unobserved_operation(&self, node: NodeId) -> Option<StateId> {
         let Node { configuration, origin, is_detour, .. } = &self.nodes[node];
         let parent = &self.nodes[origin.filter(|_| *is_detour)?.0].configuration;
         (parent.pending == configuration.pending).then_some(parent.state)
     }
 
-    /// Adds a configuration, and then linearizes due operations for as long as possible. Returns the
-    /// due operation of the last new node, or 0 if no node is new.
+    /// Adds a search node, then greedily linearizes operations in completion order while the model accepts
+    /// them. Returns the first operation that the furthest new node has not linearized, or 0 if no node is
+    /// new.
     fn visit(
         &mut self,
         configuration: Configuration,
@@ -280,16 +293,16 @@ impl<'a, 'm, S: Clone + Ord> Search<'a, 'm, S> {
         }
     }
 
-    /// Whether one of the operations that `node` put before the due operation could be omitted, or
-    /// applied after the move `last`, with a result that dominates `result`. The search then reaches
-    /// that result from a node with fewer linearized operations, so the argument is not circular.
+    /// Whether `result` can be pruned: `node` linearized an operation early that could be omitted, or applied
+    /// after the move `last`, with an outcome that dominates `result`. Pruning is sound because the search
+    /// reaches that outcome from a node with fewer linearized operations.
     fn has_needless_detour(
         &mut self,
         mut node: NodeId,
         last: Move,
         result: &Configuration,
     ) -> Result<bool, OutOfBudget> {
-        // The moves that follow `candidate`, the move that might be deferred, in reverse order.
+        // The moves to replay after skipping the move under test (`candidate`), latest first.
         let mut later = vec![last];
         while let Node { origin: Some((parent, candidate)), is_detour: true, .. } = self.nodes[node] {
             if self.can_defer(parent, candidate, &later, result)? {
@@ -308,7 +321,8 @@ impl<'a, 'm, S: Clone + Ord> Search<'a, 'm, S> {
         later: &[Move],
         result: &Configuration,
     ) -> Result<bool, OutOfBudget> {
-        // Most candidates fail on the state alone, which is cheaper to replay than a configuration.
+        // Replay only the model state first. That is cheaper than a full replay, and rules out most
+        // candidates.
         let mut state = self.nodes[start].configuration.state;
         for next in later.iter().rev() {
             if let Move::Apply(id) = *next {

@@ -59,7 +59,7 @@ impl Budget {
 pub struct Report<S> {
     /// Whether the history is linearizable.
     pub verdict: Verdict<S>,
-    /// The steps taken, summed over all keys.
+    /// The number of times that the search tried an operation on a model state, summed over all keys.
     pub steps: u64,
 }
 
@@ -77,7 +77,7 @@ pub enum Verdict<S> {
 
 /// The operations that conflict, as indices into the checked history.
 ///
-/// The *prefix* is a longest order that the search found for the operations that completed before
+/// The fields refer to the longest valid order that the search found for the operations that completed before
 /// [`operation`](Self::operation).
 #[non_exhaustive]
 #[derive(Clone, Debug, PartialEq, Eq)]

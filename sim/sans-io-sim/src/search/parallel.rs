@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc;
 
-/// Calls `perform` for each of `items` on `jobs` threads. Returns the results by the indexes of
-/// their items. In that order, the results end with the first for which `last` is true. No further
-/// item is started once `goes_on` returns false. `done` is called with each result as soon as it is
-/// available, in no particular order.
+/// Calls `perform` for each of `items` on `jobs` threads, and returns the results keyed by item index.
+/// Results after the first one for which `last` is true are dropped. No further item is started once
+/// `goes_on` returns false. `done` is called with each result as soon as it is available, in no particular
+/// order.
 pub fn in_order<T: Sync, R: Send>(
     items: &[T],
     jobs: usize,
@@ -17,8 +17,8 @@ pub fn in_order<T: Sync, R: Send>(
     mut done: impl FnMut(&R),
 ) -> BTreeMap<usize, R> {
     let next = AtomicUsize::new(0);
-    // The index after the last item to run. Threads take indexes in order, so all items before the new end
-    // run even if this value falls.
+    // The exclusive end of the items to run, lowered when a result satisfies `last`. Threads take indexes in
+    // order, so all items before the lowered end still run.
     let end = AtomicUsize::new(items.len());
     let (sender, receiver) = mpsc::channel();
     let mut results: BTreeMap<usize, R> = BTreeMap::new();

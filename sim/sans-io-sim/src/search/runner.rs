@@ -11,9 +11,9 @@ use std::ops::{Range, RangeInclusive};
 pub trait Target: Sync {
     /// The result of a run.
     type Report: Send;
-    /// The feedback of a run, such as the features that it reached and the input that reached them.
+    /// The coverage feedback of a run, such as the states that it reached and the input that reached them.
     type Coverage: Send;
-    /// The accumulated feedback of earlier generations.
+    /// The accumulated coverage feedback of earlier batches (generations) of runs.
     type Corpus: Default + Sync;
 
     /// Generates an input from `seed`, or mutates an input of the corpus, then runs and checks it.
@@ -22,7 +22,8 @@ pub trait Target: Sync {
     /// Whether a run has failed.
     fn is_failure(&self, report: &Self::Report) -> bool;
 
-    /// The grouping of seeds. By default, runs are independent.
+    /// How seeds are batched for coverage feedback. By default there is no feedback, and runs are
+    /// independent.
     fn schedule(&self) -> Schedule {
         Schedule::independent(4_096)
     }
@@ -39,7 +40,8 @@ pub trait Target: Sync {
     }
 }
 
-/// Groups seeds into generations, and generations into blocks. Both start at multiples of their size.
+/// Batches seeds for coverage feedback. The corpus is updated after each *generation* of consecutive seeds,
+/// and emptied after each *block* of generations. Both start at seeds that are multiples of their size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Schedule {
     generation: u64,
@@ -47,7 +49,7 @@ pub struct Schedule {
 }
 
 impl Schedule {
-    /// Runs without feedback. At most `batch` reports are held in memory.
+    /// A schedule without coverage feedback. At most `batch` reports are held in memory.
     ///
     /// # Panics
     /// If `batch` is 0.
@@ -55,8 +57,8 @@ impl Schedule {
         Schedule::generations(batch, 1)
     }
 
-    /// Generations of `size` runs. The corpus is emptied after every `count` generations, which bounds
-    /// the work of replaying one seed.
+    /// A schedule that updates the corpus after each generation of `size` runs. The corpus is emptied after
+    /// every `count` generations, which bounds the work of replaying one seed.
     ///
     /// # Panics
     /// If `size` or `count` is 0, or their product exceeds `u64::MAX`.
@@ -112,7 +114,7 @@ impl<'a, T: Target> Runner<'a, T> {
         }
     }
 
-    /// Sets whether the reports end with the first failure in seed order.
+    /// Sets whether the runner stops at the lowest failing seed, and reports no later seeds.
     #[must_use]
     pub fn stop_at_failure(self, stop_at_failure: bool) -> Self {
         Runner { stop_at_failure, ..self }
@@ -132,7 +134,7 @@ impl<'a, T: Target> Runner<'a, T> {
 
     /// Runs `seeds`, and passes each seed and its report to `collect` in seed order.
     ///
-    /// If the range starts within a block, the earlier generations of that block are run first to
+    /// If the run of the first seed depends on coverage from earlier seeds, those seeds are run first to
     /// rebuild the corpus. They are not reported.
     pub fn run(self, target: &T, seeds: Range<u64>, collect: impl FnMut(u64, T::Report)) {
         if !seeds.is_empty() {
@@ -200,7 +202,8 @@ mod tests {
     use std::ops::Range;
     use std::sync::atomic::{AtomicU64, Ordering};
 
-    /// Reports the seeds in the corpus. A run fails if the corpus has two generations.
+    /// A test target whose report lists the seeds in its corpus. A run fails if the corpus has exactly six
+    /// seeds.
     struct ListsItsCorpus;
 
     impl Target for ListsItsCorpus {

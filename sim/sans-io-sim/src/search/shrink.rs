@@ -14,22 +14,22 @@ const BATCH_MIN: usize = 8;
 /// The approximate number of events in all attempts of a batch.
 const BATCH_EVENTS: u64 = 4_000_000;
 
-/// The result of one attempt.
+/// The result of running one candidate for a smaller failing case.
 #[derive(Clone, Copy, Debug)]
 pub struct Tried<S> {
     /// The number of events in the run.
     pub events: u64,
-    /// The size of the run, if it fails for the same reason.
+    /// The size of the candidate case if it still fails for the original reason, otherwise `None`.
     pub fails: Option<S>,
 }
 
-/// The budget of simulated events.
+/// Limits on the number of events that shrinking may simulate.
 #[derive(Clone, Copy, Debug)]
 pub struct Budget {
-    /// The limit for all attempts.
+    /// The maximum number of simulated events over all shrinking attempts.
     pub events: u64,
-    /// The limit on events since the case last shrank. At this limit the case is nearly minimal, or each
-    /// attempt is too expensive to continue.
+    /// The maximum number of events to simulate without a successful shrinking step. Reaching it means that
+    /// the case is nearly minimal, or that attempts are too expensive.
     pub in_vain: u64,
 }
 
@@ -47,18 +47,18 @@ pub struct Reducer<'a, C, S> {
     pub left: Budget,
     /// The number of threads.
     pub jobs: usize,
-    /// The number of seeds that each cut is tried with. Some failures depend on exact timing, which another
-    /// seed can restore after a cut.
+    /// The number of seeds with which each smaller candidate is run. Shrinking changes a run's timing, and
+    /// another seed may bring back a timing-dependent failure.
     pub seeds: u64,
-    /// Returns the case with the alternative seed of this number. 0 leaves the case unchanged.
+    /// Returns the case with its seed replaced by the n-th alternative seed. n = 0 leaves the case unchanged.
     pub reseed: fn(C, u64) -> C,
     /// Runs a case.
     pub attempt: &'a (dyn Fn(&C) -> Tried<S> + Sync),
-    /// The progress callback. It gets the new size and the number of runs after each successful cut.
+    /// The progress callback. It gets the new size and the number of runs each time that the case shrinks.
     pub heard: &'a dyn Fn(&S, usize),
     /// Shrinking is cancelled once this returns false.
     pub goes_on: &'a (dyn Fn() -> bool + Sync),
-    /// The initial value of [`Budget::in_vain`], which each successful cut restores.
+    /// The initial value of [`Budget::in_vain`], which is restored each time that the case shrinks.
     unsuccessful_events_max: u64,
 }
 
@@ -94,18 +94,19 @@ impl<'a, C: Send + Sync, S: Send> Reducer<'a, C, S> {
         self.left.events == 0 || self.left.in_vain == 0 || !(self.goes_on)()
     }
 
-    /// Tries each further cut with `seeds` seeds, and restores the budget for unsuccessful attempts.
+    /// From now on, runs each smaller candidate with `seeds` seeds. Also resets the budget for failed
+    /// shrinking attempts.
     pub fn try_harder(&mut self, seeds: u64) {
         (self.seeds, self.left.in_vain) = (seeds, self.unsuccessful_events_max);
     }
 
-    /// Applies the first of `cuts` after which the case still fails, and returns its index. `cut` returns
-    /// `None` if a cut does not apply.
+    /// Tries the simplifications in `cuts` in order, keeps the first with which the case still fails, and
+    /// returns its index. `cut` applies one simplification, or returns `None` if it is not applicable.
     pub fn first<X: Sync>(&mut self, cuts: &[X], cut: impl Fn(&C, &X) -> Option<C> + Sync) -> Option<usize> {
         self.first_with(self.seeds, cuts, cut)
     }
 
-    /// Like [`Reducer::first`], but tries each cut with `seeds` seeds.
+    /// Like [`Reducer::first`], but runs each simplified case with `seeds` seeds.
     pub fn first_with<X: Sync>(
         &mut self,
         seeds: u64,

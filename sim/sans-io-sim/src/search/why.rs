@@ -1,4 +1,4 @@
-//! Finds the moment that decided a failure.
+//! Finds the time in a run at which its failure became likely.
 //!
 //! The failing run is repeated many times. Each repetition is identical up to a chosen moment, and uses
 //! other random numbers from then on (see [`WorldConfig::reseed`](crate::world::WorldConfig::reseed)).
@@ -9,11 +9,11 @@ use crate::rng::mix;
 use crate::time::Instant;
 use std::cmp::Reverse;
 
-/// How often a run still fails if it is reseeded at a moment.
+/// How often a failing run still fails if its random number generator is reseeded at a given time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Chance {
-    /// The moment of the reseeding.
+    /// The simulated time at which the run's random numbers are reseeded.
     pub from: Instant,
     /// The number of repetitions that fail.
     pub failed: usize,
@@ -28,8 +28,8 @@ impl Chance {
     }
 }
 
-/// Measures the chance of a failure that becomes visible at `until`, and returns the results in the order
-/// of time. They do not depend on `jobs`, the number of threads.
+/// Measures how often a run that fails at `until` still fails if it is reseeded at various earlier times. The
+/// results are sorted by time, and do not depend on `jobs`, the number of threads.
 ///
 /// The first pass divides the time up to `until` into `intervals` parts, and the second pass divides the
 /// part with the steepest rise again. Each moment gets `runs` repetitions. `fails(moment, seed)` makes one
@@ -74,13 +74,13 @@ pub fn failure_chances(
     chances
 }
 
-/// The two adjacent moments between which the chance rises most. `None` if it rises by less than 40
-/// percentage points, which sampling noise can explain.
+/// The two consecutive reseeding times between which the failure rate rises most. `None` if it rises by less
+/// than 40 percentage points, which sampling noise can explain.
 pub fn decisive_window(chances: &[Chance]) -> Option<(Chance, Chance)> {
     steepest_rise(chances).filter(|(before, after)| 5 * (after.failed - before.failed) >= 2 * after.runs)
 }
 
-/// Of several equal rises, the first is returned.
+/// The two consecutive samples between which the failure rate rises most. On a tie, the earliest pair.
 fn steepest_rise(chances: &[Chance]) -> Option<(Chance, Chance)> {
     let pairs = chances.windows(2).map(|pair| (pair[0], pair[1]));
     let rising = pairs.filter(|(before, after)| after.failed > before.failed);

@@ -36,15 +36,15 @@ pub struct Timeline {
     pub until_us: u64,
     /// The clients and nodes, from left to right.
     pub lanes: Vec<Lane>,
-    /// The conditions that last, such as faults and roles.
+    /// The periods to draw, such as active faults and node roles.
     pub spans: Vec<Span>,
     /// The messages.
     pub arrows: Vec<Arrow>,
-    /// The events on a single lane.
+    /// The events that concern a single client or node.
     pub marks: Vec<Mark>,
     /// The numbered steps of the report, in the order of time.
     pub causes: Vec<Cause>,
-    /// Optional additions.
+    /// The optional parts of the page, such as the explanation of the failure and the nodes' states.
     pub annotations: Annotations,
 }
 
@@ -58,11 +58,11 @@ pub struct Annotations {
     pub guilty_arrows: Vec<usize>,
     /// The changes of the nodes' states, in the order of time.
     pub states: Vec<StateUpdate>,
-    /// Paragraphs below the legend.
+    /// Paragraphs of text that the page shows below its legend.
     pub notes: Vec<String>,
 }
 
-/// A client or a node.
+/// One column of the sequence diagram: a client or a node.
 #[derive(Clone, Debug, Serialize)]
 pub struct Lane {
     /// The name.
@@ -74,13 +74,14 @@ pub struct Lane {
 /// A period on the timeline, such as a fault, a downtime or a role.
 #[derive(Clone, Debug, Serialize)]
 pub struct Span {
-    /// The affected lanes. Empty for all lanes.
+    /// The affected clients and nodes, as indexes into [`Timeline::lanes`]. Empty if all are affected.
     pub lanes: Vec<usize>,
     /// The start.
     pub from_us: u64,
     /// The end.
     pub until_us: u64,
-    /// `connection`, `down`, `fault`, `role`, or `violation` for a violation that belongs to no lane.
+    /// The kind of period: `connection`, `down`, `fault`, `role`, or `violation` for a violation that
+    /// concerns no particular client or node.
     pub kind: &'static str,
     /// A short description. For a role, its name.
     pub label: String,
@@ -91,9 +92,9 @@ pub struct Span {
 /// A message.
 #[derive(Clone, Debug, Serialize)]
 pub struct Arrow {
-    /// The lane of the sender.
+    /// The sender's column in the diagram, as an index into [`Timeline::lanes`].
     pub from: usize,
-    /// The lane of the receiver.
+    /// The receiver's column in the diagram, as an index into [`Timeline::lanes`].
     pub to: usize,
     /// The time of departure.
     pub sent_us: u64,
@@ -107,10 +108,10 @@ pub struct Arrow {
     pub cause: Option<usize>,
 }
 
-/// An event on a single lane.
+/// An event that concerns a single client or node, drawn in its column of the diagram.
 #[derive(Clone, Debug, Serialize)]
 pub struct Mark {
-    /// The lane.
+    /// The event's column in the diagram, as an index into [`Timeline::lanes`].
     pub lane: usize,
     /// The time.
     pub at_us: u64,
@@ -131,7 +132,7 @@ pub struct Mark {
     pub cause: Option<usize>,
 }
 
-/// A step on the way to the failure.
+/// One of the numbered events that the failure report lists as leading to the failure.
 #[derive(Clone, Debug, Serialize)]
 pub struct Cause {
     /// The time.
@@ -144,7 +145,7 @@ pub struct Cause {
 #[derive(Clone, Debug, Serialize)]
 #[non_exhaustive]
 pub struct StateUpdate {
-    /// The lane of the node.
+    /// The node's column in the diagram, as an index into [`Timeline::lanes`].
     pub lane: usize,
     /// The time.
     pub at_us: u64,
@@ -153,7 +154,7 @@ pub struct StateUpdate {
 }
 
 impl StateUpdate {
-    /// An update of `fields` on `lane`.
+    /// A change of `fields` at time `at_us` for the node in the diagram's column `lane`.
     pub const fn new(lane: usize, at_us: u64, fields: Vec<(String, Option<String>)>) -> Self {
         StateUpdate { lane, at_us, fields }
     }
@@ -166,8 +167,8 @@ impl Timeline {
     /// Never: strings and numbers always serialize.
     pub fn page(&self) -> String {
         let data = serde_json::to_string(self).expect("strings and numbers serialize");
-        // Text from a run must not close the element that holds the data. The data is inserted last, so
-        // that a placeholder in that text is not replaced.
+        // Escape `<`, so that text from the run cannot close the `<script>` element that holds the JSON.
+        // Insert the JSON last, so that a placeholder such as `@STYLE@` inside it is not replaced.
         let data = data.replace('<', "\\u003c");
         PAGE.replacen("@STYLE@", STYLE, 1).replacen("@SCRIPT@", SCRIPT, 1).replacen("@DATA@", &data, 1)
     }

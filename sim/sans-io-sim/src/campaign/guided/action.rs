@@ -6,7 +6,7 @@ use crate::host::Node;
 use crate::rng::Rng;
 use crate::time::{Duration, Instant};
 
-/// The highest extra latency that may still delay a message after the heal.
+/// The maximum injected latency that may still delay a message after all faults have ended.
 const LATENCY_AFTER_HEAL_MS_MAX: u64 = 200;
 
 /// The settings of the campaign and the run that restrict the nemesis.
@@ -27,23 +27,23 @@ pub(super) enum Action {
     PowerLoss,
     PowerLossGroup,
     Isolate,
-    /// Cuts the link between the target and its peer.
+    /// Blocks the link between the target node and one peer, in one or both directions.
     CutLink,
-    /// Separates the target's group from the other nodes.
+    /// Partitions a group of nodes that includes the target node from the other nodes.
     Partition,
     Reset,
-    /// Resets every link of the target.
+    /// Resets the target node's links to all its peers.
     ResetAll,
     Clog,
     Latency,
     WallJump,
     ClockRate,
     FailSync,
-    /// A fault of this class, with the same random parameters as in blind (unguided) search.
+    /// Any fault of the given class, with its parameters drawn as in unguided random search.
     Any(FaultClass),
 }
 
-/// Each action with its class and its relative frequency.
+/// Every fault action of the nemesis, with its fault class and its relative frequency.
 const ACTIONS: [(Action, FaultClass, u64); 24] = [
     (Action::Kill, FaultClass::Kills, 10),
     (Action::KillGroup, FaultClass::Kills, 2),
@@ -117,7 +117,7 @@ impl Action {
         self.class().needs_peers() || self.class() == FaultClass::Pauses
     }
 
-    /// Whether the action has its full effect even if it ends at once.
+    /// Whether the fault has its full effect even with a duration of zero, as a kill or a link reset does.
     pub(super) fn is_instantaneous(self) -> bool {
         matches!(self.class(), FaultClass::Kills | FaultClass::PowerLoss)
             || matches!(self, Action::Reset | Action::ResetAll | Action::WallJump)
@@ -169,7 +169,7 @@ impl Action {
             }
             Action::FailSync => Fault::FailSync(node),
             Action::Any(class) => {
-                // Swapping two nodes keeps the nodes of the fault distinct.
+                // Move the drawn fault to `node` by swapping two node numbers, so its nodes stay distinct.
                 let fault = class.draw(rng, limits.nodes);
                 let first = fault.nodes()[0];
                 fault.map_nodes(|named| match named {
@@ -186,9 +186,9 @@ impl Action {
 /// A range of fault durations, relative to the fault period.
 #[derive(Clone, Copy)]
 pub(super) enum Length {
-    /// Shorter than a typical timeout: 0.1 to 10 ms by default.
+    /// A fault shorter than a typical timeout: 0.1 to 10 ms with the default fault period.
     Short,
-    /// Up to a few timeouts: 30 to 250 ms by default.
+    /// A fault that lasts up to a few timeouts: 30 to 250 ms with the default fault period.
     Medium,
     /// A fault that lasts 0.25 to 1 s with the default fault period.
     Long,

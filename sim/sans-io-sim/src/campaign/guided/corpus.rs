@@ -1,4 +1,5 @@
-//! Coverage feedback: how often each injection site is reached, and which run reached each feature.
+//! The corpus of coverage-guided search: how often runs reach each fault injection site, and which run
+//! reached each coverage feature.
 
 use super::observer::{Log, Position, Visit};
 use super::site::{Site, combine, hash_text};
@@ -23,10 +24,10 @@ const TOURNAMENT_SIZE: usize = 6;
 /// The inputs of a run, except for its random faults.
 #[derive(Clone)]
 pub(super) struct Input {
-    /// The seed of the requests' contents and of all draws in the engine.
+    /// The seed for the contents of the requests and for all random choices of the simulator.
     pub(super) seed: u64,
     pub(super) heal_at: Instant,
-    /// Sorted by client.
+    /// The client requests of the run, sorted by client.
     pub(super) requests: Vec<RequestSlot>,
 }
 
@@ -49,7 +50,7 @@ impl Input {
     }
 }
 
-/// An earlier run that a mutation can replay up to any injection point.
+/// A run in the corpus. A mutated run replays it up to some fault injection point, and then diverges.
 struct Parent {
     input: Input,
     injections: Vec<(u64, Injection)>,
@@ -57,7 +58,7 @@ struct Parent {
     sent: Vec<(Instant, usize)>,
 }
 
-/// The feedback of one run.
+/// The coverage that one run reached, with the inputs that are needed to mutate that run.
 pub(crate) struct Coverage {
     run: Parent,
     sites: BTreeMap<Site, (PointKind, u64)>,
@@ -109,7 +110,8 @@ impl Branch {
         self.parent.injections.iter().take_while(|(index, _)| *index < self.position.index).cloned()
     }
 
-    /// The original run's input, in which the requests that were sent after the branch point may be redrawn.
+    /// The input of the mutated run: a copy of the original run's input, in which requests sent after the two
+    /// runs diverge may get new times, destinations and order.
     pub(super) fn input(&self, nodes: usize, rng: &mut Rng) -> Input {
         let mut input = self.parent.input.clone();
         let mut later = Vec::new();
@@ -130,7 +132,8 @@ impl Branch {
         input
     }
 
-    /// The run's progress at `position`: the percentage of its requests or fault period, whichever is higher.
+    /// How far the run has progressed at `position`, in percent: the share of requests sent or the share of
+    /// the fault injection period elapsed, whichever is higher.
     fn progress(parent: &Parent, position: Position) -> u64 {
         let sent = parent.sent.partition_point(|(at, _)| *at <= position.at);
         let requests = 100 * sent / parent.input.requests.len().max(1);
@@ -142,24 +145,25 @@ impl Branch {
 #[derive(Clone, Default)]
 pub(super) struct Frequencies {
     runs: u64,
-    /// For each kind of injection point, the number of distinct sites in a run, summed over all runs.
+    /// For each kind of injection point (send, sync, ...), the number of distinct injection sites that a run
+    /// reached, summed over all runs.
     distinct: BTreeMap<PointKind, u64>,
-    /// For each site, the number of runs that reached it and the number of occurrences.
+    /// For each fault injection site, the number of runs that reached it and its total number of hits.
     sites: BTreeMap<Site, (u64, u64)>,
 }
 
 impl Frequencies {
     pub(super) const ONE: u64 = 1 << 24;
 
-    /// The mean number of distinct sites of these kinds in a run, or a guess before the first run.
+    /// The mean number of distinct fault injection sites of `kinds` in a run. A guess before the first run.
     pub(super) fn sites_per_run(&self, kinds: &[PointKind]) -> u64 {
         let distinct: u64 = kinds.iter().filter_map(|kind| self.distinct.get(kind)).sum();
         if self.runs == 0 { 3 * kinds.len() as u64 } else { distinct.div_ceil(self.runs) }
     }
 
-    /// The fraction of a run's injections, scaled by [`Frequencies::ONE`], that one occurrence of an
-    /// injection site gets. Each of the `sites_per_run` sites gets the same fraction, divided among its
-    /// occurrences, so a rare event gets as many faults as a frequent one such as a heartbeat.
+    /// The probability weight of injecting a fault at one hit of an injection site, scaled by
+    /// [`Frequencies::ONE`]. Each site's weight is divided among its hits, so a rare event gets as many
+    /// faults as a frequent one such as a heartbeat.
     pub(super) fn share(&self, Visit { site, count, .. }: Visit, sites_per_run: u64) -> u64 {
         let (runs, occurrences) = self.sites.get(&site).copied().unwrap_or_default();
         let expected = (occurrences / runs.max(1)).max(count / 2).max(1);
@@ -168,19 +172,20 @@ impl Frequencies {
     }
 }
 
-/// The feedback of all earlier generations in a block of seeds.
+/// The coverage of earlier runs, from which guided search picks runs to mutate. It is reset periodically.
 #[derive(Default)]
 pub(crate) struct Corpus {
     frequencies: Arc<Frequencies>,
-    /// The index in `features` of each feature.
+    /// Maps the hash of each coverage feature to its index in `features`.
     indexes: BTreeMap<u64, usize>,
     features: Vec<Feature>,
 }
 
 struct Feature {
-    /// The number of runs that reached the feature, including the mutations that repeated `branch`.
+    /// The number of runs that reached this coverage feature, including mutated runs that only replayed it.
     runs: u64,
-    /// Where to mutate from: the run that reached the feature with the most requests and time left.
+    /// The run and point to mutate from: the run that reached this coverage feature with the most requests
+    /// and time left.
     branch: Branch,
     progress: u64,
 }

@@ -26,7 +26,7 @@ use std::rc::Rc;
 
 /// The corpus is updated after every 32 seeds, and emptied after every 2,048.
 pub(super) const SCHEDULE: Schedule = Schedule::generations(32, 64);
-/// The share of runs without guidance (blind runs), whose few faults leave the system mostly undisturbed.
+/// The percentage of unguided runs. Their few random faults leave the system mostly undisturbed.
 const BLIND_PERCENT: u64 = 6;
 /// The share of the guided runs that mutate a run of the corpus.
 const MUTATION_PERCENT: u64 = 20;
@@ -45,7 +45,7 @@ impl<M: Machine> Campaign<M> {
         Explored { outcome: self.perform(&plan, false), plan, coverage: None }
     }
 
-    /// Makes the guided run of `seed`.
+    /// Runs `seed` under coverage-guided search, which may mutate an earlier run from `corpus`.
     pub(super) fn run_guided(&self, seed: u64, corpus: &Corpus) -> Explored<M> {
         let mut rng = Rng::from_seed(seed).fork("guided");
         if rng.chance(BLIND_PERCENT, 100) {
@@ -78,7 +78,7 @@ impl<M: Machine> Campaign<M> {
         Explored { plan, outcome, coverage: Some(coverage) }
     }
 
-    /// The plan of `input`, with only the scripted faults, joins and upgrades.
+    /// Builds the run's plan from `input`, without random faults: the nemesis adds those during the run.
     fn plan_of(&self, input: &Input) -> Plan<M::Request> {
         let drawn = self.plan(input.seed);
         let requests = input.requests.iter().map(|slot| {

@@ -16,7 +16,8 @@ use std::sync::Arc;
 
 /// The maximum number of injection sites at which a run repeats a fault whenever the site recurs.
 const RULES_MAX: usize = 2;
-/// After a mutation diverges from its parent run, it injects a fault within this many distinct sites.
+/// A mutated run injects a fault within this many distinct injection sites after it diverges from the run
+/// that it replays.
 const BRANCH_WINDOW: u64 = 8;
 
 pub(super) struct Nemesis {
@@ -25,26 +26,29 @@ pub(super) struct Nemesis {
     frequencies: Arc<Frequencies>,
     rng: Rng,
     observer: Observer,
-    /// The injections of the parent run that are still to be repeated, each with the index of its point.
+    /// The faults still to be replayed from the run that is being mutated. Each has the sequence number of
+    /// the injection point at which it fires.
     prefix: VecDeque<(u64, Injection)>,
-    /// The index of the injection point at which this run stops replaying its parent and follows `policy`.
+    /// For a mutated run, the sequence number of the injection point at which replay of the original run ends
+    /// and new random faults begin.
     branch_index: Option<u64>,
-    /// The end of each active injection.
+    /// The end time of each injected fault that is still active.
     active_until: Vec<Instant>,
-    /// The injected faults whose effects would add up (see `is_additive`), with their end times.
+    /// The injected latency, slow-sync and clock-rate faults, with their end times. Such faults must not
+    /// overlap on one node or link, because their effects would add up.
     additive: Vec<(Instant, Fault)>,
     /// No injection starts before this time.
     quiet_until: Instant,
     last_target: Option<Node>,
     chain: Option<Chain>,
-    /// The injections to repeat, by site.
+    /// The faults that may be injected again each time that the run reaches the same injection site.
     rules: Vec<(Site, Action, Length)>,
 }
 
-/// A pending injection that follows an earlier one.
+/// A follow-up fault that is to be injected soon after an earlier fault.
 struct Chain {
     after: Instant,
-    /// Restricts the injection to the injection points of one node.
+    /// If set, the follow-up fault is triggered only by an event of this node.
     node: Option<Node>,
     /// The number of distinct injection sites to skip before the fault is injected.
     skip: u64,
@@ -135,7 +139,7 @@ impl Nemesis {
         Some(self.inject(at, point, target, action, length))
     }
 
-    /// Draws a crash of the node at `point`, to test the loss of that node's unsynced disk changes.
+    /// Randomly decides whether to crash the node at this injection point while it has unsynced disk changes.
     fn crash_of_unsynced(&mut self, point: &Point, visit: Visit) -> Option<Action> {
         let node = Some(self.observer.node(point.node)).filter(|node| node.is_dirty())?;
         match point.kind {
@@ -154,7 +158,7 @@ impl Nemesis {
         }
     }
 
-    /// Whether to inject one of the policy's actions at this point.
+    /// Randomly decides whether to inject a fault at this injection point.
     fn is_due(&mut self, point: &Point, visit: Visit) -> bool {
         let at = visit.position.at;
         if self.branch_index == Some(visit.position.index) {
@@ -184,7 +188,8 @@ impl Nemesis {
                 .chance(self.policy.rate * self.frequencies.share(visit, self.policy.sites), Frequencies::ONE)
     }
 
-    /// Returns the faults of `action` and of any actions combined with it, and plans the next injection.
+    /// Builds the faults for `action` and for any actions drawn to accompany it. May also schedule a
+    /// follow-up fault.
     fn inject(
         &mut self,
         at: Instant,
@@ -241,7 +246,8 @@ impl Nemesis {
         actions
     }
 
-    /// Draws the delay from `point` to the fault. 0 interrupts the node; 1 ns lets it finish its input.
+    /// Draws the delay from the injection point to the fault. A delay of 0 interrupts the node's handler, and
+    /// a delay of 1 ns lets the handler finish first.
     fn delay(&mut self, point: &Point) -> Duration {
         match self.rng.below(20) {
             0..2 if !self.policy.is_rolling => Length::Short.duration(self.limits.period, &mut self.rng),
@@ -267,7 +273,7 @@ impl Nemesis {
     }
 }
 
-/// Whether two such faults on one node or link would add up to more than the limit for one fault.
+/// Whether overlapping faults of this kind add up, and so could exceed the limit for a single fault.
 fn is_additive(fault: &Fault) -> bool {
     matches!(fault, Fault::ClockRate { .. } | Fault::SlowSync { .. } | Fault::Latency { .. })
 }

@@ -1,4 +1,4 @@
-//! Records the sites and the coverage features that a run reaches.
+//! Records the fault injection sites and the coverage features that a run reaches.
 
 use super::site::{NodeView, Site, combine};
 use crate::fault::{Point, PointKind};
@@ -20,20 +20,20 @@ pub(super) struct Position {
 pub(super) struct Visit {
     pub(super) position: Position,
     pub(super) site: Site,
-    /// The number of occurrences of the site in this run, including this one.
+    /// How often this run has reached the injection site, including this time.
     pub(super) count: u64,
 }
 
-/// The observations and injections of a run.
+/// The coverage that a run reached, and the faults that were injected into it.
 #[derive(Default)]
 pub(super) struct Log {
-    /// The injections, each with the index of its point.
+    /// The injected faults, each with the sequence number of the injection point that triggered it.
     pub(super) injections: Vec<(u64, Injection)>,
-    /// The kind and the number of occurrences of each site.
+    /// For each fault injection site, its kind of event (send, sync, ...) and how often the run reached it.
     pub(super) sites: BTreeMap<Site, (PointKind, u64)>,
     /// The position in the run at which each coverage feature was first reached.
     pub(super) features: BTreeMap<u64, Position>,
-    /// The starts of processes.
+    /// The node and the position in the run of each process start.
     pub(super) starts: Vec<(Node, Position)>,
 }
 
@@ -52,10 +52,11 @@ impl Observer {
         &self.nodes[node.0]
     }
 
-    /// Records a point. Returns `None` for the start or end of a fault, which is not an event of the system.
+    /// Records the coverage of an injection point. Returns `None` for the start or end of a fault, which is
+    /// not an event of the system under test.
     ///
-    /// The features of a point are its site, and its kind and label together with the status of all
-    /// nodes. Permuting the nodes does not change a feature.
+    /// The point yields two coverage features: its injection site, and its kind and label combined with the
+    /// role and up/down status of all nodes. Renumbering the nodes does not change a feature.
     pub(super) fn observe(&mut self, at: Instant, point: &Point) -> Option<Visit> {
         let position = Position { index: self.next_index, at };
         self.next_index += 1;

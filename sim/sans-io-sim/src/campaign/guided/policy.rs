@@ -1,5 +1,5 @@
-//! The random parameters of one run's nemesis. Each run uses few actions, few kinds of point and one
-//! style of injection (swarm testing), because an even mix of everything rarely reaches an extreme state.
+//! The random parameters of one run's nemesis. Each run uses only a few fault actions and a few kinds of
+//! injection point (swarm testing), because an even mix of everything rarely reaches an extreme state.
 
 use super::action::{Action, Length, Limits, log_uniform, pick_weighted};
 use super::corpus::Frequencies;
@@ -12,7 +12,8 @@ use crate::rng::Rng;
 pub(super) const ALL_KINDS: &[PointKind] =
     &[Send, Receive, Request, Answer, DiskWrite, DiskSync, DiskRename, Start, Stop, Role, Marker];
 
-/// The actions that stall a node or a link until they end, with their relative frequencies.
+/// The faults that can move from node to node, with their relative frequencies. Each stalls a node or a link
+/// for as long as it lasts.
 const ROLLING_ACTIONS: [(Action, u64); 5] = [
     (Action::Clog, 8),
     (Action::Kill, 3),
@@ -23,23 +24,23 @@ const ROLLING_ACTIONS: [(Action, u64); 5] = [
 
 #[derive(Default)]
 pub(super) struct Policy {
-    /// The enabled actions, each with its usual duration.
+    /// The fault actions that this run may inject, each with its usual duration.
     pub(super) actions: Vec<(Action, Length)>,
     /// The kinds of injection point at which `actions` are injected.
     pub(super) kinds: &'static [PointKind],
-    /// The expected number of distinct injection sites of `kinds` in a run.
+    /// The expected number of distinct injection sites in a run at which this policy may inject a fault.
     pub(super) sites: u64,
     /// Whether each injection ends the previous one, so that one fault moves from node to node.
     pub(super) is_rolling: bool,
-    /// Whether injections begin only after the first answer, when the system has state to lose.
+    /// Whether faults begin only after the first response to a client, when the system has state to lose.
     pub(super) waits_for_answer: bool,
-    /// The expected number of injections that do not follow from an earlier injection.
+    /// The expected number of injected faults per run, not counting follow-ups to earlier faults.
     pub(super) rate: u64,
-    /// Like `rate`, for additional crashes between a write and its sync.
+    /// The expected number of extra crashes per run that are injected between a write and its sync.
     pub(super) sync_crash_rate: u64,
-    /// The maximum number of further injections.
+    /// The number of fault injections that this run may still make.
     pub(super) budget: u64,
-    /// No independent injection starts while this many injections are active.
+    /// While this many injected faults are active, only follow-ups to earlier faults are injected.
     pub(super) overlap_max: usize,
     /// The probability that another injection follows soon after an injection.
     pub(super) chain_percent: u64,
@@ -47,26 +48,27 @@ pub(super) struct Policy {
     pub(super) chain_style: ChainStyle,
     /// The probability that a fault is injected again whenever the run reaches the same injection site.
     pub(super) repeat_percent: u64,
-    /// The probability that an injection has a second action on the same node.
+    /// The probability that a second fault is injected on the same node at the same time.
     pub(super) pair_percent: u64,
     /// The probability of a wall clock jump on a node that is cut off or paused. On its own, a clock
     /// fault rarely has an effect.
     pub(super) clock_percent: u64,
     /// The probability that no injection starts during a network fault, so that the system can adapt.
     pub(super) quiet_percent: u64,
-    /// The probability of a power loss when a node sends or answers while it has unsynced changes.
+    /// The probability of a power loss when a node sends a message or response with unsynced disk changes.
     pub(super) unsynced_percent: u64,
-    /// Like `unsynced_percent`, for changes that a kill or a failed sync has left unsynced.
+    /// The probability of a power loss when a node sends a message or response while an earlier kill or
+    /// failed sync has left its disk changes unsynced.
     pub(super) stranded_percent: u64,
 }
 
 /// The timing and target of a follow-up injection, relative to the injection before it.
 #[derive(Clone, Copy, Default)]
 pub(super) struct ChainStyle {
-    /// Whether the injection waits for the end of its predecessor, and so hits the recovery.
+    /// Whether the follow-up fault waits until the previous fault has ended, and so hits the recovery.
     pub(super) after_end: bool,
     pub(super) same_node: bool,
-    /// The injection happens at one of the next `window` distinct sites.
+    /// The follow-up fault is injected at one of the next `window` distinct injection sites.
     pub(super) window: u64,
 }
 
@@ -157,8 +159,8 @@ impl ChainStyle {
     }
 }
 
-/// Draws kinds of injection point that the system reaches, and returns them with their expected number of
-/// distinct sites in a run.
+/// Draws the kinds of event (sends, syncs, ...) at which a run injects faults. Also returns the expected
+/// number of distinct injection sites of those kinds in a run.
 fn draw_kinds(with_disk: bool, frequencies: &Frequencies, rng: &mut Rng) -> (&'static [PointKind], u64) {
     let disk = u64::from(with_disk);
     let sets: [(&'static [PointKind], u64); 6] = [

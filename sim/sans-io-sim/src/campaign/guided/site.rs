@@ -1,4 +1,5 @@
-//! Classifies injection points into sites, which stand in for places in the code of the system.
+//! Groups the events at which a fault can be injected into *sites*. A site approximates a location in the
+//! code of the system under test.
 
 use crate::fault::{Label, Point, PointKind};
 use crate::rng::mix;
@@ -16,28 +17,29 @@ pub(super) fn hash_text(text: &str) -> u64 {
     text.bytes().fold(0, |hash: u64, byte| hash.wrapping_mul(0x0100_0000_01b3) ^ u64::from(byte))
 }
 
-/// The state of a node, as far as its injection points reveal it.
+/// The state of a node, inferred from the events that the nemesis observes (sends, writes, syncs, ...).
 #[derive(Clone, Default)]
 pub(super) struct NodeView {
     /// The hash of the kind and label of the node's latest injection point.
     previous: u64,
     /// The files with unsynced changes. The directory is `.`.
     dirty: Vec<Label>,
-    /// The file of a sync that has begun. The node's next injection point shows whether it completed.
+    /// The file whose fsync is in progress. The fsync counts as completed unless the node's next event is a
+    /// stop.
     syncing: Option<Label>,
-    /// A fault makes syncs fail.
+    /// Whether an active fault makes this node's fsyncs fail.
     syncs_fail: bool,
     /// A sync has failed, so data may stay volatile until the next power loss.
     tainted: bool,
     /// The files that an earlier process left with unsynced changes.
     inherited: Vec<Label>,
     is_down: bool,
-    /// The hash of the role.
+    /// The hash of the node's current role, such as leader.
     role: u64,
 }
 
 impl NodeView {
-    /// A hash of the role, and of whether the node is down.
+    /// A hash of the node's role (such as leader) and of whether the node is down.
     pub(super) fn status(&self) -> u64 {
         self.role ^ u64::from(self.is_down)
     }
@@ -47,17 +49,19 @@ impl NodeView {
         self.previous
     }
 
-    /// Whether a power loss could undo a change.
+    /// Whether the node has unsynced disk changes, which a power loss could undo.
     pub(super) fn is_dirty(&self) -> bool {
         self.tainted || !self.dirty.is_empty()
     }
 
-    /// Whether a kill or a failed sync has left changes volatile, which the process may assume to be durable.
+    /// Whether a kill or a failed sync has left unsynced disk changes that the process may believe are
+    /// durable.
     pub(super) fn has_stranded_changes(&self) -> bool {
         self.tainted || !self.inherited.is_empty()
     }
 
-    /// Updates the view. Returns the site of `point`, unless the point is the start or end of a fault.
+    /// Updates the node's inferred state with the event `point`, and returns the event's injection site.
+    /// Returns `None` for the start or end of a fault.
     pub(super) fn observe(&mut self, point: &Point) -> Option<Site> {
         let label = point.label.as_str();
         if matches!(point.kind, PointKind::FaultStart | PointKind::FaultEnd) {
@@ -77,7 +81,8 @@ impl NodeView {
         }
         let event = combine(hash_text(label), point.kind as u64 + 1);
         let previous = std::mem::replace(&mut self.previous, event);
-        // An incoming message or request is not caused by the node's previous event, so ignore that event.
+        // The site's hash normally includes the node's previous event. Omit it for an incoming message or
+        // request, which that event did not cause.
         let is_arrival = matches!(point.kind, PointKind::Receive | PointKind::Request);
         let context = if is_arrival { 0 } else { previous };
         let site = combine(context, event) ^ u64::from(self.is_dirty());

@@ -18,7 +18,7 @@ pub(super) struct RequestSlot {
 /// The distribution of request times.
 #[derive(Clone, Copy)]
 enum Pace {
-    /// Pauses spread the requests over the whole run.
+    /// Clients pause between requests, so that the requests are spread over the whole run.
     Even,
     /// Most requests follow their predecessor at once.
     Bursts,

@@ -32,7 +32,7 @@ impl Inspection {
     }
 }
 
-/// A number without a unit is in seconds.
+/// Parses a time such as `1.25s` or `300ms`. A number without a unit is in seconds.
 fn parse_time(text: &str) -> Option<Instant> {
     let units = [("ms", 1e6), ("us", 1e3), ("s", 1e9), ("", 1e9)];
     let (number, unit) = units.into_iter().find_map(|(name, unit)| Some((text.strip_suffix(name)?, unit)))?;

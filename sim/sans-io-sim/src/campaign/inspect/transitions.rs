@@ -14,7 +14,7 @@ const INVOCATIONS_MAX: usize = 100_000;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Transition {
-    /// The time.
+    /// The simulated time.
     pub at: Instant,
     /// The event, in words.
     pub event: String,
@@ -28,7 +28,7 @@ pub struct Transition {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ClusterState {
-    /// The time.
+    /// The simulated time.
     pub at: Instant,
     /// The state of each node, by its number. `None` while the node is down.
     pub nodes: Vec<Option<NodeState>>,
@@ -44,10 +44,10 @@ pub struct NodeState {
     pub fields: Vec<(&'static str, String)>,
 }
 
-/// A node's role and fields from a time on, or `None` if it is down.
+/// The time, the node, and the node's new role and state fields (`None` if the node went down).
 type Update = (Instant, Node, Option<(&'static str, Arc<Fields>)>);
 
-/// The steps and states of a run, without the types of its machine.
+/// The events and node states of a run as text, so that the type is not generic over the system under test.
 #[derive(Clone, Debug, Default)]
 pub(in crate::campaign) struct Recording {
     nodes: usize,
@@ -87,7 +87,8 @@ impl Recording {
         if let Event::Down { node, .. } = record.what {
             self.updates.push((record.at, node, None));
         }
-        // Skip duplicates: a link change is listed when the node handles it, and a crash with its fault.
+        // Skip records that are listed elsewhere: a link change appears as the node's input, and a crash
+        // appears as the fault that caused it.
         let is_duplicate = matches!(record.what, Event::Link { .. }) || run.crashing_fault(index).is_some();
         if !is_duplicate && run.invocation_of_record(index).is_none() {
             let event = run.describe_record(index);
@@ -110,7 +111,7 @@ impl Recording {
     }
 }
 
-/// The effects of each of the first `count` invocations.
+/// Describes the outputs (messages, syncs, log lines, ...) of each of the first `count` calls into nodes.
 fn effects<M: Machine>(run: &Analysis<'_, M>, count: usize) -> Vec<Vec<String>> {
     let mut effects = vec![Vec::new(); count];
     let mut add = |invocation: Option<usize>, text: String| {
@@ -144,8 +145,8 @@ fn effects<M: Machine>(run: &Analysis<'_, M>, count: usize) -> Vec<Vec<String>> 
 }
 
 impl ClusterState {
-    /// One line for each node, with its role and the fields in which the running nodes differ. Empty if
-    /// the machine describes neither.
+    /// One line for each node, with its role and the state fields in which the running nodes differ. Empty if
+    /// the system under test reports neither roles nor fields.
     pub(in crate::campaign) fn summary(&self) -> Vec<String> {
         let running: Vec<&NodeState> = self.nodes.iter().flatten().collect();
         if running.iter().all(|state| state.role.is_empty() && state.fields.is_empty()) {

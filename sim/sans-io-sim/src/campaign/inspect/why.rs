@@ -7,23 +7,26 @@ use std::fmt;
 
 /// The length in characters of the chart's bar for a failure rate of 100 %.
 const BAR_MAX: usize = 40;
-/// The number of steps that `Display` prints.
+/// The maximum number of events printed for the interval in which the failure rate jumps.
 const STEPS_MAX: usize = 12;
 
-/// The result of [`Campaign::why`](crate::Campaign::why). `Display` prints a chart and the decisive steps.
+/// Shows when a run's failure became likely; see [`Campaign::why`](crate::Campaign::why). `Display` prints a
+/// chart of the failure rate, and the events during which that rate jumps.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Why {
     /// For each sampled time, how often the run still fails if it is reseeded at that time.
     pub chances: Vec<Chance>,
-    /// The steps during which the failure rate jumps, or else reaches 100 %. Empty if it does neither.
+    /// The run's events in the interval in which the failure rate of reseeded reruns jumps, or else reaches
+    /// 100 %. Empty if there is no such interval.
     pub decisive_steps: Vec<Transition>,
 }
 
 impl Why {
     pub(in crate::campaign) fn new(chances: Vec<Chance>, steps: &[Transition]) -> Self {
         let decisive_steps = window(&chances).map_or_else(Vec::new, |(before, after)| {
-            // Include at least one step: a random draw, such as a latency, shows only in the next step.
+            // Include at least one event, because a random draw in the interval, such as a latency, may take
+            // effect only in the first event after it.
             let [from, until] =
                 [before, after].map(|chance| steps.partition_point(|step| step.at < chance.from));
             steps[from..until.max(from + 1).min(steps.len())].to_vec()
@@ -32,8 +35,8 @@ impl Why {
     }
 }
 
-/// The [`decisive_window`], or else the window in which the failure becomes certain by a rise of at least 20
-/// percentage points.
+/// The interval in which the failure rate of reseeded reruns jumps ([`decisive_window`]). Falls back to the
+/// interval in which the rate reaches 100 %, if it rises there by at least 20 percentage points.
 fn window(chances: &[Chance]) -> Option<(Chance, Chance)> {
     decisive_window(chances).or_else(|| {
         let index = chances.iter().rposition(|chance| chance.failed < chance.runs)?;

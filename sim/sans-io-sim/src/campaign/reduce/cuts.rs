@@ -1,4 +1,4 @@
-//! The changes that make a plan smaller or simpler.
+//! The shrinking steps that make a failing run's plan (its faults and requests) smaller or simpler.
 
 use crate::campaign::steps::fired;
 use crate::fault::{Fault, FaultId, PointTrigger, ScheduledFault, Trigger};
@@ -6,14 +6,14 @@ use crate::machine::{Event, Machine, Outcome, Plan, RequestId, When};
 use crate::time::{Duration, Instant};
 use std::collections::BTreeMap;
 
-/// A fault that an injection point triggers is rescheduled to the next multiple of this time. If the run
-/// still fails, the failure does not depend on the exact injection point.
+/// Shrinking tries to replace an event-triggered fault with one that starts at the next multiple of this
+/// interval. If the run still fails, the failure does not depend on the exact triggering event.
 const TIME_GRID_NANOS: u64 = 5_000_000;
 
-/// Shrinking does not compress a plan into less time, because overlapping events are harder to read.
+/// The shortest duration to which shrinking compresses a run, because overlapping events are harder to read.
 const RETIMED_MIN: Instant = Instant::from_millis(100);
 
-/// The start and the absolute node numbers of each fault that started in a run.
+/// Each fault that started in a run, with its start time and with its target nodes resolved.
 pub(super) type Started = BTreeMap<FaultId, (Instant, Fault)>;
 
 pub(super) fn started<M: Machine>(outcome: &Outcome<M>) -> Started {
@@ -33,7 +33,8 @@ pub(super) fn as_performed<M: Machine>(plan: &Plan<M::Request>, outcome: &Outcom
     plan.requests
         .retain_mut(|request| asked.get(&request.id).map(|at| request.when = When::At(*at)).is_some());
     let started = started(outcome);
-    // Keep joins and upgrades that never started: until then their node is absent or runs an older version.
+    // Keep joins and upgrades even if they never started: their presence in the plan makes a node begin the
+    // run absent or on an older version.
     plan.faults.retain(|it| {
         started.contains_key(&it.id) || matches!(it.fault, Fault::Join(_) | Fault::Upgrade { .. })
     });
@@ -65,7 +66,8 @@ fn earliest(scheduled: &mut ScheduledFault) -> &mut Instant {
     }
 }
 
-/// Moves the end of all faults (the heal) to `heal_at`, if that is earlier.
+/// Returns the plan with all faults ending at the earlier time `heal_at`, and without faults that start
+/// later.
 pub(super) fn healed_at<R: Clone>(plan: &Plan<R>, heal_at: Instant) -> Option<Plan<R>> {
     let mut rest = Plan { heal_at, ..plan.clone() };
     rest.faults.retain_mut(|scheduled| *earliest(scheduled) < heal_at);
@@ -89,7 +91,7 @@ pub(super) fn retimed<R: Clone>(plan: &Plan<R>, map: impl Fn(u64) -> u64) -> Opt
     (RETIMED_MIN <= rest.heal_at && rest.heal_at < plan.heal_at).then_some(rest)
 }
 
-/// Milder kinds of a fault, the mildest first.
+/// Less severe replacements for a fault, such as a kill instead of a power loss, the mildest first.
 pub(super) fn milder(scheduled: &ScheduledFault) -> Vec<ScheduledFault> {
     let faults = match scheduled.fault {
         Fault::PowerLoss(node) | Fault::Wipe(node) | Fault::BitRot { node, .. } => vec![Fault::Kill(node)],

@@ -19,13 +19,14 @@ const DETERMINISM: &str = "the same seed gives the same run";
 const NONDETERMINISM: &str =
     "the machine uses a clock, threads, randomness of its own, or the order of a HashMap";
 
-/// The resolution of [`Campaign::why`]: the time intervals in each pass, and the reruns at each sampled time.
+/// [`Campaign::why`] divides the run into this many time intervals in each pass, and reruns it `WHY_RUNS`
+/// times from each interval boundary.
 const WHY_INTERVALS: u64 = 12;
 const WHY_RUNS: usize = 20;
 
 impl<M: Machine> Campaign<M> {
-    /// Finds the moment that decided a failure of this campaign, by repeating its shrunk run about 500
-    /// times with other random numbers from different moments on. `SIM_WHY=1` makes [`Campaign::run`]
+    /// Finds when a failure became likely: repeats the shrunk run about 500 times, reseeding the random
+    /// numbers at different times, and measures how often it still fails. `SIM_WHY=1` makes [`Campaign::run`]
     /// print the result.
     ///
     /// Returns `None` if the failure has no run, or if that run does not fail in this campaign.
@@ -42,7 +43,7 @@ impl<M: Machine> Campaign<M> {
         Some(Why::new(chances, failure.transitions()))
     }
 
-    /// The report of a failure with its files, followed by the details that `inspection` asks for.
+    /// Writes the failure's files and returns its report, followed by the details that `inspection` asks for.
     pub(super) fn report(&self, failure: &Failure, inspection: Inspection) -> String {
         let mut sections = vec![failure.with_files()];
         if failure.seed.is_some() {

@@ -7,17 +7,17 @@ use crate::search::{Budget, Reducer, Tried};
 use crate::time::{Duration, Instant};
 use crate::world::StopReason;
 
-/// The number of events that shrinking may simulate: a few seconds of unoptimized code. A limit in events
-/// keeps the result deterministic.
+/// The number of events that shrinking may simulate, a few seconds' work in a debug build. Limiting events
+/// instead of time keeps the result deterministic.
 const BUDGET: Budget = Budget { events: 450_000, in_vain: 300_000 };
-/// The seeds per shrinking attempt in each round. A removal changes the run's timing, and another seed may
-/// restore the failure.
+/// How many seeds each shrinking attempt is tried with, in the first and the second round. Removing a fault
+/// or request changes the run's timing, and another seed may bring the failure back.
 const SEEDS: [u64; 2] = [1, 16];
 
-/// The shortest time from the start of the last fault to the heal.
+/// The minimum time between the start of the last fault and the end of all faults.
 const HEAL_DELAY: Duration = Duration::from_millis(2);
 
-/// The size of a plan.
+/// The number of faults and of requests in a run's plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Size {
     pub(super) faults: usize,
@@ -39,8 +39,8 @@ pub(super) fn shrink<M: Machine>(
     perform: Perform<'_, M>,
     fails: &(dyn Fn(&Outcome<M>) -> bool + Sync),
 ) -> (Plan<M::Request>, usize) {
-    // A crash triggered just before the heal is recorded after it, without its fault. Reject shrunk runs with
-    // such a crash, unless the original run has one.
+    // A crash that is triggered just before all faults end can be recorded after that end, with no fault to
+    // explain it. Reject shrunk runs with such a crash, unless the original run has one too.
     let tolerates_late_crash = crashes_after_heal(&perform(&plan, false));
     let fails =
         |outcome: &Outcome<M>| (tolerates_late_crash || !crashes_after_heal(outcome)) && fails(outcome);
@@ -113,7 +113,8 @@ impl<M: Machine> Shrinker<'_, M> {
         }
     }
 
-    /// Rewrites the plan to match its run, and moves the heal to the end of the faults.
+    /// Drops planned faults and requests that never happened, and fixes the timing of the others. Then tries
+    /// to end all faults right after the last one starts.
     fn normalize(&mut self) {
         let outcome = (self.perform)(&self.reducer.case, true);
         let performed = cuts::as_performed(&self.reducer.case, &outcome);
@@ -125,7 +126,7 @@ impl<M: Machine> Shrinker<'_, M> {
         self.reducer.first_with(1, &heals, |plan, at| cuts::healed_at(plan, *at));
     }
 
-    /// Heals earlier, or runs the whole plan in a fraction of its time.
+    /// Tries to end all faults earlier, and to compress all times of the plan by a constant factor.
     fn shorten_run(&mut self) {
         let divisors = [16, 4, 2];
         self.reducer.first_with(1, &divisors, |plan, divisor| {
@@ -134,7 +135,7 @@ impl<M: Machine> Shrinker<'_, M> {
         self.reducer.first(&divisors, |plan, divisor| cuts::retimed(plan, |nanos| nanos / divisor));
     }
 
-    /// Makes each fault milder, shorter and timed, as far as the failure survives.
+    /// Makes each fault milder and shorter, and gives it a fixed start time, as long as the run still fails.
     fn simplify(&mut self) {
         for index in 0..self.reducer.case.faults.len() {
             self.replace(index, &cuts::milder(&self.reducer.case.faults[index]));
@@ -146,7 +147,7 @@ impl<M: Machine> Shrinker<'_, M> {
         }
     }
 
-    /// Replaces the fault at `index` with the first of `versions` that keeps the failure.
+    /// Replaces the fault at `index` with the first of `versions` with which the run still fails.
     fn replace(&mut self, index: usize, versions: &[ScheduledFault]) {
         self.reducer.first(versions, |plan, version| {
             let mut rest = plan.clone();

@@ -1,4 +1,5 @@
-//! Links the events of a failing run: each output to its invocation, and each message to its handling.
+//! Cross-references the events of a failing run: each output with the call into a node (*invocation*) that
+//! produced it, and each message with the call that handled it.
 
 use super::format::{self, TEXT_MAX, duration, shorten};
 use super::trigger;
@@ -9,11 +10,11 @@ use crate::time::{Duration, Instant};
 use crate::world::{StopReason, TraceEvent};
 use std::collections::BTreeMap;
 
-/// A message that takes longer than this was held up by a fault.
+/// A message that is in transit for longer than this counts as delayed by a fault.
 const DELAY_NOTABLE: Duration = Duration::from_millis(25);
 
-/// A failing run with its cross-references. An invocation is identified by its index in
-/// [`Outcome::invocations`], and a record by its index in the history.
+/// A failing run with cross-references between its events. An invocation (one call into a node) is identified
+/// by its index in [`Outcome::invocations`], and a record by its index in the history.
 pub(in crate::campaign) struct Analysis<'a, M: Machine> {
     pub(in crate::campaign) outcome: &'a Outcome<M>,
     pub(in crate::campaign) records: &'a [Record<M>],
@@ -22,11 +23,12 @@ pub(in crate::campaign) struct Analysis<'a, M: Machine> {
     /// The time at which the violation became visible.
     pub(in crate::campaign) seen_at: Instant,
     pub(in crate::campaign) messages: BTreeMap<u64, Message>,
-    /// The time at which each request was answered by its node, and the invocation that answered it.
+    /// For each request, when its node answered, and the index of the call into the node that answered.
     pub(super) answers: BTreeMap<RequestId, (Instant, usize)>,
-    /// The role that takes the most changes to reach from a node's first role, such as `"leader"`.
+    /// The highest role, such as `"leader"`: the role that is the most role changes away from a node's
+    /// initial role.
     pub(in crate::campaign) top_role: Option<&'static str>,
-    /// The invocations of each node.
+    /// For each node, the indexes of the calls into that node.
     by_node: BTreeMap<Node, Vec<usize>>,
 }
 
@@ -37,7 +39,7 @@ pub(in crate::campaign) struct Message {
     pub(super) text: String,
     pub(super) sent_at: Instant,
     pub(super) sent_by: usize,
-    /// The first invocation that handled the message.
+    /// The index of the first call into the receiving node that handled this message.
     pub(super) handled_by: Option<usize>,
 }
 
@@ -88,8 +90,9 @@ impl<'a, M: Machine> Analysis<'a, M> {
             let last_named = records.iter().rfind(|record| record.what.request().is_some_and(is_named));
             let quoted = || analysis.quoted_logs().into_iter().max().map(|index| &records[index]);
             let named_at = last_named.or_else(quoted).map_or(outcome.end, |record| record.at);
-            // If a fault after the named requests survived shrinking, the violation needs it, so explain the
-            // whole run. For example, a check may name only the write that a later power loss undid.
+            // Shrinking leaves only faults that the violation needs. If one follows the requests that the
+            // violation names, explain the whole run: a check may name only the write that a later power loss
+            // undid.
             let is_later_fault =
                 |record: &Record<M>| record.at > named_at && matches!(record.what, Event::FaultBegan { .. });
             analysis.seen_at = if records.iter().any(is_later_fault) { outcome.end } else { named_at };
@@ -109,7 +112,7 @@ impl<'a, M: Machine> Analysis<'a, M> {
             .copied()
     }
 
-    /// The invocation that produced the record at `index`, if the record is an output of a node.
+    /// The call into a node that produced the history record at `index`, if the record is a node's output.
     pub(in crate::campaign) fn invocation_of_record(&self, index: usize) -> Option<usize> {
         match self.records[index].what {
             Event::Told { node, .. }
@@ -121,7 +124,7 @@ impl<'a, M: Machine> Analysis<'a, M> {
         }
     }
 
-    /// The last invocation of `node` before the record at `index`.
+    /// The index of the last call into `node` before the history record at `index`.
     pub(super) fn invocation_before(&self, node: Node, index: usize) -> Option<usize> {
         let own = self.invocations_of(node);
         let count = own.partition_point(|other| self.outcome.invocations[*other].history_len <= index);
@@ -132,8 +135,8 @@ impl<'a, M: Machine> Analysis<'a, M> {
         self.by_node.get(&node).map_or(&[], Vec::as_slice)
     }
 
-    /// The fields of a node after an invocation, and after its previous successful invocation. That may
-    /// have been in an earlier process.
+    /// A node's state fields before and after the call into it at `index`. The old fields are those after the
+    /// node's previous successful call, which may precede a restart.
     pub(in crate::campaign) fn fields_around(
         &self,
         index: usize,
@@ -144,14 +147,14 @@ impl<'a, M: Machine> Analysis<'a, M> {
         (earlier.iter().rev().find_map(|other| fields(*other)), fields(index))
     }
 
-    /// The changes that an invocation made, as in `term: 1 -> 2; vote: none -> node 1`.
+    /// Formats the state changes of one call into a node, as in `term: 1 -> 2; vote: none -> node 1`.
     pub(super) fn changes(&self, index: usize) -> String {
         let (Some(old), Some(new)) = self.fields_around(index) else { return String::new() };
         let changes = format::differences(old, new).into_iter();
         changes.map(|(name, old, new)| format::change(name, old, new)).collect::<Vec<_>>().join("; ")
     }
 
-    /// Describes the input of an invocation.
+    /// Describes the input (message, request, timer, ...) that the call into a node at `index` handled.
     pub(in crate::campaign) fn describe_invocation(&self, index: usize) -> String {
         let invocation = &self.outcome.invocations[index];
         let node = invocation.node;
@@ -172,19 +175,19 @@ impl<'a, M: Machine> Analysis<'a, M> {
         }
     }
 
-    /// The message that an invocation handled.
+    /// The message that the call into a node at `index` handled, if its input was a message.
     pub(super) fn handled(&self, index: usize) -> Option<&Message> {
         let Stimulus::Message(number) = self.outcome.invocations[index].stimulus else { return None };
         self.messages.get(&number)
     }
 
-    /// The age of the message that an invocation handled, if that message was held up.
+    /// The transit time of the message that the call at `index` handled, if it exceeds [`DELAY_NOTABLE`].
     pub(super) fn notable_delay(&self, index: usize) -> Option<Duration> {
         let age = self.outcome.invocations[index].at.saturating_since(self.handled(index)?.sent_at);
         (age > DELAY_NOTABLE).then_some(age)
     }
 
-    /// Describes the record at `index`. A fault gets its duration and the point that triggered it.
+    /// Describes the history record at `index`. For a fault, includes its duration and its triggering event.
     pub(in crate::campaign) fn describe_record(&self, index: usize) -> String {
         match &self.records[index].what {
             Event::FaultBegan { id, fault } => {
@@ -203,7 +206,7 @@ impl<'a, M: Machine> Analysis<'a, M> {
         }
     }
 
-    /// Whether the `Up` record at `index` follows an earlier process of its node.
+    /// Whether the `Up` record at `index` is a restart of its node rather than the first start.
     pub(super) fn is_restart(&self, index: usize) -> bool {
         let Some(open) = self.invocation_of_record(index) else { return false };
         self.invocations_of(self.outcome.invocations[open].node)[0] != open
@@ -219,7 +222,8 @@ impl<'a, M: Machine> Analysis<'a, M> {
     /// The fault that directly brought down the node of the `Down` record at `index`.
     pub(in crate::campaign) fn crashing_fault(&self, index: usize) -> Option<(FaultId, &'a Fault)> {
         let Event::Down { node, .. } = self.records[index].what else { return None };
-        // A fault that interrupts a recovery is recorded after the crash.
+        // Also look at the next record: a fault that interrupts a node's recovery is recorded after the
+        // crash.
         let next =
             self.records[index + 1..].iter().find(|record| !matches!(record.what, Event::DataLost { .. }));
         let neighbours = self.records[..index].last().into_iter().chain(next);
@@ -235,7 +239,8 @@ impl<'a, M: Machine> Analysis<'a, M> {
         })
     }
 
-    /// The place of the crash in the `Down` record at `index`, with a leading comma. Empty if unknown.
+    /// Describes what the node was doing when it crashed (the `Down` record at `index`), as in
+    /// `, just before node 1 syncs 'log'`. Empty if unknown.
     pub(super) fn crash_site(&self, index: usize) -> String {
         if let Some((id, fault)) = self.crashing_fault(index) {
             return self.trigger_site(id, fault);
@@ -253,7 +258,8 @@ impl<'a, M: Machine> Analysis<'a, M> {
         last.map(|(_, point)| format!(", {}", trigger::interruption(point))).unwrap_or_default()
     }
 
-    /// The point that triggered a fault, with a leading comma. Empty for a timed fault.
+    /// Describes the event that triggered a fault, after a leading comma. Empty if the fault had a fixed
+    /// start time.
     fn trigger_site(&self, id: FaultId, fault: &Fault) -> String {
         let scheduled = self.faults.iter().find(|scheduled| scheduled.id == id);
         let Some(ScheduledFault { trigger: Trigger::On(trigger), .. }) = scheduled else {
@@ -263,8 +269,9 @@ impl<'a, M: Machine> Analysis<'a, M> {
         point.map(|point| format!(", {}", trigger::describe(trigger, fault, point))).unwrap_or_default()
     }
 
-    /// The log lines that the violation's message seems to quote: for each number in the message, the line
-    /// that contains it and shares the most numbers with the message. Empty if the violation names requests.
+    /// Guesses which log lines of the nodes the violation's message refers to. For each number in the
+    /// message, picks the line that contains it and has the most numbers in common with the message. Empty if
+    /// the violation names requests.
     pub(super) fn quoted_logs(&self) -> Vec<usize> {
         if !self.violation.requests.is_empty() || self.outcome.finding.is_some() {
             return Vec::new();
@@ -275,7 +282,7 @@ impl<'a, M: Machine> Analysis<'a, M> {
             _ => None,
         });
         let logs: Vec<(usize, Vec<&str>)> = logs.collect();
-        // A long number is less likely to match by accident.
+        // Weight each shared number by its digits, because a long number is less likely to match by accident.
         let weight =
             |own: &[&str]| -> usize { wanted.iter().filter(|n| own.contains(n)).map(|n| n.len()).sum() };
         let best = |number: &&str| {
@@ -288,15 +295,16 @@ impl<'a, M: Machine> Analysis<'a, M> {
         quoted
     }
 
-    /// The invocation during which an invariant over the nodes' state failed, or a node panicked.
+    /// The index of the call into a node during which a state invariant was violated or the node panicked.
     pub(in crate::campaign) fn violating_invocation(&self) -> Option<usize> {
         let last = self.outcome.invocations.len().checked_sub(1)?;
         (self.outcome.finding.is_some() && self.outcome.invocations[last].at == self.outcome.end)
             .then_some(last)
     }
 
-    /// The first `Applied` record of each index whose entry contains the text of request `id`. Empty unless
-    /// that text starts with a type or variant name, and occurs in no other request.
+    /// The log indexes at which request `id` was applied, each with its first `Applied` record. Entries are
+    /// matched by the request's `Debug` text, so the result is empty unless that text starts with a type or
+    /// variant name and occurs in no other request.
     pub(super) fn applied_indexes(&self, id: RequestId) -> Vec<(u64, usize)> {
         let operations = self.outcome.history.operations();
         let texts: Vec<_> = operations.iter().map(|it| (it.id, format!("{:?}", it.request))).collect();
@@ -317,7 +325,7 @@ impl<'a, M: Machine> Analysis<'a, M> {
         first.into_iter().collect()
     }
 
-    /// The first two `Applied` records that have the same index and different entries.
+    /// The first replica divergence: two `Applied` records with the same log index but different entries.
     pub(in crate::campaign) fn divergence(&self) -> Option<[usize; 2]> {
         let mut first = BTreeMap::new();
         self.records.iter().enumerate().find_map(|(place, record)| {
@@ -346,7 +354,8 @@ pub(in crate::campaign) fn disk_event(event: &TraceEvent) -> Option<String> {
     })
 }
 
-/// Whether a report should show when `fault` ends: its effect stops then, and no restart shows that.
+/// Whether a report should show the end of `fault`. False for one-off faults, and for crashes, whose end
+/// already shows as a restart.
 pub(super) fn lasts(fault: &Fault) -> bool {
     let is_permanent = matches!(
         fault,
@@ -362,7 +371,9 @@ pub(super) fn lasts(fault: &Fault) -> bool {
 
 fn top_role<M: Machine>(records: &[Record<M>]) -> Option<&'static str> {
     let mut depths: BTreeMap<&'static str, usize> = BTreeMap::new();
-    // The start of each node's process, and the depth of its role. The empty role has no record.
+    // For each node, when its process started, and how many role changes its role is from an initial role.
+    // The start time identifies initial roles, because a node that starts without a role logs no `Role`
+    // record.
     let mut current: BTreeMap<Node, (Instant, usize)> = BTreeMap::new();
     for record in records {
         match record.what {

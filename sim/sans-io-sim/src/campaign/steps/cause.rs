@@ -1,5 +1,5 @@
-//! Summarizes the likely causes of a failure: lost data, disk errors, crashes, changes of leadership (the top
-//! role), late messages and diverging replicas.
+//! Summarizes the likely causes of a failure: lost data, disk errors, crashes, changes of leadership, late
+//! messages and diverging replicas.
 
 use super::analysis::{Analysis, disk_event, lasts};
 use super::format::{self, TEXT_MAX, duration, seconds, shorten};
@@ -11,10 +11,11 @@ use crate::time::Instant;
 use crate::world::StopReason;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The maximum number of sentences of one kind, and of items in one sentence.
+/// Limits for the summary of a failure's causes: sentences per kind of cause, and list items per sentence.
 const SENTENCES_MAX: usize = 3;
 const ITEMS_MAX: usize = 5;
-/// A late message counts as a cause if it is among this many messages that led to the violation.
+/// A delayed message is reported as a cause only if it is at most this many message hops before the
+/// violation.
 const HOPS_MAX: usize = 3;
 
 /// The facts about a failure that are most likely its cause, one in each sentence.
@@ -45,14 +46,14 @@ fn events<'a, M: Machine>(run: &Analysis<'a, M>) -> impl Iterator<Item = (usize,
     records.iter().enumerate().map(|(index, record)| (index, record.at, &record.what))
 }
 
-/// Joins the last items, and says how many earlier ones there are.
+/// Joins the last [`ITEMS_MAX`] items, after a note with the number of earlier items that are omitted.
 fn list(items: &[String], separator: &str) -> String {
     let skipped = items.len().saturating_sub(ITEMS_MAX);
     let note = if skipped > 0 { format!("({skipped} earlier){separator}") } else { String::new() };
     note + &items[skipped..].join(separator)
 }
 
-/// The first failed disk call of each node, and the node's reaction.
+/// Describes each node's first failed write or sync, and whether the node then exited or kept running.
 fn disk_errors<M: Machine>(run: &Analysis<'_, M>) -> Vec<String> {
     let mut first = BTreeMap::new();
     for (index, event) in run.outcome.trace.iter().enumerate() {
@@ -61,7 +62,8 @@ fn disk_errors<M: Machine>(run: &Analysis<'_, M>) -> Vec<String> {
         }
     }
     let sentences = first.into_iter().take(SENTENCES_MAX).map(|(node, (index, event))| {
-        // The error of an asynchronous sync reaches the node only in its next invocation.
+        // An asynchronous sync reports its error in a later `SyncDone` input, so check that call for an exit
+        // too.
         let own = run.invocations_of(Node(node as usize)).iter().map(|call| &run.outcome.invocations[*call]);
         let previous = run.invocation_of_trace(index).map(|call| &run.outcome.invocations[call]);
         let next = own.into_iter().find(|call| call.trace_len > index && call.stimulus == Stimulus::SyncDone);
@@ -101,7 +103,7 @@ fn crashes<M: Machine>(run: &Analysis<'_, M>) -> Option<String> {
             StopReason::Killed => "was killed".to_owned(),
             StopReason::PowerLost => "lost power".to_owned(),
             StopReason::Stopped => "shut down".to_owned(),
-            // A node that cannot recover exits with the same error many times.
+            // Report each error once per node: a node that cannot recover exits with it again and again.
             StopReason::Halted(error) if errors.insert((node, error)) => {
                 format!("exited with \"{}\"", shorten(error, TEXT_MAX))
             }
@@ -114,7 +116,7 @@ fn crashes<M: Machine>(run: &Analysis<'_, M>) -> Option<String> {
             || "did not recover".to_owned(),
             |(_, up, _)| format!("restarted {} later", duration(up.saturating_since(at))),
         );
-        // Only a crash inside a disk call leaves work half done.
+        // Say what the node was doing only if the crash interrupted it, which can leave work half done.
         let site = run.crash_site(index);
         let site = site
             .strip_prefix(", ")
@@ -128,8 +130,9 @@ fn crashes<M: Machine>(run: &Analysis<'_, M>) -> Option<String> {
     (!items.is_empty()).then(|| format!("{heading} {}.", list(&items, "; ")))
 }
 
-/// The restarts that changed a durable field. A field counts as durable if it has survived a restart with
-/// another value than its initial one. Without such a field, any change after a loss of data counts.
+/// Describes the restarts that changed a durable field of a node's state. A field counts as durable if a
+/// non-initial value of it has survived some restart. If a restart follows data loss and changed no durable
+/// field, all its changed fields are reported.
 fn state_losses<M: Machine>(run: &Analysis<'_, M>) -> Vec<String> {
     let restarts = events(run).filter_map(|(index, at, event)| {
         let Event::Up { node } = event else { return None };
@@ -174,8 +177,8 @@ fn repeated_request<M: Machine>(run: &Analysis<'_, M>) -> Option<String> {
     })
 }
 
-/// The phrase `Between request 3 and request 7`, for the first and the last request that the violation names.
-/// `None` if both are the same, or if any of `times` precedes the first request.
+/// Builds a phrase like `Between request 3 and request 7` from the first and last request that the violation
+/// names. `None` if it names fewer than two, or if any of `times` precedes the first request.
 fn between_requests<M: Machine>(run: &Analysis<'_, M>, times: &[Instant]) -> Option<String> {
     let (first, last) = (run.violation.requests.first()?, run.violation.requests.last()?);
     let asked_at = run.records.iter().find(|record| record.what.request() == Some(*first))?.at;
@@ -199,7 +202,8 @@ fn other_faults<M: Machine>(run: &Analysis<'_, M>) -> Option<String> {
     (!items.is_empty()).then(|| format!("Faults: {}.", list(&items, "; ")))
 }
 
-/// Describes which nodes gained the top role (such as leader), and whether several have it at the violation.
+/// Describes which nodes became leader (or the system's equivalent), and whether several lead at the
+/// violation.
 fn role_changes<M: Machine>(run: &Analysis<'_, M>) -> Option<String> {
     let top = run.top_role?;
     let (mut gains, mut holders): (Vec<String>, Vec<Node>) = (Vec::new(), Vec::new());
@@ -226,7 +230,7 @@ fn role_changes<M: Machine>(run: &Analysis<'_, M>) -> Option<String> {
     (gains.len() > 1).then(|| format!("Became {top}: {}.{overlap}", list(&gains, ", then ")))
 }
 
-/// The latest message that was held up and then led to the violation.
+/// Describes the latest delayed message in the chains of messages that led to the violation.
 fn late_message<M: Machine>(run: &Analysis<'_, M>) -> Option<String> {
     let answers = run.violation.requests.iter().filter_map(|id| Some(run.answers.get(id)?.1));
     let records = run.divergence().into_iter().flatten().chain(run.quoted_logs());

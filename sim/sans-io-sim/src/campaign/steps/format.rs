@@ -7,10 +7,11 @@ use crate::time::{Duration, Instant};
 pub(in crate::campaign) const TEXT_MAX: usize = 100;
 /// The maximum number of characters of a field's value.
 const VALUE_MAX: usize = 60;
-/// The value of a field that a node does not describe.
+/// The placeholder that is printed for a field that is absent from a node's state.
 const MISSING: &str = "-";
 
-/// Rounds up, so the state at a printed time includes the event that was printed with it.
+/// Formats a time in seconds. Rounds up, so that passing an event's printed time to `SIM_AT` shows the state
+/// after that event.
 pub(in crate::campaign) fn seconds(at: Instant) -> String {
     let ticks = at.as_nanos().div_ceil(100_000);
     format!("{}.{:04} s", ticks / 10_000, ticks % 10_000)

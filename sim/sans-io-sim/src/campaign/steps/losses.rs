@@ -5,7 +5,7 @@ use crate::disk::DataLoss;
 use crate::fault::{Label, PointKind};
 use crate::machine::{Event, Machine, RequestId};
 
-/// The changes that were undone by the crash in the `Down` record at `down`.
+/// The unsynced disk changes that a crash undid. `down` is the index of the crash's history record.
 fn losses<'a, M: Machine>(run: &Analysis<'a, M>, down: usize) -> Vec<&'a DataLoss> {
     let losses = run.records[down + 1..].iter().map_while(|record| match &record.what {
         Event::DataLost { loss, .. } => Some(loss),
@@ -14,10 +14,11 @@ fn losses<'a, M: Machine>(run: &Analysis<'a, M>, down: usize) -> Vec<&'a DataLos
     losses.collect()
 }
 
-/// Continues the sentence "the power loss ...". `None` if the crash at `down` undid nothing.
+/// Describes the disk changes that the crash in record `down` undid, as a phrase to follow "the power loss".
+/// `None` if the crash undid nothing.
 pub(super) fn describe<M: Machine>(run: &Analysis<'_, M>, down: usize) -> Option<String> {
     let losses = losses(run, down);
-    // The creation of a temporary file matters only through its rename.
+    // Omit a file's lost creation if its rename was lost too: for a temporary file, only the rename matters.
     let is_renamed =
         |name| losses.iter().any(|loss| matches!(loss, DataLoss::Rename { from, .. } if from == name));
     let mut texts: Vec<String> = Vec::new();
@@ -30,8 +31,9 @@ pub(super) fn describe<M: Machine>(run: &Analysis<'_, M>, down: usize) -> Option
     (!texts.is_empty()).then(|| texts.join(", and "))
 }
 
-/// The index in the trace of the last message or answer that left the node after a change that the crash at
-/// `down` undid. Only the outputs of the invocation that made the change count.
+/// Finds the last message or answer that depended on a disk change which the crash in record `down` undid,
+/// and returns its index in the trace. An output depends on a change if the same call into the node made
+/// both.
 pub(super) fn premature_output<M: Machine>(run: &Analysis<'_, M>, down: usize) -> Option<usize> {
     let (Event::Down { node, .. }, crashed_at) = (&run.records[down].what, run.records[down].at) else {
         return None;

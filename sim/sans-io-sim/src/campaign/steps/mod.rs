@@ -26,7 +26,7 @@ pub(super) struct Step {
     pub(super) of: Source,
 }
 
-/// The origin of a step.
+/// The event of the run that a line of the failure report describes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Source {
     /// The record at this index of the history.
@@ -54,7 +54,8 @@ pub(super) fn of<M: Machine>(run: &Analysis<'_, M>) -> (Vec<Step>, usize) {
     (steps.into_iter().map(|(step, _)| step).collect(), hidden)
 }
 
-/// Orders the steps of one instant: an input, then its effects on the disk and its messages, then its records.
+/// The sort key for simultaneous events in a report: a node's input comes first, then the disk operations and
+/// messages that it caused, then the history records that it caused.
 fn order<M: Machine>(run: &Analysis<'_, M>, candidate: Candidate) -> (usize, usize, usize) {
     let position = |index: usize| run.outcome.invocations[index].history_len;
     match candidate {

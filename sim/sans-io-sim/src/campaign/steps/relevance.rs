@@ -1,8 +1,8 @@
 //! Chooses the events that a report shows.
 //!
-//! The engine knows nothing about the protocol, so it scores events by their relation to the violation:
-//! the faults and their effects, the requests that the violation names, the changes of the top role, and
-//! the chains of messages that led to these events.
+//! The simulator knows nothing about the protocol, so it scores events by their relation to the violation:
+//! the faults and their effects, the requests that the violation names, the changes of leadership, and the
+//! chains of messages that led to these events.
 
 use super::analysis::{Analysis, lasts, numbers};
 use super::losses;
@@ -12,32 +12,34 @@ use crate::world::StopReason;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The maximum number of steps in a report, unless its faults leave too little room for other steps.
+/// The maximum number of events that a failure report lists. It is exceeded if there are many faults, because
+/// all faults are listed.
 const STEPS_MAX: usize = 25;
-/// The number of optional steps that a report has room for, however many faults it must show.
+/// A failure report has room for at least this many events besides those it must list, such as faults.
 const OPTIONAL_STEPS_MIN: usize = 12;
 /// A run with at most this many events is shown in full.
 const SHORT_RUN: usize = 16;
 /// A number with this many digits is unlikely to occur in two texts by accident.
 const IDENTIFIER_DIGITS_MIN: usize = 5;
 
-// Scores, from the most relevant to the least.
+// Relevance scores of events, from the most relevant to the least. A report lists the highest-scoring events.
 const REQUIRED: i32 = 1_000;
 const EVIDENCE: i32 = 100;
 const EFFECT: i32 = 90;
 const CONTEXT: i32 = 70;
 const BACKGROUND: i32 = 45;
-/// An event with a lower score is shown only in a short run.
+/// The minimum relevance score of an event in the report, unless the run is short enough to list in full.
 const THRESHOLD: i32 = 30;
-/// The score that is lost with each step back in a chain of messages, or in a series of similar events.
+/// The unit by which relevance drops for each hop back in a chain of messages, and for each repeat of an
+/// event.
 const DECAY: i32 = 12;
 
-/// An event that can become a step.
+/// An event of the run that the failure report may list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Candidate {
     /// The record at this index of the history.
     Record(usize),
-    /// The invocation with this index.
+    /// The call into a node with this index in the run's `invocations`.
     Invocation(usize),
     /// The event at this index of the trace: a sent message, a sync or a disk error.
     Trace(usize),
@@ -70,7 +72,7 @@ struct Scores<'a, M: Machine> {
     scores: BTreeMap<Candidate, i32>,
 }
 
-/// Counts similar events, so that a long series does not crowd out everything else.
+/// Counts events by kind and lowers the score of each repeat, so that one kind does not fill the report.
 #[derive(Default)]
 struct Series(BTreeMap<String, i32>);
 
@@ -88,7 +90,8 @@ impl<M: Machine> Scores<'_, M> {
         *known = score.max(*known);
     }
 
-    /// Scores an invocation that handled a message, the invocation that sent that message, and so on.
+    /// Follows a chain of messages backwards from the call at `index`, and gives the handling of each earlier
+    /// message a lower relevance score.
     fn chain(&mut self, mut index: usize, mut score: i32) {
         while score >= THRESHOLD
             && let Some(message) = self.run.handled(index)
@@ -99,7 +102,7 @@ impl<M: Machine> Scores<'_, M> {
         }
     }
 
-    /// Scores a record, and the chain of messages that led to it.
+    /// Raises the relevance score of a history record, and of the chain of messages that led to it.
     fn record_with_chain(&mut self, index: usize, score: i32) {
         self.raise(Candidate::Record(index), score);
         if let Some(invocation) = self.run.invocation_of_record(index) {
@@ -107,7 +110,7 @@ impl<M: Machine> Scores<'_, M> {
         }
     }
 
-    /// Scores the history, from its end backwards.
+    /// Gives each history record a relevance score, starting with the latest.
     fn records(&mut self) {
         let (run, mut series) = (self.run, Series::default());
         let named = &run.violation.requests;
@@ -136,7 +139,7 @@ impl<M: Machine> Scores<'_, M> {
                         None => series.decayed(2 * CONTEXT, "request") / 2,
                     }
                 }
-                // The fault's own step says that the node goes down.
+                // Omit this crash: the report's line for the fault already says that the node goes down.
                 Event::Down { .. } if run.crashing_fault(index).is_some() => continue,
                 Event::Down { node, why: StopReason::Halted(error) }
                     if first_exits[&(node, error)] != index =>
@@ -145,7 +148,8 @@ impl<M: Machine> Scores<'_, M> {
                 }
                 Event::Down { node, why } => series.decayed(EVIDENCE, format!("down {node} {why}")),
                 Event::Up { node } if run.is_restart(index) => series.decayed(EFFECT, format!("up {node}")),
-                // One step lists all losses of a crash.
+                // Keep only a crash's first `DataLost` record: its line in the report lists all the lost
+                // data.
                 Event::DataLost { .. } if matches!(run.records[index - 1].what, Event::DataLost { .. }) => {
                     continue;
                 }
@@ -175,7 +179,8 @@ impl<M: Machine> Scores<'_, M> {
         }
     }
 
-    /// Scores an invocation that handled a message. Unlike [`Scores::chain`], this ignores its causes.
+    /// Raises the relevance score of the call at `index` if it handled a message. Unlike [`Scores::chain`],
+    /// does not follow the earlier messages that led to it.
     fn raise_handling(&mut self, index: usize, score: i32) {
         if self.run.handled(index).is_some() {
             let bonus = if self.run.notable_delay(index).is_some() { 2 * DECAY } else { 0 };
@@ -193,7 +198,7 @@ impl<M: Machine> Scores<'_, M> {
         invocations[call].stimulus != Stimulus::Open && role.is_some() && role == run.top_role
     }
 
-    /// Scores messages, syncs and disk errors, and the outputs that depended on lost data.
+    /// Gives relevance scores to sent messages, syncs, disk errors, and outputs that depended on lost data.
     fn disks(&mut self) {
         let (run, mut series) = (self.run, Series::default());
         for (index, event) in
@@ -213,7 +218,7 @@ impl<M: Machine> Scores<'_, M> {
         }
     }
 
-    /// Scores the events that show the violation, and the chains that led to them.
+    /// Raises the relevance of the events that show the violation, and of the messages that led to them.
     fn violation(&mut self) {
         let run = self.run;
         for (rank, id) in (0..).zip(run.violation.requests.iter().rev().take(3)) {
@@ -231,7 +236,8 @@ impl<M: Machine> Scores<'_, M> {
             self.raise(Candidate::Invocation(last), EVIDENCE);
             self.chain(last, EVIDENCE);
         } else if run.outcome.finding.is_some() && run.divergence().is_none() {
-            // In a cluster that makes no progress, the last messages show what it keeps repeating.
+            // The cluster is probably stuck, so show the last message on each link to reveal what it keeps
+            // repeating.
             let mut links = BTreeSet::new();
             for index in (0..run.outcome.invocations.len()).rev() {
                 if run.handled(index).is_some_and(|message| links.insert((message.from, message.to))) {
@@ -252,7 +258,8 @@ impl<M: Machine> Scores<'_, M> {
         }
     }
 
-    /// Scores the messages that contain an identifier from the violation's message, once for each text.
+    /// Raises the relevance of messages that contain a long number, probably an identifier, from the
+    /// violation's text. Retransmissions are ignored.
     fn mentions(&mut self) {
         let (run, mut series, mut seen) = (self.run, Series::default(), BTreeSet::new());
         let mut identifiers = numbers(&run.violation.message);
@@ -267,8 +274,8 @@ impl<M: Machine> Scores<'_, M> {
         }
     }
 
-    /// Scores the last message of each kind that a crashed process handled. If a machine does not implement
-    /// `describe`, these messages are the only hint at the state that it lost.
+    /// Raises the relevance of the last message of each kind that a crashed process handled. Without
+    /// `Machine::describe`, these messages are the only hint at the state that the process lost.
     fn last_inputs(&mut self) {
         let run = self.run;
         for (index, record) in run.records.iter().enumerate().filter(|(_, record)| record.at <= run.seen_at) {
@@ -288,7 +295,8 @@ impl<M: Machine> Scores<'_, M> {
         }
     }
 
-    /// Scores the latest inputs that changed a state, and changes that were caused by a late message.
+    /// Raises the relevance of inputs that changed a node's state, especially recent ones and delayed
+    /// messages.
     fn state_changes(&mut self) {
         let (run, mut series) = (self.run, Series::default());
         for (index, invocation) in run.outcome.invocations.iter().enumerate().rev() {

@@ -4,13 +4,14 @@ use super::format::duration;
 use crate::fault::{Fault, Point, PointKind, PointTrigger};
 use crate::time::Instant;
 
-/// The index in `points` of the point at which `trigger` fired.
+/// The index of the injection point in `points` at which the fault's `trigger` fired.
 pub(in crate::campaign) fn fired(trigger: &PointTrigger, points: &[(Instant, Point)]) -> Option<usize> {
     let mut matching = (0..points.len()).filter(|index| trigger.matches(points[*index].0, &points[*index].1));
     matching.nth(trigger.skip as usize)
 }
 
-/// For example `just before node 1 syncs 'log'`. `fault` has absolute node numbers.
+/// Describes when a fault was triggered, as in `just before node 1 syncs 'log'`. The target nodes of `fault`
+/// must already be resolved.
 pub(super) fn describe(trigger: &PointTrigger, fault: &Fault, point: &Point) -> String {
     let interrupts = fault.effects().down.is_some() && fault.node() == Some(point.node);
     let precedes = match point.kind {
@@ -25,7 +26,7 @@ pub(super) fn describe(trigger: &PointTrigger, fault: &Fault, point: &Point) -> 
     }
 }
 
-/// The place of a crash that precedes or interrupts the event of `point`.
+/// Describes the timing of a crash at the injection point `point`, as in `just before node 1 syncs 'log'`.
 pub(super) fn interruption(point: &Point) -> String {
     match point.kind {
         PointKind::DiskWrite => format!("while {}, which can leave a partial write", event(point)),

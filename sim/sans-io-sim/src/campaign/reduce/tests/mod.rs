@@ -109,7 +109,8 @@ fn the_state_at_a_time_follows_the_steps() {
 #[test]
 fn why_points_at_the_power_loss_whose_outcome_is_random() {
     let campaign = campaign(Bug::UnsyncedRename, 1).clients(1, 1);
-    // The requests of a case come from the campaign's workload.
+    // `why` replays the saved run and regenerates its requests from the workload, so the workload must
+    // produce the same write as the plan below.
     let campaign = crate::Campaign { workload: Some(Box::new(|_| register::Request::Put(1))), ..campaign };
     let failure = report(
         &campaign,

@@ -1,10 +1,10 @@
-//! A replicated register with switchable bugs, and a builder for exact plans.
+//! A replicated register with optional seeded bugs, and a builder for runs with fixed writes and faults.
 
 use crate::fault::{Fault, FaultId, ScheduledFault, Trigger};
 use crate::machine::{Plan, PlannedRequest, When};
 use crate::{Campaign, Duration, Failure, Halt, Input, Instant, Io, Machine, Node, RequestId, Violation};
 
-/// A node takes over after this time without a heartbeat, multiplied by its number plus one.
+/// A node becomes primary if it gets no first heartbeat within this time multiplied by (node number + 1).
 const TIMEOUT: Duration = Duration::from_millis(30);
 const HEARTBEAT: Duration = Duration::from_millis(10);
 
@@ -13,7 +13,7 @@ pub(super) enum Bug {
     None,
     UnsyncedRename,
     IgnoredSyncError,
-    /// Answers, and only then syncs.
+    /// The node acknowledges a write before it has synced the write.
     EarlyAnswer,
 }
 
@@ -109,7 +109,8 @@ impl Register {
     }
 }
 
-/// The values of a plan must increase, so that a read can be compared with the acknowledged writes.
+/// A campaign that checks that acknowledged writes are durable. The written values must increase, so that a
+/// lower value in a later answer shows a lost write.
 pub(super) fn campaign(bug: Bug, nodes: usize) -> Campaign<Register> {
     let campaign = Campaign::new(|_| Request::Get).config(bug).nodes(nodes).fault_classes(&[]);
     campaign.last(Request::Get, Duration::from_millis(20)).check("writes are durable", |history| {
@@ -126,7 +127,8 @@ pub(super) fn campaign(bug: Bug, nodes: usize) -> Campaign<Register> {
     })
 }
 
-/// A plan that heals at 500 ms. Each write has a time in milliseconds and a node, and each fault a duration.
+/// A plan whose faults all end by 500 ms. A write is (time in ms, node), and a fault is (trigger, duration in
+/// ms, fault).
 pub(super) fn plan(
     campaign: &Campaign<Register>,
     writes: &[(u64, usize)],
