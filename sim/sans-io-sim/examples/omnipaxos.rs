@@ -117,7 +117,7 @@ impl Replica {
     }
 }
 
-/// Nodes are numbered from 1 in the crate.
+/// The OmniPaxos id of `node`. OmniPaxos numbers nodes from 1, the simulator from 0.
 fn pid(node: Node) -> u64 {
     node.0 as u64 + 1
 }

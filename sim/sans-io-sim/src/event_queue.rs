@@ -14,8 +14,8 @@ const SOON_MAX: usize = 32;
 pub struct EventQueue<E> {
     /// The current simulated time.
     pub now: Instant,
-    /// The events that precede all of `later`, sorted with the earliest last. Most events are
-    /// imminent, and in the heap each would have to be sifted past all the timers twice.
+    /// A short sorted list of the earliest events, with the next event last. It bypasses the heap `later`,
+    /// where each imminent event would be sifted past all pending timers on both push and pop.
     soon: Vec<Entry<E>>,
     later: BinaryHeap<Reverse<Entry<E>>>,
     scheduled: u64,
@@ -59,7 +59,7 @@ impl<E> EventQueue<E> {
 
     /// Schedules `event` with the reserved sequence number `place`, which orders simultaneous events.
     pub(crate) fn schedule_in_place(&mut self, place: u64, at: Instant, event: E) {
-        assert!(at > self.now, "an event in a reserved place must be in the future");
+        assert!(at > self.now, "an event with a reserved sequence number must be in the future");
         self.later.extend(self.soon.drain(..).chain([Entry { at, number: place, event }]).map(Reverse));
     }
 
@@ -80,7 +80,7 @@ impl<E> EventQueue<E> {
         self.soon.last().or_else(|| Some(&self.later.peek()?.0)).map(|entry| entry.at)
     }
 
-    /// The next event that is due. This does not advance the time.
+    /// Removes and returns the next event if it is already due. This does not advance the time.
     pub fn take_due(&mut self) -> Option<E> {
         self.next_at().filter(|at| *at <= self.now)?;
         self.pop().map(|entry| entry.event)

@@ -39,12 +39,12 @@ pub struct NodeFaults {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum CrashPoint {
-    /// In a disk call of the running process.
+    /// The running process crashes during a disk call.
     Serving {
         /// Whether the host loses power. Otherwise only the process dies.
         power: bool,
     },
-    /// In a disk call of each of the next recoveries.
+    /// Each of the next `times` restarts crashes during a disk call of its recovery.
     Recovering {
         /// The number of disk calls that succeed before the crash.
         ops: u64,
@@ -66,11 +66,11 @@ pub enum FaultAction {
     },
     /// Replaces the disk with an empty one.
     Wipe,
-    /// Arms a crash point. The number counts the disk calls that succeed before the crash.
+    /// Arms a crash during a later disk call. The number counts the disk calls that succeed first.
     Crash(CrashPoint, u64),
-    /// Makes syncs fail until the fault ends.
+    /// Makes syncs fail until the fault ends or the process exits.
     FailSyncs,
-    /// Makes writes fail until the fault ends.
+    /// Makes writes fail until the fault ends or the process exits.
     FailWrites,
     /// Steps the wall clock.
     WallJump {
@@ -119,7 +119,7 @@ impl SimHost {
         self.epoch()
     }
 
-    /// The epoch of the latest process start.
+    /// The boot epoch (start counter) of the host's latest process.
     pub fn epoch(&self) -> BootEpoch {
         BootEpoch(self.epoch)
     }
@@ -161,8 +161,8 @@ impl SimHost {
         self.rng.micros(usual_us) + self.faults.slow_sync
     }
 
-    /// Consumes the crash point that interrupted a disk call. Returns whether the host loses power,
-    /// and whether a supervisor restarts the process.
+    /// Takes the armed crash after it has interrupted a disk call. Returns whether the host loses power, and
+    /// whether a supervisor restarts the process.
     pub fn take_crash(&mut self) -> (bool, bool) {
         match &mut self.crash_point {
             Some(CrashPoint::Serving { power }) => (*power, false),
@@ -177,7 +177,7 @@ impl SimHost {
         }
     }
 
-    /// Cancels the armed crash point.
+    /// Cancels the crash that is armed for a later disk call.
     pub fn disarm(&mut self) {
         self.crash_point = None;
         self.disk.crash_after_ops(u64::MAX);

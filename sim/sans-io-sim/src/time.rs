@@ -10,7 +10,7 @@ pub use std::time::Duration;
 pub struct Instant(u64);
 
 impl Instant {
-    /// The origin.
+    /// Time zero: the start of the run, or of a node's process.
     pub const ZERO: Instant = Instant(0);
 
     /// `nanos` nanoseconds after the origin.

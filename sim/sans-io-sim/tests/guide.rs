@@ -1,7 +1,7 @@
-//! Follows the guide as a new user would: creates a project, and runs the example, the example with its bug,
-//! and the log example before and after its fix.
+//! Follows the README as a new user would: creates a project, and runs the counter example with and without
+//! its sync, and `replicated_log` before and after its fix.
 //!
-//! `UPDATE_DOCS=1` writes the output into the guide.
+//! `UPDATE_DOCS=1` writes the output into the README.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -90,13 +90,13 @@ fn the_examples_of_the_guide_print_the_documented_output() {
     assert!(!passed, "{printed}");
     compare(&guide, &printed);
     let case = printed.split_once("SIM_CASE=").and_then(|(_, rest)| rest.split_once(" cargo test"));
-    let case = case.expect("the report names its case").0;
+    let case = case.expect("the report has a SIM_CASE command").0;
     let variables = [("SIM_CASE", case), ("SIM_STEP", "1"), ("SIM_AT", "1ms"), ("SIM_WHY", "1")];
     let (_, printed) = run_with(&project, "unsynced", &variables);
     for section in ["violated: linearizability", "all steps:", "state at 0.0010 s:", "reseeded at"] {
         assert!(printed.contains(section), "{section:?} is not in:\n{printed}");
     }
-    // The second example takes two more builds and 10,000 unoptimised runs, so only CI runs it.
+    // The `replicated_log` example takes two more builds and 10,000 unoptimised runs, so only CI runs it.
     if env::var_os("QUORATE_CAMPAIGN").is_none_or(|length| length != "full") {
         return;
     }
@@ -110,7 +110,7 @@ fn updates() -> bool {
     env::var_os("UPDATE_DOCS").is_some()
 }
 
-/// Compares the failure report in the guide with the report in `printed`.
+/// Compares the failure report in the README (`guide`) with the report in `printed`.
 fn compare(guide: &str, printed: &str) {
     let report = printed.split_once("violated: ").expect("the output has a report").1;
     let report = report.split("\n\n\n").next().expect("a split has a first part");
@@ -129,7 +129,7 @@ fn compare(guide: &str, printed: &str) {
 /// The commands in FINDINGS.md reproduce the bugs that it describes.
 #[test]
 fn the_documented_findings_are_reproduced() {
-    // target/debug/deps/integration-0123456789abcdef, and target/debug/examples/NAME
+    // This test runs from target/debug/deps/, and the examples are in target/debug/examples/.
     let program = env::current_exe().expect("a test has a path");
     let examples = program.ancestors().nth(2).expect("the test is two folders deep").join("examples");
     let findings = read(&file("FINDINGS.md"));

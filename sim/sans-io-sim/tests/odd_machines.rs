@@ -3,7 +3,7 @@
 use sans_io_sim::{Campaign, Duration, Failure, Halt, Input, Io, Machine, Node, Summary, Trouble};
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// The misbehaviour of a test machine.
+/// The values of the `BUG` parameter, which selects how the test machine misbehaves.
 const PANICS: u8 = 0;
 const IS_NONDETERMINISTIC: u8 = 1;
 const LIVELOCKS: u8 = 2;

@@ -1,9 +1,10 @@
-//! The default search finds every bug of the Raft example, and the correct store holds.
+//! Tests that the default search finds every seeded bug of the Raft example, and that the correct store
+//! passes.
 
 use std::process::{Command, Output};
 
 fn raft_store(arguments: &[&str], seeds: &str) -> Output {
-    // target/debug/deps/integration-0123456789abcdef, and target/debug/examples/raft_store
+    // This test runs from target/debug/deps/, and the example is target/debug/examples/raft_store.
     let test = std::env::current_exe().expect("a test has a path");
     let example = test.ancestors().nth(2).expect("the test is two folders deep").join("examples/raft_store");
     let output = Command::new(&example).args(arguments).env_clear().env("SIM_SEEDS", seeds).output();

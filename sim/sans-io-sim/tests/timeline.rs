@@ -9,7 +9,7 @@ struct Counter {
     total: u64,
 }
 
-/// With this configuration, each node applies its own index as entry 0.
+/// A campaign configuration that makes replicas diverge: each node applies its own index as log entry 0.
 struct Diverges(bool);
 
 impl Machine for Counter {

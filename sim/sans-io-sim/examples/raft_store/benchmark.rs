@@ -4,12 +4,12 @@ use crate::campaign::{Bug, campaign};
 use rustix::time::{ClockId, clock_gettime};
 use sans_io_sim::Strategy;
 
-/// The distance between the starting seeds. As a multiple of the guided search's block size, it gives
-/// each trial an empty corpus.
+/// The distance between the first seeds of two trials. The guided search resets its corpus after each block
+/// of seeds, so a multiple of the block size starts each trial with an empty corpus.
 const SEED_STEP: u64 = 1 << 20;
 const TRIALS: usize = 10;
 
-/// The cost of one search. A search that finds nothing is ordered last.
+/// The cost of one search for a bug. A trial that does not find the bug sorts last.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Trial {
     missed: bool,

@@ -30,7 +30,7 @@ use sans_io_sim::{Campaign, Cluster, Duration, Node, Rng, Violation};
 use std::collections::BTreeMap;
 
 const KEYS: u64 = 3;
-/// Few values, so that a compare-and-swap often succeeds.
+/// The number of distinct register values. It is small, so that a compare-and-swap often succeeds.
 const VALUES: u64 = 5;
 /// The time from the end of the faults to the final request.
 const SETTLE: Duration = Duration::from_millis(500);

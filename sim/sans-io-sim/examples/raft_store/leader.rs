@@ -50,7 +50,7 @@ impl Leader {
         self.majority(last, |progress| progress.matched)
     }
 
-    /// The latest round in which a majority accepted this node as leader.
+    /// The latest heartbeat round in which a majority accepted this node as leader.
     pub(crate) fn confirmed_round(&self) -> Round {
         self.majority(self.round, |progress| progress.round)
     }

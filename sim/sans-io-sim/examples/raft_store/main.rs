@@ -1,4 +1,4 @@
-//! A Raft key-value store under simulation, with classic bugs behind switches.
+//! A Raft key-value store under simulation, with classic bugs that a command-line argument enables.
 //!
 //! ```text
 //! cargo run --release --example raft_store                       the correct store

@@ -23,7 +23,7 @@ pub(crate) struct EntryId {
 #[derive(Clone, Copy)]
 pub(crate) struct Entry {
     pub(crate) id: EntryId,
-    /// `None` is the no-op with which a leader starts its term.
+    /// The client's request, or `None` for the no-op entry with which a leader starts its term.
     pub(crate) command: Option<(RequestId, Request)>,
 }
 
@@ -65,7 +65,8 @@ pub(crate) enum Body {
         matched: Index,
         round: Round,
     },
-    /// The follower lacks `prev`. The leader should retry from `next`.
+    /// The follower's log lacks the entry that precedes the appended ones. The leader should retry from index
+    /// `next`.
     Rejected {
         next: Index,
         round: Round,
@@ -76,7 +77,7 @@ pub(crate) enum Body {
     Reply(RequestId, Answer),
 }
 
-/// Index 7 in term 2 is `7@2`.
+/// Formats an entry id as `index@term`, for example `7@2`.
 impl fmt::Debug for EntryId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}@{}", self.index, self.term)

@@ -39,7 +39,8 @@ impl Store {
         }
     }
 
-    /// Handles the matched index of an `Accepted`, or the suggested next index of a `Rejected`.
+    /// Handles a follower's reply to an append: its matched index if it accepted the entries, or the index to
+    /// retry from if it rejected them.
     pub(super) fn on_append_reply(
         &mut self,
         from: Node,
@@ -58,7 +59,7 @@ impl Store {
             // A delayed rejection must not undo a later acknowledgement.
             Err(next) => progress.next = progress.next.min(next).max(progress.matched + 1),
         }
-        // The batch in flight has been answered, or a later heartbeat was answered in its place.
+        // Allow the next batch once the follower has answered the batch in flight, or a later heartbeat.
         progress.in_flight.take_if(|sent| progress.next != next_before || round > *sent);
         progress.round = progress.round.max(round);
         if leader.confirmed_round() == leader.round {

@@ -12,8 +12,8 @@ use sans_io_sim::{Duration, Halt, Instant, Io, RequestId};
 
 /// How long a follower waits for the leader's answer before it forwards a request again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
-/// The lease of [`Bug::WallClockLease`]. It is well below the time for which followers ignore candidates
-/// after a heartbeat, so it would be safe on a clock that neither jumps nor drifts far.
+/// The leader's read lease in the seeded bug [`Bug::WallClockLease`]. Followers ignore candidates for much
+/// longer after a heartbeat, so the lease would be safe on a clock without jumps or large drift.
 const LEASE_MS: u64 = 60;
 
 /// Request handling on the node that received the client's request.
@@ -95,7 +95,7 @@ impl Store {
         self.serve_reads(io);
     }
 
-    /// Answers the reads whose round a majority has confirmed.
+    /// Answers the pending reads whose heartbeat round a majority has confirmed.
     pub(super) fn serve_reads(&mut self, io: &mut Io<'_, Self>) {
         // Before its first commit, a leader may not have applied all writes of its predecessors.
         if self.commit.term != self.term() && self.bug != Some(Bug::ReadBeforeCommit) {

@@ -60,7 +60,7 @@ impl Storage {
         self.entries.last().map_or(self.snapshot.last, |entry| entry.id)
     }
 
-    /// `None` if `index` is beyond the log, or before the snapshot's last entry.
+    /// The id of the entry at `index`. `None` beyond the log's end, or before the snapshot's last entry.
     pub(crate) fn id_at(&self, index: Index) -> Option<EntryId> {
         match index.checked_sub(self.snapshot.last.index)? {
             0 => Some(self.snapshot.last),
@@ -108,7 +108,8 @@ impl Storage {
         if kept < self.entries.len() {
             self.entries.truncate(kept);
             self.disk.truncate(LOG, (kept * ENTRY_BYTES) as u64)?;
-            // Without this sync, a power loss could leave deleted records behind their replacements.
+            // Sync the truncation first, or a power loss could leave deleted records after newly appended
+            // ones.
             self.disk.sync(LOG)?;
         }
         Ok(())

@@ -12,7 +12,7 @@ pub(super) type FileId = u64;
 pub(super) struct Directory {
     current: BTreeMap<String, FileId>,
     synced: BTreeMap<String, FileId>,
-    /// Caches the latest lookup in `current`, because a log writes to one file for a long time.
+    /// Caches the latest name lookup, because a write-ahead log uses one file for a long time.
     last_lookup: Option<(String, FileId)>,
     pending: Vec<Change>,
     /// Files that were unlinked since the last directory sync.
@@ -60,9 +60,8 @@ impl Directory {
         unlinked
     }
 
-    /// Each change since the last sync survives or is undone. Changes of different names are
-    /// independent of each other. A change that builds on an undone change is undone too. Returns
-    /// the undone changes.
+    /// Simulates a power loss: each unsynced directory change survives or is undone, independently for
+    /// different names. A change that depends on an undone change is undone too. Returns the undone changes.
     pub(super) fn power_loss(&mut self, rng: &mut Rng) -> Vec<DataLoss> {
         let mut undone: BTreeSet<String> = BTreeSet::new();
         let mut losses = Vec::new();
@@ -91,7 +90,7 @@ impl Directory {
         self.current.values().chain(self.synced.values()).any(|known| *known == id)
     }
 
-    /// Whether no change waits for a sync.
+    /// Whether all directory changes are durable.
     pub(super) fn is_synced(&self) -> bool {
         self.pending.is_empty()
     }

@@ -26,7 +26,7 @@ pub enum DiskErrorKind {
     Crashed,
     /// The file exists already.
     Exists,
-    /// Anything else.
+    /// Any other I/O error.
     Other,
 }
 

@@ -13,7 +13,7 @@ pub(super) struct SectorOutcomes {
     pub(super) survived: u64,
     pub(super) lost: u64,
     pub(super) torn: u64,
-    /// The lengths before and after the power loss.
+    /// The file's length before and after the power loss.
     pub(super) len: (usize, usize),
 }
 
@@ -22,9 +22,9 @@ pub(super) struct SectorOutcomes {
 pub(super) struct SimFile {
     /// The page cache, which serves all reads.
     cache: SparseBytes,
-    /// The length on the medium.
+    /// The file's durable length.
     synced_len: usize,
-    /// The sectors that differ from the medium. All others are the same on both.
+    /// The sectors whose cached contents differ from their durable contents, by sector number.
     unsynced: BTreeMap<usize, Unsynced>,
     /// The old contents of unsynced sectors, 512 bytes each; empty when all sectors are synced.
     old: Vec<u8>,
@@ -65,7 +65,7 @@ impl SimFile {
         self.cache.len()
     }
 
-    /// Whether the medium has the file's length and all its contents.
+    /// Whether the file's length and all its contents are durable.
     pub(super) fn is_synced(&self) -> bool {
         self.unsynced.is_empty() && self.synced_len == self.cache.len()
     }
@@ -132,8 +132,8 @@ impl SimFile {
         self.synced_len = writeback.len;
     }
 
-    /// A sync that fails. Each dirty sector reaches the medium, stays dirty, or is marked clean
-    /// without being written. Such a sector stays readable, but later syncs skip it ("fsyncgate").
+    /// Simulates a failed sync. Each dirty sector is written, stays dirty, or is marked clean without being
+    /// written. In the last case the sector stays readable, but later syncs skip it ("fsyncgate").
     pub(super) fn sync_failing(&mut self, rng: &mut Rng) {
         self.unsynced.retain(|_, sector| match rng.below(3) {
             0 => !sector.dirty,
@@ -145,9 +145,8 @@ impl SimFile {
         });
     }
 
-    /// Each unsynced sector survives, is lost or is torn, independently of the others. The chance
-    /// of survival is drawn once for the whole file, so that there are also cases where everything
-    /// or nothing survives.
+    /// Simulates a power loss: each unsynced sector survives, is lost or is torn. The probability of survival
+    /// is drawn once per file, so that sometimes all sectors survive, and sometimes none.
     pub(super) fn power_loss(&mut self, rng: &mut Rng) -> SectorOutcomes {
         let mut outcomes = SectorOutcomes::default();
         let len_before = self.cache.len();
@@ -165,7 +164,7 @@ impl SimFile {
                 outcomes.survived += 1;
                 continue;
             }
-            // The bytes before the tear are new. The bytes after the tear are old.
+            // A torn sector has its new contents before the offset `tear`, and its old contents after it.
             let tear = if dirty && rng.chance(1, 4) {
                 outcomes.torn += 1;
                 usize::try_from(rng.between(1, SECTOR as u64 - 1)).expect("within a sector")

@@ -29,8 +29,8 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-/// A simulated disk. Clones are handles to the same disk: the world keeps one to inject faults
-/// while a log owns another.
+/// A simulated disk. Clones are handles to the same disk: the simulator keeps one to inject faults, and the
+/// code under test uses another.
 #[derive(Clone, Debug)]
 pub struct Disk {
     state: Rc<RefCell<State>>,
@@ -125,14 +125,14 @@ impl Disk {
         self.state.borrow_mut().capacity_bytes = bytes;
     }
 
-    /// Makes every write fail, or work again.
+    /// Sets whether every write fails.
     pub fn set_writes_fail(&self, fail: bool) {
         self.state.borrow_mut().writes_fail = fail;
     }
 
-    /// Makes every sync of a file or of the directory fail, or work again. A failing sync of a file
-    /// writes some sectors, leaves some dirty, and marks the others clean without writing them.
-    /// Those stay readable until a power loss, but later syncs skip them.
+    /// Sets whether every sync of a file or of the directory fails. A failing sync of a file writes some
+    /// sectors, leaves some dirty, and marks the others clean without writing them. The unwritten clean
+    /// sectors stay readable until a power loss, but later syncs skip them.
     pub fn set_syncs_fail(&self, fail: bool) {
         self.state.borrow_mut().syncs_fail = fail;
     }
@@ -188,7 +188,8 @@ impl Disk {
         self.state.borrow_mut().synced.replace(Vec::new()).unwrap_or_default()
     }
 
-    /// Takes the calls that a fault has made fail. They are recorded from the first [`Disk::take_synced`] on.
+    /// Returns and clears the list of disk calls that an injected fault made fail. Recording starts with the
+    /// first [`Disk::take_synced`].
     pub(crate) fn take_failures(&self) -> Vec<(Operation, String)> {
         std::mem::take(&mut self.state.borrow_mut().failures)
     }
@@ -198,8 +199,8 @@ impl Disk {
         std::mem::take(&mut self.state.borrow_mut().losses)
     }
 
-    /// Calls `observer` before each mutating call. If it returns true, the host crashes in that
-    /// call.
+    /// Registers `observer` to run before each mutating disk call. If `observer` returns true, the host
+    /// crashes during that disk call.
     pub(crate) fn observe(&self, observer: impl Fn(Operation, &str) -> bool + 'static) {
         self.state.borrow_mut().observer = Some(Observer(Rc::new(observer)));
     }

@@ -20,12 +20,13 @@ impl SparseBytes {
         self.len = len;
     }
 
-    /// The leading part of `range` that is in memory. The rest is zero, or beyond the end.
+    /// The prefix of `range` that is stored in memory. The remaining bytes are zeros, or past the buffer's
+    /// end.
     pub(super) fn stored(&self, range: Range<usize>) -> &[u8] {
         &self.prefix[range.start.min(self.prefix.len())..range.end.min(self.prefix.len())]
     }
 
-    /// Copies the part of `range` that lies before the end.
+    /// Copies the bytes in `range`, stopping at the end of the buffer.
     pub(super) fn read(&self, range: Range<usize>) -> Vec<u8> {
         let len = range.end.min(self.len).saturating_sub(range.start);
         let mut bytes = Vec::with_capacity(len);

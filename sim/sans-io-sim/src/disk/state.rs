@@ -63,7 +63,8 @@ pub(super) struct State {
     pub(super) counters: DiskCounters,
     /// The files synced since the last `Disk::take_synced`. `None` until its first call.
     pub(super) synced: Option<Vec<String>>,
-    /// The calls that a fault made fail, with their files. They are recorded together with `synced`.
+    /// The disk calls that an injected fault made fail, with their file names. Recording starts with the
+    /// first `Disk::take_synced`.
     pub(super) failures: Vec<(Operation, String)>,
     /// The changes that the latest power loss undid.
     pub(super) losses: Vec<DataLoss>,
@@ -118,8 +119,8 @@ impl State {
         Ok(())
     }
 
-    /// Syncs the file `id` with `flush`, or else the file called `name`. A file that was identified by
-    /// its id may have been removed since.
+    /// Syncs a file by calling `flush` on it. The file is looked up by `id` if given, otherwise by `name`. If
+    /// the file with `id` has been deleted, the sync succeeds without effect.
     pub(super) fn sync(
         &mut self,
         name: &str,

@@ -11,8 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct Active {
     /// The faults of nodes and links.
     faults: BTreeMap<FaultId, Fault>,
-    /// The faults of clients and the custom faults. Large runs have thousands, so they are kept out
-    /// of the scans of `faults`.
+    /// The client faults and the custom faults. Large runs have thousands, so they are stored apart from the
+    /// node and link faults, which are scanned often.
     others: BTreeMap<FaultId, Fault>,
     by_client: BTreeSet<(usize, FaultId)>,
     /// The flapping links that are connected at present.
@@ -62,7 +62,7 @@ impl Active {
         was_restored
     }
 
-    /// The effect on the link from one node to another, without the stalls of packet loss.
+    /// The combined effect of the active faults, except packet loss, on the link from `from` to `to`.
     pub fn link_faults(&self, from: Node, to: Node) -> LinkFaults {
         let mut link = LinkFaults::default();
         for (id, fault) in &self.faults {
@@ -90,7 +90,7 @@ impl Active {
         losses.max().unwrap_or(0)
     }
 
-    /// The effect on `node`.
+    /// The combined effect of the active faults on `node`.
     pub fn node_faults(&self, node: Node) -> NodeFaults {
         let mut combined = NodeFaults::default();
         for fault in self.of_node(node) {
@@ -104,7 +104,7 @@ impl Active {
         combined
     }
 
-    /// The effect on the network path of `client`.
+    /// The combined effect of the active faults on the network path of `client`.
     pub fn path_faults(&self, client: usize) -> PathFaults {
         let mut path = PathFaults::default();
         for (_, id) in self.by_client.range((client, FaultId(0))..=(client, FaultId(u32::MAX))) {

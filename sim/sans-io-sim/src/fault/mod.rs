@@ -25,29 +25,29 @@ pub struct FaultId(pub u32);
 #[non_exhaustive]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Fault {
-    /// The process of a node is killed, and started again at the end. Writes that the operating
-    /// system had accepted survive.
+    /// The process of a node is killed, and restarted when the fault ends. Writes that the operating system
+    /// had accepted survive.
     Kill(Node),
-    /// The host of a node loses power, and is restarted at the end. Unsynced writes are lost, torn
-    /// or reordered.
+    /// The host of a node loses power, and restarts when the fault ends. Unsynced writes are lost, torn or
+    /// reordered.
     PowerLoss(Node),
     /// The process of a node is suspended, and does not respond.
     Pause(Node),
-    /// The node goes down in the middle of a later disk call, and is started again at the end.
+    /// The node crashes in the middle of a later disk call, and restarts when the fault ends.
     CrashAtDiskOp {
         /// The node.
         node: Node,
-        /// The number of the disk call. 1 is the next one.
+        /// The disk call during which the node crashes, counted from the fault's start: 1 is the next call.
         ops: u32,
         /// Whether the host loses power. If not, only the process dies.
         power: bool,
     },
-    /// The node loses power, and its supervisor starts it again. The next recoveries lose power
-    /// too.
+    /// The node loses power and is restarted by its supervisor. It then loses power again during each of its
+    /// next `times` recoveries.
     CrashInRecovery {
         /// The node.
         node: Node,
-        /// The number of the disk call in which a recovery loses power. 1 is the first one.
+        /// The disk call of each recovery during which the node loses power: 1 is the first call.
         ops: u32,
         /// The number of recoveries that lose power.
         times: u32,
@@ -56,23 +56,23 @@ pub enum Fault {
     SlowSync {
         /// The node.
         node: Node,
-        /// The extra time in milliseconds.
+        /// The extra duration of each sync, in milliseconds.
         extra_ms: u64,
     },
-    /// Syncs of a node's disk fail, until its process starts again.
+    /// Syncs of a node's disk fail, until the fault ends or the node's process exits.
     FailSync(Node),
-    /// Writes to a node's disk fail, until its process starts again.
+    /// Writes to a node's disk fail, until the fault ends or the node's process exits.
     FailWrite(Node),
     /// A node's disk has no space left.
     DiskFull(Node),
-    /// A node is killed, bits of its synced data flip, and it is started again at the end.
+    /// A node is killed, bits of its synced data flip, and the node restarts when the fault ends.
     BitRot {
         /// The node.
         node: Node,
         /// The number of bits that flip.
         bits: u32,
     },
-    /// A node is killed, and started again with an empty disk at the end.
+    /// A node is killed, and restarts with an empty disk when the fault ends.
     Wipe(Node),
     /// The wall clock of a node jumps, and keeps the offset.
     WallJump {
@@ -85,7 +85,7 @@ pub enum Fault {
     ClockRate {
         /// The node.
         node: Node,
-        /// The deviation in parts per million, above -500,000.
+        /// The clock's rate error in parts per million, above -500,000.
         ppm: i32,
     },
     /// Adds latency to the messages from one node to another.
@@ -94,7 +94,7 @@ pub enum Fault {
         from: Node,
         /// The receiving node.
         to: Node,
-        /// The extra time in milliseconds.
+        /// The added latency in milliseconds.
         extra_ms: u64,
     },
     /// The bandwidth from one node to another is low.
@@ -118,9 +118,9 @@ pub enum Fault {
     Isolate(Node),
     /// The nodes form two halves that cannot reach each other, but one node reaches both.
     Bridge {
-        /// The node between the halves.
+        /// The node that can reach both halves of the partitioned cluster.
         bridge: Node,
-        /// One of the halves. The remaining nodes form the other one.
+        /// The nodes on one side of the partition. The remaining nodes form the other side.
         half: Vec<Node>,
     },
     /// Each node reaches only its neighbours on a ring. With three nodes, the ring is open between
@@ -128,14 +128,14 @@ pub enum Fault {
     Ring(Vec<Node>),
     /// The link between two nodes is alternately cut and restored, each for half a period.
     Flap {
-        /// One of the two nodes.
+        /// One end of the flapping link.
         a: Node,
-        /// The other node.
+        /// The other end of the flapping link.
         b: Node,
         /// The period in milliseconds, at least 2.
         period_ms: u64,
     },
-    /// All traffic to and from a node is held back until the end.
+    /// All traffic to and from a node is held back until the fault ends.
     Clog(Node),
     /// Packets from one node to another are lost. A link stalls until TCP retransmits them; datagrams
     /// are dropped.
@@ -161,18 +161,18 @@ pub enum Fault {
     Upgrade {
         /// The node.
         node: Node,
-        /// The older version.
+        /// The version that the node runs before the upgrade.
         from: u32,
         /// Whether the node shuts down gracefully. Otherwise it is killed.
         graceful: bool,
     },
-    /// A node is absent from the start of the run, and starts for the first time with this fault.
+    /// A node stays down from the start of the run, and boots for the first time when this fault starts.
     Join(Node),
     /// A fault of the byte streams of one client.
     Client {
         /// The index of the client.
         client: usize,
-        /// The effect on its streams.
+        /// The fault's effect on the client's byte streams.
         fault: ClientFault,
     },
     /// A fault that the [`System`](crate::world::System) carries out itself, with its description.
@@ -185,7 +185,7 @@ pub enum Fault {
 pub enum ClientFault {
     /// Adds latency in both directions.
     Latency {
-        /// The extra time in milliseconds.
+        /// The added latency in milliseconds.
         extra_ms: u64,
     },
     /// Resets the client's streams.
@@ -226,17 +226,17 @@ pub enum Restart {
 /// The effects of a fault on a node when the fault starts and ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Effects {
-    /// Whether the process goes down first. `Some(true)` means that its host loses power.
+    /// Whether the fault crashes the node: `Some(true)` is a power loss, `Some(false)` kills the process.
     pub down: Option<bool>,
-    /// The action that is then applied to the host.
+    /// The change that the fault makes to the host, after any crash that the fault causes.
     pub blow: FaultAction,
     /// The restart policy of the process.
     pub back: Restart,
 }
 
 impl Fault {
-    /// The effects on the fault's node when the fault starts and ends. [`Active`] has the effects
-    /// that last in between.
+    /// The one-time effects on the targeted node when the fault starts and ends. [`Active`] computes the
+    /// continuous effects, such as a pause or a slow disk.
     pub const fn effects(&self) -> Effects {
         match *self {
             Fault::Kill(_) | Fault::Upgrade { graceful: false, .. } => {
@@ -412,8 +412,8 @@ const fn before(ops: u32) -> u64 {
 mod tests {
     use super::{Fault, Node};
 
-    /// For each of the nodes 1 to `count`, the numbers of the nodes that can reach it, as one
-    /// string.
+    /// Renders connectivity under `fault`: for each of the nodes 1 to `count`, a string with the numbers of
+    /// the nodes that can reach that node.
     fn reachable_from(fault: &Fault, count: usize) -> Vec<String> {
         let senders = |to: usize| {
             let others = (1..=count).filter(move |from| *from != to);

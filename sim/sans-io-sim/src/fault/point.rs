@@ -4,7 +4,8 @@ use crate::host::Node;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// The kind of an injection point. The documentation of each kind names its label.
+/// The kind of event at which a fault can be injected. Each variant documents the label that tells such
+/// events apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum PointKind {
@@ -43,7 +44,7 @@ pub enum PointKind {
 pub struct Point {
     /// The kind of event.
     pub kind: PointKind,
-    /// Distinguishes events of the same kind.
+    /// Distinguishes events of the same kind: a message type or a file name, for example.
     pub label: Label,
     /// The node at which the event happens.
     pub node: Node,
@@ -80,8 +81,8 @@ impl Label {
         str::from_utf8(&self.bytes[..usize::from(self.len)]).expect("a label is cut between characters")
     }
 
-    /// Derives the kind of a value from its `Debug` text: the first two capitalized names or booleans
-    /// outside of strings. `Vote { term: 3, granted: true }` gives `Vote true`.
+    /// Derives a label from a value's `Debug` text: the first two capitalized names or booleans outside of
+    /// strings. `Vote { term: 3, granted: true }` gives `Vote true`.
     pub fn of_debug(text: &str) -> Self {
         let unquoted = text.split('"').step_by(2);
         let words = unquoted.flat_map(|part| part.split(|c: char| !c.is_alphanumeric() && c != '_'));

@@ -17,7 +17,7 @@ pub struct ScheduledFault {
     pub duration: Duration,
     /// The fault.
     pub fault: Fault,
-    /// The start of an exclusive fault ends the exclusive faults that started at an earlier time.
+    /// Whether starting this fault ends all earlier faults that also have this flag.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub exclusive: bool,
 }
@@ -33,9 +33,10 @@ impl ScheduledFault {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Trigger {
-    /// At a time.
+    /// The fault starts at this simulated time.
     At(Instant),
-    /// At an injection point. If the run never reaches the point, the fault does not happen.
+    /// The fault starts when the run reaches a matching injection point, such as a sync or a send. If the run
+    /// reaches none, the fault does not happen.
     On(PointTrigger),
 }
 
@@ -78,8 +79,8 @@ pub struct PointTrigger {
     pub skip: u32,
     /// The time from the injection point to the start of the fault.
     pub delay: Duration,
-    /// Whether the fault numbers its nodes relative to the injection point: 0 is the point's node, 1 is its
-    /// peer if it has one, and the remaining nodes follow.
+    /// Whether the fault's node numbers are relative: 0 is the node that reached the injection point, 1 is
+    /// the other end of that message or link if there is one, and the remaining nodes follow.
     pub relative: bool,
 }
 
@@ -90,9 +91,9 @@ impl PointTrigger {
         PointTrigger { kind, label: None, node: None, not_before, skip: 0, delay, relative: false }
     }
 
-    /// A trigger for the injection `point` that a run reached at time `at`, after the `earlier` points. It
-    /// becomes active halfway between the previous matching point and `at`, so that it still selects this
-    /// point if the timing shifts in either direction.
+    /// Builds a trigger that fires at the injection `point` that a recorded run reached at time `at`.
+    /// `earlier` lists that run's preceding points. The trigger is armed halfway between the previous
+    /// matching point and `at`, so that it tolerates small shifts in timing.
     pub(crate) fn pinned(at: Instant, point: &Point, earlier: &[(Instant, Point)]) -> Self {
         let trigger = PointTrigger::new(point.kind).label(point.label).node(point.node);
         let mut similar =
@@ -139,7 +140,7 @@ impl PointTrigger {
         PointTrigger { relative: true, ..self }
     }
 
-    /// Whether `point`, reached at time `at`, counts for this trigger.
+    /// Whether the injection `point`, reached at time `at`, passes this trigger's filters.
     pub fn matches(&self, at: Instant, point: &Point) -> bool {
         self.kind == point.kind
             && at >= self.not_before

@@ -38,7 +38,7 @@ impl Clock {
         self.wall_ms = self.wall_ms.saturating_add(by_ms);
     }
 
-    /// The node's monotonic time at the world time `now`.
+    /// The node's monotonic time at the simulator's global time `now`.
     pub fn local(&self, now: Instant) -> Instant {
         let elapsed = u128::from(now.as_nanos().saturating_sub(self.world.as_nanos()));
         Instant::from_nanos(
@@ -46,7 +46,7 @@ impl Clock {
         )
     }
 
-    /// The world time at which the node's monotonic clock shows `local` or more.
+    /// The simulator's global time at which the node's monotonic clock reaches `local`.
     pub fn world(&self, local: Instant) -> Instant {
         let elapsed = u128::from(local.as_nanos().saturating_sub(self.local.as_nanos()));
         let elapsed = saturating_u64((elapsed * MILLION).div_ceil(self.rate()));
@@ -59,8 +59,8 @@ impl Clock {
         u64::try_from(self.wall_ms.saturating_add(elapsed_ms)).unwrap_or(0)
     }
 
-    /// How many nanoseconds pass on the node in a million nanoseconds of the world. The rate is
-    /// never below half.
+    /// The nanoseconds that pass on the node's clock per million nanoseconds of simulated time. The clock
+    /// never runs at less than half speed.
     fn rate(&self) -> u128 {
         u128::try_from(1_000_000 + i64::from(self.ppm)).unwrap_or(0).max(MILLION / 2)
     }

@@ -112,7 +112,7 @@ pub struct RequestId(pub u32);
 const LAST_REQUESTS_START: u32 = 1 << 31;
 
 impl RequestId {
-    /// The id of the last request to `node`.
+    /// The id of the final request that `Campaign::last` sends to `node` after all faults have ended.
     pub(crate) fn last(node: Node) -> Self {
         RequestId(LAST_REQUESTS_START + u32::try_from(node.0).expect("a run has fewer than 2^31 nodes"))
     }

@@ -21,7 +21,7 @@ const IDLE_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The state of all clients.
 pub(super) struct Clients<M: Machine> {
-    /// For each client, the indexes in the plan of the requests that it has not made.
+    /// For each client, the requests that it has yet to send, as indexes into the run's planned requests.
     queued: BTreeMap<usize, VecDeque<usize>>,
     /// The clients that choose their own requests.
     stateful: BTreeMap<usize, Box<dyn Client<M>>>,
@@ -115,7 +115,7 @@ impl<M: Machine> Driver<'_, M> {
         world.context.schedule(world.now() + self.setup.request_timeout, DriverEvent::Timeout(planned.id));
     }
 
-    /// Sends the last request to each node, once no client waits for an answer.
+    /// Sends the final request of `Campaign::last` to each node, once no client waits for an answer.
     pub(super) fn send_last_requests(&mut self, world: &mut World<Self>) {
         if !self.clients.waiting.is_empty() {
             return world.context.schedule(world.now() + IDLE_CHECK_INTERVAL, DriverEvent::SendLastRequests);
@@ -197,7 +197,8 @@ impl<M: Machine> Driver<'_, M> {
         world.context.schedule(world.now() + self.latency("request", id), DriverEvent::DeliverRequest(id));
     }
 
-    /// The latency depends only on the request, so removing other requests from a plan does not change it.
+    /// The network latency of a request or its answer. It is derived from the request's id, so it stays the
+    /// same when shrinking removes other requests.
     fn latency(&self, direction: &str, id: RequestId) -> Duration {
         RngStream::new(self.plan.seed, &format!("{direction} {}", id.0)).micros(LATENCY_US)
     }

@@ -42,7 +42,7 @@ pub(crate) struct Setup<M: Machine> {
     pub(crate) liveness: Vec<Liveness<M>>,
 }
 
-/// Selects what a run records. Only `reseed` changes the run.
+/// Options for one run. Recording options do not affect the run's behaviour; only `reseed` does.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct RunOptions {
     /// Keeps the trace and the states of the nodes, to explain the run.
@@ -61,22 +61,22 @@ pub(crate) struct Outcome<M: Machine> {
     pub(crate) trace: Vec<TraceEvent>,
     /// The changes of the nodes' states. Empty without [`RunOptions::explain`].
     pub(crate) states: Vec<StateChange>,
-    /// The calls into the machines. Empty without [`RunOptions::explain`].
+    /// The recorded calls into the code under test. Empty without [`RunOptions::explain`].
     pub(crate) invocations: Vec<Invocation>,
     /// The injection points reached. Empty without [`RunOptions::keep_points`] or [`RunOptions::explain`].
     pub(crate) points: Vec<(Instant, Point)>,
-    /// The `buggify` points that returned true.
+    /// The names of the `Io::buggify` calls that returned true, and so enabled an unusual code path.
     pub(crate) buggified: Vec<&'static str>,
-    /// How often each marker was reached. A `sometimes` condition that was always false has the count 0.
+    /// The hit count of each `Io::marker` and `Io::sometimes` name. It is 0 for a condition that never held.
     pub(crate) markers: BTreeMap<&'static str, u64>,
     /// The number of events, which measures the cost of the run.
     pub(crate) events: u64,
     pub(crate) end: Instant,
-    /// The first invariant that failed during the run. The checks of the history are not included.
+    /// The first invariant violation during the run. Checks of the finished history run separately.
     pub(crate) finding: Option<Finding>,
 }
 
-/// The state of a node from a time on.
+/// A change of a node's state, with the time of the change.
 #[derive(Clone, Debug)]
 pub(crate) struct StateChange {
     pub(crate) at: Instant,
@@ -90,7 +90,7 @@ pub(crate) fn run<M: Machine>(setup: &Setup<M>, plan: &Plan<M::Request>, options
     run_prepared(setup, plan, options, |_| {})
 }
 
-/// Runs `plan` with the further faults that `injector` chooses, and returns those faults too.
+/// Runs `plan` while `injector` adds faults. Returns the outcome and the added faults.
 pub(crate) fn run_with_injector<M: Machine>(
     setup: &Setup<M>,
     plan: &Plan<M::Request>,
@@ -149,7 +149,7 @@ fn run_prepared<M: Machine>(
             Event::Down { node, .. } => Some(StateChange { at: record.at, node, fields: None }),
             _ => None,
         }));
-        // A process that ends and restarts at one instant is down before it is up.
+        // If a node stops and restarts at the same instant, order the stop before the start.
         states.sort_by_key(|change| (change.at, change.fields.is_some()));
     }
     Outcome {
@@ -171,14 +171,14 @@ fn run_prepared<M: Machine>(
 pub(super) struct Driver<'a, M: Machine> {
     pub(super) setup: &'a Setup<M>,
     pub(super) plan: &'a Plan<M::Request>,
-    /// `None` while a node is down, or has failed and is about to go down.
+    /// Each node's state machine. `None` while the node is down, or has failed and is about to exit.
     pub(super) machines: Vec<Option<M>>,
     pub(super) processes: Vec<Process<M>>,
     pub(super) clients: Clients<M>,
     pub(super) monitor: Monitor<'a, M>,
     pub(super) probe: Probe,
     pub(super) marks: Marks,
-    /// The outputs of the current call.
+    /// The outputs that the current call into the code under test has produced.
     pub(super) outputs: Vec<Output<M>>,
     pub(super) messages_sent: u64,
     pub(super) states: Option<Vec<StateChange>>,
@@ -206,7 +206,7 @@ pub(super) enum DriverEvent {
 #[derive(Clone)]
 pub(super) struct Envelope<T> {
     number: u64,
-    /// The length of the `Debug` text stands in for the size on the wire.
+    /// The message's simulated size on the wire: the length of its `Debug` text.
     size: usize,
     label: Option<Label>,
     message: T,
@@ -231,7 +231,7 @@ impl<M: Machine> System for Driver<'_, M> {
 
     fn begin(&mut self, world: &mut World<Self>) {
         for node in (0..self.setup.nodes).map(Node) {
-            // The first call makes the disk record its syncs.
+            // The disk records its syncs only after a first call of `take_synced`.
             world.host(node).disk.take_synced();
         }
         world.context.schedule(self.plan.heal_at + self.setup.settle, DriverEvent::SendLastRequests);
@@ -364,7 +364,7 @@ impl<M: Machine> Driver<'_, M> {
     }
 }
 
-/// Reports a node that is down after the heal.
+/// Reports a node that is still down after all faults have ended.
 fn unrecovered<M: Machine>(world: &World<Driver<'_, M>>, nodes: usize) -> Option<Finding> {
     let node = (0..nodes).map(Node).find(|node| !world.is_running(*node))?;
     let error = world.context.history().iter().rev().find_map(|entry| match &entry.event {

@@ -1,4 +1,4 @@
-//! The history of a machine's run, with its requests and answers. Checks read only this.
+//! The history of a run, with its requests and answers. It is the only input of the checks after a run.
 
 use super::api::{Machine, RequestId};
 use crate::disk::DataLoss;
@@ -105,7 +105,7 @@ pub enum Event<M: Machine> {
         /// The new role.
         role: &'static str,
     },
-    /// A node has reached a [marker](crate::Io::marker).
+    /// A node has reached a named code location, by calling [`Io::marker`](crate::Io::marker).
     Marker {
         /// The node.
         node: Node,
@@ -139,7 +139,8 @@ pub struct Operation<'a, M: Machine> {
     /// The answer, and the time at which the client received it. A request without an answer may or may
     /// not have taken effect.
     pub answer: Option<(Instant, &'a M::Answer)>,
-    /// Whether this is the request of [`Campaign::last`](crate::Campaign::last).
+    /// Whether this is a final request, which [`Campaign::last`](crate::Campaign::last) sends to each node
+    /// after all faults have ended.
     pub last: bool,
 }
 

@@ -8,25 +8,26 @@ use std::sync::Arc;
 /// The result of [`Machine::describe`](crate::Machine::describe).
 pub(crate) type Fields = Vec<(&'static str, String)>;
 
-/// One call into a machine's code. The node's outputs up to its next invocation belong to this call.
+/// One call into the code under test. It owns all outputs of the node until the node's next call.
 #[derive(Clone, Debug)]
 pub(crate) struct Invocation {
     pub(crate) at: Instant,
     pub(crate) node: Node,
     pub(crate) stimulus: Stimulus,
-    /// The lengths of the trace and of the history before the call.
+    /// The number of trace events before this call into the code under test.
     pub(crate) trace_len: usize,
     pub(crate) history_len: usize,
-    /// The role and the fields after the call. `None` if the process failed or crashed during the call.
+    /// The results of `Machine::role` and `Machine::describe` after the call. `None` if the process failed or
+    /// crashed during the call.
     pub(crate) state: Option<(&'static str, Arc<Fields>)>,
 }
 
-/// The reason for an invocation.
+/// The event that caused a call into the code under test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stimulus {
     Open,
     Request(RequestId),
-    /// The message with this number in the trace.
+    /// A message from a peer arrived. The number identifies the message in the trace.
     Message(u64),
     LinkUp(Node),
     LinkDown(Node),

@@ -31,7 +31,7 @@ pub struct Io<'a, M: Machine> {
     pub(super) outputs: &'a mut Vec<Output<M>>,
     /// The duration of each blocking sync during this input.
     pub(super) sync_time: Duration,
-    /// The number of syncs before this input.
+    /// The disk's sync count before the machine began to handle the current input.
     pub(super) syncs_before: u64,
 }
 
@@ -43,15 +43,14 @@ pub(super) struct Timers {
     syncs_started: u64,
 }
 
-/// The markers, `sometimes` assertions and `buggify` points of one run.
+/// One run's state for `Io::marker`, `Io::sometimes` and `Io::buggify`: hit counts and random streams.
 pub(super) struct Marks {
     seed: u64,
-    /// False after the heal, and in runs without `buggify`.
+    /// Whether `Io::buggify` may return true. False in runs that disable it, and once all faults have ended.
     pub(super) buggify: bool,
     /// The random stream of each `buggify` point that is enabled in this run.
     buggify_points: BTreeMap<&'static str, Option<RngStream>>,
-    /// How often each marker was reached or each condition was true. A condition that was always false
-    /// has the count 0.
+    /// The hit count of each `Io::marker` and `Io::sometimes` name. It is 0 for a condition that never held.
     pub(super) hits: BTreeMap<&'static str, u64>,
 }
 
@@ -174,8 +173,9 @@ impl<M: Machine> Io<'_, M> {
         self.output(Action::Applied(index, format!("{entry:?}")));
     }
 
-    /// Marks a place in the code, typically where some work is half done. The search injects faults at
-    /// markers, and [`Campaign::reachable`](crate::Campaign::reachable) asserts that a run gets there.
+    /// Marks a named place in the code, typically where some work is half done. The fault search injects
+    /// faults at markers, and [`Campaign::reachable`](crate::Campaign::reachable) asserts that some run
+    /// reaches the marker.
     pub fn marker(&mut self, name: &'static str) {
         if !self.disk.is_crashed() {
             *self.marks.hits.entry(name).or_default() += 1;
@@ -193,9 +193,9 @@ impl<M: Machine> Io<'_, M> {
         }
     }
 
-    /// Returns whether to take a legal but unusual path, such as a tiny batch or an early timeout. A point
-    /// is enabled in a quarter of the runs, and then returns true for a quarter of its calls until the
-    /// heal. A true result also acts as a [marker](Io::marker).
+    /// Returns whether to take a legal but unusual path, such as a tiny batch or an early timeout. Each
+    /// `name` is enabled in a quarter of the runs, and then returns true for a quarter of its calls until all
+    /// faults have ended. A true result also acts as a [marker](Io::marker).
     pub fn buggify(&mut self, name: &'static str) -> bool {
         if !self.marks.buggify {
             return false;
@@ -222,13 +222,13 @@ impl<M: Machine> Io<'_, M> {
         self.wake_at(self.now() + delay);
     }
 
-    /// The time that this input has spent in blocking syncs.
+    /// The time spent in blocking syncs while handling the current input.
     pub(super) fn busy(&self) -> Duration {
         self.sync_time * u32::try_from(count_syncs(self.disk) - self.syncs_before).unwrap_or(u32::MAX)
     }
 
     fn output(&mut self, action: Action<M>) {
-        // The code of a crashed process runs on to its end, but must have no further effect.
+        // After a simulated crash the machine's handler still runs until it returns, so drop its outputs.
         if !self.disk.is_crashed() {
             self.outputs.push(Output { after: self.busy(), action });
         }

@@ -31,7 +31,7 @@ impl<'a, M> Cluster<'a, M> {
     }
 }
 
-/// An invariant that does not hold in a run.
+/// A violation of an invariant, found in a run.
 #[derive(Clone, Debug)]
 pub(crate) struct Finding {
     pub(crate) invariant: &'static str,
@@ -80,7 +80,7 @@ pub(crate) struct StateInvariant<M> {
     pub(crate) new_check: Box<dyn Fn() -> Check<M> + Sync>,
 }
 
-/// A condition that must become true within a time after the heal.
+/// A liveness condition, which must become true within a time limit after all faults have ended.
 pub(crate) struct Liveness<M> {
     pub(crate) name: &'static str,
     pub(crate) within: Duration,
@@ -90,7 +90,7 @@ pub(crate) struct Liveness<M> {
 /// The state of the checks during one run.
 pub(super) struct Monitor<'a, M> {
     invariants: Vec<(&'static str, Check<M>)>,
-    /// The liveness conditions that have not been true since the heal.
+    /// The liveness conditions that have not yet been true since all faults ended.
     pending: Vec<&'a Liveness<M>>,
     healed_at: Option<Instant>,
     /// The first entry that was applied at each index, and the node that applied it.

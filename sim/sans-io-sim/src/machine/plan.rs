@@ -12,7 +12,7 @@ pub(crate) struct Plan<R> {
     pub(crate) seed: u64,
     /// The seed from which the contents of the requests were drawn.
     pub(crate) workload_seed: u64,
-    /// Each client makes its requests in this order.
+    /// The client requests of the run. Each client sends its requests in this order.
     pub(crate) requests: Vec<PlannedRequest<R>>,
     pub(crate) faults: Vec<ScheduledFault>,
     pub(crate) heal_at: Instant,
@@ -23,9 +23,9 @@ pub(crate) struct Plan<R> {
 /// The time at which a client makes a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum When {
-    /// This long after the previous request has completed or timed out.
+    /// The client sends the request this long after its previous request has completed or timed out.
     After(Duration),
-    /// At this time, or as soon as the previous request has completed or timed out.
+    /// The client sends the request at this time, or later if its previous request is still pending.
     At(Instant),
 }
 

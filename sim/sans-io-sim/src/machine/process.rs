@@ -27,9 +27,9 @@ pub(super) struct Process<M: Machine> {
     /// The peers for which the machine has handled `LinkUp` and no later `LinkDown`.
     linked: BTreeSet<Node>,
     timers: Timers,
-    /// The world time for which a timer event is in the queue.
+    /// The simulator time at which the process's timer event is scheduled, if there is one.
     wake_scheduled: Option<Instant>,
-    /// The end of the blocking syncs of the latest input.
+    /// The time until which the process is blocked by the syncs of its latest input.
     busy_until: Instant,
     /// The outputs that wait for a blocking sync, each with its time of departure.
     outbox: VecDeque<(Instant, Action<M>)>,
@@ -41,9 +41,9 @@ pub(super) struct Process<M: Machine> {
 }
 
 pub(super) enum Work<M: Machine> {
-    /// Any input but a message.
+    /// An input other than a peer's message.
     Input(Input<M>),
-    /// A message with its number in the trace.
+    /// A peer's message, with the number that identifies it in the trace.
     Message(u64, Node, M::Message),
     SyncDone(SyncId, Result<(), DiskError>),
     Shutdown,
@@ -92,8 +92,8 @@ impl<M: Machine> Process<M> {
         self.inbox.is_empty() && self.outbox.is_empty() && self.syncs.is_empty()
     }
 
-    /// Whether the machine knows the current link to `peer`. A message for a link that has since been
-    /// lost must not travel over the next link.
+    /// Whether the machine has handled `LinkUp` for the current connection to `peer`. A message that was
+    /// meant for a lost connection must not be sent over its successor.
     fn is_linked(&self, peer: Node) -> bool {
         let is_change = |work: &Work<M>| matches!(work, Work::Input(Input::LinkUp(of) | Input::LinkDown(of)) if *of == peer);
         self.linked.contains(&peer) && !self.inbox.iter().any(is_change)
@@ -159,7 +159,7 @@ impl<M: Machine> Driver<'_, M> {
         Ok(())
     }
 
-    /// Records the effects of a successful call, and checks the invariants.
+    /// Records the effects of a successful call into the machine, and checks the invariants.
     pub(super) fn finish_step(&mut self, world: &mut World<Self>, node: Node) {
         let (process, machine) = (&mut self.processes[node.0], self.machines[node.0].as_ref());
         let machine = machine.expect("the call succeeded");
@@ -272,15 +272,16 @@ impl<M: Machine> Driver<'_, M> {
         Err(exit)
     }
 
-    /// The time until a failed process ends. It finishes its blocking syncs first, but ends before the
-    /// heal, so that a slow sync cannot move the effect of a fault into the time without faults.
+    /// The delay until a failed process exits. The process first finishes its blocking syncs, but exits
+    /// before the fault period ends, so that a slow sync cannot push the exit into the fault-free period.
     fn exit_delay(&self, world: &World<Self>, node: Node) -> Duration {
         let busy = self.processes[node.0].busy_until.saturating_since(world.now());
         let until_heal = self.plan.heal_at.saturating_since(world.now());
         until_heal.checked_sub(Duration::from_nanos(1)).map_or(busy, |limit| busy.min(limit))
     }
 
-    /// Carries out the outputs of the latest call, or queues them behind their syncs.
+    /// Performs the outputs of the latest call into the machine. An output that follows a blocking sync is
+    /// queued until that sync ends.
     fn release_outputs(&mut self, world: &mut World<Self>, node: Node) {
         let mut outputs = std::mem::take(&mut self.outputs);
         for Output { after, action } in outputs.drain(..) {
@@ -343,7 +344,7 @@ fn crashed() -> Exit {
     Exit::Error("the host crashed".to_owned())
 }
 
-/// Traces the node's completed syncs and its failed disk calls, for the time at which the syncs end.
+/// Adds the node's completed syncs and failed disk calls to the trace, timestamped `busy` from now.
 fn trace_syncs<M: Machine>(world: &mut World<Driver<'_, M>>, node: Node, busy: Duration) {
     for file in world.host(node).disk.take_synced() {
         world.context.trace_at(world.now() + busy, "synced", &[node.0 as u64], file.as_bytes());

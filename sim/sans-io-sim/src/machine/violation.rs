@@ -18,15 +18,15 @@ impl<T: Into<String>> From<T> for Violation {
 }
 
 impl Violation {
-    /// Names the requests that are involved, with the request that shows the violation last. Reports and
-    /// timelines highlight them.
+    /// Names the requests that are involved in the violation. List the request that exposes it last. Reports
+    /// and timelines highlight these requests.
     #[must_use]
     pub fn about(mut self, requests: impl IntoIterator<Item = RequestId>) -> Self {
         self.requests.extend(requests);
         self
     }
 
-    /// Names the nodes that are involved, with the node that shows the violation last.
+    /// Names the nodes that are involved in the violation. List the node that exposes it last.
     #[must_use]
     pub fn at_nodes(mut self, nodes: impl IntoIterator<Item = Node>) -> Self {
         self.nodes.extend(nodes);

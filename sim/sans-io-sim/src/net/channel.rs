@@ -9,7 +9,8 @@ use crate::time::{Duration, Instant};
 pub struct LinkFaults {
     /// The extra latency of each frame.
     pub extra: Duration,
-    /// Nothing arrives, and a router may drop the connection's state.
+    /// Whether a partition blocks all frames in this direction. A router may then drop the connection's
+    /// state.
     pub blocked: bool,
     /// Frames are held back until the fault ends.
     pub clogged: bool,
@@ -18,7 +19,7 @@ pub struct LinkFaults {
 }
 
 impl LinkFaults {
-    /// Whether nothing arrives.
+    /// Whether a fault blocks or holds back all frames in this direction.
     pub const fn is_closed(self) -> bool {
         self.blocked || self.clogged
     }
@@ -55,7 +56,7 @@ impl<T: Payload> Channel<T> {
         if self.is_held() { None } else { self.pipe.take(now) }
     }
 
-    /// Whether nothing arrives, although there may be frames in transit.
+    /// Whether delivery in this direction is suspended, even for frames that are already in transit.
     pub(super) fn is_held(&self) -> bool {
         self.black_holed || self.faults.is_closed()
     }

@@ -20,8 +20,7 @@ use crate::rng::{RngStream, Span};
 use crate::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 
-/// An end closes the link after this time without incoming traffic, including replies to the
-/// driver's keep-alive probes.
+/// A node closes a link after this time without incoming traffic, including replies to keep-alive probes.
 pub const LINK_TIMEOUT: Duration = Duration::from_secs(3);
 /// The initial and the maximum backoff between connection attempts.
 const BACKOFF_MS: (u64, u64) = (20, 1_000);
@@ -50,9 +49,9 @@ pub(crate) enum LinkEvent {
     Dial(Pair),
     /// The connection attempt with this number reaches the peer.
     Join(Pair, u64),
-    /// A segment may have arrived at one end.
+    /// Checks whether a segment has arrived at this side of the link.
     Arrive(Pair, Side),
-    /// The link timeout of one end may have expired.
+    /// Checks whether this side of the link has received nothing for `LINK_TIMEOUT`.
     Silence(Pair, Side),
 }
 
@@ -70,10 +69,10 @@ struct End {
 pub(super) struct Link<T> {
     pair: Pair,
     config: LinkConfig,
-    /// The number of the latest connection.
+    /// The sequence number of the link's latest connection. Each reconnection gets a new number.
     number: u64,
-    /// The boot epochs of the two processes that made the connection. `None` once that process is
-    /// gone.
+    /// For each side, the boot epoch (start counter) of the process that made the connection. `None` once
+    /// that process has ended.
     epochs: [Option<BootEpoch>; 2],
     ends: [End; 2],
     /// The two directions, indexed by the side that they lead to.
@@ -125,7 +124,7 @@ impl<T: Payload> Link<T> {
         self.rng.reseed(seed);
     }
 
-    /// Whether the process of `side` has a link.
+    /// Whether the node at `side` considers the link up.
     pub(super) fn is_up(&self, side: Side) -> bool {
         self.ends[side as usize].up.is_some()
     }
@@ -188,14 +187,14 @@ impl<T: Payload> Link<T> {
             channel.black_holed = false;
             channel.free_at = queue.now;
         }
-        // The side without a link is the dialer.
+        // The low side dials, unless it still considers the link up.
         let dialer = if self.is_up(Side::Low) { Side::High } else { Side::Low };
         self.put(queue, dialer, Segment::Open);
         Some((dialer.other(), self.mark_up(dialer.other())))
     }
 
-    /// Delivers the segments that have arrived at `side`. A process whose boot epoch differs from
-    /// that of the connection receives no events.
+    /// Delivers the segments that have arrived at `side`. If that node has restarted since the connection was
+    /// made, its new process receives no events.
     pub(super) fn arrive<E: From<LinkEvent>>(
         &mut self,
         queue: &mut EventQueue<E>,
@@ -228,8 +227,8 @@ impl<T: Payload> Link<T> {
         }
     }
 
-    /// Handles the end of the process of `side`. With `silent`, the peer detects it only by
-    /// timeout. Otherwise the peer gets a reset, which some of the frames in transit may precede.
+    /// Handles the exit of the process at `side`. With `silent`, the peer detects the exit only by timeout.
+    /// Otherwise the peer gets a reset, possibly after some of the frames in transit.
     pub(super) fn process_down<E: From<LinkEvent>>(
         &mut self,
         queue: &mut EventQueue<E>,
@@ -245,8 +244,8 @@ impl<T: Payload> Link<T> {
         }
     }
 
-    /// Handles the start of a process on `side`. It does not know the connection of an earlier boot
-    /// epoch, so the peer gets a reset.
+    /// Handles the start of a process at `side`. The new process does not know its predecessor's connection,
+    /// so the peer gets a reset.
     pub(super) fn process_up<E: From<LinkEvent>>(&mut self, queue: &mut EventQueue<E>, side: Side) {
         if self.is_up(side.other()) && !self.channels[side.other() as usize].pipe.is_shut() {
             self.cut(queue, side.other(), 0);
@@ -282,8 +281,8 @@ impl<T: Payload> Link<T> {
         self.channels.iter().any(|channel| channel.black_holed)
     }
 
-    /// Applies new faults to one direction. When a block begins, a router may drop the connection's
-    /// state. Such a connection stays black-holed after the block ends.
+    /// Applies new faults to one direction. When a partition begins, a router may drop the connection's
+    /// state. Such a connection stays black-holed after the partition ends.
     pub(super) fn set_faults<E: From<LinkEvent>>(
         &mut self,
         queue: &mut EventQueue<E>,
@@ -325,7 +324,7 @@ impl<T: Payload> Link<T> {
         self.ends[side as usize].silent_since.is_some_and(|since| now >= since + LINK_TIMEOUT)
     }
 
-    /// Whether `side` has the latest connection. It may instead still consider an earlier one up.
+    /// Whether the link's latest connection is up at `side`. False if `side` still uses an older connection.
     fn has_link(&self, side: Side) -> bool {
         self.ends[side as usize].up == Some(self.number)
     }

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 /// The state of a node's process, as far as it affects links.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ProcessState {
-    /// The boot epoch of the process, while it is up.
+    /// The boot epoch (start counter) of the node's process. `None` while the node is down.
     pub(crate) epoch: Option<BootEpoch>,
     /// Whether the process is suspended.
     pub(crate) paused: bool,
@@ -123,7 +123,7 @@ impl<T: Payload> Mesh<T> {
         Some(Delivery { node: pair.node(side), peer: pair.node(side.other()), events })
     }
 
-    /// Updates the timeout tracking at both ends of all links.
+    /// Updates, at both ends of every link, the timeout that closes a link without incoming traffic.
     pub(crate) fn update_silence<E: From<LinkEvent>>(
         &mut self,
         queue: &mut EventQueue<E>,

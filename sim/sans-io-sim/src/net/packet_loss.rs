@@ -6,8 +6,8 @@ use crate::time::Duration;
 
 /// The minimum retransmission timeout of Linux.
 const FIRST_TIMEOUT: Duration = Duration::from_millis(200);
-/// The last retransmission always arrives, so a stall lasts at most 6.2 s. That exceeds the timeout
-/// of a link.
+/// The maximum number of retransmissions of a packet. The last one always arrives, so a stall lasts at most
+/// 6.2 s, which is enough to exceed the link timeout.
 const RETRANSMISSIONS_MAX: u32 = 5;
 /// While a stream flows, the simulator decides once per this interval whether a packet is lost.
 const PACKET_INTERVAL: Duration = Duration::from_millis(50);
@@ -18,7 +18,7 @@ pub fn retransmission_delay(mut is_lost: impl FnMut() -> bool) -> Duration {
     attempts.map(|attempt| FIRST_TIMEOUT * (1 << attempt)).sum()
 }
 
-/// The stalls of one direction of a link that loses packets.
+/// Models packet loss in one direction of a TCP link, as random retransmission stalls.
 #[derive(Debug)]
 pub(crate) struct LossyChannel {
     rng: Rng,
@@ -35,7 +35,8 @@ impl LossyChannel {
         self.is_stalled
     }
 
-    /// Ends a stall, or sends the next packet. Returns the time until the next step.
+    /// Ends the current retransmission stall, or draws whether the next packet causes one. Returns the delay
+    /// until this method must be called again.
     pub(crate) fn step(&mut self) -> Duration {
         let stall = match self.is_stalled {
             true => Duration::ZERO,

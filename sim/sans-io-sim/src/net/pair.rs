@@ -2,19 +2,19 @@
 
 use crate::host::Node;
 
-/// Two nodes. The one with the lower position in the topology comes first.
+/// The two nodes of a link, ordered by node index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Pair {
     low: Node,
     high: Node,
 }
 
-/// One of two nodes.
+/// One of the two ends of a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Side {
-    /// The node with the lower position.
+    /// The node with the lower index.
     Low,
-    /// The other node.
+    /// The node with the higher index.
     High,
 }
 

@@ -101,8 +101,8 @@ impl<T: Payload> Pipe<T> {
         }
     }
 
-    /// Moves the arrival times forward after the bandwidth has risen. `transmission_time` returns
-    /// the time to send a number of bytes. Returns the time at which all segments have been sent.
+    /// Makes the segments in transit arrive earlier after the bandwidth has risen. `transmission_time`
+    /// returns the time to send a number of bytes. Returns the time at which all segments have been sent.
     pub fn reschedule(&mut self, now: Instant, transmission_time: impl Fn(usize) -> Duration) -> Instant {
         let mut free_at = now;
         for (at, segment) in self.segments.iter_mut().filter(|(at, _)| *at > now) {
@@ -112,8 +112,8 @@ impl<T: Payload> Pipe<T> {
         free_at
     }
 
-    /// Returns the time of the next poll of this pipe, which then counts as scheduled. Returns
-    /// `None` if the pipe is empty or that poll is already scheduled.
+    /// Returns the time at which the caller must next poll this pipe for arrivals, and records that poll as
+    /// scheduled. Returns `None` if the pipe is empty or that poll is already scheduled.
     pub fn schedule_poll(&mut self, now: Instant) -> Option<Instant> {
         let (at, _) = self.segments.front()?;
         let at = (*at).max(now);

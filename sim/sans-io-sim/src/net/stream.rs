@@ -54,13 +54,13 @@ pub(crate) struct Path {
     pub(crate) faults: PathFaults,
     pub(crate) rng: RngStream,
     latency_us: Span,
-    /// The node of the stream that the client closed last, and the arrival time of that close.
+    /// The node that the client last disconnected from, and the time at which that node sees the close.
     last_close: Option<(Node, Instant)>,
 }
 
 impl Path {
     pub(crate) fn new(seed: u64, client: usize, latency_us: Span) -> Self {
-        // The name selects the random stream: another name would change the run of every seed.
+        // Do not rename "road": the string seeds the random stream, so a change would alter every run.
         let rng = RngStream::new(seed, &format!("road c{client}"));
         Path { faults: PathFaults::default(), rng, latency_us, last_close: None }
     }
@@ -216,7 +216,7 @@ impl Stream {
         self.schedule_polls(queue);
     }
 
-    /// Schedules a check of both directions, after the faults of the path have changed.
+    /// Schedules a poll for arrived segments in both directions, after the client's network faults changed.
     pub(crate) fn schedule_polls<E: From<StreamPoll>>(&mut self, queue: &mut EventQueue<E>) {
         self.schedule_poll(queue, Toward::Server);
         self.schedule_poll(queue, Toward::Client);
@@ -263,7 +263,7 @@ impl Stream {
         segment
     }
 
-    /// Moves unsent data into the window. Returns the number of bytes moved.
+    /// Moves the server's unsent data into the TCP send window. Returns the number of bytes moved.
     pub(crate) fn fill_window<E: From<StreamPoll>>(
         &mut self,
         queue: &mut EventQueue<E>,

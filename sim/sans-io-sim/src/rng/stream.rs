@@ -5,7 +5,7 @@ use super::{Rng, mix};
 use crate::time::Duration;
 use serde::{Deserialize, Serialize};
 
-/// A range to draw from, both ends included. The unit is in the name of the field that holds it.
+/// An inclusive range to draw random numbers from. A field of this type names the unit, as in `latency_us`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Span {
     /// The lower bound.
@@ -44,7 +44,8 @@ impl RngStream {
         self.rng = Rng::from_seed(self.next_u64() ^ mix(seed));
     }
 
-    /// The underlying generator, for code that draws any number of times. This counts as one draw.
+    /// The underlying generator, for code that needs many random numbers. The trace counts the call as one
+    /// draw.
     pub fn stream(&mut self) -> &mut Rng {
         self.draws += 1;
         &mut self.rng
@@ -72,18 +73,18 @@ impl RngStream {
         usize::try_from(self.below(len as u64)).expect("an index fits in usize")
     }
 
-    /// A number in `span`, or the lower end if the span is empty. A span of one number needs no
-    /// draw.
+    /// A random number in the inclusive range `span`, or `span.min` if the range is empty. A range with a
+    /// single value consumes no randomness.
     pub fn span(&mut self, span: Span) -> u64 {
         if span.min >= span.max { span.min } else { span.min + self.below(span.max - span.min + 1) }
     }
 
-    /// A number of microseconds in `span`.
+    /// A random duration, with `span` as the range in microseconds.
     pub fn micros(&mut self, span: Span) -> Duration {
         Duration::from_micros(self.span(span))
     }
 
-    /// A number of milliseconds in `span`.
+    /// A random duration, with `span` as the range in milliseconds.
     pub fn millis(&mut self, span: Span) -> Duration {
         Duration::from_millis(self.span(span))
     }

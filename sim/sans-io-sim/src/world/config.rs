@@ -5,7 +5,7 @@ use crate::net::LinkConfig;
 use crate::rng::Span;
 use crate::time::{Duration, Instant};
 
-/// Everything that a run depends on, besides the system.
+/// All inputs of a simulation run, apart from the system under test.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct WorldConfig {
@@ -41,7 +41,8 @@ pub struct WorldConfig {
 }
 
 impl WorldConfig {
-    /// A run of `nodes` linked nodes without faults, which heals after 10 s and ends after 20 s.
+    /// The configuration for `nodes` linked nodes and no faults. The fault period ends after 10 s, and the
+    /// run after 20 s.
     pub fn new(seed: u64, nodes: usize) -> Self {
         WorldConfig {
             seed,

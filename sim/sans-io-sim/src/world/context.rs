@@ -1,4 +1,4 @@
-//! The part of a world that does not depend on hosts or a network: time, the event queue, the fault
+//! The part of the simulator that does not depend on hosts or a network: time, the event queue, the fault
 //! schedule, the history and the trace.
 
 use super::config::WorldConfig;
@@ -61,7 +61,8 @@ impl<E> From<StreamPoll> for Event<E> {
 pub struct Context<E, R> {
     pub(super) queue: EventQueue<Event<E>>,
     pub(super) schedule: Vec<ScheduledFault>,
-    /// The unused sequence numbers of the queue that are reserved for the events of [`Context::add_fault`].
+    /// Event queue sequence numbers that are reserved for [`Context::add_fault`], so that an added fault is
+    /// ordered among simultaneous events as if it had been scheduled from the start.
     places: Range<u64>,
     pub(super) seed: u64,
     /// Whether the fault period has ended (the heal). From then on no fault starts.
@@ -85,17 +86,18 @@ pub struct Run<R> {
     pub hash: TraceHash,
     /// The number of trace events.
     pub trace_len: u64,
-    /// The trace, with [`WorldConfig::keep_trace`].
+    /// The events of the trace. `None` unless [`WorldConfig::keep_trace`] is set.
     pub trace: Option<Vec<TraceEvent>>,
-    /// The injection points that were reached before the heal, with [`WorldConfig::keep_points`].
+    /// The fault injection points reached during the fault period. Empty unless [`WorldConfig::keep_points`]
+    /// is set.
     pub points: Vec<(Instant, Point)>,
     /// The time of the last event.
     pub end: Instant,
 }
 
 impl<E, R> Context<E, R> {
-    /// Creates the context of a run at time zero. A [`World`](super::World) creates its own; this is for
-    /// nodes that run outside the simulator. See [`Context::poll`].
+    /// Creates the context of a run at time zero, to drive faults for nodes outside the simulator with
+    /// [`Context::poll`]. A [`World`](super::World) creates its own context.
     pub fn new(config: &WorldConfig) -> Self {
         Context {
             queue: EventQueue::default(),
@@ -155,7 +157,8 @@ impl<E, R> Context<E, R> {
         &self.active
     }
 
-    /// Schedules the timed faults and the heal. [`World::run`](super::World::run) calls this itself.
+    /// Schedules the timed faults and the end of the fault period. [`World::run`](super::World::run) calls
+    /// this itself.
     pub fn schedule_faults(&mut self) {
         for index in 0..self.schedule.len() {
             if let Trigger::At(at) = self.schedule[index].trigger {
@@ -166,8 +169,8 @@ impl<E, R> Context<E, R> {
         self.queue.schedule(self.heal_at, Event::Heal);
     }
 
-    /// Adds a timed fault during the run. The run is the same as if the fault had been last in the initial
-    /// schedule. The exceptions are upgrades and joins, which affect their node before they start.
+    /// Adds a timed fault during the run, with the same effect as appending it to the initial schedule. That
+    /// equivalence does not hold for upgrade and join faults, which affect their node from time zero.
     ///
     /// # Panics
     /// If `from` is not in the future, or before [`Context::schedule_faults`].
@@ -217,7 +220,7 @@ impl<E, R> Context<E, R> {
         self.schedule_step(id);
     }
 
-    /// Returns the fault, unless it was not active.
+    /// Ends the fault `id` and returns it. Returns `None` if that fault was not active.
     pub(super) fn end_fault(&mut self, id: FaultId) -> Option<Fault> {
         let fault = self.active.end(id)?;
         self.lossy.remove(&id);
@@ -226,23 +229,23 @@ impl<E, R> Context<E, R> {
         Some(fault)
     }
 
-    /// Advances a flapping or lossy link. Returns whether a flapping link is cut again, or `None` if the
-    /// fault has ended.
+    /// Toggles a flapping link, or starts or ends a stall of a lossy link. Returns whether a flapping link is
+    /// now cut, or `None` if the fault has ended.
     pub(super) fn step_fault(&mut self, id: FaultId) -> Option<bool> {
         let is_cut = matches!(self.active.get(id)?, Fault::Flap { .. }) && self.active.flap(id);
         self.schedule_step(id);
         Some(is_cut)
     }
 
-    /// Records the heal, after all faults have ended.
+    /// Records that the fault period is over and all faults have ended.
     pub(super) fn record_heal(&mut self) {
         self.healed = true;
         self.trace("heal", &[], b"");
         self.record_event(HistoryEvent::Healed);
     }
 
-    /// Returns the queue, and the effect of the active faults on each link, including the stalls of
-    /// packet loss.
+    /// Returns the event queue, and a function that gives the effect of the active faults on a link,
+    /// including retransmission stalls from packet loss.
     pub(super) fn link_faults(&mut self) -> (&mut EventQueue<Event<E>>, impl Fn(Node, Node) -> LinkFaults) {
         let (active, lossy) = (&self.active, &self.lossy);
         (&mut self.queue, move |from, to| {

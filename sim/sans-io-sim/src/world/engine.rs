@@ -1,4 +1,4 @@
-//! The world and its event loop.
+//! `World`, the simulated environment of one run, and its event loop.
 
 use super::config::WorldConfig;
 use super::context::{Context, Event, Run};
@@ -21,7 +21,8 @@ pub struct World<S: System> {
     pub(super) streams: Streams,
     pub(super) probe: Probe,
     pub(super) ending: Option<Ending>,
-    /// The latest `exclusive` faults, with their start times. The next exclusive fault ends them.
+    /// The latest faults with `ScheduledFault::exclusive` set, and their start times. They end when the next
+    /// fault with that flag starts.
     pub(super) exclusive: Vec<(Instant, FaultId)>,
     events: u64,
 }
@@ -112,7 +113,7 @@ impl<S: System> World<S> {
         self.events
     }
 
-    /// The handle through which the system reports its injection points.
+    /// The handle through which the system under test reports events at which a fault can be injected.
     pub fn probe(&self) -> &Probe {
         &self.probe
     }

@@ -6,20 +6,20 @@ use super::system::FaultPhase;
 use crate::fault::{Fault, FaultId};
 use crate::time::Instant;
 
-/// Work for the caller of [`Context::poll`].
+/// A due event or fault change, which the caller of [`Context::poll`] must carry out.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Due<E> {
     /// An event from [`Context::schedule`].
     Event(E),
-    /// A change of a fault. [`Context::faults`] already reflects it.
+    /// A fault has started, recurred or ended. [`Context::faults`] already reflects the change.
     Fault(FaultId, FaultPhase),
     /// All faults have ended.
     Healed,
 }
 
 impl<E, R> Context<E, R> {
-    /// Advances the time to `now`, unless it is later already. Only for a context without a world.
+    /// Advances the clock to `now`, but never backwards. Use this only if no `World` owns the context.
     pub fn advance_to(&mut self, now: Instant) {
         self.queue.now = self.queue.now.max(now);
     }
@@ -29,8 +29,8 @@ impl<E, R> Context<E, R> {
         self.queue.next_at()
     }
 
-    /// Takes the next work that is due. Call it until it returns `None`. `resolve` adjusts a fault that is
-    /// about to start. Faults that wait for an injection point never start.
+    /// Returns the next due event or fault change. Call this until it returns `None`. `resolve` adjusts a
+    /// fault that is about to start. Faults that wait for an injection point never start.
     ///
     /// # Panics
     /// If the context belongs to a [`World`](super::World).

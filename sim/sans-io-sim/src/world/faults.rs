@@ -80,7 +80,7 @@ impl<S: System> World<S> {
         }
     }
 
-    /// Ends all faults, starts the nodes that are down, and resets the connections that died unnoticed.
+    /// Ends all faults, starts the nodes that are down, and resets black-holed connections.
     pub(super) fn heal(&mut self, system: &mut S) {
         self.context.healing = true;
         self.probe.disable();
@@ -119,7 +119,8 @@ impl<S: System> World<S> {
         self.nodes[node.0].host.clear(action);
         if let Fault::Upgrade { graceful, .. } = *fault {
             self.nodes[node.0].upgrades.remove(&id);
-            // The old version may still be shutting down, or another fault may have restarted it.
+            // The node may still run its old version: it is still shutting down, or another fault restarted
+            // it.
             match self.version(node) < self.installed_version(node) {
                 true if graceful => self.shut_down(system, node),
                 true => self.stop_node(system, node, StopReason::Killed),

@@ -35,13 +35,13 @@ pub enum HistoryEvent<R> {
     LinkUp(Node, Node),
     /// The first node has lost its link to the second.
     LinkDown(Node, Node),
-    /// A fault has started. Relative node numbers are resolved.
+    /// A fault has started. Its node numbers are absolute, even if it was scheduled with relative ones.
     FaultStarted(FaultId, Fault),
     /// A fault has ended.
     FaultEnded(FaultId),
     /// All faults have ended, and no further fault starts.
     Healed,
-    /// A record of the system.
+    /// A record that the system under test added with `Context::record`.
     System(R),
 }
 

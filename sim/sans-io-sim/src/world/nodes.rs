@@ -20,15 +20,15 @@ const SHUTDOWN_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// The engine's state of one node.
 pub(super) struct NodeSlot<E> {
     pub(super) host: SimHost,
-    /// The epoch of the running process.
+    /// The boot epoch (start counter) of the running process. `None` while the node is down.
     pub(super) running: Option<BootEpoch>,
     /// The program version of the latest process.
     pub(super) version: u32,
-    /// For each upgrade fault that has not ended, started or not, the version that the node runs before it.
+    /// For each scheduled or active upgrade fault of this node, the version that the node upgrades from.
     pub(super) upgrades: BTreeMap<FaultId, u32>,
-    /// The node waits for its [`Fault::Join`].
+    /// Whether the node stays down because its [`Fault::Join`] has not started yet.
     pub(super) absent: bool,
-    /// The node is never started again.
+    /// Whether the node is permanently down, and is never restarted.
     pub(super) retired: bool,
     /// The capacity that a [`Fault::SmallDisk`] has set.
     pub(super) capacity_bytes: Option<u64>,
@@ -89,7 +89,8 @@ impl<S: System> World<S> {
         self.nodes[node.0].version
     }
 
-    /// Ends the node's process, if one runs. The end of a fault or the heal restarts the node.
+    /// Ends the node's process, if one runs. The node restarts when one of its faults or the fault period
+    /// ends.
     pub fn stop_node(&mut self, system: &mut S, node: Node, reason: StopReason) {
         if self.is_running(node) {
             self.halt(system, node, reason);
@@ -101,9 +102,10 @@ impl<S: System> World<S> {
         self.nodes[node.0].retired = true;
     }
 
-    /// Ends the node's process after `delay`, so that its earlier outputs can still leave.
+    /// Ends the node's process after `delay`, so that the outputs it has already produced are still sent.
     pub fn exit_after(&mut self, node: Node, delay: Duration, exit: Exit) {
-        // A fault that interrupted the process must come first in the queue and in the history.
+        // Schedule a fault that interrupted the process before the exit, so the history shows the cause
+        // first.
         self.schedule_triggered_faults();
         let (reason, supervised) = self.classify(node, exit);
         let exit = Box::new((self.process(node), reason, supervised));
@@ -164,7 +166,7 @@ impl<S: System> World<S> {
         }
         match system.handle_process_event(self, process.node, event) {
             Ok(()) => {}
-            // The system has stopped the process in this event, and a process ends only once.
+            // Ignore the error: the handler has already stopped the process, which must not exit twice.
             Err(Exit::Error(_)) if !self.is_running(process.node) => {}
             Err(exit) => self.exit(system, process.node, exit),
         }
@@ -201,7 +203,7 @@ impl<S: System> World<S> {
             return self.context.queue.after(SHUTDOWN_CHECK_INTERVAL, Event::ShutdownCheck(process));
         }
         self.halt(system, node, StopReason::Stopped);
-        // The shutdown may have outlasted its fault.
+        // Restart the node now if the fault that requested the shutdown has already ended.
         if !self.context.faults().keeps_stopped(node) {
             self.context.queue.after(Duration::ZERO, Event::Start(node));
         }

@@ -11,12 +11,12 @@ use crate::rng::{RngStream, Span};
 use std::collections::BTreeMap;
 
 const DATAGRAM_LATENCY_US: Span = Span { min: 50, max: 1_000 };
-/// Datagrams are lost only until the heal.
+/// The share of datagrams that are lost at random. None are lost once the fault period has ended.
 const DATAGRAMS_LOST_PERCENT: u8 = 5;
 const DATAGRAMS_DUPLICATED_PERCENT: u8 = 3;
 
 pub(super) struct PeerNetwork<M> {
-    /// Has no links unless the network is [`Network::Links`].
+    /// The TCP-like links between nodes. Empty unless the network is [`Network::Links`].
     pub(super) mesh: Mesh<M>,
     /// The datagrams in transit, each with its sender and receiver.
     datagrams: BTreeMap<u64, (Node, Node, M)>,
@@ -90,7 +90,7 @@ impl<S: System> World<S> {
         }
     }
 
-    /// Updates the timeouts of the link ends that receive nothing.
+    /// Updates, at both ends of every link, the timeout that closes a link without incoming traffic.
     pub(super) fn update_silence(&mut self) {
         let nodes = &self.nodes;
         self.peers.mesh.update_silence(&mut self.context.queue, |node| nodes[node.0].state());
@@ -106,7 +106,7 @@ impl<S: System> World<S> {
         let faults = self.context.faults().link_faults(from, to);
         let loss_percent = self.context.faults().packet_loss(from, to).max(DATAGRAMS_LOST_PERCENT);
         let peers = &mut self.peers;
-        // The name selects the random stream: another name would change the run of every seed.
+        // The string below seeds the random stream, so changing it would alter every run.
         let rng = peers
             .routes
             .entry((from, to))

@@ -8,7 +8,7 @@ use crate::host::{BootEpoch, Node};
 use crate::net::{Path, Segment, Stream, StreamId, StreamPoll, Toward};
 use bytes::Bytes;
 
-/// All streams of a run, and the path of each client.
+/// All client connections (byte streams) of a run, and the network path of each client.
 pub(super) struct Streams {
     streams: Vec<Stream>,
     paths: Vec<Path>,
@@ -60,8 +60,8 @@ impl<S: System> World<S> {
         stream.client_close(&mut self.context.queue, path, orderly);
     }
 
-    /// Writes at the node's end, and returns the number of bytes that the socket accepted. The remainder
-    /// is queued, and [`ServerEvent::Written`] reports its progress. A closed socket reports no progress.
+    /// Writes at the node's end, and returns the number of bytes that the socket accepted. The remainder is
+    /// queued, and [`ServerEvent::Written`] reports when more of it is accepted, unless the socket is closed.
     pub fn server_write(&mut self, id: StreamId, bytes: Bytes) -> usize {
         let (stream, path) = self.streams.get(id);
         let written = stream.server_write(&mut self.context.queue, path, bytes);
@@ -94,7 +94,7 @@ impl<S: System> World<S> {
         }
     }
 
-    /// Resets the open streams of `node` that the selected processes accepted.
+    /// Resets the open streams of `node` that were accepted by a process whose boot epoch passes `select`.
     pub(super) fn abort_streams(&mut self, node: Node, select: impl Fn(BootEpoch) -> bool) {
         self.streams.for_each(
             |stream| stream.node == node && !stream.server_closed && stream.accepted_by.is_some_and(&select),
@@ -108,7 +108,7 @@ impl<S: System> World<S> {
         self.abort_streams(node, |accepted_by| accepted_by != current);
     }
 
-    /// Resets the streams that are black-holed or lead to a retired node.
+    /// Resets the streams that are black-holed or lead to a node that is permanently down.
     pub(super) fn reset_dead_streams(&mut self) {
         self.streams.for_each(
             |stream| stream.black_holed || self.nodes[stream.node.0].retired,

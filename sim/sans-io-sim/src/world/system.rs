@@ -20,7 +20,7 @@ pub trait System: Sized {
     /// A record that the system adds to the history.
     type Record;
 
-    /// The run begins. The first starts of the nodes and the faults are already scheduled.
+    /// Called once at the start of the run, after the nodes' first starts and the faults are scheduled.
     fn begin(&mut self, world: &mut World<Self>) {}
 
     /// Recovers a process from the node's disk.
@@ -29,7 +29,7 @@ pub trait System: Sized {
     /// The reason why the process cannot start.
     fn start(&mut self, world: &mut World<Self>, node: Node) -> Result<(), Exit>;
 
-    /// The process that [`start`](System::start) created now counts as running.
+    /// Called after [`start`](System::start) has succeeded, once the process counts as running.
     fn on_started(&mut self, world: &mut World<Self>, node: Node) {}
 
     /// The node's process, if it had one, has ended. The system must drop its volatile state.
@@ -63,8 +63,8 @@ pub trait System: Sized {
     /// The rate of a node's monotonic clock has changed, so its timers need to be scheduled again.
     fn on_clock_change(&mut self, world: &mut World<Self>, node: Node) {}
 
-    /// A message or a link change has arrived at a running node. The node may be paused: queue the
-    /// event, and handle it in a process event.
+    /// Called when a message or a link change arrives at a running node. The node may be paused, so queue the
+    /// event and handle it in `handle_process_event`.
     fn on_peer_event(
         &mut self,
         world: &mut World<Self>,
@@ -98,7 +98,7 @@ pub trait System: Sized {
         fault.name()
     }
 
-    /// The world has applied a change of a fault. The system carries out [`Fault::Custom`] here.
+    /// Called after a fault has started, recurred or ended. The system carries out [`Fault::Custom`] here.
     fn on_fault(&mut self, world: &mut World<Self>, id: FaultId, phase: FaultPhase) {}
 
     /// All faults have ended, and the nodes that are down are about to start.
@@ -117,11 +117,11 @@ pub enum Exit {
     Error(String),
     /// A panic. It ends the run.
     Panic(String),
-    /// The process refuses its data. The node is never started again.
+    /// The process refuses to start with the data on its disk. The node is never started again.
     Refused(String),
 }
 
-/// A change of a fault.
+/// A transition in the life cycle of a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum FaultPhase {

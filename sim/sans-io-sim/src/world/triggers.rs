@@ -8,10 +8,10 @@ use std::cell::RefCell;
 use std::fmt;
 use std::rc::Rc;
 
-/// Reports injection points to the world. Clones refer to the same world.
+/// A handle for reporting events at which a fault can be injected. Its clones share their state.
 #[derive(Clone, Debug)]
 pub struct Probe {
-    /// `None` if the run has no triggers and keeps no points.
+    /// The shared trigger state. `None` if no fault waits for an injection point and none are recorded.
     state: Option<Rc<RefCell<Triggers>>>,
 }
 
@@ -21,7 +21,7 @@ struct Triggers {
     nodes: usize,
     armed: Vec<Armed>,
     fired: Vec<Fired>,
-    /// The node whose code a trigger has interrupted, and whether that node loses power.
+    /// The node that a triggered fault has crashed in the middle of a handler, and whether it loses power.
     interrupted: Option<(Node, bool)>,
     points: Option<Vec<(Instant, Point)>>,
     /// Whether injection points can trigger faults. False once the fault period has ended.
@@ -31,14 +31,14 @@ struct Triggers {
 
 /// Chooses faults while a run proceeds.
 pub(crate) trait Injector {
-    /// Returns the faults that `point` triggers.
+    /// Returns the faults to inject now that the run has reached the injection `point`.
     fn at_point(&mut self, at: Instant, point: &Point) -> Vec<Injection>;
 }
 
 /// A fault that an [`Injector`] has chosen.
 #[derive(Clone, Debug)]
 pub(crate) struct Injection {
-    /// The time from the point to the start of the fault.
+    /// The time from reaching the injection point to the start of the fault.
     pub(crate) delay: Duration,
     pub(crate) duration: Duration,
     /// See [`ScheduledFault::exclusive`].
@@ -49,7 +49,7 @@ pub(crate) struct Injection {
 /// An injector, with the faults that it has added to the schedule.
 struct Online {
     injector: Rc<RefCell<dyn Injector>>,
-    /// The index in the schedule, and the id, of the first added fault.
+    /// The schedule index of the first fault that the injector added. It is also that fault's id.
     first_index: usize,
     added: Vec<ScheduledFault>,
 }
@@ -109,8 +109,8 @@ impl Probe {
         self.with(|triggers| triggers.reach(point, false));
     }
 
-    /// Reports a point that is reached inside a node's code. If a trigger kills the node at this point,
-    /// `disk` fails every further call, and [`Disk::is_crashed`] tells the system to drop the node's
+    /// Reports an injection point that is reached inside a node's code. If a triggered fault kills the node
+    /// here, `disk` fails every further call, and [`Disk::is_crashed`] tells the system to drop the node's
     /// further outputs.
     pub fn reach_in_process(&self, point: Point, disk: &Disk) {
         if !disk.is_crashed() && self.with(|triggers| triggers.reach(point, true)) == Some(true) {
@@ -118,7 +118,8 @@ impl Probe {
         }
     }
 
-    /// Delays the faults that the current event has triggered, because the node's code took `time`.
+    /// Postpones the faults that the current event has triggered by `time`, which the node spent on that
+    /// event.
     pub fn delay_triggered(&self, time: Duration) {
         self.with(|triggers| {
             triggers.fired.iter_mut().for_each(|fired| fired.starts_at = fired.starts_at + time);
@@ -142,7 +143,7 @@ impl Probe {
     /// `WorldConfig::keep_points` set.
     pub(crate) fn set_injector(&self, injector: Rc<RefCell<dyn Injector>>, scheduled: usize) {
         let online = Online { injector, first_index: scheduled, added: Vec::new() };
-        self.with(|triggers| triggers.online = Some(online)).expect("the run keeps its points");
+        self.with(|triggers| triggers.online = Some(online)).expect("an injector requires `keep_points`");
     }
 
     /// The faults that the injector added, from index `from` of the schedule on. Scheduling them in advance
@@ -164,7 +165,7 @@ impl Probe {
         self.with(|triggers| std::mem::take(&mut triggers.fired)).unwrap_or_default()
     }
 
-    /// If a trigger has interrupted `node` during the current event: whether the node loses power.
+    /// `Some` if a triggered fault crashed `node` during the current event, with `true` for a power loss.
     pub(super) fn interruption(&self, node: Node) -> Option<bool> {
         let (interrupted, power) = self.with(|triggers| triggers.interrupted)??;
         (interrupted == node).then_some(power)
@@ -181,7 +182,8 @@ impl Probe {
 }
 
 impl Triggers {
-    /// Returns whether a fault interrupts the code of the point's node.
+    /// Fires the triggers that match the injection `point`. Returns whether a triggered fault crashes the
+    /// node in the middle of its handler.
     fn reach(&mut self, point: Point, in_process: bool) -> bool {
         if !self.enabled {
             return false;
@@ -212,7 +214,7 @@ impl Triggers {
         interrupts
     }
 
-    /// Arms the faults that the injector chooses, so that `point` fires them.
+    /// Asks the injector which faults to start at the injection `point`, and arms a trigger for each.
     fn arm_injections(&mut self, point: &Point) {
         let (Some(online), Some(earlier)) = (&mut self.online, &self.points) else { return };
         for Injection { delay, duration, exclusive, fault } in
@@ -231,7 +233,7 @@ impl Triggers {
     }
 }
 
-/// Converts node numbers that are relative to `point` into absolute ones.
+/// Makes the node numbers of `fault` absolute. On input, 0 is the node that reached the injection `point`.
 fn resolve(fault: Fault, point: &Point, nodes: usize) -> Fault {
     let peer = point.peer.filter(|peer| *peer != point.node && peer.0 < nodes);
     let others =

@@ -4,7 +4,7 @@ use super::{failure, log, observe};
 use sans_io_sim::fault::Fault;
 use sans_io_sim::{Campaign, Client, Duration, Event, Halt, Input, Instant, Io, Machine, Node, Rng};
 
-/// Answers with its version, and tells each peer that version.
+/// A test node that answers requests with its software version, and sends that version to each peer.
 struct Versioned;
 
 impl Machine for Versioned {
@@ -78,7 +78,7 @@ fn a_scripted_stop_is_graceful() {
     }
 }
 
-/// Sends one more than its latest answer, always to node 2.
+/// A test client whose next request is its latest answer plus one. It always sends to node 2.
 struct Incrementer(u32);
 
 impl Client<Versioned> for Incrementer {

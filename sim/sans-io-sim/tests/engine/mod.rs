@@ -9,7 +9,7 @@ mod triggers;
 use sans_io_sim::{Campaign, Event, Failure, History, Machine};
 use std::sync::mpsc;
 
-/// Runs `seeds` seeds, which must hold, and returns the result of `extract` for each run.
+/// Runs `seeds` seeds, which must all pass, and returns the result of `extract` for each run.
 fn observe<M: Machine, T: Send + 'static>(
     campaign: Campaign<M>,
     seeds: u64,

@@ -3,7 +3,8 @@
 use super::{failure, observe};
 use sans_io_sim::{Campaign, Duration, Event, FaultClass, Halt, Input, Io, Machine, Node};
 
-/// Counts its requests in memory, and applies each as the next entry of a log that nobody replicates.
+/// A test node that counts its requests in memory, and reports each as the next applied log entry, without
+/// any replication.
 struct Tally(u64);
 
 struct ReportsEntries(bool);
@@ -67,7 +68,7 @@ fn the_first_index_at_which_replicas_differ_is_named() {
 
 #[test]
 fn a_liveness_condition_must_hold_by_its_deadline() {
-    // The last requests arrive 50 ms after the heal, and are the only requests.
+    // The only requests are those of `Campaign::last`, which arrive 50 ms after the fault period ends.
     let campaign = |within_ms| {
         let campaign = campaign(0..100).clients(0, 0).last(1, Duration::from_millis(50));
         campaign.eventually("all count", Duration::from_millis(within_ms), |cluster| {

@@ -62,7 +62,7 @@ fn an_asynchronous_sync_does_not_undo_a_later_blocking_sync() {
     assert_eq!(after_power_losses(&disk), BTreeSet::from([b"cd".to_vec()]));
 }
 
-/// A counter with group commit. Its bug acknowledges writes that arrived during the sync.
+/// A counter with group commit. Its seeded bug acknowledges writes that arrived after the sync began.
 struct Counter {
     total: u64,
     waiting: Vec<(SyncId, RequestId, u64)>,

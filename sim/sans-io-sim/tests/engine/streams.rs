@@ -51,7 +51,7 @@ impl System for Download {
     }
 }
 
-/// Runs a download under faults that each last from the given millisecond to the fifth second.
+/// Runs a download with `faults`. Each fault starts at the given time in milliseconds, and ends at 5 s.
 fn download(faults: &[(u64, Fault)]) -> Download {
     let mut config = WorldConfig::new(1, 1);
     config.clients = 1;

@@ -6,7 +6,7 @@ use sans_io_sim::{Campaign, Duration, Event, Halt, History, Input, Io, Machine, 
 
 const DOWNTIME: Duration = Duration::from_millis(20);
 
-/// Logs each step of its first request. Only the first process of node 1 does that work.
+/// A test node that writes, syncs and sends on a timer, and logs each step. Only node 1 does so, once.
 struct Steps {
     has_work: bool,
 }

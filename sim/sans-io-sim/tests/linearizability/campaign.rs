@@ -1,4 +1,4 @@
-//! The checker in a campaign.
+//! Tests the linearizability checker as part of a simulation campaign.
 
 use sans_io_sim::{Campaign, Duration, FaultClass, Halt, Input, Io, Machine, Node, RequestId, Rng};
 use std::collections::BTreeMap;
@@ -18,8 +18,8 @@ enum Message {
     Reply(RequestId, u64, u64),
 }
 
-/// A store whose nodes forward requests to one primary. With `CACHES`, they answer reads from the last
-/// reply, which may be stale.
+/// A store whose nodes forward requests to one primary. With `CACHES`, the other nodes answer reads from a
+/// cache of the primary's replies, which may be stale.
 struct Store<const CACHES: bool>(BTreeMap<u64, u64>);
 
 fn execute(values: &mut BTreeMap<u64, u64>, access: &Access) -> u64 {
@@ -55,7 +55,7 @@ impl<const CACHES: bool> Machine for Store<CACHES> {
     }
 }
 
-/// The long settling time lets every client make all its requests.
+/// A campaign for the test store. The 60 s before the final request let every client send all its requests.
 fn store<const CACHES: bool>(clients: usize, requests: u32, keys: u64) -> Campaign<Store<CACHES>> {
     Campaign::new(move |rng| Access { key: rng.below(keys), write: rng.chance(1, 2).then(|| rng.next_u64()) })
         .clients(clients, requests)
@@ -133,7 +133,8 @@ impl Machine for Intractable {
     }
 }
 
-/// A campaign whose check exceeds its budget in each run whose last added amount is not a multiple of 4.
+/// A campaign whose linearizability check exceeds its search budget whenever the last amount added to the
+/// counter is not a multiple of 4.
 fn intractable(amount: fn(&mut Rng) -> u64) -> Campaign<Intractable> {
     let campaign = Campaign::new(amount).nodes(1).clients(25, 1).fault_classes(&[]);
     campaign.last(0, Duration::from_secs(60)).linearizable(0, |total: &mut u64, amount, answer| {

@@ -8,7 +8,7 @@ use todc_utils::{Action, History, Specification, WGLChecker};
 
 type Draw = fn(&mut Rng) -> Command;
 
-/// Values repeat, so that many orders are plausible.
+/// A command generator for each object type. Values repeat, so that many linearization orders are plausible.
 const MODELS: [(&str, Draw); 6] = [
     ("register", |rng| if rng.chance(1, 2) { Command::Read } else { Command::Write(rng.below(4)) }),
     ("compare-and-swap", |rng| match rng.below(4) {
@@ -57,7 +57,8 @@ impl Specification for Object {
     }
 }
 
-/// Each call is a process of its own, and incomplete calls return after all others.
+/// Whether `todc-utils` finds `calls` linearizable. Each call becomes a separate process, and incomplete
+/// calls return after all others.
 fn todc(calls: &[&Call]) -> bool {
     let mut events = Vec::new();
     for (process, call) in calls.iter().enumerate() {

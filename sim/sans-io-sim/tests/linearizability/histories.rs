@@ -11,9 +11,9 @@ pub(crate) enum Command {
     Read,
     Write(u64),
     CompareAndSwap(u64, u64),
-    /// Returns nothing.
+    /// Adds to a counter, and returns nothing.
     Add(u64),
-    /// Returns the new total.
+    /// Adds to a counter, and returns the new total.
     AddAndGet(u64),
     /// Appends to a list or a queue.
     Push(u64),
@@ -110,8 +110,8 @@ pub(crate) struct Workload {
 }
 
 impl Workload {
-    /// A linearizable history. Clients are almost always busy, and many times are equal. Half of the
-    /// timed-out requests take effect, some of them long after the client's next request.
+    /// Generates a linearizable history with nearly always busy clients and many equal timestamps. Half of
+    /// the timed-out requests take effect, some of them long after the client's next request.
     pub(crate) fn generate(&self, rng: &mut Rng) -> Vec<Call> {
         let mut calls = Vec::new();
         let mut effects = Vec::new();

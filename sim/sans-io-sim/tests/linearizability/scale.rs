@@ -1,4 +1,4 @@
-//! Long histories. Work is counted in steps, which do not depend on the host.
+//! Tests the checker on long histories. Cost is counted in search steps, so it is the same on every host.
 
 use super::histories::{Call, Command, Workload, check_each_key, check_whole_store};
 use sans_io_sim::Rng;

@@ -1,4 +1,4 @@
-//! Short histories that pin the meaning of verdicts, conflicts and budgets.
+//! Short histories that test the checker's verdicts, the conflicts it reports, and its search budget.
 
 use super::histories::{Call, Command, check_each_key, check_each_key_within, check_whole_store};
 use Command::{Add, Read, Write};
