@@ -1,4 +1,5 @@
-//! The simulator's side of the core's markers and buggify points.
+//! Implements the broker core's test hooks: counts the coverage markers that a run reaches, and decides when
+//! a buggify point takes its rare path.
 
 mod observer;
 
@@ -17,7 +18,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-/// How often a run reached each marker, and took the rare path at each buggify point.
+/// How often a run reached each coverage marker, and took the rare path at each buggify point.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reach {
     markers: Vec<u32>,
@@ -50,20 +51,21 @@ struct EnabledPoint {
     rng: Rng,
 }
 
-/// The hooks of all nodes in one run.
+/// The test hooks (coverage markers, buggify points and trace events) that all nodes of one run share.
 #[derive(Default)]
 pub(crate) struct CoreHooks {
     /// The node whose code runs.
     node: Cell<Option<NodeId>>,
-    /// The distinct markers that this node has reached since [`CoreHooks::enter`].
+    /// The distinct coverage markers that the running node has reached since [`CoreHooks::enter`].
     latest: RefCell<Vec<Marker>>,
     reach: RefCell<Reach>,
     enabled: RefCell<BTreeMap<FaultId, EnabledPoint>>,
-    /// The first audit that has failed since [`CoreHooks::take_failed_audit`], as a sentence.
+    /// The message of the first internal consistency check that has failed in a broker core since
+    /// [`CoreHooks::take_failed_audit`].
     failed_audit: RefCell<Option<String>>,
     /// The time of the event that the node is handling.
     now: Cell<Instant>,
-    /// Present while a failed run is repeated for its account.
+    /// Receives the nodes' trace events. Set only while a failed run is replayed to explain the failure.
     observer: Option<Rc<RefCell<dyn Observer>>>,
 }
 
@@ -76,13 +78,13 @@ impl CoreHooks {
         self.observer.iter().for_each(|observer| observer.borrow_mut().on_start(node));
     }
 
-    /// Attributes the following markers and buggify points to `node`.
+    /// Attributes the coverage markers and buggify points that are reached from now on to `node`.
     pub(crate) fn enter(&self, node: NodeId) {
         self.node.set(Some(node));
         self.latest.borrow_mut().clear();
     }
 
-    /// Sets the time of the following probes.
+    /// Sets the timestamp of the trace events (probes) that are recorded from now on.
     pub(crate) fn set_time(&self, now: Instant) {
         self.now.set(now);
     }
@@ -99,7 +101,8 @@ impl CoreHooks {
         self.reach.take()
     }
 
-    /// Enables or disables the point of a buggify fault. Ignores other faults.
+    /// Enables a buggify point when its fault starts, and disables it when the fault ends. Ignores other
+    /// faults.
     pub(crate) fn on_fault(&self, id: FaultId, kind: &FaultKind, phase: FaultPhase, seed: u64, now: Instant) {
         let FaultKind::Buggify { point, node, one_in } = *kind else { return };
         if phase == FaultPhase::Started {

@@ -43,7 +43,7 @@ pub(crate) struct BrokerSystem<'a> {
     /// For each node, the operations that the CPU model counted in its terminated processes.
     operations: Vec<Operations>,
     view: ClusterView,
-    /// One monitor for each site.
+    /// One state monitor for each site (a cluster or standalone node that bridges connect to others).
     monitors: Vec<Monitor>,
     sites: Option<Sites<'a>>,
     sockets: bridges::BridgeSockets,
@@ -51,15 +51,15 @@ pub(crate) struct BrokerSystem<'a> {
     settings: settings::SettingsOracle,
     pub(crate) backup: Backup,
     pub(crate) hooks: Rc<CoreHooks>,
-    /// Present in a guided run.
+    /// Set only in a guided run, which injects faults in reaction to the events that it observes.
     pub(crate) nemesis: Option<Nemesis>,
     /// The active faults that concern the overload protection of a node.
     overloads: BTreeMap<FaultId, FaultKind>,
-    /// The copies of data directories whose faults are active.
+    /// The copy of a node's data directory that each active fault has taken, to be restored later.
     copies: BTreeMap<FaultId, DirectoryCopy>,
-    /// The copy from which each node starts next.
+    /// For each node, the copy of its data directory to restore before its next start.
     restores: BTreeMap<NodeId, DirectoryCopy>,
-    /// A buffer that is empty between events.
+    /// A reusable buffer for a process's outputs. It is empty between events.
     outputs: Vec<Output>,
     /// The number of frames between nodes.
     pub(crate) frames: u64,
@@ -321,7 +321,7 @@ impl<'a> BrokerSystem<'a> {
             .collect()
     }
 
-    /// The kind of a fault of the scenario or of the nemesis.
+    /// Looks up a fault by `id`, among the scenario's faults and those that the nemesis has injected.
     fn fault_kind(&self, id: FaultId) -> &FaultKind {
         let injected = self.nemesis.as_ref().and_then(|nemesis| nemesis.fault(id.0));
         injected.map_or_else(|| fault_kind(self.scenario, id), |fault| &fault.kind)
@@ -429,7 +429,7 @@ impl<'a> BrokerSystem<'a> {
         }
     }
 
-    /// Injects the node faults that the engine does not know.
+    /// Injects the broker-specific node faults, which the generic simulation engine does not implement.
     fn on_node_fault(&mut self, world: &mut World<Self>, id: FaultId, kind: &FaultKind, phase: FaultPhase) {
         let has_started = phase == FaultPhase::Started;
         match *kind {
@@ -462,7 +462,7 @@ impl<'a> BrokerSystem<'a> {
         world.retire(node);
     }
 
-    /// Sends the operator's pending change to a running node. Successive requests try different nodes.
+    /// Sends the operator's pending membership change to a running node. Each request tries the next node.
     fn send_operator_request(&mut self, world: &mut World<Self>) {
         let Some((request, input)) = self.operator.next_request() else { return };
         let (first, count) = (usize::try_from(request).unwrap_or(0), self.processes.len());

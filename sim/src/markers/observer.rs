@@ -1,18 +1,19 @@
-//! Passes the probes of all cores in a run to an observer.
+//! Passes the internal trace events (probes) of all broker cores in a run to an observer.
 
 use broker_core::ids::NodeId;
 use broker_core::internal::probe::Probe;
 use broker_core::internal::shard::ShardState;
 use broker_core::time::Instant;
 
-/// Receives the steps of all nodes in the order in which they happen. Times are in world time.
+/// Receives the trace events of all nodes in the order in which they happen. Times are on the simulator's
+/// global clock.
 pub trait Observer {
     /// A process starts on `node`.
     fn on_start(&mut self, node: NodeId);
 
-    /// `node` has taken a step.
+    /// Called for each trace event (`probe`) that the broker core of `node` emits.
     fn on_probe(&mut self, at: Instant, node: NodeId, probe: Probe);
 
-    /// `node` holds `state`.
+    /// Called when `node` reports the current `state` of one of its shards.
     fn on_state(&mut self, at: Instant, node: NodeId, state: &ShardState);
 }

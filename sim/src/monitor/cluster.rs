@@ -35,9 +35,10 @@ pub(super) struct Cluster {
     placement: Placement,
     pub(super) groups: BTreeMap<ShardId, GroupHistory>,
     members: BTreeMap<NodeId, Member>,
-    /// Each version of the directory, with the first node that had it.
+    /// Each version of the cluster directory (members and shard assignments), with the first node that had
+    /// it.
     directories: BTreeMap<u64, (NodeId, Directory)>,
-    /// Whether the newest directory needs further rebalancing, although no replica is moving.
+    /// Whether the newest cluster directory needs further rebalancing, although no replica is moving.
     pub(super) awaits_planner: bool,
 }
 
@@ -45,7 +46,7 @@ pub(super) struct Cluster {
 struct Member {
     /// The decoded WAL.
     records: Vec<MemberRecord>,
-    /// The state that the synced records describe.
+    /// The node's state according to its synced WAL records.
     durable: Image,
     /// The state that the latest snapshot must hold.
     snapshotted: Image,
@@ -53,7 +54,7 @@ struct Member {
     pieces: Vec<Bytes>,
     trackers: BTreeMap<ShardId, ReplicaTracker>,
     directory_version: u64,
-    /// The kinds of the last two records of the current process.
+    /// The kinds of the last two WAL records that the node has written since its latest start.
     last_kinds: [Option<RecordKind>; 2],
     next_raft_check: Instant,
 }
@@ -75,7 +76,7 @@ impl Cluster {
         }
     }
 
-    /// The newest directory that any node has had.
+    /// The newest cluster directory (members and shard assignments) that any node has had.
     pub(super) fn directory(&self) -> Option<&Directory> {
         self.directories.last_key_value().map(|(_, (_, directory))| directory)
     }
@@ -105,7 +106,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Checks that a new process, which has recovered the records up to `last`, continues from them.
+    /// Checks that the state of a restarted node matches the WAL records that it has recovered, up to `last`.
     pub(super) fn on_start(
         &mut self,
         node: NodeId,
@@ -181,7 +182,7 @@ impl Cluster {
         kept.zip(lost)
     }
 
-    /// Returns true for `node` at most once in each `interval`.
+    /// Rate-limits the check of the volatile Raft state of `node`: returns true at most once per `interval`.
     pub(super) fn is_raft_check_due(&mut self, node: NodeId, now: Instant, interval: Duration) -> bool {
         let due = self.members.get_mut(&node).filter(|member| member.next_raft_check <= now);
         let Some(member) = due else { return false };
@@ -200,7 +201,7 @@ impl Cluster {
         Some(image)
     }
 
-    /// Checks one replica after a turn.
+    /// Checks one replica after an iteration of its node's event loop.
     pub(super) fn on_replica(&mut self, node: NodeId, replica: ReplicaView<'_>) -> Checked {
         let (Some(raft), Some(member)) = (replica.raft, self.members.get_mut(&node)) else { return Ok(()) };
         let tracker = member.trackers.entry(replica.group).or_default();
@@ -259,7 +260,7 @@ impl Cluster {
         tracker.compare(node, replica, &mut history.reference)
     }
 
-    /// Checks a frame or a snapshot that `node` emits.
+    /// Checks a peer message or a snapshot that `node` emits.
     pub(super) fn on_output(&mut self, node: NodeId, output: &Output) -> Checked {
         match output {
             Output::SendPeer { peer, frame } => {
@@ -273,7 +274,8 @@ impl Cluster {
         }
     }
 
-    /// Checks that all nodes have the same directory at each version, and that no node's version decreases.
+    /// Checks that all nodes have the same cluster directory at each version, and that no node's version
+    /// decreases.
     pub(super) fn on_directory(&mut self, node: NodeId, directory: &Directory) -> Checked {
         let version = directory.version();
         let before = std::mem::replace(&mut self.members.entry(node).or_default().directory_version, version);
@@ -300,7 +302,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Checks that each shard's copy of a session agrees with the session's home shard.
+    /// Checks that each shard's copy of a session agrees with the shard that owns the session (its home
+    /// shard).
     pub(super) fn check_across_shards(&mut self) -> Checked {
         let mut shards = Vec::new();
         for (_, history) in self.groups.iter_mut().filter(|(group, _)| **group != META) {
@@ -351,7 +354,7 @@ impl Cluster {
         violation
     }
 
-    /// Handles a record that creates a replica or replaces its state.
+    /// Checks and tracks a WAL record that creates a replica or replaces its state with a snapshot.
     fn on_base(&mut self, node: NodeId, group: ShardId, base: &SnapshotMeta, chunks: &[Bytes]) -> Checked {
         let trackers = &mut self.members.entry(node).or_default().trackers;
         match trackers.get_mut(&group) {
@@ -393,8 +396,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Checks a commit index that no replica has reached before. The replica counted the quorum with a
-    /// configuration that it had during the turn, which began at the applied index `before`.
+    /// Checks that the entry at a new highest commit index is durable on a quorum. Any configuration that the
+    /// replica has had since the applied index `before` may supply the quorum.
     fn check_commit(
         &mut self,
         node: NodeId,

@@ -24,7 +24,8 @@ const COPIED_BYTES_MAX: u64 = 4 << 20;
 const DIRECTORY_ONE_IN: u64 = 6;
 const FILE_ONE_IN: u64 = 128;
 
-/// The last disk call that a sync completes, and the first letters of its file, which tell the file's type.
+/// The key by which syncs are counted for sampling: the last disk call before the sync, and the first two
+/// letters of its file's name, which identify the file's type.
 type Site = (&'static str, [u8; 2]);
 
 /// A disk that has lost power just before a sync.
@@ -51,7 +52,8 @@ impl CrashPoint {
     }
 }
 
-/// The crash points of a run. The monitor shares them with the disks of all nodes.
+/// The disk copies with a simulated power loss that await a recovery check, and the state for sampling them.
+/// The monitor shares this with the disks of all nodes.
 #[derive(Clone, Debug, Default)]
 pub(super) struct CrashPoints(Rc<RefCell<Shared>>);
 
@@ -75,25 +77,27 @@ impl CrashPoints {
         }
     }
 
-    /// Takes a crash point that is not checked yet.
+    /// Takes the next disk copy with a simulated power loss whose recovery is not checked yet.
     pub(super) fn next(&self) -> Option<CrashPoint> {
         self.0.borrow_mut().unchecked.pop()
     }
 }
 
-/// A simulated disk that reports a sample of its crash points. It behaves exactly like the disk itself.
+/// Wraps a simulated disk, and copies it before randomly chosen syncs to test recovery from a power loss. The
+/// wrapper does not change the disk's behaviour.
 #[derive(Debug)]
 pub(crate) struct MonitoredDisk {
     disk: SimDisk,
     node: NodeId,
     segment_bytes: u64,
     points: CrashPoints,
-    /// The last unsynced change of the directory, with its file.
+    /// The last unsynced directory operation (creation, rename or removal), with the name of its file.
     last_change: Option<(&'static str, String)>,
 }
 
 impl MonitoredDisk {
-    /// Draws whether to try a power loss after `call`, and before the sync that completes it.
+    /// Randomly decides whether to test a power loss between the disk `call` and its sync. If so, queues a
+    /// copy of the disk, with its power cut, for a recovery check.
     fn sample(&self, call: &'static str, file: &str, one_in: u64) {
         let Shared { rng: Some(rng), occurrences, copied_bytes, unchecked } =
             &mut *self.points.0.borrow_mut()

@@ -2,7 +2,7 @@
 
 use std::fmt::Debug;
 
-/// The maximum length of an excerpt in characters.
+/// The maximum length, in characters, of the excerpt of a value that a mismatch message shows.
 const EXCERPT_CHARS_MAX: usize = 160;
 /// The number of lines before the first difference that an excerpt may show.
 const CONTEXT_LINES: usize = 5;
@@ -51,7 +51,7 @@ fn enclosing_fields<'a>(lines: &[&'a str]) -> Vec<(usize, &'a str)> {
     fields
 }
 
-/// The text around `line` on one line, within the field that begins at line `start`.
+/// Joins the lines around `line` into a one-line excerpt, within the field that begins at line `start`.
 fn excerpt(lines: &[&str], start: usize, line: usize) -> String {
     let depth = indentation(lines[start]);
     let is_inside =

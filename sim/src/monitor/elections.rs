@@ -10,7 +10,8 @@ use broker_core::internal::inspect::{RaftClaim, ReplicaView};
 
 type Checked = Result<(), StateViolation>;
 
-/// Notes and checks a Raft message from `node` to `peer`. The synced log of `node` ends at `end`.
+/// Records and checks the vote, vote request or acknowledgement in a Raft message from `node` to `peer`. The
+/// synced log of `node` ends at `end`.
 pub(super) fn on_claim(
     (node, peer): (NodeId, NodeId),
     term: Term,
@@ -65,7 +66,7 @@ fn check_vote(
     }
 }
 
-/// Checks that a new leader has the votes of a quorum, in a configuration from its `applied` index on.
+/// Checks that a new leader has the votes of a quorum in some configuration at or after its `applied` index.
 pub(super) fn check_quorum_of_votes(
     node: NodeId,
     term: Term,

@@ -24,7 +24,8 @@ pub(super) fn check_subscriptions(cluster: &mut Cluster, node: NodeId, core: &No
             continue;
         };
         let State::Shard(state) = history.reference.state_at(history.reference.last())? else { continue };
-        // Skips a gateway that the shard has dropped: after a pause, the gateway learns that only later.
+        // Skips a gateway whose state the shard has discarded: a node that was paused learns of that only
+        // later.
         if requests > 0 && !state.gateways().any(|known| known == gateway) {
             continue;
         }
@@ -40,7 +41,8 @@ pub(super) fn check_subscriptions(cluster: &mut Cluster, node: NodeId, core: &No
     Ok(())
 }
 
-/// The first filter whose count in `wanted` differs from the shard's count, with both numbers.
+/// The first topic filter whose subscriber count in `wanted` differs from the shard's count, with both
+/// counts.
 fn first_mismatch<'a>(
     wanted: &[&'a TopicFilter],
     counted: impl Iterator<Item = (&'a TopicFilter, u32)>,

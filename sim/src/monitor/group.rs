@@ -40,7 +40,7 @@ pub(super) struct GroupHistory {
 }
 
 impl GroupHistory {
-    /// Begins the history of a group that was bootstrapped at `base`, which is at index 1.
+    /// Begins the history of a Raft group from its bootstrap snapshot `base`, which is at index 1.
     pub(super) fn new(group: ShardId, base: &SnapshotMeta, state: State) -> Self {
         GroupHistory {
             reference: Reference::new(group_name(group), base.index, state),
@@ -60,7 +60,7 @@ impl GroupHistory {
         self.terms.get(usize::try_from(index.0.checked_sub(1)?).ok()?).copied()
     }
 
-    /// The entry with this position, if it was ever durable.
+    /// The entry with this index and term, if it was ever durable on any node.
     pub(super) fn entry(&self, index: Index, term: Term) -> Option<&LogEntry> {
         self.entries.get(&(index, term)).map(|(_, entry)| entry)
     }
@@ -203,7 +203,7 @@ pub(super) fn reconfigured(current: &Configuration, change: &Reconfigure) -> Opt
     (!next.voters.is_empty()).then_some(next)
 }
 
-/// Whether `message` has the name of `group`.
+/// Whether the text `message` mentions the Raft group `group` by name.
 pub(super) fn names_group(message: &str, group: ShardId) -> bool {
     message
         .split(&group_name(group))

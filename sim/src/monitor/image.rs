@@ -5,7 +5,7 @@ use broker_core::ids::{Index, NodeId, ShardId, Term};
 use broker_core::internal::inspect::{MemberMetadata, MemberRecord, RaftView};
 use std::collections::BTreeMap;
 
-/// The result of the first `records` WAL records of a member.
+/// The state that results from replaying the first `records` WAL records of a member.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Image {
     pub(super) records: usize,
@@ -87,7 +87,7 @@ impl ReplicaImage {
         index <= self.base || self.term_at(index) == Some(term)
     }
 
-    /// Checks that `term` and `vote` keep the recorded term and vote, or supersede them.
+    /// Checks that `term` and `vote` equal the term and vote in the WAL, or supersede them.
     pub(super) fn check_successor(&self, term: Term, vote: Option<NodeId>) -> Result<(), String> {
         if term > self.term || (term == self.term && (self.vote.is_none() || vote == self.vote)) {
             return Ok(());
@@ -97,15 +97,15 @@ impl ReplicaImage {
         Err(format!("forgets a term or a vote; expected {expected}, found {found}"))
     }
 
-    /// Checks that a replica that has just started has this term, vote and log.
+    /// Checks that a replica that has just started has the term, vote and log that its WAL records describe.
     pub(super) fn check_recovered(&self, raft: RaftView<'_>) -> Result<(), String> {
         let (term, vote) = raft.term_and_vote();
         self.check_successor(term, vote)?;
         if self.exists { self.check_same_log(raft.last(), |index| raft.term_at(index)) } else { Ok(()) }
     }
 
-    /// Checks that a log which ends at `last` equals this one. `term_at` may return `None` for
-    /// compacted entries.
+    /// Checks that a Raft log which ends at `last` equals the log that the WAL records describe. `term_at`
+    /// may return `None` for compacted entries.
     pub(super) fn check_same_log(
         &self,
         last: Index,

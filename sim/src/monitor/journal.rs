@@ -18,9 +18,9 @@ pub(super) struct Journal {
     bodies: Vec<Bytes>,
     /// The last record that the WAL has reported as synced.
     pub(super) durable: Lsn,
-    /// The chunks of each snapshot that may be on the disk, by its last record.
+    /// The chunks of each snapshot that may be on the disk, keyed by the last LSN that the snapshot covers.
     snapshots: BTreeMap<Lsn, Vec<Bytes>>,
-    /// The last record of the latest snapshot that the WAL has reported as stored.
+    /// The last LSN covered by the latest snapshot that the WAL has reported as stored.
     stored: Lsn,
     /// The end of the log when the node emitted its latest snapshot, and the size of that snapshot.
     emitted: (Lsn, u64),
@@ -84,7 +84,7 @@ impl Journal {
         Some(Recovered { snapshot, records })
     }
 
-    /// Continues from the data that a new process has recovered and synced.
+    /// Resets the monitor's copy of the WAL to the data that a restarted node has recovered and synced.
     pub(super) fn restart(&mut self, recovered: &Recovered) {
         self.durable = last_of(recovered);
         self.bodies.truncate(position(self.durable));
@@ -212,7 +212,7 @@ fn size_of(snapshot: &Snapshot) -> u64 {
     snapshot.chunks.iter().map(|chunk| chunk.len() as u64).sum()
 }
 
-/// The number of records up to `lsn`.
+/// Converts `lsn` to the number of WAL records up to and including it.
 pub(super) fn position(lsn: Lsn) -> usize {
     usize::try_from(lsn.0).expect("an LSN of an in-memory log fits in usize")
 }

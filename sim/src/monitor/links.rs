@@ -16,19 +16,21 @@ use broker_core::time::{Duration, Instant};
 use broker_core::{Input, Output};
 use std::collections::BTreeMap;
 
-/// The minimum interval between two comparisons of the same nodes.
+/// The minimum interval between two comparisons of one node's gateway state with another node's shard
+/// leaders.
 const COMPARISON_INTERVAL: Duration = Duration::from_millis(300);
 
-/// One node's end of a link.
+/// The frame counters at one node's end of a peer link, which tell whether frames are in transit.
 #[derive(Clone, Copy, Debug, Default)]
 struct LinkEnd {
-    /// The frames that the core has sent and handled since the link came up.
+    /// The numbers of frames that the node has sent and handled since the peer link came up.
     sent: u64,
     handled: u64,
     next_comparison: Instant,
 }
 
-/// The ends of all links, by node and peer. Each node also has a link to itself, without frames.
+/// The frame counters of all peer links, by node and peer. Each node also has an entry for itself, so that
+/// its gateway is compared with its own shard leaders.
 #[derive(Debug, Default)]
 pub(super) struct Links(BTreeMap<NodeId, BTreeMap<NodeId, LinkEnd>>);
 
@@ -37,7 +39,7 @@ impl Links {
         self.0.insert(node, [(node, LinkEnd::default())].into());
     }
 
-    /// Notes an input that the core of `node` handles in its current turn.
+    /// Updates the frame counters of the peer links of `node` for an input that the node handles.
     pub(super) fn on_input(&mut self, node: NodeId, input: &Input) {
         match input {
             Input::PeerUp { peer } => _ = self.0.entry(node).or_default().insert(*peer, LinkEnd::default()),
@@ -53,7 +55,8 @@ impl Links {
         }
     }
 
-    /// The peers of `node` whose link has no frame in transit, and whose comparison is due.
+    /// The peers whose link to `node` has no frame in transit, and whose state is due to be compared with its
+    /// state.
     pub(super) fn due_peers(&self, node: NodeId, now: Instant) -> Vec<NodeId> {
         let ends = self.0.get(&node).into_iter().flatten();
         let due = ends.filter(|(peer, own)| {
@@ -77,8 +80,8 @@ impl Links {
     }
 }
 
-/// Compares the gateway of one node with the leaders of another, or of the same node. `running` lists
-/// the cores of all nodes.
+/// Checks that the gateway (client-facing layer) of one node agrees with the shard leaders on another node,
+/// or on the same node. `running` lists the broker cores of all running nodes.
 pub(super) fn compare(
     cluster: &Cluster,
     (gateway_node, gateway): (NodeId, &Node),
@@ -104,8 +107,8 @@ pub(super) fn compare(
     Ok(())
 }
 
-/// Whether the connection `session` is certainly still attached: a replica of the shard that holds its
-/// session says so, and no replica of that shard has applied more entries.
+/// Whether the connection `session` is certainly still attached to its session, according to a replica of the
+/// session's shard that has applied the latest entry.
 fn is_current(cluster: &Cluster, running: &[(NodeId, &Node)], session: Attachment) -> bool {
     let home = session.incarnation.shard();
     let (last, mut is_current) = (cluster.groups.get(&home).map(|history| history.reference.last()), false);
@@ -144,7 +147,7 @@ fn disagreement(
             "a takeover waits for a close that the gateway will not confirm; it is {session:?}"
         ));
     }
-    // The shard may have dropped the gateway. After a pause, the gateway learns that only later.
+    // The shard may have discarded the gateway's state. A node that was paused learns of that only later.
     let is_known = leader.state.last_sequence(Producer::Gateway(stream.gateway)) > 0;
     let mut queues = stream
         .queues
@@ -156,8 +159,8 @@ fn disagreement(
         .or_else(|| if is_known && leader.is_idle { request_disagreement(leader, stream) } else { None })
 }
 
-/// Checks that the leader pushes a session queue that the gateway reads, that the gateway has the pushed
-/// items, and that the shard has the gateway's delivery progress.
+/// Checks a session queue that the gateway reads: the shard leader must be pushing it, the gateway must have
+/// all pushed items, and the shard must have the gateway's delivery progress.
 fn queue_disagreement(leader: &LeaderView<'_>, stream: &StreamView, queue: &QueueView) -> Option<String> {
     let participant = leader.state.participant(queue.session.incarnation)?;
     if !participant.is_bound(queue.session) {
@@ -202,7 +205,8 @@ fn hub_disagreement(leader: &LeaderView<'_>, stream: &StreamView) -> Option<Stri
     }
 }
 
-/// Checks that an idle leader has lost no request, and that both sides have the same connections.
+/// Checks that an idle shard leader has lost no request of the gateway, and that the leader and the gateway
+/// agree on the attached client connections.
 fn request_disagreement(leader: &LeaderView<'_>, stream: &StreamView) -> Option<String> {
     let is_held = |sequence: &&u64| leader.held_answers.contains(&(stream.gateway, **sequence));
     if let Some(sequence) = stream.in_flight.iter().find(|sequence| !is_held(sequence)) {

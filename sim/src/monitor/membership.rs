@@ -1,5 +1,5 @@
-//! Checks promotions of learners and each new version of the directory, and explains a replica's wrong
-//! membership.
+//! Checks promotions of learners and each new version of the cluster directory, and explains a replica's
+//! wrong membership.
 //!
 //! The reference replica applies the meta group's log with the broker's own code, so it cannot find a wrong
 //! transition. The rules here are independent of that code.
@@ -46,8 +46,8 @@ pub(super) fn check_promotions(
     Ok(())
 }
 
-/// The violation of a replica whose membership at `index` differs from the committed log. The replica writes
-/// `stored` into snapshots, and raft-rs counts quorums with `counted`.
+/// Builds the violation for a replica whose Raft membership at `index` differs from the committed log.
+/// `stored` is the membership that goes into snapshots, and `counted` the one that raft-rs uses for quorums.
 pub(super) fn divergence(
     node: NodeId,
     index: Index,
@@ -88,7 +88,8 @@ pub(super) fn divergence(
     } else {
         format!("the Raft membership of {name} on node {node} differs from the committed log after {kind}")
     };
-    // Each snapshot is compared with the log before it is installed.
+    // The snapshot's membership need not be read here: it was checked against the log before its
+    // installation.
     let is_in_snapshot = installed.is_some_and(|base| history.configuration_at(base) == expected);
     let snapshot = if is_in_snapshot { "; the snapshot carries the expected membership" } else { "" };
     let (expected, found) = (describe(expected), describe(found));
@@ -98,7 +99,7 @@ pub(super) fn divergence(
     StateViolation::new(MembershipAgrees, message)
 }
 
-/// Checks a new version of the directory against the Raft `groups`, and against an `earlier` version.
+/// Checks a new version of the cluster directory against the Raft `groups`, and against an `earlier` version.
 pub(super) fn check_directory(
     earlier: Option<&Directory>,
     directory: &Directory,
@@ -133,7 +134,8 @@ fn check_assignment(
             return Err(format!("changes without a new epoch; {before:?} became {assignment:?}"));
         }
     }
-    // A deposed leader may report its configuration, so any committed configuration counts.
+    // The assignment may have been confirmed by a deposed leader, so it may match any committed
+    // configuration.
     match history.filter(|_| *settled) {
         Some(history)
             if !history.configurations_from(Index(0)).iter().any(|(_, one)| one.is_exactly(replicas)) =>

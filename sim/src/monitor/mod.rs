@@ -63,7 +63,7 @@ const RAFT_STATE_INTERVAL: Duration = Duration::from_millis(100);
 
 type Checked = Result<(), StateViolation>;
 
-/// A running node, as the monitor needs it outside of the node's turns.
+/// The parts of a running node that the monitor inspects between the node's event loop iterations.
 pub(crate) struct RunningNode<'a> {
     pub(crate) spec: &'a NodeSpec,
     pub(crate) broker: &'a dyn Broker,
@@ -72,7 +72,8 @@ pub(crate) struct RunningNode<'a> {
 
 #[derive(Debug)]
 pub(crate) struct Monitor {
-    /// False after a violation, after an injected loss of synced data, and if a core hides its state.
+    /// Whether checks run. False after a violation or an injected loss of synced data, and if the broker
+    /// under test does not expose its internal state.
     is_active: bool,
     journals: BTreeMap<NodeId, Journal>,
     /// The nodes whose disks a fault has damaged. Their recovery may lose synced data.
@@ -82,9 +83,9 @@ pub(crate) struct Monitor {
     next_cross_shard_check: Instant,
     links: Links,
     progress: Progress,
-    /// The setup of each member's latest process.
+    /// The parameters with which each member last started, for trial restarts from prefixes of its WAL.
     setups: BTreeMap<NodeId, Setup>,
-    /// Seeded by the first process.
+    /// Chooses the WAL prefixes for trial restarts. Created with the seed of the first member that starts.
     sampler: Option<Sampler>,
     crash_points: CrashPoints,
 }
@@ -116,7 +117,7 @@ impl Monitor {
         self.crash_points.watch(seed, spec, disk)
     }
 
-    /// Notes a fault that may take synced data from a disk.
+    /// Notes an injected fault that may destroy synced data on a disk.
     pub(crate) fn on_fault(&mut self, kind: &FaultKind) {
         if let FaultKind::Wipe { node } | FaultKind::BitRot { node, .. } | FaultKind::RestoreCopy { node } =
             *kind
@@ -153,7 +154,8 @@ impl Monitor {
         });
     }
 
-    /// Checks a core that was opened on `recovered`, once that data is synced.
+    /// Checks the state of a broker that has just started from the `recovered` WAL data, once that data is
+    /// synced.
     pub(crate) fn on_start(
         &mut self,
         context: &mut SimContext,
@@ -186,13 +188,13 @@ impl Monitor {
         });
     }
 
-    /// Notes an input that `node` handles in its current turn.
+    /// Notes an input that `node` handles, to count the frames in transit on its peer links.
     pub(crate) fn on_input(&mut self, node: NodeId, input: &Input) {
         self.links.on_input(node, input);
     }
 
-    /// Audits the gateway of `node`, and compares the node with each peer whose link is drained. Called
-    /// after a turn. `running` lists the running nodes.
+    /// Checks the internal consistency of the gateway of `node`, and compares the node's state with each peer
+    /// that has no frames in transit to or from it. `running` lists the running nodes.
     pub(crate) fn check_links<'a>(
         &mut self,
         context: &mut SimContext,
@@ -227,7 +229,7 @@ impl Monitor {
         });
     }
 
-    /// Checks a node at the end of a turn, before its `outputs` take effect. Its WAL is synced up to
+    /// Checks a node after an event loop iteration, before its `outputs` take effect. Its WAL is synced up to
     /// `durable`.
     pub(crate) fn on_turn(
         &mut self,
@@ -268,17 +270,17 @@ impl Monitor {
         });
     }
 
-    /// Reports an audit of volatile state that has failed in a core.
+    /// Records a violation for an internal consistency check (audit) that has failed in a broker core.
     pub(crate) fn on_failed_audit(&mut self, context: &mut SimContext, message: String) {
         self.check(context, |_| Err(StateViolation::new(StateInvariant::StateConsistent, message)));
     }
 
-    /// Notes that a process has ended, or that a link has come up or gone down.
+    /// Restarts the timers for stuck work, because a process has ended or a link has come up or gone down.
     pub(crate) fn on_topology_change(&mut self) {
         self.progress.reset();
     }
 
-    /// Looks for stuck work. Called periodically after the heal.
+    /// Looks for stuck work. Called periodically after all faults have ended.
     pub(crate) fn check_progress(
         &mut self,
         context: &mut SimContext,
@@ -360,7 +362,8 @@ impl Monitor {
         Ok(())
     }
 
-    /// Notes a record that `node` is about to write, and may try a restart that has lost this record.
+    /// Notes a WAL record that `node` is about to write, and may test a restart from the WAL without this
+    /// record.
     fn on_record(&mut self, node: NodeId, record: &Record) -> Checked {
         let journal = self.journals.entry(node).or_default();
         let last = journal.last();
@@ -397,7 +400,8 @@ impl Monitor {
         self.cluster.as_mut().map_or(Ok(()), Cluster::check_across_shards)
     }
 
-    /// The outstanding work. `None` if it may have to wait: a disk is full or a group has no quorum.
+    /// The unfinished work of the running nodes. `None` if no progress can be expected, because a disk is
+    /// full or a Raft group has no quorum.
     fn outstanding(&self, scenario: &Scenario, running: &[RunningNode<'_>]) -> Option<Outstanding> {
         let directory = self.cluster.as_ref().and_then(Cluster::directory);
         let is_member = |node| directory.is_none_or(|directory| directory.members().contains_key(&node));
@@ -451,7 +455,8 @@ impl Monitor {
         Some(items)
     }
 
-    /// Recovers the disks that were copied since the last check. The journals have not changed since then.
+    /// Checks recovery from each disk copy with a simulated power loss that was taken since the last check.
+    /// The monitor's copies of the WALs (`journals`) have not changed since then.
     fn try_crash_points(&mut self) -> Checked {
         while let Some(point) = self.crash_points.next() {
             if !self.damaged.contains(&point.node) {

@@ -1,4 +1,4 @@
-//! Starts a second core on prefixes of a member's WAL.
+//! Tests crash recovery by starting a throwaway broker core from prefixes of a member's WAL.
 //!
 //! A power loss can end the WAL after any unsynced record, also between two records of one operation.
 //! An injected power loss seldom tears a write at exactly that point, so the monitor tries such prefixes
@@ -23,7 +23,7 @@ use sans_io_sim::rng::Rng;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-/// The most trial starts in one run.
+/// The maximum number of trial restarts from a WAL prefix in one run.
 const TRIALS_MAX: u32 = 8;
 
 /// The kind of a WAL record.
@@ -33,12 +33,13 @@ pub(super) enum RecordKind {
     Entries,
     /// Entries that replace synced entries.
     Truncation,
-    /// Entries with a commit index beyond their end: the start of an append that spans several records.
+    /// Entries with a commit index beyond the last of them: the start of an append that spans several WAL
+    /// records.
     EntriesBelowCommit,
     /// Entries that include a configuration change.
     ConfigurationChange,
     SnapshotPiece,
-    /// A replica begins empty, or with the initial state of its group.
+    /// A record that creates a replica, either empty or with the initial state of its Raft group.
     NewReplica,
     InstalledSnapshot,
     RemovedReplica,
@@ -46,11 +47,11 @@ pub(super) enum RecordKind {
     Metadata,
 }
 
-/// The kinds of the last record that survives and of the first record that is lost.
+/// Classifies a WAL truncation point by the kinds of the last surviving record and the first lost record.
 pub(super) type Cut = (RecordKind, RecordKind);
 
 impl RecordKind {
-    /// The kind of a new record, when the synced records describe `durable`.
+    /// Classifies a new WAL record. `durable` is the node's state according to its synced records.
     pub(super) fn of(record: &MemberRecord, durable: &Image) -> Self {
         match record {
             MemberRecord::Update { entries, .. } if entries.is_empty() => RecordKind::HardState,
@@ -76,8 +77,8 @@ impl RecordKind {
         }
     }
 
-    /// A restart from a WAL that is cut next to such a record is first tried with a probability of one in
-    /// this many. The number is high for the kinds that every run has.
+    /// The inverse of the initial probability of a trial restart from a WAL truncated next to this kind of
+    /// record. Kinds that occur in every run get a low probability.
     fn one_in(self) -> u64 {
         match self {
             RecordKind::InstalledSnapshot | RecordKind::RemovedReplica => 2,
@@ -89,7 +90,8 @@ impl RecordKind {
     }
 }
 
-/// Chooses the WAL prefixes to restart from. The more often a kind of cut occurs, the less often it is tried.
+/// Chooses the WAL prefixes for trial restarts. The more often a pair of record kinds occurs around the
+/// truncation point, the less often it is tried.
 #[derive(Debug)]
 pub(super) struct Sampler {
     rng: Rng,
@@ -102,7 +104,8 @@ impl Sampler {
         Sampler { rng: Rng::from_seed(seed).fork("WAL prefixes"), occurrences: BTreeMap::new(), trials: 0 }
     }
 
-    /// Counts an occurrence of `cut`, and draws whether to try it.
+    /// Counts an occurrence of this kind of WAL truncation point, and randomly decides whether to test a
+    /// restart there.
     pub(super) fn is_due(&mut self, cut: Cut) -> bool {
         let occurrences = self.occurrences.entry(cut).or_default();
         *occurrences += 1;
@@ -113,16 +116,16 @@ impl Sampler {
     }
 }
 
-/// Checks that a core starts from `recovered`, has the Raft state of `image`, and survives its first turns.
-/// Its replicas must then equal a replay of the logs in `groups`. The error is a phrase such as "panic at its
-/// next start", to which the caller adds the subject.
+/// Checks that a broker core starts from `recovered`, has the Raft state of `image`, and runs briefly without
+/// a panic. Its replicas must then equal a replay of the logs in `groups`. The error is a phrase such as
+/// "panic at its next start", to which the caller adds the subject.
 pub(super) fn try_start(
     setup: Setup,
     recovered: Recovered,
     image: &Image,
     groups: &mut BTreeMap<ShardId, GroupHistory>,
 ) -> Result<(), String> {
-    // The markers and buggify points of the run must not see this core.
+    // Separate hooks keep this throwaway core from affecting the run's coverage counts and buggify decisions.
     let _hooks = install(Rc::new(CoreHooks::default()));
     let start = || {
         let (now, wall) = (Instant::ZERO, setup.wall);
@@ -152,7 +155,7 @@ pub(super) fn try_start(
     panics::guarded(start).unwrap_or_else(|panic| Err(format!("panic at its next start; {panic}")))
 }
 
-/// Compares a replica of a trial start with a replay of its group's log, as far as the log is known.
+/// Compares a replica after a trial restart with a replay of its group's log, as far as the log is known.
 fn check_state(replica: ReplicaView<'_>, groups: &mut BTreeMap<ShardId, GroupHistory>) -> Result<(), String> {
     let Some(GroupHistory { reference, .. }) = groups.get_mut(&replica.group) else { return Ok(()) };
     let index = replica.applied;

@@ -1,4 +1,4 @@
-//! Checks that a healed cluster completes its work and releases its unused state.
+//! Checks that a cluster completes its work and releases its unused state after all faults have ended.
 //!
 //! The outstanding items are listed periodically. An item that stays in the list for too long, while
 //! no node or link changes, is stuck or leaked.
@@ -44,7 +44,8 @@ pub(super) fn snapshot_receivers_in_quorum(
     if history.configuration().is_majority(|node| others.contains(&node)) { Vec::new() } else { receivers }
 }
 
-/// Outstanding work by description, each with the invariant that it would violate and its extra allowed time.
+/// Unfinished work items by description. Each has the invariant that is violated if the item stays stuck, and
+/// the time that it may take beyond the usual limit.
 #[derive(Debug, Default)]
 pub(super) struct Outstanding(BTreeMap<String, (StateInvariant, Duration)>);
 
@@ -53,14 +54,14 @@ impl Outstanding {
         self.0.insert(format!("node {node} keeps {item}"), (NoLeak, Duration::ZERO));
     }
 
-    /// Keeps only the lagging replicas and the elections.
+    /// Keeps only the work items for lagging replicas and unfinished elections.
     pub(super) fn only_replication(mut self) -> Self {
         self.0.retain(|_, (invariant, _)| *invariant == ReplicasCatchUp);
         self
     }
 
-    /// Adds the replica of `node` if it is behind the group, or does not exist. A snapshot piece that
-    /// arrives counts as progress.
+    /// Lists the replica of `node` as unfinished work if it lags behind its group or does not exist. The
+    /// arrival of a snapshot chunk counts as progress.
     pub(super) fn add_replica(
         &mut self,
         node: NodeId,
@@ -79,7 +80,7 @@ impl Outstanding {
         self.0.insert(item, (ReplicasCatchUp, Duration::ZERO));
     }
 
-    /// Adds a group that has no leader. A new term on any replica counts as progress.
+    /// Lists a Raft group without a leader as unfinished work. A new term on any replica counts as progress.
     pub(super) fn add_election(
         &mut self,
         group: ShardId,
@@ -98,7 +99,8 @@ impl Outstanding {
         }
     }
 
-    /// Adds the differences between the newest directory and the running `nodes` with their `replicas`.
+    /// Lists as unfinished work each difference between the newest cluster directory and the running `nodes`
+    /// with their `replicas`.
     pub(super) fn add_rebalancing(
         &mut self,
         cluster: &Cluster,
@@ -128,7 +130,7 @@ impl Outstanding {
                 }
                 continue;
             }
-            // A move waits for a node that is down, and for a replica that is catching up.
+            // A replica move may wait for a node that is down, or for a replica that is catching up.
             let is_catching_up = holders.any(|(node, replica)| {
                 let is_behind = replica.applied.0 == 0
                     || replica.applied.0 + CAUGHT_UP_ENTRIES < history.commit.index.0
@@ -146,8 +148,8 @@ impl Outstanding {
         }
     }
 
-    /// Adds the sessions that `state` counts as connected although no gateway has their connection.
-    /// `gateway_of` returns the node that currently uses a gateway ID.
+    /// Lists as unfinished work the sessions that `state` counts as connected although no gateway has their
+    /// connection. `gateway_of` returns the node that currently uses a gateway ID.
     pub(super) fn add_sessions<'a>(
         &mut self,
         state: &ShardState,
@@ -172,8 +174,9 @@ impl Outstanding {
         }
     }
 
-    /// Adds the differences between the gateways of `nodes` and the state that a shard keeps for them.
-    /// The items name the leader's `term`, because each leader starts the leases anew.
+    /// Lists as unfinished work each difference between the gateways of `nodes` and the shard's records of
+    /// them. The descriptions include the leader's `term`, because each new leader restarts the gateways'
+    /// leases.
     pub(super) fn add_gateways(&mut self, state: &ShardState, term: Term, nodes: &BTreeMap<NodeId, &Node>) {
         let shard = state.shard();
         let current = |gateway: GatewayId| {
@@ -214,7 +217,7 @@ impl Outstanding {
     }
 }
 
-/// The time since which each item is outstanding.
+/// The time at which each unfinished work item was first seen, keyed by its description.
 #[derive(Debug, Default)]
 pub(super) struct Progress(BTreeMap<String, Instant>);
 
@@ -224,8 +227,8 @@ impl Progress {
         self.0.clear();
     }
 
-    /// Takes the items that are outstanding now, and fails for one that has exceeded `limit`. A lagging
-    /// replica has priority, because other work may wait for it.
+    /// Updates the set of unfinished work items, and fails if an item has been pending for longer than
+    /// `limit`. A lagging replica is reported first, because other work may wait for it.
     pub(super) fn update(
         &mut self,
         now: Instant,

@@ -67,7 +67,7 @@ fn only_a_caught_up_learner_is_promoted() {
     let (leader, mut history) = (NODES[0], group(&NODES));
     history.leaders.insert(Term(1), leader);
     history.commit.index = Index(100);
-    // Epoch 1, and one step that makes node 4 a voter.
+    // The entry encodes a configuration change in epoch 1 that makes node 4 a voter.
     let entry = LogEntry { term: Term(1), kind: EntryKind::Members, data: Bytes::from_static(&[1, 1, 1, 4]) };
     let entries = [entry];
     history.acknowledged.insert(NodeId(4), Index(35));

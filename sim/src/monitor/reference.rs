@@ -86,10 +86,10 @@ pub(super) enum Occurrence {
 /// The committed commands of one state machine, and its states at some indexes.
 #[derive(Debug)]
 pub(super) struct Reference {
-    /// The name of the state machine in messages.
+    /// The name of the state machine in violation messages.
     pub(super) name: String,
     initial: (Index, State),
-    /// The command of each later index. Entries that do not change the state have none.
+    /// The command at each index after the initial state. `None` for entries that do not change the state.
     commands: Vec<Option<Bytes>>,
     /// Recent states, each of which has passed [`ShardState::check`].
     checkpoints: VecDeque<(Index, State)>,
@@ -174,8 +174,8 @@ impl Reference {
         indexes.flatten().min_by_key(|index| index.abs_diff(near.0)).map(|index| Occurrence::At(Index(index)))
     }
 
-    /// Finds the entry that made the state inconsistent. The state at `sound` is consistent, and the
-    /// state at `unsound` fails `assertion`.
+    /// Finds the entry that made the state inconsistent. The state at index `sound` is consistent, and the
+    /// state at index `unsound` fails `assertion`.
     fn first_inconsistency(&self, sound: Index, unsound: Index, assertion: String) -> StateViolation {
         let mut state =
             self.checkpoints.iter().find(|(at, _)| *at == sound).unwrap_or(&self.initial).1.clone();

@@ -1,4 +1,4 @@
-//! Follows one replica, and compares its state with the reference.
+//! Tracks one replica, and compares its state with a reference replay of the committed log.
 
 use super::appends::Appends;
 use super::group::GroupHistory;
@@ -9,8 +9,8 @@ use broker_core::ids::{Index, NodeId, Term};
 use broker_core::internal::inspect::{RaftView, ReplicaView, StateView};
 use std::fmt;
 
-/// A replica is compared after this many entries, plus [`ENTRIES_PER_ITEM`] for each session and
-/// message in its state. The cost of the comparisons is then linear in the length of the log.
+/// A replica is compared with a replay of the log after this many entries, plus [`ENTRIES_PER_ITEM`] for each
+/// session and message in its state. The total cost is then linear in the length of the log.
 const ENTRIES_PER_COMPARISON: u64 = 64;
 const ENTRIES_PER_ITEM: u64 = 4;
 
@@ -19,7 +19,7 @@ const ENTRIES_PER_ITEM: u64 = 4;
 pub(super) enum Origin {
     #[default]
     Log,
-    /// A restart, from the node's own snapshot at this index.
+    /// The replica restarted from the node's own snapshot at this index.
     Restart(Index),
     /// A snapshot from the leader at this index.
     Install(Index),
@@ -36,21 +36,22 @@ impl fmt::Display for Origin {
     }
 }
 
-/// A comparison that a replica has passed.
+/// The point at which a replica last matched the reference replay of the committed log.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Agreement {
     pub(super) index: Index,
     origin: Origin,
 }
 
-/// The steps of a replica between its last passed comparison and a failed one.
+/// Describes what a replica did between last matching the committed log and diverging from it.
 #[derive(Debug)]
 pub(super) struct Transition {
-    /// The kind of the first step, such as "a restart".
+    /// The first thing that the replica did after it last matched the log, such as "a restart".
     pub(super) kind: &'static str,
-    /// The index of the leader's snapshot, if the first step installed one.
+    /// The index of the leader's snapshot, if the replica has installed one since it last matched the log.
     pub(super) installed: Option<Index>,
-    /// The steps with their indexes, as a sentence.
+    /// A sentence that lists the replica's restart, snapshot installation and applied entries, with their
+    /// indexes.
     pub(super) steps: String,
 }
 
@@ -62,18 +63,18 @@ pub(super) struct ReplicaTracker {
     origin: Origin,
     /// The index of a received snapshot that is not applied yet.
     pub(super) installing: Option<Index>,
-    /// The applied index from which the next comparison is due.
+    /// The applied index at which the replica is next compared with a replay of the log.
     compare_at: Index,
     /// The end of the log that the replica replays after its restart.
     replay_end: Index,
-    /// The last passed comparison of the state, and of the membership with which raft-rs counts quorums.
+    /// The last point at which the replica's state, and its membership in raft-rs, matched the committed log.
     pub(super) state_agreed: Option<Agreement>,
-    /// The last passed comparison of the membership that the replica stores.
+    /// The last point at which the membership in the replica's log storage matched the committed log.
     pub(super) members_agreed: Option<Agreement>,
 }
 
 impl ReplicaTracker {
-    /// Follows a replica that is at `applied`, and whose log ends at `last`.
+    /// Starts tracking a replica that has applied up to `applied`, and whose log ends at `last`.
     pub(super) fn new(origin: Origin, applied: Index, last: Index) -> Self {
         ReplicaTracker { applied, origin, replay_end: last, ..ReplicaTracker::default() }
     }
@@ -86,8 +87,8 @@ impl ReplicaTracker {
         }
     }
 
-    /// Whether a comparison is due: periodically, after a restart or an installed snapshot, and at the
-    /// end of a replay.
+    /// Whether the replica is due to be compared with a replay of the log: periodically, after a restart or a
+    /// snapshot installation, and when it has replayed its WAL.
     pub(super) fn is_due(&self) -> bool {
         self.applied >= self.compare_at
     }
@@ -97,7 +98,7 @@ impl ReplicaTracker {
         self.members_agreed = Some(Agreement { index, origin: self.origin });
     }
 
-    /// The steps that took the replica from the comparison `agreed` to `index`.
+    /// Describes how the replica got to `index` from `agreed`, where it last matched the committed log.
     pub(super) fn transition(&self, agreed: Option<Agreement>, index: Index) -> Transition {
         const APPLYING: &str = "applying entries";
         let origin = self.origin;
@@ -127,7 +128,7 @@ impl ReplicaTracker {
         }
     }
 
-    /// Compares the replica's state with the reference at the same index.
+    /// Compares the replica's state with a replay of the committed log up to the same index.
     pub(super) fn compare(
         &mut self,
         node: NodeId,

@@ -59,7 +59,8 @@ impl SnapshotCheck {
             .violation(format!("does not restore `{field}` of {name}; at index {index}, {values}; {note}")))
     }
 
-    /// The violation of a snapshot that claims the index `claimed`, and holds the state at `actual`.
+    /// Builds the violation for a snapshot that is labelled with index `claimed` but holds the state at
+    /// `actual`.
     fn wrong_index(&self, name: &str, claimed: Index, actual: Index) -> StateViolation {
         let (relation, effect) = if actual < claimed {
             ("ahead of", format!("never applies the entries {} to {claimed}", actual.next()))
@@ -97,7 +98,8 @@ impl SnapshotCheck {
         Ok(())
     }
 
-    /// Checks that a member's snapshot holds everything in `image`, the WAL records that it replaces.
+    /// Checks that a member's snapshot holds all of `image`, the state described by the WAL records that it
+    /// replaces.
     pub(super) fn member(
         &self,
         snapshot: &MemberSnapshot,

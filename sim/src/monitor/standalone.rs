@@ -17,7 +17,7 @@ use broker_core::{Durability, Output};
 pub(super) struct Standalone {
     node: NodeId,
     durability: Durability,
-    /// Replays the node's WAL. The index of an entry is its LSN.
+    /// The expected state, from a replay of the node's WAL. The index of an entry is its LSN.
     reference: Reference,
     tracker: ReplicaTracker,
 }
@@ -29,7 +29,8 @@ impl Standalone {
         Standalone { node, durability, reference, tracker: ReplicaTracker::default() }
     }
 
-    /// Checks the state that a new process has recovered. `journal` has been restarted.
+    /// Checks the state that a restarted node has recovered. `journal` must already be reset to the recovered
+    /// data.
     pub(super) fn on_start(
         &mut self,
         recovered: &Recovered,
@@ -50,7 +51,8 @@ impl Standalone {
         self.compare(replica)
     }
 
-    /// Checks the node after a turn. `journal` includes the records in `outputs`.
+    /// Checks the node after an event loop iteration. `journal` already includes the WAL records in
+    /// `outputs`.
     pub(super) fn on_turn(
         &mut self,
         outputs: &[Output],

@@ -1,4 +1,5 @@
-//! Runs scenarios on cores with a faulty wrapper, and feeds single checks with faulty data.
+//! Tests the state monitor: runs scenarios on brokers with seeded bugs, and feeds single checks with faulty
+//! data.
 
 use super::difference::Difference;
 use super::group::{GroupHistory, names_group, reconfigured};
@@ -22,7 +23,7 @@ use bytes::Bytes;
 #[derive(Clone, Copy, PartialEq)]
 enum Bug {
     None,
-    /// A write counts as synced at once.
+    /// The seeded bug reports each write as synced immediately.
     EarlySync,
     /// Recovery omits the last record.
     ShortReplay,

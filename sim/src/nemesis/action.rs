@@ -10,7 +10,7 @@ use sans_io_sim::Rng;
 pub(super) enum Action {
     Kill,
     PowerLoss,
-    /// The target loses power together with enough other nodes for a majority.
+    /// A majority of the nodes, including the target node, loses power at the same time.
     PowerLossOfMajority,
     PowerLossOfAll,
     Stop,
@@ -24,7 +24,7 @@ pub(super) enum Action {
     /// The target takes a snapshot at once.
     Snapshot,
     Isolate,
-    /// The target and its peer are cut off from the other nodes.
+    /// The target node and one peer are partitioned from the other nodes.
     IsolatePair,
     Clog,
     /// The target is paused, and after that receives nothing from its peers for a while. It thus serves its
@@ -35,9 +35,10 @@ pub(super) enum Action {
     BlockInbound,
     ResetLink,
     DelayLink,
-    /// The target is away while the other replicas compact their logs, so that it needs snapshots.
+    /// The target node is down or isolated while the other replicas compact their logs, so it needs
+    /// snapshots.
     FallBehind,
-    /// The target transfers the leadership of its groups.
+    /// The target node transfers the leadership of its Raft groups.
     TransferLeadership,
     /// The target refuses proposals, as under backpressure.
     Backpressure,
@@ -48,7 +49,7 @@ pub(super) enum Action {
     StallClient,
 }
 
-/// The scenarios in which an action has an effect.
+/// The feature that a scenario must have for a nemesis action to have an effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Needs {
     Node,
@@ -92,15 +93,15 @@ pub(super) const ACTIONS: [(Action, Needs, u64); 28] = [
 /// The duration of a fault, relative to the broker's timeouts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Length {
-    /// A few round trips.
+    /// The fault lasts a few network round trips.
     RoundTrips,
-    /// Less than an election timeout.
+    /// The fault is shorter than an election timeout.
     Ticks,
-    /// Long enough for an election.
+    /// The fault lasts long enough for a Raft election.
     Election,
-    /// Long enough for a silent link to time out.
+    /// The fault lasts long enough for a silent peer link to time out.
     LinkTimeout,
-    /// Long enough for a lease to end.
+    /// The fault lasts long enough for a gateway's lease at a shard leader to expire.
     Lease,
 }
 
@@ -130,7 +131,7 @@ impl Length {
 /// The nodes and the client that an action affects.
 pub(super) struct Targets {
     pub(super) node: NodeId,
-    /// The other nodes. The first is the peer, for actions on a link.
+    /// All nodes except the target node. An action on a link affects the link to the first of them.
     pub(super) others: Vec<NodeId>,
     pub(super) client: ClientNo,
 }
@@ -156,7 +157,8 @@ impl Action {
         )
     }
 
-    /// The faults that carry the action out for `duration`. They start together, in this order.
+    /// The faults that implement this action for `duration`. They start at the same time, in the returned
+    /// order.
     pub(super) fn faults(self, targets: &Targets, duration: Duration, rng: &mut Rng) -> Vec<Timed> {
         let Targets { node, ref others, client } = *targets;
         let peer = others.first().copied().unwrap_or(node);
@@ -221,7 +223,8 @@ impl Action {
                 let kinds =
                     [FaultKind::Kill { node }, FaultKind::PowerLoss { node }, FaultKind::Isolate { node }];
                 let away = rng.pick(&kinds).clone();
-                // Replicas compact once per tick. A link that is reset loses the appends in flight.
+                // The outage must span several ticks, because replicas compact their logs once per tick. The
+                // link resets below discard the appends in flight to an isolated node.
                 let duration = duration.max(Duration::from_millis(500));
                 let resets = others.iter().filter(|_| away == FaultKind::Isolate { node });
                 let resets =
@@ -251,11 +254,11 @@ impl Action {
     }
 }
 
-/// Long enough for a busy node to finish one turn.
+/// How long a forced snapshot stays enabled: long enough for a busy node to finish one event loop iteration.
 pub(super) const SNAPSHOT_WINDOW: Duration = Duration::from_millis(30);
 
-/// The nodes lose power at once, and return at different times. The order decides whose disk the next
-/// majority reads.
+/// Cuts the power of all given nodes at once, and restarts them at different times. The restart order
+/// determines whose disks form the next majority.
 fn power_loss(node: NodeId, others: &[NodeId], duration: Duration, rng: &mut Rng) -> Vec<Timed> {
     let nodes = [node].into_iter().chain(others.iter().copied());
     let late = Duration::from_millis(*rng.pick(&[0, 2_500]));

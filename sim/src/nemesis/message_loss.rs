@@ -1,4 +1,4 @@
-//! Loses the frames that a node sends after an event.
+//! Injects the loss of the peer messages (frames) that a node sends right after a chosen event.
 //!
 //! A link is reliable, so a frame is lost only if it is in flight when its link or its sender fails. A
 //! single fault seldom does that, because frames are in flight for less than a millisecond. The plans here
@@ -16,10 +16,10 @@ use sans_io_sim::Rng;
 const PLANS_MAX: u64 = 12;
 /// The pause after an injected loss, in which the links reconnect and the nodes resend.
 const PAUSE: Duration = Duration::from_millis(300);
-/// The frames that are held back are discarded this long before they would be released.
+/// Delayed frames are discarded this long before their delay would end.
 const MARGIN: Duration = Duration::from_micros(100);
 
-/// Decides when a run loses frames. It has its own random stream and budget.
+/// Decides when to inject a loss of peer messages. It has its own random stream and limit on injections.
 pub(super) struct MessageLoss {
     rng: Rng,
     /// Roughly the number of injected losses in a run.
@@ -36,8 +36,8 @@ impl MessageLoss {
         MessageLoss { rng, rate, budget: if applies { PLANS_MAX } else { 0 }, paused_until: Instant::ZERO }
     }
 
-    /// Draws whether to inject a frame loss at this event. The probability grows with `credit / scale`, where
-    /// `credit` is the tokens that the event has taken from the bucket of its kind, `site`.
+    /// Randomly decides whether to inject a frame loss at an event of the kind `site`. The probability grows
+    /// with `credit / scale`, where `credit` is higher for kinds of event that have not occurred recently.
     pub(super) fn is_due(&mut self, now: Instant, site: Site, credit: u64, scale: u64) -> bool {
         if self.budget == 0 || now < self.paused_until {
             return false;
@@ -62,13 +62,14 @@ impl MessageLoss {
     }
 }
 
-/// Whether replicas that miss the next frames disagree with the others about the quorum.
+/// Whether this event proposes a Raft membership change, so replicas which miss the next frames disagree
+/// with the others about the quorum.
 fn changes_quorum(site: Site) -> bool {
     site == Site::Marker(Marker::ConfigurationProposed)
 }
 
-/// Holds one direction of the link to the peer, or of all links of the node, and then resets these links.
-/// The other direction works meanwhile, so requests take effect while their answers are lost.
+/// Delays frames in one direction, on the link to one peer or on all links of the node, and then resets these
+/// links. The other direction works meanwhile, so requests take effect while their responses are lost.
 fn reset_after_send(targets: &Targets, rng: &mut Rng) -> Vec<Planned> {
     let duration = if rng.chance(1, 3) { Length::RoundTrips } else { Length::Ticks }.duration(rng);
     let (count, is_outbound) = (*rng.pick(&[1, targets.others.len()]), rng.chance(1, 2));

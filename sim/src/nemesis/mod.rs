@@ -1,4 +1,5 @@
-//! The nemesis: observes a run, and injects faults at markers, frames, packets and disk writes.
+//! The nemesis: observes a run, and injects faults at coverage markers, peer messages, MQTT packets and disk
+//! writes.
 //!
 //! Each injection is an ordinary timed fault that starts after the event that caused it. The scenario with
 //! these faults added replays the run exactly, so checkers, shrinkers and reports know nothing of the
@@ -44,7 +45,7 @@ pub(crate) struct Nemesis {
     policy: Policy,
     message_loss: MessageLoss,
     rng: Rng,
-    /// No fault starts from this time on.
+    /// The nemesis starts no fault at or after this time.
     until: Instant,
     shares: Shares,
     /// The injected faults. Their ids are consecutive from `first_id`.
@@ -57,17 +58,19 @@ pub(crate) struct Nemesis {
     pub(crate) clients: BTreeMap<ConnId, ClientNo>,
     /// The client that has last sent or received a packet.
     latest_client: ClientNo,
-    /// The end of each active outage.
+    /// The end time of each active fault that takes a node or a link out of service.
     outages: Vec<Instant>,
     /// The start of the window in which the injection rate is raised, so that one fault follows another.
     chain: Option<Instant>,
-    /// The end of the faults that exercise recovered state.
+    /// The time at which the latest faults that test a node's recovered state end. No more of them start
+    /// before then.
     recovery_until: Instant,
     injected_at: Instant,
 }
 
 impl Nemesis {
-    /// Draws the policy of a run, and adds its lasting conditions to `scenario`.
+    /// Randomly chooses the fault injection policy of a run, and adds its long-lasting background faults to
+    /// `scenario`.
     pub(crate) fn new(scenario: &mut Scenario) -> Self {
         let mut rng = Rng::from_seed(scenario.seed).fork("nemesis");
         let policy = Policy::draw(scenario, &mut rng);
@@ -106,7 +109,8 @@ impl Nemesis {
         (!self.started.insert(node)).then_some(Site::Restarted)
     }
 
-    /// Records whether `node` has unsynced writes. Returns the kind of event if that has changed.
+    /// Records whether `node` has unsynced writes. On a change, returns [`Site::Written`] or
+    /// [`Site::Synced`].
     pub(crate) fn on_disk_state(&mut self, node: NodeId, is_unsynced: bool) -> Option<Site> {
         match is_unsynced {
             true => self.unsynced.insert(node).then_some(Site::Written),
@@ -114,7 +118,7 @@ impl Nemesis {
         }
     }
 
-    /// Returns the faults to inject at the event `point`. All of them start after `now`.
+    /// Returns the faults to inject in reaction to the observed event `point`. All of them start after `now`.
     pub(crate) fn at_point(&mut self, scenario: &Scenario, now: Instant, point: Point) -> &[Fault] {
         let known = self.faults.len();
         if now < self.until && self.policy.budget > 0 {
@@ -127,7 +131,8 @@ impl Nemesis {
         let site::Spent { credit, occurrences } = self.shares.spend(point.site, now);
         self.latest_client = point.client.unwrap_or(self.latest_client);
         self.policy.waits_for_client &= point.site != Site::PacketSent(CONNACK);
-        // All events of one turn have the same time, so at most one of them triggers an injection.
+        // All events of one event loop iteration have the same time, so at most one of them triggers an
+        // injection.
         if self.policy.waits_for_client || now == self.injected_at {
             return;
         }
@@ -165,7 +170,7 @@ impl Nemesis {
         }
     }
 
-    /// Draws whether to inject one of the policy's actions at this occurrence of `site`.
+    /// Randomly decides whether to inject a fault at this event, whose kind is `site`.
     fn is_due(&mut self, now: Instant, site: Site, credit: u64, occurrences: u64, scale: u64) -> bool {
         if matches!(site, Site::Marker(marker) if self.policy.focus.contains(&marker)) {
             return self.rng.chance(credit, CREDIT_MAX);
@@ -179,7 +184,8 @@ impl Nemesis {
         self.chain.is_some_and(|from| from <= now && now < from + CHAIN_WINDOW)
     }
 
-    /// Whether a node acknowledges something at `site`, while a power loss could undo a write.
+    /// Whether `site` is the sending of an MQTT acknowledgement or a vote while some node has unsynced
+    /// writes, in a run that injects power losses at such events.
     fn reveals_unsynced(&self, site: Site) -> bool {
         let acknowledges = match site {
             Site::PacketSent(kind) => ACKNOWLEDGEMENTS.contains(&kind),
@@ -188,8 +194,9 @@ impl Nemesis {
         acknowledges && self.policy.unsynced_rate > 0 && !self.unsynced.is_empty()
     }
 
-    /// Cuts the power of the node at which `point` occurred, or of all nodes. A bare majority then restarts
-    /// first, preferably the nodes with unsynced writes, so that their disks decide what was committed.
+    /// Cuts the power of the node at which the event `point` occurred, or of all nodes. A bare majority then
+    /// restarts first, preferably the nodes with unsynced writes, so that their disks determine which entries
+    /// survive.
     fn lose_unsynced_writes(&mut self, scenario: &Scenario, now: Instant, point: Point) {
         let mut nodes = vec![point.node];
         if self.rng.chance(3, 4) {
@@ -236,12 +243,13 @@ impl Nemesis {
         self.chain = self.rng.chance(self.policy.chain_percent, 100).then(|| *self.rng.pick(&[now, until]));
     }
 
-    /// A delay within which the next steps of an operation happen.
+    /// A random delay of 50 µs to 100 ms, so that a fault hits a later step of the operation in progress.
     fn short_delay(&mut self) -> Duration {
         Duration::from_micros(action::log_uniform(50, 100_000, &mut self.rng))
     }
 
-    /// The targets of an action on `node`. The peer is usually the other end of the triggering frame.
+    /// Chooses the nodes and the client for a fault on `node`. The affected peer is usually the other end of
+    /// the frame that triggered the fault.
     fn targets(&mut self, scenario: &Scenario, point: Point, node: NodeId) -> Targets {
         let nodes = scenario.topology.nodes.iter().map(|spec| spec.node);
         let mut others: Vec<NodeId> = nodes.filter(|other| *other != node).collect();
@@ -264,8 +272,8 @@ impl Nemesis {
     }
 }
 
-/// The end of the first random workload, with a margin for its last operations. The rest of a scenario is
-/// left alone, because some invariants need an idle or fault-free period.
+/// The time at which the nemesis stops injecting: shortly after the first random workload ends. The rest of a
+/// scenario gets no injected faults, because some invariants need an idle or fault-free period.
 fn fault_period_end(scenario: &Scenario) -> Instant {
     let heal_at = scenario.phases.heal_at();
     let workload = scenario.clients.iter().find_map(|client| client.workload.as_ref());

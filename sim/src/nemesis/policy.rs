@@ -1,5 +1,5 @@
-//! The random parameters of one run. Each run uses few actions and few buggify points (swarm testing),
-//! because an even mix of everything rarely reaches an extreme state.
+//! The random fault injection parameters of one run. Each run uses few fault types and few buggify points
+//! (swarm testing), because an even mix of everything rarely reaches an extreme state.
 
 use super::action::{ACTIONS, Action, Length, Needs, log_uniform};
 use crate::scenario::{Architecture, BuggifyPoint, FaultKind, Scenario};
@@ -10,19 +10,23 @@ use broker_core::time::Instant;
 use sans_io_sim::Rng;
 
 pub(super) struct Policy {
-    /// The enabled actions, each with its usual length.
+    /// The fault actions that this run uses, each with its usual duration.
     actions: Vec<(Action, Length)>,
-    /// Roughly the number of injections that do not follow from an earlier one.
+    /// The approximate number of fault injections per run, not counting those chained to an earlier
+    /// injection.
     pub(super) rate: u64,
     /// The maximum number of further injections.
     pub(super) budget: u64,
-    /// No independent outage starts while this many are active.
+    /// The limit on concurrent node or link outages. An outage chained to an earlier fault may exceed it by
+    /// one.
     pub(super) outages_max: usize,
-    /// The markers at which this run injects a fault almost every time, unless the marker occurred recently.
+    /// The coverage markers at which this run almost always injects a fault, unless the marker occurred
+    /// recently.
     pub(super) focus: Vec<Marker>,
-    /// The probability that an injection raises the rate for a while, during its fault or the recovery.
+    /// The probability that an injection temporarily raises the injection rate, from the start or the end of
+    /// its fault.
     pub(super) chain_percent: u64,
-    /// The probability that an injection has a second action.
+    /// The probability that an injected fault is combined with a second, different fault.
     pub(super) pair_percent: u64,
     /// The rate of additional power losses that follow an acknowledgement or a vote, while writes are unsynced.
     pub(super) unsynced_rate: u64,
@@ -59,7 +63,7 @@ impl Policy {
         }
     }
 
-    /// One of the enabled actions, with a length.
+    /// Randomly picks one of the run's fault actions, and a duration class for it.
     pub(super) fn action(&self, rng: &mut Rng) -> (Action, Length) {
         let (action, usual) = *rng.pick(&self.actions);
         (action, if rng.chance(3, 5) { usual } else { Length::draw(rng) })
@@ -71,8 +75,8 @@ impl Policy {
 pub(super) fn add_conditions(scenario: &mut Scenario, policy: &Policy, until: Instant, rng: &mut Rng) {
     let until_ms = until.as_millis();
     let nodes: Vec<_> = scenario.topology.nodes.iter().map(|spec| spec.node).collect();
-    // The checkers do not enforce deadlines during a lasting delay. All delaying conditions therefore go into
-    // the same runs, so that the other runs still check deadlines.
+    // The checkers do not enforce deadlines while a long-lasting fault delays requests. All such faults
+    // therefore go into the same runs, so that the other runs still check deadlines.
     let has_delays = policy.unsynced_rate > 0;
     if rng.chance(2, 3) {
         let share = rng.between(2, 5);
@@ -117,8 +121,8 @@ pub(super) fn add_conditions(scenario: &mut Scenario, policy: &Policy, until: In
     }
 }
 
-/// The range of `one_in` for a buggify point that is enabled throughout a run. It is wider for points that
-/// the core passes often. `None` if the scenario's architecture lacks the point.
+/// The range of `one_in`, the inverse firing probability, for a buggify point that is enabled throughout a
+/// run. Frequently reached points get higher values. `None` if the scenario's architecture lacks the point.
 fn period(point: BuggifyPoint, scenario: &Scenario) -> Option<(u64, u64)> {
     let migrates = matches!(scenario.architecture, Architecture::Federated(federation) if federation.policy == RoutingPolicy::Routes);
     let (exists, range) = match point {

@@ -11,9 +11,9 @@ use sans_io_sim::Rng;
 /// A fault, with the delay before its start and its duration.
 pub(super) type Planned = (Duration, FaultKind, Duration);
 
-/// The weight, in percent, with which an event of the kind `site` triggers a fault plan. It is 0 unless the
-/// node has just recovered or replaced state. Frequent events weigh less, because only one plan runs at a
-/// time.
+/// The weight, in percent, with which an event of the kind `site` triggers faults that test recovered state.
+/// It is 0 unless the node has just recovered or replaced state. Frequent events weigh less, because only one
+/// such test runs at a time.
 pub(super) fn weight_percent(site: Site) -> u64 {
     match site {
         Site::Marker(
@@ -24,7 +24,7 @@ pub(super) fn weight_percent(site: Site) -> u64 {
     }
 }
 
-/// The faults that make the cluster depend on the target's state.
+/// Plans faults that make the cluster depend on the state that the target node has just recovered.
 pub(super) fn plan(scenario: &Scenario, targets: &Targets, rng: &mut Rng) -> Vec<Planned> {
     // Usually long enough for the node to catch up.
     let delay = if rng.chance(1, 4) { Length::RoundTrips } else { Length::Ticks }.duration(rng);
@@ -58,7 +58,8 @@ fn restart(&Targets { node, .. }: &Targets, delay: Duration, rng: &mut Rng) -> V
     ]
 }
 
-/// Makes all other nodes transfer their groups, until the leadership has reached the target.
+/// Makes all other nodes keep transferring their Raft leaderships, so that the target node becomes the
+/// leader.
 fn lead(targets: &Targets, delay: Duration, rng: &mut Rng) -> Vec<Planned> {
     let duration = Length::Election.duration(rng);
     let point = BuggifyPoint::EarlyLeadershipTransfer;
@@ -66,7 +67,7 @@ fn lead(targets: &Targets, delay: Duration, rng: &mut Rng) -> Vec<Planned> {
     targets.others.iter().copied().map(transfer).collect()
 }
 
-/// Takes as many other nodes down as a group tolerates.
+/// Kills as many other nodes as a Raft group tolerates, so that the quorum needs the target node.
 fn bare_majority(targets: &Targets, replicas: usize, delay: Duration, rng: &mut Rng) -> Vec<Planned> {
     let tolerated = (replicas.min(targets.others.len() + 1).saturating_sub(1) / 2).max(1);
     let duration = Length::Election.duration(rng);

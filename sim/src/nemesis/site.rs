@@ -1,4 +1,4 @@
-//! Sites: the kinds of event at which the nemesis injects faults, and each site's share of the faults.
+//! The kinds of event (`Site`) at which the nemesis injects faults, and each kind's share of the faults.
 
 use crate::history::ClientNo;
 use broker_core::ids::NodeId;
@@ -6,7 +6,8 @@ use broker_core::internal::markers::Marker;
 use broker_core::time::{Duration, Instant};
 use std::collections::BTreeMap;
 
-/// The capacity of each site's token bucket, which refills completely in [`REFILL_TIME`].
+/// The capacity of the token bucket that limits the faults at each kind of event. It refills in
+/// [`REFILL_TIME`].
 pub(super) const CREDIT_MAX: u64 = 1 << 20;
 const REFILL_TIME: Duration = Duration::from_secs(8);
 
@@ -38,9 +39,9 @@ pub(crate) enum Site {
 pub(crate) struct Point {
     pub(crate) site: Site,
     pub(crate) node: NodeId,
-    /// The other end of a frame or link.
+    /// The remote node, if the event concerns a peer frame or link.
     pub(crate) peer: Option<NodeId>,
-    /// The other end of a packet or connection.
+    /// The client, if the event concerns an MQTT packet or a client connection.
     pub(crate) client: Option<ClientNo>,
 }
 
@@ -50,9 +51,9 @@ impl Point {
     }
 }
 
-/// The variant of a frame, and of the Raft message in it. A frame starts with its version and its
-/// variant. A Raft frame goes on with two varints, the shard and the length, and then the message, which
-/// also starts with a version and a variant.
+/// Classifies a peer frame by its enum variant, and by the variant of the Raft message in it. A frame starts
+/// with its version and its variant. A Raft frame continues with two varints, the shard and the length, and
+/// then the message, which also starts with a version and a variant.
 pub(crate) fn frame_kind(frame: &[u8]) -> u16 {
     const RAFT: u8 = 0;
     fn skip_varint(bytes: &[u8]) -> &[u8] {
@@ -89,14 +90,15 @@ struct Bucket {
 
 /// The result of [`Shares::spend`].
 pub(super) struct Spent {
-    /// The tokens that this occurrence has taken from its site's bucket.
+    /// The tokens that this event has taken from the bucket of its kind. More tokens make a fault more
+    /// likely.
     pub(super) credit: u64,
-    /// The occurrences of the site so far, including this one.
+    /// The number of events of this kind so far, including this event.
     pub(super) occurrences: u64,
 }
 
 impl Shares {
-    /// Counts an occurrence of `site`, and takes half of the tokens in its bucket.
+    /// Counts an event of the kind `site`, and takes half of the tokens in that kind's bucket.
     pub(super) fn spend(&mut self, site: Site, now: Instant) -> Spent {
         let bucket =
             self.0.entry(site).or_insert(Bucket { credit: CREDIT_MAX, refilled_at: now, occurrences: 0 });
@@ -108,7 +110,7 @@ impl Shares {
         Spent { credit: credit / 2, occurrences: bucket.occurrences }
     }
 
-    /// The number of distinct sites so far.
+    /// The number of distinct kinds of event seen so far.
     pub(super) fn sites(&self) -> u64 {
         self.0.len() as u64
     }

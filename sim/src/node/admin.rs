@@ -1,4 +1,4 @@
-//! The operator's requests to one process.
+//! The simulated operator's admin requests (backup, restore and settings changes) to one broker process.
 
 use crate::backup::Response;
 use broker_core::Broker;
@@ -7,19 +7,20 @@ use broker_core::internal::backup::{BackupRequest, CallError};
 use broker_core::time::Instant;
 use std::collections::BTreeMap;
 
-/// The operator's requests to one process. Backup requests carry the backup command's poll number.
+/// The simulated operator's admin requests to one broker process. Each backup request is tagged with a
+/// sequence number (`step`) that matches it with its response.
 #[derive(Default)]
 pub(super) struct AdminRequests {
-    /// The requests for the next turn.
+    /// The backup requests to submit in the next event loop iteration, each with its sequence number.
     queued: Vec<(u64, BackupRequest)>,
-    /// The latest request. The operator has given up the earlier ones.
+    /// The latest submitted backup request. Responses to earlier requests are no longer awaited.
     submitted: Option<(u64, RequestId)>,
     response: Option<(u64, Response)>,
-    /// The changes of the settings for the next turn.
+    /// The settings changes to submit in the next event loop iteration.
     pub(super) queued_changes: Vec<SettingsChange>,
-    /// The first settings key that each unanswered change writes, which identifies the change.
+    /// The unanswered settings changes, each identified by the first key that it writes.
     changes: BTreeMap<RequestId, String>,
-    /// The first settings key of each acknowledged change, with the revision that includes the change.
+    /// The acknowledged settings changes: the first key that each writes, and the revision that includes it.
     pub(super) changed: Vec<(String, u64)>,
 }
 
@@ -46,7 +47,7 @@ impl AdminRequests {
         }
     }
 
-    /// Collects the core's outcomes at the end of a turn.
+    /// Collects the results of admin requests from the broker core, after an event loop iteration.
     pub(super) fn collect(&mut self, broker: &mut dyn Broker) {
         if self.submitted.is_none() && self.changes.is_empty() {
             return;
@@ -66,7 +67,7 @@ impl AdminRequests {
         }
     }
 
-    /// Takes the response to the request of `step`.
+    /// Takes the response to the backup request with the sequence number `step`.
     pub(super) fn take_response(&mut self, step: u64) -> Option<Response> {
         self.response.take().filter(|(of, _)| *of == step).map(|(_, response)| response)
     }

@@ -1,4 +1,5 @@
-//! Charges a process CPU time for each turn, and delays the turn's outputs accordingly.
+//! Charges a process CPU time for each turn (event loop iteration), and delays the turn's outputs
+//! accordingly.
 //!
 //! Inputs that arrive while the processor is busy wait for the next turn. So batches grow with the load, as
 //! in the real runtime.
@@ -19,10 +20,10 @@ enum Socket {
 pub(crate) struct Cpu {
     model: CpuModel,
     busy_until: Instant,
-    /// The end of the current period of the quota, and the CPU time that is left in it.
+    /// The end of the current CPU quota period, and the CPU time that is left in that period.
     period_end: Instant,
     budget: Duration,
-    /// The operations of the next turn so far.
+    /// The operations counted so far, whose CPU time is charged to the next event loop iteration.
     pending: Operations,
     pub(crate) counted: Operations,
     /// The last applied index of each replica.
@@ -32,7 +33,7 @@ pub(crate) struct Cpu {
 }
 
 impl Cpu {
-    /// `seed` selects the phase of the quota's periods.
+    /// Creates an idle CPU. `seed` selects the offset at which the periods of the CPU quota begin.
     pub(crate) fn new(model: CpuModel, seed: u64) -> Self {
         let phase = model.quota.map_or(0, |(_, period)| seed % period.as_nanos() as u64);
         Cpu {
@@ -47,7 +48,7 @@ impl Cpu {
         }
     }
 
-    /// The earliest time of the next turn.
+    /// The time at which the CPU is free for the next event loop iteration.
     pub(super) fn busy_until(&self) -> Instant {
         self.busy_until
     }
@@ -66,7 +67,8 @@ impl Cpu {
         let mut read = BTreeSet::new();
         for input in inputs {
             match input {
-                // The real runtime reports a completed write within the same turn.
+                // Costs no extra iteration: the real runtime reports a completed write in the iteration that
+                // made it.
                 Input::ClientSent { .. } => continue,
                 Input::ClientBytes { conn, bytes } => {
                     self.pending.packets += packet_count(bytes);
@@ -85,8 +87,8 @@ impl Cpu {
         self.pending.socket_calls += read.len() as f64;
     }
 
-    /// Charges the turn that began at `now`, and takes its network `outputs`. Returns the times at which
-    /// [`Cpu::release`] must be called.
+    /// Charges CPU time for the event loop iteration that began at `now`, and delays its network `outputs`.
+    /// Returns the times at which [`Cpu::release`] must be called.
     pub(super) fn finish_turn(
         &mut self,
         now: Instant,
@@ -138,7 +140,8 @@ impl Cpu {
         });
     }
 
-    /// Executes `operations` after all earlier ones, and returns the time of their completion.
+    /// Charges the CPU time of `operations`, queued after all earlier work, and returns their completion
+    /// time.
     fn charge(&mut self, now: Instant, operations: Operations) -> Instant {
         self.busy_until = self.busy_until.max(now);
         if self.model.counted.contains(&self.busy_until) {

@@ -7,7 +7,7 @@ use broker_core::ids::ConnId;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
-/// The name of the method.
+/// The MQTT 5 Authentication Method name of the simulated challenge-response exchange.
 pub(crate) const AUTH_METHOD: &str = "SIM-CHALLENGE";
 
 /// The enhanced authentications in progress at one process.

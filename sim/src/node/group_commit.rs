@@ -3,7 +3,7 @@
 use broker_core::ids::WriteId;
 use broker_core::time::{Duration, Instant};
 
-/// Appended writes and their sync, as a disk thread would see them.
+/// Tracks the WAL writes that await a sync and the sync in progress, like the real runtime's disk thread.
 #[derive(Debug, Default)]
 pub(super) struct GroupCommit {
     /// The last write that was appended, and that no sync covers yet.

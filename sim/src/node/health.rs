@@ -18,15 +18,16 @@ pub(super) struct HealthSampler {
 }
 
 impl HealthSampler {
-    /// Takes a sample if one is due. Called after each turn. Only members of clusters with quorums
-    /// are sampled: their heartbeats guarantee several turns a second.
+    /// Records the node's reported health if a sample is due. Called after each event loop iteration. Only
+    /// members of Raft clusters are sampled: their heartbeats guarantee several iterations a second.
     pub(super) fn sample(&mut self, broker: &dyn Broker, context: &mut SimContext) {
         if context.core_now() < self.next_at || broker.directory().is_none() {
             return;
         }
         self.next_at = context.core_now() + HEALTH_SAMPLE_PERIOD;
         let mut health = broker.view().and_then(View::health);
-        // The backlog changes with every message, and would add a record for each sample.
+        // Ignores the reported backlog, which changes with every message and would make each sample a new
+        // history record.
         health.iter_mut().for_each(|health| health.backlog = None);
         if let Some(health) = health.filter(|health| self.recorded.as_ref() != Some(health)) {
             context.record(What::Health(Box::new(health.clone())));

@@ -13,7 +13,8 @@ use std::sync::Arc;
 #[derive(Debug, Default)]
 pub(super) struct Permissions {
     clients: BTreeMap<ConnId, ClientNo>,
-    /// The number of access lists that had taken effect at the last update of the permissions.
+    /// The number of the scenario's ACL versions that had taken effect when the permissions were last
+    /// updated.
     lists: usize,
 }
 
@@ -39,8 +40,8 @@ impl Permissions {
         }
     }
 
-    /// Updates the permissions of connected clients if a list has taken effect since the last call.
-    /// This models an operator who reloads the rules of a running node.
+    /// Updates the permissions of connected clients if a new ACL has taken effect since the last call. This
+    /// models an operator who reloads the rules of a running node.
     pub(super) fn review(
         &mut self,
         broker: &mut dyn Broker,
@@ -52,7 +53,7 @@ impl Permissions {
         if std::mem::replace(&mut self.lists, lists) == lists {
             return;
         }
-        // Accepted connections whose decision is still in the broker's inbox.
+        // Accepted connections whose authentication result is still queued for the broker.
         let mut arriving = Vec::new();
         for input in inbox {
             if let Input::Authenticated { conn, decision: decision @ Decision::Allowed(_) } = input {

@@ -30,7 +30,7 @@ use sans_io_sim::panics;
 use sans_io_sim::world::Exit;
 use std::collections::{BTreeMap, VecDeque};
 
-/// The interval at which a node checks for disk space while its next segment does not fit.
+/// The interval at which a node checks for free disk space while its next WAL segment does not fit.
 const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) struct Process {
@@ -58,13 +58,13 @@ pub(crate) struct Process {
     health: HealthSampler,
     wake_at: Option<Instant>,
     outputs: Vec<Output>,
-    /// Present in a measured run.
+    /// The CPU cost model. Set only in runs that measure performance.
     pub(crate) cpu: Option<Cpu>,
 }
 
 impl Process {
-    /// Recovers the log, and opens the core as a version whose newest feature level is `program`. The disk is
-    /// changed only if the core accepts its contents.
+    /// Recovers the WAL, and starts the broker core as a build that supports feature levels up to `program`.
+    /// The disk is changed only if the core accepts its contents.
     pub(crate) fn open(
         cx: &mut NodeContext<'_>,
         opener: &dyn Opener,
@@ -145,24 +145,25 @@ impl Process {
         })
     }
 
-    /// Applies the node's active faults to its overload protection, from the next turn on.
+    /// Derives memory pressure and rate limits from the node's active faults, for the next event loop
+    /// iteration on.
     pub(crate) fn set_faults<'a>(&mut self, active: impl Iterator<Item = &'a FaultKind>) {
         self.protection.set(active);
     }
 
-    /// Queues an input for the next turn.
+    /// Queues an input for the next event loop iteration.
     pub(crate) fn enqueue(&mut self, cx: &mut NodeContext<'_>, input: Input) {
         self.inbox.push_back(input);
         self.schedule_turn(cx);
     }
 
-    /// Queues the request that the operator's command sends at `step`.
+    /// Queues a request of the operator's backup or restore command. `step` is the request's sequence number.
     pub(crate) fn submit(&mut self, cx: &mut NodeContext<'_>, step: u64, request: BackupRequest) {
         self.admin.enqueue(step, request);
         self.schedule_turn(cx);
     }
 
-    /// Takes the response to the operator's request of `step`.
+    /// Takes the response to the backup or restore request with the sequence number `step`.
     pub(crate) fn take_response(&mut self, step: u64) -> Option<Response> {
         self.admin.take_response(step)
     }
@@ -173,7 +174,8 @@ impl Process {
         self.schedule_turn(cx);
     }
 
-    /// Takes the first key and the revision of each change that the core has acknowledged.
+    /// Takes the acknowledged settings changes: the first key that each writes, and the revision that
+    /// includes it.
     pub(crate) fn take_changed_settings(&mut self) -> Vec<(String, u64)> {
         std::mem::take(&mut self.admin.changed)
     }
@@ -247,7 +249,7 @@ impl Process {
         }
     }
 
-    /// Runs a turn on `cpu`, or defers the turn while `cpu` is busy.
+    /// Runs an event loop iteration and charges it to `cpu`, or defers the iteration while `cpu` is busy.
     fn timed_turn(&mut self, cx: &mut NodeContext<'_>, cpu: &mut Cpu) -> Result<(), Exit> {
         if cpu.busy_until() > cx.now() {
             if !std::mem::replace(&mut self.turn_scheduled, true) {
@@ -273,7 +275,7 @@ impl Process {
         self.broker.states()
     }
 
-    /// The process of the node `spec`, for the state monitor.
+    /// The view of this process that the state monitor inspects. `spec` is the node's configuration.
     pub(crate) fn for_monitor<'a>(&'a self, spec: &'a NodeSpec) -> RunningNode<'a> {
         let is_low_on_space = self.wal.is_low_on_space();
         RunningNode { spec, broker: &*self.broker, is_low_on_space }
@@ -300,7 +302,7 @@ impl Process {
             self.wake_at = None;
             return;
         };
-        // The minimum delay lets time advance if a deadline is still due after its turn.
+        // The minimum delay lets simulated time advance even if the core's deadline is already in the past.
         let at = time::to_core(cx.host.clock.world(time::to_engine(deadline)))
             .max(cx.now() + Duration::from_micros(1));
         if self.wake_at.replace(at) != Some(at) {
@@ -411,7 +413,7 @@ impl Process {
         Ok(())
     }
 
-    /// Appends as much of the backlog as fits into the log.
+    /// Appends as many of the waiting writes to the WAL as the disk has space for.
     fn append(&mut self, cx: &mut NodeContext<'_>, urgent: bool) -> Result<(), Exit> {
         if let Some(write) = guarded(|| self.backlog.append_to(&mut self.wal))?.map_err(wal_error)? {
             self.commit.appended(cx.now(), write, urgent, Duration::from_millis(cx.spec.lazy_sync_ms));
@@ -448,7 +450,7 @@ impl Process {
         }
     }
 
-    /// Syncs the disk at the end of the sync's duration, so that an earlier crash finds nothing synced.
+    /// Completes a simulated sync. The data becomes durable only now, so a crash during the sync can lose it.
     fn sync_done(&mut self, cx: &mut NodeContext<'_>) -> Result<(), Exit> {
         self.wal.sync().map_err(wal_error)?;
         cx.monitor.on_synced(cx.context, cx.spec, &cx.host.disk, self.wal.durable_lsn(), None);

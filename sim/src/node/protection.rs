@@ -4,7 +4,7 @@ use crate::scenario::FaultKind;
 use broker_core::time::{Duration, Instant};
 use broker_core::{Broker, MemoryPressure, RateLimits};
 
-/// The interval at which the runtime repeats that memory is exhausted.
+/// The interval at which the runtime tells the broker core again that memory is exhausted.
 const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The memory pressure and rate limits that a node's active faults impose on the core.
@@ -17,7 +17,8 @@ pub(super) struct Protection {
 }
 
 impl Protection {
-    /// Takes the active faults of the node. The latest rate limit applies.
+    /// Derives memory pressure and rate limits from the node's `active` faults. The latest rate limit
+    /// applies.
     pub(super) fn set<'a>(&mut self, active: impl Iterator<Item = &'a FaultKind>) {
         let (mut memory, mut rates) = (MemoryPressure::Ample, RateLimits::default());
         for kind in active {

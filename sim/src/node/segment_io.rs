@@ -1,4 +1,4 @@
-//! Executes a node's requests for message segments after a simulated delay.
+//! Executes a node's I/O on segment files, which hold queued messages on disk, after a simulated delay.
 
 use super::context::NodeContext;
 use crate::context::NodeEvent;

@@ -23,7 +23,8 @@ impl BrokerSystem<'_> {
         self.poll_backup(world, step);
     }
 
-    /// Polls the backup or restore command, unless it has advanced beyond the poll number `step`.
+    /// Polls the backup or restore command. Ignores a stale timer, whose `step` is not the command's current
+    /// step.
     pub(super) fn poll_backup(&mut self, world: &mut World<Self>, step: u64) {
         let Some(command) = self.backup.command.as_mut().filter(|command| command.step() == step) else {
             return;
@@ -58,7 +59,7 @@ impl BrokerSystem<'_> {
         }
     }
 
-    /// Passes the response of `node`, if it has one, to the command.
+    /// Passes the response of `node`, if there is one, to the running backup or restore command.
     pub(super) fn collect_backup_response(&mut self, world: &mut World<Self>, node: Node) {
         let (Some(command), Some(process)) = (&mut self.backup.command, &mut self.processes[node.0]) else {
             return;

@@ -1,4 +1,4 @@
-//! Carries the connections of bridges between sites.
+//! Carries the connections of MQTT bridges between sites (separate clusters or standalone brokers).
 
 use super::BrokerSystem;
 use crate::context::CoreTime as _;
@@ -9,12 +9,13 @@ use sans_io_sim::Node;
 use sans_io_sim::world::{ClientEvent, StreamId, World};
 use std::collections::BTreeMap;
 
-/// The open sockets of running processes. The socket of a stopped process stays open at the other site, as
-/// after a power loss, and its data in transit still arrives.
+/// The open bridge sockets of running processes. When a process stops, the remote broker's end stays open, as
+/// after a power loss, and data in transit still arrives.
 pub(super) type BridgeSockets = BTreeMap<StreamId, (Node, SocketId)>;
 
 impl BrokerSystem<'_> {
-    /// The index of the site of `node`.
+    /// The index of the site (bridged cluster or standalone broker) that `node` belongs to. 0 without
+    /// bridges.
     pub(super) fn site(&self, node: Node) -> usize {
         self.sites.as_ref().map_or(0, |sites| sites.of(self.id(node)))
     }

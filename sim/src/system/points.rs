@@ -1,4 +1,4 @@
-//! Reports the events of a guided run to the nemesis, and schedules the faults that it chooses.
+//! Reports a run's events to the nemesis as fault injection points, and schedules the faults that it chooses.
 
 use super::BrokerSystem;
 use crate::context::CoreTime;
@@ -14,7 +14,7 @@ use sans_io_sim::Node;
 use sans_io_sim::fault::FaultId;
 use sans_io_sim::world::World;
 
-/// The other end of an input or output.
+/// The client or peer node that an input comes from, or that an output goes to.
 #[derive(Clone, Copy)]
 enum Remote {
     None,
@@ -60,13 +60,15 @@ impl BrokerSystem<'_> {
         self.reach(world, node, site, remote);
     }
 
-    /// Reports the markers, disk writes and outputs of one event of a process.
+    /// Reports to the nemesis the coverage markers, disk writes and outputs that a process produced for one
+    /// event.
     pub(super) fn observe_step(&mut self, world: &mut World<Self>, node: Node, outputs: &[Output]) {
         let id = self.id(node);
         let Some(nemesis) = &mut self.nemesis else { return };
         let is_unsynced = self.processes[node.0].as_deref().is_some_and(Process::has_unsynced_writes);
         let disk = nemesis.on_disk_state(id, is_unsynced);
-        // A fault at a marker most often targets the peer that receives the first frame of the same turn.
+        // A fault at a coverage marker usually targets the first peer to which the node sends a frame in this
+        // step.
         let peer = outputs.iter().find_map(|output| match output {
             Output::SendPeer { peer, .. } => Some(Remote::Peer(*peer)),
             _ => None,

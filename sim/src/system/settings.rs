@@ -17,13 +17,14 @@ use std::collections::BTreeMap;
 
 const SHARED_KEYS: u64 = 3;
 
-/// The changes and the revisions that a run has seen.
+/// Tracks a run's changes and revisions of the replicated settings, to detect lost changes and divergence.
 #[derive(Default)]
 pub(super) struct SettingsOracle {
     submitted: u64,
-    /// The key that only this change writes, for each acknowledged change, with the acknowledged revision.
+    /// The acknowledged settings changes: the key that is unique to each change, and the acknowledged
+    /// revision.
     acknowledged: Vec<(String, u64)>,
-    /// Each revision, with the first node that had it.
+    /// The settings at each revision, with the first node that had that revision.
     revisions: BTreeMap<u64, (NodeId, Settings)>,
     /// The revision that was last checked at each node.
     checked: BTreeMap<NodeId, u64>,
@@ -68,7 +69,8 @@ impl SettingsOracle {
 }
 
 impl BrokerSystem<'_> {
-    /// Submits the changes of the fault `kind`, if its node is a running member of the first site.
+    /// Submits the settings changes of a `ChangeSettings` fault, if its node is a running member of the first
+    /// cluster.
     pub(super) fn change_settings(&mut self, world: &mut World<Self>, kind: &FaultKind) {
         let FaultKind::ChangeSettings { node, count, bytes } = *kind else { return };
         let node = engine_node(self.scenario, node);
@@ -78,7 +80,7 @@ impl BrokerSystem<'_> {
         }
     }
 
-    /// Checks the settings of `node` after one of its steps.
+    /// Checks the replicated settings of `node` after it has handled an event.
     pub(super) fn check_settings(&mut self, world: &mut World<Self>, node: Node) {
         if self.settings.submitted == 0 || self.settings.has_failed {
             return;
@@ -94,8 +96,8 @@ impl BrokerSystem<'_> {
         }
     }
 
-    /// Whether all running members have one revision, which includes every acknowledged change. The run
-    /// continues until then, and the state monitor reports a member that stays behind.
+    /// Whether all running members have the same settings revision, and it includes every acknowledged
+    /// change. The run continues until then, and the state monitor reports a member that stays behind.
     pub(super) fn have_settings_converged(&self) -> bool {
         let acknowledged = self.settings.acknowledged.iter().map(|(_, revision)| *revision).max();
         let nodes = (0..self.processes.len()).map(Node);

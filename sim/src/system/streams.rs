@@ -1,4 +1,4 @@
-//! Carries the clients' connections over the engine's streams.
+//! Carries the MQTT clients' connections over the simulation engine's byte streams.
 
 use super::BrokerSystem;
 use crate::clients::Transport;
@@ -16,7 +16,8 @@ use std::collections::BTreeMap;
 pub(super) struct Paths<'a> {
     scenario: &'a Scenario,
     pub(super) wan: Wan,
-    /// The client of each stream that crosses between sites, and so uses the network path of a site's uplink.
+    /// The client of each stream that crosses the WAN. Such streams share the network path of an uplink, so
+    /// the path does not identify the client.
     remote: BTreeMap<StreamId, ClientNo>,
 }
 
@@ -25,7 +26,7 @@ impl<'a> Paths<'a> {
         Paths { scenario, wan: Wan::default(), remote: BTreeMap::new() }
     }
 
-    /// The client that opened `stream` on the engine's `path`.
+    /// The client that opened `stream`, which uses the simulated network path with the index `path`.
     pub(super) fn client(&self, stream: StreamId, path: usize) -> ClientNo {
         self.remote.get(&stream).copied().unwrap_or(ClientNo(path as u32))
     }

@@ -13,7 +13,7 @@ use broker_core::internal::inspect::MemberRecord;
 /// The number of consecutive records whose indexes an explanation lists.
 const LISTED_RECORDS_MAX: usize = 6;
 
-/// The WAL records of one member, as far as they concern one group.
+/// A view of one member's WAL records for one Raft group.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Appends<'a> {
     pub(super) group: ShardId,
@@ -95,8 +95,8 @@ impl Appends<'_> {
         found
     }
 
-    /// Lists the indexes in the consecutive records of the group that end with record `lsn`. Empty if the
-    /// record stands alone.
+    /// Lists the entry indexes in this Raft group's run of consecutive WAL records that ends with record
+    /// `lsn`. Empty if the run has only one record.
     fn describe_batch(self, lsn: usize) -> String {
         let earlier = self.records.iter().take(lsn).rev().take(LISTED_RECORDS_MAX);
         let mut ranges: Vec<String> = earlier

@@ -23,7 +23,7 @@ fn update(new_term: Option<u64>, first: u64, terms: &[u64]) -> MemberRecord {
     }
 }
 
-/// Analyses synced `records` against a log that has `terms` from index 1 on.
+/// Looks for a wrong entry index in the synced WAL `records`, given a Raft log with `terms` from index 1 on.
 fn wrong_index(records: &[MemberRecord], terms: &[u64]) -> Option<String> {
     let term_at = |index: Index| (1..).zip(terms).find(|(at, _)| *at == index.0).map(|(_, term)| Term(*term));
     Appends { group: GROUP, records, synced: records.len() }
