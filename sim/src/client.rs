@@ -29,7 +29,7 @@ use sans_io_sim::rng::RngStream;
 use std::collections::{BTreeMap, VecDeque};
 use workload::Work;
 
-/// The longest reconnect backoff after the heal. A client with a longer backoff stays away until then.
+/// The maximum reconnect backoff once all faults have ended. Before that, a client may back off for longer.
 const HEALED_BACKOFF_MS_MAX: u64 = 3_000;
 
 /// A simulated MQTT client.
@@ -45,12 +45,11 @@ pub(crate) struct Client {
     up: bool,
     /// Whether the client should be connected, and so reconnects after a connection loss.
     wants_connection: bool,
-    /// Whether the liveness phase has begun. The client then starts no new work and stops
-    /// misbehaving.
+    /// Whether all faults have ended for good. The client then starts no new work and stops misbehaving.
     healed: bool,
     /// The node of the current or most recent connection.
     node: NodeId,
-    /// Whether that node failed to accept the connection, or redirected the client.
+    /// Whether the most recently used node failed to accept the connection, or redirected the client.
     rejected: bool,
     connection: Option<OpenConnection>,
     /// Connections that a newer connection has superseded, until the broker closes them.
@@ -61,7 +60,7 @@ pub(crate) struct Client {
     last_conn: Option<ConnId>,
     /// Publishes that wait for a connection or for send quota.
     pending: VecDeque<(Publish, Option<StepId>)>,
-    /// Requests that wait for a connection.
+    /// SUBSCRIBE and UNSUBSCRIBE requests that wait for a connection.
     requests: VecDeque<Request>,
     /// The desired subscriptions. The client resubscribes if the broker has no session.
     subscriptions: BTreeMap<ByteString, Request>,
@@ -71,8 +70,8 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    /// With `other_user`, the client logs in as a different user than the other clients with its
-    /// identifier.
+    /// Creates a client. With `other_user`, it logs in as a different user than the other clients that have
+    /// the same client identifier.
     pub(crate) fn new(scenario: &Scenario, number: ClientNo, other_user: bool) -> Self {
         let spec = scenario.clients[number.index()].clone();
         let work = spec.workload.clone().map(Work::new);
@@ -155,7 +154,7 @@ impl Client {
         }
     }
 
-    /// Executes one step of the script.
+    /// Executes one of the scenario's scripted operations for this client.
     pub(crate) fn act(&mut self, cx: &mut ClientContext<'_>, step: StepId, action: &Action) {
         if !self.up {
             return;
@@ -234,8 +233,8 @@ impl Client {
         self.faults = faults;
     }
 
-    /// Enters the liveness phase: the client starts no new work and stops misbehaving. One client
-    /// for each store has `resumes_session` set. That client connects and stays connected.
+    /// Called when all faults end: the client starts no new work and stops misbehaving. Of the clients that
+    /// share a session store, only the one with `resumes_session` set reconnects and stays connected.
     pub(crate) fn heal(&mut self, cx: &mut ClientContext<'_>, resumes_session: bool) {
         self.healed = true;
         self.spec.conduct.refuse_percent = 0;
@@ -259,12 +258,12 @@ impl Client {
         }
     }
 
-    /// Whether the client's connection owns the store.
+    /// Whether the client's current connection is the latest one to use `store`, which clients may share.
     pub(crate) fn owns(&self, store: &Store) -> bool {
         self.connection.as_ref().is_some_and(|connection| store.owner == Some(connection.conn))
     }
 
-    /// Whether no other client has used the store since this client last connected.
+    /// Whether no other client has used the shared session store since this client last connected.
     fn owned_last(&self, store: &Store) -> bool {
         store.owner == self.last_conn
     }
@@ -297,7 +296,7 @@ impl Client {
 }
 
 impl ClientContext<'_> {
-    /// Reports to the script that `step` has reached `milestone`.
+    /// Reports the progress (`milestone`) of a scripted operation, so that steps waiting for it can start.
     fn reached(&mut self, step: Option<StepId>, milestone: Milestone) {
         if let Some(step) = step {
             self.commands.push(Command::Reached(step, milestone));

@@ -16,7 +16,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// A run is quiescent when its clients have exchanged nothing but pings for this long.
 const QUIET_TIME: Duration = Duration::from_millis(1_500);
-/// The same for a cluster, whose nodes must first reconnect and elect leaders.
+/// How long clients must exchange nothing but pings before a cluster's run counts as quiescent. It allows
+/// time for the nodes to reconnect and elect leaders.
 const QUIET_TIME_OF_CLUSTER: Duration = Duration::from_secs(5);
 const QUIESCENCE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -44,7 +45,7 @@ pub(crate) struct Clients {
     traffic: Traffic,
     /// See [`Environment::closed_loop`].
     closed_loop: BTreeMap<ClientNo, (ClientNo, PublishSpec)>,
-    /// A buffer that is empty between calls.
+    /// A reusable buffer for the commands that a client emits. It is empty between calls.
     commands: Vec<Command>,
 }
 
@@ -109,7 +110,8 @@ impl Clients {
         &self.stores
     }
 
-    /// Gives the first clients the session stores of another run's clients.
+    /// Replaces the first `stores.len()` session stores with those of an earlier run, to continue its
+    /// sessions.
     pub(crate) fn adopt(&mut self, stores: Vec<Store>) {
         self.stores.splice(..stores.len(), stores);
     }
@@ -153,7 +155,7 @@ impl Clients {
         self.drive(transport, number, |client, cx| client.on_end(cx, conn, by));
     }
 
-    /// Applies the start or the end of a fault to the behaviour of its client, if it has one.
+    /// Tells the client that a fault targets, if any, that the fault has started or ended.
     pub(crate) fn on_fault(
         &mut self,
         transport: &mut impl Transport,
@@ -178,7 +180,8 @@ impl Clients {
         }
     }
 
-    /// Restarts all clients, lets one client of each session connect, and starts the quiescence checks.
+    /// Called when all faults end. Restarts crashed clients, lets one client of each session connect, and
+    /// starts the periodic check of whether the run can end.
     pub(crate) fn on_healed(&mut self, transport: &mut impl Transport) {
         for number in self.numbers() {
             let keeps_session = self.session_keeper(number) == number;
@@ -264,8 +267,8 @@ impl Clients {
         }
     }
 
-    /// The client that continues the session of `number` after the heal: the client whose connection owns
-    /// the store, or else the store's first client.
+    /// The client that continues the session of client `number` once all faults have ended. Of the clients
+    /// that share the session, it is the one that is connected to it, or else the first.
     fn session_keeper(&self, number: ClientNo) -> ClientNo {
         let store = self.store_of[number.index()];
         let users = &self.users[store];
@@ -280,8 +283,9 @@ fn publish_times(spec: PublishSpec, times: u32) -> impl FnOnce(&mut Client, &mut
     move |client, cx| (0..times).for_each(|_| client.publish(cx, &spec, None))
 }
 
-/// The index of each client's store. Clients with the same client identifier use the store of the first
-/// such client. A client without an identifier, or with another user's identifier, has its own store.
+/// Maps each client to the index of its session store. Clients with the same client identifier share the
+/// store of the first of them. A client without an identifier, or with another user's identifier, has its own
+/// store.
 fn assign_stores<'a>(scenario: &'a Scenario, other_user_clients: &BTreeSet<ClientNo>) -> Vec<usize> {
     let mut first: BTreeMap<&'a str, usize> = BTreeMap::new();
     let store = |(index, spec): (usize, &'a ClientSpec)| {

@@ -14,7 +14,8 @@ pub(crate) struct ClusterView {
 }
 
 impl ClusterView {
-    /// Aims a fault of a shard's leader at the node that leads now. Other faults are unchanged.
+    /// Converts a fault that targets a shard's leader into a fault of the node that leads the shard now.
+    /// Other faults are returned unchanged.
     pub(crate) fn resolve(&self, kind: &FaultKind) -> FaultKind {
         let leader = |shard, otherwise: &NodeId| self.leaders.get(shard).copied().unwrap_or(*otherwise);
         match kind {
@@ -31,8 +32,8 @@ impl ClusterView {
         }
     }
 
-    /// Whether all members use the newest feature level, and the preferred leaders lead if the scenario
-    /// waits for that.
+    /// Whether all members use the newest feature level and, if the scenario requires it (`until_led`), each
+    /// shard is led by its preferred leader.
     pub(crate) fn is_settled(&self, scenario: &Scenario) -> bool {
         (!scenario.phases.until_led || self.leaders == scenario.leaders())
             && self.directories.values().all(|(level, _)| *level == FeatureLevel::NEWEST)

@@ -1,11 +1,11 @@
-//! Released items that have since been replaced. No other code in the workspace uses them; see
+//! Superseded public items, kept for backward compatibility. No other code in the workspace uses them; see
 //! `docs/compatibility.md`.
 
 use crate::scenario::FaultKind;
 
 impl FaultKind {
-    /// The names of the kinds that release `0726505` had. The length is part of the type, so this
-    /// array cannot grow.
+    /// The names of the fault kinds in release `0726505`. The array's length is part of its public type, so
+    /// newer kinds cannot be added.
     #[doc(hidden)]
     #[deprecated(note = "use `FaultKind::ALL_NAMES`, which includes newer kinds")]
     pub const NAMES: [&str; 43] = [

@@ -100,7 +100,7 @@ pub struct Conductor {
     context: SimContext,
     clients: Clients,
     view: ClusterView,
-    /// The active faults. A fault that targets a leader is resolved to the leader at its start.
+    /// The active faults. A fault that targets a leader is stored with the node that led when it began.
     active: BTreeMap<FaultId, FaultKind>,
     /// The client of each open connection.
     conns: BTreeMap<ConnId, ClientNo>,
@@ -108,7 +108,7 @@ pub struct Conductor {
 }
 
 impl Conductor {
-    /// Starts `scenario` at [`Instant::ZERO`]. With `events`, the events of the trace are kept.
+    /// Starts `scenario` at [`Instant::ZERO`]. If `events` is set, every event of the trace is kept.
     ///
     /// # Panics
     /// If the scenario refers to a client or a node that it does not have.
@@ -133,12 +133,12 @@ impl Conductor {
         self.context.next_at().map(time::to_core)
     }
 
-    /// Whether the run is over: it is quiescent after the heal, or its time is up.
+    /// Whether the run is over: all faults have ended and the clients are idle, or its time is up.
     pub fn is_over(&self) -> bool {
         self.over
     }
 
-    /// Does the work that is due by `now`.
+    /// Runs the client timers, scripted steps and faults due by `now`, and adds their commands to `cues`.
     pub fn advance(&mut self, now: Instant, cues: &mut Vec<Cue>) {
         self.context.advance_to(time::to_engine(now));
         self.over |= self.context.core_now() >= self.scenario.phases.end_at();
@@ -255,7 +255,7 @@ impl Conductor {
     }
 }
 
-/// Turns the clients' socket calls into cues.
+/// Turns the clients' socket calls into commands ([`Cue`]s) for the program that runs the network.
 struct CueTransport<'a> {
     context: &'a mut SimContext,
     conns: &'a mut BTreeMap<ConnId, ClientNo>,

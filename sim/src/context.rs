@@ -1,4 +1,4 @@
-//! The events that the broker's simulation schedules, and the engine's context for them.
+//! The events that the broker's simulation schedules, and the simulation context that queues them.
 
 use crate::history::{ClientNo, What};
 use crate::scenario::StepId;
@@ -14,9 +14,10 @@ pub(crate) type SimContext = Context<SimEvent, What>;
 pub(crate) enum SimEvent {
     Node(NodeEvent),
     Client(ClientEvent),
-    /// The operator's request with this number times out.
+    /// The simulated operator's membership change request with this number times out.
     OperatorTimeout(u64),
-    /// Polls the operator's backup or restore command, unless it has advanced beyond this poll number.
+    /// Polls the operator's backup or restore command. Carries the poll count at the time of scheduling, and
+    /// is ignored if the command has been polled since.
     Backup(u64),
     /// Checks whether the run has become quiescent.
     QuiescenceCheck,
@@ -27,7 +28,7 @@ pub(crate) enum SimEvent {
 pub(crate) enum NodeEvent {
     /// The core handles its queued inputs.
     Turn,
-    /// The core's deadline is due.
+    /// The broker core's next timer is due.
     Wake,
     SyncDone,
     /// Writes that nobody waits for are due to be synced.
@@ -35,9 +36,9 @@ pub(crate) enum NodeEvent {
     /// A node that is short of disk space checks the space again.
     SpaceCheck,
     SnapshotDone,
-    /// The queued requests for message segments have been executed.
+    /// The disk has executed the queued operations on message segments (files of queued messages).
     SegmentsDone,
-    /// The queued reads of message segments have been executed.
+    /// The disk has executed the queued reads of message segments (files of queued messages).
     SegmentsRead,
     /// The credentials of this connection have been verified.
     Authenticated(ConnId),
@@ -52,7 +53,7 @@ pub(crate) enum ClientEvent {
     Step(StepId),
 }
 
-/// Scheduling in the core's time type.
+/// Reads the time and schedules events with the broker core's `Instant` instead of the simulation engine's.
 pub(crate) trait CoreTime {
     fn core_now(&self) -> Instant;
     fn schedule_at(&mut self, at: Instant, event: SimEvent);

@@ -6,8 +6,8 @@ use broker_core::wal::disk::{Disk, DiskError, DiskErrorKind};
 pub use sans_io_sim::disk::{DiskCounters, PowerLoss};
 use sans_io_sim::{disk, rng};
 
-/// A simulated disk. Clones are handles to the same disk: the world keeps one to inject faults
-/// while a log owns another.
+/// A simulated disk. Clones are handles to the same disk: the simulator keeps one to inject faults, while the
+/// WAL owns another.
 #[derive(Clone, Debug)]
 pub struct SimDisk {
     medium: disk::Disk,
@@ -140,7 +140,7 @@ impl Disk for SimDisk {
     }
 }
 
-/// Seeds a generator of the engine from a generator of the core.
+/// Seeds a random number generator of the simulation engine from one of the broker core.
 fn to_engine_rng(rng: &mut Rng) -> rng::Rng {
     rng::Rng::from_seed(rng.next_u64())
 }

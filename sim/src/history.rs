@@ -41,7 +41,7 @@ pub const HEALTH_SAMPLE_PERIOD: Duration = Duration::from_millis(500);
 pub struct ClientNo(pub u32);
 
 impl ClientNo {
-    /// As an index into the scenario's clients.
+    /// The client's number as an index into the scenario's list of clients.
     pub const fn index(self) -> usize {
         self.0 as usize
     }
@@ -53,7 +53,7 @@ impl fmt::Display for ClientNo {
     }
 }
 
-/// A fault of the scenario, identified by its id there.
+/// The id of a fault in the scenario's list of faults.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct FaultId(pub u32);
 
@@ -73,8 +73,8 @@ pub struct History {
 /// A timestamped event.
 #[derive(Clone, Debug, Serialize)]
 pub struct Record {
-    /// The time of the event, in world time. Clients and the network follow world time, but a
-    /// node's own clock may run at another rate.
+    /// The time of the event on the simulator's global clock. Clients and the network follow that clock, but
+    /// a node's own clock may run at another rate.
     pub at: Instant,
     /// The event.
     pub what: What,
@@ -102,7 +102,7 @@ pub enum What {
         /// The party that closed the connection.
         by: Closer,
     },
-    /// A client sent a packet: the network took all of it.
+    /// A client sent a packet: all of its bytes were written to the connection.
     Sent {
         /// The client.
         client: ClientNo,
@@ -154,8 +154,8 @@ pub enum What {
         /// The fault.
         fault: FaultId,
     },
-    /// A node read its log from disk, before it serves clients. The node reports this itself, as
-    /// with [`What::Broker`].
+    /// A starting node has read its WAL from disk, and does not serve clients yet. The record is the node's
+    /// own report, not a client's observation.
     LogRead {
         /// The node.
         node: NodeId,
@@ -217,8 +217,8 @@ pub enum What {
         /// The event.
         event: Event,
     },
-    /// A member's view of its cluster from now on. The member reports it when it has started, and
-    /// at each change.
+    /// A member's current view of the cluster's feature level and members. Recorded when the member starts,
+    /// and at each change.
     Cluster {
         /// The node.
         node: NodeId,
@@ -230,7 +230,7 @@ pub enum What {
     /// The health that a node of a cluster reports from now on. The simulator samples it every
     /// [`HEALTH_SAMPLE_PERIOD`], and records changes.
     Health(Box<Health>),
-    /// The simulator saw a violation in the internal state of the nodes. A run has at most one.
+    /// The simulator found a violated invariant in the nodes' internal state. A run records at most one.
     StateViolation(Box<StateViolation>),
     /// Marks a history from the simulator, whose times are exact: every delay comes from the scenario or from
     /// a timer of the broker. Recorded once, just before [`What::End`].
@@ -242,11 +242,11 @@ pub enum What {
 /// The party that closed a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Closer {
-    /// The client, with or without a DISCONNECT.
+    /// The client closed the connection, with or without a DISCONNECT.
     Client,
-    /// The broker, with a graceful close: all data that it had sent was delivered.
+    /// The broker closed the connection gracefully: all data that it had sent was delivered.
     Broker,
-    /// Neither end: a reset, a crash at either end, or a refused connection.
+    /// Neither end closed the connection: it was reset or refused, or one end crashed.
     Network,
 }
 
@@ -288,7 +288,7 @@ impl History {
         self.records.iter().filter(move |record| record.what.client() == Some(client))
     }
 
-    /// When the safety phase ended, if it did.
+    /// The time at which all faults ended for good, if the run got that far.
     pub fn healed_at(&self) -> Option<Instant> {
         self.records.iter().find(|record| matches!(record.what, What::Healed)).map(|record| record.at)
     }

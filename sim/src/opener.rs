@@ -14,8 +14,8 @@ pub trait Opener {
     /// A message that says why the core cannot start from the recovered data.
     fn open(&self, setup: Setup, recovered: Recovered, now: Instant) -> Result<Box<dyn Broker>, String>;
 
-    /// Opens a core that behaves like a binary whose newest feature level is `program`. An opener
-    /// without feature levels ignores `program`.
+    /// Opens a broker core that emulates an older version, whose newest feature level is `program`.
+    /// Implementations that have no feature levels ignore `program`.
     ///
     /// # Errors
     /// As [`Opener::open`].
@@ -45,7 +45,7 @@ pub trait Opener {
         Err("this core does not support federation".to_owned())
     }
 
-    /// Like [`Opener::open_as`], with the shard key for a new cluster.
+    /// Like [`Opener::open_as`], and also sets the topic levels by which a new cluster selects a shard.
     #[doc(hidden)]
     fn open_with_key(
         &self,

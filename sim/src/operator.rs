@@ -20,7 +20,8 @@ pub(crate) struct Operator {
 }
 
 impl Operator {
-    /// Queues the change that a fault calls for, if any. Returns whether to send a request now.
+    /// Queues the membership change, if any, that the start or the end of this fault requires. Returns
+    /// whether the operator should send a request now.
     pub(crate) fn on_fault(&mut self, kind: &FaultKind, phase: FaultPhase) -> bool {
         let change = match (phase, kind) {
             (FaultPhase::Started, &FaultKind::Join { node }) => {
@@ -39,7 +40,7 @@ impl Operator {
         self.pending.len() == 1
     }
 
-    /// Creates a new request for the change in progress. Returns its number too.
+    /// Creates the next request for the membership change in progress, and returns it with its number.
     pub(crate) fn next_request(&mut self) -> Option<(u64, Input)> {
         let change = self.pending.front()?.clone();
         self.request += 1;
@@ -51,7 +52,7 @@ impl Operator {
         !self.pending.is_empty() && self.request == request
     }
 
-    /// Completes the change in progress. A refused change is not repeated.
+    /// Removes the current membership change from the queue. The operator does not retry a refused change.
     pub(crate) fn complete(&mut self) {
         self.pending.pop_front();
     }

@@ -145,7 +145,7 @@ pub fn run(scenario: &Scenario, opener: &dyn Opener, options: RunOptions) -> Out
     simulate(scenario, opener, options, Extras::default()).0
 }
 
-/// A run, with the scenario that replays it and the markers that it reached.
+/// A run's outcome, with the scenario that replays it and the instrumented code locations that it reached.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct ObservedRun {
@@ -153,18 +153,18 @@ pub struct ObservedRun {
     pub scenario: Scenario,
     /// The result.
     pub outcome: Outcome,
-    /// The markers and buggify points that the run reached.
+    /// The coverage markers and fault injection (buggify) points in the broker that the run reached.
     pub reach: Reach,
 }
 
-/// Like [`run`], and counts the markers.
+/// Like [`run`], and also counts how often the broker reaches each `marker!` in its code.
 pub fn run_observed(scenario: Scenario, opener: &dyn Opener, options: RunOptions) -> ObservedRun {
     let (outcome, reach, _) = simulate(&scenario, opener, options, Extras::default());
     ObservedRun { scenario, outcome, reach }
 }
 
-/// Like [`run_observed`], with a nemesis that adds faults to the scenario while it runs. The faults depend
-/// only on the scenario and the cores.
+/// Like [`run_observed`], with a nemesis that adds faults to the scenario while it runs. The added faults are
+/// deterministic: they depend only on the scenario and the broker code.
 pub fn run_guided(mut scenario: Scenario, opener: &dyn Opener, options: RunOptions) -> ObservedRun {
     let nemesis = Nemesis::new(&mut scenario);
     let (outcome, reach, injected) =
@@ -173,7 +173,8 @@ pub fn run_guided(mut scenario: Scenario, opener: &dyn Opener, options: RunOptio
     ObservedRun { scenario, outcome, reach }
 }
 
-/// Like [`run`], and passes the probes of all cores to `observer`. The probes do not change the run.
+/// Like [`run`], and passes the diagnostic events (probes) of all broker cores to `observer`. Observing them
+/// does not change the run.
 pub fn run_probed(
     scenario: &Scenario,
     opener: &dyn Opener,
@@ -203,11 +204,12 @@ struct Extras<'a> {
     hooks: Rc<CoreHooks>,
     /// The file that the run restores.
     backup: Option<Vec<u8>>,
-    /// The session stores with which the first clients start.
+    /// Session stores from an earlier run, which the clients at the same indices start with.
     stores: Vec<Store>,
 }
 
-/// Returns the outcome, the markers and buggify points that were reached, and the faults of the nemesis.
+/// Runs `scenario`. Returns the outcome, the coverage markers and fault injection (buggify) points that the
+/// broker reached, and the faults that the nemesis added.
 fn simulate(
     scenario: &Scenario,
     opener: &dyn Opener,

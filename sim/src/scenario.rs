@@ -79,7 +79,7 @@ pub enum Architecture {
 pub struct Topology {
     /// The nodes. [`Architecture::Centralized`] uses only the first one.
     pub nodes: Vec<NodeSpec>,
-    /// The latency between clients and nodes in each direction. It is drawn for each chunk.
+    /// The one-way latency between clients and nodes. It is drawn anew for each chunk of bytes sent.
     pub latency_us: Span,
     /// The network between nodes.
     pub peers: LinkConfig,
@@ -140,14 +140,14 @@ impl Default for NodeSpec {
     }
 }
 
-/// The durations of the safety phase and the liveness phase.
+/// The durations of a run's safety phase (with faults) and liveness phase (after all faults have ended).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Phases {
     /// The length of the safety phase in milliseconds. Faults and workloads run in this phase. At
     /// its end, all faults heal.
     pub safety_ms: u64,
-    /// The maximum length of the liveness phase in milliseconds: pending work must complete within
-    /// this time after the heal. The run ends earlier if all clients are quiescent.
+    /// The maximum length of the liveness phase in milliseconds: pending work must complete within this time
+    /// after all faults have ended. The run ends earlier if all clients are quiescent.
     pub liveness_ms: u64,
     /// Whether the run may end early only once each shard has its preferred leader ([`Scenario::leaders`]).
     #[serde(default)]
@@ -271,7 +271,7 @@ impl Scenario {
         Ok(())
     }
 
-    /// The faults that are injected. A fault that would begin at or after the heal is skipped.
+    /// The faults that are injected: those that begin before the safety phase ends.
     pub fn faults_that_happen(&self) -> impl Iterator<Item = &Fault> {
         let heal_at = self.phases.heal_at();
         self.faults.iter().filter(move |fault| fault.from < heal_at)
@@ -302,8 +302,8 @@ impl Scenario {
         }
     }
 
-    /// The preferred leader of each Raft group, including the group that holds the directory. Valid
-    /// only while the members are the founding members. Empty if the nodes elect no leaders.
+    /// The preferred leader of each Raft group, including the meta group. The result holds only until the
+    /// membership first changes. Empty if the nodes elect no leaders.
     pub fn leaders(&self) -> BTreeMap<ShardId, NodeId> {
         if !self.has_leaders() {
             return BTreeMap::new();

@@ -17,7 +17,7 @@ pub(crate) struct Script {
 }
 
 impl Script {
-    /// Schedules the steps that have a time. The others wait for their events.
+    /// Schedules the steps that run at a fixed time, and stores the steps that an event triggers.
     pub(crate) fn begin(scenario: &Scenario, context: &mut SimContext) -> Self {
         let mut script = Script::default();
         for step in &scenario.steps {

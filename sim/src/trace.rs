@@ -1,4 +1,4 @@
-//! An event of the trace, in the core's time.
+//! The trace event type, with its timestamp converted to the broker core's `Instant`.
 
 use crate::time;
 use broker_core::time::Instant;

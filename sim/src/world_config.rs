@@ -35,12 +35,12 @@ pub(crate) fn world_config(scenario: &Scenario) -> WorldConfig {
     config.faults = scenario.faults_that_happen().map(schedule).collect();
     config.heal_at = time::to_engine(scenario.phases.heal_at());
     config.end_at = time::to_engine(scenario.phases.end_at());
-    // The rate of events grows with the workload, so only their total is bounded.
+    // Disable the limit on events per second, which a heavy workload could exceed. The total stays limited.
     config.events_per_second_max = u64::MAX;
     config
 }
 
-/// The part of a fault that the engine carries out.
+/// Converts a fault of the scenario into the fault that the simulation engine injects.
 pub(crate) fn engine_fault(scenario: &Scenario, kind: &FaultKind) -> fault::Fault {
     kind.to_engine(|node| engine_node(scenario, node))
 }
@@ -56,7 +56,7 @@ pub(crate) fn engine_node(scenario: &Scenario, node: NodeId) -> Node {
 
 /// The scenario's fault with this id.
 pub(crate) fn fault_kind(scenario: &Scenario, id: FaultId) -> &FaultKind {
-    // Unless a shrinker has removed some faults, the id is the index.
+    // A fault's id equals its index, unless faults were removed to minimize a failing scenario.
     let at_index = scenario.faults.get(id.0 as usize).filter(|fault| fault.id.0 == id.0);
     let fault = at_index.or_else(|| scenario.faults.iter().find(|fault| fault.id.0 == id.0));
     &fault.expect("the engine has only the faults of the scenario").kind

@@ -40,8 +40,7 @@ fn ends_quiescent(history: &History) -> bool {
 fn a_node_recovers_from_torn_tails_after_power_losses() {
     let mut torn = 0;
     for seed in 0..40 {
-        // A record can be torn only while it is being written. On a slow disk, that is true for
-        // many records at any moment.
+        // A record can be torn only while it is being written. A slow disk keeps many records in that state.
         let slow = (1_500, 2_000, FaultKind::SlowSync { node: NODE, extra_ms: 50 });
         let (_, outcome) =
             run_with_faults(seed, vec![slow, (2_000, 2_300, FaultKind::PowerLoss { node: NODE })]);
@@ -56,7 +55,8 @@ fn bit_rot_is_detected_or_harmless() {
     let (mut refused, mut recovered) = (0, 0);
     for seed in 0..40 {
         let (_, outcome) = run_with_fault(seed, 3_000, 3_200, FaultKind::BitRot { node: NODE, bits: 3 });
-        // Damage to the log is found at startup, and damage to a message segment when it is read.
+        // A node detects a damaged WAL at startup, and a damaged file of queued messages when it reads the
+        // file.
         let is_detection = |what: &What| {
             matches!(
                 what,

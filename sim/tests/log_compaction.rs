@@ -21,7 +21,7 @@ const MESSAGES: u32 = 1_600;
 const PAYLOAD_BYTES: u32 = 50_000;
 const PAUSE_MS: u64 = 20;
 
-/// The data that a member has written, and the part that it must retain.
+/// The WAL and snapshot bytes that a member has written, and the WAL records that it cannot delete yet.
 #[derive(Debug, Default)]
 struct Written {
     log_bytes: u64,

@@ -1,4 +1,5 @@
-//! Guided runs, markers and buggify points.
+//! Tests of the nemesis, which injects faults when the broker reaches marked locations in its code, and of
+//! the broker's fault injection (buggify) points.
 
 use crate::support::random_scenario::random_scenario;
 use broker_core::event::Event;

@@ -37,9 +37,9 @@ fn by_link(log: &Log) -> BTreeMap<(NodeId, u32, NodeId), Vec<&Entry>> {
     links
 }
 
-/// Asserts the link invariants. `Up` and `Down` alternate, and frames arrive only while the link is
-/// up. The frames of one such period belong to a single connection of the sender, begin with its
-/// first frame and have no gaps. No connection of the sender spans two periods.
+/// Asserts the link invariants. `Up` and `Down` alternate, and frames arrive only while the link is up. The
+/// frames between an `Up` and the next `Down` come from one connection of the sender, begin with its first
+/// frame and have no gaps. No frame of that connection arrives after the `Down`.
 fn assert_in_order(seed: u64, log: &Log) {
     for ((node, epoch, peer), entries) in by_link(log) {
         let about = format!("seed {seed}: node {node}, boot {epoch}, from node {peer}");
@@ -73,7 +73,7 @@ fn assert_in_order(seed: u64, log: &Log) {
     }
 }
 
-/// The world times at which `node` saw its link to `peer` go down.
+/// The times, on the simulator's global clock, at which `node` saw its link to `peer` go down.
 fn downs(outcome: &Outcome, node: u32, peer: u32) -> Vec<Instant> {
     let records = outcome.history.records.iter();
     let matching = records.filter(|record| {
@@ -82,7 +82,7 @@ fn downs(outcome: &Outcome, node: u32, peer: u32) -> Vec<Instant> {
     matching.map(|record| record.at).collect()
 }
 
-/// The world times at which `node` saw its link to `peer` come up.
+/// The times, on the simulator's global clock, at which `node` saw its link to `peer` come up.
 fn ups(outcome: &Outcome, node: u32, peer: u32) -> Vec<Instant> {
     let records = outcome.history.records.iter();
     let matching = records.filter(|record| {
@@ -99,9 +99,9 @@ fn all_nodes_connect_and_frames_keep_their_order() {
         let scenario = cluster(seed, 5);
         let (outcome, log) = simulate(&scenario);
         assert_in_order(seed, &log);
-        assert_eq!(by_link(&log).len(), 20, "seed {seed}: five nodes have twenty ends of links");
+        assert_eq!(by_link(&log).len(), 20, "seed {seed}: each of five nodes must have four peers");
         for ((node, _, peer), entries) in by_link(&log) {
-            assert_eq!(ups(&outcome, node.0, peer.0).len(), 1, "seed {seed}: a healthy link is made once");
+            assert_eq!(ups(&outcome, node.0, peer.0).len(), 1, "seed {seed}: a healthy link comes up once");
             assert!(entries.len() > 300, "seed {seed}: node {node} received {} from {peer}", entries.len());
         }
         assert!(log.setups.iter().all(|setup| setup.founders.len() == 5 && setup.shards == 4));
@@ -134,7 +134,7 @@ fn a_killed_process_is_detected_at_once_and_reconnects() {
             let again = ups(&outcome, peer, 2)[1];
             assert!(again <= Instant::from_millis(4_200), "seed {seed}: reconnected at {again:?}");
         }
-        assert!(downs(&outcome, 1, 3).is_empty(), "seed {seed}: the others keep their link");
+        assert!(downs(&outcome, 1, 3).is_empty(), "seed {seed}: nodes 1 and 3 must keep their link");
     }
 }
 

@@ -1,5 +1,4 @@
-//! Receive Maximum of clients: deliveries that began under a large window complete under a small
-//! one.
+//! Tests that deliveries complete when a session resumes with a smaller Receive Maximum than they began with.
 
 use broker_core::time::Instant;
 use sim::history::{ClientNo, Packet, Qos, Subscription, Tag, Version, What};

@@ -40,7 +40,7 @@ fn assert_serves(mut scenario: Scenario, at_ms: u64) -> Outcome {
     outcome
 }
 
-/// For each group that has changed, the nodes that gained a replica minus those that lost one.
+/// The net change in the number of replicas of each Raft group whose replicas have changed.
 fn growth(outcome: &Outcome) -> Vec<i32> {
     let mut changes: BTreeMap<ShardId, i32> = BTreeMap::new();
     for (_, _, event) in outcome.history.events() {
@@ -67,7 +67,7 @@ fn after_raising_the_count_to_five_any_two_nodes_may_fail() {
     for (seed, failed) in (0..).zip([[2, 3], [2, 4], [2, 5], [3, 4], [3, 5], [4, 5]]) {
         let mut scenario = cluster(seed, 5, 3);
         at(&mut scenario, 3_000, FaultKind::SetReplicas { replicas: 5 });
-        // The change survives a restart of the whole cluster halfway.
+        // Restart the whole cluster while the replica count is changing. The change must still complete.
         for node in (1..=5).map(NodeId) {
             scenario.fault(3_800, 4_000, FaultKind::PowerLoss { node });
         }

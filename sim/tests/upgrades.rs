@@ -35,8 +35,8 @@ impl Opener for RecordingOpener {
     }
 }
 
-/// The starts of a single node under these faults: the time in milliseconds, and whether the
-/// current binary was started.
+/// Runs a single node under these faults. Returns the time of each process start in milliseconds, and whether
+/// it used the current binary.
 fn starts(faults: &[(u64, u64, FaultKind)]) -> (Vec<(u64, bool)>, Outcome) {
     let mut scenario = Scenario::single_node("upgrade", 1);
     for (from_ms, until_ms, kind) in faults {

@@ -11,7 +11,7 @@ fn is_crash(error: &WalError) -> bool {
     matches!(error, WalError::Disk(disk) if disk.kind == DiskErrorKind::Crashed)
 }
 
-/// Opens the log, and uses it until the end or the crash. Returns false if it crashed.
+/// Opens the WAL, and runs a workload until it completes or the disk crashes. Returns false after a crash.
 fn run_until_crash(disk: &SimDisk, model: &mut Model, rng: &mut Rng, rounds: u64) -> bool {
     match open(disk, model).and_then(|mut wal| run_workload(&mut wal, model, rng, rounds)) {
         Ok(()) => true,
@@ -35,8 +35,8 @@ fn a_crash_at_any_call_loses_nothing_that_was_synced() {
             let (disk, mut model) = (disk.copy(), model.clone());
             let mut rng = root.fork(&format!("survival {crash_at} {survival}"));
             restart(&disk, &mut rng, survival < 3);
-            // The second process crashes early, often during recovery. So does the third, which
-            // checks the state that the second left.
+            // Restart twice more, and crash early each time, often during recovery. Each recovery checks the
+            // state that the previous crash left.
             for _ in 0..2 {
                 disk.crash_after_ops(rng.below(30));
                 run_until_crash(&disk, &mut model, &mut rng, 8);
@@ -69,7 +69,7 @@ fn a_log_survives_repeated_crashes() {
             }
             if let Ok(mut wal) = opened {
                 coverage.torn_tails += u64::from(wal.report().torn.is_some());
-                // The crash interrupts the log sooner or later. Until then, the log works.
+                // The only error that the workload may get from the WAL is the injected crash.
                 if let Err(error) = run_workload(&mut wal, &mut model, &mut rng, 40) {
                     assert!(is_crash(&error), "{error}");
                 }
@@ -86,7 +86,7 @@ fn a_log_survives_repeated_crashes() {
         open(&disk, &mut model).unwrap();
         coverage.records += model.last();
     }
-    // Check that the run covered what this test is about.
+    // Check that the runs produced enough torn writes, kills and records for the test to be meaningful.
     assert!(coverage.torn_tails > 100 && coverage.kills > 100, "{coverage:?}");
     assert!(
         coverage.sectors_torn > 100 && coverage.names_undone > 100 && coverage.records > 10_000,

@@ -45,7 +45,7 @@ fn a_preallocated_segment_is_used_for_the_next_rollover() {
     let longer = WalOptions { segment_bytes: 8192, ..OPTIONS };
     Wal::open(disk.clone(), longer).unwrap();
     let kept: Vec<String> = image(&disk).into_keys().collect();
-    assert_eq!(kept[0], "spare-0000000000000003", "a spare of another length becomes the reserve file");
+    assert_eq!(kept[0], "spare-0000000000000003", "a spare segment of the old size must be kept");
     assert_eq!(kept[1..], names);
 }
 
@@ -100,7 +100,7 @@ fn a_discarded_tail_is_fully_zeroed_in_a_long_segment() {
     let mut model = Model::default();
     let (mut wal, _) = Wal::open(disk.clone(), options).unwrap();
     append(&mut wal, &mut model, 5, 40_000);
-    // The first record never reached the disk.
+    // Corrupt the first record, as if its write had never reached the disk.
     assert!(disk.rot(name, 600, 0xff));
     let (wal, recovered) = Wal::open(disk.clone(), options).unwrap();
     assert_eq!((wal.last_lsn(), recovered.records.len()), (Lsn(0), 0));
@@ -139,8 +139,8 @@ fn rot_anywhere_in_a_closed_log_is_refused_or_harmless() {
         for offset in (0..content.len()).step_by(3) {
             let (rotten, mut model) = (disk.copy(), model.clone());
             assert!(rotten.rot(&name, offset as u64, 1 << (offset % 8)));
-            // Only padding and unused space may rot without harm. If the log opens, `open` checks
-            // that nothing else was damaged.
+            // A bit flip is harmless only in padding or unused space. If the WAL still opens, `open` checks
+            // that the recovered data is intact.
             if open(&rotten.copy(), &mut model).is_err() {
                 refused(&rotten);
                 refusals += 1;
@@ -177,7 +177,7 @@ fn a_later_record_that_survived_an_earlier_one_is_no_damage_when_neither_was_syn
     append(&mut wal, &mut model, 1, 400);
     sync(&mut wal, &mut model);
     append(&mut wal, &mut model, 4, 600);
-    // The sector of the first unsynced record never reached the disk, but the later sectors did.
+    // Simulate a crash in which the first unsynced record's sector was lost, but later sectors were written.
     assert!(disk.rot("wal-0000000000000001", 1030, 0xff));
     let mut wal = open(&disk, &mut model).unwrap();
     let report = wal.report().to_string();
@@ -231,8 +231,7 @@ fn an_unreadable_snapshot_is_replaced_by_the_one_before_and_the_records_after_it
         let mut wal = open(&disk, &mut model).unwrap();
         assert_eq!(wal.report().unreadable[0].file, names[1]);
         assert_eq!(wal.report().records, 11);
-        // The next snapshot takes the place of the unreadable one. The readable one is kept beside
-        // it.
+        // The next snapshot replaces the unreadable snapshot. The older, readable snapshot is kept.
         append(&mut wal, &mut model, 10, 500);
         wal.store_snapshot(&model.snapshot(model.last())).unwrap();
         let left: Vec<String> =
@@ -256,7 +255,7 @@ fn a_snapshot_proves_that_the_records_it_covers_were_synced() {
     append(&mut wal, &mut model, 3, 100);
     wal.store_snapshot(&model.snapshot(3)).unwrap();
     assert_eq!(wal.durable_lsn(), Lsn(3), "the records are synced before the snapshot");
-    // This is the last record. After its sync, nothing more was written to the log itself.
+    // Corrupt the last record. No later WAL write shows that it was synced; only the snapshot does.
     assert!(disk.rot("wal-0000000000000001", 512 + 2 * 136 + 100, 1));
     let error = refused(&disk).to_string();
     assert!(error.contains("record 3 at byte 784 is unreadable, although all records up to 3"), "{error}");
@@ -441,8 +440,8 @@ fn records_recovered_after_a_failed_sync_are_durable() {
         drop(wal);
         disk.set_syncs_fail(false);
         disk.process_crash();
-        // The page cache still holds data that the operating system will never write. Once recovery
-        // has returned such data, the data must be durable.
+        // After the failed sync, the page cache holds records that the operating system will never write. If
+        // recovery returns them, it must make them durable, so they must survive the power loss below.
         let wal = open(&disk, &mut model).unwrap();
         forgotten += u64::from(wal.report().records > 0);
         drop(wal);

@@ -116,7 +116,7 @@ fn run_workload(
         }
         model.durable = model.durable.max(wal.durable_lsn().0);
     }
-    // Space is available again. All queued writes must succeed, with no help except `prepare`.
+    // Free the disk. One call to `prepare` must be enough for all queued writes to succeed.
     disk.disk.set_capacity(None);
     disk.bytes_left.set(usize::MAX);
     wal.prepare()?;
@@ -192,7 +192,7 @@ fn a_small_snapshot_fits_after_the_log_has_used_half_of_the_reserve_file() {
     disk.set_capacity(Some(CAPACITY_BYTES));
     let mut model = Model::default();
     let mut wal = open(&disk, &mut model).unwrap();
-    // The reserve file is as long as four segments.
+    // Fill the disk until half of the WAL's emergency reserve, which is four segments long, is used.
     while wal.disk_space().bytes > 2 * OPTIONS.segment_bytes {
         append(&mut wal, &mut model, 1, 100);
     }

@@ -1,4 +1,4 @@
-//! Runs the core's backup and restore clients, which are futures, in simulated time.
+//! Runs the client side of backup and restore in simulated time, by polling the core crate's futures.
 
 use crate::history::BackupEvent;
 use broker_core::internal::backup::{
@@ -20,14 +20,14 @@ const RETRY_DELAY_MS: Span = Span { min: 20, max: 500 };
 /// The result of a request.
 pub(crate) type Response = Result<BackupResponse, CallError>;
 
-/// The command's future. A backup results in its file.
+/// The future that performs a backup or a restore. A backup returns the bytes of the backup file.
 type Task = Pin<Box<dyn Future<Output = Result<Vec<u8>, BackupError>>>>;
 
-/// The next step of a command.
+/// The action that the simulator must take next for a running backup or restore command.
 pub(crate) enum Action {
     /// Submit `request` at the node with this index. Poll again after the response or the timeout.
     Call { node: usize, request: BackupRequest, timeout: Duration },
-    /// Record the event, and poll again after the delay.
+    /// Record the event in the history, and poll the command again after the delay.
     Wait(BackupEvent, Duration),
     /// The command has ended.
     Done(Result<Vec<u8>, BackupError>),
@@ -44,15 +44,15 @@ pub(crate) struct BackupCommand {
     nodes: usize,
     /// The index of the node that gets the requests. Each failure moves on to the next node.
     node: usize,
-    /// The number of polls. Responses and timers of earlier polls are stale.
+    /// How often the command has been polled. A response or timer from an earlier poll is ignored.
     step: u64,
     /// The poll counts (values of `step`) at which the restore command is killed and started again.
     interruptions: Vec<u64>,
-    /// The number of further responses that can be lost after their requests have taken effect.
+    /// How many more responses the simulator may drop after a node has executed the request.
     losses_left: u64,
 }
 
-/// The values that a task exchanges with its [`BackupCommand`].
+/// The values that the backup or restore future exchanges with the [`BackupCommand`] that polls it.
 struct Mailbox {
     wall: WallTime,
     request: Option<Result<BackupRequest, CallError>>,
@@ -60,7 +60,7 @@ struct Mailbox {
 }
 
 impl BackupCommand {
-    /// A restore of `input`, or else a backup, of a cluster with this number of nodes.
+    /// Creates a command that restores `input`, or takes a backup if it is `None`, on `nodes` nodes.
     pub(crate) fn new(seed: u64, nodes: usize, input: Option<Vec<u8>>) -> Self {
         let mut rng = RngStream::new(seed, if input.is_some() { "restore" } else { "backup" });
         let mailbox = Mailbox { wall: WallTime::from_millis(0), request: None, response: None };
@@ -80,7 +80,7 @@ impl BackupCommand {
         }
     }
 
-    /// The number that identifies the latest action.
+    /// How often the command has been polled. The count identifies its latest request or timer.
     pub(crate) fn step(&self) -> u64 {
         self.step
     }
@@ -95,7 +95,8 @@ impl BackupCommand {
         self.rng.micros(self.latency_us)
     }
 
-    /// Runs the command until it has to wait. A request without a response has timed out.
+    /// Runs the command until it has to wait. If no response to its last request has been stored, that
+    /// request fails with a timeout.
     pub(crate) fn poll(&mut self, wall: WallTime) -> Action {
         self.step += 1;
         self.mailbox.borrow_mut().wall = wall;
@@ -107,7 +108,7 @@ impl BackupCommand {
             return Action::Done(result);
         }
         let request = self.mailbox.borrow_mut().request.take();
-        match request.expect("a task waits only for a response or a retry") {
+        match request.expect("a pending backup future has a request or an error") {
             Ok(request) => Action::Call { node: self.node, request, timeout: REQUEST_TIMEOUT },
             Err(error) => self.wait(BackupEvent::Retried(error.to_string())),
         }
@@ -119,7 +120,7 @@ impl BackupCommand {
     }
 }
 
-/// A restore of `input`, or else a backup with this `id`.
+/// Creates the future that restores `input`, or takes a backup with this `id` if `input` is `None`.
 fn task(mailbox: &Rc<RefCell<Mailbox>>, input: Option<Rc<[u8]>>, id: u64) -> Task {
     let mut cluster = Connection(mailbox.clone());
     Box::pin(async move {
@@ -138,11 +139,12 @@ fn task(mailbox: &Rc<RefCell<Mailbox>>, input: Option<Rc<[u8]>>, id: u64) -> Tas
     })
 }
 
-/// The task's side of the mailbox.
+/// The future's simulated connection to the cluster. Requests and responses pass through a [`Mailbox`].
 struct Connection(Rc<RefCell<Mailbox>>);
 
 impl Connection {
-    /// Posts a request, or the error that precedes a retry, and yields until the next poll.
+    /// Hands the simulator a request to send, or an error to record before a retry. Yields until the next
+    /// poll.
     async fn post(&self, request: Result<BackupRequest, CallError>) -> Option<Response> {
         let mut request = Some(request);
         poll_fn(|_| {
@@ -161,7 +163,7 @@ impl Cluster for Connection {
         self.post(Ok(request)).await.unwrap_or_else(timed_out)
     }
 
-    // Users and access rules are part of the scenario, and not of the nodes' state.
+    // Exports no settings: in a simulation, the scenario defines users and access rules, not the nodes.
     async fn export_settings(&mut self) -> Result<SettingsEntries, CallError> {
         Ok(Vec::new())
     }

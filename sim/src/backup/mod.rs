@@ -18,7 +18,7 @@ use broker_core::time::Instant;
 pub(crate) struct Backup {
     /// The running command.
     pub(crate) command: Option<BackupCommand>,
-    /// The fault that started the command, and its time. A run has at most one backup.
+    /// The `FaultKind::Backup` that started the command, and the start time. A run has at most one backup.
     pub(crate) started: Option<(FaultKind, Instant)>,
     /// The file that this run restores. `None` if the run takes a backup.
     pub(crate) input: Option<Vec<u8>>,

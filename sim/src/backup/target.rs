@@ -14,17 +14,19 @@ use broker_core::ids::NodeId;
 use broker_core::time::Instant;
 use std::collections::BTreeSet;
 
-/// The time from the end of the faults to the first client, within which the restore must complete.
+/// The time allowed for the restore to complete. It runs from the end of all faults until the first client
+/// connects.
 const RECOVERY_MS: u64 = 20_000;
-/// The interval between the stages after the restore: the reader of retained messages, the source's clients,
-/// the probe publishes and the heal.
+/// The interval between the stages that follow a restore: a client reads the retained messages, the original
+/// clients reconnect, a test message is published to each topic, and the liveness phase begins.
 const STAGE_MS: u64 = 2_000;
 
-/// The scenario of the cluster into which `backup`, a fault of `source`, is restored. It starts when `source`
-/// has ended at `ended`. The restore has the same start offset as the backup, and meets the same faults.
+/// Builds the scenario of the new cluster into which the backup of the `source` run is restored. Its wall
+/// clock continues from `ended`, the end of that run. The restore starts at the same time into its run as the
+/// backup did, and suffers the same faults.
 pub(crate) fn target_scenario(source: &Scenario, backup: &FaultKind, ended: Instant) -> Scenario {
     let FaultKind::Backup { nodes, shards, replicas } = *backup else {
-        unreachable!("only a backup has a target")
+        unreachable!("only a `Backup` fault describes a cluster to restore into")
     };
     let ids: Vec<NodeId> = (1..=nodes.into()).map(NodeId).collect();
     let first = &source.topology.nodes[0];
@@ -71,8 +73,8 @@ pub(crate) fn target_scenario(source: &Scenario, backup: &FaultKind, ended: Inst
     target
 }
 
-/// Whether the fault is repeated in a restore target with this many nodes. Only faults that heal and lose no
-/// synced data are repeated.
+/// Whether a fault of the original run is also injected into the cluster of `nodes` nodes that restores the
+/// backup. Only temporary faults that lose no synced data are injected again.
 fn is_repeated(kind: &FaultKind, nodes: u8) -> bool {
     let is_of_a_node = matches!(
         kind,

@@ -28,7 +28,7 @@ pub(super) struct OpenConnection {
     pub(super) is_accepted: bool,
     /// The progress of enhanced authentication. `None` if the client sent a password.
     pub(super) auth: Option<AuthState>,
-    /// The step that opened the connection.
+    /// The scripted step of the scenario that opened the connection, if any.
     pub(super) step: Option<StepId>,
     /// The broker's Receive Maximum: how many QoS 1 and 2 publishes it accepts at once.
     pub(super) receive_max: u16,
@@ -38,8 +38,8 @@ pub(super) struct OpenConnection {
     pub(super) requests: BTreeMap<u16, Request>,
     /// The client closes the connection at this time unless CONNACK or PINGRESP arrives first.
     pub(super) response_deadline: Option<Instant>,
-    /// The client closes the connection at this time unconditionally. It has sent garbage, which
-    /// the broker may parse as the start of a packet and then wait for the rest.
+    /// When the client closes the connection after it has sent malformed bytes on purpose. The broker may
+    /// never close it, because it may take the bytes for the start of a packet and wait for the rest.
     pub(super) garbage_deadline: Option<Instant>,
     ping_every: Option<Duration>,
     last_sent: Instant,

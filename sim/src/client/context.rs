@@ -1,4 +1,4 @@
-//! The environment of a client, and the commands that the client gives to it.
+//! The resources that a simulated client borrows, and the commands that it gives to the simulated network.
 
 use super::store::Store;
 use crate::context::{CoreTime, SimContext};
@@ -9,14 +9,14 @@ use broker_core::ids::ConnId;
 use broker_core::time::{Duration, Instant};
 use bytes::Bytes;
 
-/// A client's command to the network, or its report to the script.
+/// A client's command to the network, or a progress report that may trigger scripted steps.
 #[derive(Debug)]
 pub(crate) enum Command {
     Open(ConnId),
     Write(ConnId, Bytes),
     /// Closes a connection: gracefully if the flag is true, otherwise with a reset.
     Close(ConnId, bool),
-    /// A step has reached a milestone.
+    /// A scripted operation has progressed: its packet was sent, or an acknowledgement arrived.
     Reached(StepId, Milestone),
     /// The client has received this many PUBLISH packets in total.
     Received(u32),
@@ -27,7 +27,7 @@ pub(crate) enum Command {
 pub(crate) struct ClientFaults {
     /// The client is suspended.
     pub(super) stalled: bool,
-    /// The extra delay of its acknowledgements.
+    /// The extra delay before the client sends each acknowledgement.
     pub(super) ack_delay: Duration,
     /// The client sends no acknowledgements.
     pub(super) withholds_acks: bool,
@@ -58,7 +58,7 @@ pub(crate) struct Traffic {
     pub(crate) connections: u64,
     /// The time of the latest packet, other than pings and the nodes' `$SYS` reports.
     pub(crate) last_packet_at: Instant,
-    /// Present in a measured run.
+    /// The messages that the clients' applications produced. `None` unless the run measures performance.
     pub(crate) readings: Option<Vec<Reading>>,
 }
 

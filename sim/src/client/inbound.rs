@@ -8,12 +8,12 @@ use crate::scenario::Milestone;
 use broker_core::ids::ConnId;
 use broker_core::time::Duration;
 
-/// Implementation specific error: the reason with which a client refuses a message.
+/// The MQTT reason code "Implementation specific error", with which a client refuses a message.
 const REFUSED: u8 = 0x83;
 /// Server busy, Server shutting down, Use another server, Server moved. These reason codes make the
 /// client fail over to another node.
 const REDIRECT_REASONS: [u8; 4] = [0x89, 0x8b, 0x9c, 0x9d];
-/// Packet Identifier not found.
+/// The MQTT reason code "Packet Identifier not found".
 const UNKNOWN_ID: u8 = 0x92;
 /// The reason code of an AUTH with a challenge or a response.
 const CONTINUE_AUTHENTICATION: u8 = 0x18;
@@ -29,7 +29,7 @@ impl Client {
             Some(connection) if connection.conn == conn => connection.reader.push(bytes),
             _ => return,
         }
-        // Each packet may end the connection.
+        // Handling a packet may close the connection, so look the connection up again for each packet.
         while let Some(connection) = self.connection.as_mut().filter(|connection| connection.conn == conn) {
             match connection.reader.next() {
                 Ok(Some(packet)) => self.on_packet(cx, conn, packet),
@@ -42,7 +42,7 @@ impl Client {
         }
     }
 
-    /// Reads from a superseded connection. Only the broker's DISCONNECT is recorded.
+    /// Reads from an old connection that the client has replaced. Only the broker's DISCONNECT is recorded.
     fn read_superseded(&mut self, cx: &mut ClientContext<'_>, conn: ConnId) {
         while let Some(old) = self.superseded.get_mut(&conn) {
             match old.reader.next() {

@@ -7,7 +7,7 @@ use crate::scenario::{CleanStart, Milestone, Roams, StepId};
 use broker_core::ids::NodeId;
 use broker_core::time::Duration;
 
-/// After the heal, the time after which a pipelining client gives up a node that sends no CONNACK.
+/// The CONNACK timeout, once all faults have ended, of a client that sends without waiting for CONNACK.
 const HEALED_PIPELINING_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Client {
@@ -139,8 +139,9 @@ impl Client {
         };
         cx.commands.push(Command::Close(connection.conn, in_order));
         cx.record(What::Closed { client: self.number, conn: connection.conn, by });
-        // Unanswered connections to different nodes have no order, so a pipelining client keeps its node
-        // during faults. After the heal it fails over too, because the node may be gone for good.
+        // Fail over if no CONNACK arrived. A client that sends without waiting for CONNACK does so only once
+        // all faults have ended, when its node may be gone for good. Until then it keeps its node, because
+        // the order of its unanswered connections to different nodes would be undefined.
         self.rejected |= !connection.is_accepted && (self.healed || !self.pipelines_connect());
         self.requeue_requests(&mut connection);
         if cx.store.owner == Some(connection.conn) {

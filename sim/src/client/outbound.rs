@@ -73,8 +73,8 @@ impl Client {
         self.flush(cx);
     }
 
-    /// Renews all subscriptions after the broker reported no session. The new requests replace all
-    /// queued requests except the scripted ones.
+    /// Resubscribes to all filters after a CONNACK without Session Present. Queued SUBSCRIBE and UNSUBSCRIBE
+    /// requests are dropped, unless they come from a scripted step.
     pub(super) fn resubscribe(&mut self) {
         if !self.spec.conduct.resubscribes {
             return;
@@ -224,8 +224,8 @@ impl Client {
         let limit = self.connection.as_ref().and_then(|connection| connection.packet_bytes_max);
         let len = wire::encode(self.spec.version, &Packet::Publish(publish.clone()), Login::default()).len();
         if limit.is_some_and(|limit| len > limit as usize) {
-            // [MQTT-3.2.2-15]: the client must not send this packet. A real client would return an
-            // error to its application.
+            // The packet exceeds the broker's Maximum Packet Size, so it must not be sent [MQTT-3.2.2-15]. A
+            // real client would return an error to its application.
             return;
         }
         if in_exchange {
@@ -238,7 +238,7 @@ impl Client {
         }
     }
 
-    /// Sends one more QoS 1 publish than allowed, with identifiers that no session uses.
+    /// Exceeds the broker's Receive Maximum by one QoS 1 publish, using otherwise unused packet identifiers.
     fn send_too_many(&mut self, cx: &mut ClientContext<'_>) {
         let max = self.connection.as_ref().map_or(0, |connection| connection.receive_max);
         for index in 0..=max.min(2_000) {
@@ -281,7 +281,7 @@ impl Client {
         next.qos == Qos::AtMostOnce || cx.store.in_flight() < quota
     }
 
-    /// The connection, if it is open and owns the store.
+    /// The current connection, if the client may send on it and no other client has taken the session over.
     fn usable(&self, cx: &ClientContext<'_>) -> Option<broker_core::ids::ConnId> {
         let connection = self.connection.as_ref().filter(|connection| connection.open)?;
         let works = cx.store.owner == Some(connection.conn) && !self.faults.stalled;

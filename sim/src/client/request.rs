@@ -4,7 +4,7 @@ use crate::history::{Packet, Subscribe, Subscription, Unsubscribe, Version};
 use crate::scenario::StepId;
 use bytestring::ByteString;
 
-/// A request that is retried until it is acknowledged.
+/// A SUBSCRIBE or UNSUBSCRIBE that the client retries until it is acknowledged.
 #[derive(Clone, Debug)]
 pub(super) struct Request {
     pub(super) kind: Kind,

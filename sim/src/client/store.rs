@@ -17,26 +17,26 @@ use std::collections::{BTreeSet, VecDeque};
 /// A session store.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Store {
-    /// The connection that uses the store: the connection of the latest CONNECT.
+    /// The only connection that may use this session state: the one that sent the latest CONNECT.
     pub(crate) owner: Option<ConnId>,
-    /// The client discarded the state, and the broker has not confirmed that yet. The next CONNECT
-    /// must ask for a clean start.
+    /// Whether the next CONNECT must ask for a clean start, because the client has discarded its session
+    /// state and no CONNACK has confirmed that the broker did too.
     pub(crate) must_start_clean: bool,
     /// How long the session outlives its connection, as requested by the last CONNECT.
     requested: Lifetime,
     /// The session lifetime of the last CONNECT that got a CONNACK.
     agreed: Lifetime,
-    /// The shortest of the agreed lifetime and the lifetimes that CONNECTs without a CONNACK have
-    /// requested since.
+    /// The shortest session expiry that the broker may be applying: the minimum over the last CONNECT that
+    /// got a CONNACK and all unanswered CONNECTs since.
     shortest: Lifetime,
     /// Whether the last CONNECT got its CONNACK.
     confirmed: bool,
-    /// When the last confirmed connection was lost.
+    /// When the client lost the last connection that had received a CONNACK.
     lost_at: Option<Instant>,
     /// A CONNECT asked to resume a session that may have expired. Until the CONNACK arrives, the
     /// client cannot know whether the broker still has this session or has created a new one.
     in_doubt: bool,
-    /// The session was to end with its connection, and the client has discarded its state.
+    /// Whether the client has discarded a session with expiry 0 because its connection ended.
     has_ended: bool,
     outgoing: VecDeque<Outgoing>,
     incoming: BTreeSet<u16>,
@@ -45,7 +45,7 @@ pub(crate) struct Store {
     releases: u64,
 }
 
-/// How long a session outlives its connection. With the longest lifetime, it never expires.
+/// How long a session outlives its connection. The maximum value means that the session never expires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Lifetime(Duration);
 
@@ -72,7 +72,7 @@ impl Default for Lifetime {
 pub(crate) struct Outgoing {
     /// The publish as it was first sent.
     pub(crate) publish: Publish,
-    /// The step that the publish belongs to.
+    /// The scripted step of the scenario that made this publish, if any.
     pub(crate) step: Option<StepId>,
     progress: Progress,
 }
@@ -93,7 +93,7 @@ pub(crate) enum Resend {
 }
 
 impl Store {
-    /// The lowest identifier that is not in use. With `rising`, the next free one after the last.
+    /// The lowest free packet identifier, or with `rising`, the next free one after the last identifier used.
     pub(crate) fn free_id(&mut self, rising: bool) -> u16 {
         let start = if rising { self.last_id } else { 0 };
         let mut id = start;
@@ -126,7 +126,7 @@ impl Store {
         self.outgoing.push_back(Outgoing { publish, step, progress: Progress::Published });
     }
 
-    /// Ends the exchange after a PUBACK, or after a PUBREC with an error reason.
+    /// Removes an outgoing publish after its PUBACK, or after a PUBREC with an error reason.
     pub(crate) fn ended(&mut self, id: u16) -> Option<Outgoing> {
         let index = self.position(id, |progress| progress == Progress::Published)?;
         self.outgoing.remove(index)
@@ -178,8 +178,8 @@ impl Store {
         releases.chain(publishes.into_iter().map(Resend::Publish)).collect()
     }
 
-    /// Abandons all in-flight exchanges, because the broker has no session or must not have one.
-    /// Returns the tags of the outgoing messages, whose delivery stays indeterminate.
+    /// Abandons all in-flight exchanges, because the broker has no session or must discard it. Returns the
+    /// identifiers (tags) of the unacknowledged outgoing messages, which may or may not be delivered.
     pub(crate) fn discard(&mut self) -> Vec<Tag> {
         self.incoming.clear();
         std::mem::take(&mut self.outgoing).iter().filter_map(|out| out.publish.tag()).collect()
@@ -190,12 +190,12 @@ impl Store {
         self.requests.clear();
         self.owner = Some(conn);
         if clean_start {
-            // From here on, the broker may have discarded the session. The client must neither rely
-            // on the session nor resume it if it has survived.
+            // Once a CONNECT with Clean Start is sent, the broker may or may not have discarded the session.
+            // The client therefore drops its state, and asks for a clean start until a CONNACK arrives.
             self.discard();
             self.must_start_clean = true;
         } else if self.confirmed && self.agreed == Lifetime::NONE {
-            // The session ends with the connection that this one replaces.
+            // The session has expiry 0, so it ends when the new connection replaces the previous one.
             self.discard();
             self.has_ended = true;
         } else if let Some(lost_at) = self.lost_at {
@@ -231,8 +231,8 @@ impl Store {
         self.must_start_clean || self.in_doubt
     }
 
-    /// Handles the loss of the owning connection. Unacknowledged requests will be retried. A
-    /// session with a zero lifetime ends.
+    /// Handles the loss of the session's connection. Unacknowledged SUBSCRIBE and UNSUBSCRIBE requests will
+    /// be retried. A session with expiry 0 ends.
     pub(crate) fn disconnected(&mut self, now: Instant) {
         self.requests.clear();
         self.lost_at.get_or_insert(now);
@@ -275,7 +275,7 @@ mod tests {
         }
         assert!(store.received(3).is_some());
         assert!(store.received(1).is_some());
-        assert!(store.completed(2).is_none(), "PUBCOMP before PUBREC ends nothing");
+        assert!(store.completed(2).is_none(), "a PUBCOMP before PUBREC must be ignored");
         assert!(store.ended(2).is_some());
         let resent: Vec<(bool, u16)> = store
             .resend()

@@ -7,7 +7,7 @@ use crate::history::{Closer, Disconnect, Qos, Version};
 use crate::scenario::{Misdeed, PublishSpec, Weights, Workload};
 use broker_core::time::Instant;
 
-/// A workload and its progress.
+/// A client's random workload, and the client's progress through it.
 #[derive(Debug)]
 pub(super) struct Work {
     load: Workload,

@@ -10,13 +10,13 @@ use std::fmt;
 #[derive(Clone, Debug, Serialize)]
 #[non_exhaustive]
 pub enum BackupEvent {
-    /// The command has started.
+    /// The backup or restore command has started.
     Started,
     /// A request has failed for the given reason, and the command tries again.
     Retried(String),
     /// The command was killed and started again.
     Interrupted,
-    /// The command has succeeded.
+    /// The backup or restore command has succeeded.
     Completed,
     /// The command has failed with the given message.
     Failed(String),
@@ -31,10 +31,11 @@ pub struct RestoreRun {
     /// The scenario of the restored cluster. Its clients are those of the original run, followed by one that
     /// reads the retained messages and then publishes to every topic.
     pub scenario: Scenario,
-    /// The target's history.
+    /// The history of the cluster into which the backup was restored.
     pub history: History,
-    /// Whether the clients continued their open exchanges at the target. They do if they exchanged no
-    /// packet with the source during the backup. Otherwise they connect with empty session stores.
+    /// Whether the clients kept their in-flight messages when they moved to the restored cluster. They do if
+    /// they exchanged no packet with the original cluster during the backup. Otherwise they connect with
+    /// empty session state.
     pub clients_keep_state: bool,
 }
 

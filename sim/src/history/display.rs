@@ -23,7 +23,7 @@ impl fmt::Display for Record {
     }
 }
 
-/// The number of payload bytes shown. They include the message's tag.
+/// The number of payload bytes shown. They include the unique message identifier that starts the payload.
 const PAYLOAD_SHOWN: usize = 16;
 
 /// Formats a prefix of a payload, and the total length.
@@ -105,7 +105,8 @@ impl fmt::Display for What {
                 write!(f, "node {node} reports Dropped {{ client_id: {client_id:?}, topic: {topic:?}, ")?;
                 write!(f, "payload: {:?}, reason: {reason:?} }}", PayloadPrefix(payload))
             }
-            // The `Debug` text of an event is part of the trace hash, so the meta group is named only here.
+            // Show the meta group's shard id as `META`. Changing its `Debug` output instead would change the
+            // trace hash, which covers that output.
             What::Broker { node, event } => {
                 let text = format!("{event:?}").replace(&format!("{META:?}"), "META");
                 write!(f, "node {node} reports {text}")
@@ -250,7 +251,7 @@ mod tests {
              payload: b\"p0.1|xxxxxxxxxxx\"... of 100 bytes, reason: QueueFull }"
         );
         assert!(format!("{record:#}").contains(&"x".repeat(95)));
-        // A short payload is the same in both forms.
+        // A short payload is not truncated, so `{}` and `{:#}` print the same text.
         let record = dropped(b"p0.1");
         assert_eq!(record.to_string(), format!("{record:#}"));
     }

@@ -102,7 +102,7 @@ pub struct Connect {
 pub struct Will {
     /// Will Topic.
     pub topic: ByteString,
-    /// Unique, like every payload: see [`Tag`].
+    /// The Will Payload. Like every payload, it starts with a [`Tag`] that is unique in the run.
     pub payload: Bytes,
     /// Will QoS.
     pub qos: Qos,
@@ -136,7 +136,7 @@ pub struct ConnAck {
 }
 
 impl ConnAck {
-    /// A CONNACK without properties, as all are in 3.1.1.
+    /// A CONNACK without properties, like every CONNACK of MQTT 3.1.1.
     pub const fn bare(reason: u8) -> Self {
         ConnAck {
             session_present: false,
@@ -218,7 +218,7 @@ pub struct Subscribe {
 /// One filter of a SUBSCRIBE with its options.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Subscription {
-    /// The filter, `$share/NAME/` included.
+    /// The topic filter, including any `$share/NAME/` prefix.
     pub filter: ByteString,
     /// The maximum QoS requested.
     pub qos: Qos,
@@ -231,7 +231,7 @@ pub struct Subscription {
 }
 
 impl Subscription {
-    /// `filter` at `qos` with the options of 3.1.1.
+    /// A subscription to `filter` at `qos`, with none of the options that MQTT 5.0 added.
     pub fn plain(filter: impl Into<ByteString>, qos: Qos) -> Self {
         Subscription {
             filter: filter.into(),
@@ -323,7 +323,7 @@ impl fmt::Display for Tag {
 }
 
 impl Publish {
-    /// The message's tag; `None` for an empty payload.
+    /// The unique message identifier at the start of the payload; `None` for an empty payload.
     pub fn tag(&self) -> Option<Tag> {
         Tag::parse(&self.payload)
     }

@@ -8,7 +8,7 @@ use serde::Serialize;
 pub struct StateViolation {
     /// The invariant.
     pub invariant: StateInvariant,
-    /// A description: what is wrong with which object, then a semicolon and the details of this run.
+    /// A description in the form "problem; details", where the details are specific to this run.
     pub message: String,
 }
 
@@ -28,9 +28,10 @@ pub enum StateInvariant {
     ReplicasAgree,
     /// A snapshot restores to the state at its index.
     SnapshotRestores,
-    /// The indexes, counters and copies within the replicated state agree, and volatile state matches it.
+    /// The indexes and counters in the replicated state match the data that they describe, copies of a
+    /// session match the original, and each node's in-memory state matches the replicated state.
     StateConsistent,
-    /// A term has one leader, which has all committed entries, and a node votes once in it.
+    /// A Raft term has at most one leader, which has all committed entries. A node votes once per term.
     ElectionSafety,
     /// A node sends a Raft message only after the term, vote or entries that the message reports are durable.
     DurableBeforeSend,
@@ -40,10 +41,10 @@ pub enum StateInvariant {
     DurableCommit,
     /// Recovery returns all synced data.
     RecoveryComplete,
-    /// Nodes agree on Raft configurations and on the directory.
+    /// Nodes agree on Raft configurations, and on the cluster's members and shard assignments.
     MembershipAgrees,
-    /// The replicas of a healed cluster catch up.
+    /// Once all faults have ended, lagging replicas catch up.
     ReplicasCatchUp,
-    /// A healed cluster completes its outstanding work and releases unused state.
+    /// Once all faults have ended, the cluster completes its outstanding work and releases unused state.
     NoLeak,
 }

@@ -9,14 +9,15 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// The conditions of a measured run that a scenario cannot express.
+/// The settings of a performance measurement that a scenario cannot express, such as CPU costs.
 #[derive(Clone, Debug, Default)]
 pub struct Environment {
     /// The processor of each node. Without one, computation takes no time.
     pub cpu: Option<CpuModel>,
     /// The location of nodes and clients.
     pub wan: Wan,
-    /// For each subscriber in a closed loop, the publish that each of its deliveries triggers.
+    /// Closed-loop load: maps a subscriber to a publisher and a message, which that publisher sends each time
+    /// the subscriber receives a delivery.
     pub closed_loop: BTreeMap<ClientNo, (ClientNo, PublishSpec)>,
 }
 
@@ -29,16 +30,17 @@ pub struct CpuModel {
     pub quota: Option<(Duration, Duration)>,
     /// The time from which operations cost CPU time.
     pub charged_from: Instant,
-    /// The period in which operations, and the frames of [`Stats`](crate::Stats), are counted.
+    /// The measurement window: CPU operations and [`Stats::frames`](crate::Stats::frames) count only within
+    /// it.
     pub counted: Range<Instant>,
 }
 
 /// A count or a cost for each kind of operation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Operations {
-    /// Turns of the event loop.
+    /// Iterations of the node's event loop.
     pub turns: f64,
-    /// Reads and writes. In one turn, a socket is read at most once and written at most once.
+    /// Socket reads and writes. Each socket has at most one read and one write per event loop iteration.
     pub socket_calls: f64,
     /// MQTT packets from and to clients.
     pub packets: f64,
@@ -51,10 +53,10 @@ pub struct Operations {
 }
 
 impl Operations {
-    /// The number of fields.
+    /// The number of kinds of operations, which is the number of fields of [`Operations`].
     pub const KINDS: usize = 6;
 
-    /// The fields, in order.
+    /// The value for each kind of operation, in the order in which the fields are declared.
     pub fn to_array(self) -> [f64; Self::KINDS] {
         [self.turns, self.socket_calls, self.packets, self.frames, self.entries, self.syncs]
     }
@@ -85,13 +87,14 @@ pub struct Wan {
     pub node_sites: Vec<usize>,
     /// The site of each client.
     pub client_sites: Vec<usize>,
-    /// For each site but the first, an idle client. Its network faults apply to all connections between
-    /// that site and the sites before it. Without uplinks, all connections are local.
+    /// One idle placeholder client for each site but the first. Network faults of that client model the WAN
+    /// link between its site and all lower-numbered sites. If the list is empty, all connections are local.
     pub uplinks: Vec<ClientNo>,
 }
 
 impl Wan {
-    /// The client whose network path carries a connection from `client` to the node at index `node`.
+    /// The client whose network faults apply to a connection from `client` to the node at index `node`:
+    /// `client` itself within a site, or else the placeholder client that models the WAN link.
     pub(crate) fn path(&self, client: ClientNo, node: usize) -> ClientNo {
         if self.uplinks.is_empty() {
             return client;
@@ -106,9 +109,9 @@ impl Wan {
 pub struct Reading {
     /// The publisher.
     pub client: ClientNo,
-    /// The number in the message's tag. `None` if the client's buffer was full.
+    /// The publisher's sequence number for the message. `None` if the client's buffer was full.
     pub number: Option<u32>,
-    /// The time of production.
+    /// When the application produced the message.
     pub at: Instant,
     /// The QoS of the publish.
     pub qos: Qos,
@@ -119,8 +122,8 @@ pub struct Reading {
 /// The observations of a measured run, in addition to its history.
 #[derive(Clone, Debug, Default)]
 pub struct Measurements {
-    /// All readings, in the order of production.
+    /// All messages that the clients' applications produced, in chronological order.
     pub readings: Vec<Reading>,
-    /// The operations of each node, in the order of the topology.
+    /// The counts of each node's CPU-consuming operations, in the order of the topology.
     pub operations: Vec<Operations>,
 }

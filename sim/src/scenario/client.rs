@@ -93,32 +93,32 @@ impl ClientSpec {
 #[doc(alias = "FailoverPolicy")]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Roams {
-    /// The same node.
+    /// The client reconnects to the same node.
     #[default]
     Stay,
-    /// The next node in the list, round robin.
+    /// The client reconnects to the next node in its list, round robin.
     Next,
-    /// A random node.
+    /// The client reconnects to a random node.
     Random,
 }
 
 /// When a client sets Clean Start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CleanStart {
-    /// With each connection.
+    /// The client sets Clean Start on every connection.
     Always,
-    /// With its first connection only.
+    /// The client sets Clean Start on its first connection only.
     First,
-    /// Never, unless a step requests it.
+    /// The client sets Clean Start only if a scripted step requests it.
     Never,
-    /// With a random share of its connections.
+    /// The client sets Clean Start on a random share of its connections.
     Sometimes {
         /// The probability in percent.
         percent: u8,
     },
 }
 
-/// A will. Its payload is unique for each connection.
+/// A client's will message. Its payload is unique for each connection.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WillSpec {
     /// The topic that the will is published to.
@@ -203,7 +203,7 @@ impl Default for Backoff {
 pub struct Workload {
     /// When the workload begins.
     pub from: Instant,
-    /// When the workload ends. The heal ends it in any case.
+    /// When the workload ends. It ends earlier if the run's safety phase does.
     pub until: Instant,
     /// The pause between two operations in milliseconds.
     pub pause_ms: Span,
@@ -223,11 +223,11 @@ pub struct Workload {
     pub payload_bytes: Span,
     /// Percent of publishes with a Message Expiry Interval (5.0).
     pub expiry_percent: u8,
-    /// The Message Expiry Interval of these publishes in seconds.
+    /// The range of the Message Expiry Interval in seconds, for the publishes that have one.
     pub expiry_s: Span,
 }
 
-/// How often each operation is drawn, relative to the sum.
+/// The relative frequency of each operation in a client's random workload.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Weights {
     /// PUBLISH with QoS 0.

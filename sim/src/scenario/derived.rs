@@ -1,4 +1,5 @@
-//! Node settings that follow from a scenario, whose released structs cannot get new fields.
+//! Node settings that are computed from a scenario, because adding fields to its public structs would break
+//! compatibility.
 
 use super::{Action, FaultKind};
 use super::{NodeSpec, Scenario};
@@ -8,19 +9,22 @@ use broker_core::limits::Limits;
 use broker_core::membership::Placement;
 use broker_core::wal::WalOptions;
 
-/// The sizes of message segments on nodes with small WAL segments. A few queued messages fill one.
+/// The sizes of the files that store queued messages, on nodes with small WAL segments. A few messages fill
+/// such a file.
 const SEGMENT_BYTES: [u32; 3] = [400, 1_200, 4_000];
 
 impl Scenario {
-    /// The backlog settings of a node. As in a configuration file, changed queue limits always apply.
+    /// The node's settings for storing queued messages on disk. As in a configuration file, the default queue
+    /// limits apply only when disk space is low, but limits that differ from the defaults always apply.
     #[doc(hidden)]
     pub fn backlog_options(&self, node: &NodeSpec) -> BacklogOptions {
         let mut options =
             BacklogOptions::new(node.segment_bytes, u16::try_from(self.shards()).unwrap_or(u16::MAX));
         let queue_limits = |limits: &Limits| (limits.queue_messages_max, limits.queue_bytes_max);
         options.policy.is_unlimited = queue_limits(&node.limits) == queue_limits(&Limits::default());
-        // By default, the queue limit and the free space below which it applies are both 16 WAL segments. A
-        // scenario with small disks and a queue limit in that proportion behaves like the default.
+        // By default, a queue is limited to the size of 16 WAL segments, and only while less than that much
+        // disk space is free. Use the same policy if the scenario has a small disk and sets a queue limit of
+        // 16 of its own WAL segments.
         if queue_limits(&node.limits) == (Limits::default().queue_messages_max, 16 * node.segment_bytes)
             && self.faults.iter().any(|fault| matches!(fault.kind, FaultKind::SmallDisk { .. }))
         {
@@ -33,8 +37,9 @@ impl Scenario {
         options
     }
 
-    /// The shard key of the new cluster. Older versions can only shard by the whole topic. That key is also
-    /// used if it places all topics as the default key does, so that clusters with both keys are simulated.
+    /// The topic levels by which the new cluster selects a shard. The whole topic is used if the scenario has
+    /// older versions, which support nothing else, or if no topic has more levels than the default key
+    /// covers. Otherwise the default key is used, so the simulations cover both.
     #[doc(hidden)]
     pub fn founding_key(&self) -> FoundingKey {
         let is_upgrade =

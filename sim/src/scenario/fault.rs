@@ -18,7 +18,7 @@ pub struct Fault {
     pub id: FaultId,
     /// When the fault begins.
     pub from: Instant,
-    /// When the fault ends. The heal ends it in any case.
+    /// When the fault ends. It ends earlier if the run's safety phase does.
     pub until: Instant,
     /// The kind of the fault, with its parameters.
     pub kind: FaultKind,
@@ -38,20 +38,20 @@ pub enum Direction {
 /// The kinds of faults.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FaultKind {
-    /// The process of a node is killed at the start and started again at the end. Writes that the
+    /// A node's process is killed when the fault begins, and restarted when the fault ends. Writes that the
     /// operating system had accepted survive.
     Kill {
         /// The node.
         node: NodeId,
     },
-    /// The host of a node loses power at the start and is restarted at the end. Unsynced writes are
+    /// A node's host loses power when the fault begins, and restarts when the fault ends. Unsynced writes are
     /// lost, torn or reordered.
     PowerLoss {
         /// The node.
         node: NodeId,
     },
-    /// The node that leads a shard at the start is killed or loses power. It is started again at
-    /// the end.
+    /// A shard's current leader is killed or loses power when the fault begins, and restarts when the fault
+    /// ends.
     CrashLeader {
         /// The shard.
         shard: ShardId,
@@ -60,7 +60,7 @@ pub enum FaultKind {
         /// Whether the host loses power. If not, only the process dies.
         power: bool,
     },
-    /// A node receives SIGTERM at the start and shuts down gracefully. It is restarted at the end.
+    /// A node receives SIGTERM and shuts down gracefully. It is restarted when the fault ends.
     Stop {
         /// The node.
         node: NodeId,
@@ -71,8 +71,8 @@ pub enum FaultKind {
         /// The node.
         node: NodeId,
     },
-    /// The node goes down in the middle of its `ops`-th disk call after the start. It is started
-    /// again at the end.
+    /// The node crashes during its `ops`-th disk call after the fault begins. It is restarted when the fault
+    /// ends.
     CrashAtDiskOp {
         /// The node.
         node: NodeId,
@@ -81,9 +81,9 @@ pub enum FaultKind {
         /// Whether the host loses power. If not, only the process dies.
         power: bool,
     },
-    /// The node loses power at the start, and its supervisor starts it again. The next `times`
-    /// recoveries lose power too, in the middle of their `ops`-th disk call. This goes on until a
-    /// recovery succeeds or the fault ends.
+    /// The node loses power when the fault begins, and its supervisor restarts it. It loses power again
+    /// during the `ops`-th disk call of each of its next `times` recoveries, unless a recovery completes
+    /// first or the fault ends.
     CrashInRecovery {
         /// The node.
         node: NodeId,
@@ -100,14 +100,14 @@ pub enum FaultKind {
         /// The extra time in milliseconds.
         extra_ms: u64,
     },
-    /// The first sync after the start fails. That is fatal to the node, and its supervisor starts
-    /// it again.
+    /// The node's first disk sync after the fault begins fails. The node exits, and its supervisor restarts
+    /// it.
     FailSync {
         /// The node.
         node: NodeId,
     },
-    /// The first write after the start fails. That is fatal to the node, and its supervisor starts
-    /// it again.
+    /// The node's first disk write after the fault begins fails. The node exits, and its supervisor restarts
+    /// it.
     FailWrite {
         /// The node.
         node: NodeId,
@@ -117,17 +117,16 @@ pub enum FaultKind {
         /// The node.
         node: NodeId,
     },
-    /// The node is killed at the start, and bits of its synced data flip. It is restarted at the
-    /// end, and must detect the corruption: a node that finds corruption in the middle of its log
-    /// refuses to start.
+    /// The node is killed, and bits of its synced data flip. It is restarted when the fault ends, and must
+    /// detect the corruption: a node that finds corruption in the middle of its log refuses to start.
     BitRot {
         /// The node.
         node: NodeId,
         /// The number of bits that flip.
         bits: u32,
     },
-    /// The node is killed at the start, and its disk is erased. At the end, the node is restarted
-    /// with the same node id.
+    /// The node is killed, and its disk is erased. When the fault ends, the node restarts with the same node
+    /// id.
     Wipe {
         /// The node.
         node: NodeId,
@@ -139,26 +138,26 @@ pub enum FaultKind {
         /// The extra time in each direction, in milliseconds.
         extra_ms: u64,
     },
-    /// The client's connection is reset at the start.
+    /// The client's connection is reset when the fault begins.
     Reset {
         /// The client.
         client: ClientNo,
     },
-    /// Bytes are dropped in both directions, and neither end sees a close. A connection that is
-    /// open at the start never recovers, as if a router had dropped its state. New connections get
-    /// no response until the end.
+    /// Bytes are dropped in both directions, and neither end sees a close. A connection that is open when the
+    /// fault begins never recovers, as if a router had dropped its state. New connections get no response
+    /// until the fault ends.
     HalfOpen {
         /// The client.
         client: ClientNo,
     },
-    /// The client's traffic is held back until the end, and then delivered.
+    /// The client's traffic is held back until the fault ends, and then delivered.
     Stall {
         /// The client.
         client: ClientNo,
         /// The direction that is held back.
         direction: Direction,
     },
-    /// The client reads slowly, so the broker regains little credit for sending.
+    /// The client reads from its socket slowly, which causes backpressure on the broker's writes.
     SlowReader {
         /// The client.
         client: ClientNo,
@@ -172,8 +171,8 @@ pub enum FaultKind {
         /// The longest chunk in bytes, at least 1.
         bytes_max: u32,
     },
-    /// The wall clock of a node jumps at the start, and keeps the offset. The node reads its wall
-    /// clock when it starts and in every turn of its event loop.
+    /// A node's wall clock jumps when the fault begins, and keeps the offset. The node reads its wall clock
+    /// when it starts and in every iteration of its event loop.
     WallJump {
         /// The node.
         node: NodeId,
@@ -187,7 +186,7 @@ pub enum FaultKind {
         /// The deviation in parts per million, above -500,000.
         ppm: i32,
     },
-    /// A client's process dies at the start and is started again at the end. Its session store
+    /// A client's process dies when the fault begins, and restarts when the fault ends. Its session store
     /// survives if it is persistent.
     ClientCrash {
         /// The client.
@@ -223,7 +222,7 @@ pub enum FaultKind {
         /// The bandwidth in bytes per millisecond, at least 1.
         bytes_per_ms: u64,
     },
-    /// The link between two nodes is reset at the start.
+    /// The link between two nodes is reset when the fault begins.
     PeerReset {
         /// One of the two nodes.
         a: NodeId,
@@ -253,7 +252,7 @@ pub enum FaultKind {
         /// The node.
         node: NodeId,
     },
-    /// The node that leads a shard at the start is partitioned from all other nodes.
+    /// The node that leads a shard when the fault begins is partitioned from all other nodes.
     IsolateLeader {
         /// The shard.
         shard: ShardId,
@@ -262,9 +261,9 @@ pub enum FaultKind {
     },
     /// The nodes form two halves that cannot reach each other, but one node reaches both.
     Bridge {
-        /// The node between the halves.
+        /// The node that can still reach both halves of the partitioned cluster.
         bridge: NodeId,
-        /// One of the halves. The remaining nodes form the other half.
+        /// The nodes on one side of the partition. All others, except `bridge`, form the other side.
         half: Vec<NodeId>,
     },
     /// Every node reaches a majority, but no two nodes reach the same majority: each node reaches
@@ -284,13 +283,13 @@ pub enum FaultKind {
         /// The period in milliseconds, at least 2.
         period_ms: u64,
     },
-    /// All frames to and from a node are held back until the end. Then they arrive, except on links
+    /// All frames to and from a node are held back until the fault ends. Then they arrive, except on links
     /// that have timed out.
     Clog {
         /// The node.
         node: NodeId,
     },
-    /// The operator adds a member. The new member is not one of the founders.
+    /// The operator adds a node that was not among the cluster's initial members.
     Join {
         /// The node.
         node: NodeId,
@@ -301,30 +300,30 @@ pub enum FaultKind {
         /// The node.
         node: NodeId,
     },
-    /// The operator drains a member until the end: it hands off all replicas and serves no client.
+    /// The operator drains a member until the fault ends: it hands off all replicas and serves no client.
     Drain {
         /// The node.
         node: NodeId,
     },
-    /// The operator replaces a member with a node that is not one of the founders.
+    /// The operator replaces a member with a node that was not among the cluster's initial members.
     Replace {
         /// The member that is replaced.
         old: NodeId,
         /// The node that takes its place.
         new: NodeId,
-        /// Whether the old member's host and disk are lost at the start. If not, the old member
-        /// runs until it has left the cluster.
+        /// Whether the old member's host and disk are lost when the fault begins. If not, the old member runs
+        /// until it has left the cluster.
         lost: bool,
     },
-    /// A client does not acknowledge PUBLISH, PUBREC and PUBREL while the fault lasts. At the end,
+    /// A client does not acknowledge PUBLISH, PUBREC and PUBREL while the fault lasts. When the fault ends,
     /// it sends all outstanding acknowledgements.
     NoAck {
         /// The client.
         client: ClientNo,
     },
-    /// The node is upgraded. From the beginning of the run, it runs an old binary that supports
-    /// only the first feature level. The old binary is stopped at the start of the fault. From the
-    /// end on, the node runs the current binary. Any restart before the end uses the old binary.
+    /// The node is upgraded. Until the fault ends, every start of the node uses an old binary that supports
+    /// only the first feature level. The node is stopped when the fault begins, and runs the current binary
+    /// once the fault has ended.
     Upgrade {
         /// The node.
         node: NodeId,
@@ -374,14 +373,14 @@ pub enum FaultKind {
         /// The capacity in bytes.
         bytes: u64,
     },
-    /// The core takes a legal but rare path at one of its buggify points. The set of points follows the
-    /// core's implementation, and may change in any release.
+    /// The broker core takes a legal but rare path at one of its fault injection (buggify) points. The set of
+    /// points follows the core's implementation, and may change in any release.
     Buggify {
-        /// The point.
+        /// The fault injection point in the broker's code at which the rare path is taken.
         point: BuggifyPoint,
         /// The node, or `None` for all nodes.
         node: Option<NodeId>,
-        /// The core takes the rare path one in this many times, at least 1.
+        /// The broker takes the rare code path with probability 1 / `one_in`. The value is at least 1.
         one_in: u32,
     },
     /// The node is low on memory, and sheds load.
@@ -407,8 +406,8 @@ pub enum FaultKind {
         /// The client.
         client: ClientNo,
     },
-    /// The node's data directory is copied at the start. The copy replaces the directory when the node
-    /// next starts after the end, so another fault must take the node down.
+    /// The node's data directory is rolled back. A copy is taken when the fault begins, and replaces the
+    /// directory at the first restart after the fault ends. Another fault must cause that restart.
     RestoreCopy {
         /// The node.
         node: NodeId,
@@ -416,23 +415,23 @@ pub enum FaultKind {
     /// The operator starts an online backup. After the run, the backup is restored into a new cluster,
     /// which suffers the same node and link faults. Only a run's first backup is taken.
     Backup {
-        /// The target's number of nodes, at least 1. A single node has no shards.
+        /// The number of nodes that the backup is restored into, at least 1. A single node has no shards.
         nodes: u8,
-        /// The target's number of shards.
+        /// The number of shards of the cluster that the backup is restored into.
         shards: u16,
-        /// The target's replica count.
+        /// The replica count of the cluster that the backup is restored into.
         replicas: u8,
     },
-    /// The last nodes of the topology form a second site for the whole run, and an MQTT bridge forwards all
-    /// topics in both directions with QoS 2. A site with one node is standalone. Each further such fault
-    /// splits another site off the first site, to which all bridges connect.
+    /// For the whole run, the last nodes of the topology form a separate cluster (a second site), or a
+    /// standalone broker if there is only one. An MQTT bridge forwards all topics between the sites in both
+    /// directions with QoS 2. Each further such fault splits off another site, bridged to the first site.
     BridgedSites {
-        /// The number of nodes of the second site. Each site keeps at least one.
+        /// The number of nodes in the cluster at the bridge's remote end. Both ends keep at least one node.
         remote_nodes: u8,
         /// The client whose protocol version, keep alive and network faults apply to the bridge.
         client: ClientNo,
-        /// Whether each site runs a bridge for its outgoing messages. If not, the first site runs one
-        /// bridge for both directions.
+        /// Whether each of the two bridged clusters runs a bridge for its own outgoing messages. If not, the
+        /// first cluster runs one bridge for both directions.
         both_dial: bool,
     },
     /// The operator submits changes of the replicated settings at a member, if that member is running.

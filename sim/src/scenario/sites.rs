@@ -1,4 +1,4 @@
-//! The division of a scenario's nodes into bridged sites.
+//! Divides a scenario's nodes into sites: separate clusters that MQTT bridges connect.
 
 use super::{FaultKind, NodeSpec, Scenario};
 use crate::history::{ClientNo, Version};
@@ -8,15 +8,16 @@ use broker_core::ids::NodeId;
 use broker_core::internal::bridge::{BridgeConfig, Protocol, Rule};
 use broker_core::time::Duration;
 
-/// The meaning of [`FaultKind::BridgedSites`] for one scenario.
+/// The separate clusters (sites) and MQTT bridges that a scenario's [`FaultKind::BridgedSites`] faults
+/// create.
 #[derive(Clone, Debug)]
 pub(crate) struct Sites<'a> {
-    /// The nodes of each site. Every other site is bridged to the first one.
+    /// The nodes of each separate cluster (site). Bridges connect the first site to each of the others.
     pub(crate) nodes: Vec<&'a [NodeSpec]>,
     pub(crate) bridges: Vec<SiteBridge>,
 }
 
-/// A bridge that the site `from` runs.
+/// An MQTT bridge that the cluster with index `from` runs, and that connects to the cluster with index `to`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SiteBridge {
     from: usize,
@@ -26,12 +27,12 @@ pub(crate) struct SiteBridge {
 }
 
 impl Sites<'_> {
-    /// The index of the site of `node`.
+    /// The index of the bridged cluster (site) that `node` belongs to.
     pub(crate) fn of(&self, node: NodeId) -> usize {
         self.nodes.iter().position(|site| site.iter().any(|spec| spec.node == node)).unwrap_or(0)
     }
 
-    /// The bridges of a site, in the order of its configuration.
+    /// The MQTT bridges that the cluster with index `site` runs, in the order of its configuration.
     pub(crate) fn bridges_of(&self, site: usize) -> impl Iterator<Item = SiteBridge> {
         self.bridges.iter().copied().filter(move |bridge| bridge.from == site)
     }
@@ -64,14 +65,15 @@ impl Scenario {
         self.sites().map_or(0, |sites| sites.bridges.len())
     }
 
-    /// The bridges in the configuration of `node`. Their addresses are the nodes of the other site.
+    /// The MQTT bridges in the configuration of `node`. Each lists the nodes of the remote cluster as
+    /// addresses.
     pub(crate) fn bridges(&self, node: NodeId) -> Vec<BridgeConfig> {
         let Some(sites) = self.sites() else { return Vec::new() };
         let config = |SiteBridge { from, to, client, is_outgoing_only }| {
             let spec = &self.clients[client.index()];
             let addresses = sites.nodes[to].iter().map(|spec| format!("node {}", spec.node)).collect();
             let rule = Rule::new("#", QoS::ExactlyOnce, "", "").expect("the filter is valid");
-            // Names are unique among all sites.
+            // Give each bridge a name that is unique across all the bridged clusters.
             let name = if from > 1 { format!("site1-{from}") } else { format!("site{}", to + 1) };
             BridgeConfig {
                 protocol: if spec.version == Version::V5 { Protocol::V5 } else { Protocol::V311 },

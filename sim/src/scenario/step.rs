@@ -29,22 +29,22 @@ pub struct Step {
 pub enum When {
     /// At this time.
     At(Instant),
-    /// `delay_ms` after an earlier step reached a milestone.
+    /// The step runs `delay_ms` after an earlier step has progressed as far as `milestone`.
     After {
         /// The earlier step.
         step: StepId,
-        /// The milestone that the earlier step must reach.
+        /// How far the earlier step must have progressed, for example sent or acknowledged.
         milestone: Milestone,
-        /// The delay after that, in milliseconds.
+        /// The delay after the earlier step's milestone, in milliseconds.
         delay_ms: u64,
     },
-    /// `delay_ms` after `client` processed its `count`-th PUBLISH of the run.
+    /// The step runs `delay_ms` after `client` has processed its `count`-th PUBLISH of the run.
     Received {
         /// The client that receives.
         client: ClientNo,
         /// The number of PUBLISH packets that the client must have processed.
         count: u32,
-        /// The delay after that, in milliseconds.
+        /// The delay after the client has processed that many PUBLISH packets, in milliseconds.
         delay_ms: u64,
     },
 }
@@ -137,7 +137,7 @@ pub struct PublishSpec {
     pub qos: Qos,
     /// RETAIN.
     pub retain: bool,
-    /// The size of the payload in bytes. It is at least the size of the payload's tag. `None` is an
+    /// The size of the payload in bytes, raised if needed to fit the unique message identifier. `None` is an
     /// empty payload, which clears a retained message.
     pub payload_bytes: Option<u32>,
     /// Message Expiry Interval in seconds (5.0).
@@ -147,7 +147,7 @@ pub struct PublishSpec {
 }
 
 impl PublishSpec {
-    /// A publish whose payload is only its tag.
+    /// A publish whose payload is only the unique message identifier (tag), without padding.
     pub fn new(topic: &str, qos: Qos) -> Self {
         PublishSpec {
             topic: topic.to_owned(),

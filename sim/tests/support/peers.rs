@@ -21,7 +21,7 @@ const SEND_INTERVAL: Duration = Duration::from_millis(20);
 pub(crate) struct Frame {
     /// The number of times that the sender has started.
     pub(crate) epoch: u32,
-    /// The number of connections that the sender has had to this peer in that epoch.
+    /// The number of connections that the sender has had to this peer since the sender last started.
     pub(crate) link: u32,
     /// The number of frames sent earlier on this connection.
     pub(crate) number: u32,
@@ -52,7 +52,7 @@ pub(crate) struct Log {
     pub(crate) setups: Vec<ClusterSetup>,
 }
 
-/// An opener of stub cores, and the log that they write.
+/// Returns a factory for stub broker cores, and the log in which they record link events.
 pub(crate) fn stub_cores() -> (impl Opener, Rc<RefCell<Log>>) {
     let log = Rc::new(RefCell::new(Log::default()));
     let shared = Rc::clone(&log);
@@ -82,7 +82,7 @@ pub(crate) fn stub_cores() -> (impl Opener, Rc<RefCell<Log>>) {
 struct StubCore {
     node: NodeId,
     epoch: u32,
-    /// Whether the stub has reported that it leads the shard with its own number.
+    /// Whether the stub has reported that it leads the shard whose number matches its node id.
     leads: bool,
     now: Instant,
     next: Instant,
@@ -144,7 +144,7 @@ impl Broker for StubCore {
     }
 }
 
-/// The frame is so long that a low bandwidth delays it noticeably.
+/// Encodes a frame, with enough padding that a low bandwidth delays it noticeably.
 fn write(frame: Frame) -> Bytes {
     let numbers = [frame.epoch, frame.link, frame.number];
     numbers.iter().flat_map(|number| number.to_be_bytes()).chain([0; 48]).collect()

@@ -14,10 +14,10 @@ pub(crate) const OPTIONS: WalOptions =
 /// A model of the WAL: the appended records, and the prefix that the WAL reported durable.
 #[derive(Clone, Default)]
 pub(crate) struct Model {
-    /// Incremented at each open, and part of each non-empty body. This exposes a record of an
-    /// earlier epoch that reappears under a reused LSN.
+    /// Counts the times that the WAL was opened. Each non-empty record body includes the count, so that a
+    /// stale record is detected if it reappears under a reused LSN.
     pub(crate) epoch: u8,
-    /// The body of record 1, 2, ...
+    /// The bodies of the appended records. The record with LSN 1 is at index 0.
     pub(crate) bodies: Vec<Bytes>,
     /// The WAL reported all records up to this LSN as durable.
     pub(crate) durable: u64,
@@ -31,8 +31,8 @@ impl Model {
         self.bodies.len() as u64
     }
 
-    /// The next record. Its body has a marker that is unique to this LSN and epoch, and `len` bytes
-    /// of filler. If `len` is 0, the body is empty.
+    /// Creates the next record. Its body is a prefix that identifies the LSN and the WAL's open count, then
+    /// `len` bytes of filler. If `len` is 0, the body is empty.
     pub(crate) fn record(&mut self, len: usize) -> Record {
         let lsn = self.last() + 1;
         let mut body = vec![self.epoch];
@@ -173,7 +173,7 @@ pub(crate) fn sync(wal: &mut Wal<SimDisk>, model: &mut Model) {
     model.durable = model.last();
 }
 
-/// Opens a log that must be refused, and checks that the refusal changes nothing.
+/// Asserts that opening the WAL fails and leaves the files on `disk` unchanged. Returns the error.
 pub(crate) fn refused(disk: &SimDisk) -> WalError {
     let before = image(disk);
     let error = Wal::open(disk.clone(), OPTIONS).expect_err("opening this WAL must fail");

@@ -1,4 +1,4 @@
-//! Translates the faults of a scenario into faults of the engine.
+//! Translates the faults of a scenario into the fault type of the simulation engine, `sans_io_sim`.
 
 use super::{Direction, FaultKind};
 use crate::history::ClientNo;
@@ -8,10 +8,10 @@ use sans_io_sim::Node;
 use sans_io_sim::fault::{ClientFault, Effects, Fault};
 
 impl FaultKind {
-    /// The effect of the fault on a host, for engines that simulate hosts of their own. `None` if the fault
-    /// involves more than a host: a client, a leader, a graceful shutdown, or a disk capacity.
+    /// The effect of the fault on a host, for external runners that simulate their own hosts. `None` if the
+    /// fault involves more than a host: a client, a leader, a graceful shutdown, or a disk capacity.
     pub fn effects(&self) -> Option<Effects> {
-        // The effect does not depend on which node it concerns.
+        // The effect is the same for every node, so map all node ids to a placeholder.
         match self.to_engine(|_| Node(0)) {
             Fault::Custom(_)
             | Fault::Client { .. }
@@ -23,9 +23,9 @@ impl FaultKind {
         }
     }
 
-    /// The part of the fault that the engine injects. `engine_node` maps a node id to its index in
-    /// the topology. A fault that targets a leader must be resolved first, and is a custom fault
-    /// until then.
+    /// Converts the fault into the simulation engine's type. `engine_node` maps a node id to its index in the
+    /// topology. A fault that targets a leader becomes `Fault::Custom`, unless the caller has first replaced
+    /// the leader with a specific node.
     pub(crate) fn to_engine(&self, engine_node: impl Fn(NodeId) -> Node) -> Fault {
         let of_client = |client: ClientNo, fault| Fault::Client { client: client.index(), fault };
         let upgrade = |node, level: FeatureLevel, graceful| Fault::Upgrade {

@@ -7,7 +7,7 @@ use broker_core::ids::NodeId;
 use sans_io_sim::Node;
 
 impl FaultKind {
-    /// All names, in alphabetical order.
+    /// The names of all fault kinds, in alphabetical order.
     pub const ALL_NAMES: &[&str] = &[
         "backup",
         "bit rot",
@@ -360,7 +360,7 @@ impl FaultKind {
         self.to_engine(engine_node).cuts(engine_node(from), engine_node(to))
     }
 
-    /// The link that the fault resets when it begins, and again at each later cut.
+    /// The two nodes whose link the fault resets when it begins. A flapping link is reset at every cut.
     pub(crate) const fn resets(&self) -> Option<(NodeId, NodeId)> {
         match *self {
             FaultKind::PeerReset { a, b } | FaultKind::Flap { a, b, .. } => Some((a, b)),
