@@ -28,7 +28,8 @@ pub struct ClusterBuilder {
 }
 
 impl ClusterBuilder {
-    /// Runs the nodes in an existing directory, with its executable.
+    /// Runs the nodes in the existing working directory `dir`, using the `quorate` executable that `dir`
+    /// names.
     pub fn dir(self, dir: &Workdir) -> Self {
         ClusterBuilder { dir: dir.clone(), ..self }
     }

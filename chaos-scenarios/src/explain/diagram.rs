@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::rc::Rc;
 
-/// When the message is published: long after leadership has settled.
+/// The time at which the diagram's message is published, long after the leader election has finished.
 const PUBLISHED_MS: u64 = 8_000;
 
 /// A row of the diagram.
@@ -25,7 +25,7 @@ enum DiagramRow {
     Note { over: NodeId, what: &'static str },
 }
 
-/// The observations so far.
+/// The clients, the leader and the diagram rows observed so far in the run.
 #[derive(Debug, Default)]
 struct DiagramState {
     clients: BTreeMap<ConnId, String>,
@@ -40,9 +40,8 @@ struct ObservedBroker {
     seen: Rc<RefCell<DiagramState>>,
 }
 
-/// A Mermaid diagram of one QoS 2 message from a client of node 1 to a client of node 3. The
-/// cluster has three nodes, and node 2 leads. The run has the first seed from `from` on in which
-/// node 2 leads.
+/// A Mermaid diagram of one QoS 2 message from a client of node 1 to a client of node 3, in a cluster of
+/// three nodes. Tries seeds from `from` upwards, and draws the first run in which node 2 is the leader.
 ///
 /// # Panics
 /// If node 2 leads in none of a hundred seeds, which is practically impossible.

@@ -1,7 +1,8 @@
 //! Finds the earliest time at which a run's history proves its violation.
 //!
-//! [`Violation::at`](chaos_checkers::checkers::Violation::at) is often the time of the evidence instead. A
-//! lost message is reported at its acknowledgement, but it is only lost once the run is over.
+//! That time can be later than [`Violation::at`](chaos_checkers::checkers::Violation::at). For example, a
+//! lost message is reported at its acknowledgement, but only the end of the run proves that it is never
+//! delivered.
 
 use crate::check::trial::Trial;
 use broker_core::time::Instant;
@@ -10,8 +11,8 @@ use chaos_checkers::model::Model;
 use sim::history::{ClientNo, History, Record, What};
 use sim::scenario::Scenario;
 
-/// The missed deadline, or else the end of the shortest prefix of `history` in which the checker finds the
-/// violation. For a crash, the end of the run.
+/// The earliest time at which `history` proves the run's violation: the deadline, if one was missed, or else
+/// the end of the shortest prefix in which the checker finds the violation. For a crash, the end of the run.
 pub(super) fn established_at(scenario: &Scenario, history: &History, trial: &Trial) -> Instant {
     let records = &history.records;
     let end = records.last().map_or(Instant::ZERO, |record| record.at);
@@ -19,7 +20,8 @@ pub(super) fn established_at(scenario: &Scenario, history: &History, trial: &Tri
     let violation = &finding.because;
     let cited = violation.causes.iter().map(|index| records[*index].at);
     let checker = checkers::ALL.iter().find(|checker| checker.number == finding.number);
-    // If no cited record has the violation's time, that time is a missed deadline and needs no search.
+    // If none of the history records that the violation cites is at `violation.at`, then that time is a
+    // missed deadline, and is the result.
     let Some(checker) = checker.filter(|_| cited.clone().any(|at| at == violation.at)) else {
         return violation.at;
     };
@@ -40,7 +42,8 @@ pub(super) fn established_at(scenario: &Scenario, history: &History, trial: &Tri
     times.get(times.partition_point(|at| !is_proven(*at))).copied().unwrap_or(end)
 }
 
-/// The history of a run that is interrupted at `at`, while all clients may have unfinished work.
+/// Truncates `history` at the time `at`. Marks all clients as still busy, so that checkers expect no
+/// completion.
 fn cut(scenario: &Scenario, history: &History, at: Instant) -> History {
     let records =
         history.records.iter().filter(|record| record.at <= at || matches!(record.what, What::ExactTiming));

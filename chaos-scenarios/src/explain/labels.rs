@@ -1,6 +1,7 @@
 //! The words that reports print for faults, protocol phases and coverage points.
 //!
-//! Their names are keys in result files and in the public API, so a released name cannot be reworded.
+//! The internal names are keys in result files and in the public API, so they cannot change once released.
+//! This module maps the unclear ones to better labels.
 
 const LABELS: [(&str, &str); 19] = [
     // Faults
@@ -36,7 +37,8 @@ const LABELS: [(&str, &str); 19] = [
     ("member went down while the level rose", "member went down while the feature level was raised"),
 ];
 
-/// The printed form of `name`. Most names are printed as they are.
+/// The label that reports print for the fault, protocol phase or coverage point `name`. Usually `name`
+/// itself.
 pub fn label(name: &str) -> &str {
     LABELS.iter().find(|(key, _)| *key == name).map_or(name, |(_, label)| label)
 }

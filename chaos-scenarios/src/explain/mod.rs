@@ -1,5 +1,6 @@
-//! Explains a run. [`shrink`] minimizes a failure, [`why`] finds the moment that decides it, `account` traces
-//! the affected message or session through the nodes, and [`report`] renders text or a timeline.
+//! Explains a failed run. [`shrink`] minimizes it, [`why`] finds when the failure became almost inevitable,
+//! `account` traces the affected message or session through the nodes, and [`report`] renders text or a
+//! timeline.
 
 #[doc(hidden)]
 pub mod account;

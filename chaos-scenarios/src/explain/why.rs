@@ -1,8 +1,8 @@
-//! Finds the moment that decided a failure of the broker.
+//! Finds the time in a failing run at which the failure became almost inevitable.
 //!
-//! The failing run is repeated many times. Each repetition is identical up to a chosen moment, and uses other
-//! random numbers from then on. The failure is *decided* in the window after which nearly all repetitions
-//! fail. An earlier rise only makes the failure more likely.
+//! The run is repeated many times. Each repetition is identical up to a chosen time, and is then reseeded, so
+//! that it continues with other random numbers. The failure is *decided* in the time window after which
+//! nearly all repetitions fail. An earlier rise of the failure rate only makes the failure more likely.
 
 use super::established::established_at;
 use crate::check::case::Case;
@@ -13,24 +13,27 @@ use sans_io_sim::search::{self, decisive_window, in_order};
 use sim::RunOptions;
 use std::ops::Range;
 
-/// The share of failing repetitions from which a failure counts as decided, in percent.
+/// A failure counts as inevitable (*decided*) at a given time if at least this percentage of the repetitions
+/// that are reseeded at that time still fail.
 #[doc(hidden)]
 pub const DECIDED_PERCENT: usize = 90;
-/// The two ends of the window are measured again with this multiple of the repetitions, and with new seeds.
-/// The first measurements selected the window, so they cannot also confirm it.
+/// Once the time window in which a failure becomes inevitable is found, the failure rates at its two ends are
+/// measured again, with new seeds and this many times the repetitions. The first measurements selected the
+/// window, so they cannot also confirm it.
 const CONFIRMATION_FACTOR: usize = 3;
 const CONFIRMATIONS_MAX: usize = 3;
-/// A rise is attributed to sampling noise if noise alone produces it with more than this probability.
+/// The largest p-value at which a rise of the failure rate counts as real, and not as sampling noise.
 const SIGNIFICANCE_LEVEL: f64 = 0.01;
 
-/// How often a run still fails with the same cause if it is reseeded at a moment.
+/// A measured failure rate: how often a failing run still fails for the same cause if it is repeated with
+/// other random numbers from a given time on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Chance {
-    /// The moment of the reseeding.
+    /// The simulated time from which the repetitions of the run use other random numbers.
     pub from: Instant,
-    /// The number of repetitions that fail.
+    /// The number of reseeded repetitions of the run that still fail.
     pub failed: usize,
-    /// The number of repetitions.
+    /// The total number of reseeded repetitions of the run.
     pub runs: usize,
 }
 
@@ -39,15 +42,16 @@ pub struct Chance {
 pub struct Why {
     /// The message of the violation.
     pub because: String,
-    /// The time at which the violation is established.
+    /// The earliest time at which the run's history proves the violation.
     pub seen_at: Instant,
-    /// The chances, in the order of time.
+    /// The failure rate for each time at which the run was reseeded, in chronological order.
     pub chances: Vec<Chance>,
 }
 
-/// Measures when the failure of a run was decided. The first pass divides the time up to the failure into
-/// `points` intervals, and the second pass divides the interval in which the failure is decided again. Each
-/// moment gets `runs` repetitions, and the ends of the final window get more. `on_run` is called after each.
+/// Measures when the failure of a run became almost inevitable, by repeating the run with other random
+/// numbers from various times on. The first pass divides the time up to the failure into `points` intervals.
+/// The second pass subdivides the interval in which the failure becomes inevitable. Each sampled time gets
+/// `runs` repetitions, and the ends of the final interval get more. Calls `on_run` after each repetition.
 /// Returns `None` if the run does not fail.
 pub fn why(case: &Case, points: u64, runs: usize, jobs: usize, on_run: &dyn Fn()) -> Option<Why> {
     let outcome = case.perform(RunOptions::default());
@@ -70,13 +74,15 @@ pub fn why(case: &Case, points: u64, runs: usize, jobs: usize, on_run: &dyn Fn()
             }
         }
     };
-    // Sample only up to the violation's last cited record: most failures are decided by then.
+    // Sample densely only up to the last history record that the violation cites: most failures are
+    // inevitable by then.
     let cited = judged.finding().and_then(|finding| finding.because.causes.last());
     let cited_at = cited.map_or(seen_at, |index| outcome.history.records[*index].at.min(seen_at));
     let (mut chances, coarse) =
         (Vec::new(), [divide(Instant::ZERO, cited_at, points), vec![seen_at]].concat());
     extend(&mut chances, coarse.clone());
-    // Measuring the window's ends again can move the window. The new one is then refined and measured too.
+    // Confirm the time window in which the failure becomes inevitable, by measuring its ends again. If the
+    // new measurements move the window, refine and confirm the new window too.
     for _ in 0..CONFIRMATIONS_MAX {
         let Some(index) = last_undecided(&chances) else { break };
         let (from, until) = (chances[index].from, chances[index + 1].from);
@@ -92,13 +98,14 @@ pub fn why(case: &Case, points: u64, runs: usize, jobs: usize, on_run: &dyn Fn()
     Some(Why { because: because.or(judged.crash).unwrap_or_default(), seen_at, chances })
 }
 
-/// The number of repetitions that [`why`] makes if its first window is confirmed.
+/// The number of repetitions of the run that [`why`] makes, unless its confirming measurements contradict the
+/// first ones.
 #[doc(hidden)]
 pub fn expected_runs(points: u64, runs: usize) -> u64 {
     (2 * points + 1 + 2 * CONFIRMATION_FACTOR as u64) * runs as u64
 }
 
-/// The ends of `parts` equal intervals.
+/// Divides the time from `from` to `until` into `parts` equal intervals, and returns their boundaries.
 fn divide(from: Instant, until: Instant, parts: u64) -> Vec<Instant> {
     let length = u128::from(until.as_nanos() - from.as_nanos());
     let offset = |index: u64| (length * u128::from(index) / u128::from(parts.max(1))) as u64;
@@ -111,27 +118,31 @@ impl Chance {
     }
 }
 
-/// The index of the last moment at which the failure is not decided, if a later moment follows.
+/// The index of the last measurement whose failure rate is below [`DECIDED_PERCENT`]. `None` if there is no
+/// such measurement, or if it is the final one.
 fn last_undecided(chances: &[Chance]) -> Option<usize> {
     chances.iter().rposition(|chance| !chance.is_decided()).filter(|index| index + 1 < chances.len())
 }
 
-/// The statement that the measurements support.
+/// What the failure rates of reseeded repetitions show about when a run's failure became inevitable.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Conclusion {
-    /// The failure is decided between these adjacent moments.
+    /// The failure becomes almost inevitable between these two consecutive measurements of the failure rate.
     Decided(Chance, Chance),
-    /// The failure seems to be decided between these moments, but sampling noise can explain the rise.
+    /// The failure seems to become inevitable between these two measurements, but sampling noise can explain
+    /// the rise of the failure rate.
     Insignificant(Chance, Chance),
-    /// The failure is decided at every moment, so it hardly depends on the random numbers.
+    /// Nearly all repetitions fail, whenever they are reseeded, so the failure hardly depends on random
+    /// numbers.
     Always,
-    /// The failure is not decided at the last moment.
+    /// The failure never becomes inevitable: even when reseeded at the last sampled time, many repetitions
+    /// pass.
     Never,
 }
 
 impl Conclusion {
-    /// Judges `chances`, which are in the order of time.
+    /// Draws the conclusion from the measured failure rates `chances`, which are in chronological order.
     pub fn of(chances: &[Chance]) -> Self {
         match last_undecided(chances).map(|index| (chances[index], chances[index + 1])) {
             Some((before, after)) if p_value(before, after) <= SIGNIFICANCE_LEVEL => {
@@ -144,8 +155,8 @@ impl Conclusion {
     }
 }
 
-/// Fisher's exact test, one-sided: the probability that `after` gets at least its share of the failures if
-/// both moments have the same chance.
+/// Fisher's exact test, one-sided: the probability of seeing at least this many of the failures in the sample
+/// `after`, if the samples `before` and `after` have the same true failure rate.
 fn p_value(before: Chance, after: Chance) -> f64 {
     let ln_choose = |n: usize, k: usize| (0..k).map(|i| ((n - i) as f64 / (i + 1) as f64).ln()).sum::<f64>();
     let failed = before.failed + after.failed;
@@ -154,8 +165,8 @@ fn p_value(before: Chance, after: Chance) -> f64 {
     splits.map(|late| (ln_choose(after.runs, late) + ln_choose(before.runs, failed - late) - all).exp()).sum()
 }
 
-/// The two adjacent moments between which the chance of failure rises most. `None` if it rises by less than
-/// 40 percentage points. The chance may still be far from 100 % after that rise.
+/// The two consecutive measurements between which the failure rate of reseeded runs rises most. `None` if it
+/// rises by less than 40 percentage points. The rate may still be far from 100 % after that rise.
 pub fn decisive(chances: &[Chance]) -> Option<(Chance, Chance)> {
     let convert = |chance: &Chance| search::Chance::new(to_engine(chance.from), chance.failed, chance.runs);
     let (before, after) = decisive_window(&chances.iter().map(convert).collect::<Vec<_>>())?;
@@ -174,7 +185,7 @@ fn from_engine(chance: search::Chance) -> Chance {
 mod tests {
     use super::{Chance, Conclusion, Instant, p_value};
 
-    /// One moment for each number of failures among `runs` repetitions.
+    /// Builds one measurement for each element of `failed`, with that many failures in `runs` repetitions.
     fn chances(runs: usize, failed: &[usize]) -> Vec<Chance> {
         (0..)
             .zip(failed)
@@ -193,7 +204,7 @@ mod tests {
     fn a_rise_that_noise_can_explain_is_not_blamed() {
         let few = chances(10, &[6, 10]);
         assert_eq!(Conclusion::of(&few), Conclusion::Insignificant(few[0], few[1]));
-        // All 4 passes fall among 10 of 20 repetitions in C(10, 4) of C(20, 4) cases.
+        // Of 20 runs, 4 pass. The probability that all 4 are among the first 10 is C(10, 4) / C(20, 4).
         assert!((p_value(few[0], few[1]) - 210.0 / 4845.0).abs() < 1e-9);
         assert_eq!(Conclusion::of(&chances(20, &[19, 18, 20])), Conclusion::Always);
     }

@@ -20,7 +20,7 @@ const NAMES: [&str; 16] = [
     "AUTH",
 ];
 
-/// One direction of a connection.
+/// Splits the bytes of one direction of a connection into MQTT packets.
 #[derive(Debug, Default)]
 pub(crate) struct Framing {
     unfinished: Vec<u8>,

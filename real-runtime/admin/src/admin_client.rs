@@ -37,9 +37,8 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 const RESTART_GRACE: Duration = Duration::from_secs(10);
 /// Polling interval for progress.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// Number of retries, and the delay between them, for a membership change that needs a feature that
-/// the cluster has not enabled yet. The cluster raises its feature level, which enables such
-/// features, shortly after the last member has started.
+/// How often, and at what interval, to retry a membership change that needs a feature which the cluster has
+/// not enabled yet. The cluster enables new features shortly after its last member has started.
 const FEATURE_LEVEL_RETRIES: u32 = 4;
 const FEATURE_LEVEL_RETRY_DELAY: Duration = Duration::from_secs(1);
 
@@ -119,7 +118,8 @@ impl<N: Net> OperatorClient<N> {
         self.grace = RESTART_GRACE;
     }
 
-    /// The members' addresses in the configuration that override those in `directory`.
+    /// The member addresses from the configuration file that override those in the replicated cluster
+    /// `directory`.
     pub fn configured(&self, directory: &Directory) -> BTreeMap<NodeId, Address> {
         address_overrides(&self.configured, directory)
     }
@@ -164,8 +164,8 @@ impl<N: Net> OperatorClient<N> {
         }
     }
 
-    /// Fetches the JSON view at `path` from the current member. `None` if its version has no such
-    /// views.
+    /// Fetches the JSON of the monitoring query `path` from the current member. `None` if the member's
+    /// version does not support such queries.
     ///
     /// # Errors
     /// If the member does not respond, or rejects the request.
@@ -202,9 +202,9 @@ impl<N: Net> OperatorClient<N> {
         }
     }
 
-    /// Adds the members' former addresses, which the response to `Members` omits, to `directory`. They matter
-    /// only if the configuration disagrees with `directory`, so only then is the whole directory fetched. A
-    /// member that cannot send it is too old to have former addresses.
+    /// Completes the cluster `directory` with the members' former addresses, which the response to `Members`
+    /// omits. That takes another request, so it is done only if the configured addresses differ from those in
+    /// `directory`. If a member does not support the request, its version records no former addresses.
     async fn with_former_addresses(&mut self, directory: Directory) -> Directory {
         let differs = |(node, listed): (&NodeId, &Address)| {
             directory

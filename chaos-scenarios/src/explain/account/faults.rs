@@ -8,7 +8,7 @@ use chaos_checkers::model::Model;
 use sim::history::{Record, What};
 use std::collections::BTreeSet;
 
-/// The first record from the time `from` on that `is_wanted`.
+/// The first history record, at or after the time `from`, whose event satisfies `is_wanted`.
 pub(super) fn next<'a>(
     model: &Model<'a>,
     from: Instant,
@@ -22,11 +22,12 @@ pub(super) fn next<'a>(
 
 /// The history record of the next stop or crash of `node`, at or after the time `at`.
 pub(super) fn next_stop<'a>(model: &Model<'a>, node: NodeId, at: Instant) -> Option<&'a Record> {
-    // Include a stop exactly at `at`: a process that acts at that time must have stopped afterwards.
+    // Include a stop exactly at `at`: if the node acted and stopped at the same instant, it stopped last.
     next(model, at, |what| matches!(what, What::NodeDown { node: other, .. } if *other == node))
 }
 
-/// The record of the stop of `node`, if the node is down just before the time `at` and does not start then.
+/// The history record of the stop that keeps `node` down at the time `at`. `None` if the node is running, or
+/// starts or stops exactly at `at`.
 pub(super) fn stop_before<'a>(model: &Model<'a>, node: NodeId, at: Instant) -> Option<&'a Record> {
     let records = &model.history.records;
     let mut earlier = records[..records.partition_point(|record| record.at <= at)].iter().rev();
@@ -37,8 +38,9 @@ pub(super) fn stop_before<'a>(model: &Model<'a>, node: NodeId, at: Instant) -> O
     last.filter(|record| record.at < at && matches!(record.what, What::NodeDown { .. }))
 }
 
-/// Describes `record` with the faults active between it and the time `other`, on `nodes` or their links. For
-/// example "node 1 loses power at 1.410 s (fault f1, power loss, from 1.410 s)".
+/// Describes the history event `record`, and lists the faults on `nodes` or their links that were active
+/// between that event and the time `other`. For example "node 1 loses power at 1.410 s (fault f1, power loss,
+/// from 1.410 s)".
 pub(super) fn describe(model: &Model<'_>, record: &Record, other: Instant, nodes: &[NodeId]) -> String {
     let (from, until) = (record.at.min(other), record.at.max(other));
     let faults = model.scenario.faults.iter().filter_map(|fault| {
@@ -48,7 +50,7 @@ pub(super) fn describe(model: &Model<'_>, record: &Record, other: Instant, nodes
         let is_concerned = match fault.kind.node() {
             Some(node) => nodes.contains(&node),
             None if fault.kind.is_between_nodes() => nodes.len() > 1,
-            // A fault without a fixed node picks one when it begins, so match it by its start time.
+            // This fault picks its node at run time. Assume it caused the event if both have the same time.
             None => fault.kind.client().is_none() && start.at == record.at,
         };
         let is_active = next(model, start.at, is_end).is_none_or(|end| end.at >= from);

@@ -1,4 +1,4 @@
-//! Traces the frames and requests that concern a violation between gateways and leaders.
+//! Traces the frames and requests between gateways and shard leaders that are relevant to a violation.
 
 use super::faults;
 use super::recording::{Observation, Recording};
@@ -24,7 +24,7 @@ pub(super) struct Frames<'a> {
     pub(super) requests: BTreeSet<RequestId>,
     /// The requests without a final answer, each with the time at which it was first sent.
     open: BTreeMap<RequestId, Instant>,
-    /// The frames to other nodes, each with whether the link was up.
+    /// The frames sent to other nodes, each with whether the link was up and with its line in the report.
     sent: Vec<(Transfer, bool, Step)>,
     arrivals: BTreeMap<Transfer, Vec<Instant>>,
 }
@@ -80,7 +80,8 @@ impl<'a> Frames<'a> {
         Some(Step { node: Some(to), text: format!("node {to} receives from {sender} {}", step.text), ..step })
     }
 
-    /// The report step for a frame, with a noun phrase as its text. `None` if the frame is irrelevant.
+    /// The report line for a frame between nodes, whose text so far is only a noun phrase that names the
+    /// frame. `None` if the frame is irrelevant to the violation.
     fn step(&self, at: Instant, ends: (NodeId, NodeId), frame: &FrameView) -> Option<Step> {
         let subject = self.subject;
         let request = frame.request.map(|(gateway, sequence)| (frame.shard, gateway, sequence));
@@ -149,12 +150,12 @@ impl<'a> Frames<'a> {
                 && frame.kind != "Forward"
                 && (subject.clients.is_empty() || names_client || is_of_stream)
         } else if subject.messages.is_empty() {
-            // The requests of clean sessions name no session.
+            // A gateway's subscription requests for clean sessions name no session, so match them by node.
             names_client
                 || subject.nodes.contains(&gateway)
                     && matches!(frame.op, Some(Op::Hear { .. } | Op::Unhear { .. }))
         } else {
-            // The frames that start and end the delivery to the subscriber.
+            // When tracing a message, report only the frames that start or end delivery to its subscriber.
             names_client && matches!(frame.kind, "Feed" | "FeedStart" | "Evicted" | "Yield")
                 || subject.has_clean_session(gateway) && frame.kind == "HubFeed"
         };
@@ -206,7 +207,7 @@ impl<'a> Frames<'a> {
     }
 }
 
-/// The connection that a client's request names.
+/// The session and connection epoch on whose behalf a gateway requests `op`, if `op` names them.
 fn session_of(op: &Op) -> Option<Attachment> {
     match op {
         Op::Publish(publish) | Op::PublishAgain { publish, .. } => Some(publish.session),

@@ -1,15 +1,15 @@
-//! The account of a violation: the path through the nodes of the messages, the session or the request that
-//! the violation names.
+//! Builds the *account* of an invariant violation: a step-by-step trace of how the affected messages, session
+//! or request moved through the nodes.
 //!
-//! The failed run is repeated with the core's probes switched on. The account lists observations, names no
-//! cause, and never changes a verdict. Three rules keep it true:
+//! The failed run is repeated with the core's diagnostic probes enabled. The account lists observations,
+//! names no cause, and never changes a checker's verdict. Three rules keep the account accurate:
 //!
 //! - A statement about a shard's state is read from the replica itself, never from a replay of its log, and
 //!   ends with the replica's process.
 //! - A write counts as lost only if a recovery or a later write shows that.
 //! - The account ends when the violation is established, and says nothing about later times.
 //!
-//! Federations, bridged sites and the other engines have no account.
+//! Federated architectures, bridged sites and engines other than the simulator's own (`des`) have no account.
 
 mod faults;
 mod frames;
@@ -42,27 +42,29 @@ use std::rc::Rc;
 use step::{Role, Step, Time};
 use subject::Subject;
 
-/// The most steps in a report, not counting background events before the first traced step.
+/// Maximum number of steps that a report lists from the time at which the traced message or request appears.
 const STEPS_MAX: usize = 24;
 const EARLIER_STEPS_MAX: usize = 2;
-/// The most background events after the first traced step: when tracing a message, and otherwise.
+/// Maximum number of background events (of the sessions, nodes or shards involved) in a report. The first
+/// limit applies when a message is traced, the second when a session or request is traced.
 const CONTEXT_STEPS_MAX: (usize, usize) = (6, 12);
-/// The most lost frames and writes that the summary names.
+/// Maximum number of lost frames and lost writes that the summary of a violation lists.
 const LOSSES_MAX: usize = 3;
 
-/// What happened inside the broker to a violation's subject: the messages, session or request that it names.
+/// A trace of what happened inside the broker to the messages, session or request that a violation names.
 #[derive(Clone, Debug)]
 pub struct Account {
-    /// The selected steps, in chronological order.
+    /// The steps that the report shows, in chronological order.
     steps: Vec<Step>,
-    /// The number of steps that were not selected.
+    /// The number of steps that were left out to keep the report short.
     omitted: usize,
-    /// Sentences on where the subject was last seen, on lost frames and writes, and on the final state.
+    /// Sentences on where the traced message or request was last seen, on lost frames and writes, and on the
+    /// replicas' final state.
     pub(super) summary: Vec<String>,
 }
 
-/// Like [`trial::run`], and appends the summary of a failed run to its finding. `bug` replaces the family's
-/// seeded bug.
+/// Like [`trial::run`], but if the run fails, appends a summary of what happened inside the broker to the
+/// violation's message. `bug` replaces the scenario family's seeded bug.
 pub fn run(family: &ScenarioFamily, seed: u64, bug: Option<SeededBug>) -> Trial {
     let bug = bug.unwrap_or(family.mistake);
     let run = family.run(seed, bug);
@@ -72,8 +74,10 @@ pub fn run(family: &ScenarioFamily, seed: u64, bug: Option<SeededBug>) -> Trial 
 }
 
 impl Account {
-    /// Repeats the failed run `outcome` on the cores of `opener`. The summary is appended to the message of
-    /// [`Trial::finding`], and replaces the context of all violations. Without an account, nothing changes.
+    /// Traces the violation of the failed run `outcome`, by repeating the run on brokers that `opener`
+    /// creates. Appends the trace's summary to the message of [`Trial::finding`], and strips the earlier
+    /// diagnostic suffix from all violations. Returns `None`, and leaves `trial` unchanged, if the run cannot
+    /// be traced.
     pub fn attach(
         trial: &mut Trial,
         scenario: &Scenario,
@@ -127,7 +131,8 @@ impl Account {
         for message in &subject.messages {
             let mut sightings = steps.iter().rev().filter(|step| step.messages.contains(&message.tag));
             let last = sightings.next();
-            // The last sighting is a minor one, such as a disk write, so also report the last major step.
+            // If the message was last seen in a minor step, such as a disk write, also report its last major
+            // step.
             if last.is_some_and(|step| step.role == Role::Detail) {
                 let earlier = sightings.find(|step| step.role == Role::Own).filter(|it| it.node.is_some());
                 summary.extend(earlier.map(|step| format!("{} was seen {}", message.tag, step.sentence())));
@@ -155,7 +160,7 @@ impl Account {
             true => selected.extend(last(&context, CONTEXT_STEPS_MAX.1)),
             false => selected.extend(ends(&context, CONTEXT_STEPS_MAX.0)),
         }
-        // Details after the last sighting of a message belong to other messages.
+        // Omit the minor steps after the traced message was last seen: they belong to other messages.
         let end = steps.iter().rposition(|step| !step.messages.is_empty()).unwrap_or(0);
         let details = later(Role::Detail).into_iter().filter(|index| *index <= end);
         selected.extend(details.take(STEPS_MAX.saturating_sub(selected.len())));
@@ -171,7 +176,7 @@ impl Account {
     }
 }
 
-/// At most `count` items: a third from the start, and the rest from the end.
+/// Shortens `items` to at most `count` by dropping the middle. A third of the result comes from the start.
 fn ends<T>(items: &[T], count: usize) -> impl Iterator<Item = &T> {
     let (head, tail) = items.split_at(items.len().min(count / 3));
     head.iter().chain(&tail[items.len().saturating_sub(count)..])

@@ -1,4 +1,5 @@
-//! Merges a run's history, probes and trace into the steps of the message or session that a violation names.
+//! Reconstructs the path through the nodes of the message or session that a violation names, by merging the
+//! run's client history, diagnostic probes and simulator events.
 
 use super::frames::Frames;
 use super::recording::{Observation, Recording};
@@ -17,11 +18,11 @@ use std::collections::BTreeSet;
 
 /// The steps of the traced messages or sessions through the nodes, and their final state.
 pub(super) struct Path {
-    /// In chronological order.
+    /// The steps of the traced messages or sessions, in chronological order.
     pub(super) steps: Vec<Step>,
     /// A sentence about the oldest request without an answer.
     pub(super) unanswered: Option<String>,
-    /// A sentence for each state that a running replica holds.
+    /// Sentences that describe what the running replicas finally hold of the traced messages or sessions.
     pub(super) final_state: Vec<String>,
 }
 
@@ -71,7 +72,7 @@ impl Path {
             let mut last = String::new();
             for step in steps.iter_mut().filter(|step| step.request == Some(request)) {
                 step.role = Role::Own;
-                // A lost frame was at least seen when it was sent. A lost write does not count as a sighting.
+                // For "last seen", a lost frame counts, because it was seen when sent. A lost write does not.
                 if step.loss.is_none_or(|loss| loss == Loss::Frame) {
                     last = format!(", and was last seen {}", step.sentence());
                 }
@@ -92,7 +93,7 @@ impl Path {
             step.role != Role::Routine && step.shard.is_none_or(|shard| shards.contains(&shard))
         });
 
-        // The final state matters for the messages that the subscriber has not received.
+        // Report the replicas' final state only for the messages that the subscriber has not received.
         let reached =
             steps.iter().flat_map(|step| step.messages.iter().filter_map(|tag| Some((*tag, step.shard?))));
         let pending: BTreeSet<_> = reached.filter(|(tag, _)| !received.contains(tag)).collect();
@@ -101,8 +102,8 @@ impl Path {
     }
 }
 
-/// The packets of the followed messages, and the events of the nodes. Adds the messages that the subject's
-/// clients receive to `received`.
+/// The report lines taken from the run's history: the packets of the traced messages, and the nodes' events.
+/// Adds the messages that the traced clients receive to `received`.
 fn of_history(
     model: &Model<'_>,
     subject: &Subject,
@@ -155,7 +156,8 @@ fn of_history(
     steps.collect()
 }
 
-/// The report step for a gateway's or a leader's probe, if it concerns a traced message or session.
+/// The report line for a diagnostic event (probe) of a gateway or leader. `None` unless the event concerns a
+/// traced message or session.
 fn of_probe(
     subject: &Subject,
     requests: &BTreeSet<RequestId>,

@@ -1,4 +1,5 @@
-//! Records a run's probes, and each replica's state for the messages and sessions that a violation names.
+//! Records the core's diagnostic events (probes) during a run, and each replica's state for the messages and
+//! sessions that a violation names.
 
 use super::subject::Subject;
 use broker_core::TopicFilter;
@@ -19,9 +20,9 @@ pub(super) struct Fact {
     pub(super) kind: FactKind,
     /// A noun phrase that identifies the item in a report.
     pub(super) name: String,
-    /// The item's properties, if it has any.
+    /// The properties that a report prints after the item's name, such as "offline" for a session.
     status: Option<String>,
-    /// The shard time at which the item expires or falls due.
+    /// The time, on the shard's clock, at which this message or session expires, or this will message is due.
     pub(super) deadline: Option<WallTime>,
 }
 
@@ -38,7 +39,8 @@ pub(super) enum FactKind {
     Message(Tag),
     /// A session's record, in the shard that owns the session.
     Session,
-    /// The state that decides what a topic's shard does with a message.
+    /// State that determines how a shard handles a traced message: a matching subscription, or another
+    /// retained message on the topic.
     Routing,
     /// The packet identifier of a QoS 2 exchange, until its PUBREL.
     PacketId,
@@ -51,19 +53,19 @@ pub(super) enum Observation {
 
 pub(super) struct Recording {
     pub(super) subject: Subject,
-    /// Later observations are not recorded.
+    /// The time at which the recording ends: when the history first proves the violation.
     pub(super) until: Instant,
     pub(super) observations: Vec<(Instant, NodeId, Observation)>,
     replicas: BTreeMap<(NodeId, ShardId), Replica>,
-    /// The followed messages by offset, with their expiry. A message that has moved to disk is recognized by
-    /// its offset.
+    /// The tag and expiry time of each traced message, by shard and offset. Once a message has moved to disk,
+    /// only its offset identifies it.
     offsets: BTreeMap<(ShardId, Offset), (Tag, Option<WallTime>)>,
 }
 
 #[derive(Default)]
 struct Replica {
-    /// For each queue, the first position that was not searched, and the positions of followed messages.
-    /// Queues only grow at their tail, so no position is searched twice.
+    /// For each queue: the position at which the search for traced messages resumes, and the positions at
+    /// which they were found. Queues only grow at their tail, so no position is searched twice.
     queues: BTreeMap<QueueId, (Position, Vec<Position>)>,
     facts: Rc<[Fact]>,
 }
@@ -85,7 +87,8 @@ impl Recording {
         }
     }
 
-    /// The client of the connection that `statement` names by its session and epoch.
+    /// The client identifier of the connection that the violation text `statement` names by session and
+    /// epoch.
     pub(super) fn client_of_attachment(&self, statement: &str) -> Option<String> {
         self.observations.iter().find_map(|(.., observation)| match observation {
             Observation::Probe(Probe::Connected { client_id, session, .. }) => {
@@ -95,7 +98,8 @@ impl Recording {
         })
     }
 
-    /// The followed messages in the queues of the subject's sessions and gateways.
+    /// Finds the traced messages in the queues of the traced sessions, and in the queues that their gateways
+    /// share among clean sessions.
     fn queued(&mut self, state: &ShardState, replica: &mut Replica) -> Vec<Fact> {
         let Recording { subject, offsets, .. } = self;
         let (mut searched, mut facts) = (std::mem::take(&mut replica.queues), Vec::new());
@@ -140,7 +144,7 @@ impl Recording {
         facts
     }
 
-    /// The subject's sessions and their wills.
+    /// Adds the traced clients' sessions and will messages in `state` to `facts`.
     fn sessions(&self, state: &ShardState, facts: &mut Vec<Fact>) {
         for session in self.subject.clients.iter().filter_map(|client| state.session_of(client)) {
             let (client, expiry_s) = (&session.client_id, session.expiry_s);
@@ -165,7 +169,8 @@ impl Recording {
         }
     }
 
-    /// The routes, the packet identifiers and the retained messages that concern the followed messages.
+    /// Adds to `facts` the subscriptions, packet identifiers and retained messages that concern traced
+    /// messages.
     fn routing(&self, state: &ShardState, facts: &mut Vec<Fact>) {
         let Subject { messages, clients, packet_ids, .. } = &self.subject;
         let fact = |kind, name| Fact { kind, name, status: None, deadline: None };

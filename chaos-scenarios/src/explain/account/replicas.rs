@@ -1,5 +1,5 @@
-//! Describes how each applied entry changes the traced items (facts) of a shard's state, and which items
-//! remain at the end.
+//! Describes how each applied log entry changes the traced messages, sessions and subscriptions in a shard's
+//! state, and which of them remain at the end of the trace.
 
 use super::faults;
 use super::recording::{Fact, FactKind, Recording};
@@ -14,7 +14,7 @@ use chaos_checkers::model::Model;
 use sim::history::{Tag, What};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The traced items (facts) in one replica's state at one moment.
+/// The traced messages, sessions and subscriptions in one replica's state at one moment.
 #[derive(Clone, Copy)]
 pub(super) struct Reading<'a> {
     pub(super) at: Instant,
@@ -28,7 +28,8 @@ pub(super) struct Reading<'a> {
 pub(super) struct Replicas<'a> {
     recording: &'a Recording,
     latest: BTreeMap<(ShardId, NodeId), Reading<'a>>,
-    /// For the text and the changes of each applied entry, the nodes that applied it with this result.
+    /// The nodes that applied each log entry, keyed by the entry's description and its effects on the state.
+    /// Replicas that apply an entry with the same result thus share one line of the report.
     applied_by: BTreeMap<(String, Vec<String>), Vec<NodeId>>,
 }
 
@@ -37,13 +38,14 @@ impl<'a> Replicas<'a> {
         Replicas { recording, latest: BTreeMap::new(), applied_by: BTreeMap::new() }
     }
 
-    /// Stores a reading, and returns the replica's previous facts.
+    /// Stores the latest observed state of a replica, and returns the traced items of its previous state.
     fn replace(&mut self, reading: Reading<'a>) -> &'a [Fact] {
         self.latest.insert((reading.shard, reading.node), reading).map_or(&[], |previous| previous.facts)
     }
 
-    /// Handles a state reading that no applied entry caused, as after a restart. Only a standalone node
-    /// reports it as its recovered state, because a cluster member has yet to replay its log.
+    /// Handles a replica state that was observed without a log entry being applied, as after a restart. The
+    /// report shows it as recovered state only for a standalone node: a cluster member has yet to replay its
+    /// log.
     pub(super) fn on_reading(&mut self, reading: Reading<'a>, is_cluster: bool) -> Option<Step> {
         let before = self.replace(reading);
         (!is_cluster && before != reading.facts).then(|| {
@@ -54,7 +56,8 @@ impl<'a> Replicas<'a> {
         })
     }
 
-    /// Handles the state after an applied entry. `is_followed` says whether the entry's request is traced.
+    /// Handles the state of a replica after it has applied a log entry, and returns the line for the report,
+    /// if any. `is_followed` says whether the request that the entry carries is traced.
     pub(super) fn on_applied(
         &mut self,
         reading: Reading<'a>,
@@ -64,7 +67,8 @@ impl<'a> Replicas<'a> {
         let (subject, before) = (&self.recording.subject, self.replace(reading));
         let Reading { node, shard, facts, .. } = reading;
         let published = published_by(&entry.op).filter(|tag| subject.follows(*tag));
-        // Some entries, such as a new leader's, matter even if they change nothing. List unchanged facts too.
+        // Selects the state items to list although the entry leaves them unchanged, such as the pending
+        // expiry deadlines when a new leader takes over.
         let is_shown = |fact: &Fact| match (&entry.op, fact.kind) {
             (Op::Lead(_) | Op::Boot(_), FactKind::Session) => {
                 subject.messages.is_empty() && fact.deadline.is_some()
@@ -95,7 +99,7 @@ impl<'a> Replicas<'a> {
             let is_exchange = entry.op.publish().is_some() || matches!(entry.op, Op::Release { .. });
             step.role = if is_exchange { Role::Routine } else { Role::Context };
         }
-        // Other replicas apply the same entry, and so does a restarted replica.
+        // Report an entry only once, although every replica applies it, and does so again after a restart.
         let nodes = self.applied_by.entry((step.text.clone(), step.changes.clone())).or_default();
         let is_first = nodes.is_empty() || index.is_none();
         if !nodes.contains(&node) {
@@ -104,7 +108,7 @@ impl<'a> Replicas<'a> {
         is_first.then_some(step)
     }
 
-    /// Completes the text of a step from [`Replicas::on_applied`] with the nodes that applied its entry.
+    /// Prefixes a report line from [`Replicas::on_applied`] with the nodes that applied its log entry.
     pub(super) fn name_nodes(&self, step: &mut Step) {
         step.text = match self.applied_by.get(&(step.text.clone(), step.changes.clone())).map(Vec::as_slice) {
             Some([only]) => format!("node {only} applies {}", step.text),
@@ -115,7 +119,8 @@ impl<'a> Replicas<'a> {
         };
     }
 
-    /// Describes how the facts changed from `before` to `after`. `verbs` are for added and removed facts.
+    /// Builds the report line on how the traced items of a replica's state changed from `before` to `after`.
+    /// `verbs` has the words for an added and for a removed item, such as "adds" and "removes".
     fn step(
         &self,
         before: &[Fact],
@@ -155,8 +160,8 @@ impl<'a> Replicas<'a> {
         step
     }
 
-    /// Describes the replicas of `shards` that still exist at the end: their facts about the messages
-    /// `pending`, or about the sessions if the subject has no message.
+    /// Describes what the surviving replicas of `shards` hold at the end of the trace: their state for the
+    /// undelivered messages `pending` or, if no message is traced, for the traced sessions.
     pub(super) fn final_state(
         &self,
         model: &Model<'_>,

@@ -1,4 +1,4 @@
-//! A step is one line in the trace of a violation. This module also has the phrases that steps share.
+//! Defines [`Step`], one line in the trace of a violation, and helpers that format parts of such lines.
 
 use crate::check::operations::{describe_operation, variant};
 use broker_core::ids::{NodeId, ShardId};
@@ -12,10 +12,11 @@ pub(super) type RequestId = (ShardId, GatewayId, u64);
 
 /// The verb that a report uses for an item of a shard's state that an entry leaves unchanged.
 pub(super) const KEEPS: &str = "keeps";
-/// The result of applying an entry is printed without its fields if it is longer than this.
+/// Maximum printed length of the result of applying a log entry. A longer result is printed without its
+/// fields.
 const VERDICT_CHARS_MAX: usize = 40;
 
-/// The importance of a step, the highest first.
+/// How important a line of a violation's trace is for the report. The most important variant comes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Role {
     /// An event of the traced message, session or request itself.
@@ -41,17 +42,17 @@ pub(in crate::explain) enum Loss {
 #[derive(Clone, Debug)]
 pub(super) struct Step {
     pub(super) at: Instant,
-    /// `None` for a client's step.
+    /// The node at which the step happened. `None` if it happened at a client.
     pub(super) node: Option<NodeId>,
     pub(super) role: Role,
     pub(super) loss: Option<Loss>,
-    /// A clause in the present tense.
+    /// The description of the step for the report, in the present tense.
     pub(super) text: String,
-    /// The step's effects on a shard's state, as verb phrases.
+    /// The step's effects on a shard's state, such as "removes the session of 'logger'".
     pub(super) changes: Vec<String>,
     /// The traced messages that were seen in this step.
     pub(super) messages: Vec<Tag>,
-    /// The request that was seen in this step.
+    /// The gateway's request to a shard that this step concerns, if any.
     pub(super) request: Option<RequestId>,
     /// If set, the step is reported only if the traced message or session has reached this shard.
     pub(super) shard: Option<ShardId>,
@@ -98,7 +99,7 @@ pub(super) fn nodes(nodes: &[NodeId]) -> String {
     format!("node{} {}", if nodes.len() == 1 { "" } else { "s" }, list(nodes))
 }
 
-/// The message that an operation publishes, which may be a will.
+/// The tag of the message that `op` publishes, which may be a will message.
 pub(super) fn published_by(op: &Op) -> Option<Tag> {
     match op {
         Op::Peer(op) => Tag::parse(&op.will()?.0.payload),
@@ -106,7 +107,7 @@ pub(super) fn published_by(op: &Op) -> Option<Tag> {
     }
 }
 
-/// For example "p0.3, Publish, request 5 of gateway 1.1.0".
+/// Describes an operation and the request that carries it, as in "p0.3, Publish, request 5 of gateway 1.1.0".
 pub(super) fn describe_request(op: &Op, request: Option<RequestId>) -> String {
     let request = request.map(|(_, gateway, sequence)| format!("request {sequence} of gateway {gateway}"));
     let message = published_by(op).map(|tag| tag.to_string());

@@ -20,27 +20,32 @@ pub(super) struct FollowedMessage {
     pub(super) retain: bool,
 }
 
-/// The things that a violation is about.
+/// The messages, clients and nodes that a violation concerns, and that are therefore traced through the
+/// broker.
 pub(super) struct Subject {
     pub(super) messages: Vec<FollowedMessage>,
-    /// The named client, the members and the filter of a named shared subscription, and the owners of wills.
+    /// The client identifiers to trace: the client that the violation names, and the owners of traced will
+    /// messages. If the violation names a shared subscription, also its members and its `$share/` filter.
     pub(super) clients: BTreeSet<String>,
-    /// The connections of these clients.
+    /// The connections of the traced clients.
     pub(super) conns: BTreeSet<ConnId>,
-    /// The nodes of these connections.
+    /// The nodes to which the traced clients have connected.
     pub(super) nodes: BTreeSet<NodeId>,
-    /// The nodes of those connections whose session may be a clean session.
+    /// The nodes to which a traced client has connected with session expiry 0, so possibly with a clean
+    /// session.
     clean_nodes: BTreeSet<NodeId>,
-    /// The packet identifiers of the QoS 2 exchanges, each with its publisher.
+    /// The publisher and packet identifier of each traced QoS 2 exchange.
     pub(super) packet_ids: BTreeSet<(String, u16)>,
     /// A gateway's node and a shard, if the violation is about the protocol between the two.
     pub(super) stream: Option<(NodeId, ShardId)>,
-    /// The time of the first message, or else of the first record that the violation cites.
+    /// The start of the traced period: when the first traced message was published or, without a message, the
+    /// time of the first history record that the violation cites.
     pub(super) since: Instant,
 }
 
 impl Subject {
-    /// `None` if the violation names nothing that can be followed. `client` replaces the named client.
+    /// Determines what to trace for `violation`. Returns `None` if it names no message, client or exchange
+    /// between nodes. `client`, if given, is traced instead of the client that the violation names.
     pub(super) fn of(model: &Model<'_>, violation: &Violation, client: Option<&str>) -> Option<Self> {
         let text = violation.statement();
         let cited = || violation.causes.iter().map(|index| &model.record(*index).what);
@@ -105,7 +110,8 @@ impl Subject {
         })
     }
 
-    /// The importance of a session's event: central if the session is traced, background if a message is.
+    /// How important a session's events are in the report: central if the violation is about the session,
+    /// background if it is about a message.
     pub(super) fn session_role(&self) -> Role {
         if self.messages.is_empty() { Role::Own } else { Role::Context }
     }
@@ -122,13 +128,13 @@ impl Subject {
         self.messages.iter().any(|message| message.tag == tag)
     }
 
-    /// The tag in `payload`, if its message is followed.
+    /// The tag that identifies the message with this `payload`, if that message is traced.
     pub(super) fn message(&self, payload: &[u8]) -> Option<Tag> {
         Tag::parse(payload).filter(|tag| self.follows(*tag))
     }
 }
 
-/// The first client that the statement names, or else the client that observed the violation.
+/// The first client that the violation's text names, or else the client that observed the violation.
 fn named_client<'a>(model: &Model<'a>, violation: &Violation) -> Option<&'a str> {
     let text = violation.statement();
     // Skip quoted names after the word "on": they are topics, which may equal a client identifier.

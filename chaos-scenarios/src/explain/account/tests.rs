@@ -1,5 +1,5 @@
-//! Checks accounts against runs with a known cause: an early acknowledgement, and nodes that lose or damage
-//! one kind of frame.
+//! Checks the traces that explain a violation against runs with a known cause: a premature acknowledgement,
+//! and nodes that lose or corrupt one kind of frame.
 
 use super::Account;
 use crate::check::case::Case;
@@ -20,11 +20,11 @@ use sim::history::{Qos, Subscription, Version};
 use sim::scenario::{Action, ClientSpec, PublishSpec, Scenario, When};
 use sim::{Opener, Outcome, Production, RunOptions};
 
-/// Opens cores that replace the incoming frames whose description starts with `kind`.
+/// Creates brokers that drop or replace each incoming peer frame whose description starts with `kind`.
 #[derive(Clone, Copy)]
 struct Tampering {
     kind: &'static str,
-    /// `None` drops the frame.
+    /// The bytes that the broker receives instead of a matching frame. `None` drops the frame.
     replacement: Option<&'static [u8]>,
 }
 
@@ -76,7 +76,7 @@ impl Broker for TamperingBroker {
     );
 }
 
-/// One message for a durable subscriber on each of three nodes.
+/// A scenario with one published message, and a durable subscriber on each of three nodes.
 fn scenario() -> Scenario {
     let mut scenario = Scenario::cluster("account", 1, 3, 1, 3);
     scenario.phases.safety_ms = 5_000;
@@ -104,7 +104,7 @@ fn judge(scenario: &Scenario, opener: &dyn Opener) -> (Outcome, Trial) {
     (outcome, trial)
 }
 
-/// The summary of the run's account, on one line.
+/// Runs the failing `scenario`, and returns the one-line summary of what happened inside the broker.
 fn summary(scenario: &Scenario, opener: &dyn Opener) -> String {
     let (outcome, mut trial) = judge(scenario, opener);
     let causes = trial.causes();

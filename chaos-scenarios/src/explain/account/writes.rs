@@ -1,5 +1,5 @@
-//! Follows the subject's log entries into the write-ahead log (WAL) of each node: the write, its sync, and
-//! its loss in a recovery or to the entries of another leader.
+//! Follows the log entries of traced messages and requests into each node's write-ahead log (WAL). Reports
+//! when an entry is written and synced, and whether it is lost in a restart or overwritten by another leader.
 
 use super::faults;
 use super::recording::Recording;
@@ -20,17 +20,18 @@ use std::collections::BTreeSet;
 /// A log entry of a traced message or request that a node has written to its WAL.
 struct Write {
     node: NodeId,
-    /// The shard, the index and the term. `None` on a standalone node.
+    /// The entry's shard, Raft index and term. `None` on a standalone node.
     place: Option<(ShardId, u64, Term)>,
     /// A noun phrase that describes the entry in a report.
     entry: String,
-    /// The report step to use if the write is lost, without its time and text.
+    /// The template for the report line about losing this write. The time and text are filled in at the loss.
     template: Step,
     /// The report step for the loss, if the write is missing after a restart.
     loss: Option<Step>,
 }
 
-/// The steps of the entries that publish a followed message or carry one of `requests`.
+/// The report lines on the WAL writes of log entries that publish a traced message or carry one of
+/// `requests`.
 pub(super) fn steps(
     model: &Model<'_>,
     recording: &Recording,
@@ -53,7 +54,7 @@ pub(super) fn steps(
             && group != META
             && let Some(head) = written.first()
         {
-            // The record replaces the group's log from `first` on.
+            // This WAL record overwrites the Raft group's log from index `first` on.
             let replaced = writes.extract_if(.., |write| {
                 write.node == node
                     && write.loss.as_ref().is_none_or(|loss| loss.at > event.at)
@@ -108,15 +109,15 @@ pub(super) fn steps(
     steps
 }
 
-/// The time at which the write that starts `trace` is reported as synced, if that happens by `end`.
+/// The time at which the disk write `trace[0]` is reported as synced, if that happens by the time `end`.
 fn sync_of(trace: &[TraceEvent], end: Instant) -> Option<Instant> {
     let (host, write) = (trace[0].numbers[0], trace[0].numbers[1]);
     let mut later = trace.iter().take_while(|event| event.at <= end);
     later.find(|it| it.kind == "persisted" && it.numbers[0] == host && it.numbers[1] >= write).map(|it| it.at)
 }
 
-/// The first recovery whose log ends before the record `lsn` that `node` wrote at `at`: its time, and a
-/// description of the crash before it.
+/// Finds the first restart of `node` that lost the WAL record `lsn`, written at the time `at`. Returns the
+/// time of the recovery, and a description of the preceding crash.
 fn recovery_without(model: &Model<'_>, node: NodeId, at: Instant, lsn: Lsn) -> Option<(Instant, String)> {
     let mut crash = None;
     for record in model.history.records.iter().skip_while(|record| record.at < at) {

@@ -1,11 +1,11 @@
-//! Selects the few records that explain a finding to a reader.
+//! Selects the few history records that a report lists to explain a violation.
 
 use crate::check::trial::Trial;
 use broker_core::event::Event;
 use chaos_checkers::model::{Model, RecordIndex};
 use sim::history::{ClientNo, Packet, Tag, What};
 
-/// How many records are selected at most.
+/// Maximum number of history records that a report lists to explain a violation.
 const CAUSES_MAX: usize = 10;
 
 /// The records that led to the most severe violation, in chronological order. Without a violation, the last
@@ -18,8 +18,8 @@ pub(super) fn of(model: &Model<'_>, trial: &Trial) -> Vec<RecordIndex> {
     let because = &finding.because;
     let last = because.causes.last().copied().unwrap_or(records);
     let mut chosen = Vec::new();
-    // The records that the checker names have priority, then those of the message, then those of the nodes in
-    // that period.
+    // Select history records by priority: first those that the checker cites, then the packets of the
+    // affected message, then the crashes, faults and leader changes of the same period.
     take(&mut chosen, ends(&because.causes));
     let told = because.message.map(|tag| of_message(model, tag, because.client)).unwrap_or_default();
     let first = told.first().or(because.causes.first()).copied().unwrap_or(0);
@@ -36,7 +36,7 @@ pub(super) fn of(model: &Model<'_>, trial: &Trial) -> Vec<RecordIndex> {
     chosen
 }
 
-/// The records that opened the connections of the records at `places`.
+/// For the history records at the indexes `places`, finds the records in which their connections were opened.
 fn openings(model: &Model<'_>, places: &[RecordIndex]) -> Vec<RecordIndex> {
     let conns: Vec<_> = places.iter().filter_map(|place| model.record(*place).what.conn()).collect();
     let records = model.history.records.iter().enumerate();
@@ -55,7 +55,7 @@ fn take(chosen: &mut Vec<RecordIndex>, places: impl IntoIterator<Item = RecordIn
     }
 }
 
-/// The first and the last record indexes, if there are too many.
+/// Shortens the record indexes `places` to at most [`CAUSES_MAX`], by dropping those in the middle.
 fn ends(places: &[RecordIndex]) -> Vec<RecordIndex> {
     let skipped = places.len().saturating_sub(CAUSES_MAX);
     let (head, tail) = places.split_at(places.len().min(CAUSES_MAX / 2));
@@ -78,7 +78,8 @@ fn of_message(model: &Model<'_>, tag: Tag, client: Option<ClientNo>) -> Vec<Reco
                     if sending == Some((*conn, ack.id)) =>
                 {
                     places.push(place);
-                    // After the last answer the identifier is free for another message.
+                    // After the final acknowledgement, the packet identifier may be reused for another
+                    // message.
                     let is_last = !matches!(packet, Packet::PubRec(_)) || ack.reason >= 0x80;
                     sending = sending.filter(|_| !is_last);
                 }

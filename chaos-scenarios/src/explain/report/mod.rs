@@ -15,7 +15,7 @@ use sim::history::What;
 use sim::scenario::{Architecture, FaultKind, Scenario, When};
 use std::fmt::Write as _;
 
-/// The maximum number of schedule lines that a report shows.
+/// Maximum number of lines that a report shows of the scenario's schedule of connects, steps and faults.
 const SCHEDULE_MAX: usize = 40;
 
 /// The contents of a report.
@@ -31,13 +31,13 @@ pub struct Report<'a> {
     pub reduced: Option<&'a str>,
     /// The command that replays the run.
     pub replay: &'a str,
-    /// The commit of the program that was run.
+    /// The Git commit of the build that produced the run.
     pub commit: Option<&'a str>,
 }
 
 impl Report<'_> {
-    /// The report as text: the verdict, the plan, the reason, the records that led to the failure,
-    /// and the command that replays the run.
+    /// The report as text: the verdict, the scenario's schedule, the reason for the failure, the history
+    /// records that led to it, and the command that replays the run.
     pub fn text(&self) -> String {
         self.text_with(None)
     }
@@ -146,8 +146,8 @@ impl Report<'_> {
         }
     }
 
-    /// The name of the run, for a page. It has no seed if the run was reduced, because the seed may
-    /// then differ from the requested one.
+    /// The title of the run's HTML page. Omits the seed of a shrunk run, because shrinking may change the
+    /// seed.
     fn title(&self) -> String {
         let Trial { story, seed, .. } = self.trial;
         match self.reduced.is_some() || self.replay.ends_with(".json") {
@@ -156,7 +156,7 @@ impl Report<'_> {
         }
     }
 
-    /// The first line of the text. Scripts read it, so it keeps its released wording.
+    /// The first line of the text report. Scripts parse it, so its wording must not change.
     fn first_line(&self) -> String {
         let verdict = match (&self.trial.crash, self.trial.finding()) {
             (Some(_), None) => "the broker crashed".to_owned(),
@@ -205,7 +205,7 @@ fn counted(count: usize, what: &str) -> String {
 
 /// The scenario's connects, steps and faults in chronological order.
 fn schedule(scenario: &Scenario) -> String {
-    // A step that follows an event has no time, and is listed last.
+    // A step that is triggered by an event has no fixed time, and is listed last.
     let mut lines: Vec<(Option<Instant>, String)> = Vec::new();
     for (place, client) in scenario.clients.iter().enumerate() {
         let Some(at) = client.connect_at else { continue };

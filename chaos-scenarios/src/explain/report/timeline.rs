@@ -15,11 +15,11 @@ use sim::history::{ClientNo, NodeDown, Record, What, group_name};
 use sim::scenario::Scenario;
 use std::collections::{BTreeMap, VecDeque};
 
-/// Explains the short names on the page.
+/// The legend for the abbreviated names of clients, messages and faults on the timeline page.
 const NAMES: &str = "c0 is the first client, p3.1 is the second message of client c3, and f0 is the first \
                      fault. docs/reference/invariants.md lists the invariants by number.";
 
-/// The page of a run.
+/// Renders a run as an HTML page with a timeline.
 pub(super) fn page(report: &Report<'_>, account: Option<&Account>) -> String {
     let events = report.outcome.events.as_deref().expect("the events of the trace were kept");
     let model = Model::new(report.scenario, &report.outcome.history);
@@ -121,7 +121,8 @@ struct Drawing<'a> {
 }
 
 impl Drawing<'_> {
-    /// The position of a history record among those that the report lists as causes of the failure.
+    /// The number under which the report lists the history record `place` as a cause of the failure, if it
+    /// does.
     fn cause(&self, place: RecordIndex) -> Option<usize> {
         self.places.iter().position(|cause| *cause == place)
     }
@@ -283,7 +284,8 @@ impl Drawing<'_> {
 
     fn marks(&self, events: &[TraceEvent]) -> Vec<Mark> {
         let mut marks = Vec::new();
-        // The last WAL record of each node's writes. A restarted node reuses the numbers of its writes.
+        // The last WAL record of each disk write, by host and write number. A restarted node reuses write
+        // numbers, so look a number up when its sync completes.
         let mut last_records = BTreeMap::new();
         for event in events {
             let (host, lsn) = match (event.kind, &event.numbers[..]) {
@@ -329,7 +331,7 @@ impl Drawing<'_> {
         marks
     }
 
-    /// The mark of the violation, at the time at which it is established.
+    /// The timeline's marker for the violation, placed at the time at which the history first proves it.
     fn violation(&self) -> Option<Mark> {
         let (at, clause) = self.report.established();
         let client = self.report.trial.finding().and_then(|finding| finding.because.client);

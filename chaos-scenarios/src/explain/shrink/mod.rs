@@ -1,5 +1,5 @@
-//! Minimizes a failing run. The scenario runs again after each cut, and the cut is kept if the same invariant
-//! is violated for the same cause.
+//! Minimizes a failing run. The scenario runs again after each reduction, and the reduction is kept if the
+//! same invariant is violated for the same cause.
 //!
 //! Whole categories are removed first, then halves, quarters and single items (Zeller's delta debugging).
 //! Random workloads are converted to explicit steps, so that single operations can be removed too. The order
@@ -20,10 +20,10 @@ use sim::scenario::Scenario;
 use sim::{Outcome, RunOptions};
 use std::fmt;
 
-/// How many events may be simulated in total. This takes about a minute on two slow cores.
+/// The budget of simulated events for shrinking one failure. It lasts about a minute on two slow cores.
 const EVENTS_MAX: u64 = 30_000_000;
-/// How many events may be simulated without a successful cut. By then the case is small, or each attempt is
-/// too slow to continue.
+/// Shrinking stops after this many simulated events without a successful reduction. By then the scenario is
+/// small, or each attempt is too slow to continue.
 const EVENTS_WITHOUT_PROGRESS_MAX: u64 = EVENTS_MAX / 4;
 /// The event limit that identifies a livelocked run during shrinking. Terminating runs stay below it.
 const ENDLESS_EVENTS: u64 = 100_000;
@@ -33,11 +33,11 @@ const SEEDS: u64 = 8;
 /// The size of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct Size {
-    /// Nodes.
+    /// The number of broker nodes.
     pub nodes: usize,
-    /// Clients that connect or have steps.
+    /// The number of clients that connect or have scripted steps.
     pub clients: usize,
-    /// Faults.
+    /// The number of injected faults.
     pub faults: usize,
     /// PUBLISH packets that clients sent.
     pub published: u64,
@@ -48,20 +48,20 @@ pub struct Size {
 /// The result of reducing a run.
 #[derive(Clone, Debug)]
 pub struct Shrunk {
-    /// The small run.
+    /// The minimized test case, which still fails.
     pub case: Case,
-    /// The cause that both runs share.
+    /// The cause of the failure, which is the same in the original and in the minimized run.
     pub cause: Cause,
     /// The size of the original run.
     pub before: Size,
-    /// The size of the small run.
+    /// The size of the minimized run.
     pub after: Size,
     /// How many runs the reduction took.
     pub runs: usize,
 }
 
-/// Minimizes `case` on `jobs` threads. After each successful cut, calls `on_progress` with the size and the
-/// number of runs so far. Returns `None` if the case does not fail.
+/// Minimizes `case` on `jobs` threads. After each successful reduction, calls `on_progress` with the size and
+/// the number of runs so far. Returns `None` if the case does not fail.
 pub fn shrink(case: &Case, jobs: usize, on_progress: &dyn Fn(Size, usize)) -> Option<Shrunk> {
     shrink_while(case, jobs, on_progress, &|| true)
 }
@@ -110,7 +110,7 @@ struct Shrinker<'a> {
 }
 
 impl<'a> Shrinker<'a> {
-    /// Reduces the case, whose run was `judged`.
+    /// Minimizes the failing scenario. `judged` is the checkers' verdict on its original run.
     fn shrink(mut self, judged: &Trial) -> Reducer<'a, Scenario, Size> {
         let original_seed = self.reducer.case.seed;
         self.heal_earlier(judged);
@@ -118,7 +118,7 @@ impl<'a> Shrinker<'a> {
         self.reducer.try_harder(SEEDS);
         self.reduce();
         self.first(&[()], |scenario, ()| Some(compact(scenario)));
-        // Many small runs fail with any seed. Prefer the original one.
+        // A minimized scenario often fails with any seed, so try to restore the original seed.
         self.first_with(1, &[()], |scenario, ()| Some(Scenario { seed: original_seed, ..scenario.clone() }));
         self.reducer
     }
@@ -140,7 +140,8 @@ impl<'a> Shrinker<'a> {
         }
     }
 
-    /// Applies the first of `cuts` that changes the scenario and preserves the failure. Returns its index.
+    /// Tries the candidate reductions `cuts` in order, and keeps the first that changes the scenario and
+    /// still reproduces the failure. Returns the index of that candidate.
     fn first<C: Sync>(
         &mut self,
         cuts: &[C],
@@ -149,7 +150,7 @@ impl<'a> Shrinker<'a> {
         self.first_with(self.reducer.seeds, cuts, cut)
     }
 
-    /// Like `first`, but tries each cut with `seeds` seeds.
+    /// Like [`Self::first`], but tries each candidate reduction with `seeds` different seeds.
     fn first_with<C: Sync>(
         &mut self,
         seeds: u64,
@@ -161,12 +162,14 @@ impl<'a> Shrinker<'a> {
         self.reducer.first_with(seeds, cuts, cut)
     }
 
-    /// Removes as many items of `kind` as possible.
+    /// Removes as many scenario items of `kind`, such as clients or faults, as possible while the run still
+    /// fails.
     fn thin(&mut self, kind: ItemKind) {
         self.reducer.thin(|scenario| kind.count(scenario), |scenario, range| kind.without(scenario, range));
     }
 
-    /// Ends the faults and the workload earlier, if possible right after the violation shows.
+    /// Shortens the phase with faults and workload, if possible so that it ends right after the violation
+    /// appears.
     fn heal_earlier(&mut self, judged: &Trial) {
         let seen_ms = judged.seen_at().as_millis() + 1;
         let safety_ms = self.reducer.case.phases.safety_ms;

@@ -64,7 +64,8 @@ pub(super) fn compact(scenario: &Scenario) -> Scenario {
     for step in &mut reduced.steps {
         step.client = new(step.client).unwrap_or_default();
         if let When::Received { client, .. } = &mut step.when {
-            // A step that waits for a removed client never ran. An invalid client number keeps it so.
+            // A step that waits for a removed client never ran. Use an invalid client number, so it still
+            // never runs.
             *client = new(*client).unwrap_or(ClientNo(u32::MAX));
         }
     }
@@ -81,7 +82,7 @@ pub(super) fn compact(scenario: &Scenario) -> Scenario {
     reduced
 }
 
-/// Reduces the scenario to its first `count` nodes. Returns `None` if it has no more than these.
+/// Reduces the scenario to its first `count` nodes. Returns `None` if it already has at most `count` nodes.
 pub(crate) fn with_nodes(scenario: &Scenario, count: usize) -> Option<Scenario> {
     let mut reduced = scenario.clone();
     if count >= reduced.topology.nodes.len() {
@@ -111,7 +112,7 @@ pub(crate) fn with_nodes(scenario: &Scenario, count: usize) -> Option<Scenario> 
     Some(reduced)
 }
 
-/// Reduces the scenario to `count` shards. Returns `None` if it has no more than these.
+/// Reduces the scenario to `count` shards. Returns `None` if it already has at most `count` shards.
 pub(super) fn with_shards(scenario: &Scenario, count: u16) -> Option<Scenario> {
     let mut reduced = scenario.clone();
     let Architecture::Ownership { shards, .. } = &mut reduced.architecture else { return None };
@@ -135,7 +136,7 @@ pub(super) struct Gap {
     until: Instant,
 }
 
-/// All gaps of a scenario, the longest first.
+/// The idle intervals of a scenario, in which no step or fault begins or ends, the longest first.
 pub(super) fn gaps(scenario: &Scenario) -> Vec<Gap> {
     let mut moments = vec![Instant::ZERO, scenario.phases.heal_at()];
     let mut scenario = scenario.clone();
@@ -153,7 +154,7 @@ impl Gap {
     }
 }
 
-/// Moves everything after `gap` to an earlier time, by one `part`-th of the gap's length.
+/// Shortens the idle interval `gap` by `1 / part` of its length, by scheduling all later events earlier.
 pub(super) fn earlier(scenario: &Scenario, gap: &Gap, part: u32) -> Option<Scenario> {
     let pause = if part == 1 { Duration::from_millis(PAUSE_MS) } else { Duration::ZERO };
     let by = u64::try_from(((gap.length() - pause) / part).as_nanos()).ok()?;
@@ -170,7 +171,7 @@ pub(super) fn earlier(scenario: &Scenario, gap: &Gap, part: u32) -> Option<Scena
     Some(reduced)
 }
 
-/// Calls `each` for every time in the scenario, except that of the heal.
+/// Calls `each` on every timestamp in the scenario, except the time at which all faults end.
 fn for_each_instant(scenario: &mut Scenario, mut each: impl FnMut(&mut Instant)) {
     for client in &mut scenario.clients {
         client.connect_at.iter_mut().for_each(&mut each);

@@ -16,7 +16,7 @@ pub(super) fn of(scenario: &Scenario, history: &History) -> Option<Scenario> {
         return None;
     }
     let mut scripted = scenario.clone();
-    // The history also includes the effects of these clients' explicit steps, so drop those steps.
+    // Drop the existing explicit steps of clients with a workload: they are recreated from the history below.
     scripted.steps.retain(|step| !with_workload.contains(&step.client));
     let records = history.records.iter().take_while(|record| !matches!(record.what, What::Healed));
     let records: Vec<&Record> = records.collect();
@@ -36,12 +36,12 @@ pub(super) fn of(scenario: &Scenario, history: &History) -> Option<Scenario> {
     Some(scripted)
 }
 
-/// The state of a client while its history is read.
+/// A client's connection state, tracked while its recorded history is converted to explicit steps.
 #[derive(Default)]
 struct ClientState {
     connections: u32,
     open: u32,
-    /// Whether the client closed its connection itself. It would then stay offline.
+    /// Whether the client closed its connection deliberately, so that reconnecting needs an explicit step.
     left: bool,
     sent_disconnect: bool,
 }

@@ -8,7 +8,8 @@ fn case(seed: u64, bug: SeededBug) -> Case {
     Case::of(families::find("qos2-replay").expect("the scenario family exists"), seed, bug)
 }
 
-/// A case that fails because of the early-acknowledgement bug, with few messages before the crash.
+/// A test case that fails because of the seeded bug that acknowledges publishes too early. It has few
+/// messages before the crash.
 fn failing() -> Case {
     let mut cases = (100..200).map(|seed| case(seed, SeededBug::EarlyAcknowledgement));
     cases.find(|case| case.trial().cause().is_some()).expect("one of these seeds catches the bug")

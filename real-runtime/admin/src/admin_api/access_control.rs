@@ -130,7 +130,7 @@ impl Guard {
     /// The role of a request from `peer` with these headers.
     ///
     /// # Errors
-    /// If it has none. The error's message is the body of the 401 response.
+    /// If the request is not authorized for any role. The error's message is the body of the 401 response.
     pub(super) fn role(&self, headers: &HeaderMap, peer: Peer) -> Result<Role, Unauthorized> {
         if matches!(peer, Peer::Socket { .. }) || carries(headers, self.admin.as_ref()) {
             return Ok(Role::Admin);

@@ -16,7 +16,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use tokio::net::TcpStream;
 
-/// Maximum size of a response body, in bytes. A part of a backup can hold the largest MQTT packet.
+/// Maximum size of a response body, in bytes. It is large because a backup chunk can hold the largest MQTT
+/// packet.
 const RESPONSE_BYTES_MAX: usize = 512 << 20;
 /// Limits for reusing a connection. They are half of the server's limits, so that a request does
 /// not race with the server closing the connection.
@@ -43,7 +44,7 @@ pub struct Client {
 #[derive(Clone, Debug)]
 enum Transport {
     Tcp,
-    /// Without a CA file, the system's root certificates are trusted.
+    /// HTTP over TLS. Without a CA file, the system's root certificates are trusted.
     Tls {
         ca_file: Option<PathBuf>,
     },
@@ -299,7 +300,8 @@ impl Connection {
     async fn open(stream: io::Result<impl Stream + Send>) -> Result<Self, HttpError> {
         let stream = TokioIo::new(stream.map_err(HttpError::Connect)?);
         let (sender, driver) = http1::handshake(stream).await.map_err(HttpError::Protocol)?;
-        // The task ends when `sender` is dropped. Its errors are also the errors of the requests.
+        // The connection's task ends when `sender` is dropped. Its result can be ignored, because a
+        // connection error also fails the request in progress.
         tokio::spawn(driver);
         Ok(Connection { sender, opened: Instant::now(), used: Instant::now() })
     }

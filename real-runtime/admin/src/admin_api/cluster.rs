@@ -46,7 +46,7 @@ pub(crate) enum QueryError {
     Decode(#[from] serde_json::Error),
 }
 
-/// The responses of the members to a call that only reads.
+/// The responses of the members to a read-only RPC.
 pub(super) struct Gathered<T> {
     pub(super) responses: Responses<T>,
     /// Whether every member has responded, so that the responses cover all client connections.
@@ -57,8 +57,8 @@ pub(super) struct Gathered<T> {
 pub(crate) struct Cluster<N: Net> {
     node: SharedNode<N::Stream>,
     own: NodeId,
-    /// The `[cluster]` options, and the admin client that is the template for the client of each
-    /// member. `None` for a standalone node.
+    /// The `[cluster]` options, and an admin client from which the client for each member is derived. `None`
+    /// for a standalone node.
     membership: Option<(ClusterOptions, OperatorClient<N>)>,
     /// Pool of idle connections, at most one per member.
     connections: RefCell<BTreeMap<NodeId, OperatorClient<N>>>,
@@ -127,7 +127,7 @@ impl<N: Net + Clone + 'static> Cluster<N> {
         links.filter(|(node, link)| link.is_connected && *node != self.own).map(|(node, _)| node).collect()
     }
 
-    /// Whether the members keep their own sessions and their own copies of the retained messages.
+    /// Whether the architecture is federated: each member keeps its own sessions and retained messages.
     pub(super) fn is_federated(&self) -> bool {
         self.membership.is_some() && !self.node.borrow().health().has_quorums()
     }

@@ -9,7 +9,7 @@ pub(super) fn register<C: MemberCall>(
     node: &ProductionNode,
     handler: impl AsyncFn(C, ProductionNode) -> Result<C::Response, String> + 'static,
 ) {
-    // The node owns its handlers, so a strong reference would form a cycle.
+    // The node owns this handler, so a strong reference from the handler to the node would form a cycle.
     let weak = Rc::downgrade(node);
     let calls = node.borrow().member_calls();
     calls.register(async move |call| handler(call, weak.upgrade().ok_or("the node has stopped")?).await);

@@ -2,8 +2,8 @@
 
 use broker_core::ids::NodeId;
 
-/// One response for each member, in the order of the node IDs. A `BTreeMap` would be compiled again for
-/// each of the many response types.
+/// One response for each member, sorted by node ID. This is a `Vec` to save compile time: a `BTreeMap` would
+/// be monomorphized for each of the many response types.
 pub(crate) struct Responses<T>(Vec<(NodeId, T)>);
 
 impl<T> Responses<T> {
@@ -11,7 +11,7 @@ impl<T> Responses<T> {
         Responses(Vec::new())
     }
 
-    /// Adds the response of a member that has none yet.
+    /// Adds the response of `node`, which must not have an entry yet.
     pub(super) fn insert(&mut self, node: NodeId, response: T) {
         let index = self.0.iter().take_while(|(other, _)| *other < node).count();
         self.0.insert(index, (node, response));

@@ -13,8 +13,8 @@ use std::collections::BTreeMap;
 #[derive(Clone, Debug)]
 pub(super) struct MemberLink {
     pub(super) address: String,
-    /// True if the member is connected or is this node. Also true for a member that this node does
-    /// not dial, as after this node has left the cluster.
+    /// True if the member is connected or is this node. Also true if this node does not try to connect to the
+    /// member, for example because this node has left the cluster.
     pub(super) is_connected: bool,
     /// Seconds since the connection was lost. `None` if the member is connected or never was.
     pub(super) down_s: Option<u64>,
@@ -28,8 +28,8 @@ pub(super) fn merged_health(own: Health, responses: &Responses<NodeStatus>) -> H
     Health::merge(&[vec![own], others].concat())
 }
 
-/// Whether every shard's leader has responded or, without quorums, every member. Only then do the
-/// responses cover all sessions and messages of the cluster.
+/// Whether `responses` cover all sessions and messages of the cluster. That needs a response from every
+/// shard's leader or, in an architecture without quorums, from every member.
 pub(super) fn is_complete<T>(health: &Health, responses: &Responses<T>) -> bool {
     match health.has_quorums() {
         true => {

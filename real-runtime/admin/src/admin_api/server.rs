@@ -46,7 +46,8 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 /// Spawns a server task for each listener and for the admin socket. The tasks run until the runtime
 /// shuts down. The caller must hold the lock on the data directory.
 ///
-/// Returns the socket's file, unless the socket cannot be created, and the handle for sharing password tags.
+/// Returns the admin socket's file, if it could be created, and the handle that copies the other members'
+/// password caches.
 pub fn start<L: Listener<Stream: Stream> + 'static>(
     node: &ProductionNode,
     net: &ProductionNet,
@@ -171,8 +172,9 @@ async fn respond(
         true => router.clone().dispatch(request, peer).await,
         false => server.route(&request, peer).await,
     };
-    // This closure keeps the eviction guard alive as long as the response body. It is attached with
-    // `map_err`, because `map_frame` would lose the content length.
+    // Keep the guard, which protects the connection from eviction, alive as long as the response body. The
+    // closure that owns the guard is attached with `map_err`, because `map_frame` would lose the content
+    // length.
     let hold_guard = move |never| {
         let _guard = &guard;
         never

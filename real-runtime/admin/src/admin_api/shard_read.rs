@@ -11,10 +11,11 @@ use quorate_node::transport::Net;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// The delays before the retries of a read that met a change of leader.
+/// The delays before each retry of a read of all shards, if a leader change made it miss or duplicate a
+/// shard.
 const BACKOFF_MS: [u64; 5] = [50, 100, 200, 400, 800];
 
-/// The members' outputs of a [`ShardRead`].
+/// The members' responses to a [`ShardRead`], a query that each member runs on the shards that it leads.
 pub(super) struct ShardOutputs<T> {
     pub(super) responses: Responses<T>,
     /// Whether every member has responded, so that the responses cover all client connections.
@@ -57,8 +58,9 @@ mod tests {
     use broker_core::ids::NodeId;
     use tokio::runtime::Builder;
 
-    /// Whether a read of shards 0 and 1 covers both. Each of `attempts` lists the shards that two members
-    /// report as leaders. Asserts that the read makes exactly these attempts.
+    /// Simulates a read of shards 0 and 1 from two members, and returns whether the result is complete. Each
+    /// element of `attempts` lists the shards that each member claims to lead. Asserts that all attempts are
+    /// used.
     fn is_complete(has_all_members: bool, attempts: &[[&[u16]; 2]]) -> bool {
         let mut attempts = attempts.iter();
         let read = async || {

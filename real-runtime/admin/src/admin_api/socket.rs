@@ -69,7 +69,8 @@ pub fn probe(data: &Path) -> io::Result<()> {
 /// A path to the socket that fits into a socket address, which has room for about 100 bytes.
 struct ShortPath {
     path: PathBuf,
-    /// On Linux, a longer path is replaced by a path through this open directory.
+    /// On Linux, the open data directory. If the socket's path is too long, a short path through this
+    /// descriptor is used instead.
     _directory: Option<File>,
 }
 

@@ -66,7 +66,8 @@ impl Destination {
         matches!(&*self.channel, Channel::Webhook(webhook) if webhook.format == Format::Alertmanager)
     }
 
-    /// The recipients, whose deliveries fail independently. A webhook has one, without an address.
+    /// The recipients, whose deliveries fail independently: the e-mail addresses, or a single `None` for a
+    /// webhook.
     pub(super) fn recipients(&self) -> Vec<Option<String>> {
         match &*self.channel {
             Channel::Webhook(_) => vec![None],

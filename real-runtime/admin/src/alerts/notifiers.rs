@@ -1,4 +1,5 @@
-//! Keeps one notifier for each destination, while the destinations change.
+//! Maintains one delivery queue (`Notifier`) per alert destination, as destinations are added, changed or
+//! removed.
 
 use super::delivery::Notifier;
 use super::destination::Destination;
@@ -21,7 +22,7 @@ pub(super) struct Notifiers {
 
 struct Entry {
     destination: Effective<DestinationOptions>,
-    /// `None` if the destination is unusable.
+    /// The destination's delivery queue. `None` if the destination is unusable.
     notifier: Option<Rc<Notifier>>,
     relay: Relay,
 }
@@ -31,8 +32,9 @@ impl Notifiers {
         Notifiers { origin, entries: Vec::new() }
     }
 
-    /// Applies the current `destinations`. A new or changed one is notified of the `active` alerts, and a
-    /// former one gets no further attempts. An unusable one is set up again in each call.
+    /// Updates the notifiers to match `destinations`. A new or changed destination is notified of the
+    /// `active` alerts, and a removed destination gets no further attempts. Each call retries setting up
+    /// unusable destinations.
     pub(super) async fn update(
         &mut self,
         destinations: Vec<Effective<DestinationOptions>>,
@@ -63,7 +65,7 @@ impl Notifiers {
         former.iter().filter_map(|old| old.notifier.as_ref()).for_each(|notifier| notifier.discard_queue());
     }
 
-    /// Uses the blocking pool, because a destination may load files and the system's root certificates.
+    /// Sets up an alert destination on the blocking pool, because that may load files and root certificates.
     async fn open(
         &self,
         Effective { name, options, .. }: &Effective<DestinationOptions>,
@@ -89,7 +91,8 @@ impl Notifiers {
             .for_each(|notifier| notifier.notify(alert));
     }
 
-    /// Relays the alerts of other `members` to the destinations that are in this node's file but not theirs.
+    /// Relays the alerts of other `members` to the destinations that this node's configuration file has and
+    /// theirs lack.
     pub(super) fn relay(&mut self, own: NodeId, members: &[(NodeId, Option<MemberAlerts>)]) {
         for Entry { destination, notifier, relay } in &mut self.entries {
             let Some(notifier) = notifier else { continue };

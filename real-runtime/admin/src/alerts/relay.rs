@@ -5,7 +5,7 @@ use broker_core::ids::NodeId;
 use quorate_common::admin_types::node::{Alert, AlertState};
 use quorate_node::observability::alert_routing::MemberAlerts;
 
-/// The active alerts that this node has relayed to one destination, each with its reporter.
+/// The active alerts that this node has relayed to one destination, each with the member that raised it.
 #[derive(Default)]
 pub(super) struct Relay(Vec<(NodeId, Alert)>);
 
@@ -18,7 +18,8 @@ impl Relay {
         self.0.iter().map(|(_, alert)| alert)
     }
 
-    /// Takes the latest poll of the `members`, and returns the notifications for `destination`.
+    /// Takes the `members`' latest alerts and destinations, and returns the notifications that this node must
+    /// relay to `destination`.
     pub(super) fn update(
         &mut self,
         own: NodeId,
@@ -60,7 +61,8 @@ mod tests {
     #[test]
     fn one_member_relays_an_alert_until_its_reporter_resolves_it_or_has_the_destination() {
         let mut relays = [Relay::default(), Relay::default()];
-        // Node 1 lacks the destination. `reports` says if each member reports the alert (`None`: down).
+        // Node 1 lacks the alert destination. `reports` says for each member whether it reports the alert, or
+        // is `None` if the member is down.
         let mut poll = |reports: [Option<bool>; 3]| {
             let member = |(node, reports): (u32, Option<bool>)| {
                 let destinations = (node > 1).then(|| "email".to_owned()).into_iter().collect();

@@ -43,7 +43,8 @@ const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 const OUTAGE_ALERT_DELAY: Duration = Duration::from_secs(10);
 /// How long replica lag must last before its alert fires, so that message bursts are ignored.
 const LAG_ALERT_DELAY: Duration = Duration::from_secs(30);
-/// How long members must differ before the alert fires, so that a script can update them in turn.
+/// How long the members' settings must differ before an alert fires, so that a script can update them in
+/// turn.
 const DIFFERENCE_ALERT_DELAY: Duration = Duration::from_secs(10);
 /// Maximum number of characters of a client identifier that an alert shows.
 const CLIENT_CHARACTERS_MAX: usize = 64;
@@ -221,7 +222,7 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
     conditions
 }
 
-/// Names the largest queue, if the backlog is near the end of the node's disk budget.
+/// If queued messages nearly fill the node's disk budget, returns an alert text that names the largest queue.
 fn nearly_spent_budget(health: &Health, options: &AlertOptions) -> Option<String> {
     let usage = health.backlog.as_ref().filter(|usage| usage.percent > options.queue_percent_max)?;
     let queue = usage.largest_queue.as_ref()?;

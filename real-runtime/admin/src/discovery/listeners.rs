@@ -12,8 +12,9 @@ use tokio::time::sleep;
 /// The interval between checks of the node's readiness.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Announces a listener on its own interface whenever `node` is ready. `protocol` is the listener's
-/// URL scheme; WebSocket listeners have no registered service type, and are not announced.
+/// Announces a client listener by mDNS, on the listener's network interface, whenever `node` is ready.
+/// `protocol` is the listener's URL scheme. WebSocket listeners have no registered service type, and are not
+/// announced.
 pub async fn announce_listener<S: Stream>(
     node: SharedNode<S>,
     cluster: Option<ClusterOptions>,

@@ -9,7 +9,8 @@ use std::path::Path;
 use std::rc::Rc;
 use std::str::FromStr;
 
-/// Maximum number of notes on one line, such as those on the lines of its password file.
+/// Maximum number of notes (differences from mosquitto) that the import reports for one line of
+/// `mosquitto.conf`. A `password_file` line, for example, collects the notes on all entries of that file.
 const NOTES_MAX: usize = 1_000;
 
 /// One option line of `mosquitto.conf`. It records whether the import used it, and any differences from

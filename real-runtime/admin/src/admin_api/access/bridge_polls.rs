@@ -1,4 +1,4 @@
-//! Polls the members for their bridge reports, which elect the member that runs each bridge.
+//! Polls the members for their reports on each bridge. The reports determine which member runs the bridge.
 
 use crate::admin_api::state::Server;
 use broker_core::internal::bridge::MemberReport;
@@ -16,8 +16,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 #[derive(Serialize, Deserialize)]
 struct ReportBridges(Vec<String>);
 
-/// A member call that returns once the member's replicas have the subscriptions that queue its bridges'
-/// outgoing messages, or after a few seconds.
+/// An RPC that waits until the called member's replicas have the subscriptions through which its bridges
+/// queue outgoing messages. It gives up after a few seconds.
 #[derive(Serialize, Deserialize)]
 pub(in crate::admin_api) struct AwaitBridgeSubscriptions;
 
@@ -54,8 +54,8 @@ pub(super) async fn run(server: Rc<Server>) {
         for (index, name) in request.0.iter().enumerate() {
             let reports = responses.iter().filter_map(|(node, response)| match response {
                 Ok(reports) => Some((*node, reports.get(index)?.clone())),
-                // An older version never reports, so count it as an empty report. Otherwise this node would
-                // wait for it, and never run the bridge.
+                // A member of an older version does not know this call, so count its error as an empty
+                // report. Otherwise this node would wait for that member forever, and never run the bridge.
                 Err(error) => error.contains(UNKNOWN_CALL).then(|| (*node, MemberReport::default())),
             });
             server.cluster.node().borrow_mut().on_bridge_poll(name, reports.collect());

@@ -18,8 +18,8 @@ use tokio::time::{sleep, timeout};
 pub(in crate::admin_api) const REVISION_TIMEOUT: Duration = Duration::from_secs(3);
 const REVISION_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// Returns true once a member has this revision of the replicated settings, or false after
-/// [`REVISION_TIMEOUT`].
+/// An RPC that returns true once the called member has this revision of the replicated settings, or false
+/// after [`REVISION_TIMEOUT`].
 #[derive(Debug, Serialize, Deserialize)]
 pub(in crate::admin_api) struct AwaitRevision(pub(in crate::admin_api) u64);
 
@@ -36,7 +36,7 @@ pub(in crate::admin_api) struct FoundUsers {
     pub(super) accepts_certificates: bool,
 }
 
-/// Asks for the fingerprint of the key of a member's own certificate.
+/// Asks a member for the fingerprint of the public key in its own certificate.
 #[derive(Debug, Serialize, Deserialize)]
 pub(in crate::admin_api) struct GetKeyFingerprint;
 
@@ -44,7 +44,8 @@ pub(in crate::admin_api) struct GetKeyFingerprint;
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct SecurityDigests;
 
-/// Makes a member reload its files. `quorate serve` registers the handler.
+/// Makes a member reload its configuration, password and certificate files. `quorate serve` registers the
+/// handler.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ReloadFiles;
 
@@ -124,7 +125,8 @@ fn security_digests(server: &Server) -> BTreeMap<String, String> {
         .collect_btree()
 }
 
-/// The policy and trust of the `[[listener]]` tables, by port. Members need not have the same ports.
+/// Digests of the protocol, login policy and trusted CAs of each `[[listener]]` table, by port, for
+/// comparison with other members. Members need not have the same ports.
 fn listener_digests(server: &Server) -> impl Iterator<Item = (String, String)> {
     let mut ports: BTreeMap<u16, BTreeSet<String>> = BTreeMap::new();
     for listener in server.listeners().iter().filter(|listener| listener.source != ListenerSource::Shorthand)

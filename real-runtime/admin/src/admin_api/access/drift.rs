@@ -21,7 +21,7 @@ pub(super) async fn watch(server: Rc<Server>) {
     }
 }
 
-/// Describes each setting that differs, with the groups of nodes that agree.
+/// Describes each setting that differs between members, and which nodes share each of its values.
 fn differences(members: impl IntoIterator<Item = (NodeId, BTreeMap<String, String>)>) -> Vec<String> {
     let mut settings: BTreeMap<String, BTreeMap<String, Vec<NodeId>>> = BTreeMap::new();
     for (node, digests) in members {

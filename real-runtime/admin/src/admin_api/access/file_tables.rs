@@ -1,5 +1,5 @@
-//! Compares the bridges and alert destinations in the members' files, for the alert `settings_differ`, and
-//! collects the alerts that a member cannot send itself.
+//! Compares the bridges and alert destinations in the members' configuration files, for the alert
+//! `settings_differ`. Also collects the alerts to relay for members whose file lacks a destination.
 
 use super::drift::node_list;
 use crate::admin_api::state::Server;
@@ -24,7 +24,7 @@ const COMPARISON_INTERVAL: Duration = Duration::from_secs(5);
 /// The digests of the bridges, or of the alert destinations, in one member's configuration file, by name.
 type Digests = BTreeMap<String, String>;
 
-/// Asks for the bridges and destinations in a member's file.
+/// Asks a member for the bridges and alert destinations in its configuration file.
 #[derive(Serialize, Deserialize)]
 pub(in crate::admin_api) struct ListFileTables;
 
@@ -77,7 +77,8 @@ pub(super) async fn watch(server: Rc<Server>) {
     loop {
         sleep(COMPARISON_INTERVAL).await;
         let responses = server.cluster.call_all(&ListFileTables).await;
-        // Federated nodes do not replicate their settings, so the alert must not suggest that remedy.
+        // Federated nodes do not replicate settings, so their alert must not advise using a replicated
+        // setting.
         let is_federated = server.cluster.is_federated();
         let mut node = server.cluster.node().borrow_mut();
         let settings = node.settings();
@@ -114,7 +115,8 @@ pub(super) async fn watch(server: Rc<Server>) {
     }
 }
 
-/// The names whose digests differ, or that some members lack, each with the problem.
+/// Finds the bridges or alert destinations that differ between members, or that some members lack. Returns
+/// the name of each, with a description of the difference.
 fn differences<'m>(members: &[(NodeId, &'m Digests)]) -> Vec<(&'m str, String)> {
     let names: BTreeSet<&str> =
         members.iter().flat_map(|(_, digests)| digests.keys().map(String::as_str)).collect_btree();

@@ -1,6 +1,5 @@
-//! The parts of access administration that involve other members: calls on all of them, the
-//! deletion of removed users' sessions, the comparison of their files, the polls for bridges, and
-//! the sharing of their password caches.
+//! The parts of access administration that involve other members: RPCs to all members, deleting removed
+//! users' sessions, comparing configuration files, polling bridge states, and sharing password caches.
 
 pub(super) mod bridge_polls;
 pub(crate) mod calls;
@@ -14,7 +13,7 @@ use super::state::Server;
 use std::rc::Rc;
 use tokio::task::spawn_local;
 
-/// Registers the member calls, and spawns the background tasks.
+/// Registers the handlers of RPCs from other members, and spawns the background tasks.
 pub(super) fn start(server: &Rc<Server>) {
     calls::register(server);
     file_tables::register(server);

@@ -1,7 +1,8 @@
 //! Copies the other members' password caches, so that a device that fails over needs no slow hash. A cache
 //! entry is a *tag*: an HMAC of a verified password.
 //!
-//! Each member pulls from all others, by a cursor. No call adds a tag to the cache of the called member.
+//! Each member pulls new entries from all others, page by page. No member can push entries into another's
+//! cache.
 
 use super::sealed::{KeyPair, PublicKey, Sealed};
 use crate::admin_api::member_handlers::register;
@@ -24,7 +25,8 @@ use tokio::time::{Instant, sleep, timeout};
 /// password cache soon after its links are up.
 const FIRST_PULL_INTERVAL: Duration = Duration::from_millis(25);
 const PULL_INTERVAL: Duration = Duration::from_secs(1);
-/// Interval between pulls from a member of an older version. Each costs a new connection.
+/// Interval between attempts to pull the password cache of a member whose version does not support that. It
+/// is long because each attempt costs a new connection.
 const UNSUPPORTED_INTERVAL: Duration = Duration::from_secs(5);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -52,10 +54,11 @@ pub struct PasswordTagSync {
 #[derive(Clone, Default)]
 struct Progress {
     cursor: TagCursor,
-    /// The start of the first page with a cache entry that was skipped, because this node has a different
-    /// password hash for its user.
+    /// The cursor from which to fetch again after the users change: the first page in which an entry was
+    /// skipped because this node has a different password hash for the entry's user.
     skipped: Option<TagCursor>,
-    /// The version of the local password cache that has imported the entries before `cursor`.
+    /// The local password cache into which the entries before `cursor` were imported. Detects its
+    /// replacement.
     cache: Weak<PasswordCache>,
     paused_until: Option<Instant>,
 }
@@ -109,7 +112,8 @@ impl PasswordTagSync {
         if progress.paused_until.is_some_and(|until| Instant::now() < until) {
             return None;
         }
-        // A change of users replaces the cache. Skipped entries may match the new hashes, so refetch them.
+        // A change of users replaces the local cache. Entries that were skipped because of a different
+        // password hash may be valid now, so fetch them again.
         let current = Arc::downgrade(&cache);
         let (after, skipped) = match progress.skipped {
             Some(skipped) if !progress.cache.ptr_eq(&current) => (skipped, None),

@@ -1,4 +1,4 @@
-//! Encrypts one response to a member call, also on a link without TLS.
+//! Encrypts one response to an RPC between members, so that it is protected even on a link without TLS.
 //!
 //! Both sides use a new X25519 key, so a recording stays unreadable even if the cluster secret is empty
 //! or leaks later. The ChaCha20-Poly1305 key also depends on that secret, so a man in the middle
@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 pub(super) type PublicKey = [u8; 32];
 
-/// A key pair for one message.
+/// An ephemeral X25519 key pair, used to encrypt or decrypt a single message.
 pub(super) struct KeyPair {
     private: EphemeralPrivateKey,
     pub(super) public: PublicKey,
@@ -24,12 +24,12 @@ pub(super) struct KeyPair {
 #[derive(Serialize, Deserialize)]
 pub(super) struct Sealed {
     sender: PublicKey,
-    /// In base64.
+    /// The encrypted message, in base64.
     ciphertext: String,
 }
 
 impl KeyPair {
-    /// `None` if the random number generator fails.
+    /// Generates an ephemeral key pair. Returns `None` if the random number generator fails.
     pub(super) fn generate() -> Option<Self> {
         let private = EphemeralPrivateKey::generate(&X25519, &SystemRandom::new()).ok()?;
         let public = private.compute_public_key().ok()?.as_ref().try_into().ok()?;

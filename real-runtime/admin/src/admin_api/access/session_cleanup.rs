@@ -1,9 +1,9 @@
 //! Deletes the sessions of removed users, so that they stop queueing and release their client
 //! identifiers.
 //!
-//! A removal through the API commits a purge marker together with the tombstone, so any member can
-//! finish an interrupted deletion. A removal from a password file counts once no member knows the
-//! user, because the files are updated one by one.
+//! Removing a user through the API also commits a *purge marker*, a replicated note that the sessions must be
+//! deleted, so any member can finish an interrupted deletion. After a removal from a password file, the
+//! sessions are deleted only once no member knows the user, because the files are updated one by one.
 
 use super::calls::{FindUsers, FoundUsers};
 use crate::admin_api::state::Server;
@@ -20,7 +20,7 @@ use std::rc::Rc;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
-/// The delay before a postponed or interrupted deletion is tried again.
+/// The delay before retrying a postponed or interrupted deletion of a removed user's sessions.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Deletes the sessions of a removed user who has a purge marker (a replicated note that this deletion is
@@ -39,8 +39,8 @@ pub(in crate::admin_api) async fn purge(node: &ProductionNode, name: &str) -> Re
     .await
 }
 
-/// Resumes the session deletions whose purge markers have not changed for [`RETRY_INTERVAL`], because the
-/// member that began them may have failed.
+/// Finishes deleting the sessions of removed users if the replicated marker of a pending deletion has not
+/// changed for [`RETRY_INTERVAL`], because the member that began the deletion may have failed.
 pub(super) async fn resume_purges(server: Rc<Server>) {
     let node = server.cluster.node();
     loop {
@@ -59,8 +59,9 @@ pub(super) async fn resume_purges(server: Rc<Server>) {
 }
 
 async fn take_over(node: &ProductionNode, name: &str, claim: u64) -> Result<(), AdminError> {
-    // This node's settings may be stale, for example after downtime. Committing a new claim on the purge
-    // marker proves that the deletion is still pending.
+    // This node's settings may be stale, for example after downtime. So first commit an update of the marker
+    // that records the pending deletion of the user's sessions. Success proves that the deletion is still
+    // pending.
     let is_claimed = Node::update_settings::<_, AdminError>(node, |_, settings| {
         let is_unchanged = claim_of(settings, name) == Some(claim);
         Ok((is_unchanged.then(|| users::claim_purge(settings, name)).into_iter().collect(), is_unchanged))

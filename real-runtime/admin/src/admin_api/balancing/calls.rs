@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-/// The clients that may be moved, because the operator declares that they can reconnect to other nodes.
+/// The operator's declaration of which clients can reconnect to another node, and so may be moved.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(in crate::admin_api) struct Declaration {
     pub(in crate::admin_api) prefixes: Vec<String>,
@@ -26,7 +26,8 @@ impl Declaration {
     }
 }
 
-/// Asks for a member's load. Without a [`Declaration`] of movable clients, it only counts its clients.
+/// Asks a member for its client load. With a [`Declaration`] of which clients may be moved, the member also
+/// counts its movable clients.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Survey(pub(super) Option<Declaration>);
 
@@ -35,7 +36,7 @@ impl MemberCall for Survey {
     type Response = NodeBalance;
 }
 
-/// Asks a member to move its next batch of clients in a balancing plan. Returns the number moved.
+/// Asks a member to move its next batch of clients to other nodes. Returns the number of clients moved.
 #[derive(Serialize, Deserialize)]
 pub(super) struct MoveBatch {
     pub(super) declaration: Declaration,

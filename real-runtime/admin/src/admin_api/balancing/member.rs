@@ -1,4 +1,5 @@
-//! A member's part of a balancing round: classifies its clients, and disconnects those that are to move.
+//! One member's part in balancing clients over the nodes: finds out which of its clients may be moved, and
+//! disconnects some of them so that they reconnect to other nodes.
 
 use super::calls::{Declaration, FindSessions, FoundSession, MoveBatch, Survey};
 use super::tracker::Tracker;
@@ -59,8 +60,8 @@ impl Member {
         let sessions = self.find_sessions(pending).await;
         let (now, mut tracker) = (Instant::now(), self.tracker.borrow_mut());
         for (client, session) in sessions {
-            // The session's shard lists this node until the disconnect commits, so that does not prove that
-            // the client has reconnected here.
+            // Ignore a session that still shows as connected to this node: its shard lists the old connection
+            // until the disconnect commits, so the client may not have reconnected.
             if let Some(node) = session.connected_to.filter(|node| *node != self.own) {
                 tracker.on_seen(now, &client, node);
             }

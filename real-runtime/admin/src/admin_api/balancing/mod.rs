@@ -30,7 +30,7 @@ use tokio::time::sleep;
 /// so that load balancers have noticed a node that has just become ready.
 const CHECK_INTERVAL: Duration = Duration::from_secs(3);
 
-/// Registers the member's calls, and spawns its background task.
+/// Registers the handlers of the balancing RPCs, and spawns this member's background balancing task.
 pub(super) fn start(server: &Rc<Server>) {
     let member = Rc::new(Member::new(server.clone()));
     register(&member, async |call: Survey, member| Ok(member.survey(call).await));
@@ -51,7 +51,8 @@ fn register<C: MemberCall>(
     calls.register(async move |call| handler(call, weak.upgrade().ok_or("the node has stopped")?).await);
 }
 
-/// Runs one round on all members.
+/// Runs one round of client balancing: collects all members' loads, plans moves, and moves one batch of
+/// clients.
 pub(super) async fn run_round(server: &Server, declaration: Declaration, is_dry_run: bool) -> BalanceReport {
     let nodes = survey(server, Some(declaration.clone())).await;
     let batch = next_batch(&nodes, declaration);
@@ -96,7 +97,7 @@ async fn shed(member: &Member) {
     }
 }
 
-/// The loads of all members. A member that does not respond is not ready.
+/// Collects the client loads of all members. A member that does not respond is reported as not ready.
 async fn survey(server: &Server, declaration: Option<Declaration>) -> Vec<NodeBalance> {
     let responses = server.cluster.call_all(&Survey(declaration)).await.into_iter();
     let unready = |node, why| NodeBalance { node, unready: Some(why), ..NodeBalance::default() };

@@ -3,10 +3,11 @@
 use quorate_common::admin_types::v1::balancing::{ClientMoves, NodeBalance};
 use std::collections::BTreeMap;
 
-/// The accepted difference between two nodes, in percent of the mean number of clients.
+/// The tolerated difference between two nodes' client counts, in percent of the mean count.
 const TOLERANCE_PERCENT: u64 = 10;
 
-/// The loads of the ready nodes, with clients in transit counted at their intended nodes.
+/// Plans client moves from the client counts of the ready nodes. A moved client that has not reconnected yet
+/// counts towards its target node.
 pub(super) struct Planner {
     loads: BTreeMap<u32, Load>,
     tolerance: u64,
@@ -33,7 +34,7 @@ impl Planner {
         Planner { loads, tolerance: (mean * TOLERANCE_PERCENT / 100).max(1) }
     }
 
-    /// Whether `node` is ready, and exceeds another ready node by more than the tolerance.
+    /// Whether `node` is ready, and its client count exceeds another ready node's by more than the tolerance.
     pub(super) fn is_overloaded(&self, node: u32) -> bool {
         let exceeds =
             |own: &Load| self.loads.values().any(|load| own.clients > load.clients + self.tolerance);
@@ -44,8 +45,8 @@ impl Planner {
         !self.loads.keys().any(|node| self.is_overloaded(*node))
     }
 
-    /// All moves that reduce the imbalance. Each lowers the sum of the squared loads, so there are
-    /// finitely many.
+    /// Plans client moves until none reduces the imbalance. This terminates, because each move lowers the sum
+    /// of the squared client counts.
     pub(super) fn plan(mut self) -> Vec<ClientMoves> {
         let mut moves = BTreeMap::new();
         while let Some(pair) = self.next_move() {

@@ -1,4 +1,4 @@
-//! Tests the planner and the tracker, alone and in a model of a cluster.
+//! Tests the planning and tracking of client moves, in isolation and in a model of a cluster.
 
 use super::Declaration;
 use super::plan::Planner;
@@ -82,8 +82,9 @@ struct ModelClient {
     arrival: Instant,
 }
 
-/// Runs rounds until nothing is planned or in transit, and returns the loads and the number of moves.
-/// `reconnect` maps the index of a client, its node and its intended node to its next node.
+/// Runs balancing rounds until no move is planned and all clients have reconnected. Returns the client counts
+/// and the number of moves. `reconnect` takes a moved client's index, its old node and its target node, and
+/// returns the node to which the client actually connects.
 fn converge(
     counts: &[u32],
     delay: u32,

@@ -13,7 +13,7 @@ use quorate_common::admin_types::v1::balancing::PinReason;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-/// The minimum interval between two batches of moves.
+/// The minimum interval between two batches of clients that this node moves to other nodes.
 pub const ROUND_INTERVAL: Duration = Duration::from_secs(1);
 /// A moved client that has not reconnected within this time counts as missing.
 pub(super) const RECONNECT_TIME: Duration = Duration::from_secs(RECONNECT_TIME_S as u64);
@@ -28,7 +28,8 @@ const BATCHES_IN_TRANSIT_MAX: usize = 3;
 pub(super) struct Tracker {
     last_batch: Option<Instant>,
     pending: BTreeMap<String, PendingMove>,
-    /// The clients that must not be moved, each with the reason and the time of the last lookup.
+    /// The clients that must not be moved, each with the reason and the time at which the entry was last
+    /// refreshed.
     pins: BTreeMap<String, (PinReason, Instant)>,
 }
 
@@ -39,7 +40,7 @@ struct PendingMove {
 }
 
 impl Tracker {
-    /// Starts a batch if one is due, and returns the number of clients that it may move.
+    /// Starts the next batch of client moves if one is due. Returns how many clients may be moved now.
     pub(super) fn start_batch(&mut self, now: Instant, batch_max: usize) -> usize {
         if self.last_batch.is_some_and(|last| now < last + ROUND_INTERVAL) {
             return 0;
@@ -63,14 +64,16 @@ impl Tracker {
         self.pins.insert(client.to_owned(), (reason, now));
     }
 
-    /// The reason why a connected client must not be moved, if it is pinned. Restarts the pin's expiry.
+    /// If the connected `client` is pinned (must not be moved), returns the reason and restarts the pin's
+    /// expiry.
     pub(super) fn check_pin(&mut self, now: Instant, client: &str) -> Option<PinReason> {
         let (reason, used) = self.pins.get_mut(client)?;
         *used = now;
         Some(*reason)
     }
 
-    /// Forgets expired pins and moves. Returns the moved clients whose time to reconnect has just run out.
+    /// Forgets the expired records of moved and unmovable clients. Returns the moved clients whose time to
+    /// reconnect has just run out.
     pub(super) fn expire(&mut self, now: Instant) -> Vec<String> {
         self.pins.retain(|_, (_, used)| now < *used + PIN_TIME);
         self.pending.retain(|_, pending| now < pending.since + PIN_TIME);

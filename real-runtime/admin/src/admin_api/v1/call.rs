@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 use std::cell::RefCell;
 use std::rc::Rc;
 
-/// One authorized request.
+/// The context of one authorized API request, as passed to its handler.
 #[derive(Clone)]
 pub(super) struct Call {
     pub(super) server: Rc<Server>,
@@ -27,7 +27,7 @@ impl Call {
         self.server.cluster.node()
     }
 
-    /// Runs requests on all members.
+    /// The handle for running requests on all members.
     pub(super) fn cluster(&self) -> &Cluster<ProductionNet> {
         &self.server.cluster
     }

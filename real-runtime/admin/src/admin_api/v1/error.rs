@@ -30,8 +30,8 @@ impl ApiError {
         Self::new(StatusCode::NOT_FOUND, message)
     }
 
-    /// The error for an object that no member has reported: 404 if all responsible members have
-    /// responded, and otherwise 503. `object` follows the word "no".
+    /// The error for an object that no member has reported: 404 if all responsible members have responded
+    /// (`is_certain`), and otherwise 503. The message starts with "no {object}".
     pub(super) fn missing(object: &str, is_certain: bool) -> Self {
         match is_certain {
             true => Self::not_found(format!("no {object}")),

@@ -10,7 +10,7 @@ const PER_ADDRESS_MAX: u32 = 60;
 /// Maximum total number of records per period.
 const TOTAL_MAX: u32 = 600;
 
-/// The counters of the current period.
+/// Counts the log records of refused requests in the current rate-limiting period.
 #[derive(Debug, Default)]
 pub(super) struct RefusalLimiter {
     since: Option<Instant>,
@@ -20,7 +20,7 @@ pub(super) struct RefusalLimiter {
 }
 
 impl RefusalLimiter {
-    /// Whether a refusal may be recorded. Otherwise it is counted as suppressed.
+    /// Whether a refused request from `address` may be logged. If not, counts the log record as suppressed.
     pub(super) fn admit(&mut self, now: Instant, address: IpAddr) -> bool {
         if self.since.is_none_or(|since| now - since >= PERIOD) {
             *self = RefusalLimiter { since: Some(now), suppressed: self.suppressed, ..Self::default() };

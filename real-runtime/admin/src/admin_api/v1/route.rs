@@ -30,7 +30,7 @@ pub(super) struct Route {
     pub(super) body_bytes_max: fn(&Config) -> usize,
     /// Whether a successful request is logged only if its handler calls [`Call::audit`].
     pub(super) is_bulk: bool,
-    /// Takes the query string and the request body.
+    /// The route's handler, which takes the query string and the request body.
     pub(super) handler: Handler,
     pub(super) query_schema: fn(&mut SchemaGenerator) -> Schema,
     pub(super) request_content: fn(&mut SchemaGenerator) -> Option<Value>,
@@ -78,8 +78,8 @@ impl Route {
         Route { body_bytes_max, ..self }
     }
 
-    /// Marks a route that one operation calls many times. A request is logged only if it fails, or
-    /// if the handler calls [`Call::audit`].
+    /// Marks a route that one operation, such as a backup, calls many times. A request is then logged only if
+    /// it fails, or if the handler calls [`Call::audit`].
     pub(super) fn bulk(self) -> Self {
         Route { is_bulk: true, ..self }
     }

@@ -49,8 +49,8 @@ impl Notifier {
         self.enqueued.notify_one();
     }
 
-    /// Resends an active alert if the destination would otherwise let it expire. A notification of
-    /// that alert that awaits a retry is attempted now instead.
+    /// Resends an active alert if the destination would otherwise let it expire. If a notification of that
+    /// alert is already waiting for a retry, retries it now instead.
     pub(super) fn refresh(self: &Rc<Self>, alert: &Alert) {
         if !self.destination.expires_alerts() {
             return;
@@ -59,7 +59,7 @@ impl Notifier {
         if was_queued { self.enqueued.notify_one() } else { self.notify(alert) }
     }
 
-    /// Gives up the undelivered notifications, because the destination is gone.
+    /// Discards the undelivered notifications, because the destination has been removed or changed.
     pub(super) fn discard_queue(&self) {
         self.queue.replace(Queue::new());
         self.enqueued.notify_one();

@@ -16,7 +16,7 @@ const RETRY_AFTER_MAX: Duration = Duration::from_secs(1_800);
 /// Maximum number of notifications queued for a recipient.
 const QUEUED_MAX: usize = 100;
 
-/// Identifies the deliveries that must keep their order.
+/// An alert and a recipient. Notifications with the same key must be delivered in order.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Key {
     /// The alert's name and the affected node.
@@ -54,8 +54,9 @@ impl<T: Clone> Queue<T> {
         self.0.is_empty()
     }
 
-    /// Adds a delivery. If the recipient's queue is full, drops a delivery and returns it: an outdated
-    /// state of a flapping alert, so that this alert cannot crowd out the others, or else the new delivery.
+    /// Queues a notification. If the recipient's queue is full, drops one notification and returns it. The
+    /// victim is an outdated notification of a flapping alert, so that such an alert cannot crowd out others.
+    /// If there is none, the victim is the new notification.
     pub(super) fn push(&mut self, key: Key, body: T, now: Instant) -> Option<Delivery<T>> {
         let recipient = key.recipient.clone();
         self.0.push(Delivery { key, body, due: now, failures: 0 });
@@ -64,8 +65,8 @@ impl<T: Clone> Queue<T> {
         if queued.len() <= QUEUED_MAX {
             return None;
         }
-        // Drop a delivery that is neither the oldest of its key, which may be in flight, nor the newest,
-        // which has the alert's current state.
+        // For each alert, keep the oldest notification, which may be in flight, and the newest, which has the
+        // current state. Drop one in between.
         let outdated = queued.into_iter().find(|index| {
             let has_key = |other: &Delivery<T>| other.key == self.0[*index].key;
             self.0[..*index].iter().any(has_key) && self.0[index + 1..].iter().any(has_key)

@@ -146,8 +146,8 @@ fn ntfy(title: String, text: &str, state: AlertState) -> Request {
     Request { headers, body: fit(text, NTFY_BYTES_MAX, String::from) }
 }
 
-/// The labels identify the alert. They omit the reporting member, so that another member can resend
-/// or resolve the alert.
+/// The request body for Alertmanager, which identifies an alert by its labels. The labels omit the reporting
+/// member, so that another member can resend or resolve the alert.
 fn alertmanager(alert: &Alert, origin: &Origin, now: SystemTime) -> Value {
     let mut labels = json!({ "alertname": alert.alert, "job": "quorate" });
     match (&origin.member, &origin.host) {
@@ -169,7 +169,8 @@ fn alertmanager(alert: &Alert, origin: &Origin, now: SystemTime) -> Value {
     }])
 }
 
-/// Escapes each character of `text`, and truncates the result to `bytes_max` between two escapes.
+/// Escapes each character of `text`, and truncates the result to `bytes_max` without splitting an escape
+/// sequence.
 fn fit(text: &str, bytes_max: usize, escape: impl Fn(char) -> String) -> String {
     const ELLIPSIS: &str = "...";
     let mut fitted = String::new();

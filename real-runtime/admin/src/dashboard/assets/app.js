@@ -80,7 +80,7 @@ async function round(number) {
   show(response);
   refreshEvents();
   if (!history.live.length || number % HISTORY_EVERY === 0) refreshHistory();
-  // A dialog returns the focus to the button that opened it, so that button must stay.
+  // A dialog returns the focus to the button that opened it, so do not re-render that button.
   if (isFullRefresh && !isDialogOpen()) refreshPanel();
 }
 

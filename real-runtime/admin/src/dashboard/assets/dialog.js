@@ -61,7 +61,7 @@ export const withWarnings = ({ warnings }, ...parts) => [
   ...warnings.map(warning => make("span", { class: "caution" }, ` ${sentence(warning)}`)),
 ];
 
-/** A form's values are invalid. */
+/** The error that a form's values are invalid. */
 export class InputError extends Error {}
 
 /** Opens a detail view. `load` resolves to its `content` and its `actions`, which are buttons. */

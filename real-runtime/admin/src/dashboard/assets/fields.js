@@ -13,7 +13,7 @@ export const textField = (name, label, { hint, ...attributes } = {}) =>
 export const textArea = (name, label, { hint, ...attributes } = {}) =>
   field(label, make("textarea", { name, rows: 4 }, VERBATIM, attributes), hint);
 
-/** `options` are pairs of value and text. The first is selected. */
+/** A drop-down list. `options` are pairs of value and text, and the first option is selected. */
 export const selectField = (name, label, options) =>
   field(label, make("select", { name }, ...options.map(([value, text]) => make("option", { value }, text))));
 

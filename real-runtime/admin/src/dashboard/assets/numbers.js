@@ -12,7 +12,7 @@ export const percent = part =>
     ? `${part < 0.0995 ? three.format(Math.round(part * 1000) / 10) : whole.format(part * 100)} %`
     : "–";
 
-/** Up to five digits as they are, larger numbers in thousands or millions. */
+/** Formats a number: up to five digits in full, larger numbers in thousands or millions. */
 export function short(n) {
   if (!Number.isFinite(n)) return "–";
   return n < 99999.5
@@ -73,6 +73,6 @@ export const time = ms => seconds.format(ms);
 export const since = ms =>
   (new Date(ms).toDateString() === new Date().toDateString() ? clock : day).format(ms);
 
-/** "1", "1 and 2", "1, 2 and 3". */
+/** Joins items as in prose: "1", "1 and 2", "1, 2 and 3". */
 export const listed = items =>
   items.length < 2 ? items.join("") : `${items.slice(0, -1).join(", ")} and ${items.at(-1)}`;

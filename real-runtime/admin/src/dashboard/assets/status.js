@@ -86,7 +86,7 @@ export function otherDashboards(response, here) {
   });
 }
 
-/** "Nodes 2 and 3 are down since 14:02". */
+/** Describes an outage, as in "Nodes 2 and 3 are down since 14:02". */
 function downs(down) {
   const times = down.map(node => (node.since ? ` since ${since(node.since)}` : ""));
   const isSame = times.every(time => time === times[0]);

@@ -76,7 +76,7 @@ export class Trace {
     }, INTERVAL_MS);
   }
 
-  /** Newest first. Rows that are shown already stay, so that their text can be selected. */
+  /** Lists the packets, newest first. Existing rows are kept, so that their text can be selected. */
   show() {
     const body = $("trace-rows");
     const fresh = [];

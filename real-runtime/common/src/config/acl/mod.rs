@@ -141,7 +141,8 @@ pub struct UnsafeName;
 #[derive(Debug)]
 pub struct NameProblem<'a> {
     filter: &'a str,
-    /// Whether the client is refused. Otherwise the rule is skipped.
+    /// True if the client's identifier or user name is so unsafe in this rule's filter that the client may
+    /// not connect. False if the rule is merely skipped for this client.
     pub refuses_client: bool,
 }
 

@@ -18,7 +18,8 @@ pub(in crate::admin_api::v1) async fn backup(call: Call, (): (), body: Bytes) ->
     let request = decode(&body)?;
     match request {
         BackupRequest::Restore(..) => return Err(ApiError::bad_request("send this step to /api/v1/restore")),
-        // Every backup sends a barrier to shard 0. Write the audit record here, instead of for every chunk.
+        // Write one audit record per backup, not per chunk: at the barrier request for shard 0, which every
+        // backup sends.
         BackupRequest::Barrier(ShardId(0)) => call.audit(json!({ "step": "read" })),
         _ => {}
     }

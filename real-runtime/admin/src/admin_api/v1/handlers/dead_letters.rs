@@ -63,8 +63,8 @@ async fn remove(
     let mut holders: Vec<_> =
         members.responses.iter().filter_map(|(node, page)| Some((page.items.first()?.id, *node))).collect();
     holders.sort_unstable();
-    // Resend in order: only the member that holds the oldest message resends, and it stops before the oldest
-    // message that another member holds.
+    // Resend dead letters oldest first. Only the member that holds the oldest one resends, and it stops
+    // before the oldest dead letter of any other member.
     let until =
         holders.get(1).filter(|_| resends && selection.id.is_none()).map_or(u64::MAX, |(id, _)| id - 1);
     let (is_one, mut total) = (selection.id.is_some(), DeadLettersRemoved::default());

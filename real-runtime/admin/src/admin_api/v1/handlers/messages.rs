@@ -61,7 +61,7 @@ pub(in crate::admin_api::v1) async fn show_retained(
     message.map(Json).ok_or_else(|| ApiError::missing("message is retained on this topic", list.is_complete))
 }
 
-/// Deletes as a client does, by publishing an empty retained message to each topic.
+/// Deletes retained messages as a client does, by publishing an empty retained message to each topic.
 pub(in crate::admin_api::v1) async fn delete_retained(
     call: Call,
     FilterQuery { filter }: FilterQuery,

@@ -24,8 +24,9 @@ use std::collections::BTreeMap;
 const QUEUED_PAYLOAD_BYTES_MAX: usize = 4 << 10;
 const NO_SESSION: &str = "session has this client identifier";
 
-/// A session's queue is spread over the shards of its topics, so a page takes up to three rounds:
-/// the longest queues, the sessions in that order, and the exact sizes of their queues.
+/// Lists one page of sessions. A session's queue is spread over several shards, so this takes up to three
+/// queries of all shards: for the longest queues (if sorting by length), for the sessions, and for their
+/// exact queue sizes.
 pub(in crate::admin_api::v1) async fn list(
     call: Call,
     query: SessionsQuery,

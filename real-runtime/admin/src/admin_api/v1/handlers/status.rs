@@ -14,7 +14,8 @@ use quorate_node::node::inspect::request::Query;
 use quorate_node::queries::page::Pager;
 use quorate_node::util::clock;
 
-/// The history omits samples newer than this, because some members may not have recorded them yet.
+/// The statistics history omits samples younger than this, because some members may not have recorded them
+/// yet.
 const SAMPLE_DELAY_MS: u64 = 1_000;
 
 pub(in crate::admin_api::v1) async fn whoami(call: Call, (): (), (): ()) -> Result<Json<WhoAmI>, ApiError> {

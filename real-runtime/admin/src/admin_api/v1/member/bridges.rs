@@ -1,4 +1,4 @@
-//! The members' views of the bridges.
+//! Merges the bridge statuses that the members report.
 
 use crate::admin_api::member_responses::Responses;
 use broker_core::ids::{NodeId, ShardId};
@@ -24,7 +24,7 @@ impl ListBridges {
     }
 }
 
-/// Combines the members' views of each bridge.
+/// Merges the statuses that the members report for each bridge into one status per bridge.
 pub(in crate::admin_api::v1) fn merge(responses: &Responses<Vec<BridgeStatus>>) -> Vec<Bridge> {
     let mut by_name: BTreeMap<&str, Vec<(NodeId, &BridgeStatus)>> = BTreeMap::new();
     for (node, statuses) in responses.iter() {

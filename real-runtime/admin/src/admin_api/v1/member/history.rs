@@ -27,12 +27,12 @@ const RETENTION_MS: u64 = 3_600_000;
 /// has the bound `u64::MAX`.
 type Buckets = Vec<(u64, u64)>;
 
-/// One member's activity in one interval.
+/// One member's statistics for one sampling interval.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(in crate::admin_api::v1) struct Interval {
     time_ms: u64,
-    /// The measured length, which exceeds [`INTERVAL_MS`] if the process was suspended.
+    /// The actual length of the sampling interval. It exceeds [`INTERVAL_MS`] if the process was suspended.
     elapsed_ms: u64,
     received: u64,
     sent: u64,
@@ -44,7 +44,7 @@ pub(in crate::admin_api::v1) struct Interval {
     latencies: [Buckets; 4],
 }
 
-/// Reads the member's intervals that end after `after_ms`.
+/// Asks a member for its statistics of the sampling intervals that end after `after_ms`.
 #[derive(Serialize, Deserialize)]
 pub(in crate::admin_api::v1) struct ReadHistory {
     pub(in crate::admin_api::v1) after_ms: u64,
@@ -83,8 +83,8 @@ pub(super) fn start(node: &ProductionNode) {
     });
 }
 
-/// Appends an interval, and drops those that are expired or not older than it. The history therefore stays
-/// bounded even if the wall clock is set back.
+/// Appends the statistics of one sampling interval. Drops the stored intervals that have expired or are not
+/// older than the new one, so that the history stays bounded even if the wall clock is set back.
 fn push(intervals: &mut VecDeque<Interval>, new: Interval) {
     intervals.retain(|old| old.time_ms < new.time_ms && new.time_ms - old.time_ms < RETENTION_MS);
     intervals.push_back(new);
@@ -114,7 +114,7 @@ fn difference(before: &NodeMetrics, after: &NodeMetrics) -> Interval {
     }
 }
 
-/// Adds up the members' intervals that end at or before `until_ms`.
+/// Sums the members' statistics for each sampling interval that ends at or before `until_ms`.
 pub(in crate::admin_api::v1) fn merge(
     members: impl IntoIterator<Item = (NodeId, Vec<Interval>)>,
     until_ms: u64,

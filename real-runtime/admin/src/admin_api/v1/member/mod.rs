@@ -1,5 +1,5 @@
-//! The part of a route that runs on every member, as a member call. Each member reports its own
-//! connections and the shards that it leads, and the handler merges the responses.
+//! The RPCs through which an API route collects data from every member. Each member reports its own
+//! connections and the shards that it leads, and the route's handler merges the responses.
 
 pub(super) mod bridges;
 pub(super) mod history;
@@ -8,7 +8,8 @@ use crate::admin_api::member_handlers::{register, register_read, register_shard_
 use quorate_node::production::ProductionNode;
 use quorate_node::queries::{clients, dead_letters, sessions, topics};
 
-/// Registers the calls on `node`, whose ID is `own`, and starts to record its history.
+/// Registers the RPC handlers on `node`, whose ID is `own`, and starts to record the node's statistics
+/// history.
 pub(in crate::admin_api) fn start(node: &ProductionNode, own: u32) {
     register_read(node, move |call: clients::ListClients, browser| call.run(browser, own));
     register_shard_read(node, move |call: sessions::Lookup, browser| Ok(call.run(browser, own)));

@@ -9,7 +9,7 @@ import { adminButton } from "../login.js";
 import { bytes, count, plural } from "../numbers.js";
 import { actionColumn, button, link, NUMBER, optional, properties } from "../tables.js";
 
-/** A longer payload is truncated, to keep layout fast. */
+/** The longest payload that is shown in full. Truncating longer ones keeps the layout fast. */
 const PAYLOAD_CHARS_MAX = 100000;
 
 /** `trace({ topic })` starts a trace. */

@@ -118,7 +118,8 @@ pub(in crate::admin_api::v1) async fn test(
         expanded.push((permissions, listed));
     }
     let decide = |allows: &dyn Fn(&Permissions) -> bool| {
-        // A rule matches if its verdict is the same under default deny and default allow.
+        // Find the first matching rule. Evaluated alone, a rule that matches gives the same result whether
+        // the default is to deny or to allow.
         let matching = expanded.iter().find(|(permissions, _)| {
             allows(permissions) == allows(&Permissions { otherwise: true, ..permissions.clone() })
         });

@@ -8,8 +8,9 @@ use quorate_common::admin_types::v1::access::SettingsChanged;
 use quorate_node::access::{Entry, FileAccess};
 use quorate_node::node::Node;
 
-/// Commits the entries that `plan` returns, and waits until the connected members have them. `plan`
-/// can add details to the result, and runs again after a concurrent change.
+/// Commits the changes to the replicated settings that `plan` returns, and waits until the connected members
+/// have applied them. `plan` can add details to the response, and is called again if the settings change
+/// concurrently.
 pub(super) async fn commit(
     call: &Call,
     plan: impl Fn(&FileAccess, &Settings, &mut SettingsChanged) -> Result<Vec<Entry>, ApiError>,

@@ -103,7 +103,8 @@ pub(in crate::admin_api::v1) async fn remove_bridge(
     }
     let mut changed = commit(&call, |_, settings, _| match is_replicated(settings, BRIDGE_PREFIX, &name) {
         true => Ok(vec![definitions::set_bridge(&name, None)]),
-        // A reload or an interrupted removal left only the bridge's session, so no setting has to change.
+        // The bridge is no longer defined, but a reload or an interrupted removal left its session behind.
+        // Only that session must be deleted, so commit no change of the settings.
         false if nodes.is_empty() && status.is_some() => Ok(Vec::new()),
         false => Err(not_replicated("bridge", &name, &nodes)),
     })
@@ -187,12 +188,14 @@ fn check_name(call: &Call, field: &str, name: &str) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// The error may quote a secret that was put into the wrong option, so it is not logged.
+/// The 400 error for an invalid definition of a bridge or alert destination. `message` is kept out of the
+/// logs, because it may quote a secret that was put into the wrong option.
 fn invalid_definition(message: String) -> ApiError {
     ApiError { quotes_body: true, ..ApiError::bad_request(message) }
 }
 
-/// Runs the `check` of a definition on the blocking pool, because it may load the system's root certificates.
+/// Runs `check`, which validates a bridge or alert destination, on the blocking pool, because it may load the
+/// system's root certificates.
 async fn check_blocking(check: impl FnOnce() -> Result<(), String> + Send + 'static) -> Result<(), ApiError> {
     let checked = spawn_blocking(check).await;
     checked
@@ -200,7 +203,8 @@ async fn check_blocking(check: impl FnOnce() -> Result<(), String> + Send + 'sta
         .map_err(invalid_definition)
 }
 
-/// Refuses a definition while a member may run a version that would ignore it.
+/// Fails with 409 if the cluster's feature level is too low to replicate bridges and alert destinations: a
+/// member of an older version would ignore their definitions.
 pub(super) async fn check_level(call: &Call) -> Result<(), ApiError> {
     Node::await_level_raise(call.node()).await;
     match call.node().borrow().directory() {
@@ -212,7 +216,8 @@ pub(super) async fn check_level(call: &Call) -> Result<(), ApiError> {
     }
 }
 
-/// The responding members whose configuration satisfies `has_table`. A federated node checks only itself.
+/// The responding members whose configuration file defines the bridge or alert destination that `has_table`
+/// looks for. A node of a federated architecture checks only its own file.
 async fn nodes_with(call: &Call, has_table: &dyn Fn(&FileTables) -> bool) -> Vec<NodeId> {
     let members = call.cluster().read_all(&ListFileTables).await;
     let counts = |node: NodeId| node == call.cluster().own_id() || !call.cluster().is_federated();

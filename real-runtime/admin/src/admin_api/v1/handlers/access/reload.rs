@@ -1,4 +1,4 @@
-//! The route that makes every member reload its own files.
+//! The route that makes every member reload its own configuration, password and certificate files.
 
 use crate::admin_api::access::calls::ReloadFiles;
 use crate::admin_api::v1::body::Json;

@@ -71,7 +71,7 @@ pub(in crate::admin_api::v1) async fn remove(call: Call, query: RevocationQuery,
     changed.await.map(Json)
 }
 
-/// The fingerprints of the reachable members' own keys.
+/// The fingerprint of the certificate key of each reachable member.
 pub(super) async fn member_keys(call: &Call) -> BTreeMap<String, NodeId> {
     let responses = call.cluster().call_all(&GetKeyFingerprint).await;
     responses.into_iter().filter_map(|(node, key)| Some((key.ok()??, node))).collect_btree()

@@ -128,7 +128,8 @@ pub(in crate::admin_api::v1) async fn remove(call: Call, UserQuery { name }: Use
     Ok(Json(changed))
 }
 
-/// Removes the replicated password or tombstone, so that the password files apply.
+/// Removes a user's replicated password or deletion marker, so that the user's entries in the members'
+/// password files apply again.
 pub(in crate::admin_api::v1) async fn unset(call: Call, UserQuery { name }: UserQuery, (): ()) -> Changed {
     check_user(&call, &name)?;
     let changed = commit(&call, |files, settings, _| match users::get(settings, &name) {
@@ -159,7 +160,7 @@ fn is_scram(hash: &str) -> bool {
     hash.starts_with(SCRAM)
 }
 
-/// Hashes on a blocking thread, so that the node keeps serving.
+/// Hashes `password` on a blocking thread, so that the node keeps serving clients.
 async fn hash(password: String, for_scram: bool) -> Result<String, ApiError> {
     if password.is_empty() || password.len() > usize::from(u16::MAX) {
         return Err(ApiError::bad_request("`password` must have 1 to 65535 bytes"));
