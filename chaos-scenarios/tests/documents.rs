@@ -79,7 +79,7 @@ fn the_page_about_chaos_shows_what_its_commands_print() {
     );
     assert!(
         text.contains("the failure is decided between"),
-        "`chaos why` must find what decides the failure"
+        "`chaos why` must find the decisive time window"
     );
     hold("guide/chaos.md", "a seeded bug", &text);
 }

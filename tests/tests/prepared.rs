@@ -36,7 +36,10 @@ impl Deployment {
     }
 
     fn connect(&self, index: usize, client_id: &str) -> Client {
-        Client::connect(encrypt(&self.dir.path("lab"), self.nodes[index].1, Some("alice")), v3(client_id))
+        let stream = encrypt(&self.dir.path("lab"), self.nodes[index].1, Some("alice"));
+        let client = Client::connect(stream, v3(client_id));
+        assert_eq!(client.connack(), [0, 0]);
+        client
     }
 }
 

@@ -168,6 +168,7 @@ impl RollingUpgrade<'_> {
         let comma = if self.steps.is_empty() { "" } else { ", " };
         let how = if killed { "killed" } else { "stopped" };
         write!(self.steps, "{comma}{node} {how} ({reason})").expect("writing to a string cannot fail");
+        println!("node {node} is {how} ({reason})");
         self.workload.remove_node(node);
         if killed {
             self.cluster.kill(node);

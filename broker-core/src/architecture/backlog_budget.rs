@@ -125,7 +125,7 @@ impl<'a> NodeBacklog<'a> {
             (u64::from(self.limits.queue_messages_max), self.limits.queue_bytes_max);
         let room = free_bytes.saturating_sub(self.margin_bytes?);
         let room = if self.states.iter().any(|state| is_limited(state)) { 0 } else { room };
-        // Queue limits apply once the backlog reaches `limited_at`, but let it grow to `budget_bytes`.
+        // Queue limits apply from a backlog of `limited_at` on. Under them, it may grow to `budget_bytes`.
         let limited_at = self.bytes.saturating_add(room);
         let budget_bytes = limited_at.max(bytes_max.min(self.bytes.saturating_add(free_bytes)));
         let is_small = self.bytes < bytes_max / SMALL_SHARE && self.messages < messages_max / 2;

@@ -19,6 +19,7 @@ macro_rules! renamed {
 mod aliases;
 #[deprecated(note = "renamed or replaced; the source of this wrapper shows the current method")]
 mod architecture_methods;
+pub(crate) mod frames;
 #[deprecated(note = "renamed or replaced; the source of this wrapper shows the current method")]
 mod gateway_methods;
 pub(crate) mod modules;

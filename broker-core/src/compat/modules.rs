@@ -48,14 +48,14 @@ pub mod routing {
     }
 
     pub mod federated {
-        pub use crate::architecture::federated::{Federated, describe_frame as told};
+        pub use crate::architecture::federated::Federated;
+        pub use crate::compat::frames::describe_federated_frame as told;
     }
 
     pub mod ownership {
-        pub use crate::architecture::ownership::{
-            MemberOpenError, MemberSetup, Ownership, describe_frame as told,
-        };
+        pub use crate::architecture::ownership::{MemberOpenError, MemberSetup, Ownership};
         pub use crate::compat::aliases::OpenError;
+        pub use crate::compat::frames::describe_ownership_frame as told;
     }
 }
 

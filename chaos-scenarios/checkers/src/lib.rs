@@ -5,7 +5,6 @@
 //! compatibility promise.
 
 pub mod architectures;
-pub mod cases;
 pub mod checkers;
 pub mod coverage;
 pub mod latency;

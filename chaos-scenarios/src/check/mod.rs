@@ -10,4 +10,4 @@ pub mod trial;
 #[doc(inline)]
 pub use chaos_checkers::{architectures, checkers, coverage, model, situations};
 #[doc(hidden)]
-pub use chaos_checkers::{cases, latency};
+pub use chaos_checkers::{checkers::cases, latency};

@@ -1,6 +1,6 @@
 //! Checks votes and elections, and the volatile Raft state of replicas.
 //!
-//! An unjustified vote or leader does harm only if a second fault follows, so both are checked at once.
+//! An unjustified vote or leader does harm only if a second fault follows, so both are checked immediately.
 
 use super::group::{GroupHistory, describe};
 use crate::history::StateInvariant::{ElectionSafety, MembershipAgrees, StateConsistent};

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 use tests::installed::{are_installed, runs, skip};
-use tests::{Broker, Process, TIMEOUT, succeed};
+use tests::{Broker, Process, succeed};
 
 /// The directory of Debian's Node modules.
 const MODULES: &str = "/usr/share/nodejs";
@@ -13,7 +13,7 @@ fn mqtt_js_receives_a_publish_pipelined_after_its_subscribe() {
     let node = |arguments: &[&str]| {
         let mut command = Command::new("node");
         command.env("NODE_PATH", MODULES).args(arguments);
-        Process::start(&mut command).with_timeout(TIMEOUT * 2).finish()
+        Process::start(&mut command).finish()
     };
     if !runs("node", &["--version"]) || !node(&["-e", "require('mqtt')"]).status.success() {
         skip("MQTT.js is not installed");

@@ -54,7 +54,12 @@ fn the_readme_cluster_example_works_on_other_ports() {
     }
     for step in text.split("$ ").skip(1) {
         let (command, expected) = step.split_once('\n').expect("a command has a line");
-        assert_eq!(succeed(Command::new("sh").args(["-c", command])).stdout, expected, "{command}");
+        // `timeout` also ends the shell's children.
+        assert_eq!(
+            succeed(Command::new("timeout").args(["50", "sh", "-c", command])).stdout,
+            expected,
+            "{command}"
+        );
     }
     dev.stop();
 }

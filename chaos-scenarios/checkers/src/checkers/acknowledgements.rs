@@ -1,7 +1,7 @@
 //! Every acknowledgement is well-formed and matches a request (checkers 12, 14 and 40).
 
 use super::{Checker, Verdict, Violation};
-use crate::cases::{self, is_judged};
+use crate::checkers::cases::{self, is_judged};
 use crate::model::{Conn, Model, RecordIndex, SessionLifetime};
 use broker_core::event::DropReason;
 use sim::history::{Packet, Publish, Qos, What};

@@ -5,7 +5,7 @@
 
 use super::messages::may_drop_unseen;
 use super::{Checker, Verdict, Violation, if_durable};
-use crate::cases::{self, is_judged};
+use crate::checkers::cases::{self, is_judged};
 use crate::model::{Conn, LifetimeId, Missing, Model, Owed, Published, SessionLifetime, Sub};
 use broker_core::auth::Action;
 use broker_core::time::{Duration, Instant};

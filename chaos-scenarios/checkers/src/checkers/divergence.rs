@@ -2,7 +2,7 @@
 //! (checker 49).
 
 use super::{Checker, Verdict, Violation};
-use crate::cases;
+use crate::checkers::cases;
 use crate::model::Model;
 use broker_core::event::Event;
 use sim::history::{What, group_name};

@@ -1,7 +1,7 @@
 //! Checks the Message Expiry Interval (checkers 31 and 32).
 
 use super::{Checker, Verdict, Violation, if_durable};
-use crate::cases::is_judged;
+use crate::checkers::cases::is_judged;
 use crate::model::{Conn, Copy, Delivery, Model, Published, SessionLifetime};
 use broker_core::time::{Duration, Instant};
 use sim::history::{Packet, What};

@@ -1,7 +1,7 @@
 //! Checks the packet identifiers of deliveries, and the client's Receive Maximum (checkers 13 and 33).
 
 use super::{Checker, Verdict, Violation, if_durable};
-use crate::cases;
+use crate::checkers::cases;
 use crate::model::{Conn, Model, RecordIndex, SessionLifetime};
 use bytestring::ByteString;
 use sim::history::{Packet, Qos, Tag, What};

@@ -7,7 +7,7 @@
 //! A health report may be wrong for [`LAG_MAX`] after each change in the cluster.
 
 use super::{Checker, Verdict, Violation};
-use crate::cases::{self, is_judged};
+use crate::checkers::cases::{self, is_judged};
 use crate::model::{Model, RecordIndex, Window};
 use broker_core::FeatureLevel;
 use broker_core::event::Event;

@@ -1,7 +1,7 @@
 //! Clusters whose members run different versions (checkers 42 and 44).
 
 use super::{CONTEXT_SEPARATOR, Checker, Verdict, Violation};
-use crate::cases;
+use crate::checkers::cases;
 use crate::model::{Model, RecordIndex};
 use broker_core::FeatureLevel;
 use broker_core::event::Event;

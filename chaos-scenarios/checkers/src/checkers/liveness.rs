@@ -2,7 +2,7 @@
 
 use super::client::owners;
 use super::{CONVERGES, Checker, Verdict, Violation, levels};
-use crate::cases::{self, is_judged};
+use crate::checkers::cases::{self, is_judged};
 use crate::model::{Conn, Model, RecordIndex, Window};
 use broker_core::auth::Action;
 use broker_core::event::Event;

@@ -2,7 +2,7 @@
 
 use super::flow::beyond;
 use super::{Checker, Verdict, Violation};
-use crate::cases;
+use crate::checkers::cases;
 use crate::model::{Conn, Grant, Model, Published, RecordIndex, SessionLifetime};
 use broker_core::limits::Limits;
 use sim::history::{Packet, What};

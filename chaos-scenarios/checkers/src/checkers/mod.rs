@@ -8,6 +8,8 @@
 
 mod acknowledgements;
 pub(crate) mod backup;
+#[doc(hidden)]
+pub mod cases;
 mod causes;
 mod client;
 mod delivery;
@@ -41,7 +43,6 @@ pub use health::LAG_MAX as HEALTH_LAG_MAX;
 #[doc(hidden)]
 pub use messages::add_context;
 
-use crate::cases;
 use crate::coverage::Coverage;
 use crate::model::{Model, RecordIndex};
 use broker_core::ids::ConnId;

@@ -1,7 +1,7 @@
 //! The order of deliveries (checker 15).
 
 use super::{Checker, Violation, if_durable};
-use crate::cases::{self, is_judged};
+use crate::checkers::cases::{self, is_judged};
 use crate::model::{Copy, Delivery, Model, Published, SessionLifetime};
 use sim::history::{ClientNo, Qos};
 use sim::scenario::Architecture;

@@ -1,7 +1,7 @@
 //! Exactly-once delivery (checkers 3, 6 and 7).
 
 use super::{Checker, NOT_AT_REST, Violation, if_durable};
-use crate::cases::{self, is_judged};
+use crate::checkers::cases::{self, is_judged};
 use crate::model::{Delivery, Model, Published, RecordIndex, SessionLifetime, Sub};
 use broker_core::ids::ConnId;
 use sim::history::{Packet, Qos, Tag, What};

@@ -1,7 +1,7 @@
 //! The `$SYS` reports of nodes (checker 41).
 
 use super::{Checker, Verdict, Violation};
-use crate::cases;
+use crate::checkers::cases;
 use crate::model::{Model, SessionLifetime};
 use broker_core::ids::NodeId;
 use sim::history::{Packet, Publish, Qos, What};

@@ -2,7 +2,7 @@
 
 use super::delivery::HAS_REASON;
 use super::{Checker, NOT_AT_REST, Verdict, Violation, if_durable};
-use crate::cases::{self, is_judged};
+use crate::checkers::cases::{self, is_judged};
 use crate::model::{Conn, Copy, Delivery, Model, Published, RecordIndex, SessionLifetime};
 use broker_core::ids::ConnId;
 use sim::history::{Packet, Publish, Qos, Tag, What};

@@ -3,7 +3,7 @@
 use super::delivery::HAS_REASON;
 use super::messages::{has_ordered_topics, may_drop_unseen, observed_writes};
 use super::{Checker, Verdict, Violation, if_durable};
-use crate::cases::{self, is_judged};
+use crate::checkers::cases::{self, is_judged};
 use crate::model::{Copy, Delivery, Model, Published, RecordIndex, SessionLifetime, Sub, Write};
 use broker_core::TopicName;
 use broker_core::auth::Action;

@@ -1,7 +1,7 @@
 //! Shared subscriptions (checker 34).
 
 use super::{Checker, Violation, if_durable};
-use crate::cases::is_judged;
+use crate::checkers::cases::is_judged;
 use crate::model::{Began, Delivery, LifetimeId, Model, Published, RecordIndex, SessionLifetime, Sub};
 use broker_core::TopicFilter;
 use broker_core::auth::Action;

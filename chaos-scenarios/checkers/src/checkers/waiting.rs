@@ -1,7 +1,7 @@
 //! Checks response times while no fault is active, in simulated and real runs (checker 46).
 
 use super::{Checker, Verdict, Violation};
-use crate::cases::is_judged;
+use crate::checkers::cases::is_judged;
 use crate::model::{Conn, Model, RecordIndex};
 use broker_core::time::{Duration, Instant};
 use sim::history::{Closer, Packet, What};

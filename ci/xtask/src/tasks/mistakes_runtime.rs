@@ -36,8 +36,13 @@ pub(super) fn run(args: &[String]) -> Result<()> {
             };
             campaigns.push(results::campaign(engine, seeds, failure.as_ref()));
             if let Some(failure) = failure {
-                println!("{:<50} {engine}, {seeds} seeds: {}", bug.name, failure.violated);
+                println!(
+                    "{:<50} {engine}, {seeds} seeds, {}: {}",
+                    bug.name, failure.scenario, failure.violated
+                );
                 detected_by = vec!["campaign"];
+            } else {
+                println!("{:<50} {engine}: missed", bug.name);
             }
         }
         if let Some(test) = sandbox.run_judge(bug, None)?.first() {

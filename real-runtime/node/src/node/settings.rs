@@ -244,7 +244,7 @@ impl<S: Stream> Node<S> {
         {
             return Self::execute_command(shared, Command::ChangeSettings(change)).await.map(drop);
         }
-        // Refuse entries that do not fit before any of them is committed.
+        // Try the whole change on a copy of the settings first, so that a refused change commits no entry.
         let checked = spawn_blocking(move || settings.apply(&change).map(|_| change));
         let change = checked.await.map_err(|_| AdminError::Unavailable)??;
         let (mut expected_revision, mut rest) =

@@ -1,8 +1,8 @@
 //! Finds deliveries that a restored cluster (the target) must not make.
 
 use super::evidence::{Evidence, Session};
-use crate::cases::is_judged;
 use crate::checkers::Violation;
+use crate::checkers::cases::is_judged;
 use crate::model::{Published, RecordIndex};
 use broker_core::time::Duration;
 use sim::history::{Qos, Tag};

@@ -1,8 +1,8 @@
 //! Finds state that a restore has lost.
 
 use super::evidence::{Evidence, Session};
-use crate::cases;
 use crate::checkers::Violation;
+use crate::checkers::cases;
 use crate::model::{Published, Sub, Write};
 use broker_core::TopicName;
 use sim::history::{Packet, Qos, Tag};

@@ -6,7 +6,7 @@ mod extras;
 mod losses;
 
 use super::{Checker, Verdict, Violation, if_durable};
-use crate::cases;
+use crate::checkers::cases;
 use crate::model::{Model, RecordIndex};
 use evidence::Evidence;
 use sim::history::{BackupEvent, History, NodeDown, What};

@@ -3,8 +3,8 @@
 
 use super::conditions::Conditions;
 use super::period::Period;
-use crate::cases;
 use crate::checkers::Violation;
+use crate::checkers::cases;
 use crate::model::{RecordIndex, SETTLING};
 use broker_core::event::Event;
 use broker_core::ids::{NodeId, ShardId};

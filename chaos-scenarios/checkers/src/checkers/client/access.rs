@@ -1,6 +1,6 @@
 //! Checks that deliveries respect the access rules (checker 36).
 
-use crate::cases::is_judged;
+use crate::checkers::cases::is_judged;
 use crate::checkers::{Checker, Verdict, Violation};
 use crate::model::Model;
 use broker_core::auth::Action;

@@ -1,6 +1,6 @@
 //! Checks that only the user who created a session can resume it or take it over (checker 43).
 
-use crate::cases;
+use crate::checkers::cases;
 use crate::checkers::{Checker, Verdict, Violation};
 use crate::model::{Conn, Model, RecordIndex};
 use broker_core::FeatureLevel;

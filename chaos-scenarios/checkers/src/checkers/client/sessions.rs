@@ -1,7 +1,7 @@
 //! Checks when sessions are created, resumed and discarded (checkers 18, 19, 20, 22 and 23).
 
 use super::subscriptions::{Unsolicited, unsolicited};
-use crate::cases::{self, is_judged};
+use crate::checkers::cases::{self, is_judged};
 use crate::checkers::delivery::first_missing;
 use crate::checkers::{Checker, Verdict, Violation, if_durable};
 use crate::model::{Began, Conn, Expectation, Gone, Model, RecordIndex, SessionLifetime};

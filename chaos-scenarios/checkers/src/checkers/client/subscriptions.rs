@@ -1,6 +1,6 @@
 //! The broker delivers only messages that match a subscription (checkers 26 and 35).
 
-use crate::cases::{self, is_judged};
+use crate::checkers::cases::{self, is_judged};
 use crate::checkers::{Checker, Verdict, Violation};
 use crate::model::{Began, Copy, Delivery, Grant, Model, Published, RecordIndex, SessionLifetime, Sub};
 use broker_core::TopicName;

@@ -1,6 +1,6 @@
 //! Checks session takeover: each client identifier has one live connection (checkers 16 and 17).
 
-use crate::cases::is_judged;
+use crate::checkers::cases::is_judged;
 use crate::checkers::{Checker, Verdict, Violation};
 use crate::model::{Conn, Model, Published, RecordIndex, TAKEN_OVER};
 use broker_core::time::{Duration, Instant};

@@ -1,6 +1,6 @@
 //! Will messages are published when they are due, and only then (checkers 29 and 30).
 
-use crate::cases::is_judged;
+use crate::checkers::cases::is_judged;
 use crate::checkers::delivery::{QOS0_DELAY_MAX, reachable};
 use crate::checkers::timing::presence::superseded_at;
 use crate::checkers::{Checker, Violation, if_durable};

@@ -2,7 +2,7 @@
 
 use super::if_ordered;
 use super::stability::Stability;
-use crate::cases::is_judged;
+use crate::checkers::cases::is_judged;
 use crate::checkers::{Checker, Violation};
 use crate::model::{
     Began, Conn, Copy, Delivery, Model, Published, RecordIndex, SessionLifetime, Sub, TAKEN_OVER,

@@ -2,7 +2,7 @@
 
 use super::if_ordered;
 use super::stability::Stability;
-use crate::cases::{self, is_judged};
+use crate::checkers::cases::{self, is_judged};
 use crate::checkers::{Checker, Violation};
 use crate::model::{Copy, Delivery, Model, Published, RecordIndex, SessionLifetime, Sub};
 use broker_core::auth::Action;

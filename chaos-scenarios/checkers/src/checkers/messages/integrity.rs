@@ -1,6 +1,6 @@
 //! Messages arrive as they were published (checker 76).
 
-use crate::cases;
+use crate::checkers::cases;
 use crate::checkers::{Checker, Verdict, Violation};
 use crate::model::Model;
 use sim::history::{Packet, Publish, What};

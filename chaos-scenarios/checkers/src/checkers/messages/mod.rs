@@ -17,7 +17,7 @@ pub(super) use gaps::NO_GAP;
 pub(super) use integrity::UNALTERED;
 pub(super) use observed_writes::observed_writes;
 
-use crate::cases;
+use crate::checkers::cases;
 use crate::checkers::{Verdict, Violation, if_durable};
 use crate::model::{Conn, Model};
 use sim::scenario::Architecture;

@@ -6,7 +6,7 @@
 mod tests;
 
 use super::{Checker, Verdict, Violation};
-use crate::cases::is_judged;
+use crate::checkers::cases::is_judged;
 use crate::model::Model;
 use broker_core::event::Event;
 use broker_core::ids::ShardId;

@@ -1,7 +1,7 @@
 //! Acknowledged messages reach idle subscribers in time whenever the shards are available.
 
 use super::{Acknowledged, client_delays, groups, idle_intervals, if_exact, seconds, transfer_time};
-use crate::cases::{self, is_judged};
+use crate::checkers::cases::{self, is_judged};
 use crate::checkers::{Checker, Violation};
 use crate::model::availability::{Availability, Interval, Scope, before, deadline};
 use crate::model::{Conn, Copy, Model, Published, RecordIndex, SessionLifetime, Sub};

@@ -1,7 +1,7 @@
 //! Checks that clients lose no messages because of one member's small disk, or another session's backlog.
 
 use super::if_exact;
-use crate::cases;
+use crate::checkers::cases;
 use crate::checkers::{Checker, Violation};
 use crate::model::Model;
 use broker_core::FeatureLevel;

@@ -1,7 +1,7 @@
 //! Checks that a member with a stalled disk gives up its leaderships, and is reported as unhealthy.
 
 use super::{if_exact, seconds};
-use crate::cases::is_judged;
+use crate::checkers::cases::is_judged;
 use crate::checkers::{Checker, Violation};
 use crate::model::availability::{Availability, before};
 use crate::model::{Model, Window};

@@ -1,7 +1,7 @@
 //! Elections end in time, and happen only for a reason.
 
 use super::{if_exact, seconds};
-use crate::cases::{self, is_judged};
+use crate::checkers::cases::{self, is_judged};
 use crate::checkers::{Checker, Violation};
 use crate::model::Model;
 use crate::model::availability::Availability;

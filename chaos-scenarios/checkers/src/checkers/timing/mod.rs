@@ -18,7 +18,7 @@ mod tests;
 pub(super) mod timers;
 
 use super::{Verdict, Violation};
-use crate::cases;
+use crate::checkers::cases;
 use crate::model::availability::{Availability, Interval, NEVER};
 use crate::model::{Conn, Model, Published, RecordIndex};
 use broker_core::time::{Duration, Instant};

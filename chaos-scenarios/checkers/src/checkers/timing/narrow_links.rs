@@ -3,7 +3,7 @@
 
 use super::requests::publish_shards;
 use super::{if_exact, seconds, served_until};
-use crate::cases::{self, is_judged};
+use crate::checkers::cases::{self, is_judged};
 use crate::checkers::{Checker, Violation};
 use crate::model::availability::{Availability, Interval, deadline};
 use crate::model::requests::{self, RequestKind};

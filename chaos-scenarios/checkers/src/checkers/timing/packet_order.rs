@@ -1,7 +1,7 @@
 //! A healthy cluster orders messages and responses like a single node.
 
 use super::if_exact;
-use crate::cases::is_judged;
+use crate::checkers::cases::is_judged;
 use crate::checkers::{Checker, Violation};
 use crate::model::availability::{Availability, Scope};
 use crate::model::requests::{self, RequestKind};

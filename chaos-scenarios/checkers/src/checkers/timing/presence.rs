@@ -2,7 +2,7 @@
 //! each connect. A late will message must not overwrite the newer state.
 
 use super::{if_exact, seconds};
-use crate::cases::{self, is_judged};
+use crate::checkers::cases::{self, is_judged};
 use crate::checkers::{Checker, Violation};
 use crate::model::availability::{Availability, LEASE, before};
 use crate::model::{Conn, Copy, Model, Published, RecordIndex, Write};

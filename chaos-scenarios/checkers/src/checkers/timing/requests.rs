@@ -1,7 +1,7 @@
 //! Requests are answered in time whenever their shards are available.
 
 use super::{client_delays, if_exact, seconds, served_until, transfer_time};
-use crate::cases::{self, is_judged};
+use crate::checkers::cases::{self, is_judged};
 use crate::checkers::{Checker, Violation};
 use crate::model::availability::{Availability, Effect, Interval, Scope, before, deadline};
 use crate::model::requests::{self, Request, RequestKind};

@@ -3,7 +3,7 @@
 //! The broker's events show when a will message was published or a session ended, so no subscriber is needed.
 
 use super::{client_delays, garbled_at, if_exact, seconds};
-use crate::cases::{self, is_judged};
+use crate::checkers::cases::{self, is_judged};
 use crate::checkers::{Checker, Violation};
 use crate::model::availability::{
     Availability, Effect, LEASE, LEASE_SURVIVES, NEVER, RENEWAL_INTERVAL, Scope, Target, before, coalesce,

@@ -35,7 +35,7 @@ thread_local! {
 /// counted under the first exemption that applies.
 macro_rules! is_judged {
     ($kind:expr $(, $condition:expr => $exemption:expr)* $(,)?) => {
-        $crate::cases::count_one($kind, $(if $condition { Some($exemption) } else)* { None })
+        $crate::checkers::cases::count_one($kind, $(if $condition { Some($exemption) } else)* { None })
     };
 }
 pub(crate) use is_judged;
