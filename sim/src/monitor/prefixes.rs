@@ -77,8 +77,8 @@ impl RecordKind {
         }
     }
 
-    /// The inverse of the initial probability of a trial restart from a WAL truncated next to this kind of
-    /// record. Kinds that occur in every run get a low probability.
+    /// The monitor initially tests a restart from a WAL that is truncated at one in this many records of this
+    /// kind. Kinds that occur in every run get a low probability.
     fn one_in(self) -> u64 {
         match self {
             RecordKind::InstalledSnapshot | RecordKind::RemovedReplica => 2,

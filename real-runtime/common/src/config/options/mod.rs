@@ -129,8 +129,8 @@ fn header(section: &Section) -> String {
     }
 }
 
-/// A configuration that has every section and sets only the examples, so that all other options
-/// have their defaults. The examples supply the options that a section requires.
+/// A configuration with every section. Options that a section requires have their example values, and all
+/// other options have their defaults.
 fn defaults() -> Table {
     let mut text = String::new();
     for section in SECTIONS {

@@ -43,8 +43,8 @@ const DEVICES_PER_POWER_OFF: usize = 300;
 const LOGINS_MAX: usize = 12;
 /// The index of the node that is killed.
 const KILLED_NODE: usize = 0;
-/// The minimum duration of the crash and of the disk hang. It exceeds the lease after which shard leaders
-/// give up a silent node, and the default deadline for a device to publish again.
+/// The minimum duration of the crash and of the disk hang. It exceeds a gateway's lease, and the default
+/// time within which a device must be able to publish after a fault.
 const FAULT_DURATION: Duration = Duration::from_secs(15);
 /// Timeout for the cluster to deliver all outstanding messages, or to accept a client's first login.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
