@@ -88,7 +88,7 @@ const LOGIN: &str = "user = 'bot'\npassword_file = 'smtp-password'";
 fn alerts_test(config: &str) -> Finished {
     let dir = Workdir::new();
     // The password file is relative to the configuration, not to the working directory.
-    std::fs::create_dir(dir.path("conf")).expect("a directory can be created");
+    fs::create_dir(dir.path("conf")).expect("a directory can be created");
     dir.write("conf/smtp-password", "secret\n");
     dir.write("conf/q.toml", config);
     dir.run("alerts test --config conf/q.toml")
