@@ -221,16 +221,18 @@ pub(crate) fn selected_tests(judge: &str) -> Command {
     cargo(&format!("test --locked -p {judge}"))
 }
 
-/// Lists the mutants of the files that match `globs` as JSON.
-pub(crate) fn list_mutants(globs: &[&str], exclude: &str) -> Command {
-    let mut command = cargo("mutants --list --json");
-    command.arg(format!("--exclude={exclude}")).args(globs.iter().map(|glob| format!("--file={glob}")));
+/// Lists the mutants of the files that match `glob` as JSON.
+pub(crate) fn list_mutants(glob: &str, excluded: &[&str]) -> Command {
+    let mut command = cargo("mutants --list --json --package broker-core");
+    command.arg(format!("--file={glob}")).args(excluded.iter().map(|glob| format!("--exclude={glob}")));
     command
 }
 
-/// Builds the tests of the core and the simulator, and prints the artifacts as JSON.
+/// Builds the tests of the core and the simulator, and `chaos`, and prints the artifacts as JSON. With a
+/// single command, all of them share one build of the core.
 pub(crate) fn build_core_tests_as_json() -> Command {
-    cargo("test --locked --no-run -p broker-core -p sim --message-format json-render-diagnostics")
+    let packages = "-p broker-core -p sim -p chaos-scenarios";
+    cargo(&format!("test --locked --no-run --tests {packages} --message-format json-render-diagnostics"))
 }
 
 /// Whether cargo's standard error reports a compile error in the core.

@@ -9,7 +9,8 @@
 //!
 //! `TREE` is a copy of the workspace, and its files are rewritten. `CHECK...` is a command that type-checks
 //! the core there and prints JSON diagnostics. A program built from `TREE` enables the change whose number is
-//! in `QUORATE_CHANGE`.
+//! in `QUORATE_CHANGE`. With the value `trace`, it enables none, and prints `reached change NUMBER` to
+//! standard error when it first reaches a switch.
 //!
 //! Standard output has one line for each change, with three tab-separated columns: its number, its
 //! [`change::Fate`] and its name.

@@ -11,21 +11,34 @@ use std::{fs, io};
 /// is appended to the broker core's `lib.rs`.
 const SWITCH: &str = r#"
 mod change {
-    use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+    use std::io::Write;
+    use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 
     static CHOSEN: AtomicU32 = AtomicU32::new(u32::MAX);
+    static IS_TRACING: AtomicBool = AtomicBool::new(false);
+    static REACHED: [AtomicBool; 1 << 16] = [const { AtomicBool::new(false) }; 1 << 16];
 
     #[inline]
     pub(crate) fn on(number: u32) -> bool {
         let chosen = CHOSEN.load(Relaxed);
-        number == if chosen == u32::MAX { read() } else { chosen }
+        if chosen == u32::MAX { choose_or_trace(number) } else { number == chosen }
     }
 
     #[cold]
-    fn read() -> u32 {
-        let chosen = std::env::var("QUORATE_CHANGE").map_or(0, |number| number.parse().expect("a number"));
-        CHOSEN.store(chosen, Relaxed);
-        chosen
+    fn choose_or_trace(number: u32) -> bool {
+        if !IS_TRACING.load(Relaxed) {
+            let value = std::env::var("QUORATE_CHANGE");
+            if value.as_deref() != Ok("trace") {
+                CHOSEN.store(value.map_or(0, |number| number.parse().expect("a number")), Relaxed);
+                return on(number);
+            }
+            IS_TRACING.store(true, Relaxed);
+        }
+        if !REACHED[number as usize].load(Relaxed) {
+            REACHED[number as usize].store(true, Relaxed);
+            writeln!(std::io::stderr(), "\nreached change {number}").expect("stderr is open");
+        }
+        false
     }
 }
 "#;

@@ -1,18 +1,19 @@
 //! `cargo xtask mutants`: mutation testing of the core.
 
+mod suite;
+
 use crate::args::{self, Args};
 use crate::error::{Error, Result};
 use crate::process::{self, CommandExt};
 use crate::sample::{self, Sample};
-use crate::sandbox::{CHANGE_VARIABLE, Change, Fate, Sandbox};
-use crate::{campaign, cargo, files, markdown};
+use crate::sandbox::{Change, Fate, Sandbox};
+use crate::{cargo, files, markdown};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Write;
-use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
-use std::time::Instant;
+use std::path::PathBuf;
+use suite::{Suite, Verdict};
 
 pub(super) const HELP: &str = "\
 Runs mutation tests on the core and records the surviving mutants.
@@ -20,9 +21,9 @@ Runs mutation tests on the core and records the surviving mutants.
 Usage: ci/mutants [--sample N [--sample-key KEY]]
 
 Needs cargo-mutants (cargo install cargo-mutants --locked), which lists the mutants. They share
-one build, each behind a run-time switch. Each runs against the tests of the core and the
-simulator, and then against short campaigns. A full run takes hours on two cores. The result
-replaces the previous one in docs/reference/seeded-bugs.md.
+one build, each behind a run-time switch. Each runs against those tests of the core and the
+simulator, and those seeds of short campaigns, that reach it. A full run takes days on two cores.
+The result replaces the previous one in docs/reference/seeded-bugs.md.
 
 A full run does not test detected mutants again until target/mutants is removed.
 
@@ -32,21 +33,10 @@ A full run does not test detected mutants again until target/mutants is removed.
 const PAGE: &str = "docs/reference/seeded-bugs.md";
 const SECTION: &str = "mutants";
 
-const MUTATED: &[&str] = &[
-    "broker-core/src/gateway/outbound/window.rs",
-    "broker-core/src/raft/**",
-    "broker-core/src/replication/**",
-    "broker-core/src/shard/**",
-    "broker-core/src/wal/engine/**",
-    "broker-core/src/wal/recovery.rs",
-];
-/// The file with a shard's invariant checks. It is not mutated because it is test code, although it is
-/// compiled into the broker.
-const NOT_MUTATED: &str = "broker-core/src/shard/state/invariants.rs";
-
-const CAMPAIGN_SECONDS_MAX: u64 = 120;
-/// The time limit of a test executable without a mutant.
-const BASELINE_SECONDS_MAX: u64 = 1800;
+const MUTATED: &str = "broker-core/src/**";
+/// Test code that is compiled into the broker.
+const NOT_MUTATED: &[&str] =
+    &["broker-core/src/markers/**", "broker-core/src/probe.rs", "broker-core/src/shard/state/invariants.rs"];
 
 pub(super) fn run(args: &[String]) -> Result<()> {
     let mut args = Args(args.to_vec());
@@ -77,37 +67,26 @@ pub(super) fn run(args: &[String]) -> Result<()> {
         mutants.iter().filter(|mutant| mutant.fate == fate && !known.contains(&mutant.name)).collect()
     };
     untested(Fate::Refused).iter().try_for_each(|mutant| unviable.add(mutant))?;
-    let record = |mutant: &Change, is_detected: bool| {
-        println!("{}: {}", if is_detected { "detected" } else { "survived" }, mutant.name);
-        if is_detected { detected.add(mutant) } else { Ok(()) }
+    let suite = Suite::measure(&sandbox)?;
+    let judge = |mutant: &Change| {
+        match suite.judge(mutant)? {
+            Verdict::Detected(test) => {
+                println!("detected: {} ({test})", mutant.name);
+                detected.add(mutant)?;
+            }
+            Verdict::Survived => println!("survived: {}", mutant.name),
+            Verdict::Unreached => println!("survived: {} (not reached)", mutant.name),
+        }
+        Ok(())
     };
-
-    let (tests, chaos) = (build_tests(&sandbox)?, build_chaos(&sandbox)?);
-    let start = Instant::now();
-    let baseline_fails = tests_fail(&tests, BASELINE_SECONDS_MAX, None)?;
-    // A test that takes several times as long as without a mutant is considered to hang.
-    let seconds_max = (3 * start.elapsed().as_secs()).max(30);
-    if baseline_fails || campaign_fails(&chaos, None)? {
-        return Err(Error::Check("the tests or the campaigns fail without any mutant".to_owned()));
-    }
-    process::parallel_map(&untested(Fate::Switched), |&mutant| {
-        record(
-            mutant,
-            tests_fail(&tests, seconds_max, Some(mutant))? || campaign_fails(&chaos, Some(mutant))?,
-        )
-    })?;
-
+    process::parallel_map(&untested(Fate::Switched), |&mutant| judge(mutant))?;
     for mutant in untested(Fate::Alone) {
         sandbox.mutate(&list, mutant)?;
-        match build_tests(&sandbox) {
+        match suite::rebuild(&sandbox) {
             Err(Error::Command { stderr, .. }) if cargo::core_failed_to_compile(&stderr) => {
                 unviable.add(mutant)?
             }
-            // Building `chaos` takes minutes, so it is built only if the tests pass.
-            tests => record(
-                mutant,
-                tests_fail(&tests?, seconds_max, None)? || campaign_fails(&build_chaos(&sandbox)?, None)?,
-            )?,
+            built => built.and_then(|()| judge(mutant))?,
         }
     }
 
@@ -143,71 +122,6 @@ impl Journal {
         file.and_then(|mut file| file.write_all(format!("{}\n", mutant.name).as_bytes()))
             .map_err(Error::file(&self.0))
     }
-}
-
-/// Builds the tests, and returns their executables.
-fn build_tests(sandbox: &Sandbox) -> Result<Vec<PathBuf>> {
-    let executables =
-        test_executables(&sandbox.enter(cargo::build_core_tests_as_json()).capture()?.success()?.stdout);
-    if executables.is_empty() {
-        return Err(Error::format("cargo test --no-run", "no test executables"));
-    }
-    Ok(executables)
-}
-
-fn test_executables(cargo_json: &str) -> Vec<PathBuf> {
-    let messages = cargo_json.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
-    messages
-        .filter(|message| message["profile"]["test"] == true)
-        .filter_map(|message| message["executable"].as_str().map(PathBuf::from))
-        .collect()
-}
-
-fn build_chaos(sandbox: &Sandbox) -> Result<PathBuf> {
-    sandbox.build(cargo::chaos_with_assertions())
-}
-
-fn tests_fail(executables: &[PathBuf], seconds_max: u64, switch: Option<&Change>) -> Result<bool> {
-    for executable in executables {
-        let mut tests = limited(executable, seconds_max, switch);
-        if !tests.args(["--quiet", "--test-threads=1"]).stdout(Stdio::null()).capture()?.status.success() {
-            return Ok(true);
-        }
-    }
-    Ok(false)
-}
-
-fn campaign_fails(chaos: &Path, switch: Option<&Change>) -> Result<bool> {
-    for seeds in [&["--seeds=100"][..], &["--cluster", "--seeds=200"]] {
-        let output = limited(chaos, CAMPAIGN_SECONDS_MAX, switch)
-            .args(["run", "--jobs=1", "--until-failure"])
-            .args(seeds)
-            .capture()?;
-        // A campaign without a summary hung or crashed.
-        if campaign::Summary::parse(output.last_line()).is_none_or(|summary| summary.failure.is_some()) {
-            return Ok(true);
-        }
-    }
-    Ok(false)
-}
-
-/// Runs `program` with limits on time and memory. A mutant that exceeds them counts as detected.
-fn limited(program: &Path, seconds: u64, switch: Option<&Change>) -> Command {
-    let mut command = Command::new("sh");
-    command
-        .arg("-c")
-        .arg(format!("ulimit -v 16000000 && exec timeout --signal=KILL {seconds} \"$0\" \"$@\""))
-        .arg(program)
-        .envs(switch.map(|mutant| (CHANGE_VARIABLE, &mutant.number)))
-        // Nobody reads the backtraces, and failures of mutants must not be stored as snapshots or regression
-        // cases.
-        .envs([
-            ("RUST_BACKTRACE", "0"),
-            ("INSTA_UPDATE", "no"),
-            ("PROPTEST_DISABLE_FAILURE_PERSISTENCE", "1"),
-        ])
-        .stderr(Stdio::null());
-    command
 }
 
 fn score(all: usize, viable: usize, survivors: usize) -> String {
@@ -259,7 +173,7 @@ mod tests {
 
     #[test]
     fn the_mutated_paths_and_the_results_section_exist() {
-        for glob in MUTATED.iter().chain([&NOT_MUTATED]) {
+        for glob in NOT_MUTATED.iter().chain([&MUTATED]) {
             assert!(files::in_repository(glob.trim_end_matches("/**")).exists(), "{glob}");
         }
         markdown::section(files::in_repository(PAGE), SECTION).unwrap();
@@ -287,13 +201,5 @@ mod tests {
                         | `a.rs: replace && with \\|\\| in A::f` | Equivalent. |\n\
                         | `b.rs: delete -` | **not known yet** |\n";
         assert_eq!(score(12, 10, survivors.len()) + &survivor_table(&survivors, previous), expected);
-    }
-
-    #[test]
-    fn only_test_executables_are_taken_from_cargo() {
-        let json = r#"{"profile":{"test":true},"executable":"/t/core-1"}
-                      {"profile":{"test":false},"executable":"/t/examples/load"}
-                      {"reason":"build-finished"}"#;
-        assert_eq!(test_executables(json), [PathBuf::from("/t/core-1")]);
     }
 }
