@@ -48,7 +48,8 @@ impl Results {
 /// The JSON record of a campaign that ran `seeds` seeds on the simulation engine `engine`.
 pub(crate) fn campaign(engine: &str, seeds: u64, failure: Option<&Failure>) -> Value {
     let family = failure.map(|failure| &failure.scenario);
-    let violated: Vec<&str> = failure.iter().flat_map(|failure| failure.violated.split(", ")).collect();
+    let violated: Vec<&str> =
+        failure.iter().flat_map(|failure| failure.violated.split_terminator(", ")).collect();
     json!({ "engine": engine, "family": family, "seeds": seeds, "violated": violated })
 }
 

@@ -131,6 +131,18 @@ impl Subject {
         Ok(result)
     }
 
+    /// Runs the first seed of a check of `chaos check`. A check that also fails without the bug is an error.
+    pub(crate) fn check(&self, name: &str) -> Result<SearchResult> {
+        let run = self.command().args(["check", name]).capture()?;
+        let failure = Failure { scenario: name.to_owned(), seed: 0, violated: String::new() };
+        let report = report_line(&run.stdout, &failure).to_owned();
+        if report.is_empty() {
+            return run.success().map(|_| SearchResult { seeds: 1, ..SearchResult::default() });
+        }
+        self.baseline_command().args(["check", name]).capture()?.success()?;
+        Ok(SearchResult { seeds: 1, failure: Some(failure), report, ..SearchResult::default() })
+    }
+
     fn holds_without_bug(&self, stage: &Stage, failure: &Failure) -> Result<bool> {
         let mut command = self.baseline_command();
         if failure.is_campaign_wide() {

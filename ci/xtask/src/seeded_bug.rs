@@ -62,6 +62,8 @@ pub(crate) struct SeededBug {
     /// The tests that must fail if no simulation campaign catches the bug, as arguments for `cargo test -p`.
     /// They come from the patch's line `Judge: PACKAGE TESTS`.
     pub(crate) judge: Option<String>,
+    /// The check of `chaos check` that detects a bug which only costs resources, from the line `Check: NAME`.
+    pub(crate) check: Option<String>,
     /// The files that the patch changes.
     pub(crate) files: Vec<PathBuf>,
 }
@@ -83,13 +85,15 @@ impl SeededBug {
 
     pub(crate) fn parse(path: &Path, patch: &str) -> Self {
         let name = &*path.file_stem().unwrap_or_default().to_string_lossy();
+        let header = |key| patch.lines().find_map(|line| line.strip_prefix(key)).map(str::to_owned);
         SeededBug {
             path: path.to_owned(),
             hash: sample::hash(patch.as_bytes()),
             name: name.to_owned(),
             kind: Kind::of(name),
             description: patch.lines().next().unwrap_or_default().to_owned(),
-            judge: patch.lines().find_map(|line| line.strip_prefix("Judge: ")).map(str::to_owned),
+            judge: header("Judge: "),
+            check: header("Check: "),
             files: patch
                 .lines()
                 .filter_map(|line| line.strip_prefix("+++ b/")?.split('\t').next())

@@ -1,13 +1,12 @@
 //! `chaos check`, and the checks of fault-free runs within `chaos run` and `chaos replay`.
 
-use super::print::{note, print};
+use super::print::print;
 use chaos_scenarios::check::architectures::{self, Architecture};
-use chaos_scenarios::check::fault_free::{Check, Kind, Report};
+use chaos_scenarios::check::fault_free::{Check, Report};
 use chaos_scenarios::check::trial::{Ending, Trial};
 
 use clap::{Arg, ArgMatches, value_parser};
 use std::process::Command;
-use std::sync::{Once, OnceLock};
 
 pub(crate) fn command() -> clap::Command {
     let number = |name: &'static str| Arg::new(name).long(name).value_parser(value_parser!(u64));
@@ -70,29 +69,15 @@ pub(crate) fn architecture(options: &ArgMatches) -> Option<&'static Architecture
     architectures::find(options.get_one::<String>("architecture").map_or(default, String::as_str))
 }
 
-/// Runs the fault-free checks that are scheduled for the seed of a passing `trial`. Returns the first failed
-/// check, or else `trial`.
+/// Runs the fault-free check that is scheduled for the seed of a passing `trial`. Returns the check's failure,
+/// or else `trial`.
 pub(crate) fn after(trial: Trial, architecture: &'static Architecture) -> Trial {
-    static WARNING: Once = Once::new();
-    // Count instructions only once: they do not depend on the seed, and a campaign has one architecture.
-    static INSTRUCTIONS: OnceLock<Result<Report, String>> = OnceLock::new();
-    if trial.ending() != Ending::Holds {
-        return trial;
+    let scheduled = Check::scheduled(architecture, trial.seed).filter(|_| trial.ending() == Ending::Holds);
+    let Some((check, seed)) = scheduled else { return trial };
+    match run(check, seed, false).expect("a scheduled check needs no other program").violation {
+        Some(violation) => check.failure(seed, violation, trial),
+        None => trial,
     }
-    for (check, seed) in Check::scheduled(architecture, trial.seed) {
-        let result = match check.kind {
-            Kind::Instructions => INSTRUCTIONS.get_or_init(|| run(check, seed, false)).clone(),
-            Kind::Reference | Kind::Cost | Kind::Differential => run(check, seed, false),
-        };
-        match result {
-            Ok(Report { violation: Some(violation), .. }) => return check.failure(seed, violation, trial),
-            Ok(_) => {}
-            Err(cause) => WARNING.call_once(|| {
-                note(&format!("chaos: skipping {check}: {cause}"));
-            }),
-        }
-    }
-    trial
 }
 
 fn run(check: Check, seed: u64, verbose: bool) -> Result<Report, String> {

@@ -2,7 +2,7 @@
 //! cost.
 //!
 //! The history checkers do not judge these runs. A check is named `KIND/ARCHITECTURE`, and a seed selects
-//! its input. The general campaigns run the checks that [`Check::scheduled`] lists after each of their seeds.
+//! its input. The general campaigns interleave the reference check ([`Check::scheduled`]) with their seeds.
 
 mod cost;
 mod differential;
@@ -72,14 +72,11 @@ impl Check {
         Some(Check { kind, architecture: architectures::find(architecture)? })
     }
 
-    /// The checks and their seeds that a campaign on `architecture` runs after its run with `seed`.
-    pub fn scheduled(architecture: &'static Architecture, seed: u64) -> Vec<(Check, u64)> {
+    /// The check and its seed that a campaign on `architecture` runs after its run with `seed`.
+    pub fn scheduled(architecture: &'static Architecture, seed: u64) -> Option<(Check, u64)> {
         // Single-node scenarios are cheaper, so a campaign runs twice as many of them between two checks.
-        let is_single = architecture.kind == sim::scenario::Architecture::Centralized;
-        let scale = if is_single { 2 } else { 1 };
-        let periods = [(Kind::Reference, 2, 1), (Kind::Cost, 400, 20), (Kind::Instructions, 2_000, 250)];
-        let due = periods.into_iter().filter(|(_, period, offset)| seed % (scale * period) == *offset);
-        due.map(|(kind, period, _)| (Check { kind, architecture }, seed / (scale * period))).collect()
+        let period = if architecture.kind == sim::scenario::Architecture::Centralized { 4 } else { 2 };
+        (seed % period == 1).then_some((Check { kind: Kind::Reference, architecture }, seed / period))
     }
 
     /// Runs the check. A passing script has no lines unless `verbose` is set. `workload` returns a

@@ -26,7 +26,8 @@ Usage: ci/mistakes [OPTIONS] [NAME...]
 Plants the patches of chaos-scenarios/mistakes in a copy of the tree, and runs a campaign on
 each until a seed fails. Stored regression seeds are not used, and a seed that also fails without
 the bug does not count. The task fails if no seed catches a bug, unless its regression scenario
-does, or its patch has a line `Judge: PACKAGE TESTS` and one of these tests fails.
+does, or its patch has a line `Judge: PACKAGE TESTS` and one of these tests fails. A bug with
+a line `Check: KIND/ARCHITECTURE` only costs resources, and gets `chaos check` instead of a campaign.
 
 Bugs that change only function bodies share one build, each behind a run-time switch. The others
 are built one at a time. The prefix of a patch's name selects the campaign: `cluster-`,
@@ -103,8 +104,10 @@ pub(super) fn run(args: &[String]) -> Result<()> {
         let trial = plan.trial(bug, Regression::of(bug)?)?;
         let search = match build.subject(bug)? {
             Ok(subject) => {
-                let result =
-                    subject.search(trial.stages, trial.cpu_budget, &build.sandbox.file(&bug.name))?;
+                let result = match &bug.check {
+                    Some(check) => subject.check(check)?,
+                    None => subject.search(trial.stages, trial.cpu_budget, &build.sandbox.file(&bug.name))?,
+                };
                 Ok((subject, result))
             }
             Err(error) => Err(error),
