@@ -4,11 +4,10 @@ use super::print::print;
 use super::{case, jobs};
 use broker_core::time::Instant;
 use chaos_scenarios::check::case::Case;
-use chaos_scenarios::explain::why::{
-    Chance, Conclusion, DECIDED_PERCENT, Why, expected_runs, why as measure,
-};
+use chaos_scenarios::explain::why::{Chance, Why, why as measure};
 use clap::ArgMatches;
 use indicatif::ProgressBar;
+use sans_io_sim::search::Sampling;
 use sim::RunOptions;
 use sim::history::What;
 use std::fmt::Write as _;
@@ -23,53 +22,27 @@ pub(crate) fn why(options: &ArgMatches) -> Result<u8, String> {
     let case = case(options)?;
     let number = |name: &str| options.get_one::<u64>(name).copied().unwrap_or(1).max(1);
     let runs = usize::try_from(number("runs")).map_err(|error| error.to_string())?;
-    let bar = ProgressBar::new(expected_runs(number("points"), runs));
+    let bar = ProgressBar::new(Sampling::new(number("points"), runs).expected_runs());
     let found = measure(&case, number("points"), runs, jobs(options)?, &|| bar.inc(1));
     bar.finish_and_clear();
-    let Why { because, seen_at, chances } =
-        found.ok_or("this run passes, so there is no failure to analyze")?;
+    let found = found.ok_or("this run passes, so there is no failure to analyze")?;
+    let Why { because, seen_at, chances } = &found;
     let mut text = format!("the run fails because {because}\n");
     // Writing to a string cannot fail.
-    let _ = writeln!(text, "         reseeded at   still fails");
-    for Chance { from, failed, runs } in &chances {
+    let _ = writeln!(text, "         reseeded at   fails in the same way");
+    for Chance { from, failed, runs } in chances {
         let bar = "█".repeat(failed * BAR / runs);
         let _ = writeln!(text, "{:>20}   {:>3} % {bar}", seconds(*from), failed * 100 / runs);
     }
-    let _ = writeln!(text, "{:>20}   the violation is established", seconds(seen_at));
-    let window = |before: Chance, after: Chance| {
-        format!("between {} and {}", seconds(before.from), seconds(after.from))
-    };
-    let rise = |before: Chance, after: Chance| {
-        format!("from {} of {} runs to {} of {}", before.failed, before.runs, after.failed, after.runs)
-    };
-    text.push('\n');
-    let _ = match Conclusion::of(&chances) {
-        Conclusion::Decided(before, after) => write!(
-            text,
-            "the failure is decided {}: the failures rise {}\n\
-             the records of this window follow; a delay that is drawn in it can end later\n{}",
-            window(before, after),
-            rise(before, after),
-            records(&case, before.from..after.from)
-        ),
-        Conclusion::Insignificant(before, after) => writeln!(
-            text,
-            "the measurements support no window: {} the failures rise {}, which sampling noise can \
-             explain; try more --runs",
-            window(before, after),
-            rise(before, after)
-        ),
-        Conclusion::Always => writeln!(
-            text,
-            "no moment decides the failure: at least {DECIDED_PERCENT} % of the runs fail, even if they are \
-             reseeded at the start"
-        ),
-        Conclusion::Never => writeln!(
-            text,
-            "the measurements support no window: fewer than {DECIDED_PERCENT} % of the runs fail, even if \
-             they are reseeded at the last moment"
-        ),
-    };
+    let _ = writeln!(text, "{:>20}   the failure is established", seconds(*seen_at));
+    let conclusion = found.conclusion();
+    let _ = writeln!(text, "\n{conclusion}");
+    if let Some((before, after)) = conclusion.window() {
+        let [from, until] = [before, after].map(|chance| Instant::from_nanos(chance.from.as_nanos()));
+        text += "the records of this window follow; they need not be the cause, and a delay that is \
+                 drawn in it can end later\n";
+        text += &records(&case, from..until);
+    }
     print(&text)?;
     Ok(0)
 }

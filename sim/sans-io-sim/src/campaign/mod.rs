@@ -254,7 +254,7 @@ impl<M: Machine> Campaign<M> {
     ///
     /// Three variables add details to the report of a failure: `SIM_STEP=1` prints every
     /// [step](Failure::transitions), `SIM_AT=1.25s` the [state at that time](Failure::state_at), and
-    /// `SIM_WHY=1` [when the failure became likely](Campaign::why).
+    /// `SIM_WHY=1` [when the failure was decided](Campaign::why).
     ///
     /// # Panics
     /// After printing the report of the first failure.

@@ -1,8 +1,7 @@
-//! Finds the time in a run at which its failure became likely.
+//! Measures where the failure rate of reseeded repetitions of a run rises most steeply.
 //!
-//! The failing run is repeated many times. Each repetition is identical up to a chosen moment, and uses
-//! other random numbers from then on (see [`WorldConfig::reseed`](crate::world::WorldConfig::reseed)).
-//! The share of failing repetitions jumps at the event that the failure depends on.
+//! The steepest rise can be far from the event that decides the failure. [`Sampling`](super::Sampling) finds
+//! that event, and campaigns use it.
 
 use super::parallel::in_order;
 use crate::rng::mix;
@@ -54,9 +53,7 @@ pub fn failure_chances(
     on_run: &dyn Fn(),
 ) -> Vec<Chance> {
     let measure = |from: Instant, until: Instant| -> Vec<Chance> {
-        let length = u128::from(until.as_nanos() - from.as_nanos());
-        let offset = |index: u64| (length * u128::from(index) / u128::from(intervals.max(1))) as u64;
-        let moments = (0..=intervals).map(|index| Instant::from_nanos(from.as_nanos() + offset(index)));
+        let moments = divide(from, until, intervals).into_iter();
         let seeds = (1..=runs as u64).map(mix);
         let reseeds: Vec<(Instant, u64)> =
             moments.clone().flat_map(|moment| seeds.clone().map(move |seed| (moment, seed))).collect();
@@ -74,8 +71,16 @@ pub fn failure_chances(
     chances
 }
 
+/// Divides the time from `from` to `until` into `parts` equal intervals, and returns their boundaries.
+pub(super) fn divide(from: Instant, until: Instant, parts: u64) -> Vec<Instant> {
+    let length = u128::from(until.as_nanos() - from.as_nanos());
+    let offset = |index: u64| (length * u128::from(index) / u128::from(parts.max(1))) as u64;
+    (0..=parts).map(|index| Instant::from_nanos(from.as_nanos() + offset(index))).collect()
+}
+
 /// The two consecutive reseeding times between which the failure rate rises most. `None` if it rises by less
-/// than 40 percentage points, which sampling noise can explain.
+/// than 40 percentage points. The rate may still be far from 100 % after that rise; see
+/// [`Conclusion`](super::Conclusion) for the window in which a failure is decided.
 pub fn decisive_window(chances: &[Chance]) -> Option<(Chance, Chance)> {
     steepest_rise(chances).filter(|(before, after)| 5 * (after.failed - before.failed) >= 2 * after.runs)
 }

@@ -1,4 +1,4 @@
-//! Details of a failing run: every step, the state at a given time, and when the failure became likely.
+//! Details of a failing run: every step, the state at a given time, and when the failure was decided.
 
 mod options;
 mod transitions;

@@ -10,7 +10,7 @@ use super::inspect::{Inspection, Why};
 use super::steps::format::counted;
 use super::{Campaign, Failure};
 use crate::machine::{self, Finding, Machine, Outcome, Plan, RunOptions};
-use crate::search::failure_chances;
+use crate::search::Sampling;
 use shrinker::Size;
 
 /// The number of repetitions that check a failing run for nondeterminism.
@@ -25,7 +25,7 @@ const WHY_INTERVALS: u64 = 12;
 const WHY_RUNS: usize = 20;
 
 impl<M: Machine> Campaign<M> {
-    /// Finds when a failure became likely: repeats the shrunk run about 500 times, reseeding the random
+    /// Finds when a failure was decided: repeats the shrunk run about 600 times, reseeding the random
     /// numbers at different times, and measures how often it still fails. `SIM_WHY=1` makes [`Campaign::run`]
     /// print the result.
     ///
@@ -38,8 +38,8 @@ impl<M: Machine> Campaign<M> {
         };
         let jobs = std::thread::available_parallelism().map_or(1, usize::from);
         let fails_after = |at, seed| fails(Some((at, seed)));
-        let chances = fails(None)
-            .then(|| failure_chances(failure.seen_at, WHY_INTERVALS, WHY_RUNS, jobs, fails_after, &|| {}))?;
+        let (sampling, until) = (Sampling::new(WHY_INTERVALS, WHY_RUNS), failure.seen_at);
+        let chances = fails(None).then(|| sampling.measure(until, until, jobs, fails_after, &|| {}))?;
         Some(Why::new(chances, failure.transitions()))
     }
 
