@@ -231,10 +231,7 @@ fn simulate(
     let _installed = extras.measured.is_none().then(|| install(system.hooks.clone()));
     let mut crash = match world.run(&mut system) {
         Ending::Panic(_, message) => Some(message),
-        Ending::Livelock => Some(
-            "livelock: the broker and its driver keep waking each other, and simulated time does not advance"
-                .to_owned(),
-        ),
+        Ending::Livelock => Some("livelock: the run has exceeded its limit of events".to_owned()),
         _ => None,
     };
     system.finish(&mut world.context);

@@ -196,6 +196,10 @@ pub fn judge(story: &ScenarioFamily, scenario: &Scenario, outcome: &Outcome) -> 
         checkers::judge_and_count(&model, &mut coverage).into_iter().filter_map(|(checker, verdict)| {
             let because = match verdict {
                 Verdict::Holds => return None,
+                // A crash aborts the run, so a missing message or unfinished work proves nothing.
+                Verdict::Violated(_) if outcome.crash.is_some() && needs_complete_run(checker.number) => {
+                    return None;
+                }
                 Verdict::Violated(because) => because,
                 Verdict::Unknown(_) if outcome.crash.is_some() || story.leaves_open(checker.number) => {
                     return None;
@@ -241,6 +245,11 @@ pub fn judge(story: &ScenarioFamily, scenario: &Scenario, outcome: &Outcome) -> 
         situations,
         coverage,
     }
+}
+
+/// Whether the checker with this number can report work that is merely pending when a run is aborted.
+fn needs_complete_run(number: u8) -> bool {
+    number == CONVERGES || checkers::SYMPTOMS.contains(&number)
 }
 
 /// The crash of a run. In a scenario file, the event limit may also mean that the scenario is too large.

@@ -17,6 +17,10 @@ pub(super) fn established_at(scenario: &Scenario, history: &History, trial: &Tri
     let records = &history.records;
     let end = records.last().map_or(Instant::ZERO, |record| record.at);
     let Some(finding) = trial.finding() else { return end };
+    // Until the end, a node may still restart and a client may still finish.
+    if finding.number == checkers::CONVERGES {
+        return end;
+    }
     let violation = &finding.because;
     let cited = violation.causes.iter().map(|index| records[*index].at);
     let checker = checkers::ALL.iter().find(|checker| checker.number == finding.number);
@@ -30,7 +34,7 @@ pub(super) fn established_at(scenario: &Scenario, history: &History, trial: &Tri
         let verdict = (checker.check)(&Model::new(scenario, &prefix));
         verdict
             .violation()
-            .is_some_and(|found| (found.at, found.message) == (violation.at, violation.message))
+            .is_some_and(|found| (found.at, found.statement()) == (violation.at, violation.statement()))
     };
     let first = cited.fold(violation.at, Instant::max);
     let mut times: Vec<Instant> =
@@ -42,11 +46,12 @@ pub(super) fn established_at(scenario: &Scenario, history: &History, trial: &Tri
     times.get(times.partition_point(|at| !is_proven(*at))).copied().unwrap_or(end)
 }
 
-/// Truncates `history` at the time `at`. Marks all clients as still busy, so that checkers expect no
-/// completion.
+/// Truncates `history` at the time `at`. Omits the heal and marks all clients as still busy, so that checkers
+/// expect no completion.
 fn cut(scenario: &Scenario, history: &History, at: Instant) -> History {
     let records =
         history.records.iter().filter(|record| record.at <= at || matches!(record.what, What::ExactTiming));
+    let records = records.filter(|record| !matches!(record.what, What::Healed));
     let records = records.map(|record| Record { at: record.at.min(at), what: record.what.clone() });
     let mut prefix = History { records: records.collect() };
     prefix.push(at, What::End { restless: (0..).map(ClientNo).take(scenario.clients.len()).collect() });

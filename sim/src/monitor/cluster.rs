@@ -321,8 +321,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// If a WAL record has a wrong index, prepends that cause to the message of `violation`. The records of
-    /// `node` are compared with its `replicas`, and those of other nodes with the committed log.
+    /// Appends to `violation` the first WAL record whose index contradicts the Raft log, if any. The records
+    /// of `node` are compared with its `replicas`, and those of other nodes with the committed log.
     pub(super) fn explain(
         &self,
         violation: StateViolation,
@@ -343,11 +343,8 @@ impl Cluster {
                 let last = raft.map_or(history.reference.last(), RaftView::last);
                 let term_at = |index| raft.and_then(|raft| raft.term_at(index)).or(history.term_at(index));
                 let Some(record) = member.appends(*group).find_wrong_index(last, term_at) else { continue };
-                let message = format!(
-                    "node {writer} writes a WAL record of {} with a wrong first index, so its WAL does not replay to \
-                     the log that Raft appended; {record}; the failed check: {message}",
-                    history.reference.name
-                );
+                let name = &history.reference.name;
+                let message = format!("{message}; in the WAL of node {writer} for {name}, {record}");
                 return StateViolation::new(*invariant, message);
             }
         }

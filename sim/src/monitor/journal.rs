@@ -119,7 +119,7 @@ impl Journal {
         }
         if last < self.durable {
             return Err(format!(
-                "loses synced records; the log ends at record {last}, but {} were synced",
+                "loses synced records; the log ends at record {last}, but {} were reported as synced",
                 self.durable
             ));
         }

@@ -144,7 +144,7 @@ fn disagreement(
     }
     if let Some(session) = leader.awaited_closes.iter().find(|session| !stream.yielding.contains(session)) {
         return Some(format!(
-            "a takeover waits for a close that the gateway will not confirm; it is {session:?}"
+            "a takeover waits for a close that the gateway has not confirmed; it is {session:?}"
         ));
     }
     // The shard may have discarded the gateway's state. A node that was paused learns of that only later.
@@ -212,7 +212,7 @@ fn request_disagreement(leader: &LeaderView<'_>, stream: &StreamView) -> Option<
     if let Some(sequence) = stream.in_flight.iter().find(|sequence| !is_held(sequence)) {
         let applied = leader.state.last_sequence(Producer::Gateway(stream.gateway));
         return Some(format!(
-            "the gateway waits for an answer that the leader will not send; request {sequence} is unanswered, and \
+            "the gateway waits for an answer that is not in transit; request {sequence} is unanswered, and \
              the shard has applied {applied} requests"
         ));
     }

@@ -139,7 +139,7 @@ impl Monitor {
                 Ok(recovered) => monitor.journals.entry(node).or_default().check(recovered).err(),
                 Err(WalError::Disk(_)) => None,
                 Err(_) if is_damaged => None,
-                Err(error) => Some(format!("fails on an undamaged disk; {error}")),
+                Err(error) => Some(format!("fails, although no fault damaged the disk; {error}")),
             };
             let Some(problem) = problem else { return Ok(()) };
             if is_damaged {

@@ -240,8 +240,7 @@ impl Progress {
         for (item, (invariant, extra)) in items.0 {
             let age = now.saturating_since(*self.0.entry(item.clone()).or_insert(now));
             if age >= limit + extra && (overdue.is_none() || invariant == ReplicasCatchUp) {
-                let message =
-                    format!("{item}; nothing has changed for {} ms, without any fault", age.as_millis());
+                let message = format!("{item}; this has lasted for {} ms", age.as_millis());
                 overdue = Some(StateViolation::new(invariant, message));
             }
         }

@@ -52,24 +52,18 @@ impl SnapshotCheck {
         let name = &reference.name;
         let note = match reference.locate(restored.view(), index) {
             Some(Occurrence::At(actual)) => return Err(self.wrong_index(name, index, actual)),
-            Some(Occurrence::Initial) => "it restores the initial state",
-            None => "the restored state occurs at no other index either",
+            Some(Occurrence::Initial) => "; it restores the initial state",
+            None => "",
         };
-        Err(self
-            .violation(format!("does not restore `{field}` of {name}; at index {index}, {values}; {note}")))
+        Err(self.violation(format!("does not restore `{field}` of {name}; at index {index}, {values}{note}")))
     }
 
     /// Builds the violation for a snapshot that is labelled with index `claimed` but holds the state at
     /// `actual`.
     fn wrong_index(&self, name: &str, claimed: Index, actual: Index) -> StateViolation {
-        let (relation, effect) = if actual < claimed {
-            ("ahead of", format!("never applies the entries {} to {claimed}", actual.next()))
-        } else {
-            ("behind", format!("applies the entries {} to {actual} twice", claimed.next()))
-        };
         self.violation(format!(
-            "is labelled with an index {relation} the state of {name} that it holds; it claims index {claimed}, but \
-             every field equals the state at index {actual}, so a replica that continues from it {effect}"
+            "does not hold the state of {name} at its index; it claims index {claimed}, but every field \
+             equals the state at index {actual}"
         ))
     }
 

@@ -182,7 +182,7 @@ fn a_wrong_snapshot_is_found_without_a_restart() {
 fn a_snapshot_of_another_index_is_not_blamed_on_a_field() {
     let mut scenario = single_node();
     scenario.faults.clear();
-    let phrases = ["is labelled with an index behind the state", "twice"];
+    let phrases = ["does not hold the state", "every field equals the state at index"];
     assert_finds(finding(&scenario, Bug::EarlySnapshotIndex), StateInvariant::SnapshotRestores, &phrases);
 }
 

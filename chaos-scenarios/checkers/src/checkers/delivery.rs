@@ -349,7 +349,7 @@ fn missed(
             if is_judged && !arrived.contains(&(life.no, message.tag)) {
                 let what = format!(
                     "{} on '{}' did not reach '{}', subscribed to '{}' and connected, although no fault was \
-                     active",
+                     active then",
                     message.tag, message.topic, life.client_id, sub.options.filter
                 );
                 let mut because = Violation::at(model, first.place, what).about(message.tag);

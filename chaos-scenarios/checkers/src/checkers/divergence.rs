@@ -36,18 +36,19 @@ fn first_report(model: &Model<'_>) -> Option<Violation> {
         let what = match event {
             Event::ReplicaDiverged { shard, leader, index } => {
                 format!(
-                    "node {node} and node {leader} committed different entries up to {index} in {}",
+                    "node {node} reports that it and node {leader} committed different entries up to \
+                     {index} in {}",
                     group_name(*shard)
                 )
             }
             Event::ForeignCluster { peer, .. } if !loses_data => {
-                format!("node {node} and node {peer} have different cluster identities")
+                format!("node {node} reports that node {peer} has another cluster identity")
             }
             Event::EmptyMemberFenced { by } if !loses_data => {
-                format!("node {node} fenced itself after a report of node {by}, although no disk lost data")
+                format!("node {node} fenced itself after a report of node {by}, but no fault destroyed data")
             }
             Event::SegmentDamaged { file, reason } if !has_rot(*node) => {
-                format!("node {node} cannot read {file}, although its disk is intact: {reason}")
+                format!("node {node} cannot read {file}, although no fault damaged its disk: {reason}")
             }
             _ => return None,
         };

@@ -201,7 +201,7 @@ impl<'a> Truth<'a> {
                     leader.map_or_else(|| "nobody".to_owned(), |node| format!("node {node}"))
                 };
                 return Some(format!(
-                    "that {} led group {}, but {} did",
+                    "that {} led group {}, but among itself and its linked peers, {} did",
                     name(group.leader),
                     group.group,
                     name(leader)
@@ -216,7 +216,7 @@ impl<'a> Truth<'a> {
         if report.shards_without_leader() != leaderless || (leaderless > 0 && report.why_unready().is_none())
         {
             return Some(format!(
-                "{:?} as its readiness, with {leaderless} leaderless shards",
+                "{:?} as its readiness, while it could reach no leader of {leaderless} shards",
                 report.why_unready()
             ));
         }

@@ -136,9 +136,8 @@ pub(super) fn left_behind(model: &Model<'_>, end: RecordIndex) -> Option<Violati
             true => (highest, "the cluster had reached"),
             false => (FeatureLevel::NEWEST, "all members could use"),
         };
-        let what = format!(
-            "at the recovery timeout, node {node} used feature level {level}, but {reason} {expected}"
-        );
+        let what =
+            format!("at the end of the run, node {node} used feature level {level}, but {reason} {expected}");
         (level < expected).then(|| Violation::at(model, end, what).after([account.place]))
     })
 }
@@ -199,8 +198,8 @@ fn rejection_context(model: &Model<'_>, node: NodeId, peer: NodeId, place: Recor
     let (own, theirs) = (model.ground.program(node, at), model.ground.program(peer, at));
     let snapshot = new_replicas.iter().rev().find(|shard| leaders.get(*shard) == Some(&peer)).map(|shard| {
         format!(
-            "node {node} is a new learner of shard {shard} and has not installed the snapshot that it \
-             needs from the leader, node {peer}"
+            "node {node} has installed no snapshot in its new replica of shard {shard}, whose last elected \
+             leader is node {peer}"
         )
     });
     let versions = (own != theirs)

@@ -73,9 +73,7 @@ fn keep_alive(model: &Model<'_>, conn: &Conn<'_>) -> Option<Violation> {
     let slack = model.ground.clock_slack_between(conn.opened_at, closed_at)
         + Duration::from_millis(500)
         + model.ground.healthy_delay();
-    if let Some((place, dismissed)) =
-        conn.dismissed.filter(|(_, dismissed)| dismissed.reason == KEEP_ALIVE_TIMEOUT)
-    {
+    if let Some((place, _)) = conn.dismissed.filter(|(_, dismissed)| dismissed.reason == KEEP_ALIVE_TIMEOUT) {
         let before = sent.iter().rev().find(|sent| **sent < place).copied().unwrap_or(accepted);
         let silent = model.at(place).saturating_since(model.at(before));
         let too_soon = keep_alive_s == 0 || silent + slack < limit;
@@ -83,11 +81,10 @@ fn keep_alive(model: &Model<'_>, conn: &Conn<'_>) -> Option<Violation> {
         let is_excused = too_soon && (delayed.is_some() || unheard || disturbed);
         if is_judged!("keep-alive timeouts", is_excused => "a fault may have delayed packets") && too_soon {
             let what = format!(
-                "{} was closed for a keep-alive timeout after {:.1} s; its keep alive is {keep_alive_s} s \
-                 ({})",
+                "{} was closed for a keep-alive timeout after {:.1} s of silence; its keep alive is \
+                 {keep_alive_s} s",
                 conn.id,
-                silent.as_secs_f64(),
-                dismissed.reason
+                silent.as_secs_f64()
             );
             return Some(Violation::at(model, place, what).after([before, accepted]));
         }
@@ -225,7 +222,7 @@ fn converges(model: &Model<'_>) -> Verdict {
     let draining = draining.filter(|conn| conn.closed.is_none() && model.ground.healed.is_some());
     if let Some(conn) = draining.into_iter().find(|conn| conn.hears_until_the_end(&model.ground)) {
         let what = format!(
-            "the queue of '{}' was still being delivered at the recovery timeout",
+            "'{}' was still receiving packets at the end of the run",
             conn.client_id().unwrap_or_default()
         );
         let mut because = Violation::at(model, end, what).after(conn.accepted());
@@ -250,8 +247,7 @@ fn wrong_leader(model: &Model<'_>, end: RecordIndex) -> Option<Violation> {
     let wrong = |(shard, wanted): (ShardId, NodeId)| {
         let led = leaders.get(&shard);
         let who = led.map_or("nobody".to_owned(), |(_, node)| format!("node {node}"));
-        let what =
-            format!("at the recovery timeout, {who} led {} instead of node {wanted}", group_name(shard));
+        let what = format!("the last leader of {} was {who} instead of node {wanted}", group_name(shard));
         let wrong = led.is_none_or(|(_, node)| *node != wanted);
         wrong.then(|| Violation::at(model, end, what).after(led.map(|(place, _)| *place)))
     };
@@ -332,10 +328,17 @@ fn is_shut_out(model: &Model<'_>, client: ClientNo) -> bool {
 fn unfinished_client(model: &Model<'_>, end: RecordIndex, client: ClientNo, count: usize) -> Violation {
     let (client_id, waits_for) = last_connection(model, client);
     let clients = if count == 1 { "client" } else { "clients" };
-    let what = format!(
-        "{count} {clients} had unfinished work at the recovery timeout, first {client} ('{client_id}'), \
-         {waits_for}"
-    );
+    let is_bridge =
+        |kind: &FaultKind| matches!(kind, FaultKind::BridgedSites { client: own, .. } if *own == client);
+    let what = match model.scenario.faults.iter().any(|fault| is_bridge(&fault.kind)) {
+        true => {
+            "at the end, a bridge was not connected at exactly one node, or still held messages".to_owned()
+        }
+        false => format!(
+            "{count} {clients} had unfinished work at the end of the run, first {client} ('{client_id}'), \
+             {waits_for}"
+        ),
+    };
     let mut because = Violation::at(model, end, what);
     because.client = Some(client);
     let own =
@@ -355,7 +358,7 @@ fn last_connection(model: &Model<'_>, client: ClientNo) -> (String, String) {
         (None, None) => "whose last CONNECT was not answered".to_owned(),
         (None, Some(_)) => match unanswered(model, client) {
             Some((name, id)) => format!("which is connected and waits for {name} {id}"),
-            None => "which is connected and waits for an answer".to_owned(),
+            None => "whose last connection is open".to_owned(),
         },
     };
     (conn.client_id().unwrap_or_default().to_owned(), state)

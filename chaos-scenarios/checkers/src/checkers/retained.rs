@@ -93,7 +93,7 @@ fn stale(model: &Model<'_>, writes: &Writes<'_>, life: &SessionLifetime<'_>) -> 
         let newer = writes[topic].iter().find(|other| precedes(other) && other.surely_done(requested))?;
         let how = newer.tag.map_or("deleted".to_owned(), |newer| format!("replaced by {newer}"));
         let what =
-            format!("{tag} on '{topic}' was delivered as the retained message after it had been {how}");
+            format!("{tag} on '{topic}' was delivered as retained, although it should have been {how}");
         Some(Violation::at(model, delivered, what).about(tag).after([requested, newer.first()]))
     })
 }
@@ -228,8 +228,8 @@ fn absent(model: &Model<'_>, all: &Writes<'_>, life: &SessionLifetime<'_>) -> Op
                 let tag = write.tag;
                 let name = tag.map_or("a retained message".to_owned(), |tag| tag.to_string());
                 let what = format!(
-                    "{name} was retained on '{topic}' when '{}' subscribed to '{}', but no retained message \
-                     was delivered",
+                    "{name} should have been retained on '{topic}' when '{}' subscribed to '{}', but no \
+                     retained message was delivered",
                     life.client_id, sub.options.filter
                 );
                 let because = Violation::at(model, answered, what).about(tag);
@@ -447,8 +447,8 @@ fn gap(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
                     );
                 if is_judged && !was_given(model, life, std::slice::from_ref(write), sub, usize::MAX) {
                     let what = format!(
-                        "{tag} was retained while '{}' subscribed, and was delivered neither as a retained \
-                         nor as a live message",
+                        "{tag} was published with RETAIN while '{}' subscribed, and was delivered \
+                         neither as a retained nor as a live message",
                         life.client_id
                     );
                     let because = Violation::at(model, answered, what).about(tag);

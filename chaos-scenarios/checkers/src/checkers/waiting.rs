@@ -95,7 +95,7 @@ fn unanswered(model: &Model<'_>) -> Option<Violation> {
         let late = late
             .or_else(|| waiting.into_values().find(|asked| waited(model, conn, (*asked, answered_at), end)));
         if let Some(asked) = late {
-            let what = "a request was not answered within 3 s, although no fault was active".to_owned();
+            let what = "a request was not answered within 3 s, although no fault was active then".to_owned();
             return Some(Violation::at(model, asked, what).after([accepted]));
         }
     }
@@ -168,7 +168,7 @@ fn shut_out(model: &Model<'_>) -> Option<Violation> {
                 let waited_s = due_at.saturating_since(first.opened_at).as_secs_f64();
                 let what = format!(
                     "{client} tried to connect for {waited_s:.1} s and was not accepted, although no fault \
-                     was active"
+                     was active then"
                 );
                 let tries = meanwhile.iter().map(|conn| conn.opened);
                 return Some(Violation::at(model, first.opened, what).after(tries));

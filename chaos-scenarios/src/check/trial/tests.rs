@@ -70,3 +70,15 @@ fn a_run_tells_what_was_under_way_when_its_faults_began() {
     assert!(!twice.join(&coverage), "the same again is nothing new");
     assert!(Coverage::default().join(&coverage));
 }
+
+#[test]
+fn a_message_that_is_missing_when_a_crash_aborts_the_run_is_not_reported_as_lost() {
+    let story = families::find("queued-at-crash").expect("the family exists");
+    let case = Case::of(story, 5, SeededBug::EarlyAcknowledgement);
+    let mut outcome = case.perform(RunOptions::default());
+    let is_lost = |trial: &Trial| trial.broken.iter().any(|violated| violated.name == "AckOwned");
+    assert!(is_lost(&super::judge(story, &case.scenario, &outcome)));
+    outcome.crash = Some("a panic".to_owned());
+    let aborted = super::judge(story, &case.scenario, &outcome);
+    assert!(!is_lost(&aborted) && aborted.ending() == Ending::Crash);
+}

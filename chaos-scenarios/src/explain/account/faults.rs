@@ -39,8 +39,8 @@ pub(super) fn stop_before<'a>(model: &Model<'a>, node: NodeId, at: Instant) -> O
 }
 
 /// Describes the history event `record`, and lists the faults on `nodes` or their links that were active
-/// between that event and the time `other`. For example "node 1 loses power at 1.410 s (fault f1, power loss,
-/// from 1.410 s)".
+/// between that event and the time `other`. For example "node 1 loses power at 1.410 s (active meanwhile:
+/// fault f1, power loss, from 1.410 s)".
 pub(super) fn describe(model: &Model<'_>, record: &Record, other: Instant, nodes: &[NodeId]) -> String {
     let (from, until) = (record.at.min(other), record.at.max(other));
     let faults = model.scenario.faults.iter().filter_map(|fault| {
@@ -59,6 +59,7 @@ pub(super) fn describe(model: &Model<'_>, record: &Record, other: Instant, nodes
     let faults = faults.collect::<BTreeSet<_>>().into_iter();
     let faults: Vec<_> =
         faults.map(|(at, id, name)| format!("fault {id}, {name}, from {}", Time(at))).collect();
-    let faults = if faults.is_empty() { String::new() } else { format!(" ({})", faults.join("; ")) };
+    let faults =
+        if faults.is_empty() { String::new() } else { format!(" (active meanwhile: {})", faults.join("; ")) };
     format!("{} at {}{faults}", record.what, Time(record.at))
 }

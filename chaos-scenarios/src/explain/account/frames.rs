@@ -6,9 +6,9 @@ use super::step::{
     Loss, RequestId, Role, Step, Time, describe_request, describe_verdict, list, published_by,
 };
 use super::subject::Subject;
-use broker_core::ids::{Incarnation, NodeId};
+use broker_core::ids::{Incarnation, NodeId, ShardId};
 use broker_core::internal::probe::{FrameView, Probe};
-use broker_core::internal::shard::{Attachment, Op, Verdict};
+use broker_core::internal::shard::{Attachment, GatewayId, Op, Verdict};
 use broker_core::time::Instant;
 use chaos_checkers::model::Model;
 use sim::history::{Tag, What};
@@ -24,6 +24,8 @@ pub(super) struct Frames<'a> {
     pub(super) requests: BTreeSet<RequestId>,
     /// The requests without a final answer, each with the time at which it was first sent.
     open: BTreeMap<RequestId, Instant>,
+    /// The ID in each node's latest request to each shard. A gateway with a new ID abandons its old requests.
+    gateways: BTreeMap<(ShardId, NodeId), GatewayId>,
     /// The frames sent to other nodes, each with whether the link was up and with its line in the report.
     sent: Vec<(Transfer, bool, Step)>,
     arrivals: BTreeMap<Transfer, Vec<Instant>>,
@@ -43,6 +45,7 @@ impl<'a> Frames<'a> {
             sessions: sessions.collect(),
             requests: BTreeSet::new(),
             open: BTreeMap::new(),
+            gateways: BTreeMap::new(),
             sent: Vec::new(),
             arrivals: BTreeMap::new(),
         }
@@ -55,6 +58,9 @@ impl<'a> Frames<'a> {
         is_link_up: bool,
         frame: &FrameView,
     ) {
+        if let Some((gateway, _)) = frame.request.filter(|_| frame.op.is_some()) {
+            self.gateways.insert((frame.shard, from), gateway);
+        }
         let Some(step) = self.step(at, (from, to), frame) else { return };
         if let Some(request) = step.request.filter(|request| self.requests.insert(*request)) {
             self.open.insert(request, at);
@@ -168,8 +174,15 @@ impl<'a> Frames<'a> {
     pub(super) fn undelivered(&self, model: &Model<'_>, until: Instant) -> Vec<Step> {
         let steps = self.sent.iter().filter_map(|(transfer, is_link_up, step)| {
             let (from, to, frame) = (transfer.0, transfer.1, &transfer.2);
-            let arrival =
-                self.arrivals.get(transfer).and_then(|times| times.iter().find(|at| **at >= step.at));
+            let arrivals = self.arrivals.get(transfer).map_or(&[][..], Vec::as_slice);
+            let arrivals = &arrivals[arrivals.partition_point(|at| *at < step.at)..];
+            let arrival = arrivals.first();
+            // A frame can be handled after an interruption, so it is lost only if an arrival is missing.
+            let copies =
+                self.sent.iter().filter(|(other, is_up, it)| *is_up && it.at >= step.at && other == transfer);
+            if *is_link_up && copies.count() <= arrivals.len() {
+                return None;
+            }
             let interruption = faults::next(model, step.at, |what| match *what {
                 What::NodeDown { node, .. } => node == to,
                 What::PeerDown { node, peer } => (node, peer) == (to, from),
@@ -184,7 +197,7 @@ impl<'a> Frames<'a> {
             } else if let Some(stop) = faults::stop_before(model, to, step.at) {
                 (true, format!("{sends}, after {}", describe(stop)))
             } else if let Some(record) = interruption {
-                (true, format!("{sends}, which does not arrive before {}", describe(record)))
+                (true, format!("{sends}, which node {to} does not handle before {}", describe(record)))
             } else if arrival.is_none() {
                 (false, format!("{sends}, which node {to} has not handled by {}", Time(until)))
             } else {
@@ -198,10 +211,8 @@ impl<'a> Frames<'a> {
     /// The oldest request of a live gateway without a final answer at `until`, and when it was first sent.
     pub(super) fn unanswered(&self, model: &Model<'_>, until: Instant) -> Option<(RequestId, Instant)> {
         let open = self.open.iter().filter(|((shard, gateway, _), sent_at)| {
-            let is_successor =
-                |other: &RequestId| other.0 == *shard && other.1.node == gateway.node && other.1 > *gateway;
             faults::next_stop(model, gateway.node, **sent_at).is_none_or(|stop| stop.at > until)
-                && !self.requests.iter().any(is_successor)
+                && self.gateways.get(&(*shard, gateway.node)) == Some(gateway)
         });
         open.map(|(request, sent_at)| (*request, *sent_at)).min_by_key(|(_, sent_at)| *sent_at)
     }

@@ -9,7 +9,8 @@
 //! - A write counts as lost only if a recovery or a later write shows that.
 //! - The account ends when the violation is established, and says nothing about later times.
 //!
-//! Federated architectures, bridged sites and engines other than the simulator's own (`des`) have no account.
+//! Federated architectures, bridged sites, restored backups and engines other than the simulator's own
+//! (`des`) have no account.
 
 mod faults;
 mod frames;
@@ -23,6 +24,7 @@ mod tests;
 mod writes;
 
 pub(super) use step::Loss;
+pub(super) use subject::number_after;
 
 use super::established::established_at;
 use crate::check::trial::{self, Trial};
@@ -34,6 +36,7 @@ use chaos_checkers::checkers::CAUSE_SEPARATOR;
 use chaos_checkers::model::Model;
 use path::Path;
 use recording::Recording;
+use sim::history::What;
 use sim::scenario::{Architecture, Scenario};
 use sim::{Opener, Outcome, RunOptions};
 use std::cell::RefCell;
@@ -106,6 +109,10 @@ impl Account {
         }
         let model = Model::new(scenario, &outcome.history);
         let violation = &trial.finding()?.because;
+        // The probes cover the original cluster, and not the one into which its backup is restored.
+        if violation.causes.iter().any(|index| matches!(model.record(*index).what, What::Backup(_))) {
+            return None;
+        }
         let mut subject = Subject::of(&model, violation, None)?;
         let until = established_at(scenario, &outcome.history, trial);
         let record = |subject| {
@@ -135,9 +142,12 @@ impl Account {
             // step.
             if last.is_some_and(|step| step.role == Role::Detail) {
                 let earlier = sightings.find(|step| step.role == Role::Own).filter(|it| it.node.is_some());
-                summary.extend(earlier.map(|step| format!("{} was seen {}", message.tag, step.sentence())));
+                summary.extend(
+                    earlier.map(|step| format!("the trace finds {} {}", message.tag, step.sentence())),
+                );
             }
-            summary.extend(last.map(|step| format!("{} was last seen {}", message.tag, step.sentence())));
+            summary
+                .extend(last.map(|step| format!("the trace last finds {} {}", message.tag, step.sentence())));
         }
         summary.extend(unanswered);
         let losses = steps.iter().filter(|step| step.loss.is_some() && step.role == Role::Own);

@@ -56,7 +56,7 @@ impl Path {
                                 request.is_some_and(|it| frames.requests.contains(&it)),
                             )
                         }
-                        None => replicas.on_reading(reading, model.ground.is_cluster()),
+                        None => replicas.on_reading(reading, model),
                     });
                 }
             }
@@ -72,9 +72,9 @@ impl Path {
             let mut last = String::new();
             for step in steps.iter_mut().filter(|step| step.request == Some(request)) {
                 step.role = Role::Own;
-                // For "last seen", a lost frame counts, because it was seen when sent. A lost write does not.
+                // A lost frame counts as a step, because it was seen when sent. A lost write does not.
                 if step.loss.is_none_or(|loss| loss == Loss::Frame) {
-                    last = format!(", and was last seen {}", step.sentence());
+                    last = format!(", and the trace last finds it {}", step.sentence());
                 }
             }
             let (shard, gateway, sequence) = request;

@@ -103,35 +103,41 @@ impl Recording {
     fn queued(&mut self, state: &ShardState, replica: &mut Replica) -> Vec<Fact> {
         let Recording { subject, offsets, .. } = self;
         let (mut searched, mut facts) = (std::mem::take(&mut replica.queues), Vec::new());
-        let mut search =
-            |id, name: &dyn Fn() -> String, tail: Position, at: &dyn Fn(Position) -> Option<Offset>| {
-                let (from, mut positions) = searched.remove(&id).unwrap_or_default();
-                positions.extend((from.0..tail.0).map(Position));
-                positions.retain(|position| {
-                    let Some(offset) = at(*position) else { return false };
-                    let key = (state.shard(), offset);
-                    // A log that has lost entries reuses their offsets, so check which message is there now.
-                    if let Some(message) = state.message_in_memory(offset) {
-                        match subject.message(&message.payload) {
-                            Some(tag) => offsets.insert(key, (tag, message.expires_at)),
-                            None => offsets.remove(&key),
-                        };
-                    }
-                    let Some(&(tag, deadline)) = offsets.get(&key) else { return false };
-                    let name = format!("{tag} at position {position} of {}", name());
-                    facts.push(Fact { kind: FactKind::Message(tag), name, status: None, deadline });
-                    true
-                });
-                replica.queues.insert(id, (tail, positions));
-            };
-        for (session, it) in state.participants().filter(|(_, it)| subject.clients.contains(&*it.client_id)) {
+        let mut search = |id,
+                          name: &dyn Fn() -> Option<String>,
+                          tail: Position,
+                          at: &dyn Fn(Position) -> Option<Offset>| {
+            let (from, mut positions) = searched.remove(&id).unwrap_or_default();
+            positions.extend((from.0..tail.0).map(Position));
+            positions.retain(|position| {
+                let Some(offset) = at(*position) else { return false };
+                let key = (state.shard(), offset);
+                // A log that has lost entries reuses their offsets, so check which message is there now.
+                if let Some(message) = state.message_in_memory(offset) {
+                    match subject.message(&message.payload) {
+                        Some(tag) => offsets.insert(key, (tag, message.expires_at)),
+                        None => offsets.remove(&key),
+                    };
+                }
+                let Some(&(tag, deadline)) = offsets.get(&key) else { return false };
+                let Some(name) = name() else { return false };
+                let name = format!("{tag} at position {position} of {name}");
+                facts.push(Fact { kind: FactKind::Message(tag), name, status: None, deadline });
+                true
+            });
+            replica.queues.insert(id, (tail, positions));
+        };
+        // Search the other queues too, to learn the offsets: a shared subscription can move a message that is
+        // already on disk into a traced queue.
+        for (session, it) in state.participants() {
+            let is_traced = subject.clients.contains(&*it.client_id);
             let at = |position| match it.queue.get(position)? {
                 Slot::Waiting(queued) => Some(queued.offset),
                 Slot::Received | Slot::Done => None,
             };
             search(
                 QueueId::Session(session),
-                &|| format!("the queue of '{}'", it.client_id),
+                &|| is_traced.then(|| format!("the queue of '{}'", it.client_id)),
                 it.queue.tail(),
                 &at,
             );
@@ -139,7 +145,12 @@ impl Recording {
         for gateway in state.gateways().filter(|gateway| subject.has_clean_session(gateway.node)) {
             let Some(hub) = state.hub(gateway) else { continue };
             let at = |position| Some(hub.get(position)?.offset);
-            search(QueueId::Hub(gateway), &|| format!("the hub queue of gateway {gateway}"), hub.tail(), &at);
+            search(
+                QueueId::Hub(gateway),
+                &|| Some(format!("the hub queue of gateway {gateway}")),
+                hub.tail(),
+                &at,
+            );
         }
         facts
     }

@@ -46,10 +46,15 @@ impl<'a> Replicas<'a> {
     /// Handles a replica state that was observed without a log entry being applied, as after a restart. The
     /// report shows it as recovered state only for a standalone node: a cluster member has yet to replay its
     /// log.
-    pub(super) fn on_reading(&mut self, reading: Reading<'a>, is_cluster: bool) -> Option<Step> {
+    pub(super) fn on_reading(&mut self, reading: Reading<'a>, model: &Model<'_>) -> Option<Step> {
+        let Reading { at, node, shard, .. } = reading;
+        let previous_at = self.latest.get(&(shard, node)).map_or(Instant::ZERO, |previous| previous.at);
         let before = self.replace(reading);
-        (!is_cluster && before != reading.facts).then(|| {
-            let text = format!("node {} has recovered its state", reading.node);
+        (!model.ground.is_cluster() && before != reading.facts).then(|| {
+            let text = match faults::next_stop(model, node, previous_at).is_some_and(|stop| stop.at <= at) {
+                true => format!("node {node} has recovered its state"),
+                false => format!("the state of node {node} has changed without a log entry"),
+            };
             let mut step = self.step(before, reading, text, ["has", "lacks"], |_| false);
             step.messages.retain(|tag| reading.facts.iter().any(|fact| fact.kind == FactKind::Message(*tag)));
             step

@@ -32,7 +32,7 @@ pub(super) enum Role {
 /// The kind of data that was lost in a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::explain) enum Loss {
-    /// A write that is missing after a restart, and whose sync had not completed.
+    /// A write that is missing after a restart, and whose sync had not been reported.
     UnsyncedWrite,
     /// A synced write that is missing after a restart, or a write that another leader has overwritten.
     Write,
@@ -73,7 +73,7 @@ impl Step {
         }
     }
 
-    /// The step as a one-line phrase that can follow "was last seen".
+    /// The step as a one-line phrase that begins with its time.
     pub(super) fn sentence(&self) -> String {
         let changes = self.changes.iter().filter(|change| !change.starts_with(KEEPS));
         let changes = changes.fold(String::new(), |text, change| text + ", " + change);

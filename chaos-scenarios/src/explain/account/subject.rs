@@ -145,6 +145,7 @@ fn named_client<'a>(model: &Model<'a>, violation: &Violation) -> Option<&'a str>
     named.map(|(_, id)| id).or_else(|| model.conns.get(&violation.conn?)?.client_id())
 }
 
-fn number_after<T: FromStr>(text: &str, prefix: &str) -> Option<T> {
+/// The number that follows the first occurrence of `prefix` in `text`.
+pub(in crate::explain) fn number_after<T: FromStr>(text: &str, prefix: &str) -> Option<T> {
     text.split_once(prefix)?.1.split(|letter: char| !letter.is_ascii_digit()).next()?.parse().ok()
 }

@@ -6,7 +6,7 @@ use crate::check::case::Case;
 use crate::check::trial::{self, Ending, Trial};
 use crate::explain::established::established_at;
 use crate::explain::report::Report;
-use crate::explain::why::{Conclusion, why};
+use crate::explain::why::why;
 use crate::generate::families;
 use crate::generate::scenario_file::ScenarioFile;
 use crate::generate::seeded_bugs::SeededBug;
@@ -16,7 +16,7 @@ use broker_core::time::Instant;
 use broker_core::wal::Recovered;
 use broker_core::{Broker, FeatureLevel, Input, Output, Setup};
 use bytes::Bytes;
-use sim::history::{Qos, Subscription, Version};
+use sim::history::{NodeDown, Qos, Record, Subscription, Version, What};
 use sim::scenario::{Action, ClientSpec, PublishSpec, Scenario, When};
 use sim::{Opener, Outcome, Production, RunOptions};
 
@@ -140,8 +140,11 @@ const BLACKOUT_AT: Instant = Instant::from_nanos(1_410_252_750);
 fn a_message_that_a_power_loss_erased_is_in_no_queue() {
     let Case { scenario, mistake, .. } = blackout();
     let text = summary(&scenario, &mistake);
-    let loss = "node 1 restarts without the unsynced WAL record";
-    assert_says(&text, &[loss, "fault f1, power loss", "has: no p0.0 in a queue for 'logger'"]);
+    let loss = "node 1 restarts without WAL record";
+    assert_says(
+        &text,
+        &[loss, "was not reported as synced", "fault f1, power loss", "has: no p0.0 in a queue for 'logger'"],
+    );
     assert!(
         !text.split_once("has: ").expect("the summary has a final state").1.contains("position"),
         "{text}"
@@ -155,7 +158,7 @@ fn a_standalone_node_has_an_account_too() {
     let text = &trial.finding().expect("the seed fails").because.what;
     assert_says(
         text,
-        &["p0.100 was last seen at 2.300 s", "without the unsynced WAL record", "no p0.100 in a queue"],
+        &["last finds p0.100 at 2.300 s", "restarts without WAL record", "no p0.100 in a queue"],
     );
 }
 
@@ -196,15 +199,24 @@ fn a_violation_that_one_record_proves_is_established_by_that_record() {
 }
 
 #[test]
+fn only_the_end_of_the_run_shows_that_a_node_never_restarts() {
+    let (scenario, family) = (scenario(), families::find("cluster-swarm").expect("the family exists"));
+    let (mut outcome, _) = judge(&scenario, &Production);
+    let records = &mut outcome.history.records;
+    let (at, end) = (Instant::from_millis(4_500), records.last().expect("the run has ended").at);
+    let down = Record { at, what: What::NodeDown { node: NodeId(3), why: NodeDown::Killed } };
+    records.insert(records.partition_point(|record| record.at <= at), down);
+    let mut trial = trial::judge(family, &scenario, &outcome);
+    trial.broken.retain(|violated| violated.because.what.contains("never restarted"));
+    assert_eq!((trial.seen_at(), established_at(&scenario, &outcome.history, &trial)), (at, end));
+}
+
+#[test]
 fn why_blames_the_power_loss_and_not_the_start() {
     let measured = why(&blackout(), 10, 20, 1, &|| {}).expect("the run fails");
-    let Conclusion::Decided(before, after) = Conclusion::of(&measured.chances) else {
-        panic!("{measured:?}")
-    };
-    assert!(
-        Instant::from_millis(1_000) < before.from && (before.from..after.from).contains(&BLACKOUT_AT),
-        "{measured:?}"
-    );
+    let (before, after) = measured.conclusion().window().unwrap_or_else(|| panic!("{measured:?}"));
+    let [from, until] = [before, after].map(|chance| Instant::from_nanos(chance.from.as_nanos()));
+    assert!(Instant::from_millis(1_000) < from && (from..until).contains(&BLACKOUT_AT), "{measured:?}");
 }
 
 #[test]

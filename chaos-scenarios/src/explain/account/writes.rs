@@ -83,21 +83,26 @@ pub(super) fn steps(
             let stopped_at = faults::next_stop(model, node, event.at).map(|stop| stop.at);
             let end = stopped_at.map_or(recording.until, |at| at.min(recording.until));
             let synced_at = sync_of(&trace[position..], end);
-            let sync = synced_at
-                .map_or(format!("not yet synced at {}", Time(end)), |at| format!("synced at {}", Time(at)));
+            // Only the report is known: a sync can finish unreported, and a faulty WAL can report a
+            // sync that it has not made.
+            let sync = synced_at.map_or(format!("with no sync reported by {}", Time(end)), |at| {
+                format!("reported as synced at {}", Time(at))
+            });
             let text = format!("node {node} writes {entry} as WAL record {lsn}, {sync}");
             let roles =
                 if message.is_some() { [Role::Detail, Role::Own] } else { [Role::Routine, Role::Context] };
             let step = Step { request, ..Step::new(event.at, Some(node), roles[0], text) };
             let template = Step { role: roles[1], loss: Some(Loss::Write), ..step.clone() };
             steps.push(Step { messages: message.into_iter().collect(), ..step });
-            let (kind, lost) =
-                if synced_at.is_some() { ("synced", Loss::Write) } else { ("unsynced", Loss::UnsyncedWrite) };
+            let (status, lost) = match synced_at {
+                Some(_) => ("was reported as synced", Loss::Write),
+                None => ("was not reported as synced", Loss::UnsyncedWrite),
+            };
             let loss =
                 recovery_without(model, node, event.at, record.lsn).filter(|(at, _)| *at <= recording.until);
             let loss = loss.map(|(at, crash)| {
                 let text = format!(
-                    "node {node} restarts without the {kind} WAL record {lsn}, which held {entry}, \
+                    "node {node} restarts without WAL record {lsn}, which held {entry} and {status}, \
                      after {crash}"
                 );
                 Step { at, text, loss: Some(lost), ..template.clone() }

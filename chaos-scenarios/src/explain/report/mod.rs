@@ -72,11 +72,7 @@ impl Report<'_> {
             text.push_str(&self.account());
         }
         if let Some(account) = account {
-            let _ = write!(
-                text,
-                "
-{account}"
-            );
+            let _ = write!(text, "\n{account}");
         }
         if let Some(crash) = trial.crash.as_ref().filter(|_| trial.finding().is_some()) {
             let _ = writeln!(text, "\nthe broker crashed afterwards: {crash}");
@@ -87,7 +83,7 @@ impl Report<'_> {
         if !same.is_empty() {
             let names: Vec<String> =
                 same.iter().map(|violated| format!("{} {}", violated.number, violated.name)).collect();
-            let _ = writeln!(text, "\nalso violated, for the same reason: {}", names.join(", "));
+            let _ = writeln!(text, "\nalso violated by the same observation: {}", names.join(", "));
         }
         for violated in other {
             let _ = writeln!(
@@ -141,7 +137,7 @@ impl Report<'_> {
         let history = &self.outcome.history;
         let at = established_at(self.scenario, history, self.trial);
         match history.records.last().is_some_and(|end| end.at == at) {
-            true => (at, "the run ends, which establishes the violation"),
+            true => (at, "the violation is established, and the run ends"),
             false => (at, "the violation is established"),
         }
     }
@@ -191,7 +187,8 @@ pub fn history(outcome: &Outcome) -> String {
 }
 
 fn topology(scenario: &Scenario) -> String {
-    let nodes = counted(scenario.topology.nodes.len(), "node");
+    let sites = if scenario.bridge_count() > 0 { " in bridged sites" } else { "" };
+    let nodes = counted(scenario.topology.nodes.len(), "node") + sites;
     match scenario.architecture {
         Architecture::Centralized => nodes,
         Architecture::Federated(_) => format!("{nodes} in a federation"),
@@ -203,7 +200,7 @@ fn counted(count: usize, what: &str) -> String {
     format!("{count} {what}{}", if count == 1 { "" } else { "s" })
 }
 
-/// The scenario's connects, steps and faults in chronological order.
+/// The scenario's planned connects, steps and faults in chronological order. A run may end before the last.
 fn schedule(scenario: &Scenario) -> String {
     // A step that is triggered by an event has no fixed time, and is listed last.
     let mut lines: Vec<(Option<Instant>, String)> = Vec::new();
@@ -233,7 +230,7 @@ fn schedule(scenario: &Scenario) -> String {
         ));
     }
     lines.sort_by_key(|(at, _)| (at.is_none(), *at));
-    let mut text = String::new();
+    let mut text = String::from("planned:\n");
     let more = lines.len().saturating_sub(SCHEDULE_MAX);
     for (at, line) in lines.iter().take(SCHEDULE_MAX) {
         let _ = writeln!(text, "  {:9} {line}", at.map(seconds).unwrap_or_default());
@@ -241,7 +238,7 @@ fn schedule(scenario: &Scenario) -> String {
     if more > 0 {
         let _ = writeln!(text, "  and {more} more; `chaos shrink` removes the irrelevant ones");
     }
-    let _ = writeln!(text, "  {} all faults end", seconds(scenario.phases.heal_at()));
+    let _ = writeln!(text, "  {} the temporary faults end", seconds(scenario.phases.heal_at()));
     text
 }
 

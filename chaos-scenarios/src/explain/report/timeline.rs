@@ -1,7 +1,7 @@
 //! Draws a run as an HTML timeline of packets, frames and faults.
 
 use super::{Report, causes};
-use crate::explain::account::{Account, Loss};
+use crate::explain::account::{Account, Loss, number_after};
 use crate::explain::labels;
 use crate::explain::wire::Framing;
 use broker_core::event::Event;
@@ -339,7 +339,9 @@ impl Drawing<'_> {
             What::NodeDown { node, why: NodeDown::Panicked(_) } => self.lanes.node(*node),
             _ => None,
         });
-        let lane = client.and_then(|client| self.lanes.client(client)).or(panicked);
+        let named = number_after(&self.report.because(), "node ").and_then(|id| self.lanes.node(NodeId(id)));
+        let panicked = panicked.filter(|_| self.report.trial.finding().is_none());
+        let lane = client.and_then(|client| self.lanes.client(client)).or(panicked).or(named);
         let lane = lane.unwrap_or(self.lanes.clients.len());
         self.report.trial.cause()?;
         Some(Mark {

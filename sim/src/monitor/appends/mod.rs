@@ -68,10 +68,11 @@ impl Appends<'_> {
                         let is_rewrite = log.term_at(*first) == Some(entry.term)
                             && hard.is_none_or(|hard| hard.term == log.term);
                         let proof = if is_rewrite {
-                            Some("Raft never replaces an entry with one of the same term".to_owned())
+                            Some("that log already had an entry of that term there".to_owned())
                         } else {
-                            first_index_of_later_term(*first, entry.term, last, &term_at)
-                                .map(|begin| format!("the entries of that term begin at index {begin}"))
+                            first_index_of_later_term(*first, entry.term, last, &term_at).map(|begin| {
+                                format!("in the Raft log, the entries of that term begin at index {begin}")
+                            })
                         };
                         found = proof.map(|proof| {
                             let status = if lsn <= self.synced { "synced" } else { "not synced yet" };

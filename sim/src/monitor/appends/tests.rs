@@ -42,15 +42,17 @@ fn split_appends_and_truncations_by_a_new_leader_have_no_wrong_index() {
 fn a_record_that_precedes_the_start_of_its_term_has_a_wrong_index() {
     let records = [base(), update(Some(3), 2, &[2, 2, 2]), update(None, 5, &[2]), update(None, 3, &[3])];
     let expected = "record 4, which is synced, puts an entry of term 3 at index 3 of a log that ended at 5, but \
-                    the entries of that term begin at index 6; the consecutive records 2 to 4 number their \
-                    entries 2..=4, 5..=5, 3..=3";
+                    in the Raft log, the entries of that term begin at index 6; the consecutive records \
+                    2 to 4 number their entries 2..=4, 5..=5, 3..=3";
     assert_eq!(wrong_index(&records, &[1, 2, 2, 2, 2, 3]).as_deref(), Some(expected));
 }
 
 #[test]
 fn a_record_that_overwrites_its_own_term_has_a_wrong_index_until_the_next_snapshot() {
     let mut records = vec![base(), update(Some(2), 2, &[2, 2]), update(None, 3, &[2])];
-    assert!(wrong_index(&records, &[]).is_some_and(|text| text.contains("one of the same term")));
+    assert!(
+        wrong_index(&records, &[]).is_some_and(|text| text.contains("already had an entry of that term"))
+    );
     records.push(base());
     assert_eq!(wrong_index(&records, &[]), None);
 }

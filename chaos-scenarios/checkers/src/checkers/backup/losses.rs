@@ -86,7 +86,7 @@ fn lost_session(evidence: &Evidence<'_, '_>, session: &Session<'_, '_>) -> Optio
     (is_present != Some(true)).then(|| {
         evidence.violation(
             session.client,
-            format!("the restored cluster lacks the session '{}'", session.life.client_id),
+            format!("the restored cluster did not resume the session '{}'", session.life.client_id),
         )
     })
 }
@@ -139,11 +139,9 @@ fn wrong_retained_message(evidence: &Evidence<'_, '_>) -> Option<Violation> {
         (!is_explained).then(|| {
             let message = match found {
                 Some(tag) => {
-                    format!(
-                        "the restored cluster retains {tag} on '{topic}', but the backup should not have it"
-                    )
+                    format!("the restored cluster wrongly delivered {tag} as retained on '{topic}'")
                 }
-                None => format!("the restored cluster lacks the retained message on '{topic}'"),
+                None => format!("the restored cluster delivered no retained message on '{topic}'"),
             };
             evidence.violation(evidence.reader, message).about(found)
         })

@@ -123,7 +123,7 @@ pub(super) fn first_unjustified_close(cx: &Conditions<'_, '_>) -> Option<Violati
 
 fn missing(rules: &[Rule], code: u8) -> String {
     match rules.iter().find(|(known, ..)| *known == code) {
-        Some((_, cause, _)) => format!("which requires {cause}; the history shows none at that time"),
+        Some((_, cause, _)) => format!("which requires {cause}; the history shows none that justifies it"),
         None => "for which no cause is known".to_owned(),
     }
 }

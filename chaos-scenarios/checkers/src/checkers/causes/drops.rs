@@ -42,9 +42,9 @@ pub(in crate::checkers) fn first_unjustified_drop(model: &Model<'_>) -> Option<V
             Some(peer) if is_node(peer) => ("another node".to_owned(), drop.of_peer(*reason)?),
             Some(group) if group.starts_with("$share/") => (group.to_owned(), drop.of_group(group, *reason)?),
             Some(client_id) => (format!("'{client_id}'"), drop.of_session(client_id, *reason)?),
-            None => ("all sessions".to_owned(), drop.of_publish(*reason)?),
+            None => ("an unnamed receiver".to_owned(), drop.of_publish(*reason)?),
         };
-        let what = format!("{} was dropped for {whose} as {reason:?}, but {why}", message.tag);
+        let what = format!("{} was dropped for {whose} with the reason {reason:?}, but {why}", message.tag);
         Some(Violation::at(model, place, what).about(message.tag).after([message.first().place]))
     })
 }
@@ -75,15 +75,15 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
             ),
             DropReason::RetainedFull => unless(
                 message.retain && occupancy::retained_store_is_full(cx, message.topic.as_str(), places),
-                "the retained store was below its limits at that time",
+                "the retained messages in the history do not justify that",
             ),
             DropReason::NoRoom => unless(
                 cx.lacks_disk_space_for(self.node, self.period)
                     || (message.retain && cx.is_out_of_memory(self.node, self.period)),
-                "neither a disk nor memory was full at that time",
+                "no lack of disk space or memory justifies that",
             ),
             DropReason::Apart => {
-                unless(refuses_in_partition(cx, self.period), "all nodes could reach each other")
+                unless(refuses_in_partition(cx, self.period), "no partition policy applied at that time")
             }
             DropReason::QueueFull if self.has_lossless_hub_queues() => {
                 Some("the queue limits apply to each session, and not to a gateway".to_owned())
@@ -117,7 +117,7 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
             DropReason::QueueFull => self.fits_queue(cx.backlogs().sent_by(self.period.until)),
             DropReason::SlowConsumer => self.fits_send_buffer(cx.backlogs().sent_by(self.period.until)),
             DropReason::SessionEnded | DropReason::Apart => {
-                unless(cx.is_disrupted(self.period), "all nodes could reach each other")
+                unless(cx.is_disrupted(self.period), "no fault of a node or link explains that")
             }
             DropReason::Expired => self.has_not_expired(),
             DropReason::NotAuthorized
@@ -293,7 +293,7 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
         let fits = load.messages <= self.cx.limit(|limits| limits.queue_messages_max)
             && load.bytes <= self.cx.limit(|limits| limits.queue_bytes_max);
         fits.then(|| {
-            format!("the queue had room for all {} messages that can have been outstanding", load.messages)
+            format!("the queue limits allow all {} messages that can have been outstanding", load.messages)
         })
     }
 

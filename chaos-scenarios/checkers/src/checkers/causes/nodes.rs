@@ -19,7 +19,7 @@ pub(super) fn first_unjustified(cx: &Conditions<'_, '_>) -> Option<Violation> {
         cases::count("exits of nodes", None, matches!(record.what, What::NodeDown { .. }).into());
         let what = match &record.what {
             What::NodeDown { node, why: NodeDown::DiskFailed(error) } if !may_fail_io(cx, *node, place) => {
-                format!("node {node} exited without a disk fault: {error}")
+                format!("node {node} exited, and no disk fault explains that: {error}")
             }
             What::NodeDown { node, why: NodeDown::Stopped }
                 if !cx.is_stopping(*node, Period::new(at, at)) =>
@@ -27,13 +27,13 @@ pub(super) fn first_unjustified(cx: &Conditions<'_, '_>) -> Option<Violation> {
                 format!("node {node} shut down, but it was neither stopped nor removed")
             }
             What::NodeRefused { node, why } if !cx.has_lost_data(*node, at) => {
-                format!("node {node} refused to start from an undamaged disk: {why}")
+                format!("node {node} refused to start, but no fault had damaged its disk: {why}")
             }
             What::LogRead { node, unreadable_snapshots: 1.., .. } if !cx.has_lost_data(*node, at) => {
-                format!("node {node} could not read a snapshot from an undamaged disk")
+                format!("node {node} could not read a snapshot, but no fault had damaged its disk")
             }
             What::LogRead { node, torn_tail: true, .. } if !has_crashed(cx, *node, place) => {
-                format!("node {node} discarded the end of its log, but it had not crashed")
+                format!("node {node} discarded the end of its log, but its last process had not crashed")
             }
             What::Broker { node, event } => unexplained_event(cx, *node, event, at)?,
             _ => return None,
@@ -71,19 +71,21 @@ fn unexplained_event(cx: &Conditions<'_, '_>, node: NodeId, event: &Event, at: I
     let recently = Period::ending(at, SETTLING);
     Some(match *event {
         Event::NoRoom if !cx.lacks_disk_space(node, Period::ending(at, Duration::ZERO)) => {
-            format!("node {node} reported a full disk, but its disk had space")
+            format!("node {node} reported a full disk, but no fault explains that")
         }
         Event::DiskStalled if !has_slow_disk(cx, node, at) => {
-            format!("node {node} reported a stalled disk, but no fault slowed its disk down")
+            format!("node {node} reported a stalled disk, but no fault explains that")
         }
         Event::EmptyMemberFenced { by } if !has_lost_data(node) => {
-            format!("node {node} fenced itself after a report of node {by}, but its disk had lost no data")
+            format!(
+                "node {node} fenced itself after a report of node {by}, but no fault had destroyed its data"
+            )
         }
         Event::StrangerRefused { peer, .. } if !has_lost_data(peer) => {
-            format!("node {node} refused node {peer} for data loss, but node {peer} had lost no data")
+            format!("node {node} refused node {peer} for data loss, but no fault explains such a loss")
         }
         Event::TakenForStranger { peer, .. } if !has_lost_data(node) => {
-            format!("node {peer} refused node {node} for data loss, but node {node} had lost no data")
+            format!("node {peer} refused node {node} for data loss, but no fault explains such a loss")
         }
         Event::ProgramTooOld { .. } if !is_old(node) => {
             format!("node {node} reported that its build is too old, but it runs the newest build")
@@ -95,7 +97,7 @@ fn unexplained_event(cx: &Conditions<'_, '_>, node: NodeId, event: &Event, at: I
             format!("node {node} reported other shard or replica counts than its cluster, but they match")
         }
         Event::GatewayDropped { shard, node: gateway } if !cx.is_disrupted(lease_period(cx, shard, at)) => {
-            format!("shard {shard} expired the lease of node {gateway}, but no node or link had a fault")
+            format!("shard {shard} expired the lease of node {gateway}, but no fault explains that")
         }
         Event::Leading { shard, term }
             if cx.is_simulated
@@ -103,7 +105,7 @@ fn unexplained_event(cx: &Conditions<'_, '_>, node: NodeId, event: &Event, at: I
                 && !was_transferred(cx, event, node, recently) =>
         {
             format!(
-                "node {node} was elected in term {term} of {}, but no node or link had a fault",
+                "node {node} was elected in term {term} of {}, but no fault explains that",
                 group_name(shard)
             )
         }

@@ -175,7 +175,7 @@ impl<'m, 'a> Judge<'_, 'm, 'a> {
                 let is_full = cx.lacks_disk_space_for(conn.node, period)
                     || ((publish.retain || !publish.dup) && cx.is_out_of_memory(conn.node, period))
                     || (is_retained && occupancy::retained_store_is_full(cx, &publish.topic, places));
-                (is_full, "no disk, memory or retained store was full at that time")
+                (is_full, "no lack of disk space, memory or retained capacity justifies that")
             }
             _ => (false, UNKNOWN_REASON),
         };
@@ -204,7 +204,7 @@ impl<'m, 'a> Judge<'_, 'm, 'a> {
         let causes = [
             (NOT_AUTHORIZED, is_denied, ALLOWED),
             (TOPIC_FILTER_INVALID, cx.exceeds_topic_limits(&options.filter), WITHIN_TOPIC_LIMITS),
-            (QUOTA_EXCEEDED, is_full, "the session was below its limit, and no disk or memory was full"),
+            (QUOTA_EXCEEDED, is_full, "no subscription limit or lack of disk space or memory justifies that"),
             (IMPLEMENTATION_SPECIFIC_ERROR, refuses_in_partition(cx, period), NO_PARTITION),
         ];
         // MQTT 3.1.1 has one code for all causes.

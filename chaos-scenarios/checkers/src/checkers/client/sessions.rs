@@ -172,7 +172,7 @@ fn not_resumed(model: &Model<'_>, concerned: impl Fn(&Conn<'_>, &Conn<'_>) -> bo
         {
             let holder = &model.conns[&by];
             let client_id = conn.client_id().unwrap_or_default();
-            let what = format!("the session of '{client_id}' exists and was not resumed");
+            let what = format!("the session of '{client_id}' should still exist, but was not resumed");
             let closed = holder.closed.map(|(place, _, _)| place);
             Some(Violation::at(model, conn.accepted()?, what).after(holder.accepted()).after(closed))
         }
@@ -191,7 +191,7 @@ fn wrongly_resumed(model: &Model<'_>, concerned: impl Fn(Gone) -> bool) -> Optio
             let why = match gone {
                 Gone::CleanStart => "the client requested a clean start",
                 Gone::NeverWas => "no client had connected with that identifier",
-                Gone::EndedWithConnection => "the session had ended with its connection",
+                Gone::EndedWithConnection => "the session should have ended with its connection",
                 Gone::Expired => "its expiry interval had passed",
             };
             let client_id = conn.client_id().unwrap_or_default();
@@ -213,7 +213,7 @@ fn lost_while_away(model: &Model<'_>) -> Option<Violation> {
     })?;
     let lifetime = model.life(away.life);
     let what = format!(
-        "{} was acknowledged while '{}' was offline, and was never delivered to it",
+        "{} was sent while '{}' was offline, was acknowledged, and was never delivered to it",
         away.tag, lifetime.client_id
     );
     let back = model.conns[lifetime.conns.last().expect("a lifetime has a connection")].accepted();

@@ -79,9 +79,15 @@ pub(in crate::checkers) fn unsolicited(
             (None, None) => (Unsolicited::NeverAsked, None),
         };
         let because = match why {
-            Unsolicited::Unsubscribed(_) => "the client had unsubscribed before the message was sent",
-            Unsolicited::OfEarlierLife(_) => "only an earlier session had subscribed to the topic",
-            Unsolicited::NeverAsked => "the client never subscribed to the topic",
+            Unsolicited::Unsubscribed(place) if place < sent => {
+                "the client had unsubscribed before the message was sent"
+            }
+            Unsolicited::OfEarlierLife(_) => {
+                "the session had no matching subscription; an earlier session had requested one"
+            }
+            Unsolicited::Unsubscribed(_) | Unsolicited::NeverAsked => {
+                "the session had no matching subscription at that time"
+            }
         };
         let what = format!("a message on '{topic}' was delivered to '{}', but {because}", life.client_id);
         Some((Violation::at(model, delivery.place, what).about(delivery.tag).after(cause), why))

@@ -91,7 +91,12 @@ fn reconnection(model: &Model<'_>, old: &Conn<'_>, new: &Conn<'_>) -> String {
 
 /// The last election, snapshot installation or lease expiry of the topic's shard after `message` was sent.
 fn shard_change(model: &Model<'_>, message: &Published<'_>, until: RecordIndex) -> Option<String> {
-    let Architecture::Ownership { .. } = model.scenario.architecture else { return None };
+    // Bridged sites number their shards independently.
+    if !matches!(model.scenario.architecture, Architecture::Ownership { .. })
+        || model.scenario.bridge_count() > 0
+    {
+        return None;
+    }
     let own = model.scenario.placement().topic_shard(&message.topic);
     model.history.records.get(message.first().place..=until)?.iter().rev().find_map(|record| {
         let What::Broker { node, event } = &record.what else { return None };

@@ -59,7 +59,10 @@ fn a_leader_that_stepped_down_may_be_reported_only_briefly() {
     };
     after_ms(stepped_down(), 3_900).holds(&[48]);
     let what = after_ms(stepped_down(), 4_100).violation(48).what;
-    assert_eq!(what, "node 2 reported that node 1 led group 0, but nobody did");
+    assert_eq!(
+        what,
+        "node 2 reported that node 1 led group 0, but among itself and its linked peers, nobody did"
+    );
 }
 
 #[test]

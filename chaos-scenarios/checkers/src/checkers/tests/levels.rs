@@ -202,7 +202,7 @@ fn a_rejection_by_a_new_replica_mentions_the_missing_snapshot() {
     builder.push(What::Broker { node: ELSEWHERE, event: Event::Leading { shard, term: 9 } });
     builder.push(What::Broker { node: HERE, event: Event::ReplicaBegun { shard } });
     builder.push(What::Broker { node: HERE, event: Event::PeerFrameRefused { peer: ELSEWHERE } });
-    assert!(builder.violation(44).what.contains("new learner of shard 0 and has not installed the snapshot"));
+    assert!(builder.violation(44).what.contains("installed no snapshot in its new replica of shard 0"));
 }
 
 #[test]

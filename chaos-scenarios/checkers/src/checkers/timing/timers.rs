@@ -153,7 +153,7 @@ impl<'m, 'a> Timers<'m, 'a> {
         let is_early = !length.is_zero() && at + tolerance < ended_at + length;
         (is_early && is_timeout && is_current && !self.has_rival(conn, at)).then(|| {
             let what = format!(
-                "{} at {}, but its connection lasted until {} and its {} is {} s",
+                "{} at {}, but its connection lasted at least until {} and its {} is {} s",
                 timer.outcome(conn, ""),
                 seconds(at),
                 seconds(ended_at.min(at)),
@@ -191,7 +191,7 @@ impl<'m, 'a> Timers<'m, 'a> {
         );
         (is_judged && is_late).then(|| {
             let what = format!(
-                "{} by {}; that was due at {}, because {cause} and its {} is {} s",
+                "{} before {}; that was due at {}, because {cause} and its {} is {} s",
                 timer.outcome(conn, " not"),
                 seconds(fired_at),
                 seconds(due_at),
@@ -301,18 +301,21 @@ impl<'m, 'a> Timers<'m, 'a> {
             if exit.is_none_or(|exit| exit > served_at) {
                 bounds.push(match keeps_lease || !self.model.ground.is_cluster() {
                     true => (served_at, "its connection was closed"),
-                    false => (self.lease_end(shard, served_at, NEVER), "its gateway had lost its lease"),
+                    false => (
+                        self.lease_end(shard, served_at, NEVER),
+                        "its connection was closed during an outage",
+                    ),
                 });
             }
         }
         if let Some(exit) = exit {
             bounds.push((
                 self.lease_end(shard, self.last_frame(conn.node, exit), NEVER),
-                "its gateway had failed",
+                "its node had gone down",
             ));
             bounds.push((self.first_request_after(conn.node, shard, exit), "its gateway had restarted"));
         }
-        bounds.push((self.silent_lease_end(conn, shard), "its silent gateway's lease had expired"));
+        bounds.push((self.silent_lease_end(conn, shard), "its silent gateway's lease had to expire"));
         bounds.into_iter().filter(|(at, _)| *at < self.model.ground.last_at).min()
     }
 
