@@ -6,7 +6,7 @@ use crate::context::{CoreTime, SimContext};
 use crate::history::{BackupEvent, FaultId, History, NodeDown, Packet, Record, RestoreRun, What};
 use crate::markers::{CoreHooks, Observer, Reach};
 use crate::measure::{Environment, Measurements};
-use crate::nemesis::Nemesis;
+use crate::nemesis::BrokerNemesis;
 use crate::opener::{Opener, Production};
 use crate::scenario::{Fault, Scenario};
 use crate::system::BrokerSystem;
@@ -166,7 +166,7 @@ pub fn run_observed(scenario: Scenario, opener: &dyn Opener, options: RunOptions
 /// Like [`run_observed`], with a nemesis that adds faults to the scenario while it runs. The added faults are
 /// deterministic: they depend only on the scenario and the broker code.
 pub fn run_guided(mut scenario: Scenario, opener: &dyn Opener, options: RunOptions) -> ObservedRun {
-    let nemesis = Nemesis::new(&mut scenario);
+    let nemesis = BrokerNemesis::new(&mut scenario);
     let (outcome, reach, injected) =
         simulate(&scenario, opener, options, Extras { nemesis: Some(nemesis), ..Extras::default() });
     scenario.faults.extend(injected);
@@ -200,7 +200,7 @@ pub fn run_measured(
 #[derive(Default)]
 struct Extras<'a> {
     measured: Option<(&'a Environment, &'a mut Measurements)>,
-    nemesis: Option<Nemesis>,
+    nemesis: Option<BrokerNemesis>,
     hooks: Rc<CoreHooks>,
     /// The file that the run restores.
     backup: Option<Vec<u8>>,
@@ -255,7 +255,7 @@ fn simulate(
     if options.states {
         outcome.states = system.states();
     }
-    (outcome, system.hooks.take_reach(), system.nemesis.map(Nemesis::into_faults).unwrap_or_default())
+    (outcome, system.hooks.take_reach(), system.nemesis.map(BrokerNemesis::into_faults).unwrap_or_default())
 }
 
 /// Restores the run's backup, if it completed one, into a new cluster, and records that cluster's run.

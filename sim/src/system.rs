@@ -14,7 +14,7 @@ use crate::history::{ClientNo, Closer, What};
 use crate::markers::CoreHooks;
 use crate::measure::{CpuModel, Environment, Measurements, Operations};
 use crate::monitor::{Monitor, RunningNode};
-use crate::nemesis::Nemesis;
+use crate::nemesis::BrokerNemesis;
 use crate::node::{Cpu, DirectoryCopy, NodeContext, Process};
 use crate::opener::Opener;
 use crate::operator::{self, Operator};
@@ -52,7 +52,7 @@ pub(crate) struct BrokerSystem<'a> {
     pub(crate) backup: Backup,
     pub(crate) hooks: Rc<CoreHooks>,
     /// Set only in a guided run, which injects faults in reaction to the events that it observes.
-    pub(crate) nemesis: Option<Nemesis>,
+    pub(crate) nemesis: Option<BrokerNemesis>,
     /// The active faults that concern the overload protection of a node.
     overloads: BTreeMap<FaultId, FaultKind>,
     /// The copy of a node's data directory that each active fault has taken, to be restored later.

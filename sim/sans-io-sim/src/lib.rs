@@ -12,9 +12,12 @@ mod compat;
 pub mod disk;
 mod event_queue;
 pub mod fault;
+mod fault_class;
 mod host;
 pub mod linearizability;
 mod machine;
+#[doc(hidden)]
+pub mod nemesis;
 mod net;
 pub mod panics;
 pub mod parts;

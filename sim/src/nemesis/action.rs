@@ -1,40 +1,55 @@
-//! The actions of the nemesis, and the faults that carry them out.
+//! The actions that the nemesis may take on a broker, and their translation to the faults of a scenario.
 
 use crate::history::ClientNo;
-use crate::scenario::{BuggifyPoint, Direction, FaultKind};
+use crate::scenario::{BuggifyPoint, Direction, FaultKind, Scenario};
+use crate::time;
 use broker_core::ids::NodeId;
 use broker_core::time::Duration;
-use sans_io_sim::Rng;
+use sans_io_sim::fault::Fault;
+use sans_io_sim::nemesis::{Action, Limits};
+use sans_io_sim::{FaultClass, Instant, Node, Rng};
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Action {
-    Kill,
-    PowerLoss,
-    /// A majority of the nodes, including the target node, loses power at the same time.
-    PowerLossOfMajority,
-    PowerLossOfAll,
-    Stop,
-    /// The target crashes in one of its next disk calls.
-    CrashInDiskCall,
-    CrashInRecovery,
-    DiskError,
-    DiskFull,
-    SlowSync,
-    Pause,
+/// How long a forced snapshot stays enabled: long enough for a busy node to finish one event loop iteration.
+pub(super) const SNAPSHOT_WINDOW: Duration = Duration::from_millis(30);
+
+/// The engine's actions. Each has its relative frequency at all points, and at rare markers.
+const ENGINE_ACTIONS: [(Action, [u64; 2]); 17] = [
+    (Action::Kill, [8, 6]),
+    (Action::PowerLoss, [6, 6]),
+    (Action::PowerLossGroup, [1, 1]),
+    (Action::PowerLossStaggered, [5, 2]),
+    (Action::Stop, [2, 1]),
+    (Action::Any(FaultClass::CrashesAtDisk), [5, 2]),
+    (Action::Any(FaultClass::FailingDisks), [1, 0]),
+    (Action::Any(FaultClass::FullDisks), [3, 0]),
+    (Action::Any(FaultClass::SlowDisks), [4, 0]),
+    (Action::Any(FaultClass::Pauses), [4, 1]),
+    (Action::Isolate, [4, 4]),
+    (Action::IsolatePair, [2, 1]),
+    (Action::Clog, [4, 1]),
+    (Action::ResumeOutdated, [4, 0]),
+    (Action::CutLink, [8, 2]),
+    (Action::Reset, [6, 4]),
+    (Action::Latency, [5, 0]),
+];
+
+/// The actions that are specific to the broker, with frequencies as in [`ENGINE_ACTIONS`]. The index is the
+/// number of an [`Action::Custom`].
+pub(super) const BROKER_ACTIONS: [(BrokerAction, [u64; 2]); 8] = [
+    (BrokerAction::Snapshot, [3, 0]),
+    (BrokerAction::FallBehind, [10, 0]),
+    (BrokerAction::TransferLeadership, [4, 4]),
+    (BrokerAction::Backpressure, [2, 0]),
+    (BrokerAction::ResetClient, [6, 3]),
+    (BrokerAction::TakeOverClient, [6, 3]),
+    (BrokerAction::CrashClient, [2, 0]),
+    (BrokerAction::StallClient, [3, 0]),
+];
+
+#[derive(Clone, Copy)]
+pub(super) enum BrokerAction {
     /// The target takes a snapshot at once.
     Snapshot,
-    Isolate,
-    /// The target node and one peer are partitioned from the other nodes.
-    IsolatePair,
-    Clog,
-    /// The target is paused, and after that receives nothing from its peers for a while. It thus serves its
-    /// clients from an outdated view.
-    ResumeOutdated,
-    CutLink,
-    BlockOutbound,
-    BlockInbound,
-    ResetLink,
-    DelayLink,
     /// The target node is down or isolated while the other replicas compact their logs, so it needs
     /// snapshots.
     FallBehind,
@@ -49,177 +64,100 @@ pub(super) enum Action {
     StallClient,
 }
 
-/// The feature that a scenario must have for a nemesis action to have an effect.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Needs {
-    Node,
-    Links,
-    Leaders,
-    Clients,
-}
-
-/// All actions, with their requirements and relative frequencies.
-pub(super) const ACTIONS: [(Action, Needs, u64); 28] = [
-    (Action::Kill, Needs::Node, 8),
-    (Action::PowerLoss, Needs::Node, 6),
-    (Action::PowerLossOfMajority, Needs::Links, 3),
-    (Action::PowerLossOfAll, Needs::Links, 3),
-    (Action::Stop, Needs::Node, 2),
-    (Action::CrashInDiskCall, Needs::Node, 4),
-    (Action::CrashInRecovery, Needs::Node, 1),
-    (Action::DiskError, Needs::Node, 1),
-    (Action::DiskFull, Needs::Node, 3),
-    (Action::SlowSync, Needs::Node, 4),
-    (Action::Pause, Needs::Node, 4),
-    (Action::Snapshot, Needs::Node, 3),
-    (Action::Isolate, Needs::Links, 4),
-    (Action::IsolatePair, Needs::Links, 2),
-    (Action::Clog, Needs::Links, 4),
-    (Action::ResumeOutdated, Needs::Links, 4),
-    (Action::CutLink, Needs::Links, 3),
-    (Action::BlockOutbound, Needs::Links, 3),
-    (Action::BlockInbound, Needs::Links, 2),
-    (Action::ResetLink, Needs::Links, 6),
-    (Action::DelayLink, Needs::Links, 5),
-    (Action::FallBehind, Needs::Leaders, 10),
-    (Action::TransferLeadership, Needs::Leaders, 4),
-    (Action::Backpressure, Needs::Leaders, 2),
-    (Action::ResetClient, Needs::Clients, 6),
-    (Action::TakeOverClient, Needs::Clients, 6),
-    (Action::CrashClient, Needs::Clients, 2),
-    (Action::StallClient, Needs::Clients, 3),
-];
-
-/// The duration of a fault, relative to the broker's timeouts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Length {
-    /// The fault lasts a few network round trips.
-    RoundTrips,
-    /// The fault is shorter than an election timeout.
-    Ticks,
-    /// The fault lasts long enough for a Raft election.
-    Election,
-    /// The fault lasts long enough for a silent peer link to time out.
-    LinkTimeout,
-    /// The fault lasts long enough for a gateway's lease at a shard leader to expire.
-    Lease,
-}
-
-impl Length {
-    pub(super) fn draw(rng: &mut Rng) -> Self {
-        match rng.below(32) {
-            0..7 => Length::RoundTrips,
-            7..19 => Length::Ticks,
-            19..28 => Length::Election,
-            28..31 => Length::LinkTimeout,
-            _ => Length::Lease,
-        }
-    }
-
-    pub(super) fn duration(self, rng: &mut Rng) -> Duration {
-        let (min_ms, max_ms) = match self {
-            Length::RoundTrips => (1, 60),
-            Length::Ticks => (60, 900),
-            Length::Election => (900, 2_500),
-            Length::LinkTimeout => (2_500, 6_000),
-            Length::Lease => (7_500, 12_000),
-        };
-        Duration::from_micros(rng.between(min_ms * 1_000, max_ms * 1_000))
-    }
-}
-
 /// The nodes and the client that an action affects.
 pub(super) struct Targets {
     pub(super) node: NodeId,
-    /// All nodes except the target node. An action on a link affects the link to the first of them.
+    /// All nodes except the target node, in random order.
     pub(super) others: Vec<NodeId>,
     pub(super) client: ClientNo,
 }
 
-/// A fault with its duration.
-pub(super) type Timed = (FaultKind, Duration);
+/// The actions that `scenario` supports, and the broker's time scale. Also returns the actions for rare
+/// markers.
+pub(super) fn limits(scenario: &Scenario) -> (Limits, Vec<(Action, u64)>) {
+    let engine =
+        ENGINE_ACTIONS.into_iter().filter(|(action, _)| scenario.nodes_have_links() || !action.needs_peers());
+    let own = BROKER_ACTIONS.into_iter().enumerate().filter(|(_, (action, _))| action.applies_to(scenario));
+    let custom = |(number, (action, weights))| {
+        (Action::Custom { number, is_outage: matches!(action, BrokerAction::FallBehind) }, weights)
+    };
+    let all: Vec<_> = engine.chain(own.map(custom)).collect();
+    let [actions, marker_actions] =
+        [0, 1].map(|column| all.iter().map(|(action, weights)| (*action, weights[column])).collect());
+    let millis = Duration::from_millis;
+    let limits = Limits {
+        nodes: scenario.topology.nodes.len(),
+        domains: Vec::new(),
+        actions,
+        durations: [(1, 64), (60, 900), (900, 2_500), (2_500, 12_000)]
+            .map(|(min, max)| (millis(min), millis(max))),
+        length_weights: [[7, 12, 9, 4]; 2],
+        latency_max: millis(1_000),
+        start_at: Instant::ZERO,
+        heal_at: time::to_engine(scenario.phases.heal_at()),
+    };
+    (limits, marker_actions)
+}
 
-impl Action {
-    /// Whether the action takes a node or a link out of service while it lasts.
-    pub(super) fn is_outage(self) -> bool {
-        !matches!(
-            self,
-            Action::SlowSync
-                | Action::Snapshot
-                | Action::ResetLink
-                | Action::DelayLink
-                | Action::TransferLeadership
-                | Action::Backpressure
-                | Action::ResetClient
-                | Action::TakeOverClient
-                | Action::CrashClient
-                | Action::StallClient
-        )
+/// Translates a fault of [`ENGINE_ACTIONS`], and adjusts its duration so that it can affect a broker.
+pub(super) fn from_engine(scenario: &Scenario, fault: Fault, duration: Duration) -> (FaultKind, Duration) {
+    let id = |node: Node| scenario.topology.nodes[node.0].node;
+    let at_least = |millis| duration.max(Duration::from_millis(millis));
+    match fault {
+        Fault::Kill(node) => (FaultKind::Kill { node: id(node) }, duration),
+        Fault::PowerLoss(node) => (FaultKind::PowerLoss { node: id(node) }, duration),
+        Fault::Stop(node) => (FaultKind::Stop { node: id(node) }, duration),
+        Fault::Pause(node) => (FaultKind::Pause { node: id(node) }, duration),
+        Fault::CrashAtDiskOp { node, ops, power } => {
+            (FaultKind::CrashAtDiskOp { node: id(node), ops, power }, at_least(100))
+        }
+        Fault::CrashInRecovery { node, ops, times } => {
+            (FaultKind::CrashInRecovery { node: id(node), ops, times }, at_least(400))
+        }
+        Fault::FailSync(node) => (FaultKind::FailSync { node: id(node) }, duration),
+        Fault::FailWrite(node) => (FaultKind::FailWrite { node: id(node) }, duration),
+        // A WAL notices a full disk only when it needs a new file.
+        Fault::DiskFull(node) => (FaultKind::DiskFull { node: id(node) }, at_least(1_700)),
+        Fault::SlowSync { node, extra_ms } => (FaultKind::SlowSync { node: id(node), extra_ms }, duration),
+        Fault::Isolate(node) => (FaultKind::Isolate { node: id(node) }, duration),
+        Fault::Partition(groups) => {
+            let groups = groups.into_iter().map(|group| group.into_iter().map(id).collect()).collect();
+            (FaultKind::Partition { groups }, duration)
+        }
+        Fault::Clog(node) => (FaultKind::Clog { node: id(node) }, duration),
+        Fault::Block(from, to) => (FaultKind::PeerBlock { from: id(from), to: id(to) }, duration),
+        Fault::Reset(a, b) => (FaultKind::PeerReset { a: id(a), b: id(b) }, Duration::ZERO),
+        Fault::Latency { from, to, extra_ms } => {
+            (FaultKind::PeerLatency { from: id(from), to: id(to), extra_ms }, duration)
+        }
+        other => unreachable!("no action of the broker yields {other:?}"),
+    }
+}
+
+impl BrokerAction {
+    fn applies_to(self, scenario: &Scenario) -> bool {
+        match self {
+            Self::Snapshot => true,
+            Self::FallBehind | Self::TransferLeadership | Self::Backpressure => has_raft_peers(scenario),
+            Self::ResetClient | Self::TakeOverClient | Self::CrashClient | Self::StallClient => {
+                !scenario.clients.is_empty()
+            }
+        }
     }
 
-    /// The faults that implement this action for `duration`. They start at the same time, in the returned
-    /// order.
-    pub(super) fn faults(self, targets: &Targets, duration: Duration, rng: &mut Rng) -> Vec<Timed> {
+    /// The faults that implement this action for `duration`, each with its own duration. They start at the
+    /// same time, in the returned order.
+    pub(super) fn faults(
+        self,
+        targets: &Targets,
+        duration: Duration,
+        rng: &mut Rng,
+    ) -> Vec<(FaultKind, Duration)> {
         let Targets { node, ref others, client } = *targets;
-        let peer = others.first().copied().unwrap_or(node);
-        let lasting = |kind| vec![(kind, duration)];
         let buggify = |point, node| FaultKind::Buggify { point, node, one_in: 1 };
         match self {
-            Action::Kill => lasting(FaultKind::Kill { node }),
-            Action::PowerLoss => lasting(FaultKind::PowerLoss { node }),
-            Action::PowerLossOfMajority => {
-                power_loss(node, &others[..others.len().div_ceil(2)], duration, rng)
-            }
-            Action::PowerLossOfAll => power_loss(node, others, duration, rng),
-            Action::Stop => lasting(FaultKind::Stop { node }),
-            Action::CrashInDiskCall => {
-                let kind = FaultKind::CrashAtDiskOp {
-                    node,
-                    ops: log_uniform(1, 16, rng) as u32,
-                    power: rng.chance(2, 3),
-                };
-                vec![(kind, duration.max(Duration::from_millis(100)))]
-            }
-            Action::CrashInRecovery => {
-                let (ops, times) = (log_uniform(1, 16, rng) as u32, rng.between(1, 2) as u32);
-                vec![(
-                    FaultKind::CrashInRecovery { node, ops, times },
-                    duration.max(Duration::from_millis(400)),
-                )]
-            }
-            Action::DiskError if rng.chance(1, 2) => lasting(FaultKind::FailSync { node }),
-            Action::DiskError => lasting(FaultKind::FailWrite { node }),
-            // A WAL notices a full disk only when it needs a new file.
-            Action::DiskFull => {
-                vec![(FaultKind::DiskFull { node }, duration.max(Length::Election.duration(rng)))]
-            }
-            Action::SlowSync => lasting(FaultKind::SlowSync { node, extra_ms: log_uniform(10, 400, rng) }),
-            Action::Pause => lasting(FaultKind::Pause { node }),
-            Action::Snapshot => vec![(buggify(BuggifyPoint::EarlySnapshot, Some(node)), SNAPSHOT_WINDOW)],
-            Action::Isolate => lasting(FaultKind::Isolate { node }),
-            Action::IsolatePair => {
-                lasting(FaultKind::Partition { groups: vec![vec![node, peer], others[1..].to_vec()] })
-            }
-            Action::Clog => lasting(FaultKind::Clog { node }),
-            Action::ResumeOutdated => {
-                let pause = duration.max(Length::Election.duration(rng) + Duration::from_secs(1));
-                vec![
-                    (FaultKind::Pause { node }, pause),
-                    (FaultKind::Clog { node }, pause + Length::Ticks.duration(rng)),
-                ]
-            }
-            Action::CutLink => vec![
-                (FaultKind::PeerBlock { from: node, to: peer }, duration),
-                (FaultKind::PeerBlock { from: peer, to: node }, duration),
-            ],
-            Action::BlockOutbound => lasting(FaultKind::PeerBlock { from: node, to: peer }),
-            Action::BlockInbound => lasting(FaultKind::PeerBlock { from: peer, to: node }),
-            Action::ResetLink => vec![(FaultKind::PeerReset { a: node, b: peer }, Duration::ZERO)],
-            Action::DelayLink => {
-                let (from, to) = *rng.pick(&[(node, peer), (peer, node)]);
-                lasting(FaultKind::PeerLatency { from, to, extra_ms: log_uniform(10, 1_000, rng) })
-            }
-            Action::FallBehind => {
+            Self::Snapshot => vec![(buggify(BuggifyPoint::EarlySnapshot, Some(node)), SNAPSHOT_WINDOW)],
+            Self::FallBehind => {
                 let kinds =
                     [FaultKind::Kill { node }, FaultKind::PowerLoss { node }, FaultKind::Isolate { node }];
                 let away = rng.pick(&kinds).clone();
@@ -232,46 +170,29 @@ impl Action {
                 let compaction = buggify(BuggifyPoint::EarlyCompaction, None);
                 [(away.clone(), duration), (compaction, duration)].into_iter().chain(resets).collect()
             }
-            Action::TransferLeadership => {
+            Self::TransferLeadership => {
                 let kind = buggify(BuggifyPoint::EarlyLeadershipTransfer, Some(node));
                 vec![(kind, duration.clamp(Duration::from_millis(200), Duration::from_secs(2)))]
             }
-            Action::Backpressure => {
+            Self::Backpressure => {
                 let kind = buggify(BuggifyPoint::RefuseProposal, Some(node));
                 vec![(kind, duration.min(Duration::from_secs(1)))]
             }
-            Action::ResetClient => vec![(FaultKind::Reset { client }, Duration::ZERO)],
-            Action::TakeOverClient => vec![
+            Self::ResetClient => vec![(FaultKind::Reset { client }, Duration::ZERO)],
+            Self::TakeOverClient => vec![
                 (FaultKind::HalfOpen { client }, Duration::ZERO),
                 (FaultKind::ClientCrash { client }, Duration::ZERO),
             ],
-            Action::CrashClient => lasting(FaultKind::ClientCrash { client }),
-            Action::StallClient => {
+            Self::CrashClient => vec![(FaultKind::ClientCrash { client }, duration)],
+            Self::StallClient => {
                 let direction = *rng.pick(&[Direction::ToBroker, Direction::ToClient, Direction::Both]);
-                lasting(FaultKind::Stall { client, direction })
+                vec![(FaultKind::Stall { client, direction }, duration)]
             }
         }
     }
 }
 
-/// How long a forced snapshot stays enabled: long enough for a busy node to finish one event loop iteration.
-pub(super) const SNAPSHOT_WINDOW: Duration = Duration::from_millis(30);
-
-/// Cuts the power of all given nodes at once, and restarts them at different times. The restart order
-/// determines whose disks form the next majority.
-fn power_loss(node: NodeId, others: &[NodeId], duration: Duration, rng: &mut Rng) -> Vec<Timed> {
-    let nodes = [node].into_iter().chain(others.iter().copied());
-    let late = Duration::from_millis(*rng.pick(&[0, 2_500]));
-    let mut outage = |index: usize| {
-        let is_late = rng.chance(if index == 0 { 2 } else { 1 }, 4);
-        duration.min(Duration::from_secs(2)) * rng.between(1, 8) as u32 / 8
-            + if is_late { late } else { Duration::ZERO }
-    };
-    nodes.enumerate().map(|(index, node)| (FaultKind::PowerLoss { node }, outage(index))).collect()
-}
-
-/// A number from `min` to `max`. Each power of two is about equally likely.
-pub(super) fn log_uniform(min: u64, max: u64, rng: &mut Rng) -> u64 {
-    let low = min << rng.below(u64::from((max / min).ilog2()).max(1));
-    rng.between(low, if 4 * low > max { max } else { 2 * low })
+/// Whether the nodes replicate their logs to each other.
+pub(super) fn has_raft_peers(scenario: &Scenario) -> bool {
+    scenario.has_leaders() && scenario.nodes_have_links()
 }

@@ -1,12 +1,13 @@
 //! Makes the cluster depend on recovered state. A replica that has restored wrong state does no visible harm
 //! while it only follows, so it must restart again, lead, or be needed for a majority.
 
-use super::action::{Length, SNAPSHOT_WINDOW, Targets};
+use super::action::{SNAPSHOT_WINDOW, Targets};
 use super::site::Site;
 use crate::scenario::{Architecture, BuggifyPoint, FaultKind, Scenario};
 use broker_core::internal::markers::Marker;
 use broker_core::time::Duration;
 use sans_io_sim::Rng;
+use sans_io_sim::nemesis::{Length, Limits};
 
 /// A fault, with the delay before its start and its duration.
 pub(super) type Planned = (Duration, FaultKind, Duration);
@@ -25,29 +26,29 @@ pub(super) fn weight_percent(site: Site) -> u64 {
 }
 
 /// Plans faults that make the cluster depend on the state that the target node has just recovered.
-pub(super) fn plan(scenario: &Scenario, targets: &Targets, rng: &mut Rng) -> Vec<Planned> {
+pub(super) fn plan(scenario: &Scenario, targets: &Targets, limits: &Limits, rng: &mut Rng) -> Vec<Planned> {
     // Usually long enough for the node to catch up.
-    let delay = if rng.chance(1, 4) { Length::RoundTrips } else { Length::Ticks }.duration(rng);
+    let delay = limits.duration(if rng.chance(1, 4) { Length::Short } else { Length::Medium }, rng);
     match scenario.architecture {
         Architecture::Ownership { replicas, .. } if !targets.others.is_empty() => match rng.below(8) {
-            0 => restart(targets, delay, rng),
+            0 => restart(targets, delay, limits, rng),
             1..4 => {
-                let mut plan = restart(targets, delay, rng);
+                let mut plan = restart(targets, delay, limits, rng);
                 let restarted = plan.last().map_or(delay, |(delay, _, outage)| *delay + *outage);
-                plan.extend(lead(targets, restarted + Length::Ticks.duration(rng), rng));
+                plan.extend(lead(targets, restarted + limits.duration(Length::Medium, rng), limits, rng));
                 plan
             }
-            4..7 => lead(targets, delay, rng),
-            _ => bare_majority(targets, replicas.into(), delay, rng),
+            4..7 => lead(targets, delay, limits, rng),
+            _ => bare_majority(targets, replicas.into(), delay, limits, rng),
         },
-        _ => restart(targets, delay, rng),
+        _ => restart(targets, delay, limits, rng),
     }
 }
 
 /// Restarts the node, in a third of the cases from a snapshot of the recovered state.
-fn restart(&Targets { node, .. }: &Targets, delay: Duration, rng: &mut Rng) -> Vec<Planned> {
+fn restart(&Targets { node, .. }: &Targets, delay: Duration, limits: &Limits, rng: &mut Rng) -> Vec<Planned> {
     let crash = rng.pick(&[FaultKind::Kill { node }, FaultKind::PowerLoss { node }]).clone();
-    let outage = Length::Ticks.duration(rng) / 2;
+    let outage = limits.duration(Length::Medium, rng) / 2;
     if rng.chance(2, 3) {
         return vec![(delay, crash, outage)];
     }
@@ -60,17 +61,23 @@ fn restart(&Targets { node, .. }: &Targets, delay: Duration, rng: &mut Rng) -> V
 
 /// Makes all other nodes keep transferring their Raft leaderships, so that the target node becomes the
 /// leader.
-fn lead(targets: &Targets, delay: Duration, rng: &mut Rng) -> Vec<Planned> {
-    let duration = Length::Election.duration(rng);
+fn lead(targets: &Targets, delay: Duration, limits: &Limits, rng: &mut Rng) -> Vec<Planned> {
+    let duration = limits.duration(Length::Long, rng);
     let point = BuggifyPoint::EarlyLeadershipTransfer;
     let transfer = |node| (delay, FaultKind::Buggify { point, node: Some(node), one_in: 1 }, duration);
     targets.others.iter().copied().map(transfer).collect()
 }
 
 /// Kills as many other nodes as a Raft group tolerates, so that the quorum needs the target node.
-fn bare_majority(targets: &Targets, replicas: usize, delay: Duration, rng: &mut Rng) -> Vec<Planned> {
+fn bare_majority(
+    targets: &Targets,
+    replicas: usize,
+    delay: Duration,
+    limits: &Limits,
+    rng: &mut Rng,
+) -> Vec<Planned> {
     let tolerated = (replicas.min(targets.others.len() + 1).saturating_sub(1) / 2).max(1);
-    let duration = Length::Election.duration(rng);
+    let duration = limits.duration(Length::Long, rng);
     targets.others[..tolerated]
         .iter()
         .map(|node| (delay, FaultKind::Kill { node: *node }, duration))

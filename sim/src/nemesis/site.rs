@@ -1,18 +1,16 @@
-//! The kinds of event (`Site`) at which the nemesis injects faults, and each kind's share of the faults.
+//! The kinds of event at which the nemesis injects faults into a broker.
 
 use crate::history::ClientNo;
-use broker_core::ids::NodeId;
 use broker_core::internal::markers::Marker;
-use broker_core::time::{Duration, Instant};
-use std::collections::BTreeMap;
+use sans_io_sim::Node;
+use sans_io_sim::fault::PointKind;
+use sans_io_sim::nemesis::{self, Hazard};
 
-/// The capacity of the token bucket that limits the faults at each kind of event. It refills in
-/// [`REFILL_TIME`].
-pub(super) const CREDIT_MAX: u64 = 1 << 20;
-const REFILL_TIME: Duration = Duration::from_secs(8);
+/// The first bytes of PUBACK, PUBREC, PUBREL, PUBCOMP and SUBACK, without their flags.
+const ACKNOWLEDGEMENTS: [u8; 5] = [0x40, 0x50, 0x60, 0x70, 0x90];
 
 /// A kind of event at which the nemesis can inject a fault.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Site {
     Marker(Marker),
     /// A node has sent a frame of this [`frame_kind`].
@@ -34,19 +32,48 @@ pub(crate) enum Site {
     Restarted,
 }
 
+impl Site {
+    /// The engine's kind of point, and a number that is unique to the site.
+    pub(super) fn to_engine(self) -> (PointKind, nemesis::Site) {
+        let (kind, variant) = match self {
+            Site::Marker(marker) => (PointKind::Marker, marker as u64),
+            Site::FrameSent(frame) => (PointKind::Send, frame.into()),
+            Site::FrameReceived(frame) => (PointKind::Receive, frame.into()),
+            Site::LinkUp => (PointKind::Receive, 1 << 16),
+            Site::LinkDown => (PointKind::Receive, 2 << 16),
+            Site::PacketSent(packet) => (PointKind::Answer, packet.into()),
+            Site::PacketReceived(packet) => (PointKind::Request, packet.into()),
+            Site::ConnectionClosed => (PointKind::Request, 1 << 16),
+            Site::Written => (PointKind::DiskWrite, 0),
+            Site::Synced => (PointKind::DiskSync, 0),
+            Site::Restarted => (PointKind::Start, 0),
+        };
+        (kind, (kind as u64) << 32 | variant)
+    }
+
+    pub(super) fn hazard(self, has_unsynced_writes: bool) -> Option<Hazard> {
+        let acknowledges = match self {
+            Site::Marker(Marker::ConfigurationProposed) => return Some(Hazard::QuorumChange),
+            Site::PacketSent(kind) => ACKNOWLEDGEMENTS.contains(&kind),
+            site => site == Site::Marker(Marker::VoteGranted),
+        };
+        (acknowledges && has_unsynced_writes).then_some(Hazard::Acknowledgement)
+    }
+}
+
 /// One event at which the nemesis can inject a fault: its kind, and where it occurred.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Point {
     pub(crate) site: Site,
-    pub(crate) node: NodeId,
+    pub(crate) node: Node,
     /// The remote node, if the event concerns a peer frame or link.
-    pub(crate) peer: Option<NodeId>,
+    pub(crate) peer: Option<Node>,
     /// The client, if the event concerns an MQTT packet or a client connection.
     pub(crate) client: Option<ClientNo>,
 }
 
 impl Point {
-    pub(crate) fn new(site: Site, node: NodeId) -> Self {
+    pub(crate) fn new(site: Site, node: Node) -> Self {
         Point { site, node, peer: None, client: None }
     }
 }
@@ -74,62 +101,9 @@ pub(crate) fn packet_kind(bytes: &[u8]) -> u8 {
     }
 }
 
-/// Gives all sites (kinds of event) about the same share of the faults, however often they occur.
-///
-/// Each site has a token bucket. Each occurrence spends half of the tokens, which set its chance of a fault.
-/// Thousands of heartbeats thus together attract about as many faults as a few elections.
-#[derive(Debug, Default)]
-pub(super) struct Shares(BTreeMap<Site, Bucket>);
-
-#[derive(Debug)]
-struct Bucket {
-    credit: u64,
-    refilled_at: Instant,
-    occurrences: u64,
-}
-
-/// The result of [`Shares::spend`].
-pub(super) struct Spent {
-    /// The tokens that this event has taken from the bucket of its kind. More tokens make a fault more
-    /// likely.
-    pub(super) credit: u64,
-    /// The number of events of this kind so far, including this event.
-    pub(super) occurrences: u64,
-}
-
-impl Shares {
-    /// Counts an event of the kind `site`, and takes half of the tokens in that kind's bucket.
-    pub(super) fn spend(&mut self, site: Site, now: Instant) -> Spent {
-        let bucket =
-            self.0.entry(site).or_insert(Bucket { credit: CREDIT_MAX, refilled_at: now, occurrences: 0 });
-        let elapsed = now.saturating_since(bucket.refilled_at).min(REFILL_TIME);
-        let refill = elapsed.as_micros() as u64 * CREDIT_MAX / REFILL_TIME.as_micros() as u64;
-        let credit = (bucket.credit + refill).min(CREDIT_MAX);
-        *bucket =
-            Bucket { credit: credit - credit / 2, refilled_at: now, occurrences: bucket.occurrences + 1 };
-        Spent { credit: credit / 2, occurrences: bucket.occurrences }
-    }
-
-    /// The number of distinct kinds of event seen so far.
-    pub(super) fn sites(&self) -> u64 {
-        self.0.len() as u64
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use super::{Instant, Shares, Site, frame_kind, packet_kind};
-
-    #[test]
-    fn a_site_gets_a_similar_share_however_often_it_occurs() {
-        let share = |period_ms: usize| {
-            let mut shares = Shares::default();
-            let times = (0..8_000).step_by(period_ms).map(Instant::from_millis);
-            times.map(|now| shares.spend(Site::Written, now).credit).sum::<u64>()
-        };
-        let (once, thousands) = (share(8_000), share(1));
-        assert!(once < thousands && thousands <= 4 * once, "{once} and {thousands}");
-    }
+    use super::{frame_kind, packet_kind};
 
     #[test]
     fn kinds_ignore_the_data_of_frames_and_packets() {

@@ -7,7 +7,7 @@ use crate::nemesis::{Point, Site, frame_kind, packet_kind};
 use crate::node::Process;
 use crate::scenario::Fault;
 use crate::time;
-use crate::world_config::engine_fault;
+use crate::world_config::{engine_fault, engine_node};
 use broker_core::ids::{ConnId, NodeId};
 use broker_core::{Input, Output};
 use sans_io_sim::Node;
@@ -24,16 +24,16 @@ enum Remote {
 
 impl BrokerSystem<'_> {
     pub(super) fn observe_start(&mut self, world: &mut World<Self>, node: Node) {
-        let id = self.id(node);
-        if let Some(site) = self.nemesis.as_mut().and_then(|nemesis| nemesis.on_started(id)) {
+        let Some(nemesis) = &mut self.nemesis else { return };
+        let restarted = nemesis.on_started(node);
+        for site in self.hooks.take_latest().into_iter().map(Site::Marker).chain(restarted) {
             self.reach(world, node, site, Remote::None);
         }
     }
 
     pub(super) fn observe_stop(&mut self, node: Node) {
-        let id = self.id(node);
         if let Some(nemesis) = &mut self.nemesis {
-            nemesis.on_disk_state(id, false);
+            nemesis.on_disk_state(node, false);
         }
     }
 
@@ -63,10 +63,9 @@ impl BrokerSystem<'_> {
     /// Reports to the nemesis the coverage markers, disk writes and outputs that a process produced for one
     /// event.
     pub(super) fn observe_step(&mut self, world: &mut World<Self>, node: Node, outputs: &[Output]) {
-        let id = self.id(node);
         let Some(nemesis) = &mut self.nemesis else { return };
         let is_unsynced = self.processes[node.0].as_deref().is_some_and(Process::has_unsynced_writes);
-        let disk = nemesis.on_disk_state(id, is_unsynced);
+        let disk = nemesis.on_disk_state(node, is_unsynced);
         // A fault at a coverage marker usually targets the first peer to which the node sends a frame in this
         // step.
         let peer = outputs.iter().find_map(|output| match output {
@@ -89,11 +88,11 @@ impl BrokerSystem<'_> {
     }
 
     fn reach(&mut self, world: &mut World<Self>, node: Node, site: Site, remote: Remote) {
-        let mut point = Point::new(site, self.id(node));
+        let mut point = Point::new(site, node);
         let Some(nemesis) = &mut self.nemesis else { return };
         match remote {
             Remote::None => {}
-            Remote::Peer(peer) => point.peer = Some(peer),
+            Remote::Peer(peer) => point.peer = Some(engine_node(self.scenario, peer)),
             Remote::Client(conn) => point.client = nemesis.clients.get(&conn).copied(),
         }
         for Fault { id, from, until, kind } in

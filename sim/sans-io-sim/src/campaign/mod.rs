@@ -4,7 +4,6 @@ mod case;
 mod checks;
 mod drawing;
 mod failure;
-mod fault_class;
 mod generate;
 mod guided;
 mod inspect;
@@ -15,8 +14,8 @@ mod summary;
 #[cfg(test)]
 mod tests;
 
+pub use crate::fault_class::FaultClass;
 pub use failure::Failure;
-pub use fault_class::FaultClass;
 pub use inspect::{ClusterState, NodeState, Transition, Why};
 pub use runs::Strategy;
 pub use summary::Summary;

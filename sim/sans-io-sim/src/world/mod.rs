@@ -91,5 +91,5 @@ pub use engine::{Ending, World};
 pub use external::Due;
 pub use history::{Entry, History, HistoryEvent, StopReason};
 pub use system::{ClientEvent, Exit, FaultPhase, ServerEvent, System};
+pub(crate) use triggers::Injector;
 pub use triggers::Probe;
-pub(crate) use triggers::{Injection, Injector};

@@ -3,6 +3,7 @@
 use crate::disk::{Disk, Operation};
 use crate::fault::{Fault, FaultId, Label, Point, PointKind, PointTrigger, ScheduledFault, Trigger};
 use crate::host::Node;
+use crate::nemesis::Injection;
 use crate::time::{Duration, Instant};
 use std::cell::RefCell;
 use std::fmt;
@@ -33,17 +34,6 @@ struct Triggers {
 pub(crate) trait Injector {
     /// Returns the faults to inject now that the run has reached the injection `point`.
     fn at_point(&mut self, at: Instant, point: &Point) -> Vec<Injection>;
-}
-
-/// A fault that an [`Injector`] has chosen.
-#[derive(Clone, Debug)]
-pub(crate) struct Injection {
-    /// The time from reaching the injection point to the start of the fault.
-    pub(crate) delay: Duration,
-    pub(crate) duration: Duration,
-    /// See [`ScheduledFault::exclusive`].
-    pub(crate) exclusive: bool,
-    pub(crate) fault: Fault,
 }
 
 /// An injector, with the faults that it has added to the schedule.

@@ -1,22 +1,20 @@
 //! The corpus of coverage-guided search: how often runs reach each fault injection site, and which run
 //! reached each coverage feature.
 
-use super::observer::{Log, Position, Visit};
-use super::site::{Site, combine, hash_text};
+use super::observer::{Log, Position};
+use super::site::{combine, hash_text};
 use super::workload::{self, RequestSlot};
 use crate::disk::DataLoss;
-use crate::fault::{Label, PointKind};
+use crate::fault::Label;
 use crate::host::Node;
 use crate::machine::{Event, History, Machine, When};
+use crate::nemesis::{Frequencies, Injection, Shares};
 use crate::rng::Rng;
 use crate::time::{Duration, Instant};
-use crate::world::Injection;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
-/// An injection site that few runs reach gets up to this many times as many faults as a common site.
-const RARITY_MAX: u64 = 4;
 /// A coverage feature first reached after this percentage of a run is ignored: too little is left to mutate.
 const PROGRESS_PERCENT_MAX: u64 = 90;
 const TOURNAMENT_SIZE: usize = 6;
@@ -61,13 +59,13 @@ struct Parent {
 /// The coverage that one run reached, with the inputs that are needed to mutate that run.
 pub(crate) struct Coverage {
     run: Parent,
-    sites: BTreeMap<Site, (PointKind, u64)>,
+    sites: Shares,
     features: BTreeMap<u64, Position>,
 }
 
 impl Coverage {
-    pub(super) fn new<M: Machine>(input: Input, log: Log, history: &History<M>) -> Self {
-        let Log { injections, sites, mut features, starts } = log;
+    pub(super) fn new<M: Machine>(input: Input, (log, sites): (Log, Shares), history: &History<M>) -> Self {
+        let Log { injections, mut features, starts } = log;
         let mut sent = Vec::new();
         for record in &history.records {
             match &record.what {
@@ -141,37 +139,6 @@ impl Branch {
     }
 }
 
-/// How often the runs so far have reached each injection site.
-#[derive(Clone, Default)]
-pub(super) struct Frequencies {
-    runs: u64,
-    /// For each kind of injection point (send, sync, ...), the number of distinct injection sites that a run
-    /// reached, summed over all runs.
-    distinct: BTreeMap<PointKind, u64>,
-    /// For each fault injection site, the number of runs that reached it and its total number of hits.
-    sites: BTreeMap<Site, (u64, u64)>,
-}
-
-impl Frequencies {
-    pub(super) const ONE: u64 = 1 << 24;
-
-    /// The mean number of distinct fault injection sites of `kinds` in a run. A guess before the first run.
-    pub(super) fn sites_per_run(&self, kinds: &[PointKind]) -> u64 {
-        let distinct: u64 = kinds.iter().filter_map(|kind| self.distinct.get(kind)).sum();
-        if self.runs == 0 { 3 * kinds.len() as u64 } else { distinct.div_ceil(self.runs) }
-    }
-
-    /// The probability weight of injecting a fault at one hit of an injection site, scaled by
-    /// [`Frequencies::ONE`]. Each site's weight is divided among its hits, so a rare event gets as many
-    /// faults as a frequent one such as a heartbeat.
-    pub(super) fn share(&self, Visit { site, count, .. }: Visit, sites_per_run: u64) -> u64 {
-        let (runs, occurrences) = self.sites.get(&site).copied().unwrap_or_default();
-        let expected = (occurrences / runs.max(1)).max(count / 2).max(1);
-        let rarity = (self.runs / runs.max(1)).clamp(1, RARITY_MAX);
-        Frequencies::ONE * rarity / (sites_per_run.max(1) * expected)
-    }
-}
-
 /// The coverage of earlier runs, from which guided search picks runs to mutate. It is reset periodically.
 #[derive(Default)]
 pub(crate) struct Corpus {
@@ -192,13 +159,7 @@ struct Feature {
 
 impl Corpus {
     pub(crate) fn add(&mut self, coverage: Coverage) {
-        let frequencies = Arc::make_mut(&mut self.frequencies);
-        frequencies.runs += 1;
-        for (site, (kind, count)) in coverage.sites {
-            *frequencies.distinct.entry(kind).or_default() += 1;
-            let (runs, occurrences) = frequencies.sites.entry(site).or_default();
-            (*runs, *occurrences) = (*runs + 1, *occurrences + count);
-        }
+        Arc::make_mut(&mut self.frequencies).add(&coverage.sites);
         let parent = Arc::new(coverage.run);
         for (feature, position) in coverage.features {
             let progress = Branch::progress(&parent, position);

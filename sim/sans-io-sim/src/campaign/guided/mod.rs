@@ -1,14 +1,12 @@
 //! Guided search. `SEARCH.md` describes the design and its measurements.
 //!
-//! A nemesis observes the injection points of a run, and injects faults as its random policy directs.
+//! The [nemesis](crate::nemesis) observes the injection points of a run, and injects faults.
 //! The engine records each injection as a triggered fault, so the resulting plan replays without the
 //! nemesis. A mutation repeats a run of the corpus up to a rare feature, and continues with a new policy.
 
-mod action;
 mod corpus;
-mod nemesis;
+mod injector;
 mod observer;
-mod policy;
 mod site;
 mod workload;
 
@@ -18,9 +16,8 @@ use super::Campaign;
 use crate::machine::{self, Machine, Outcome, Plan};
 use crate::rng::Rng;
 use crate::search::Schedule;
-use action::Limits;
 use corpus::Input;
-use nemesis::Nemesis;
+use injector::GuidedInjector;
 use std::cell::RefCell;
 use std::rc::Rc;
 
@@ -63,18 +60,11 @@ impl<M: Machine> Campaign<M> {
             ),
         };
         let mut plan = self.plan_of(&input);
-        let limits = Limits {
-            nodes: self.setup.nodes,
-            classes: self.fault_classes.clone(),
-            domains: self.failure_domains.clone(),
-            in_first_start: self.faults_in_first_start,
-            period: self.fault_period,
-            heal_at: plan.heal_at,
-        };
-        let nemesis = Rc::new(RefCell::new(Nemesis::new(limits, corpus.frequencies(), branch.as_ref(), rng)));
-        let (outcome, injected) = machine::run_with_injector(&self.setup, &plan, nemesis.clone());
+        let injector = GuidedInjector::new(self, plan.heal_at, corpus, branch.as_ref(), rng);
+        let injector = Rc::new(RefCell::new(injector));
+        let (outcome, injected) = machine::run_with_injector(&self.setup, &plan, injector.clone());
         plan.faults.extend(injected);
-        let coverage = Coverage::new(input, nemesis.borrow_mut().take_log(), &outcome.history);
+        let coverage = Coverage::new(input, injector.borrow_mut().take_log(), &outcome.history);
         Explored { plan, outcome, coverage: Some(coverage) }
     }
 

@@ -1,11 +1,11 @@
 //! Records the fault injection sites and the coverage features that a run reaches.
 
-use super::site::{NodeView, Site, combine};
+use super::site::{NodeView, combine};
 use crate::fault::{Point, PointKind};
 use crate::host::Node;
+use crate::nemesis::{Injection, Site};
 use crate::rng::mix;
 use crate::time::Instant;
-use crate::world::Injection;
 use std::collections::BTreeMap;
 
 /// A position in a run: the number of injection points before it, and its time.
@@ -15,22 +15,11 @@ pub(super) struct Position {
     pub(super) at: Instant,
 }
 
-/// One occurrence of an injection site in a run.
-#[derive(Clone, Copy)]
-pub(super) struct Visit {
-    pub(super) position: Position,
-    pub(super) site: Site,
-    /// How often this run has reached the injection site, including this time.
-    pub(super) count: u64,
-}
-
 /// The coverage that a run reached, and the faults that were injected into it.
 #[derive(Default)]
 pub(super) struct Log {
     /// The injected faults, each with the sequence number of the injection point that triggered it.
     pub(super) injections: Vec<(u64, Injection)>,
-    /// For each fault injection site, its kind of event (send, sync, ...) and how often the run reached it.
-    pub(super) sites: BTreeMap<Site, (PointKind, u64)>,
     /// The position in the run at which each coverage feature was first reached.
     pub(super) features: BTreeMap<u64, Position>,
     /// The node and the position in the run of each process start.
@@ -52,20 +41,16 @@ impl Observer {
         &self.nodes[node.0]
     }
 
-    /// Records the coverage of an injection point. Returns `None` for the start or end of a fault, which is
-    /// not an event of the system under test.
+    /// Records the coverage of an injection point, and returns its sequence number and its site. Returns
+    /// `None` for the start or end of a fault, which is not an event of the system under test.
     ///
     /// The point yields two coverage features: its injection site, and its kind and label combined with the
     /// role and up/down status of all nodes. Renumbering the nodes does not change a feature.
-    pub(super) fn observe(&mut self, at: Instant, point: &Point) -> Option<Visit> {
+    pub(super) fn observe(&mut self, at: Instant, point: &Point) -> Option<(u64, Site)> {
         let position = Position { index: self.next_index, at };
         self.next_index += 1;
         let site = self.nodes[point.node.0].observe(point)?;
-        let (_, count) = self.log.sites.entry(site).or_insert((point.kind, 0));
-        *count += 1;
-        if *count == 1 {
-            self.log.features.insert(site, position);
-        }
+        self.log.features.entry(site).or_insert(position);
         let own = &self.nodes[point.node.0];
         let cluster = self.nodes.iter().map(|node| mix(node.status())).fold(0, u64::wrapping_add);
         self.log
@@ -75,6 +60,6 @@ impl Observer {
         if point.kind == PointKind::Start {
             self.log.starts.push((point.node, position));
         }
-        Some(Visit { position, site, count: *count })
+        Some((position.index, site))
     }
 }

@@ -1,13 +1,13 @@
 //! Groups the events at which a fault can be injected into *sites*. A site approximates a location in the
 //! code of the system under test.
+//!
+//! A site hashes an injection point's kind and label, the previous point on the same node, and whether the
+//! node has unsynced changes. The previous point distinguishes, for example, a reply that follows a sync from
+//! a reply to a heartbeat.
 
 use crate::fault::{Label, Point, PointKind};
+use crate::nemesis::Site;
 use crate::rng::mix;
-
-/// Identifies an injection site. It hashes an injection point's kind and label, the previous point on the
-/// same node, and whether the node has unsynced changes. The previous point distinguishes, for example, a
-/// reply that follows a sync from a reply to a heartbeat.
-pub(super) type Site = u64;
 
 pub(super) fn combine(a: u64, b: u64) -> u64 {
     mix(a.rotate_left(23) ^ b)

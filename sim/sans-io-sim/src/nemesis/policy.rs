@@ -1,15 +1,19 @@
 //! The random parameters of one run's nemesis. Each run uses only a few fault actions and a few kinds of
 //! injection point (swarm testing), because an even mix of everything rarely reaches an extreme state.
 
-use super::action::{Action, Length, Limits, log_uniform, pick_weighted};
-use super::corpus::Frequencies;
-use crate::campaign::FaultClass;
+use super::action::{Action, Length, Limits};
+use super::draw::{log_uniform, pick_weighted};
+use super::shares::Frequencies;
 use crate::fault::PointKind::{
     self, Answer, DiskRename, DiskSync, DiskWrite, Marker, Receive, Request, Role, Send, Start, Stop,
 };
+use crate::fault_class::FaultClass;
 use crate::rng::Rng;
 
-pub(super) const ALL_KINDS: &[PointKind] =
+/// [`Policy::hazard_rate`] is divided among at most this many sites.
+const HAZARD_SITES_MAX: u64 = 40;
+
+const ALL_KINDS: &[PointKind] =
     &[Send, Receive, Request, Answer, DiskWrite, DiskSync, DiskRename, Start, Stop, Role, Marker];
 
 /// The faults that can move from node to node, with their relative frequencies. Each stalls a node or a link
@@ -36,12 +40,17 @@ pub(super) struct Policy {
     pub(super) waits_for_answer: bool,
     /// The expected number of injected faults per run, not counting follow-ups to earlier faults.
     pub(super) rate: u64,
-    /// The expected number of extra crashes per run that are injected between a write and its sync.
-    pub(super) sync_crash_rate: u64,
+    /// The rate of extra crashes at a sync, or at an acknowledgement while writes are unsynced.
+    pub(super) hazard_rate: u64,
+    /// The number of sites among which `hazard_rate` is divided.
+    pub(super) hazard_sites: u64,
     /// The number of fault injections that this run may still make.
     pub(super) budget: u64,
     /// While this many injected faults are active, only follow-ups to earlier faults are injected.
     pub(super) overlap_max: usize,
+    /// If set, only outages count as active faults, and this is their limit. A follow-up may exceed it by
+    /// one.
+    pub(super) outages_max: Option<usize>,
     /// The probability that another injection follows soon after an injection.
     pub(super) chain_percent: u64,
     /// The usual timing and target of a follow-up injection (see `chain_percent`).
@@ -73,6 +82,7 @@ pub(super) struct ChainStyle {
 }
 
 impl Policy {
+    /// A policy for one of many short runs.
     pub(super) fn draw(limits: &Limits, frequencies: &Frequencies, rng: &mut Rng) -> Self {
         let rolling: Vec<_> =
             ROLLING_ACTIONS.into_iter().filter(|(action, _)| limits.allows(*action)).collect();
@@ -92,6 +102,7 @@ impl Policy {
             sites,
             is_rolling: true,
             rate: 8,
+            hazard_sites: 1,
             budget: 32,
             overlap_max: 1,
             chain_percent: 100,
@@ -103,7 +114,7 @@ impl Policy {
 
     /// A policy with several fault actions, which may overlap.
     fn mixed(limits: &Limits, frequencies: &Frequencies, rng: &mut Rng) -> Self {
-        let mut allowed = limits.actions();
+        let mut allowed = limits.actions.clone();
         // Half of the runs have either no network faults, or only network faults.
         let has_both =
             [true, false].map(|kind| allowed.iter().any(|(action, _)| action.delays_messages() == kind));
@@ -111,12 +122,7 @@ impl Policy {
             (limits.nodes > 1 && has_both == [true; 2] && rng.chance(1, 2)).then(|| rng.chance(1, 2));
         allowed.retain(|(action, _)| network_only.is_none_or(|only| action.delays_messages() == only));
         let with_disk = network_only != Some(true);
-        let count = if allowed.is_empty() { 0 } else { log_uniform(2, 8, rng) };
-        let actions = (0..count).map(|_| {
-            let action = pick_weighted(&allowed, rng);
-            (action, Length::draw(action, rng))
-        });
-        let actions = actions.collect();
+        let actions = draw_actions(&allowed, limits, rng);
         let (kinds, sites) = draw_kinds(with_disk, frequencies, rng);
         Policy {
             actions,
@@ -125,9 +131,11 @@ impl Policy {
             is_rolling: false,
             waits_for_answer: rng.chance(1, 2),
             rate: log_uniform(2, 16, rng),
-            sync_crash_rate: if with_disk { *rng.pick(&[0, 16]) } else { 0 },
+            hazard_rate: if with_disk { *rng.pick(&[0, 16]) } else { 0 },
+            hazard_sites: frequencies.sites_per_run(ALL_KINDS).clamp(1, HAZARD_SITES_MAX),
             budget: log_uniform(8, 32, rng),
             overlap_max: 1 + rng.index(3),
+            outages_max: None,
             chain_percent: *rng.pick(&[25, 50, 90]),
             chain_style: ChainStyle::draw(sites, rng),
             repeat_percent: *rng.pick(&[0, 50]),
@@ -139,10 +147,30 @@ impl Policy {
         }
     }
 
+    /// A policy for a long run, which must make progress between its faults.
+    pub(super) fn sparse(limits: &Limits, rng: &mut Rng) -> Self {
+        Policy {
+            actions: draw_actions(&limits.actions, limits, rng),
+            kinds: ALL_KINDS,
+            sites: 30,
+            waits_for_answer: rng.chance(15, 16),
+            rate: log_uniform(1, 8, rng),
+            hazard_rate: *rng.pick(&[0, 0, 0, 12, 24]),
+            hazard_sites: HAZARD_SITES_MAX,
+            budget: log_uniform(6, 24, rng),
+            overlap_max: usize::MAX,
+            outages_max: Some(*rng.pick(&[1, 1, 2])),
+            chain_percent: *rng.pick(&[0, 35, 70]),
+            chain_style: ChainStyle::draw(60, rng),
+            pair_percent: *rng.pick(&[0, 40]),
+            ..Policy::default()
+        }
+    }
+
     /// One of the enabled actions, with a duration.
-    pub(super) fn action(&self, rng: &mut Rng) -> (Action, Length) {
+    pub(super) fn action(&self, limits: &Limits, rng: &mut Rng) -> (Action, Length) {
         let (action, usual) = *rng.pick(&self.actions);
-        (action, if self.is_rolling || rng.chance(3, 5) { usual } else { Length::draw(action, rng) })
+        (action, if self.is_rolling || rng.chance(3, 5) { usual } else { limits.length(action, rng) })
     }
 
     /// Draws the timing and target of the next follow-up injection.
@@ -157,6 +185,16 @@ impl ChainStyle {
         let same_node = rng.chance(if after_end { 3 } else { 1 }, 5);
         ChainStyle { after_end, same_node, window: (sites / *rng.pick(&[2, 6])).max(5) }
     }
+}
+
+/// Draws two to eight of the `allowed` actions, each with its usual duration.
+fn draw_actions(allowed: &[(Action, u64)], limits: &Limits, rng: &mut Rng) -> Vec<(Action, Length)> {
+    let count = if allowed.is_empty() { 0 } else { log_uniform(2, 8, rng) };
+    let draw = |_| {
+        let action = pick_weighted(allowed, rng);
+        (action, limits.length(action, rng))
+    };
+    (0..count).map(draw).collect()
 }
 
 /// Draws the kinds of event (sends, syncs, ...) at which a run injects faults. Also returns the expected

@@ -59,11 +59,11 @@ impl FaultClass {
         [FaultClass::Partitions, FaultClass::LostLinks, FaultClass::SlowLinks];
 
     /// Whether the class needs at least two nodes.
-    pub(super) const fn needs_peers(self) -> bool {
+    pub(crate) const fn needs_peers(self) -> bool {
         matches!(self, FaultClass::Partitions | FaultClass::LostLinks | FaultClass::SlowLinks)
     }
 
-    pub(super) fn draw(self, rng: &mut Rng, nodes: usize) -> Fault {
+    pub(crate) fn draw(self, rng: &mut Rng, nodes: usize) -> Fault {
         let node = Node(rng.index(nodes));
         let other = Node((node.0 + 1 + rng.index(nodes.max(2) - 1)) % nodes);
         let which = rng.below(4);
