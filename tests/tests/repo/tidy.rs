@@ -61,8 +61,8 @@ const LAYERS: [&[&str]; 13] = [
     &["admin", "probe", "replication"],
     &["raft"],
     &["gateway"],
-    &["architecture", "backup"],
-    &["bridge"],
+    &["architecture"],
+    &["backup", "bridge"],
     &["broker"],
 ];
 

@@ -2,6 +2,7 @@
 
 use super::Shards;
 use crate::admin::Settings;
+use crate::architecture::ownership::inspect::{apply_meta_entry, restore_meta};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{Index, NodeId, ShardId, Term};
 use crate::base::time::{ClockOffset, Instant, WallTime};
@@ -13,6 +14,7 @@ use crate::replication::replica::{EntryKind, Replica};
 use crate::shard::ShardState;
 use crate::wal::Recovered;
 use crate::wal::salvage::Salvaged;
+use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The most recent state found in the members' data directories that have been read so far.
@@ -30,8 +32,12 @@ impl Members {
         self.directory.is_none()
     }
 
-    pub(super) fn settings(&self) -> Option<&Settings> {
-        self.directory.as_ref().map(Directory::settings)
+    /// The most recent settings. A member records its copy of the directory only after a change has been
+    /// acknowledged, so the latest changes may be only in the meta group's log.
+    pub(super) fn settings(&self) -> Option<Settings> {
+        let replayed = self.replicas.get(&META).and_then(|(replica, _)| replay_meta(replica));
+        let settings = self.directory.iter().chain(&replayed).map(Directory::settings);
+        settings.max_by_key(|settings| settings.revision()).cloned()
     }
 
     /// Adds one member's log. Raft entries cannot be applied past a gap, so the log ends at the
@@ -81,6 +87,7 @@ impl Members {
     /// Returns the number of shards and the state of those that were found, and adds warnings on
     /// the missing and possibly stale ones.
     pub(super) fn merge(mut self, warnings: &mut Vec<String>) -> Result<(Placement, Shards), String> {
+        let has_settings = self.settings().is_some_and(|settings| settings.revision() > 0);
         let directory = self.directory.take().ok_or("no data directory was given")?;
         let count = directory.shape().0;
         if !(1..=crate::api::SHARDS_MAX).contains(&count) {
@@ -119,7 +126,7 @@ impl Members {
                 newest.to_utc_string()
             ));
         }
-        if directory.settings().revision() > 0 && !self.has_every_commit(META, &directory) {
+        if has_settings && !self.has_every_commit(META, &directory) {
             warnings
                 .push("Possibly stale: the users and access rules may lack their latest changes.".to_owned());
         }
@@ -181,11 +188,24 @@ fn replay(shard: ShardId, placement: Placement, replica: &Replica) -> Option<Sha
         chunks => ShardState::restore(chunks, placement).ok().filter(|state| state.shard() == shard)?,
     };
     let mut effects = Vec::new();
-    for entry in
-        replica.entries.iter().filter(|entry| entry.kind == EntryKind::Machine && !entry.data.is_empty())
-    {
-        state.apply(&local::decode_entry(&entry.data).ok()?, &mut effects);
+    for entry in operations(replica) {
+        state.apply(&local::decode_entry(entry).ok()?, &mut effects);
         effects.clear();
     }
     Some(state)
+}
+
+/// Like [`replay`], for a replica of the meta group.
+fn replay_meta(replica: &Replica) -> Option<Directory> {
+    let mut directory = restore_meta(&replica.machine.concat()).ok()?;
+    for entry in operations(replica) {
+        apply_meta_entry(&mut directory, entry).ok()?;
+    }
+    Some(directory)
+}
+
+/// The encoded operations in a replica's log.
+fn operations(replica: &Replica) -> impl Iterator<Item = &Bytes> {
+    let entries = replica.entries.iter().filter(|entry| entry.kind == EntryKind::Machine);
+    entries.map(|entry| &entry.data).filter(|data| !data.is_empty())
 }

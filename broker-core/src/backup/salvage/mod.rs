@@ -67,12 +67,8 @@ impl Salvage {
 
     /// The most recent replicated settings that were found.
     pub fn settings(&self) -> Settings {
-        self.standalone
-            .as_ref()
-            .map(ShardState::settings)
-            .or(self.members.settings())
-            .cloned()
-            .unwrap_or_default()
+        let standalone = self.standalone.as_ref().map(|state| state.settings().clone());
+        standalone.or_else(|| self.members.settings()).unwrap_or_default()
     }
 
     /// Writes the backup at Unix time `wall`. `id` must be random, and `source` describes the
