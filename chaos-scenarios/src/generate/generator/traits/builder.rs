@@ -1,6 +1,7 @@
 //! The scenario under construction, with the helpers that traits share.
 
 use crate::generate::generator::cluster;
+use broker_core::FeatureLevel;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::internal::base::rng::Rng;
 use broker_core::time::Instant;
@@ -123,6 +124,11 @@ impl<'a> Builder<'a> {
 
     pub(super) fn has_fault(&self, is_wanted: impl Fn(&FaultKind) -> bool) -> bool {
         self.scenario.faults.iter().any(|fault| is_wanted(&fault.kind))
+    }
+
+    /// Whether some node starts with a version that lacks the feature `level`.
+    pub(super) fn starts_below(&self, level: FeatureLevel) -> bool {
+        self.has_fault(|kind| kind.upgrades_from().is_some_and(|old| old < level))
     }
 
     pub(super) fn has_small_disks(&self) -> bool {

@@ -2,9 +2,9 @@
 
 use super::builder::Builder;
 use crate::generate::generator::cluster::{self, members};
-use broker_core::TopicName;
 use broker_core::membership::Placement;
 use broker_core::time::Instant;
+use broker_core::{FeatureLevel, TopicName};
 use sim::scenario::{Action, Direction, Fault, FaultKind, Span, Weights, When};
 
 /// Slows some links by less than any timeout, so that messages on different paths overtake each other.
@@ -94,8 +94,8 @@ pub(super) fn full_disks(builder: &mut Builder<'_>) {
 
 /// Gives some nodes disks of a fixed capacity, and fills them with the queue of an absent subscriber.
 pub(super) fn small_disks(builder: &mut Builder<'_>) {
-    // Older versions stop when their disk is full, and the queues of the base clients must fit on the disk.
-    if builder.has_fault(|kind| kind.upgrades_from().is_some()) || builder.has_large_payloads() {
+    // Versions below level 3 stop when their disk is full, and the queues of the base clients must fit.
+    if builder.starts_below(FeatureLevel::new(3)) || builder.has_large_payloads() {
         return;
     }
     let mut nodes = cluster::shuffled(&mut builder.rng, &builder.nodes);
@@ -120,7 +120,7 @@ pub(super) fn small_disks(builder: &mut Builder<'_>) {
 
 /// One member loses its disk, or fails for good. The operator replaces a member with a bad disk.
 pub(super) fn lost_disk(builder: &mut Builder<'_>) {
-    if !builder.is_cluster() || builder.has_fault(changes_membership) {
+    if !builder.is_cluster() || builder.has_fault(reduces_redundancy) {
         return;
     }
     let node = builder.any_node();
@@ -134,7 +134,9 @@ pub(super) fn lost_disk(builder: &mut Builder<'_>) {
     ]);
     // A failed member with an older version must be replaced, or the feature level could never rise.
     let has_upgrade = builder.has_fault(|kind| kind.upgrades_from().is_some());
-    let stays_member = kind == FaultKind::PermanentFailure { node } && !has_upgrade && builder.base.min > 0;
+    // Replicas cannot move to a failed member either.
+    let is_needed = has_upgrade || builder.has_fault(moves_replicas);
+    let stays_member = kind == FaultKind::PermanentFailure { node } && !is_needed && builder.base.min > 0;
     builder.fault(at_ms, 50, kind);
     if !stays_member {
         let replaced_ms = at_ms + builder.rng.between(500, 4_000);
@@ -145,19 +147,21 @@ pub(super) fn lost_disk(builder: &mut Builder<'_>) {
 
 /// Lets the operator issue several commands in quick succession. The cluster may refuse some of them.
 pub(super) fn administration(builder: &mut Builder<'_>) {
-    let has_lost_node = |kind: &FaultKind| {
-        matches!(kind, FaultKind::PermanentFailure { .. } | FaultKind::Replace { lost: true, .. })
-    };
-    if !builder.is_cluster() || builder.has_fault(has_lost_node) {
+    if !builder.is_cluster() {
+        return;
+    }
+    let has_lost_node = builder.has_fault(|kind| matches!(kind, FaultKind::Replace { lost: true, .. }));
+    if !has_lost_node && builder.has_fault(|kind| matches!(kind, FaultKind::PermanentFailure { .. })) {
         return;
     }
     let mut at_ms = builder.rng.between(builder.base.min + 500, builder.base.min + 4_000);
     for _ in 0..builder.rng.between(2, 4) {
         let (node, length_ms) = (builder.any_node(), builder.pick(&[50, 500, 3_000]));
-        match builder.rng.below(5) {
+        // A cluster that loses a node keeps its other members, and at least three replicas.
+        match builder.rng.below(if has_lost_node { 4 } else { 5 }) {
             0 | 1 => builder.fault(at_ms, length_ms, FaultKind::Drain { node }),
             2 => {
-                let replicas = builder.pick(&[1, 2, 3, 4, 5]);
+                let replicas = builder.pick(&[1, 2, 3, 4, 5]).max(if has_lost_node { 3 } else { 1 });
                 builder.fault(at_ms, 0, FaultKind::SetReplicas { replicas });
             }
             3 => drop(members::join(builder.scenario, at_ms)),
@@ -222,16 +226,15 @@ pub(super) fn full_sockets(builder: &mut Builder<'_>) {
 /// forgotten entries and votes, so its groups are safe only while their other replicas are intact.
 pub(super) fn restored_copy(builder: &mut Builder<'_>) {
     let is_weakened = |kind: &FaultKind| {
-        changes_membership(kind)
-            || matches!(
-                kind,
-                FaultKind::PermanentFailure { .. } | FaultKind::SmallDisk { .. } | FaultKind::Drain { .. }
-            )
+        reduces_redundancy(kind)
+            || matches!(kind, FaultKind::PermanentFailure { .. } | FaultKind::SmallDisk { .. })
     };
     if !builder.is_cluster() || builder.has_fault(is_weakened) {
         return;
     }
-    let (node, copied_ms) = (builder.any_node(), builder.end_ms() + 4_000);
+    // The copy is taken after all replicas have arrived.
+    let settling_ms = if builder.has_fault(moves_replicas) { 15_000 } else { 4_000 };
+    let (node, copied_ms) = (builder.any_node(), builder.end_ms() + settling_ms);
     let (age_ms, crash) = (builder.pick(&[50, 1_000]), builder.crash_of(node));
     builder.fault(copied_ms, age_ms, FaultKind::RestoreCopy { node });
     // The other replicas elect their leaders before the member returns.
@@ -274,12 +277,14 @@ pub(super) fn faults_at_requests(builder: &mut Builder<'_>) {
     }
 }
 
-fn changes_membership(kind: &FaultKind) -> bool {
+/// Whether the fault removes a member, or leaves a group with fewer than three replicas.
+fn reduces_redundancy(kind: &FaultKind) -> bool {
     matches!(
         kind,
-        FaultKind::Join { .. }
-            | FaultKind::Leave { .. }
-            | FaultKind::Replace { .. }
-            | FaultKind::SetReplicas { .. }
+        FaultKind::Leave { .. } | FaultKind::Replace { .. } | FaultKind::SetReplicas { replicas: ..3 }
     )
+}
+
+fn moves_replicas(kind: &FaultKind) -> bool {
+    matches!(kind, FaultKind::Join { .. } | FaultKind::Drain { .. } | FaultKind::SetReplicas { .. })
 }

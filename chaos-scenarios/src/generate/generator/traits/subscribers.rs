@@ -1,6 +1,7 @@
 //! Traits that add subscribers.
 
 use super::builder::Builder;
+use broker_core::FeatureLevel;
 use broker_core::time::Instant;
 use sim::history::{Qos, Subscription, Version};
 use sim::scenario::{Action, CleanStart, FaultKind, PublishSpec, Roams, Span, Weights};
@@ -142,7 +143,7 @@ pub(super) fn crowd(builder: &mut Builder<'_>) {
 pub(super) fn other_user(builder: &mut Builder<'_>) {
     // Sessions have no owner below feature level 2, which a cluster reaches once all members have met.
     let is_early = builder.is_cluster() && builder.base.min == 0;
-    if is_early || builder.is_clean_only || builder.has_fault(|kind| kind.upgrades_from().is_some()) {
+    if is_early || builder.is_clean_only || builder.starts_below(FeatureLevel::OWNED_SESSIONS) {
         return;
     }
     let (owner, other) = (builder.add_client("owner", true), builder.add_client("other", true));
