@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 const SEEDS: u64 = 10;
 
 /// Coverage points that the single-broker stand-in for a cluster cannot reach.
-const NEVER: [&str; 16] = [
+const NEVER: [&str; 20] = [
     "leadership moved to another node",
     "lead handed over while publishes were not acknowledged",
     "lead not taken over by who was asked",
@@ -33,6 +33,10 @@ const NEVER: [&str; 16] = [
     "restore killed and repeated",
     "owed message delivered after a restore",
     "QoS 2 exchange continued after a restore",
+    "backup read a shard in several chunks",
+    "salvage without loss",
+    "salvage reported a loss",
+    "damaged directory salvaged",
 ];
 
 /// Whether the scenario family needs more than the stand-in's single broker. It does if that broker may lose
@@ -48,6 +52,7 @@ fn needs_others(family: &ScenarioFamily, seed: u64) -> bool {
                     | FaultKind::PermanentFailure { .. }
                     | FaultKind::RestoreCopy { .. }
                     | FaultKind::Backup { .. }
+                    | FaultKind::Salvage { .. }
                     | FaultKind::BridgedSites { .. }
                     | FaultKind::MemoryPressure { .. }
                     | FaultKind::RateLimit { .. }

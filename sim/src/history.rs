@@ -14,7 +14,7 @@ mod index;
 mod packet;
 mod state_violation;
 
-pub use backup::{BackupEvent, RestoreRun};
+pub use backup::{BackupEvent, Damage, ReportedLosses, RestoreRun, SalvageReport};
 #[doc(hidden)]
 pub use display::group_name;
 pub use index::{Connection, Index, Session};

@@ -266,8 +266,8 @@ fn restore(
     system: &mut BrokerSystem<'_>,
     context: &mut SimContext,
 ) -> Option<String> {
-    let (file, (kind, _)) = system.backup.output.take().zip(system.backup.started.take())?;
-    let scenario = target_scenario(source, &kind, context.core_now());
+    let (file, started) = system.backup.output.take().zip(system.backup.started.take())?;
+    let scenario = target_scenario(source, &started, &system.backup.faults, context.core_now());
     let stores = system.backup.stores.take();
     let clients_keep_state = stores.is_some();
     let extras = Extras { backup: Some(file), stores: stores.unwrap_or_default(), ..Extras::default() };

@@ -234,6 +234,7 @@ impl<'a> System for BrokerSystem<'a> {
             self.retire(world, engine_node(self.scenario, node), StopReason::PowerLost);
         }
         self.on_node_fault(world, id, kind, phase);
+        self.on_fault_for_backup(world, id, kind, phase);
         if self.operator.on_fault(kind, phase) {
             self.send_operator_request(world);
         }
@@ -444,7 +445,6 @@ impl<'a> BrokerSystem<'a> {
                 }
                 self.with_process(world, host, Process::schedule_turn);
             }
-            FaultKind::Backup { .. } if has_started => self.start_backup(world, kind),
             FaultKind::ChangeSettings { .. } if has_started => self.change_settings(world, kind),
             FaultKind::RestoreCopy { node } if has_started => {
                 let (host, _) = world.host_mut(engine_node(self.scenario, node));

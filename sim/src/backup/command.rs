@@ -1,6 +1,7 @@
 //! Runs the client side of backup and restore in simulated time, by polling the core crate's futures.
 
 use crate::history::BackupEvent;
+use broker_core::internal::admin::AdminError;
 use broker_core::internal::backup::{
     self, BackupError, BackupRequest, BackupResponse, CallError, Cluster, SettingsEntries,
 };
@@ -16,6 +17,8 @@ use std::task::{Context, Poll, Waker};
 /// The time after which the command gives up a request, which the node may still execute.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_DELAY_MS: Span = Span { min: 20, max: 500 };
+/// The reason with which some targets refuse the settings once, so that the restore is aborted.
+const SETTINGS_REFUSED: &str = "the target refuses the settings";
 
 /// The result of a request.
 pub(crate) type Response = Result<BackupResponse, CallError>;
@@ -57,13 +60,19 @@ struct Mailbox {
     wall: WallTime,
     request: Option<Result<BackupRequest, CallError>>,
     response: Option<Response>,
+    /// The settings to export, or those that were imported. The runtime, which is not simulated, transfers
+    /// them from and to the nodes.
+    settings: SettingsEntries,
+    refuses_settings: bool,
 }
 
 impl BackupCommand {
-    /// Creates a command that restores `input`, or takes a backup if it is `None`, on `nodes` nodes.
-    pub(crate) fn new(seed: u64, nodes: usize, input: Option<Vec<u8>>) -> Self {
+    /// Creates a command that restores `input`, or takes a backup with `settings` if it is `None`, on
+    /// `nodes` nodes.
+    pub(crate) fn new(seed: u64, nodes: usize, input: Option<Vec<u8>>, settings: SettingsEntries) -> Self {
         let mut rng = RngStream::new(seed, if input.is_some() { "restore" } else { "backup" });
-        let mailbox = Mailbox { wall: WallTime::from_millis(0), request: None, response: None };
+        let (wall, refuses_settings) = (WallTime::from_millis(0), rng.below(4) == 0);
+        let mailbox = Mailbox { wall, request: None, response: None, settings, refuses_settings };
         let (mailbox, input) = (Rc::new(RefCell::new(mailbox)), input.map(Rc::from));
         let interruptions = if input.is_some() { rng.below(4) } else { 0 };
         BackupCommand {
@@ -83,6 +92,12 @@ impl BackupCommand {
     /// How often the command has been polled. The count identifies its latest request or timer.
     pub(crate) fn step(&self) -> u64 {
         self.step
+    }
+
+    /// The keys of the settings that a restore has imported.
+    pub(crate) fn imported_keys(&self) -> Vec<String> {
+        let mailbox = self.mailbox.borrow();
+        mailbox.settings.iter().filter(|_| self.input.is_some()).map(|(key, _)| key.clone()).collect()
     }
 
     /// Stores the response to the latest request, and returns the delay until the next poll.
@@ -124,19 +139,36 @@ impl BackupCommand {
 fn task(mailbox: &Rc<RefCell<Mailbox>>, input: Option<Rc<[u8]>>, id: u64) -> Task {
     let mut cluster = Connection(mailbox.clone());
     Box::pin(async move {
-        let Some(input) = input else {
-            let mut file = Cursor::new(Vec::new());
-            let summary = backup::take(&mut cluster, &mut file, id, "a simulation".to_owned()).await?;
-            let mut file = file.into_inner();
-            file.truncate(usize::try_from(summary.bytes).expect("the file is in memory"));
-            return Ok(file);
-        };
-        match backup::restore(&mut cluster, Cursor::new(input)).await {
-            // `AlreadyRestored` means that an earlier, killed run of the command had completed the restore.
-            Ok(_) | Err(BackupError::AlreadyRestored) => Ok(Vec::new()),
-            Err(error) => Err(error),
+        let mut was_aborted = false;
+        loop {
+            let result = match &input {
+                Some(input) => backup::restore(&mut cluster, Cursor::new(input)).await.map(|_| Vec::new()),
+                None => take(&mut cluster, id).await,
+            };
+            // The operator repeats the command once the cause of these errors has ended.
+            let error = match result {
+                // An earlier, killed run of the command had completed the restore.
+                Err(BackupError::AlreadyRestored) => return Ok(Vec::new()),
+                Err(BackupError::Cluster(error @ CallError::Node(AdminError::DiskFull))) => error,
+                Err(BackupError::Cluster(CallError::Fatal(why))) if why == SETTINGS_REFUSED => {
+                    was_aborted = true;
+                    CallError::Fatal(why)
+                }
+                // A delayed request of the aborted restore has aborted the next one too.
+                Err(error @ BackupError::Refused(_)) if was_aborted => CallError::Fatal(error.to_string()),
+                result => return result,
+            };
+            cluster.post(Err(error)).await;
         }
     })
+}
+
+async fn take(cluster: &mut Connection, id: u64) -> Result<Vec<u8>, BackupError> {
+    let mut file = Cursor::new(Vec::new());
+    let summary = backup::take(cluster, &mut file, id, "a simulation".to_owned()).await?;
+    let mut file = file.into_inner();
+    file.truncate(usize::try_from(summary.bytes).expect("the file is in memory"));
+    Ok(file)
 }
 
 /// The future's simulated connection to the cluster. Requests and responses pass through a [`Mailbox`].
@@ -163,12 +195,16 @@ impl Cluster for Connection {
         self.post(Ok(request)).await.unwrap_or_else(timed_out)
     }
 
-    // Exports no settings: in a simulation, the scenario defines users and access rules, not the nodes.
     async fn export_settings(&mut self) -> Result<SettingsEntries, CallError> {
-        Ok(Vec::new())
+        Ok(self.0.borrow().settings.clone())
     }
 
-    async fn import_settings(&mut self, _: SettingsEntries) -> Result<(), CallError> {
+    async fn import_settings(&mut self, entries: SettingsEntries) -> Result<(), CallError> {
+        let mailbox = &mut *self.0.borrow_mut();
+        if std::mem::take(&mut mailbox.refuses_settings) {
+            return Err(CallError::Fatal(SETTINGS_REFUSED.to_owned()));
+        }
+        mailbox.settings = entries;
         Ok(())
     }
 

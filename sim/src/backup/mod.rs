@@ -4,13 +4,15 @@
 //! file, and whose history becomes one record of the first run's history.
 
 mod command;
+mod salvage;
 mod target;
 
 pub(crate) use command::{Action, BackupCommand, Response};
+pub(crate) use salvage::salvage;
 pub(crate) use target::target_scenario;
 
 use crate::client::Store;
-use crate::scenario::FaultKind;
+use crate::scenario::{Fault, FaultKind};
 use broker_core::time::Instant;
 
 /// The state of a run's backup or restore.
@@ -18,7 +20,7 @@ use broker_core::time::Instant;
 pub(crate) struct Backup {
     /// The running command.
     pub(crate) command: Option<BackupCommand>,
-    /// The `FaultKind::Backup` that started the command, and the start time. A run has at most one backup.
+    /// The fault that started the backup or the salvage, and the start time. A run has at most one backup.
     pub(crate) started: Option<(FaultKind, Instant)>,
     /// The file that this run restores. `None` if the run takes a backup.
     pub(crate) input: Option<Vec<u8>>,
@@ -26,4 +28,8 @@ pub(crate) struct Backup {
     pub(crate) output: Option<Vec<u8>>,
     /// The clients' session stores at the end of the backup, if the clients were silent during it.
     pub(crate) stores: Option<Vec<Store>>,
+    /// The faults that have started, including those of a nemesis, which the scenario does not list.
+    pub(crate) faults: Vec<Fault>,
+    /// Whether the backup has read a shard in several chunks.
+    pub(crate) is_chunked: bool,
 }

@@ -1,48 +1,64 @@
 //! The scenario of the cluster into which a backup is restored.
 //!
 //! ```text
-//! | the source's faults, and the restore | recovery | a reader | the source's clients | probes |
+//! | founding | the source's faults, and the restore | recovery | a reader | the source's clients | probes |
 //! ```
 
-use crate::history::{Qos, Subscription, Version};
+use crate::history::{ClientNo, Qos, Subscription, Version};
 use crate::scenario::{
     Action, Architecture, CleanStart, ClientSpec, Conduct, Fault, FaultKind, NodeSpec, Phases, PublishSpec,
     Scenario, Topology, When,
 };
 use broker_core::Durability;
 use broker_core::ids::NodeId;
-use broker_core::time::Instant;
+use broker_core::limits::Limits;
+use broker_core::time::{Duration, Instant};
 use std::collections::BTreeSet;
 
+/// The time at which the restore starts.
+const START_MS: u64 = 2_000;
+/// The time at which all faults end.
+const FAULTS_END_MS: u64 = START_MS + 5_000;
+/// The most topics that get a test message.
+const PROBES_MAX: usize = 24;
 /// The time allowed for the restore to complete. It runs from the end of all faults until the first client
 /// connects.
 const RECOVERY_MS: u64 = 20_000;
+/// The additional time for each shard, to which the restore sends its requests one at a time.
+const RECOVERY_MS_PER_SHARD: u64 = 500;
 /// The interval between the stages that follow a restore: a client reads the retained messages, the original
 /// clients reconnect, a test message is published to each topic, and the liveness phase begins.
 const STAGE_MS: u64 = 2_000;
 
 /// Builds the scenario of the new cluster into which the backup of the `source` run is restored. Its wall
-/// clock continues from `ended`, the end of that run. The restore starts at the same time into its run as the
-/// backup did, and suffers the same faults.
-pub(crate) fn target_scenario(source: &Scenario, backup: &FaultKind, ended: Instant) -> Scenario {
-    let FaultKind::Backup { nodes, shards, replicas } = *backup else {
-        unreachable!("only a `Backup` fault describes a cluster to restore into")
+/// clock continues from `ended`, the end of that run. The restore suffers the `faults` that surrounded the
+/// start of the `backup`.
+pub(crate) fn target_scenario(
+    source: &Scenario,
+    (backup, started): &(FaultKind, Instant),
+    faults: &[Fault],
+    ended: Instant,
+) -> Scenario {
+    let (FaultKind::Backup { nodes, shards, replicas } | FaultKind::Salvage { nodes, shards, replicas, .. }) =
+        *backup
+    else {
+        unreachable!("only a backup or a salvage describes a cluster to restore into")
     };
     let ids: Vec<NodeId> = (1..=nodes.into()).map(NodeId).collect();
     let first = &source.topology.nodes[0];
     let wall_ms = first.wall_ms + ended.as_millis();
+    // With the source's limits, a restored queue could be full, and drop the test messages.
+    let (limits, durability) = (Limits::default(), Durability::Sync);
     let node =
-        |&node| NodeSpec { node, wall_ms, joins: false, durability: Durability::Sync, ..first.clone() };
-    let reader_ms = source.phases.safety_ms + RECOVERY_MS;
+        |&node| NodeSpec { node, wall_ms, joins: false, durability, limits: limits.clone(), ..first.clone() };
+    let reader_ms = FAULTS_END_MS + RECOVERY_MS + u64::from(shards) * RECOVERY_MS_PER_SHARD;
     let stage = |number| Instant::from_millis(reader_ms + number * STAGE_MS);
-    let fault = |fault: &Fault| {
-        let kind = fault.kind.clone().among(&ids).filter(|kind| is_repeated(kind, nodes))?;
-        Some(Fault { kind, until: fault.until.min(source.phases.heal_at()), ..*fault })
-    };
+    let is_other_user = |index: usize| source.is_stranger(ClientNo(index as u32));
     let client = |(index, spec): (usize, &ClientSpec)| {
         let mut nodes = ids.clone();
         nodes.rotate_left(index % ids.len());
-        let is_unique = source.clients.iter().filter(|other| other.client_id == spec.client_id).count() == 1;
+        let twins = source.clients.iter().enumerate().filter(|(_, other)| other.client_id == spec.client_id);
+        let is_unique = twins.map(|(twin, _)| twin).filter(|twin| !is_other_user(*twin)).eq([index]);
         let conduct = Conduct { resubscribes: false, patience_ms: 5_000, ..Conduct::default() };
         let connect_at = (is_unique && spec.keeps_session()).then(|| stage(1));
         let (clean_start, will, workload) = (CleanStart::Never, None, None);
@@ -59,16 +75,38 @@ pub(crate) fn target_scenario(source: &Scenario, backup: &FaultKind, ended: Inst
         acl: Vec::new(),
         clients: source.clients.iter().enumerate().map(client).collect(),
         steps: Vec::new(),
-        faults: source.faults_that_happen().filter_map(fault).collect(),
+        faults: Vec::new(),
         phases: Phases { safety_ms: stage(3).as_millis(), until_led: false, ..source.phases },
     };
 
+    let shifted_ms = |at: Instant| {
+        at.as_millis().saturating_add(START_MS).saturating_sub(started.as_millis()).min(FAULTS_END_MS)
+    };
+    for Fault { from, until, kind, .. } in faults {
+        let (from_ms, until_ms) = (shifted_ms(*from), shifted_ms(*until));
+        let is_permanent = matches!(kind, FaultKind::Stranger { .. } | FaultKind::BridgedSites { .. });
+        let overlaps = until_ms > 0 && from_ms < FAULTS_END_MS;
+        if let Some(kind) =
+            kind.clone().among(&ids).filter(|it| is_permanent || (overlaps && is_repeated(it, nodes)))
+        {
+            target.fault(from_ms, until_ms, kind);
+        }
+    }
+    target.fault(START_MS, START_MS, FaultKind::Backup { nodes, shards, replicas });
+
+    // Another user tries to discard a session before its owner returns.
+    for client in source.other_user_clients() {
+        target.step(When::At(stage(0)), client, Action::Connect { clean_start: Some(true), node: None });
+        target.step(When::At(stage(0) + Duration::from_millis(STAGE_MS / 2)), client, Action::Drop);
+    }
     let reader = ClientSpec::clean("reader-of-the-restored-cluster", Version::V5);
     let reader = target.client(ClientSpec { connect_at: Some(stage(0)), ..reader });
     let filters = vec![Subscription::plain("#", Qos::AtLeastOnce)];
     target.step(When::At(stage(0)), reader, Action::Subscribe { filters, subscription_id: None });
-    for topic in topics(source) {
-        target.step(When::At(stage(2)), reader, Action::Publish(PublishSpec::new(topic, Qos::AtLeastOnce)));
+    // Retained QoS 2 messages show the granted QoS and the Retain As Published option of each subscription.
+    for topic in topics(source).into_iter().take(PROBES_MAX) {
+        let probe = PublishSpec::new(topic, Qos::ExactlyOnce).retained();
+        target.step(When::At(stage(2)), reader, Action::Publish(probe));
     }
     target
 }
@@ -89,18 +127,18 @@ fn is_repeated(kind: &FaultKind, nodes: u8) -> bool {
             | FaultKind::FailSync { .. }
             | FaultKind::FailWrite { .. }
             | FaultKind::Buggify { .. }
-            | FaultKind::Backup { .. }
-            | FaultKind::BridgedSites { .. }
     );
     is_of_a_node || (nodes > 1 && kind.is_between_nodes())
 }
 
-/// The topics to which the clients of `scenario` can publish.
-fn topics(scenario: &Scenario) -> BTreeSet<&str> {
+/// The topics to which the clients of `scenario` can publish, the shortest first.
+fn topics(scenario: &Scenario) -> Vec<&str> {
     let workloads = scenario.clients.iter().filter_map(|client| client.workload.as_ref());
     let scripted = scenario.steps.iter().filter_map(|step| match &step.action {
         Action::Publish(publish) => Some(&publish.topic),
         _ => None,
     });
-    workloads.flat_map(|workload| &workload.topics).chain(scripted).map(String::as_str).collect()
+    let all = workloads.flat_map(|workload| &workload.topics).chain(scripted);
+    let sorted: BTreeSet<(usize, &str)> = all.map(|topic| (topic.len(), topic.as_str())).collect();
+    sorted.into_iter().map(|(_, topic)| topic).collect()
 }

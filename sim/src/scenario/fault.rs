@@ -443,4 +443,20 @@ pub enum FaultKind {
         /// The size of the value that each change stores.
         bytes: u32,
     },
+    /// Like [`FaultKind::Backup`], but the operator salvages the data directories that a crash of all nodes
+    /// would leave at this moment. The nodes themselves keep running.
+    Salvage {
+        /// The number of nodes that the backup is restored into, at least 1.
+        nodes: u8,
+        /// The number of shards of the cluster that the backup is restored into.
+        shards: u16,
+        /// The replica count of the cluster that the backup is restored into.
+        replicas: u8,
+        /// The largest number of directories that remain, at least 1. The seed selects them.
+        directories: u8,
+        /// Whether the hosts lose power. If not, only the processes die.
+        power: bool,
+        /// The number of consecutive bytes that are damaged in one file of one directory.
+        damaged_bytes: u16,
+    },
 }

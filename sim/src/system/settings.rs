@@ -41,6 +41,14 @@ impl SettingsOracle {
         SettingsChange { expected_revision: None, entries }
     }
 
+    /// The keys of the acknowledged changes, and the entries of the latest revision.
+    pub(super) fn for_backup(&self) -> (Vec<String>, Vec<(String, Bytes)>) {
+        let latest =
+            self.revisions.values().next_back().into_iter().flat_map(|(_, settings)| settings.iter());
+        let entries = latest.map(|(key, value)| (key.to_owned(), value.clone())).collect();
+        (self.acknowledged.iter().map(|(key, _)| key.clone()).collect(), entries)
+    }
+
     /// Checks the `settings` of `node`, and the changes that the node has just acknowledged.
     fn check(&mut self, node: NodeId, settings: &Settings, new: Vec<(String, u64)>) -> Result<(), String> {
         let revision = settings.revision();

@@ -6,7 +6,7 @@ use crate::model::{Conn, Model, RecordIndex};
 use broker_core::event::Event;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::{Duration, Instant};
-use sim::history::{BackupEvent, Closer, NodeDown, Packet, Qos, What};
+use sim::history::{BackupEvent, Closer, NodeDown, Packet, Qos, SalvageReport, What};
 use sim::scenario::FaultKind;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -75,7 +75,23 @@ pub(super) const ALL: &[Situation] = &[
     Situation { name: "restore killed and repeated", count: restore_interruptions },
     Situation { name: "owed message delivered after a restore", count: backup::rescued_messages },
     Situation { name: "QoS 2 exchange continued after a restore", count: backup::continued_exchanges },
+    Situation {
+        name: "backup read a shard in several chunks",
+        count: |model| {
+            backup::events(model.history).filter(|(_, it)| matches!(it, BackupEvent::Chunked)).count()
+        },
+    },
+    Situation { name: "salvage without loss", count: |model| salvages(model, |it| it.losses.is_empty()) },
+    Situation { name: "salvage reported a loss", count: |model| salvages(model, |it| !it.losses.is_empty()) },
+    Situation {
+        name: "damaged directory salvaged",
+        count: |model| salvages(model, |it| it.damage.is_some()),
+    },
 ];
+
+fn salvages(model: &Model<'_>, is_wanted: fn(&SalvageReport) -> bool) -> usize {
+    backup::salvage_report(model.history).is_some_and(|(_, report)| is_wanted(report)).into()
+}
 
 fn restore_interruptions(model: &Model<'_>) -> usize {
     let Some((_, BackupEvent::Restored(run))) = backup::events(model.history).last() else { return 0 };

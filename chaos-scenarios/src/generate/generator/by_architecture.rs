@@ -6,7 +6,7 @@ use broker_core::RoutingPolicy;
 use broker_core::ids::NodeId;
 use broker_core::internal::base::rng::Rng;
 use broker_core::limits::Limits;
-use sim::scenario::{Action, Architecture, Roams, Scenario};
+use sim::scenario::{Action, Architecture, FaultKind, Roams, Scenario};
 use std::collections::BTreeMap;
 
 /// Turns a single-node scenario into one for nodes of this architecture. If nodes do not know each
@@ -18,6 +18,10 @@ pub(crate) fn in_architecture(mut scenario: Scenario, kind: Architecture) -> Sce
         scenario.architecture = kind;
         return scenario;
     };
+    // The backup of a federated node holds only that node's sessions.
+    scenario
+        .faults
+        .retain(|fault| !matches!(fault.kind, FaultKind::Backup { .. } | FaultKind::Salvage { .. }));
     let mut rng = Rng::from_seed(scenario.seed).fork("in a federation");
     found(&mut scenario, &mut rng);
     scenario.architecture = kind;

@@ -90,6 +90,17 @@ pub fn kinds() -> Vec<(&'static str, FaultKind)> {
         ("replace", FaultKind::Replace { old: node, new: node, lost: false }),
         ("set-replicas", FaultKind::SetReplicas { replicas: 1 }),
         ("backup", FaultKind::Backup { nodes: 1, shards: 1, replicas: 1 }),
+        (
+            "salvage",
+            FaultKind::Salvage {
+                nodes: 1,
+                shards: 1,
+                replicas: 1,
+                directories: 1,
+                power: false,
+                damaged_bytes: 0,
+            },
+        ),
         ("change-settings", FaultKind::ChangeSettings { node, count: 1, bytes: 100 }),
         ("bridged-sites", FaultKind::BridgedSites { remote_nodes: 1, client, both_dial: false }),
         ("buggify", FaultKind::Buggify { point: BuggifyPoint::EarlySnapshot, node: None, one_in: 1 }),
@@ -182,6 +193,7 @@ fn is_instantaneous(kind: &FaultKind) -> bool {
             | FaultKind::PermanentFailure { .. }
             | FaultKind::Stranger { .. }
             | FaultKind::Backup { .. }
+            | FaultKind::Salvage { .. }
             | FaultKind::ChangeSettings { .. }
             | FaultKind::BridgedSites { .. }
     )
@@ -341,9 +353,13 @@ pub(super) fn visit_kind(fields: &mut Fields<'_>, kind: &mut FaultKind, targets:
             fields.required("replicas", replicas, &POSITIVE.at_most(NODES_MAX as i128));
         }
         FaultKind::Backup { nodes, shards, replicas } => {
-            fields.optional("target_nodes", nodes, 3, &POSITIVE.at_most(NODES_MAX as i128));
-            fields.optional("target_shards", shards, 4, &POSITIVE.at_most(SHARDS_MAX.into()));
-            fields.optional("target_replicas", replicas, 3, &POSITIVE.at_most(NODES_MAX as i128));
+            visit_restore_target(fields, nodes, shards, replicas);
+        }
+        FaultKind::Salvage { nodes, shards, replicas, directories, power, damaged_bytes } => {
+            visit_restore_target(fields, nodes, shards, replicas);
+            fields.optional("directories", directories, 1, &POSITIVE.at_most(NODES_MAX as i128));
+            fields.optional("power_loss", power, false, &Flag);
+            fields.optional("damaged_bytes", damaged_bytes, 0, &COUNT.at_most(u16::MAX.into()));
         }
         FaultKind::ChangeSettings { node, count, bytes } => {
             visit_node(fields, node, nodes);
@@ -365,6 +381,12 @@ pub(super) fn visit_kind(fields: &mut Fields<'_>, kind: &mut FaultKind, targets:
             fields.optional("graceful", orderly, true, &Flag);
         }
     }
+}
+
+fn visit_restore_target(fields: &mut Fields<'_>, nodes: &mut u8, shards: &mut u16, replicas: &mut u8) {
+    fields.optional("target_nodes", nodes, 3, &POSITIVE.at_most(NODES_MAX as i128));
+    fields.optional("target_shards", shards, 4, &POSITIVE.at_most(SHARDS_MAX.into()));
+    fields.optional("target_replicas", replicas, 3, &POSITIVE.at_most(NODES_MAX as i128));
 }
 
 /// Visits `node`, which is optional if the scenario has only one.

@@ -61,6 +61,7 @@ const fn engines(kind: &FaultKind) -> &'static [Engine] {
         | FaultKind::EnhancedAuth { .. }
         | FaultKind::RestoreCopy { .. }
         | FaultKind::Backup { .. }
+        | FaultKind::Salvage { .. }
         | FaultKind::BridgedSites { .. }
         | FaultKind::ChangeSettings { .. }
         | FaultKind::Upgrade { .. }

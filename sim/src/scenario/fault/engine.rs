@@ -113,6 +113,7 @@ impl FaultKind {
             | FaultKind::EnhancedAuth { .. }
             | FaultKind::RestoreCopy { .. }
             | FaultKind::Backup { .. }
+            | FaultKind::Salvage { .. }
             | FaultKind::ChangeSettings { .. }
             | FaultKind::BridgedSites { .. }
             | FaultKind::Stranger { .. } => Fault::Custom(self.name().to_owned()),

@@ -1,23 +1,34 @@
 //! Collects the packets of each durable session: at the backed-up cluster (the source) until the backup
 //! ended, and then at the restored cluster (the target).
 
-use crate::checkers::Violation;
-use crate::model::{Model, RecordIndex, SessionLifetime};
-use sim::history::{BackupEvent, ClientNo, Packet, Publish, Qos, RestoreRun, Tag, Version, What};
+use super::salvage::Guarantee;
+use crate::checkers::{Violation, cases};
+use crate::model::{Began, Model, RecordIndex, SessionLifetime, Sub};
+use broker_core::TopicName;
+use broker_core::time::{Duration, Instant};
+use sim::history::{BackupEvent, ClientNo, ConnAck, Packet, Publish, Qos, RestoreRun, Tag, What};
+use sim::scenario::{FaultKind, Scenario};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A session with a shorter expiry interval may end before its client connects to the restored cluster.
 const SESSION_EXPIRY_MIN_S: u32 = 3_600;
 
+/// The time in which a cluster without faults elects its leaders and acts on a deadline.
+const TIMER_MARGIN: Duration = Duration::from_secs(5);
+
 /// The histories of a backed-up cluster and of the cluster restored from it, indexed for comparison.
 pub(super) struct Evidence<'m, 'a> {
     pub(super) source: &'m Model<'a>,
     pub(super) target: &'a RestoreRun,
+    pub(super) guarantee: Guarantee,
+    /// The backup has everything that was acknowledged before this record, except as `guarantee` allows.
     pub(super) began: RecordIndex,
     pub(super) ended: RecordIndex,
     restored: RecordIndex,
     /// The sessions that the restored cluster (`target`) must have.
     pub(super) sessions: Vec<Session<'m, 'a>>,
+    /// All sessions that had a shared subscription, including those that are not restored.
+    members: Vec<Session<'m, 'a>>,
     /// The last client of the restored cluster. It reads the retained messages, and publishes probe messages
     /// that test the restored subscriptions.
     pub(super) reader: ClientNo,
@@ -25,11 +36,14 @@ pub(super) struct Evidence<'m, 'a> {
     pub(super) sent_to_target: BTreeMap<Tag, &'a Publish>,
 }
 
-/// A durable session that existed before the backup began.
+/// A session of the original cluster.
 pub(super) struct Session<'m, 'a> {
     pub(super) life: &'m SessionLifetime<'a>,
     pub(super) client: ClientNo,
     pub(super) receipts: BTreeMap<Tag, Receipt>,
+    /// Whether a subscription has Retain As Published. Otherwise deliveries with RETAIN answer a SUBSCRIBE,
+    /// and are ignored.
+    pub(super) keeps_retain_flag: bool,
     /// The messages that the restored cluster delivered to the client's application, in order.
     pub(super) deliveries: Vec<(Tag, &'a Publish)>,
 }
@@ -45,37 +59,116 @@ pub(super) struct Receipt {
     pub(super) is_retransmitted: bool,
     /// The client's last PUBACK or PUBREC before the backup ended.
     pub(super) acknowledged: Option<RecordIndex>,
+    /// Whether that acknowledgement had an error code, which frees the packet identifier.
+    pub(super) is_refused: bool,
     /// The first PUBREL that the original cluster sent for the message.
     pub(super) released: Option<RecordIndex>,
 }
 
 impl<'m, 'a> Evidence<'m, 'a> {
-    /// Indexes the backup and the restore of a run. `None` if the run has no restore or has access rules, or
-    /// if the restore failed, which the checker `RestoreCompletes` reports.
+    /// Indexes the backup and the restore of a run. `None` if the run has no restore, or if the restore
+    /// failed, which the checker `RestoreCompletes` reports.
     pub(super) fn read(source: &'m Model<'a>) -> Option<Self> {
         let events: Vec<_> = super::events(source.history).collect();
         let [(began, _), .., (ended, _), (restored, BackupEvent::Restored(target))] = events[..] else {
             return None;
         };
-        if super::target_failure(&target.history).is_some() || !source.scenario.acl.is_empty() {
+        if super::target_failure(&target.history).is_some() {
             return None;
         }
         let sent = target.history.records.iter().filter_map(|record| match &record.what {
             What::Sent { packet: Packet::Publish(publish), .. } => Some((publish.tag()?, publish)),
             _ => None,
         });
+        let (guarantee, began) = Guarantee::read(source, began);
         let mut evidence = Evidence {
             source,
             target,
+            guarantee,
             began,
             ended,
             restored,
             sessions: Vec::new(),
+            members: Vec::new(),
             reader: ClientNo(source.scenario.clients.len() as u32),
             sent_to_target: sent.collect(),
         };
-        evidence.sessions = source.lives.iter().filter_map(|life| evidence.session(life)).collect();
+        let restored = source.lives.iter().filter(|life| evidence.exemption(life).is_none());
+        evidence.sessions = restored.map(|life| evidence.session(life)).collect();
+        let members = source.lives.iter().filter(|life| evidence.subs(life).any(Sub::is_shared));
+        evidence.members = members.map(|life| evidence.session(life)).collect();
         Some(evidence)
+    }
+
+    /// The subscriptions that the session requested before the backup ended.
+    pub(super) fn subs(&self, life: &SessionLifetime<'_>) -> impl Iterator<Item = &'m Sub<'a>> + use<'m, 'a> {
+        let ended = self.ended;
+        self.source.subs_of(life.no).iter().filter(move |sub| sub.requested < ended)
+    }
+
+    /// The only subscription of `session` that matches `topic`, as its last granted request. `None` if there
+    /// are several, or if the requests differ.
+    pub(super) fn only_sub(&self, session: &Session<'_, '_>, topic: &TopicName) -> Option<&'m Sub<'a>> {
+        let matching = || self.subs(session.life).filter(|sub| sub.matches(topic));
+        let last = matching().filter(|sub| sub.granted().is_some()).last()?;
+        matching().all(|sub| (sub.options, sub.id) == (last.options, last.id)).then_some(last)
+    }
+
+    /// By how much the restored cluster may misjudge the age of a message beyond the source's own error. A
+    /// salvage reads expiry times by the nodes' wall clocks, which may be wrong.
+    pub(super) fn wall_error(&self) -> Duration {
+        if super::salvage_report(self.source.history).is_none() {
+            return Duration::ZERO;
+        }
+        let nodes = &self.source.scenario.topology.nodes;
+        let skew_ms = nodes.iter().map(|node| node.wall_ms.abs_diff(nodes[0].wall_ms)).max().unwrap_or(0);
+        let jumps_ms = self.source.ground.windows.iter().map(|window| match window.kind {
+            FaultKind::WallJump { by_ms, .. } if window.from <= self.source.at(self.ended) => {
+                by_ms.unsigned_abs()
+            }
+            _ => 0,
+        });
+        Duration::from_millis(skew_ms + jumps_ms.sum::<u64>())
+    }
+
+    /// The sessions that had the shared subscription `sub`.
+    pub(super) fn members_of(&self, sub: &Sub<'_>) -> Vec<&Session<'m, 'a>> {
+        let is_member = |it: &&Session<'_, '_>| self.subs(it.life).any(|other| other.filter == sub.filter);
+        self.members.iter().filter(is_member).collect()
+    }
+
+    /// Converts a time of the restored cluster's run to the clock of the original run.
+    pub(super) fn source_time(&self, at: Instant) -> Instant {
+        let wall_ms = |scenario: &Scenario| scenario.topology.nodes[0].wall_ms;
+        at + Duration::from_millis(wall_ms(&self.target.scenario) - wall_ms(self.source.scenario))
+    }
+
+    /// Whether a restored timer of this length has surely fired when the first client connects.
+    pub(super) fn has_elapsed(&self, seconds: u32) -> bool {
+        let (mut started, records) = (Instant::ZERO, &self.target.history.records);
+        for record in records {
+            match record.what {
+                What::Backup(_) | What::FaultEnded { .. } | What::NodeUp { .. } => started = record.at,
+                What::Opened { .. } => {
+                    return started + Duration::from_secs(seconds.into()) + TIMER_MARGIN < record.at;
+                }
+                _ => {}
+            }
+        }
+        false
+    }
+
+    /// The first successful CONNACK that `client` received from the restored cluster.
+    pub(super) fn connack(&self, client: ClientNo) -> Option<&'a ConnAck> {
+        self.received(client).find_map(|packet| match packet {
+            Packet::ConnAck(connack) if connack.reason == 0 => Some(connack),
+            _ => None,
+        })
+    }
+
+    /// Counts the sessions for the running checker.
+    pub(super) fn count_sessions(&self) {
+        self.source.lives.iter().for_each(|life| cases::count("sessions", self.exemption(life), 1));
     }
 
     /// The packets that `client` received from the restored cluster.
@@ -92,37 +185,51 @@ impl<'m, 'a> Evidence<'m, 'a> {
         Violation { client: Some(client).filter(|client| *client != self.reader), ..violation }
     }
 
-    fn session(&self, life: &'m SessionLifetime<'a>) -> Option<Session<'m, 'a>> {
-        let client = self.source.client_of(life);
-        let spec = &self.target.scenario.clients[client.index()];
-        let subs = self.source.subs_of(life.no);
-        let is_judged = spec.connect_at.is_some()
-            && (spec.version == Version::V311 || spec.session_expiry_s >= SESSION_EXPIRY_MIN_S)
-            && life.previous.is_none()
-            && life.may_end.is_none()
-            && self.source.conn_before(life, self.began).is_some()
-            && !subs.iter().any(|sub| sub.is_shared() || sub.options.retain_as_published);
-        is_judged.then(|| {
-            let mut session = Session { life, client, receipts: BTreeMap::new(), deliveries: Vec::new() };
-            let mut unreleased = self.read_source(&mut session);
-            if !self.target.clients_keep_state {
-                unreleased.clear();
-            }
-            self.read_target(&mut session, unreleased);
-            session
-        })
+    /// The reason why the restored cluster need not have this session.
+    fn exemption(&self, life: &SessionLifetime<'_>) -> Option<&'static str> {
+        let (source, mut conns) = (self.source, life.conns.iter().map(|conn| &self.source.conns[conn]));
+        let is_first_or_new =
+            life.previous.is_none() || (life.began == Began::Anew && self.guarantee.records == 0);
+        if conns.any(|conn| conn.opened < self.ended && conn.expiry_s().0 < SESSION_EXPIRY_MIN_S) {
+            Some("the session is clean, or expires within an hour")
+        } else if source.conn_before(life, self.began).is_none() {
+            Some("the session began after the backup")
+        } else if life.may_end.is_some() || !is_first_or_new {
+            Some("the session may have ended or been replaced")
+        } else if self.target.scenario.clients[source.client_of(life).index()].connect_at.is_none() {
+            Some("several clients share the session")
+        } else if !self.guarantee.covers_session(life.client_id) {
+            Some("the salvage reported the session's shard")
+        } else {
+            None
+        }
+    }
+
+    fn session(&self, life: &'m SessionLifetime<'a>) -> Session<'m, 'a> {
+        let mut session = Session {
+            life,
+            client: self.source.client_of(life),
+            receipts: BTreeMap::new(),
+            keeps_retain_flag: self.subs(life).any(|sub| sub.options.retain_as_published),
+            deliveries: Vec::new(),
+        };
+        let mut unreleased = self.read_source(&mut session);
+        if !self.target.clients_keep_state {
+            unreleased.clear();
+        }
+        self.read_target(&mut session, unreleased);
+        session
     }
 
     /// Records the session's deliveries and acknowledgements up to the end of the backup. Returns the QoS 2
     /// packet identifiers for which the client then still awaits PUBREL.
     fn read_source(&self, session: &mut Session<'_, 'a>) -> BTreeSet<u16> {
         let (mut tags, mut unreleased) = (BTreeMap::new(), BTreeSet::new());
-        let records = self.source.history.records[..self.ended].iter().enumerate();
-        for (index, record) in records.filter(|(_, record)| record.what.client() == Some(session.client)) {
-            match &record.what {
+        for index in self.source.places_of(session.life).into_iter().take_while(|index| *index < self.ended) {
+            match &self.source.record(index).what {
                 What::Received { packet: Packet::Publish(publish), .. } => {
                     let is_new = publish.qos != Qos::ExactlyOnce || unreleased.insert(publish.id);
-                    let tag = publish.tag().filter(|_| !publish.retain);
+                    let tag = publish.tag().filter(|_| session.keeps_retain_flag || !publish.retain);
                     tags.insert(publish.id, tag);
                     if let Some(tag) = tag {
                         session.receipts.entry(tag).or_default().from_source += usize::from(is_new);
@@ -130,7 +237,9 @@ impl<'m, 'a> Evidence<'m, 'a> {
                 }
                 What::Sent { packet: Packet::PubAck(ack) | Packet::PubRec(ack), .. } => {
                     if let Some(&Some(tag)) = tags.get(&ack.id) {
-                        session.receipts.entry(tag).or_default().acknowledged = Some(index);
+                        let receipt = session.receipts.entry(tag).or_default();
+                        receipt.acknowledged = Some(index);
+                        receipt.is_refused |= ack.is_error();
                     }
                     if ack.is_error() {
                         unreleased.remove(&ack.id);
@@ -152,7 +261,10 @@ impl<'m, 'a> Evidence<'m, 'a> {
             match packet {
                 Packet::Publish(publish) => {
                     let is_new = publish.qos != Qos::ExactlyOnce || unreleased.insert(publish.id);
-                    let Some(tag) = publish.tag().filter(|_| !publish.retain) else { continue };
+                    let Some(tag) = publish.tag().filter(|_| session.keeps_retain_flag || !publish.retain)
+                    else {
+                        continue;
+                    };
                     let receipt = session.receipts.entry(tag).or_default();
                     if is_new {
                         receipt.from_target += 1;
@@ -171,5 +283,10 @@ impl<'m, 'a> Evidence<'m, 'a> {
 impl Session<'_, '_> {
     pub(super) fn receipt(&self, tag: Tag) -> Receipt {
         self.receipts.get(&tag).copied().unwrap_or_default()
+    }
+
+    /// Whether the restored cluster delivered or retransmitted the message.
+    pub(super) fn has_received(&self, tag: Tag) -> bool {
+        self.receipts.get(&tag).is_some_and(|receipt| receipt.from_target > 0 || receipt.is_retransmitted)
     }
 }

@@ -2,58 +2,162 @@
 
 use super::evidence::{Evidence, Session};
 use crate::checkers::Violation;
-use crate::checkers::cases::is_judged;
-use crate::model::{Published, RecordIndex};
-use broker_core::time::Duration;
-use sim::history::{Qos, Tag};
+use crate::checkers::cases::{self, is_judged};
+use crate::model::{Published, RecordIndex, Sub};
+use broker_core::TopicName;
+use broker_core::time::{Duration, Instant};
+use sim::history::{ClientNo, Packet, Publish, Qos, Tag, Version, What};
 use std::collections::BTreeMap;
 
 /// The time within which a cluster without faults commits a subscriber's acknowledgement.
 const COMMIT_DELAY: Duration = Duration::from_secs(1);
 
+/// The tolerance for a broker that counts a message's expiry in whole seconds.
+const EXPIRY_MARGIN: Duration = Duration::from_secs(2);
+
 pub(super) fn find(evidence: &Evidence<'_, '_>) -> Option<Violation> {
-    let source = evidence.source;
-    let mut sessions = evidence.sessions.iter().filter(|session| source.subs_of(session.life.no).len() <= 1);
-    sessions.find_map(|session| {
-        let (tag, reason) = extra_delivery(evidence, session).or_else(|| reordering(evidence, session))?;
-        let message =
-            format!("the restored cluster delivered {tag} to '{}', {reason}", session.life.client_id);
-        Some(evidence.violation(session.client, message).about(tag))
-    })
+    let violation = |client: ClientNo, (tag, reason): (Tag, &str)| {
+        let client_id = &evidence.target.scenario.clients[client.index()].client_id;
+        let message = format!("the restored cluster delivered {tag} to '{client_id}', {reason}");
+        evidence.violation(client, message).about(tag)
+    };
+    let altered = evidence.target.history.records.iter().find_map(|record| {
+        let What::Received { client, packet: Packet::Publish(publish), .. } = &record.what else {
+            return None;
+        };
+        let tag = publish.tag().filter(|tag| tag.publisher != evidence.reader)?;
+        Some(violation(*client, (tag, alteration(evidence, *client, publish, record.at)?)))
+    });
+    let of_session = |session: &Session<'_, '_>| {
+        let extra = session.deliveries.iter().find_map(|(tag, publish)| {
+            let reason = wrong_options(evidence, session, *tag, publish);
+            Some((*tag, reason.or_else(|| extra_delivery(evidence, session, *tag, publish))?))
+        });
+        Some(violation(session.client, extra.or_else(|| reordering(evidence, session))?))
+    };
+    altered.or_else(|| evidence.sessions.iter().find_map(of_session)).or_else(|| unexpired_session(evidence))
 }
 
-fn extra_delivery(evidence: &Evidence<'_, '_>, session: &Session<'_, '_>) -> Option<(Tag, &'static str)> {
+/// How a message that `client` received at the time `at` differs from the published message.
+fn alteration(
+    evidence: &Evidence<'_, '_>,
+    client: ClientNo,
+    publish: &Publish,
+    at: Instant,
+) -> Option<&'static str> {
     let source = evidence.source;
-    let keeps_packet_ids =
-        evidence.target.clients_keep_state && evidence.target.scenario.shards() == source.scenario.shards();
-    let mut deliveries = session.deliveries.iter().filter(|(tag, _)| tag.publisher != evidence.reader);
-    deliveries.find_map(|(tag, publish)| {
-        let Some(message) = source.published.get(tag).filter(|it| it.first().place < evidence.ended) else {
-            return Some((*tag, "although it was not published before the backup ended"));
-        };
-        let receipt = session.receipt(*tag);
-        let is_unique = is_judged!("deliveries",
-            !is_published_once(evidence, message) => "the message is a will, or was resent",
-        );
-        let reason = if *publish.topic != *message.topic.as_str() {
-            "with another topic"
-        } else if !source.subs_of(session.life.no).iter().any(|sub| sub.matches(&message.topic)) {
-            "although no subscription matches"
-        } else if !is_unique {
-            return None;
-        } else if receipt.from_target > 1 {
-            "more than once"
-        } else if receipt.released.is_some_and(|released| released < evidence.began) {
-            "although the original cluster had sent its PUBREL before the backup began"
-        } else if receipt.acknowledged.is_some_and(|ack| is_committed(evidence, ack)) {
-            "although its acknowledgement was committed before the backup began"
-        } else if keeps_packet_ids && publish.qos == Qos::ExactlyOnce && receipt.from_source > 0 {
-            "with QoS 2, although the original cluster had already delivered the message"
-        } else {
-            return None;
-        };
-        Some((*tag, reason))
-    })
+    let Some(message) = source.published.get(&publish.tag()?).filter(|it| it.first().place < evidence.ended)
+    else {
+        return Some("although it was not published before the backup ended");
+    };
+    cases::judged("message contents");
+    if *publish.topic != *message.topic.as_str() {
+        return Some("with another topic");
+    }
+    let What::Sent { packet: Packet::Publish(original), .. } = &source.record(message.first().place).what
+    else {
+        return None;
+    };
+    if publish.payload != original.payload {
+        return Some("with another payload");
+    }
+    if evidence.target.scenario.clients[client.index()].version == Version::V311 {
+        return None;
+    }
+    if publish.user_properties != original.user_properties
+        || publish.expiry_s.is_some() != message.expiry_s.is_some()
+    {
+        return Some("with other properties");
+    }
+    // The broker started the interval before its acknowledgement. A resend starts another one.
+    let acknowledged = message.acknowledged.filter(|it| *it < evidence.ended)?;
+    let (left_s, interval_s) = publish.expiry_s.zip(message.expiry_s)?;
+    let started =
+        source.at(acknowledged) + source.ground.clock_slack() * 2 + evidence.wall_error() + EXPIRY_MARGIN;
+    let age_s = evidence.source_time(at).saturating_since(started).as_secs();
+    cases::judged("message lifetimes");
+    // A message in flight is retransmitted after its expiry. The reader gets only retained messages then.
+    let is_wrong = match u64::from(interval_s).checked_sub(age_s) {
+        Some(most_s) => u64::from(left_s) > most_s.max(1),
+        None => left_s > 1 || (client == evidence.reader && publish.retain),
+    };
+    is_wrong.then_some("with too long a lifetime")
+}
+
+/// Checks the QoS, the RETAIN flag and the Subscription Identifier of a delivery.
+fn wrong_options(
+    evidence: &Evidence<'_, '_>,
+    session: &Session<'_, '_>,
+    tag: Tag,
+    publish: &Publish,
+) -> Option<&'static str> {
+    let sub = evidence.only_sub(session, &TopicName::parse(publish.topic.clone()).ok()?)?;
+    let (_, granted) = sub.granted()?;
+    let published = evidence.source.published.get(&tag).map(|message| (message.qos, message.retain));
+    let (qos, retain) =
+        published.or_else(|| evidence.sent_to_target.get(&tag).map(|it| (it.qos, it.retain)))?;
+    cases::judged("subscription options");
+    if publish.qos != qos.min(granted) {
+        Some("with another QoS than its subscription has")
+    } else if publish.subscription_ids != sub.id.as_slice() {
+        Some("with another Subscription Identifier")
+    } else if (publish.retain && !retain) || (!publish.retain && retain && sub.options.retain_as_published) {
+        Some("with another RETAIN flag")
+    } else {
+        None
+    }
+}
+
+fn extra_delivery(
+    evidence: &Evidence<'_, '_>,
+    session: &Session<'_, '_>,
+    tag: Tag,
+    publish: &Publish,
+) -> Option<&'static str> {
+    let (source, target) = (evidence.source, &evidence.target.scenario);
+    let topic = TopicName::parse(publish.topic.clone()).ok()?;
+    let message = source.published.get(&tag);
+    let is_own = !publish.retain && message.is_some_and(|it| it.client_id == Some(session.life.client_id));
+    let matches = |sub: &Sub<'_>| sub.matches(&topic) && !(is_own && sub.options.no_local);
+    if !evidence.subs(session.life).any(matches) {
+        return Some("although no subscription matches");
+    }
+    let message = message?;
+    if !is_judged!("deliveries",
+        !is_published_once(evidence, message) => "the message is a will, or was resent",
+        !is_queued_once(evidence, session, message) => "several filters match, or a loss was reported",
+    ) {
+        return None;
+    }
+    let receipt = session.receipt(tag);
+    let keeps_packet_ids = evidence.target.clients_keep_state
+        && (target.placement() == source.scenario.placement()
+            || (target.shards(), source.scenario.shards()) == (1, 1));
+    if receipt.from_target > 1 {
+        Some("more than once")
+    } else if receipt.released.is_some_and(|released| released < evidence.began) {
+        Some("although the original cluster had sent its PUBREL before the backup began")
+    } else if receipt.acknowledged.is_some_and(|ack| is_committed(evidence, ack)) {
+        Some("although its acknowledgement was committed before the backup began")
+    } else if keeps_packet_ids
+        && publish.qos == Qos::ExactlyOnce
+        && receipt.from_source > 0
+        && !receipt.is_refused
+    {
+        Some("with QoS 2, although the original cluster had already delivered the message")
+    } else {
+        None
+    }
+}
+
+/// Whether one publish of `message` leaves at most one copy in the restored queue of `session`. A SUBSCRIBE
+/// can add a copy of a retained message, and a replay past lost records ignores acknowledgements.
+fn is_queued_once(evidence: &Evidence<'_, '_>, session: &Session<'_, '_>, message: &Published<'_>) -> bool {
+    let mut matching = evidence.subs(session.life).filter(|sub| sub.matches(&message.topic));
+    matching.next().is_some_and(|first| matching.all(|other| other.filter == first.filter))
+        && !(message.retain && session.keeps_retain_flag)
+        && evidence.guarantee.records == 0
+        && evidence.guarantee.covers_topic(&message.topic)
 }
 
 /// Whether a broker must have queued `message` at most once.
@@ -69,8 +173,8 @@ fn is_committed(evidence: &Evidence<'_, '_>, ack: RecordIndex) -> bool {
     let source = evidence.source;
     let deadline = source.at(ack) + COMMIT_DELAY;
     let conn = &source.conns[&source.record(ack).what.conn().expect("a packet has a connection")];
-    // The backup is scheduled as a fault, so this also checks that it began after the deadline.
-    source.ground.windows.iter().all(|window| deadline < window.from)
+    deadline < source.at(evidence.began)
+        && source.ground.windows.iter().all(|window| deadline < window.from)
         && deadline < conn.kept_until
         && source.scenario.clients[conn.client.index()].conduct.answers_in_order
 }
@@ -79,8 +183,32 @@ fn is_committed(evidence: &Evidence<'_, '_>, ack: RecordIndex) -> bool {
 fn reordering(evidence: &Evidence<'_, '_>, session: &Session<'_, '_>) -> Option<(Tag, &'static str)> {
     let mut latest = BTreeMap::new();
     session.deliveries.iter().find_map(|(tag, _)| {
-        let message = evidence.source.published.get(tag).filter(|it| is_published_once(evidence, it))?;
+        let message = evidence.source.published.get(tag).filter(|it| {
+            // An abandoned publish can arrive late, and a shared message can come from another member.
+            let is_shared = evidence.subs(session.life).any(|sub| sub.is_shared() && sub.matches(&it.topic));
+            is_published_once(evidence, it)
+                && is_queued_once(evidence, session, it)
+                && it.acknowledged.is_some()
+                && !is_shared
+        })?;
         let previous = latest.insert((tag.publisher, &message.topic, message.qos), tag.number)?;
         (previous > tag.number).then_some((*tag, "after a later message of the same publisher and topic"))
+    })
+}
+
+/// Finds a session that outlived its expiry interval in the restored cluster.
+fn unexpired_session(evidence: &Evidence<'_, '_>) -> Option<Violation> {
+    let source = evidence.source;
+    source.by_client_id.iter().find_map(|(client_id, conns)| {
+        let conns = conns.iter().map(|conn| &source.conns[conn]);
+        let conns: Vec<_> = conns.filter(|conn| conn.opened < evidence.ended).collect();
+        let (client, longest_s) = (conns.first()?.client, conns.iter().map(|conn| conn.expiry_s().1).max()?);
+        let connack = evidence.connack(client).filter(|_| evidence.has_elapsed(longest_s))?;
+        // A session that is rebuilt from its queues has no expiry.
+        let has_losses = !evidence.guarantee.is_complete;
+        let is_wrong =
+            is_judged!("expired sessions", has_losses => "a loss was reported") && connack.session_present;
+        let message = format!("the restored cluster kept the session '{client_id}' beyond its {longest_s} s");
+        is_wrong.then(|| evidence.violation(client, message))
     })
 }

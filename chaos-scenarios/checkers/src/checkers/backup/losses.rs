@@ -2,66 +2,121 @@
 
 use super::evidence::{Evidence, Session};
 use crate::checkers::Violation;
-use crate::checkers::cases;
-use crate::model::{Published, Sub, Write};
+use crate::checkers::cases::{self, is_judged};
+use crate::model::{Missing, Published, Sub, Write};
 use broker_core::TopicName;
-use sim::history::{Packet, Qos, Tag};
-use std::collections::BTreeMap;
+use broker_core::event::DropReason;
+use broker_core::limits::Limits;
+use sim::history::{BackupEvent, History, Packet, Publish, Qos, Tag};
+use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) fn find(evidence: &Evidence<'_, '_>) -> Option<Violation> {
-    let ignored = evidence.source.lives.len() - evidence.sessions.len();
-    cases::count("sessions", None, evidence.sessions.len());
-    cases::count(
-        "sessions",
-        Some("the session may end, or has a shared or Retain As Published subscription"),
-        ignored,
-    );
-    let of_session =
-        |session| lost_session(evidence, session).or_else(|| lost_subscription(evidence, session));
-    let found = evidence.sessions.iter().find_map(of_session);
-    found.or_else(|| lost_message(evidence)).or_else(|| wrong_retained_message(evidence))
+    evidence.count_sessions();
+    // A lost record held at most one session or subscription.
+    let mut lost = evidence.sessions.iter().filter_map(|session| {
+        lost_session(evidence, session).or_else(|| lost_subscription(evidence, session))
+    });
+    lost.nth(evidence.guarantee.records)
+        .or_else(|| lost_message(evidence))
+        .or_else(|| wrong_retained_message(evidence))
+        .or_else(|| lost_setting(evidence))
 }
 
-/// The messages, including will messages, that the restored cluster must deliver to each session.
+/// The messages, including will messages, that the restored cluster must deliver. Each comes with the
+/// sessions of which one must receive it.
 pub(super) fn owed<'e, 'm, 'a>(
     evidence: &'e Evidence<'m, 'a>,
-) -> impl Iterator<Item = (&'e Session<'m, 'a>, Tag)> {
+) -> impl Iterator<Item = (Vec<&'e Session<'m, 'a>>, Tag)> {
     let source = evidence.source;
-    evidence.sessions.iter().flat_map(move |session| {
+    let all = evidence.sessions.iter().flat_map(move |session| {
         let messages = source.owed.iter().filter(move |owed| {
             let is_binding =
                 owed.acknowledged < evidence.began || evidence.sent_to_target.contains_key(&owed.tag);
-            owed.life == session.life.no && !owed.excusable && is_binding
+            owed.life == session.life.no && !owed.excusable && owed.missing == Missing::No && is_binding
+        });
+        let messages = messages.filter_map(move |owed| {
+            let (sub, qos) = (&source.subs_of(owed.life)[owed.sub], source.published[&owed.tag].qos);
+            Some((receivers(evidence, session, sub, qos)?, owed.tag))
         });
         let wills = source.published.values().filter(move |will| is_owed_will(evidence, session, will));
-        let is_outstanding = move |tag: &Tag| {
+        messages.chain(wills.map(move |will| (vec![session], will.tag)))
+    });
+    all.filter(move |(receivers, tag)| {
+        let message = &source.published[tag];
+        let is_outstanding = |session: &&Session<'_, '_>| {
             session.receipt(*tag).acknowledged.is_none()
-                && source.published[tag].expiry_s.is_none()
                 && source.reasons(session.life.client_id, *tag).next().is_none()
         };
-        let tags = messages.map(|owed| owed.tag).chain(wills.map(|will| will.tag));
-        tags.filter(is_outstanding).map(move |tag| (session, tag))
+        receivers.iter().all(is_outstanding)
+            && !may_have_expired(evidence, message)
+            && evidence.guarantee.covers_topic(&message.topic)
     })
 }
 
-/// Whether `message` is the will message of a durable session's last connection before the backup ended. The
-/// original or the restored cluster must publish it, because the client does not reconnect in time.
+/// The sessions of which one must receive a message with this `qos` for the subscription `sub` of `session`.
+/// `None` if a member of a shared subscription may keep or drop the message.
+fn receivers<'e, 'm, 'a>(
+    evidence: &'e Evidence<'m, 'a>,
+    session: &'e Session<'m, 'a>,
+    sub: &Sub<'_>,
+    qos: Qos,
+) -> Option<Vec<&'e Session<'m, 'a>>> {
+    if !sub.is_shared() {
+        return Some(vec![session]);
+    }
+    let passes_on = |member: &&Session<'_, '_>| {
+        let spec = &evidence.target.scenario.clients[member.client.index()];
+        let mut subs = evidence.subs(member.life).filter(|theirs| theirs.filter == sub.filter);
+        let is_restored = evidence.sessions.iter().any(|restored| restored.life.no == member.life.no);
+        (spec.connect_at.is_some() || !spec.keeps_session())
+            && spec.packet_bytes_max.is_none()
+            && subs.all(|theirs| match theirs.options.qos.min(qos) {
+                Qos::AtMostOnce => false,
+                Qos::AtLeastOnce => true,
+                Qos::ExactlyOnce => is_restored,
+            })
+    };
+    let members = evidence.members_of(sub);
+    (members.iter().all(passes_on) && evidence.source.scenario.acl.is_empty()).then_some(members)
+}
+
+fn may_have_expired(evidence: &Evidence<'_, '_>, message: &Published<'_>) -> bool {
+    let end = evidence.target.history.records.last().expect("the restore has completed").at;
+    evidence.source.may_have_expired(message, evidence.source_time(end) + evidence.wall_error())
+}
+
+/// Whether `message` is the will message of a client's last connection before the backup ended. The original
+/// or the restored cluster must publish it, because the client does not reconnect in time.
 fn is_owed_will(evidence: &Evidence<'_, '_>, session: &Session<'_, '_>, message: &Published<'_>) -> bool {
     let source = evidence.source;
     let Some(conn) = message.will_of.map(|conn| &source.conns[&conn]) else { return false };
-    let mut others = source.conns.values().filter(|other| other.client == conn.client);
+    let Some(will) = conn.connect.and_then(|(.., connect)| connect.will.as_ref()) else { return false };
+    let mut others =
+        source.conns.values().filter(|it| it.id != conn.id && it.client_id() == conn.client_id());
     let is_subscribed = |sub: &&Sub<'_>| {
-        sub.granted().is_some_and(|(index, qos)| source.at(index) < conn.alive_at && qos != Qos::AtMostOnce)
+        !sub.is_shared()
+            && sub
+                .granted()
+                .is_some_and(|(index, qos)| source.at(index) < conn.alive_at && qos != Qos::AtMostOnce)
     };
+    // A retained will is withheld if another client has written its topic.
+    let may_be_withheld =
+        will.retain && source.writes[&*will.topic].iter().any(|it| it.client != conn.client);
+    let may_be_dropped = !source.scenario.acl.is_empty()
+        || source.scenario.topology.nodes[0].limits.queue_messages_max
+            != Limits::default().queue_messages_max;
     message.qos != Qos::AtMostOnce
         && conn.client != session.client
-        && conn
-            .connect
-            .is_some_and(|(.., connect)| connect.will.as_ref().is_some_and(|will| will.delay_s == 0))
+        && (will.delay_s == 0 || evidence.has_elapsed(will.delay_s))
         && conn.accepted().is_some_and(|accepted| accepted < evidence.began)
-        && conn.left.is_none()
-        && !others.any(|other| (conn.opened + 1..evidence.ended).contains(&other.opened))
-        && evidence.sessions.iter().any(|owner| owner.client == conn.client)
+        && conn.left.is_none_or(|(left, _)| evidence.ended < left)
+        && !others.any(|other| {
+            other.opened < evidence.ended
+                && (conn.opened < other.opened || (will.delay_s > 0 && other.unanswered()))
+        })
+        && evidence.guarantee.is_complete
+        && !may_be_withheld
+        && !may_be_dropped
         && lasting_subscriptions(evidence, session, &message.topic).any(|sub| is_subscribed(&sub))
 }
 
@@ -79,11 +134,7 @@ fn lasting_subscriptions<'m, 'a>(
 }
 
 fn lost_session(evidence: &Evidence<'_, '_>, session: &Session<'_, '_>) -> Option<Violation> {
-    let is_present = evidence.received(session.client).find_map(|packet| match packet {
-        Packet::ConnAck(connack) if connack.reason == 0 => Some(connack.session_present),
-        _ => None,
-    });
-    (is_present != Some(true)).then(|| {
+    evidence.connack(session.client).is_none_or(|connack| !connack.session_present).then(|| {
         evidence.violation(
             session.client,
             format!("the restored cluster lacks the session '{}'", session.life.client_id),
@@ -96,7 +147,10 @@ fn lost_subscription(evidence: &Evidence<'_, '_>, session: &Session<'_, '_>) -> 
     probes.find_map(|(tag, probe)| {
         let topic = TopicName::parse(probe.topic.clone()).ok()?;
         let sub = lasting_subscriptions(evidence, session, &topic).next()?;
-        (session.receipt(*tag).from_target == 0).then(|| {
+        // All sessions that the restore omits or ends are gone before the test messages.
+        let receivers = receivers(evidence, session, sub, Qos::AtLeastOnce)?;
+        cases::judged("subscriptions");
+        (!receivers.iter().any(|receiver| receiver.has_received(*tag))).then(|| {
             let (client_id, filter) = (session.life.client_id, &sub.filter);
             let message = format!(
                 "the subscription '{filter}' of '{client_id}' did not receive a new message on '{topic}' after the restore"
@@ -107,11 +161,35 @@ fn lost_subscription(evidence: &Evidence<'_, '_>, session: &Session<'_, '_>) -> 
 }
 
 fn lost_message(evidence: &Evidence<'_, '_>) -> Option<Violation> {
-    let (session, tag) = owed(evidence).find(|(session, tag)| {
-        cases::judged("owed deliveries");
-        let receipt = session.receipt(*tag);
-        receipt.from_target == 0 && !receipt.is_retransmitted
+    let guarantee = &evidence.guarantee;
+    // A lost record costs one message, unless the record held the session or its subscription.
+    let has_kept_subscription = |session: &Session<'_, '_>, tag: &Tag| {
+        let message = &evidence.source.published[tag];
+        let (topic, sent) = (&message.topic, message.first().place);
+        let is_probe = |(tag, publish): &(Tag, &Publish)| {
+            tag.publisher == evidence.reader && *publish.topic == *topic.as_str()
+        };
+        evidence
+            .only_sub(session, topic)
+            .is_some_and(|sub| !sub.is_shared() && sub.granted().is_some_and(|(at, _)| at < sent))
+            && session.deliveries.iter().any(is_probe)
+    };
+    let mut lost = BTreeSet::new();
+    let (receivers, tag) = owed(evidence).find(|(receivers, tag)| {
+        let kind = match evidence.source.published[tag].will_of {
+            Some(_) => "wills",
+            None if receivers.len() > 1 => "shared deliveries",
+            None => "owed deliveries",
+        };
+        let is_lost = !receivers.iter().any(|receiver| receiver.has_received(*tag));
+        is_judged!(kind,
+            is_lost && guarantee.records > 0 && !has_kept_subscription(receivers[0], tag)
+                => "the subscription may be in a lost record",
+        ) && is_lost
+            && lost.insert(*tag)
+            && lost.len() > guarantee.records + guarantee.messages
     })?;
+    let session = receivers[0];
     let message = format!("the restored cluster never delivered {tag} to '{}'", session.life.client_id);
     Some(evidence.violation(session.client, message).about(tag))
 }
@@ -124,14 +202,34 @@ fn wrong_retained_message(evidence: &Evidence<'_, '_>) -> Option<Violation> {
         _ => None,
     });
     let retained: BTreeMap<&str, Tag> = retained.collect();
-    let writes = &evidence.source.writes;
-    let mut topics = writes.keys().chain(retained.keys()).filter(|topic| !topic.starts_with('$'));
-    topics.find_map(|topic| {
+    let (source, writes) = (evidence.source, &evidence.source.writes);
+    let topics: BTreeSet<&str> = writes.keys().chain(retained.keys()).copied().collect();
+    let topics = topics.into_iter().filter(|topic| !topic.starts_with('$')).filter(|topic| {
+        let is_covered =
+            TopicName::parse((*topic).into()).is_ok_and(|it| evidence.guarantee.covers_topic(&it));
+        is_judged!("retained topics", !is_covered => "the salvage reported the topic's shard")
+    });
+    let is_dropped = |write: &Write| {
+        write.tag.is_some_and(|tag| {
+            source.drops.iter().any(|((_, dropped), reasons)| {
+                *dropped == tag
+                    && reasons
+                        .iter()
+                        .any(|(_, why)| matches!(why, DropReason::RetainedFull | DropReason::NoRoom))
+            })
+        })
+    };
+    let may_be_gone = |write: &Write| {
+        write.tag.and_then(|tag| source.published.get(&tag)).is_some_and(|it| may_have_expired(evidence, it))
+            || is_dropped(write)
+    };
+    let mut wrong = topics.filter_map(|topic| {
         let (found, writes) =
             (retained.get(topic).copied(), writes.get(topic).map_or(&[][..], Vec::as_slice));
-        let done: Vec<&Write> = writes.iter().filter(|write| write.surely_done(evidence.began)).collect();
+        let done: Vec<&Write> =
+            writes.iter().filter(|it| it.surely_done(evidence.began) && !is_dropped(it)).collect();
         let explains = |write: &Write| {
-            (write.tag == found || (found.is_none() && write.expiry_s.is_some()))
+            (write.tag == found || (found.is_none() && may_be_gone(write)))
                 && write.first() < evidence.ended
                 && !done.iter().any(|later| write.surely_before(later))
         };
@@ -147,5 +245,22 @@ fn wrong_retained_message(evidence: &Evidence<'_, '_>) -> Option<Violation> {
             };
             evidence.violation(evidence.reader, message).about(found)
         })
-    })
+    });
+    wrong.nth(evidence.guarantee.records)
+}
+
+fn lost_setting(evidence: &Evidence<'_, '_>) -> Option<Violation> {
+    fn keys(history: &History) -> &[String] {
+        let keys = super::events(history).find_map(|(_, event)| match event {
+            BackupEvent::Settings(keys) => Some(&keys[..]),
+            _ => None,
+        });
+        keys.unwrap_or_default()
+    }
+    let imported = keys(&evidence.target.history);
+    let lost = keys(evidence.source.history).iter().find(|key| {
+        is_judged!("settings", !evidence.guarantee.covers_settings => "the salvage reported stale data")
+            && !imported.contains(key)
+    })?;
+    Some(evidence.violation(evidence.reader, format!("the restore lacks the acknowledged setting {lost}")))
 }

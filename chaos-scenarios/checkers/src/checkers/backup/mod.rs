@@ -4,47 +4,58 @@
 mod evidence;
 mod extras;
 mod losses;
+mod salvage;
 
 use super::{Checker, Verdict, Violation, if_durable};
 use crate::checkers::cases;
 use crate::model::{Model, RecordIndex};
 use evidence::Evidence;
-use sim::history::{BackupEvent, History, NodeDown, What};
+use sim::history::{BackupEvent, History, NodeDown, SalvageReport, What};
 
 /// Exemptions:
 /// - A run that ends before all faults have ended.
+/// - A salvage without a usable directory, if the directories are damaged or have no log yet.
 pub(super) const RESTORE_COMPLETES: Checker = Checker {
     number: 73,
     name: "RestoreCompletes",
     statement: "after the faults have ended, a backup and its restore complete, also a restore that is \
                 killed and repeated; no restored node panics or violates an invariant of its internal \
-                state, and the clients of the restored cluster finish their exchanges",
+                state, and the clients of the restored cluster finish their exchanges; a salvage \
+                reports a loss only for a missing or damaged directory",
     clause: "ours",
-    check: |model| Verdict::first(incomplete(model)),
+    check: |model| Verdict::first(salvage::unjustified_report(model).or_else(|| incomplete(model))),
 };
 
 /// Exemptions:
-/// - Sessions that may have ended, expire within an hour, share their client identifier, or use a shared
-///   subscription or Retain As Published. Runs with access rules.
-/// - Messages that the subscriber acknowledged before the backup ended, that have an expiry, or that the
+/// - Sessions that may have ended, expire within an hour, or share their client identifier.
+/// - Messages that the subscriber acknowledged before the backup ended, that may have expired, or that the
 ///   original cluster dropped with a recorded drop reason.
-/// - Will messages with a Will Delay Interval.
+/// - Shared messages that may wait for an absent member, or may have gone with QoS 2 to a member that is not
+///   restored. \[MQTT-4.8.2-5\]
+/// - The shards that a salvage reports, and as many items as it reports lost.
 pub(super) const RESTORE_LOSES_NOTHING: Checker = Checker {
     number: 74,
     name: "RestoreLosesNothing",
-    statement: "the restored cluster has the durable sessions, subscriptions, wills, retained messages and undelivered messages that were acknowledged before the backup began, and delivers the publishes that clients resend to it",
+    statement: "the restored cluster has the durable sessions, their owners and subscriptions, and the \
+                settings, wills, retained messages and undelivered messages that were acknowledged before \
+                the backup began, and delivers the publishes that clients resend to it; a salvage loses \
+                only the data that it reports",
     clause: "ours",
     check: |model| Evidence::read(model).map_or(Verdict::Holds, |it| if_durable(model, || losses::find(&it))),
 };
 
 /// Exemptions:
-/// - The sessions that `RestoreLosesNothing` exempts, and sessions with several subscriptions.
+/// - The sessions that `RestoreLosesNothing` exempts, except for altered or invented messages.
+/// - The number and order of the copies of a message that matches several subscriptions of a session.
 /// - The messages that a restore can deliver again, which `docs/guide/backup.md` lists.
 ///   A QoS 1 acknowledgement counts as committed after one second, if no fault has begun by then.
 pub(super) const RESTORE_ADDS_NOTHING: Checker = Checker {
     number: 75,
     name: "RestoreAddsNothing",
-    statement: "the restored cluster delivers only matching messages, in order, and none whose acknowledgement was committed before the backup began; with the same number of shards, clients that were silent during the backup get each QoS 2 message once",
+    statement: "the restored cluster ends expired sessions, and delivers only matching, unaltered \
+                messages, in order, with the options of their subscription and their remaining lifetime, \
+                and none whose acknowledgement was committed before the backup began; with the same \
+                shards, clients that were silent during the backup get each QoS 2 message once",
     clause: "ours",
     check: |model| Evidence::read(model).map_or(Verdict::Holds, |it| if_durable(model, || extras::find(&it))),
 };
@@ -53,6 +64,14 @@ pub(super) const RESTORE_ADDS_NOTHING: Checker = Checker {
 pub(crate) fn events(history: &History) -> impl Iterator<Item = (RecordIndex, &BackupEvent)> {
     history.records.iter().enumerate().filter_map(|(index, record)| match &record.what {
         What::Backup(event) => Some((index, event)),
+        _ => None,
+    })
+}
+
+/// The report of the run's salvage, with its record index.
+pub(crate) fn salvage_report(history: &History) -> Option<(RecordIndex, &SalvageReport)> {
+    events(history).find_map(|(index, event)| match event {
+        BackupEvent::Salvaged(report) => Some((index, &**report)),
         _ => None,
     })
 }
@@ -75,6 +94,13 @@ fn incomplete(model: &Model<'_>) -> Option<Violation> {
     cases::judged("backups");
     let message = match last {
         BackupEvent::Restored(run) => target_failure(&run.history)?,
+        // `unjustified_report` judges each refusal.
+        BackupEvent::Failed(_)
+            if salvage_report(model.history)
+                .is_some_and(|(_, it)| it.refused.len() == it.directories.len()) =>
+        {
+            return None;
+        }
         BackupEvent::Failed(why) => format!("the backup failed: {why}"),
         // No restore followed, because the original cluster panicked. The run reports that separately.
         BackupEvent::Completed => return None,

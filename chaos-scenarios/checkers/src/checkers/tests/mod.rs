@@ -2,6 +2,7 @@
 //! way to break it.
 
 mod acknowledgements;
+mod backup;
 mod cluster;
 mod delivery;
 mod expiry;

@@ -223,6 +223,7 @@ impl Reader<'_, '_> {
             // These faults impair no node and no link.
             | FaultKind::WallJump { .. }
             | FaultKind::Join { .. }
+            | FaultKind::Salvage { .. }
             | FaultKind::Drain { .. }
             | FaultKind::Backup { .. } | FaultKind::BridgedSites { .. }
             | FaultKind::ChangeSettings { .. }

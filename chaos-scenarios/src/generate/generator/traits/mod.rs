@@ -7,6 +7,7 @@
 //! founding | base workloads and faults | idle period | fault-free period | probes | heal
 //! ```
 
+mod backup;
 mod builder;
 mod faults;
 mod handovers;
@@ -65,6 +66,7 @@ const TRAITS: &[Trait] = &[
     ("rate limits", 14, faults::rate_limits),
     ("enhanced authentication", 14, faults::enhanced_authentication),
     ("full sockets", 10, faults::full_sockets),
+    ("backup", 8, backup::backup_or_salvage),
     ("faults at requests", 5, faults::faults_at_requests),
     ("single link outages", 13, link_outages::single_link_outages),
     ("handovers over slow links", 2, handovers::handovers_over_slow_links),
