@@ -25,6 +25,7 @@ pub(super) struct Evidence<'m, 'a> {
     pub(super) began: RecordIndex,
     pub(super) ended: RecordIndex,
     restored: RecordIndex,
+    pub(super) restore_duration: Duration,
     /// The sessions that the restored cluster (`target`) must have.
     pub(super) sessions: Vec<Session<'m, 'a>>,
     /// All sessions that had a shared subscription, including those that are not restored.
@@ -80,6 +81,8 @@ impl<'m, 'a> Evidence<'m, 'a> {
             What::Sent { packet: Packet::Publish(publish), .. } => Some((publish.tag()?, publish)),
             _ => None,
         });
+        let mut times = super::events(&target.history).map(|(index, _)| target.history.records[index].at);
+        let (restore_started, restore_ended) = (times.next()?, times.last()?);
         let (guarantee, began) = Guarantee::read(source, began);
         let mut evidence = Evidence {
             source,
@@ -88,6 +91,7 @@ impl<'m, 'a> Evidence<'m, 'a> {
             began,
             ended,
             restored,
+            restore_duration: restore_ended.saturating_since(restore_started),
             sessions: Vec::new(),
             members: Vec::new(),
             reader: ClientNo(source.scenario.clients.len() as u32),

@@ -74,7 +74,8 @@ fn alteration(
     let (left_s, interval_s) = publish.expiry_s.zip(message.expiry_s)?;
     let started =
         source.at(acknowledged) + source.ground.clock_slack() * 2 + evidence.wall_error() + EXPIRY_MARGIN;
-    let age_s = evidence.source_time(at).saturating_since(started).as_secs();
+    // A lifetime pauses while the request that restores the message is in transit or retried.
+    let age_s = evidence.source_time(at).saturating_since(started + evidence.restore_duration).as_secs();
     cases::judged("message lifetimes");
     // A message in flight is retransmitted after its expiry. The reader gets only retained messages then.
     let is_wrong = match u64::from(interval_s).checked_sub(age_s) {
