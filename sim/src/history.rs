@@ -12,6 +12,7 @@ mod backup;
 mod display;
 mod index;
 mod packet;
+pub(crate) mod properties;
 mod state_violation;
 
 pub use backup::{BackupEvent, RestoreRun};
@@ -237,6 +238,16 @@ pub enum What {
     ExactTiming,
     /// The progress of the operator's backup.
     Backup(BackupEvent),
+    /// A packet arrived on a connection after a later CONNECT with the same client identifier. The client did
+    /// not process it.
+    Ignored {
+        /// The client.
+        client: ClientNo,
+        /// The older connection.
+        conn: ConnId,
+        /// The packet.
+        packet: Packet,
+    },
 }
 
 /// The party that closed a connection.
@@ -310,6 +321,7 @@ impl What {
             | What::Closed { client, .. }
             | What::Sent { client, .. }
             | What::Received { client, .. }
+            | What::Ignored { client, .. }
             | What::ClientDown { client, .. }
             | What::ClientUp { client }
             | What::Undecodable { client, .. } => Some(*client),
@@ -324,6 +336,7 @@ impl What {
             | What::Closed { conn, .. }
             | What::Sent { conn, .. }
             | What::Received { conn, .. }
+            | What::Ignored { conn, .. }
             | What::Undecodable { conn, .. } => Some(*conn),
             _ => None,
         }

@@ -42,14 +42,14 @@ impl Client {
         }
     }
 
-    /// Reads from an old connection that the client has replaced. Only the broker's DISCONNECT is recorded.
+    /// Reads from an old connection that the client has replaced. It ignores all but DISCONNECT.
     fn read_superseded(&mut self, cx: &mut ClientContext<'_>, conn: ConnId) {
         while let Some(old) = self.superseded.get_mut(&conn) {
             match old.reader.next() {
                 Ok(Some(packet @ Packet::Disconnect(_))) => {
                     cx.record(What::Received { client: self.number, conn, packet });
                 }
-                Ok(Some(_)) => {}
+                Ok(Some(packet)) => cx.record(What::Ignored { client: self.number, conn, packet }),
                 Ok(None) => return,
                 Err(why) => {
                     cx.record(What::Undecodable { client: self.number, conn, why });
@@ -64,7 +64,7 @@ impl Client {
     fn on_packet(&mut self, cx: &mut ClientContext<'_>, conn: ConnId, mut packet: Packet) {
         let owns = cx.store.owner == Some(conn);
         if !owns && !matches!(packet, Packet::Disconnect(_)) {
-            return;
+            return cx.record(What::Ignored { client: self.number, conn, packet });
         }
         if let (Packet::Publish(publish), Some(connection)) = (&mut packet, &mut self.connection) {
             connection.alias_in(publish);

@@ -29,7 +29,7 @@ impl Client {
         };
         let v5 = self.spec.version == Version::V5;
         let user = spec.user_properties.iter().filter(|_| v5);
-        let publish = Publish {
+        let mut publish = Publish {
             qos: spec.qos,
             retain: spec.retain,
             topic: spec.topic.as_str().into(),
@@ -41,6 +41,9 @@ impl Client {
                 .collect(),
             ..Publish::default()
         };
+        if v5 {
+            publish.add_request_properties();
+        }
         self.pending.push_back((publish, step));
         self.flush(cx);
     }
@@ -153,7 +156,7 @@ impl Client {
         if self.spec.version == Version::V311 {
             // Strips the MQTT 5.0 properties: this may be the retransmission of a message that an MQTT 5.0
             // client published in the same session.
-            publish.expiry_s = None;
+            (publish.expiry_s, publish.response_topic, publish.correlation) = (None, None, None);
             publish.user_properties.clear();
         }
         if let Some(connection) = &mut self.connection {

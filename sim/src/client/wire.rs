@@ -170,6 +170,20 @@ mod tests {
     }
 
     #[test]
+    fn a_request_round_trips_with_all_its_properties() {
+        let (topic, payload) = ("a/request".into(), "p1.2".into());
+        let mut request = Publish { topic, payload, topic_on_wire: true, ..Publish::default() };
+        request.add_request_properties();
+        let request = Packet::Publish(request);
+        let bytes = encode(Version::V5, &request, Login::default());
+        let content_type = b"\x03\x00\x09text/p1.2";
+        assert!(bytes.windows(content_type.len()).any(|window| window == content_type));
+        let mut reader = Reader::new(Version::V5);
+        reader.push(&bytes);
+        assert_eq!(reader.next(), Ok(Some(request)));
+    }
+
+    #[test]
     fn several_subscription_identifiers_are_all_read() {
         let mut reader = Reader::new(Version::V5);
         reader.push(&[0x30, 0x0d, 0, 1, 0x61, 6, 0x0b, 1, 0x0b, 2, 0x0b, 3, 0x70, 0x61, 0x79]);

@@ -56,6 +56,9 @@ impl fmt::Display for What {
             What::Received { client, conn, packet } => {
                 write!(f, "{client} receives {packet} on connection {conn}")
             }
+            What::Ignored { client, conn, packet } => {
+                write!(f, "{client} ignores {packet} on the superseded connection {conn}")
+            }
             What::ClientDown { client, keeps_session } => {
                 write!(
                     f,

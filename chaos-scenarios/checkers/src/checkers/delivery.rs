@@ -3,9 +3,11 @@
 //! Checkers 4, 5, 21, 24 and 25 check the same invariant around packet identifier reuse, session resumption
 //! and SUBSCRIBE. Checkers 45 and 47 cover clients that pipeline their packets.
 
-use super::messages::may_drop_unseen;
+use super::messages::{Stability, has_ordered_topics, may_drop_unseen};
+use super::timing::garbled_at;
 use super::{Checker, Verdict, Violation, if_durable};
 use crate::checkers::cases::{self, is_judged};
+use crate::model::availability::before;
 use crate::model::{Conn, LifetimeId, Missing, Model, Owed, Published, SessionLifetime, Sub};
 use broker_core::auth::Action;
 use broker_core::time::{Duration, Instant};
@@ -15,8 +17,10 @@ use std::collections::BTreeSet;
 
 /// Exemptions:
 /// - Runs that may lose acknowledged data, such as a crash with `async` durability.
-/// - Messages that the session need not receive, for example because it ends or unsubscribes. `NoGap` covers
-///   those two cases.
+/// - Messages for a session that ends or unsubscribes later, which MQTT lets a broker discard. `NoGap` and
+///   `DeliveredInTime` cover them. A durable session in the simulator has no such exemption, except in a
+///   federation or with a bridge: its messages must arrive, or have a recorded drop reason.
+/// - Messages for a shared subscription that has a member with QoS 0, or that may still be queued at the end.
 /// - Messages that have a recorded drop reason or may have expired before the run ended, and sessions that
 ///   set a Maximum Packet Size or may have lacked the permission for the topic: the broker may drop these.
 ///   `NoSilentDrop` (checker 2) requires a valid reason for each drop. A message may expire 2 s plus twice
@@ -32,7 +36,9 @@ pub(super) const ACK_OWNED: Checker = Checker {
 /// Exemptions:
 /// - Histories without the broker's events are not judged.
 /// - Runs that may lose acknowledged data. Recorded drop reasons must be valid even then.
-/// - Messages that the session need not receive.
+/// - Messages that the session need not receive (see `AckOwned`).
+/// - When a session ends, the broker records only the number of its messages on disk. Each replica's record
+///   excuses that many messages.
 /// - Only the first record of a drop reason for each message and client is checked. The reason may have
 ///   applied at any time since the publish, with the tolerances of `RefusalJustified` (checker 50).
 /// - `Expired` may be recorded 1 s (0.25 s in the simulator, unless nodes are federated) plus the clock
@@ -107,12 +113,12 @@ pub(super) const RESUMED_ROUTABLE: Checker = Checker {
 
 /// Exemptions:
 /// - The exemptions of `AckOwned` (checker 1).
-/// - QoS 0 messages, unless no fault was active from 2 s before to 2 s after the publish, and both
-///   connections stayed open for 2 s: QoS 0 is never resent. `NoGap` checks QoS 0 without these two
-///   conditions.
-/// - A QoS 0 message that was refused, was sent twice, may have expired before the run ended, has a recorded
-///   drop reason, or whose publisher or subscriber may have lacked the permission. Will messages, which
-///   `WillSent` (checker 29) covers.
+/// - QoS 0 messages, unless both connections stayed open for 2 s, and in that time no node, link or leader
+///   was unstable and neither client had a fault: QoS 0 is never resent. Outside the simulator and in a
+///   federation, any fault counts. `NoGap` checks QoS 0 without these two conditions.
+/// - A QoS 0 message that followed malformed bytes, was refused, was sent twice, may have expired before the
+///   run ended, has a recorded drop reason, or whose publisher or subscriber may have lacked the permission.
+///   Will messages, which `WillSent` (checker 29) covers.
 /// - QoS 0 messages for shared subscriptions, which another member may get, or for subscriptions that were
 ///   removed later. A session's own QoS 0 messages, if any of its subscriptions has No Local.
 /// - QoS 0 messages that may still be in transit: the subscriber is half-open or was still receiving in the
@@ -171,12 +177,15 @@ pub(super) const HEARD_OUT: Checker = Checker {
 /// The first message that was not delivered back to its publisher, although the same connection had sent a
 /// matching SUBSCRIBE before the PUBLISH, and no fault was active.
 fn out_of_turn(model: &Model<'_>) -> Option<Violation> {
-    let arrived = LazyCell::new(|| arrivals(model));
+    let (arrived, stability) = (LazyCell::new(|| arrivals(model)), Stability::new(model));
     let sent_once = |message: &&Published<'_>| message.will_of.is_none() && message.sent.len() == 1;
     for message in model.published.values().filter(sent_once) {
         let (first, sent_at) = (message.first(), model.at(message.first().place));
         let conn = &model.conns[&first.conn];
-        if !was_accepted(model, message, conn, sent_at) || !reachable(model, message, conn) {
+        if !was_accepted(model, message, conn, sent_at)
+            || !is_deliverable(model, &stability, message, conn, sent_at)
+            || !reachable(model, message, conn)
+        {
             continue;
         }
         let Some(life) = model.lives.iter().find(|life| life.conns.contains(&conn.id)) else { continue };
@@ -217,28 +226,34 @@ fn lost(model: &Model<'_>, concerned: impl Fn(&Owed) -> bool) -> Option<Violatio
 /// The first missing delivery that is required and that `concerned` selects. [`lost`] turns it into a
 /// violation.
 pub(super) fn first_missing<'m>(model: &'m Model<'_>, concerned: impl Fn(&Owed) -> bool) -> Option<&'m Owed> {
-    model.owed.iter().find(|owed| concerned(owed) && is_lost("owed deliveries", owed, true))
+    model.owed.iter().filter(|owed| concerned(owed)).find(|owed| {
+        cases::count_one("owed deliveries", exemption(owed, true)) && owed.missing == Missing::Silently
+    })
 }
 
-/// Whether a required delivery is missing without a recorded drop reason. With `may_drop`, a message that
-/// MQTT allows the broker to drop is exempt. Otherwise each drop needs a recorded drop reason.
-fn is_lost(kind: &'static str, owed: &Owed, may_drop: bool) -> bool {
-    is_judged!(kind,
-        may_drop && owed.excusable => "the message may expire, or be forbidden or too large",
-        may_drop && matches!(owed.missing, Missing::Excused(..)) => HAS_REASON,
-    ) && owed.missing == Missing::Silently
+/// Why a required delivery may be missing. With `may_drop`, a message that MQTT allows the broker to drop is
+/// exempt. Otherwise each drop needs a recorded drop reason.
+fn exemption(owed: &Owed, may_drop: bool) -> Option<&'static str> {
+    match owed.missing {
+        _ if !may_drop => None,
+        _ if owed.excusable => Some("the message may expire, or be forbidden or too large"),
+        Missing::Excused(..) => Some(HAS_REASON),
+        Missing::No | Missing::Silently => None,
+    }
 }
 
-/// The first required delivery that is missing without a recorded drop reason (see [`is_lost`]). Also adds to
-/// the coverage statistics the acknowledged messages that match a subscription but need not be delivered.
+/// The first required delivery that is missing without a recorded drop reason (see [`exemption`]). The
+/// count of cases includes the acknowledged messages that match a subscription but need not be delivered.
 fn first_loss(model: &Model<'_>, may_drop: bool) -> Option<Violation> {
-    let kind = |life: &SessionLifetime<'_>| match model.conns[&life.conns[0]].expiry_s() {
-        (0, _) => "acknowledged messages for clean sessions",
-        _ => "acknowledged messages for durable sessions",
-    };
-    let kinds: Vec<&str> = model.lives.iter().map(kind).collect();
-    model.for_each_unowed(|life, exemption| cases::exempt(kinds[life.0], exemption));
-    let lost = model.owed.iter().find(|owed| is_lost(kinds[owed.life.0], owed, may_drop));
+    model.for_each_claim(|claim| {
+        let kind = match claim.is_durable {
+            true => "acknowledged messages for durable sessions",
+            false => "acknowledged messages for clean sessions",
+        };
+        cases::count_one(kind, claim.owed.map_or_else(Some, |owed| exemption(owed, may_drop)));
+    });
+    let lost =
+        model.owed.iter().find(|it| it.missing == Missing::Silently && exemption(it, may_drop).is_none());
     lost.map(|owed| report(model, owed))
 }
 
@@ -312,12 +327,14 @@ fn missed(
     accepted: impl Fn(&Model<'_>, &Published<'_>, &Conn<'_>, Instant) -> bool,
     concerned: impl Fn(&Conn<'_>, &Sub<'_>, Qos) -> bool,
 ) -> Option<Violation> {
-    let arrived = LazyCell::new(|| arrivals(model));
+    let (arrived, stability) = (LazyCell::new(|| arrivals(model)), Stability::new(model));
     let sent_once = |message: &&Published<'_>| message.will_of.is_none() && message.sent.len() == 1;
     for message in model.published.values().filter(sent_once) {
         let (first, sent_at) = (message.first(), model.at(message.first().place));
         let publisher = &model.conns[&first.conn];
-        if !accepted(model, message, publisher, sent_at) {
+        if !accepted(model, message, publisher, sent_at)
+            || !is_deliverable(model, &stability, message, publisher, sent_at)
+        {
             continue;
         }
         for life in &model.lives {
@@ -343,13 +360,14 @@ fn missed(
                 other.options.qos.min(message.qos) > sub.options.qos && other.matches(&message.topic)
             };
             let is_judged = is_judged!("deliveries without a fault",
+                has_client_fault(model, conn, sent_at) => "a fault affected the subscriber",
                 !life.at_rest && subs.iter().any(is_queued) => "the message may still be queued",
                 has_reason(model, life, message) => HAS_REASON,
             );
             if is_judged && !arrived.contains(&(life.no, message.tag)) {
                 let what = format!(
-                    "{} on '{}' did not reach '{}', subscribed to '{}' and connected, although no fault was \
-                     active",
+                    "{} on '{}' did not reach '{}', subscribed to '{}' and connected, although no fault \
+                     affected its path",
                     message.tag, message.topic, life.client_id, sub.options.filter
                 );
                 let mut because = Violation::at(model, first.place, what).about(message.tag);
@@ -361,35 +379,42 @@ fn missed(
     None
 }
 
-/// Whether the broker surely accepted a message: it was allowed, its connection stayed open, and
-/// no fault was active.
+/// Whether the broker surely read a message: its connection stayed open, and it was acknowledged or, with
+/// QoS 0, did not follow malformed bytes.
 fn was_accepted(model: &Model<'_>, message: &Published<'_>, publisher: &Conn<'_>, sent_at: Instant) -> bool {
-    let taken = message.qos == Qos::AtMostOnce || message.acknowledged.is_some();
-    taken && stays(model, publisher, sent_at) && is_deliverable(model, message, publisher, sent_at)
+    stays(model, publisher, sent_at)
+        && match message.qos {
+            Qos::AtMostOnce => garbled_at(model, publisher).is_none_or(|at| sent_at < at),
+            Qos::AtLeastOnce | Qos::ExactlyOnce => message.acknowledged.is_some(),
+        }
 }
 
 /// Whether the broker surely read everything that the publisher sent, up to its DISCONNECT.
-fn was_read_before_disconnect(
-    model: &Model<'_>,
-    message: &Published<'_>,
-    publisher: &Conn<'_>,
-    sent_at: Instant,
-) -> bool {
-    let is_admitted = publisher.connack.is_none_or(|(_, _, connack)| connack.reason == 0);
-    is_admitted && publisher.goodbye_heard && is_deliverable(model, message, publisher, sent_at)
+fn was_read_before_disconnect(_: &Model<'_>, _: &Published<'_>, publisher: &Conn<'_>, _: Instant) -> bool {
+    publisher.goodbye_heard && publisher.connack.is_none_or(|(_, _, connack)| connack.reason == 0)
 }
 
-/// Whether a message must reach its subscribers: no fault was active around its publish, and it was not
-/// refused, forbidden or possibly expired.
+/// Whether a fault of the client of `conn` may have delayed or lost a message that was sent at `sent_at`.
+fn has_client_fault(model: &Model<'_>, conn: &Conn<'_>, sent_at: Instant) -> bool {
+    let (from, until) = (before(sent_at, QOS0_DELAY_MAX), sent_at + QOS0_DELAY_MAX);
+    let mut own = model.ground.windows.iter().filter(|window| window.kind.client() == Some(conn.client));
+    own.any(|window| window.from <= until && from <= window.until)
+}
+
+/// Whether a message must reach its subscribers: no fault affected the nodes or the publisher around its
+/// publish, and it was not refused, forbidden or possibly expired.
 fn is_deliverable(
     model: &Model<'_>,
+    stability: &Stability,
     message: &Published<'_>,
     publisher: &Conn<'_>,
     sent_at: Instant,
 ) -> bool {
-    let started_at = Instant::from_nanos(sent_at.as_nanos().saturating_sub(QOS0_DELAY_MAX.as_nanos() as u64));
+    let (from, until) = (before(sent_at, QOS0_DELAY_MAX), sent_at + QOS0_DELAY_MAX);
+    let is_stable = stability.holds(sent_at, until) && has_ordered_topics(model);
     is_judged!("publishes",
-        !model.ground.calm(started_at, sent_at + QOS0_DELAY_MAX) => "a fault was active",
+        !is_stable && !model.ground.calm(from, until) => "a node, a link or a leader was unstable",
+        has_client_fault(model, publisher, sent_at) => "a fault affected the publisher",
         model.may_have_expired(message, model.ground.last_at) => "the message may expire",
         message.refused.is_some() || model.may(publisher, Action::Publish, &message.topic) != Some(true)
             => "the publish was refused, or may be forbidden",

@@ -1,11 +1,15 @@
 //! Required and forbidden retransmissions (checkers 8 to 11).
 
 use super::delivery::HAS_REASON;
+use super::messages::has_ordered_topics;
 use super::{Checker, NOT_AT_REST, Verdict, Violation, if_durable};
 use crate::checkers::cases::{self, is_judged};
+use crate::model::availability::{Availability, NEVER, Scope, deadline};
 use crate::model::{Conn, Copy, Delivery, Model, Published, RecordIndex, SessionLifetime};
 use broker_core::ids::ConnId;
+use broker_core::time::Instant;
 use sim::history::{Packet, Publish, Qos, Tag, What};
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Exemptions:
@@ -37,9 +41,8 @@ pub(super) const NO_OTHER_RESEND: Checker = Checker {
 };
 
 /// Exemptions:
-/// - Messages that may first have been sent to an earlier connection with the same client identifier. These
-///   were published before the subscriber's CONNACK or, in a cluster, before all shards had learned of the
-///   new connection.
+/// - Messages for a resumed session that may first have been sent to another connection with the same client
+///   identifier. These were published before all shards had learned that the other connection had ended.
 /// - Duplicate deliveries.
 pub(super) const DUP_NOT_PROPAGATED: Checker = Checker {
     number: 10,
@@ -242,27 +245,23 @@ fn no_other_resend(model: &Model<'_>, conn: &Conn<'_>) -> Option<Violation> {
     None
 }
 
-/// Finds a first transmission that has DUP set. Checks only messages that were published after the subscriber
-/// connected, which no earlier connection can have received. `concerned` picks the messages.
+/// Finds a first transmission that has DUP set. Checks only messages that no other connection can have been
+/// sent. `concerned` picks the messages.
 fn first_with_dup(model: &Model<'_>, concerned: impl Fn(&Published<'_>) -> bool) -> Option<Violation> {
+    let availability = LazyCell::new(|| Availability::new(model));
+    let mut exclusive: BTreeMap<ConnId, Instant> = BTreeMap::new();
     let deliveries = model.deliveries.iter().flatten().filter(|delivery| delivery.copy == Copy::First);
     for delivery in deliveries.filter(|it| it.publish.dup || it.publish.qos != Qos::AtMostOnce) {
         let Some(message) = delivery.tag.and_then(|tag| model.published.get(&tag)) else { continue };
         let accepted = accepted(model, delivery.conn);
-        // A shard that did not know of the connection yet may have sent the message to the previous
-        // connection.
-        let sent = message.first().place;
-        let mut namesakes =
-            model.conns[&delivery.conn].client_id().into_iter().flat_map(|id| &model.by_client_id[id]);
-        let is_only = namesakes.all(|id| *id == delivery.conn || model.conns[id].opened > delivery.place);
-        let known = |accepted: RecordIndex| {
-            let has_caught_up =
-                || model.ground.caught_up_at(model.at(accepted)).is_some_and(|at| at <= model.at(sent));
-            accepted < sent && ((is_only && !model.conns[&delivery.conn].resumed()) || has_caught_up())
+        let mut exclusive_from = || {
+            let conn = &model.conns[&delivery.conn];
+            *exclusive.entry(conn.id).or_insert_with(|| exclusive_from(model, &availability, conn))
         };
         let is_judged = concerned(message)
             && is_judged!("first deliveries",
-                !accepted.is_some_and(known) => "an earlier connection may have been sent the message",
+                model.at(message.first().place) < exclusive_from()
+                    => "an earlier connection may have been sent the message",
             );
         if is_judged && delivery.publish.dup {
             let what = format!("{} had DUP set on its first transmission", message.tag);
@@ -273,6 +272,32 @@ fn first_with_dup(model: &Model<'_>, concerned: impl Fn(&Published<'_>) -> bool)
         }
     }
     None
+}
+
+/// The time from which a new message for the session of `conn` cannot have been sent to another connection.
+fn exclusive_from(
+    model: &Model<'_>,
+    availability: &LazyCell<Option<Availability>, impl FnOnce() -> Option<Availability>>,
+    conn: &Conn<'_>,
+) -> Instant {
+    let Some(accepted) = conn.accepted() else { return NEVER };
+    let namesakes = conn.client_id().into_iter().flat_map(|id| &model.by_client_id[id]);
+    let namesakes = namesakes.map(|id| &model.conns[id]);
+    let mut earlier = namesakes.filter(|other| other.id != conn.id && other.opened < accepted).peekable();
+    if !conn.resumed() && (earlier.peek().is_none() || has_ordered_topics(model)) {
+        return Instant::ZERO;
+    }
+    let caught_up_at = model.ground.caught_up_at(model.at(accepted)).unwrap_or(NEVER);
+    let Some(availability) = &**availability else { return caught_up_at };
+    // The time by which the other shards have learned of a change that the gateway `node` requested at `at`.
+    let announced_at = |node, at| {
+        let bound = availability.budget.commits(6) + availability.queueing(at);
+        deadline(at, bound, availability.outages(node, Scope::All, at))
+    };
+    let mut detached = earlier.map(|other| other.detached_at(&model.ground, other.closed?.1));
+    let offline_at = detached.try_fold(Instant::ZERO, |latest, at| Some(latest.max(at?)));
+    let offline_at = offline_at.map_or(NEVER, |at| announced_at(conn.node, at));
+    caught_up_at.min(announced_at(conn.node, model.at(accepted))).min(offline_at)
 }
 
 fn dup_at_most_once(model: &Model<'_>) -> Option<Violation> {

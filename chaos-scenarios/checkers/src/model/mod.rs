@@ -6,6 +6,7 @@
 //! later. Each derived fact therefore states whether it surely holds or only may hold.
 
 pub(crate) mod availability;
+mod claims;
 mod connections;
 mod deliveries;
 mod fault_timeline;
@@ -13,6 +14,7 @@ mod owed;
 mod publishes;
 pub(crate) mod requests;
 mod session_lifetimes;
+mod settled_queues;
 mod stale_frames;
 mod subscriptions;
 mod writes;
@@ -242,6 +244,12 @@ impl<'a> Model<'a> {
     pub fn reasons(&self, client_id: &'a str, tag: Tag) -> impl Iterator<Item = (RecordIndex, DropReason)> {
         let own = self.drops.get(&(Some(client_id), tag)).into_iter().flatten();
         own.chain(self.drops.get(&(None, tag)).into_iter().flatten()).copied()
+    }
+
+    /// Whether `tag` has a recorded drop reason for `life`, other than the end of the session. That end
+    /// cannot explain why a message was missing earlier.
+    pub(crate) fn was_dropped_while_alive(&self, life: &SessionLifetime<'_>, tag: Tag) -> bool {
+        self.reasons(life.client_id, tag).any(|(_, reason)| reason != DropReason::SessionEnded)
     }
 
     /// The client of the scenario that used `life` last.

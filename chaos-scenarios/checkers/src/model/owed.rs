@@ -1,7 +1,8 @@
 //! The deliveries that the broker owes: each acknowledged message, to each session that was surely subscribed
-//! and is idle at the end of the run.
+//! and is idle at the end of the run, or whose [`SettledQueue`] has been dropped by then.
 
 use super::publishes::Published;
+use super::settled_queues::{self, SettledQueue};
 use super::subscriptions::Sub;
 use super::{LifetimeId, Model, RecordIndex, SessionLifetime};
 use broker_core::auth::Action;
@@ -29,8 +30,8 @@ pub struct Owed {
     pub sent: RecordIndex,
     /// The index of the history record in which the publisher received PUBACK or PUBREC.
     pub acknowledged: RecordIndex,
-    /// Whether the broker may drop the message: it may expire, be forbidden to the client, or exceed the
-    /// client's Maximum Packet Size.
+    /// Whether the broker may drop the message: it may expire, be forbidden to the publisher or the client,
+    /// or exceed the client's Maximum Packet Size.
     pub excusable: bool,
     /// Whether the message is missing.
     pub missing: Missing,
@@ -54,71 +55,30 @@ pub(super) fn read(model: &Model<'_>) -> Vec<Owed> {
             received.entry(tag).or_default().insert(life.no);
         }
     }
-    let nobody = BTreeSet::new();
+    let (nobody, queues) = (BTreeSet::new(), settled_queues::read(model));
     let mut subscribers: BTreeMap<&TopicName, Vec<Subscriber<'_, '_>>> = BTreeMap::new();
     let mut owed = Vec::new();
     let bridged_from = bridged_from(model);
-    let binding = model
-        .published
-        .values()
-        .filter(|message| message.first().place >= bridged_from && is_binding(model, message));
-    for message in binding {
+    for message in model.published.values().filter(|it| it.first().place >= bridged_from && is_accepted(it)) {
+        let is_allowed = is_allowed(model, message);
+        if !is_allowed && !model.records_all_drops() {
+            continue;
+        }
         let receivers = received.get(&message.tag).unwrap_or(&nobody);
-        let matching = subscribers.entry(&message.topic).or_insert_with(|| subscribed(model, &message.topic));
-        owed.extend(matching.iter().filter_map(|subscriber| debt(model, message, receivers, subscriber)));
+        let matching =
+            subscribers.entry(&message.topic).or_insert_with(|| subscribed(model, &queues, &message.topic));
+        let debts = matching.iter().filter_map(|subscriber| debt(model, message, receivers, subscriber));
+        owed.extend(debts.map(|debt| Owed { excusable: debt.excusable || !is_allowed, ..debt }));
     }
     excuse_counted_drops(model, &mut owed);
     owed
 }
 
-impl Model<'_> {
-    /// Calls `visit` for each acknowledged message that matches an active QoS 1 or 2 subscription, but that
-    /// the checkers do not require to be delivered. `visit` gets the subscriber's session and the reason.
-    pub(crate) fn for_each_unowed(&self, mut visit: impl FnMut(LifetimeId, &'static str)) {
-        let mut subscribers = BTreeMap::new();
-        let mut owed = self.owed.iter().map(|owed| (owed.tag, owed.life, owed.sub)).peekable();
-        for message in self.published.values().filter(|message| message.qos != Qos::AtMostOnce) {
-            let (Some(acknowledged), None) = (message.acknowledged, message.refused) else { continue };
-            let matching = subscribers.entry(&message.topic).or_insert_with(|| {
-                let subs = self
-                    .sessions()
-                    .flat_map(|(life, subs, _)| subs.iter().enumerate().map(move |it| (life, it)));
-                subs.filter(|(_, (_, sub))| !sub.carried && sub.matches(&message.topic)).collect::<Vec<_>>()
-            });
-            for &(life, (index, sub)) in &*matching {
-                // `owed` is sorted in the order of these loops, so only its next element can match.
-                let is_owed = owed.next_if_eq(&(message.tag, life.no, index)).is_some();
-                let is_in_force = || {
-                    let ends = [life.may_end, sub.unsubscribing];
-                    sub.granted()
-                        .is_some_and(|(at, qos)| at < message.first().place && qos != Qos::AtMostOnce)
-                        && ends.into_iter().flatten().all(|end| acknowledged < end)
-                        && !(sub.options.no_local && message.client_id == Some(life.client_id))
-                };
-                if is_owed || !is_in_force() {
-                    continue;
-                }
-                let reason = match () {
-                    () if life.may_end.is_some() => "the session may have ended later",
-                    () if sub.unsubscribing.is_some() => "the client unsubscribed later",
-                    () if !life.at_rest => "the session is not connected and idle at the end",
-                    () if !is_binding(self, message) => "the publish may be forbidden",
-                    () if sub.is_shared() => "another member of the group has QoS 0 or is absent",
-                    () => "the subscription was replaced, or a bridge had yet to connect",
-                };
-                visit(life.no, reason);
-            }
-        }
-    }
-}
-
-/// Excuses missing QoS 2 messages of shared subscriptions. The broker drops such a message when the session
-/// of its chosen member ends. \[MQTT-4.8.2-5\] For messages on disk, it reports only how many it dropped, so
-/// up to that many earlier missing messages of the member's shared subscriptions are excused.
+/// Excuses the messages that were on disk when their session or group ended. The broker reports only how many
+/// it dropped, so up to that many earlier missing messages are excused. While a group keeps a member, the
+/// broker drops only the QoS 2 messages that it had assigned to the ended session. \[MQTT-4.8.2-5\]
 fn excuse_counted_drops(model: &Model<'_>, owed: &mut [Owed]) {
-    let mut missing: Vec<&mut Owed> =
-        owed.iter_mut().filter(|owed| owed.group.is_some() && owed.missing == Missing::Silently).collect();
-    missing.retain(|owed| model.published[&owed.tag].qos == Qos::ExactlyOnce);
+    let mut missing: Vec<&mut Owed> = owed.iter_mut().filter(|it| it.missing == Missing::Silently).collect();
     missing.sort_by_key(|owed| owed.sent);
     let reason = DropReason::SessionEnded;
     for (place, record) in model.history.records.iter().enumerate() {
@@ -128,16 +88,28 @@ fn excuse_counted_drops(model: &Model<'_>, owed: &mut [Owed]) {
             continue;
         };
         let lives = model.lives.iter().filter(|life| *why == reason && life.client_id == &client_id[..]);
-        let subs =
-            lives.flat_map(|life| model.subs_of(life.no)).filter(|sub| sub.options.qos == Qos::ExactlyOnce);
-        let groups: BTreeSet<String> = subs.map(|sub| sub.filter.to_string()).collect();
-        // `missing` lists a message once for each member of its shared subscription. This set makes each
-        // message count only once against the reported number of drops.
+        let subs = lives.clone().flat_map(|life| model.subs_of(life.no));
+        let subs: Vec<&Sub<'_>> = subs.filter(|sub| sub.is_shared()).collect();
+        let ended: BTreeSet<LifetimeId> = lives.filter(|life| !life.at_rest).map(|life| life.no).collect();
+        // `missing` lists a message once for each matching subscription. This set makes each message count
+        // only once against the reported number of drops.
         let mut excused = BTreeSet::new();
         for owed in missing.iter_mut().filter(|owed| owed.missing == Missing::Silently && owed.sent < place) {
-            let Some(group) = owed.group.as_ref().and_then(|group| groups.get(group)) else { continue };
-            if excused.contains(&(owed.tag, group)) || (excused.len() as u64) < *count {
-                excused.insert((owed.tag, group));
+            let own = &model.subs_of(owed.life)[owed.sub];
+            let mut memberships = subs.iter().filter(|sub| sub.filter == own.filter);
+            let may_be_counted = match &owed.group {
+                None => ended.contains(&owed.life),
+                Some(_) if stays(model.life(owed.life), own) => {
+                    let qos = model.published[&owed.tag].qos;
+                    memberships.any(|sub| sub.options.qos.min(qos) == Qos::ExactlyOnce)
+                }
+                Some(_) => {
+                    *why == reason && (own.options.filter == *client_id || memberships.next().is_some())
+                }
+            };
+            let copy = (owed.tag, owed.group.clone());
+            if may_be_counted && (excused.contains(&copy) || (excused.len() as u64) < *count) {
+                excused.insert(copy);
                 owed.missing = Missing::Excused(place, reason);
             }
         }
@@ -163,6 +135,8 @@ struct Subscriber<'m, 'a> {
     /// The index of `sub` among the subscriptions of `life`.
     place: usize,
     sub: &'m Sub<'a>,
+    /// The queue of a durable session. `None` for a member that stays in its group until the end.
+    queue: Option<&'m SettledQueue>,
     /// Whether the session ever subscribed to the filter with No Local.
     no_local: bool,
     /// Whether a connection of the session may have lacked read access to the topic, or set a Maximum Packet
@@ -173,24 +147,39 @@ struct Subscriber<'m, 'a> {
     may_always_read: bool,
 }
 
-/// The subscriptions that match `topic`, of the session lifetimes that are idle at the end.
-fn subscribed<'m, 'a>(model: &'m Model<'a>, topic: &TopicName) -> Vec<Subscriber<'m, 'a>> {
+/// The subscriptions that match `topic`, and whose messages cannot be queued at the end of the run.
+fn subscribed<'m, 'a>(
+    model: &'m Model<'a>,
+    queues: &'m [Option<SettledQueue>],
+    topic: &TopicName,
+) -> Vec<Subscriber<'m, 'a>> {
     let restricts = |conn: &ConnId| {
         let conn = &model.conns[conn];
         model.may(conn, Action::Subscribe, topic) != Some(true)
             || conn.connect.is_some_and(|(_, _, connect)| connect.packet_bytes_max.is_some())
     };
     let mut found = Vec::new();
-    for life in model.lives.iter().filter(|life| life.at_rest) {
+    for (life, queue) in model.lives.iter().zip(queues) {
         let subs = model.subs_of(life.no);
         let restricted = LazyCell::new(|| life.conns.iter().any(restricts));
         for (place, sub) in subs.iter().enumerate().filter(|(_, sub)| sub.matches(topic)) {
+            let has_settled_group = || {
+                let mut members = members(model, sub);
+                !stays(life, sub) && members.all(|member| queues[member.no.0].is_some())
+            };
+            let queue = queue
+                .as_ref()
+                .filter(|_| model.is_durable(life) && (!sub.is_shared() || has_settled_group()));
+            if queue.is_none() && !stays(life, sub) {
+                continue;
+            }
             let no_local = subs.iter().any(|other| other.options.no_local && other.filter == sub.filter);
             let may_always_read = sub.is_shared() && model.may_always_read(life.client_id, topic);
             found.push(Subscriber {
                 life,
                 place,
                 sub,
+                queue,
                 no_local,
                 is_restricted: *restricted,
                 may_always_read,
@@ -200,27 +189,34 @@ fn subscribed<'m, 'a>(model: &'m Model<'a>, topic: &TopicName) -> Vec<Subscriber
     found
 }
 
-/// Whether the broker must deliver `message`: it is an authorized and acknowledged QoS 1 or 2 publish. Will
-/// messages are excluded, because the `WillSent` checker covers them.
-fn is_binding(model: &Model<'_>, message: &Published<'_>) -> bool {
-    // In 3.1.1 a publish that is not allowed is acknowledged like any other.
-    // [MQTT-3.3.5-2 of 3.1.1]
-    let allowed = message
-        .sent
-        .iter()
-        .all(|sending| model.may(&model.conns[&sending.conn], Action::Publish, &message.topic) == Some(true));
-    message.qos != Qos::AtMostOnce
-        && message.acknowledged.is_some()
-        && message.refused.is_none()
-        && message.will_of.is_none()
-        && allowed
+/// Whether `life` is idle at the end of the run, and still has the subscription `sub`.
+fn stays(life: &SessionLifetime<'_>, sub: &Sub<'_>) -> bool {
+    life.at_rest && sub.unsubscribing.is_none()
+}
+
+/// The sessions that ever asked to join the shared subscription `sub`.
+fn members<'m, 'a>(model: &'m Model<'a>, sub: &'m Sub<'a>) -> impl Iterator<Item = &'m SessionLifetime<'a>> {
+    model.lives.iter().filter(|life| model.subs_of(life.no).iter().any(|theirs| theirs.filter == sub.filter))
+}
+
+/// Whether `message` is an acknowledged QoS 1 or 2 publish. Will messages are excluded, because the
+/// `WillSent` checker covers them.
+pub(super) fn is_accepted(message: &Published<'_>) -> bool {
+    message.qos != Qos::AtMostOnce && message.acknowledged.is_some() && message.refused.is_none()
+}
+
+/// Whether the publisher of `message` surely had the permission. In 3.1.1 a publish that is not allowed is
+/// acknowledged like any other. \[MQTT-3.3.5-2 of 3.1.1\]
+pub(super) fn is_allowed(model: &Model<'_>, message: &Published<'_>) -> bool {
+    let mut conns = message.sent.iter().map(|sending| &model.conns[&sending.conn]);
+    conns.all(|conn| model.may(conn, Action::Publish, &message.topic) == Some(true))
 }
 
 fn debt(
     model: &Model<'_>,
     message: &Published<'_>,
     receivers: &BTreeSet<LifetimeId>,
-    &Subscriber { life, place, sub, no_local, is_restricted, may_always_read }: &Subscriber<'_, '_>,
+    &Subscriber { life, place, sub, queue, no_local, is_restricted, may_always_read }: &Subscriber<'_, '_>,
 ) -> Option<Owed> {
     let no = life.no;
     let acknowledged = message.acknowledged?;
@@ -228,27 +224,22 @@ fn debt(
     if no_local && message.client_id == Some(life.client_id) {
         return None;
     }
-    if model.surely(no, sub, sent, acknowledged)? == Qos::AtMostOnce {
-        return None;
-    }
-    // A shared subscription's member with QoS 0 may have been given the message and lost it.
-    let wants_less = |other: &Sub<'_>| other.filter == sub.filter && other.options.qos == Qos::AtMostOnce;
-    if sub.is_shared() && model.subs.iter().flatten().any(wants_less) {
+    if queue.is_some_and(|queue| queue.exists_until <= acknowledged)
+        || model.granted_between(no, sub, sent, acknowledged)? == Qos::AtMostOnce
+        || (sub.is_shared() && has_qos0_member(model, sub, sent))
+    {
         return None;
     }
     // If this member of the shared subscription may not read the message, the message waits for another
     // member, which may never reconnect.
-    let is_absent_member = |other: &SessionLifetime<'_>| {
-        !other.at_rest && model.subs_of(other.no).iter().any(|theirs| theirs.filter == sub.filter)
-    };
-    if sub.is_shared() && !may_always_read && model.lives.iter().any(is_absent_member) {
+    if sub.is_shared() && !may_always_read && members(model, sub).any(|member| !member.at_rest) {
         return None;
     }
     let excusable = model.may_have_expired(message, model.ground.last_at) || is_restricted;
     let arrived = if sub.is_shared() {
         receivers.iter().any(|other| model.subs_of(*other).iter().any(|theirs| theirs.filter == sub.filter))
     } else {
-        receivers.contains(&no)
+        receivers.range(no..=queue.map_or(no, |queue| queue.last_lifetime)).next().is_some()
     };
     let excuse = || {
         let own = model.reasons(life.client_id, message.tag).next();
@@ -257,7 +248,16 @@ fn debt(
         let may_hold = |holder: &str| holder == life.client_id || sub.is_shared() || is_node(holder);
         let own = own.or_else(|| counted_expiry(model, message, may_hold));
         // Another member of the group may have had the message and lost it for a reason of its own.
-        own.or_else(|| if sub.is_shared() { any_reason(model, message, sub, may_always_read) } else { None })
+        own.or_else(|| match (sub.is_shared(), queue) {
+            (false, _) => None,
+            (true, None) => any_reason(model, message, sub, may_always_read),
+            // The group may have ended with its last member.
+            (true, Some(_)) => {
+                let mut holders =
+                    members(model, sub).map(|member| member.client_id).chain([&*sub.options.filter]);
+                holders.find_map(|holder| model.reasons(holder, message.tag).next())
+            }
+        })
     };
     let missing = match arrived {
         true => Missing::No,
@@ -265,6 +265,18 @@ fn debt(
     };
     let group = sub.is_shared().then(|| sub.filter.to_string());
     Some(Owed { tag: message.tag, life: no, sub: place, group, sent, acknowledged, excusable, missing })
+}
+
+/// Whether the shared subscription `sub` may have had a member with QoS 0 after the record `sent`. That
+/// member may have been given a message, and lost it.
+pub(super) fn has_qos0_member(model: &Model<'_>, sub: &Sub<'_>, sent: RecordIndex) -> bool {
+    model.sessions().any(|(life, subs, _)| {
+        subs.iter().filter(|other| other.options.qos == Qos::AtMostOnce).any(|other| {
+            other.filter == sub.filter
+                && other.perhaps(sent, RecordIndex::MAX)
+                && model.replaced(life.no, other).is_none_or(|replaced| sent < replaced)
+        })
+    })
 }
 
 /// The first `BacklogDropped` event that can cover the expiry of `message`, in a queue whose owner satisfies

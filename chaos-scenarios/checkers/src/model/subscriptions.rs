@@ -101,8 +101,19 @@ impl<'a> Model<'a> {
         from: RecordIndex,
         until: RecordIndex,
     ) -> Option<Qos> {
+        self.granted_between(life, sub, from, until).filter(|_| sub.unsubscribing.is_none())
+    }
+
+    /// Like [`Model::surely`], but the client may unsubscribe after `until`.
+    pub(super) fn granted_between(
+        &self,
+        life: LifetimeId,
+        sub: &Sub<'a>,
+        from: RecordIndex,
+        until: RecordIndex,
+    ) -> Option<Qos> {
         let (since, granted) = sub.granted()?;
-        if sub.carried || since >= from || sub.unsubscribing.is_some() {
+        if sub.carried || since >= from || sub.unsubscribing.is_some_and(|place| place < until) {
             return None;
         }
         let later = self
@@ -112,10 +123,17 @@ impl<'a> Model<'a> {
         let replacing = later.filter(|other| other.options.filter == sub.options.filter);
         let least = replacing.map(|other| match other.answered {
             Some((_, Grant::Granted(qos))) => qos,
-            Some((_, Grant::Refused(_) | Grant::Undone(_))) => Qos::AtMostOnce,
-            None => other.options.qos.min(granted),
+            // A failed replacement must not interrupt the flow either. [MQTT-3.8.4-4]
+            Some((_, Grant::Refused(_))) => granted,
+            Some((_, Grant::Undone(_))) | None => other.options.qos,
         });
         Some(least.fold(granted, Qos::min))
+    }
+
+    /// The record of the first SUBACK that replaced `sub` with another subscription to its filter.
+    pub(super) fn replaced(&self, life: LifetimeId, sub: &Sub<'a>) -> Option<RecordIndex> {
+        let later = self.subs_of(life).iter().filter(|other| other.requested > sub.requested);
+        later.filter(|other| other.filter == sub.filter).find_map(|other| Some(other.granted()?.0))
     }
 }
 

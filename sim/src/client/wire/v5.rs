@@ -1,6 +1,7 @@
 //! Encodes and decodes MQTT 5.0 with mqtt-proto.
 
 use super::{Login, subscription_ids};
+use crate::history::properties::{CONTENT_TYPE, PAYLOAD_IS_UTF8};
 use crate::history::{
     Ack, ConnAck, Connect, Disconnect, Granted, Packet, Publish, Qos, Subscribe, Subscription, Unsubscribe,
     Version, Will,
@@ -130,7 +131,7 @@ fn connect_to(connect: &Connect, login: Login<'_>) -> v5::Connect {
         keep_alive: connect.keep_alive_s,
         properties,
         client_id: Arc::from(&connect.client_id[..]),
-        last_will: connect.will.as_ref().map(will_to),
+        last_will: will_to(connect),
         username: Some(Arc::from(login.user)),
         password: (!login.is_enhanced).then(|| Bytes::copy_from_slice(login.password.as_bytes())),
     }
@@ -150,12 +151,21 @@ fn connect_from(connect: &v5::Connect) -> Connect {
     }
 }
 
-fn will_to(will: &Will) -> v5::LastWill {
+fn will_to(connect: &Connect) -> Option<v5::LastWill> {
+    let will = connect.will.as_ref()?;
     let mut out = v5::LastWill::new(qos_to(will.qos), topic_to(&will.topic), will.payload.clone());
     out.retain = will.retain;
-    out.properties.delay_interval = (will.delay_s != 0).then_some(will.delay_s);
-    out.properties.message_expiry_interval = will.expiry_s;
-    out
+    let properties = properties_to(&connect.will_message()?);
+    out.properties = v5::WillProperties {
+        delay_interval: (will.delay_s != 0).then_some(will.delay_s),
+        payload_is_utf8: properties.payload_is_utf8,
+        message_expiry_interval: properties.message_expiry_interval,
+        content_type: properties.content_type,
+        response_topic: properties.response_topic,
+        correlation_data: properties.correlation_data,
+        user_properties: properties.user_properties,
+    };
+    Some(out)
 }
 
 fn will_from(will: &v5::LastWill) -> Will {
@@ -193,13 +203,25 @@ fn publish_to(publish: &Publish) -> v5::Publish {
     let mut out = v5::Publish::new(qos_pid, topic, publish.payload.clone());
     out.dup = publish.dup;
     out.retain = publish.retain;
-    out.properties.message_expiry_interval = publish.expiry_s;
-    out.properties.topic_alias = publish.alias;
-    out.properties.response_topic = publish.response_topic.as_ref().map(|topic| topic_to(topic));
-    out.properties.correlation_data = publish.correlation.clone();
-    let user = publish.user_properties.iter();
-    let user = user.map(|(name, value)| v5::UserProperty { name: name[..].into(), value: value[..].into() });
-    out.properties.user_properties = user.collect();
+    out.properties = properties_to(publish);
+    out
+}
+
+fn properties_to(publish: &Publish) -> v5::PublishProperties {
+    let mut out = v5::PublishProperties {
+        message_expiry_interval: publish.expiry_s,
+        topic_alias: publish.alias,
+        response_topic: publish.response_topic.as_ref().map(|topic| topic_to(topic)),
+        correlation_data: publish.correlation.clone(),
+        ..v5::PublishProperties::default()
+    };
+    for (name, value) in &publish.user_properties {
+        match &name[..] {
+            CONTENT_TYPE => out.content_type = Some(value[..].into()),
+            PAYLOAD_IS_UTF8 => out.payload_is_utf8 = Some(value == "true"),
+            name => out.user_properties.push(v5::UserProperty { name: name.into(), value: value[..].into() }),
+        }
+    }
     out
 }
 
@@ -207,6 +229,8 @@ fn publish_from(publish: v5::Publish) -> Publish {
     let properties = publish.properties;
     let user = properties.user_properties.iter();
     let user = user.map(|one| (ByteString::from(&one.name[..]), ByteString::from(&one.value[..])));
+    let content_type = properties.content_type.map(|value| (CONTENT_TYPE.into(), value[..].into()));
+    let format = properties.payload_is_utf8.map(|value| (PAYLOAD_IS_UTF8.into(), value.to_string().into()));
     Publish {
         dup: publish.dup,
         qos: qos_from(publish.qos_pid.qos()),
@@ -220,7 +244,7 @@ fn publish_from(publish: v5::Publish) -> Publish {
         subscription_ids: properties.subscription_id.map(v5::VarByteInt::value).into_iter().collect(),
         response_topic: properties.response_topic.map(|topic| ByteString::from(&topic[..])),
         correlation: properties.correlation_data,
-        user_properties: user.collect(),
+        user_properties: user.chain(content_type).chain(format).collect(),
     }
 }
 

@@ -29,8 +29,9 @@ pub(super) fn owed<'e, 'm, 'a>(
     let source = evidence.source;
     evidence.sessions.iter().flat_map(move |session| {
         let messages = source.owed.iter().filter(move |owed| {
-            let is_binding =
-                owed.acknowledged < evidence.began || evidence.sent_to_target.contains_key(&owed.tag);
+            let stays_subscribed = source.subs_of(owed.life)[owed.sub].unsubscribing.is_none();
+            let is_binding = owed.acknowledged < evidence.began
+                || (stays_subscribed && evidence.sent_to_target.contains_key(&owed.tag));
             owed.life == session.life.no && !owed.excusable && is_binding
         });
         let wills = source.published.values().filter(move |will| is_owed_will(evidence, session, will));

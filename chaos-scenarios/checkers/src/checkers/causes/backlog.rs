@@ -466,13 +466,7 @@ fn sendings(model: &Model<'_>, transit: Duration) -> Vec<Sending> {
             }
             What::Sent { packet: Packet::Connect(connect), .. } => {
                 let will = connect.will.as_ref()?;
-                (
-                    &will.topic,
-                    &will.payload,
-                    (will.topic.len() + will.payload.len()) as u64,
-                    will.retain,
-                    None,
-                )
+                (&will.topic, &will.payload, size(&connect.will_message()?), will.retain, None)
             }
             _ => return None,
         };

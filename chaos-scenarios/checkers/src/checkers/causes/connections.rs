@@ -7,6 +7,7 @@ use super::occupancy;
 use super::period::Period;
 use crate::checkers::Violation;
 use crate::checkers::cases::is_judged;
+use crate::checkers::messages::Stability;
 use crate::model::availability::LEASE;
 use crate::model::{Conn, RecordIndex};
 use broker_core::event::Event;
@@ -207,8 +208,12 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
     /// Whether another CONNECT with the client identifier can have taken effect after this one.
     fn has_rival(&self) -> bool {
         let (cx, ground) = (self.cx, &self.cx.model.ground);
-        // Partitioned federated nodes find out about each other's sessions only later.
-        let was_partitioned = cx.is_federated() && ground.disturbed(Instant::ZERO, self.period.until);
+        // Federated nodes that cannot reach each other find out about each other's sessions only later.
+        let stability = cx.is_federated().then(|| Stability::new(cx.model));
+        let was_partitioned = |other: &Conn<'_>| {
+            other.node != self.conn.node
+                && stability.as_ref().is_some_and(|it| !it.holds(other.opened_at, self.period.until))
+        };
         let others = occupancy::with_same_client_id(cx.model, self.conn);
         others.filter(|other| other.opened < self.place).any(|other| {
             let decided_at = match other.connack {
@@ -219,7 +224,7 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
             };
             let is_in_time = decided_at
                 .is_none_or(|at| at + cx.transit * u32::from(!cx.is_simulated) >= self.conn.opened_at);
-            was_partitioned || (is_in_time && !self.has_ended_without_leader(other))
+            was_partitioned(other) || (is_in_time && !self.has_ended_without_leader(other))
         })
     }
 

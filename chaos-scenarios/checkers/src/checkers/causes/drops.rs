@@ -14,7 +14,7 @@ use broker_core::event::{DropReason, Event};
 use broker_core::ids::NodeId;
 use broker_core::internal::message::is_node;
 use broker_core::time::{Duration, Instant};
-use sim::history::{Packet, Publish, Qos, Tag, What};
+use sim::history::{Packet, Qos, Tag, What};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The first recorded drop whose cause did not hold at that time.
@@ -308,15 +308,9 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
     fn packet_bytes(&self) -> u64 {
         match &self.cx.model.record(self.message.first().place).what {
             What::Sent { packet: Packet::Publish(publish), .. } => exchanges::packet_bytes(publish),
-            What::Sent { packet: Packet::Connect(connect), .. } => connect.will.as_ref().map_or(0, |will| {
-                let (topic, payload) = (will.topic.clone(), will.payload.clone());
-                exchanges::packet_bytes(&Publish {
-                    topic,
-                    payload,
-                    qos: Qos::AtLeastOnce,
-                    ..Publish::default()
-                })
-            }),
+            What::Sent { packet: Packet::Connect(connect), .. } => {
+                connect.will_message().as_ref().map_or(0, exchanges::packet_bytes)
+            }
             _ => 0,
         }
     }

@@ -2,7 +2,8 @@
 
 use crate::checkers::cases::is_judged;
 use crate::checkers::{Checker, Verdict, Violation};
-use crate::model::{Conn, Model, Published, RecordIndex, TAKEN_OVER};
+use crate::model::availability::NEVER;
+use crate::model::{Conn, Model, RecordIndex, TAKEN_OVER};
 use broker_core::time::{Duration, Instant};
 use sim::history::{Closer, Packet, What};
 use sim::scenario::{Architecture, FaultKind};
@@ -35,8 +36,6 @@ pub(in crate::checkers) const ONE_CONNECTION: Checker = Checker {
 /// - PINGRESP, and an acknowledgement whose packet identifier also matches such an earlier request.
 /// - The time of the close is checked only in `ownership`, allowing for the normal network and disk delay,
 ///   and not if the old node went down or the connection was half-open or delayed.
-/// - Simulated clients ignore a connection that was taken over, except for its end. So for these clients only
-///   the close is checked.
 pub(in crate::checkers) const FENCING: Checker = Checker {
     number: 17,
     name: "Fencing",
@@ -138,8 +137,7 @@ fn fenced_at(model: &Model<'_>, taken_at: Instant) -> Option<Instant> {
     told_at.into_iter().chain(lease_end(model, taken_at)).min()
 }
 
-/// Finds a connection that is still open when its gateway's lease has ended after a takeover. Simulated
-/// clients ignore packets after a takeover, so only the time of the close can be checked.
+/// Finds a connection that is still open when its gateway's lease has ended after a takeover.
 fn outlives_lease(model: &Model<'_>, old: &Conn<'_>, new: &Conn<'_>) -> Option<Violation> {
     let (ground, taken) = (&model.ground, new.accepted()?);
     let due_at = lease_end(model, model.at(taken))? + ground.healthy_delay();
@@ -185,25 +183,24 @@ fn lease_end(model: &Model<'_>, taken_at: Instant) -> Option<Instant> {
 
 fn fencing(model: &Model<'_>, old: &Conn<'_>, new: &Conn<'_>) -> Option<Violation> {
     let taken = new.accepted()?;
-    let fenced_at = fenced_at(model, model.at(taken))?;
+    let fenced_at = fenced_at(model, model.at(taken)).unwrap_or(NEVER);
     let later: Vec<RecordIndex> = old.places.iter().copied().filter(|place| *place > taken).collect();
     for &place in &later {
-        let What::Received { packet, .. } = &model.record(place).what else { continue };
+        let (What::Received { packet, .. } | What::Ignored { packet, .. }) = &model.record(place).what else {
+            continue;
+        };
         if let Packet::Publish(publish) = packet {
-            let message = publish.tag().and_then(|tag| model.published.get(&tag));
-            let new = |message: &&Published<'_>| {
-                message.first().place > taken && model.at(message.first().place) >= fenced_at
-            };
-            if let Some(message) = message.filter(new) {
+            let Some(message) = publish.tag().and_then(|tag| model.published.get(&tag)) else { continue };
+            let sent = message.first().place;
+            let is_judged = is_judged!("messages that arrive after a takeover",
+                sent > taken && model.at(sent) < fenced_at => "the old gateway may not know of the takeover",
+            );
+            if is_judged && sent > taken {
                 let what = format!(
                     "{} was delivered on a connection whose session had been taken over",
                     message.tag
                 );
-                return Some(
-                    Violation::at(model, place, what)
-                        .about(message.tag)
-                        .after([taken, message.first().place]),
-                );
+                return Some(Violation::at(model, place, what).about(message.tag).after([taken, sent]));
             }
             continue;
         }

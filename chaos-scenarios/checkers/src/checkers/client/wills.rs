@@ -2,6 +2,7 @@
 
 use crate::checkers::cases::is_judged;
 use crate::checkers::delivery::{QOS0_DELAY_MAX, reachable};
+use crate::checkers::messages::has_ordered_topics;
 use crate::checkers::timing::presence::superseded_at;
 use crate::checkers::{Checker, Violation, if_durable};
 use crate::model::availability::before;
@@ -17,10 +18,11 @@ use sim::scenario::Architecture;
 /// - Runs that may lose acknowledged data, such as a crash with `async` durability.
 /// - Connections that were not accepted, sent DISCONNECT with a reason other than 0x04, may have lacked the
 ///   permission for the will topic, or whose close the broker may not have noticed.
-/// - A delayed will message, if the client sent another CONNECT before the delay had surely ended.
+/// - A delayed will message, if the client may have resumed its session before the delay had surely ended.
 /// - A will message is due 1 s plus the clock error after its delay. After a fault, the delay counts from
 ///   when all nodes had restarted and recovered. A nonzero delay then gets 10 s more in a cluster, or if a
-///   node went down.
+///   node went down. Except in a federation, it is due earlier if a later CONNECT with its client identifier
+///   is accepted, or if the broker reports the client's only will as sent.
 /// - A missing will message that has a recorded drop reason, may have expired, or was not due before the run
 ///   ended.
 /// - A retained will message that was recorded as superseded, which `PresenceCurrent` (checker 78) covers.
@@ -120,14 +122,44 @@ fn due_at(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<In
         let soon = conn.closed?.1 + delay + margin;
         Some(conn.detached_at(&model.ground, soon)? + delay + margin)
     };
-    let due_at = when_calm().or_else(|| due_after_faults(model, conn, delay, margin))?;
+    let timed = when_calm().or_else(|| due_after_faults(model, conn, delay, margin));
     // A client that reconnects before that time may have cancelled the will.
-    let list = conn.client_id().and_then(|client_id| model.by_client_id.get(client_id));
-    let mut later = list.into_iter().flatten().map(|id| &model.conns[id]).filter(|other| other.id != conn.id);
-    let in_time = |other: &Conn<'_>| {
-        other.connect.is_some_and(|(sent, sent_at, _)| sent > accepted && sent_at <= due_at)
+    let is_cancelled = |due_at: Instant| {
+        rivals(model, conn)
+            .any(|other| other.connect.is_some_and(|(sent, sent_at, _)| sent > accepted && sent_at <= due_at))
     };
-    (delay_s == 0 || !later.any(in_time)).then_some(due_at)
+    let timed = timed.filter(|due_at| delay_s == 0 || !is_cancelled(*due_at));
+    let proven = proven_due(model, conn, delay_s).map(|place| model.at(place) + Duration::from_secs(1));
+    timed.into_iter().chain(proven).min()
+}
+
+/// The other connections with the client identifier of `conn`, in the order of their CONNECT.
+fn rivals<'m, 'a>(model: &'m Model<'a>, conn: &Conn<'_>) -> impl Iterator<Item = &'m Conn<'a>> + use<'m, 'a> {
+    let (list, id) = (conn.client_id().and_then(|client_id| model.by_client_id.get(client_id)), conn.id);
+    list.into_iter().flatten().filter(move |other| **other != id).map(|other| &model.conns[other])
+}
+
+/// A record which proves that the will message of `conn` was due, whatever faults were active. A later
+/// CONNACK shows that `conn` had ended \[MQTT-3.1.4-3\]. Without Session Present, it shows that the session
+/// had ended too, and with it the will delay \[MQTT-3.1.2-8\]. The broker's `WillSent` event names no
+/// connection, so it counts only for a client that connected once.
+fn proven_due(model: &Model<'_>, conn: &Conn<'_>, delay_s: u32) -> Option<RecordIndex> {
+    let accepted = conn.accepted().filter(|_| has_ordered_topics(model))?;
+    let is_later = |other: &&Conn<'_>| other.connect.is_some_and(|(sent, ..)| sent > accepted);
+    if rivals(model, conn).next().is_none() {
+        return (accepted..model.history.records.len()).find(|place| {
+            matches!(&model.record(*place).what, What::Broker { event: Event::WillSent { client_id }, .. }
+                if Some(&**client_id) == conn.client_id())
+        });
+    }
+    if delay_s == 0 {
+        return rivals(model, conn).filter(is_later).find_map(Conn::accepted);
+    }
+    // Any other CONNECT before that CONNACK may have resumed the session, and so cancelled the will message.
+    let mut undecided =
+        rivals(model, conn).filter(|other| other.unanswered() || other.accepted() > Some(conn.opened));
+    let next = undecided.next().filter(|next| is_later(next) && !next.resumed())?.accepted()?;
+    undecided.all(|other| other.opened > next).then_some(next)
 }
 
 /// The deadline for publishing the will message of `conn` in a run with faults. A node that is down publishes
@@ -201,9 +233,15 @@ fn late(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<Viol
 fn unsent(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<Violation> {
     let due_at = due_at(model, will, conn).filter(|due_at| *due_at < model.ground.last_at);
     let is_abnormal = conn.accepted().is_some() && conn.closed.is_some() && !has_withdrawn_will(conn);
+    let is_delayed = conn.connect?.2.will.as_ref()?.delay_s > 0;
+    let has_returned = || rivals(model, conn).any(|other| other.opened > conn.opened);
     let is_judged = (is_abnormal || due_at.is_some())
         && is_judged!("abnormal closes with a will",
-            due_at.is_none() => "the will message may be forbidden, cancelled by a reconnect, or not yet due",
+            model.may(conn, Action::Publish, &will.topic) != Some(true) => "the will may be forbidden",
+            due_at.is_none() && suppressed(model, conn, RecordIndex::MAX).is_some()
+                => "the session was resumed within the delay, which WillSuppressed judges",
+            due_at.is_none() && is_delayed && has_returned() => "a reconnect may have cancelled the will",
+            due_at.is_none() => "the will may not be due before the end of the run",
             superseded_at(model, will).is_some() => "a newer retained message superseded the will",
         );
     let due_at = due_at.filter(|_| is_judged)?;

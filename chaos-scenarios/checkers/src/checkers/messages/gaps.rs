@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Exemptions:
 /// - Runs that may lose acknowledged data, other brokers and federated architectures: they may lose or
 ///   reorder messages.
-/// - A message that has a recorded drop reason (which `NoSilentDrop` verifies), was refused, or may have
+/// - A message that has a recorded drop reason other than the end of the session, was refused, or may have
 ///   expired before the later message arrived.
 /// - A message whose publisher or subscriber may have lacked the permission for its topic.
 /// - A session whose matching subscriptions are shared, changing or from an earlier session, or that has No
@@ -134,8 +134,7 @@ fn is_excused(
     message: &Published<'_>,
     until: RecordIndex,
 ) -> bool {
-    model.may_have_expired(message, model.at(until))
-        || model.reasons(session.client_id, message.tag).next().is_some()
+    model.may_have_expired(message, model.at(until)) || model.was_dropped_while_alive(session, message.tag)
 }
 
 /// Whether `message` had to arrive even with QoS 0, because it took the same fault-free path as the message

@@ -1,51 +1,58 @@
 //! Messages arrive as they were published (checker 76).
 
-use crate::checkers::cases;
+use crate::checkers::cases::{self, is_judged};
 use crate::checkers::{Checker, Verdict, Violation};
 use crate::model::Model;
 use sim::history::{Packet, Publish, What};
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 /// Exemptions:
 /// - `$SYS` messages, and messages whose topic alias cannot be resolved.
-/// - The properties of will messages, and of deliveries in MQTT 3.1.1 or between bridged clusters.
+/// - The properties of deliveries in MQTT 3.1.1, which has none, or between bridged clusters.
 pub(in crate::checkers) const UNALTERED: Checker = Checker {
     number: 76,
     name: "Unaltered",
-    statement: "every delivery has the topic, payload, User Properties, Response Topic and Correlation Data of an earlier PUBLISH or will",
-    clause: "MQTT-3.3.2-15, MQTT-3.3.2-16, MQTT-3.3.2-17",
+    statement: "every delivery has the topic, payload, Payload Format Indicator, Content Type, Response Topic, Correlation Data and User Properties of an earlier PUBLISH or will",
+    clause: "MQTT-3.3.2-4, MQTT-3.3.2-15, MQTT-3.3.2-16, MQTT-3.3.2-17, MQTT-3.3.2-20, MQTT-3.1.3-10",
     check: unaltered,
 };
 
 fn unaltered(model: &Model<'_>) -> Verdict {
     let is_bridged = model.scenario.bridge_count() > 0;
-    // The PUBLISH packets that carried each payload and topic. `None` stands for a will message.
-    let mut sent: BTreeMap<_, Vec<Option<&Publish>>> = BTreeMap::new();
+    // The messages that carried each payload and topic, and the kind of case that their properties count as.
+    let mut sent: BTreeMap<_, Vec<(Cow<'_, Publish>, &str)>> = BTreeMap::new();
     for (index, record) in model.history.records.iter().enumerate() {
         match &record.what {
             What::Sent { packet: Packet::Publish(publish), .. } => {
-                sent.entry((&publish.payload, &publish.topic)).or_default().push(Some(publish));
+                let original = (Cow::Borrowed(publish), "deliveries of requests with all properties");
+                sent.entry((&publish.payload, &publish.topic)).or_default().push(original);
             }
             What::Sent { packet: Packet::Connect(connect), .. } => {
-                if let Some(will) = &connect.will {
-                    sent.entry((&will.payload, &will.topic)).or_default().push(None);
+                if let Some((will, message)) = connect.will.as_ref().zip(connect.will_message()) {
+                    let original = (Cow::Owned(message), "deliveries of wills with all properties");
+                    sent.entry((&will.payload, &will.topic)).or_default().push(original);
                 }
             }
             What::Received { conn, packet: Packet::Publish(delivered), .. }
                 if !delivered.is_report() && !delivered.topic.is_empty() =>
             {
                 cases::judged("deliveries");
-                let is_copy = |original: &Option<&Publish>| {
-                    original.is_none_or(|original| have_equal_properties(original, delivered))
-                };
                 let altered = match sent.get(&(&delivered.payload, &delivered.topic)) {
                     None => "a payload",
-                    Some(originals)
-                        if originals.iter().any(is_copy) || is_bridged || !model.conns[conn].is_v5() =>
-                    {
-                        continue;
+                    Some(_) if !model.conns[conn].is_v5() => continue,
+                    Some(originals) => {
+                        let (first, kind) = &originals[0];
+                        if first.correlation.is_some() {
+                            is_judged!(kind, is_bridged => "two bridged sites");
+                        }
+                        let mut originals = originals.iter().map(|(original, _)| original);
+                        if is_bridged || originals.any(|original| have_equal_properties(original, delivered))
+                        {
+                            continue;
+                        }
+                        "properties"
                     }
-                    Some(_) => "properties",
                 };
                 let what = format!(
                     "a delivery on {:?} has {altered} that no client published to that topic",
@@ -59,6 +66,7 @@ fn unaltered(model: &Model<'_>) -> Verdict {
     Verdict::Holds
 }
 
+/// The User Properties of a history include the Content Type and the Payload Format Indicator.
 fn have_equal_properties(one: &Publish, other: &Publish) -> bool {
     one.user_properties == other.user_properties
         && one.response_topic == other.response_topic
@@ -69,6 +77,7 @@ fn have_equal_properties(one: &Publish, other: &Publish) -> bool {
 mod tests {
     use super::{Packet, Publish, UNALTERED};
     use crate::checkers::history_builder::{HistoryBuilder, QOS0};
+    use sim::history::Connect;
 
     #[test]
     fn each_alteration_is_found() {
@@ -92,5 +101,20 @@ mod tests {
             builder.got(bob, Packet::Publish(publish));
             assert_eq!(builder.violation(UNALTERED.number).client, Some(bob));
         }
+    }
+
+    #[test]
+    fn a_will_that_loses_a_property_is_found() {
+        let mut builder = HistoryBuilder::new();
+        let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
+        let (_, will) = builder.will(alice, "will/request", 0);
+        let connect = Connect { will: Some(will), ..builder.connect_of(alice) };
+        let mut message = connect.will_message().unwrap();
+        builder.join_as(alice, connect, true);
+        builder.got(bob, Packet::Publish(message.clone()));
+        builder.holds(&[UNALTERED.number]);
+        message.user_properties.pop().unwrap();
+        builder.got(bob, Packet::Publish(message));
+        assert_eq!(builder.violation(UNALTERED.number).client, Some(bob));
     }
 }

@@ -16,6 +16,7 @@ pub(super) use extras::NO_EXTRA_DELIVERY;
 pub(super) use gaps::NO_GAP;
 pub(super) use integrity::UNALTERED;
 pub(super) use observed_writes::observed_writes;
+pub(super) use stability::Stability;
 
 use crate::checkers::cases;
 use crate::checkers::{Verdict, Violation, if_durable};

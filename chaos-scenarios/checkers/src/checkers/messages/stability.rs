@@ -19,12 +19,12 @@ const AFTER_CHANGE: Duration = Duration::from_millis(1_500);
 const HANDOVER_US_MAX: u64 = 800_000;
 
 /// The periods in which a leader, a link or a node was unreliable.
-pub(super) struct Stability {
+pub(in crate::checkers) struct Stability {
     unstable: Vec<(Instant, Instant)>,
 }
 
 impl Stability {
-    pub(super) fn new(model: &Model<'_>) -> Self {
+    pub(in crate::checkers) fn new(model: &Model<'_>) -> Self {
         let end = model.ground.last_at;
         if !model.ground.has_exact_timing() || !is_fast_enough(model, 0) {
             return Stability { unstable: vec![(Instant::ZERO, end)] };
@@ -53,7 +53,7 @@ impl Stability {
     }
 
     /// Whether all leaders, links and nodes were stable from `from` to `until`.
-    pub(super) fn holds(&self, from: Instant, until: Instant) -> bool {
+    pub(in crate::checkers) fn holds(&self, from: Instant, until: Instant) -> bool {
         !self.unstable.iter().any(|(begin, end)| *begin <= until && from <= *end)
     }
 }

@@ -41,6 +41,13 @@ fn reads(builder: &mut HistoryBuilder, name: &str, tag: Tag) {
 }
 
 #[test]
+fn the_end_of_a_session_does_not_excuse_an_earlier_gap() {
+    let (mut builder, skipped) = skip_one(QOS1, |_, _, _| {});
+    builder.drops(ClientNo(1), skipped, DropReason::SessionEnded);
+    assert_eq!(builder.violation(NO_GAP.number).message, Some(skipped));
+}
+
+#[test]
 fn a_gap_is_found_although_the_session_unsubscribes_and_never_comes_to_rest() {
     for qos in [QOS0, QOS1] {
         let (mut builder, skipped) = skip_one(qos, |_, _, _| {});

@@ -1,9 +1,11 @@
 use crate::checkers::Verdict;
 use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1, QOS2};
+use crate::model::Model;
 use broker_core::Durability;
 use broker_core::event::{DropReason, Event};
 use broker_core::ids::{NodeId, WriteId};
-use sim::history::{Closer, NodeDown, Publish, Subscription, What};
+use sim::history::{ClientNo, Closer, Connect, NodeDown, Publish, Subscription, Tag, What};
+use sim::scenario::FaultKind;
 
 #[test]
 fn a_message_lost_for_a_connected_subscriber_is_found() {
@@ -231,4 +233,91 @@ fn without_the_brokers_own_account_reasons_are_unknown() {
     builder.durable("alice");
     builder.ends();
     assert!(matches!(builder.verdict(2), Verdict::Unknown(_)));
+}
+
+/// A history of the simulator, in which the durable session of Bob has not received a message.
+fn undelivered() -> (HistoryBuilder, ClientNo, Tag) {
+    let mut builder = HistoryBuilder::new();
+    builder.push(What::Broker { node: NodeId(1), event: Event::Durable { write: WriteId(1) } });
+    builder.push(What::ExactTiming);
+    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
+    builder.subscribes(bob, "t", QOS1);
+    let message = builder.says(alice, "t", QOS1);
+    (builder, bob, message)
+}
+
+#[test]
+fn a_durable_queue_outlives_its_subscription() {
+    let (mut builder, bob, lost) = undelivered();
+    builder.unsubscribes(bob, "t");
+    builder.ends();
+    assert_eq!(builder.violation(2).message, Some(lost));
+}
+
+#[test]
+fn the_queue_of_an_ended_session_needs_a_drop_record() {
+    let reason = DropReason::SessionEnded;
+    for record in ["none", "message", "count"] {
+        let (mut builder, bob, message) = undelivered();
+        builder.leaves(bob, 0);
+        builder.join_as(bob, Connect { clean_start: true, ..builder.connect_of(bob) }, false);
+        if record == "message" {
+            builder.drops(bob, message, reason);
+        } else if record == "count" {
+            let event = Event::BacklogDropped { client_id: "bob".into(), count: 1, reason };
+            builder.push(What::Broker { node: NodeId(1), event });
+        }
+        builder.ends();
+        let lost = builder.verdict(2).violation().and_then(|violation| violation.message);
+        assert_eq!(lost, (record == "none").then_some(message), "{record}");
+    }
+}
+
+#[test]
+fn the_queue_of_an_ended_group_needs_a_drop_record() {
+    let (mut builder, bob, first) = undelivered();
+    builder.takes(bob, first, 1);
+    builder.subscribes(bob, "$share/g/u", QOS1);
+    let message = builder.says(ClientNo(0), "u", QOS1);
+    builder.unsubscribes(bob, "$share/g/u");
+    builder.ends();
+    assert_eq!(builder.violation(2).message, Some(message));
+    let (client_id, topic) = (Some("$share/g/u".into()), "u".into());
+    let event =
+        Event::Dropped { client_id, topic, payload: message.payload(0), reason: DropReason::SessionEnded };
+    builder.push(What::Broker { node: NodeId(1), event });
+    builder.holds(&[2]);
+}
+
+#[test]
+fn a_message_counts_once_for_a_session_and_is_exempt_while_it_may_be_queued() {
+    for stays in [true, false] {
+        let (mut builder, bob, first) = undelivered();
+        builder.takes(bob, first, 1);
+        builder.subscribes(bob, "t", QOS1);
+        builder.subscribes(bob, "#", QOS1);
+        let second = builder.says(ClientNo(0), "t", QOS1);
+        builder.takes(bob, second, 2);
+        if !stays {
+            builder.leaves(bob, 0);
+        }
+        builder.ends();
+        let mut judged = Vec::new();
+        let model = Model::new(&builder.scenario, &builder.history);
+        model.for_each_claim(|claim| judged.push(claim.owed.is_ok()));
+        assert_eq!(judged, [stays; 2]);
+    }
+}
+
+#[test]
+fn a_fault_of_another_client_does_not_excuse_a_lost_qos_0_message() {
+    for stalled in 0..3 {
+        let (mut builder, bob, first) = undelivered();
+        builder.takes(bob, first, 1);
+        builder.durable("carol");
+        builder.says(ClientNo(0), "t", QOS0);
+        builder.fault(FaultKind::ClientStall { client: ClientNo(stalled) }, 500);
+        builder.ends();
+        assert_eq!(builder.verdict(24).violation().is_some(), stalled == 2, "{stalled}");
+    }
 }

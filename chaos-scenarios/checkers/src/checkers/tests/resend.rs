@@ -1,5 +1,5 @@
 use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1, QOS2};
-use sim::history::{Ack, ClientNo, Closer, NodeDown, Packet, Publish, Subscription, Tag};
+use sim::history::{Ack, ClientNo, Closer, NodeDown, Packet, Publish, Subscription, Tag, What};
 
 /// Bob has not acknowledged two messages. He loses his connection and reconnects.
 fn bob_is_back() -> (HistoryBuilder, ClientNo, [Tag; 2]) {
@@ -210,4 +210,19 @@ fn order_is_not_asked_of_what_was_sent_again_after_the_other() {
     builder.takes(bob, two, 1);
     builder.takes(bob, one, 2);
     builder.holds(&[15]);
+}
+
+#[test]
+fn a_message_that_was_queued_for_an_offline_session_has_no_dup() {
+    let mut builder = HistoryBuilder::new();
+    builder.starts();
+    builder.push(What::ExactTiming);
+    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
+    builder.subscribes(bob, "t", QOS1);
+    builder.leaves(bob, 0);
+    builder.wait_ms(2_000);
+    let message = builder.says(alice, "t", QOS1);
+    builder.join(bob);
+    again(&mut builder, bob, message, 1);
+    assert_eq!(builder.violation(11).message, Some(message));
 }

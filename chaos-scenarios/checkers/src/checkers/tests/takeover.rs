@@ -62,7 +62,7 @@ fn a_delivery_after_the_takeover_is_found() {
     builder.subscribes(alice, "t", QOS1);
     let message = builder.says(bob, "t", QOS1);
     let publish = builder.copy(message, 1);
-    builder.got_on(alice, old, Packet::Publish(publish));
+    builder.push(sim::history::What::Ignored { client: alice, conn: old, packet: Packet::Publish(publish) });
     assert_eq!(builder.violation(17).message, Some(message));
 }
 

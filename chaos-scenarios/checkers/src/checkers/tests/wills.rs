@@ -1,10 +1,10 @@
 use crate::architectures;
 use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1};
 use broker_core::event::Event;
-use broker_core::ids::NodeId;
+use broker_core::ids::{NodeId, WriteId};
 use broker_core::time::Duration;
 use sim::history::{ClientNo, Closer, ConnAck, Connect, NodeDown, Packet, Tag, What};
-use sim::scenario::{AccessAction, AccessList, AccessRule};
+use sim::scenario::{AccessAction, AccessList, AccessRule, FaultKind};
 
 /// Bob subscribes to the will topic, and Alice connects with a will message.
 fn alice_has_a_will(delay_s: u32) -> (HistoryBuilder, ClientNo, ClientNo, Tag) {
@@ -247,5 +247,20 @@ fn a_will_is_not_due_if_its_right_is_revoked_before_the_gateway_closes_the_conne
             true => assert_eq!(builder.violation(29).message, Some(will)),
             false => builder.holds(&[29]),
         }
+    }
+}
+
+#[test]
+fn a_later_connack_makes_a_will_due_unless_it_resumes_the_session_within_the_delay() {
+    for (delay_s, resumes, is_due) in [(0, true, true), (60, false, true), (60, true, false)] {
+        let (mut builder, alice, _, will) = alice_has_a_will(delay_s);
+        builder.push(What::Broker { node: NodeId(1), event: Event::Durable { write: WriteId(1) } });
+        // The broker cannot notice this close.
+        builder.fault(FaultKind::HalfOpen { client: alice }, 100);
+        builder.closes(alice, Closer::Client);
+        builder.join_as(alice, Connect { clean_start: !resumes, ..builder.connect_of(alice) }, resumes);
+        builder.ends();
+        let missing = builder.verdict(29).violation().and_then(|violation| violation.message);
+        assert_eq!(missing, is_due.then_some(will), "{delay_s} {resumes}");
     }
 }

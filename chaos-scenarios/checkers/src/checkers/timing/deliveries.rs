@@ -23,9 +23,9 @@ use std::collections::{BTreeMap, BTreeSet};
 /// - A shared subscription gets twice the time. It is checked only from feature level 4 on, and only if no
 ///   member requested QoS 0. A message is due at any member, even one that joined later, if the group has
 ///   certainly existed since the publish and no other member can have been connected since then.
-/// - A message need not arrive if it may have expired before the run ended, has a recorded drop reason, or
-///   may be forbidden or too large. It also need not arrive unless the session was certainly subscribed with
-///   QoS 1 or 2 and without No Local.
+/// - A message need not arrive if it may have expired before the run ended, has a recorded drop reason other
+///   than the end of the session, or may be forbidden or too large. It also need not arrive unless the
+///   session was certainly subscribed with QoS 1 or 2 and without No Local.
 pub(in crate::checkers) const DELIVERED_IN_TIME: Checker = Checker {
     number: 70,
     name: "DeliveredInTime",
@@ -221,7 +221,7 @@ fn is_owed(model: &Model<'_>, session: &SessionLifetime<'_>, message: &Published
     let may_publish = |conn: &Conn<'_>| model.may(conn, Action::Publish, &message.topic) == Some(true);
     is_subscribed
         && !model.may_have_expired(message, model.ground.last_at)
-        && model.reasons(session.client_id, message.tag).next().is_none()
+        && !model.was_dropped_while_alive(session, message.tag)
         && session.conns.iter().all(|conn| may_read(&model.conns[conn]))
         && message.sent.iter().all(|sending| may_publish(&model.conns[&sending.conn]))
 }

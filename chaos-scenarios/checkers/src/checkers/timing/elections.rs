@@ -23,7 +23,8 @@ pub(in crate::checkers) const ELECTED_IN_TIME: Checker = Checker {
 
 /// Exemptions:
 /// - Runs outside the simulator, and the federated architectures.
-/// - Leadership transfers, and all terms after a membership change.
+/// - Leadership transfers, and a leader whose own replica is moved to another member.
+/// - After a membership change, any member counts as a voter.
 /// - After a leader has lacked a quorum, a voter may have a higher term and depose it. This is allowed until
 ///   the leader has been connected to all voters for 1 s, and the time for one election has passed.
 pub(in crate::checkers) const STABLE_LEADER: Checker = Checker {
@@ -54,8 +55,9 @@ fn late_election(model: &Model<'_>, availability: &Availability) -> Option<Viola
 
 fn deposed_leader(model: &Model<'_>, availability: &Availability) -> Option<Violation> {
     availability.shards.iter().enumerate().find_map(|(shard, leadership)| {
-        for term in leadership.terms.iter().skip(1) {
-            is_judged!("new terms", term.from >= availability.reconfigured_at => "the membership has changed");
+        for term in 1..leadership.terms.len() {
+            let is_removed = leadership.after_removals.contains(&term);
+            is_judged!("new terms", is_removed => "the leader's replica moved");
         }
         let usurper = *leadership.usurpers.first()?;
         let (old, new) = (&leadership.terms[usurper - 1], &leadership.terms[usurper]);

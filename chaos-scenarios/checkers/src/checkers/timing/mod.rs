@@ -80,7 +80,7 @@ fn transfer_time(
 
 /// When the client first sent a malformed packet. The broker may then misread later packets as the remainder
 /// of the malformed one.
-fn garbled_at(model: &Model<'_>, conn: &Conn<'_>) -> Option<Instant> {
+pub(super) fn garbled_at(model: &Model<'_>, conn: &Conn<'_>) -> Option<Instant> {
     let mut records = conn.places.iter().map(|place| model.record(*place));
     let garbage =
         records.find(|record| matches!(record.what, What::Sent { packet: Packet::Garbage { .. }, .. }));

@@ -1,17 +1,19 @@
 //! A healthy cluster orders messages and responses like a single node.
 
-use super::if_exact;
+use super::{client_delays, if_exact};
 use crate::checkers::cases::is_judged;
 use crate::checkers::{Checker, Violation};
-use crate::model::availability::{Availability, Scope};
+use crate::model::availability::{Availability, NEVER, Scope, before};
 use crate::model::requests::{self, RequestKind};
 use crate::model::{Began, Conn, Copy, Delivery, Model, RecordIndex, SessionLifetime, Sub};
 use broker_core::FeatureLevel;
-use broker_core::time::Duration;
+use broker_core::time::{Duration, Instant};
 use sim::history::{Packet, Qos, What};
 
 /// Exemptions:
-/// - Runs outside the simulator, the federated architectures, and everything after the first fault.
+/// - Runs outside the simulator, and the federated architectures.
+/// - Deliveries after a node or link was impaired, or the client had a fault, during their connection or
+///   up to 1 s before it.
 /// - Connections that began less than 1 s after their cluster reached feature level 4, or during which a
 ///   shard changed its leader.
 /// - A message may precede a SUBACK if an earlier subscription matches it too, or if the run's messages could
@@ -37,6 +39,8 @@ pub(in crate::checkers) const PACKET_ORDER: Checker = Checker {
 
 /// The time in which all members learn of a new feature level.
 const LEVEL_SPREAD: Duration = Duration::from_secs(1);
+/// The time in which the shards work off the requests that a fault has delayed.
+const AFTERMATH: Duration = Duration::from_secs(1);
 /// The most QoS 2 messages that are in flight to an MQTT 3.1.1 client.
 const WINDOW_V3: u16 = 20;
 /// An upper bound on the size of a message's topic and properties.
@@ -53,14 +57,17 @@ fn misordered(
     {
         return None;
     }
+    let since = before(conn.opened_at, AFTERMATH);
     let outages = availability.outages(conn.node, Scope::All, conn.opened_at).into_iter();
-    let faults = model.ground.windows.iter().map(|window| window.from);
-    let healthy_until = faults.chain(outages.map(|(from, _)| from)).min();
+    let impairments = availability.impaired(since, NEVER).filter(|one| one.from > Instant::ZERO);
+    let own_faults = client_delays(model, conn).filter(|(_, until)| *until >= since);
+    let healthy_until =
+        outages.chain(own_faults).map(|(from, _)| from).chain(impairments.map(|one| one.from)).min();
     let (requests, limited_from) = (requests::of(model, conn), flow_limited_from(model, life, conn));
     let deliveries = model.deliveries_of(life.no).iter().filter(|delivery| delivery.conn == conn.id);
     let is_healthy = |place| healthy_until.is_none_or(|until| model.at(place) < until);
-    let mut judged =
-        deliveries.filter(|it| is_judged!("deliveries", !is_healthy(it.place) => "a fault has begun"));
+    let mut judged = deliveries
+        .filter(|it| is_judged!("deliveries", !is_healthy(it.place) => "a fault affected the connection"));
     judged.find_map(|delivery| {
         let message = model.published.get(&delivery.tag?)?;
         let subs = model.subs_of(life.no).iter();

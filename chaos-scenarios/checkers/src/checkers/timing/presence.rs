@@ -18,9 +18,9 @@ use sim::scenario::FaultKind;
 /// - A will message may overwrite a retained message from its own client identifier, or one that was sent
 ///   shortly after the will message was due: within 0.25 s plus a response time and the clock error.
 /// - Delayed will messages on a single node, because a crash may extend the delay.
-/// - Will messages with a node or link fault between their CONNECT and their delivery, because it can delay
-///   the report of when the connection was lost. Crashes, stops and isolation for more than a lease do not
-///   count.
+/// - Will messages with a slow, paused or cut node or link between the loss of their connection and their
+///   first delivery, because that can delay the report of the loss. Crashes, stops and isolation for more
+///   than a lease do not count.
 /// - A retained message may suppress a will message even if it was published up to 7 s before the will's
 ///   connection was last known to work, or before an impairment at that time began.
 pub(in crate::checkers) const PRESENCE_CURRENT: Checker = Checker {
@@ -45,6 +45,8 @@ pub(in crate::checkers) const PRESENCE_CURRENT: Checker = Checker {
 const ON_TIME: Duration = Duration::from_millis(250);
 /// A shard's timestamp of when a gateway was last alive lags by at most this much.
 const LIVENESS_AGE: Duration = Duration::from_secs(7);
+/// For this long after its end, a fault may still delay frames.
+const AFTERMATH: Duration = Duration::from_secs(3);
 /// The time after which all shards use a feature level that their cluster has reached.
 const LEVEL_DELAY: Duration = Duration::from_secs(2);
 
@@ -85,13 +87,17 @@ fn overwrites(
         return None;
     }
     let writes = &model.writes[will.topic.as_str()];
+    let copies = model.deliveries.iter().flatten().filter(|one| one.tag == Some(will.tag));
+    let published_at = model.at(copies.map(|one| one.place).min()?);
     model.lives.iter().find_map(|life| {
         let deliveries = model.deliveries_of(life.no);
         let copy = deliveries.iter().find(|one| one.tag == Some(will.tag) && one.copy == Copy::First)?;
         let seen_at = model.at(copy.place);
-        let due_at = lost_at(model, conn, seen_at)? + delay;
+        let lost_at = lost_at(model, conn, seen_at)?;
+        let due_at = lost_at + delay;
         let is_judged = is_judged!("deliveries of retained wills",
-            may_delay_frames(model, connected_at, seen_at) => "a fault may have delayed frames",
+            may_delay_frames(model, availability, lost_at.min(published_at), published_at)
+                => "a fault may have delayed frames",
         );
         let due_at = is_judged.then_some(due_at)?;
         let margin =
@@ -172,7 +178,10 @@ fn lost_at(model: &Model<'_>, conn: &Conn<'_>, until: Instant) -> Option<Instant
     })
 }
 
-fn may_delay_frames(model: &Model<'_>, from: Instant, until: Instant) -> bool {
+/// Whether a fault impaired a node or a link between two times, in a way that may delay frames. A node that
+/// is down sends none, and neither does a node that stays isolated until its lease has expired.
+fn may_delay_frames(model: &Model<'_>, availability: &Availability, from: Instant, until: Instant) -> bool {
+    let from = before(from, AFTERMATH);
     let mut windows =
         model.ground.windows.iter().filter(|window| window.from <= until && from <= window.until);
     windows.any(|window| match window.kind {
@@ -182,7 +191,7 @@ fn may_delay_frames(model: &Model<'_>, from: Instant, until: Instant) -> bool {
         | FaultKind::CrashAtDiskOp { .. }
         | FaultKind::Stop { .. } => false,
         FaultKind::Isolate { .. } => window.until <= window.from + LEASE + LEVEL_DELAY,
-        kind => kind.client().is_none(),
+        kind => kind.client().is_none() && availability.impaired(from, until).next().is_some(),
     })
 }
 

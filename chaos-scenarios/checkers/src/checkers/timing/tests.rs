@@ -151,6 +151,18 @@ fn a_leader_is_deposed_only_without_a_majority_or_by_a_transfer() {
 }
 
 #[test]
+fn a_membership_change_excuses_only_the_deposition_of_a_removed_leader() {
+    for removed in [2, 3] {
+        let mut run = cluster();
+        run.fault(FaultKind::SetReplicas { replicas: 3 }, 100);
+        run.wait_ms(10_000);
+        elect(&mut run, 1, 2);
+        emit(&mut run, removed, Event::ReplicaGivenUp { shard: ShardId(0) });
+        assert_eq!(violates(run, &elections::STABLE_LEADER), removed == 3);
+    }
+}
+
+#[test]
 fn only_a_fault_on_the_path_of_a_request_excuses_its_delay() {
     let slow_disk = |node| FaultKind::SlowSync { node: NodeId(node), extra_ms: 900 };
     let block = |from, to| FaultKind::PeerBlock { from: NodeId(from), to: NodeId(to) };
@@ -403,13 +415,15 @@ fn at_level_4() -> (HistoryBuilder, ClientNo) {
 }
 
 #[test]
-fn queued_message_precedes_the_acknowledgement_unless_a_fault_has_begun() {
+fn queued_message_precedes_the_acknowledgement_unless_a_fault_affects_the_connection() {
     for (is_late, has_fault) in [(false, false), (true, false), (true, true)] {
         let (mut run, operator) = at_level_4();
         let device = run.durable("device");
         run.subscribes(device, "command", QOS1);
         run.leaves(device, 0);
         let command = run.says(operator, "command", QOS1);
+        run.fault(FaultKind::SlowSync { node: NODES[1], extra_ms: 100 }, 100);
+        run.wait_ms(3_000);
         if has_fault {
             inject(&mut run, FaultKind::SlowSync { node: NODES[1], extra_ms: 2_000 });
         }

@@ -180,7 +180,7 @@ impl<'m, 'a> Timers<'m, 'a> {
             return None;
         }
         let Some((detached_at, cause)) = self.latest_detach(conn, shard) else {
-            cases::exempt("timers", "the shard may not know that the connection closed");
+            cases::exempt("timers", "the run ended before the gateway's lease");
             return None;
         };
         let due_at = self.fires_by(shard, ended_at, detached_at + longest);
@@ -312,6 +312,9 @@ impl<'m, 'a> Timers<'m, 'a> {
             ));
             bounds.push((self.first_request_after(conn.node, shard, exit), "its gateway had restarted"));
         }
+        let namesakes = self.model.by_client_id[conn.client_id()?].iter().map(|id| &self.model.conns[id]);
+        let next = namesakes.filter(|next| Some(next.opened) > conn.accepted()).find_map(Conn::accepted);
+        bounds.extend(next.map(|place| (self.model.at(place), "its client had reconnected")));
         bounds.push((self.silent_lease_end(conn, shard), "its silent gateway's lease had expired"));
         bounds.into_iter().filter(|(at, _)| *at < self.model.ground.last_at).min()
     }

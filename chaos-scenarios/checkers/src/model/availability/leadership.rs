@@ -44,6 +44,11 @@ pub(crate) struct Leadership {
     pub(crate) vacancies: Vec<Vacancy>,
     /// The indexes of the terms whose leader deposed a healthy leader without a fault or a transfer.
     pub(crate) usurpers: Vec<usize>,
+    /// The indexes of the terms that would be `usurpers`, but began while the old leader's replica was
+    /// removed.
+    pub(crate) after_removals: Vec<usize>,
+    /// Each time at which a node gave up its replica of the shard.
+    pub(super) removals: Vec<(NodeId, Instant)>,
     /// The intervals in which the shard may have been unable to commit. Unordered.
     pub(super) outages: Vec<Interval>,
 }
@@ -242,9 +247,14 @@ impl Leadership {
         let knows_all_terms = with_all_voters
             .iter()
             .any(|&(from, until)| from + contact <= until && from + contact + bound < deposed_at);
-        if knows_all_terms && deposed_at < conditions.reconfigured_at {
+        let is_removed = self
+            .removals
+            .iter()
+            .any(|&(node, at)| node == self.terms[term].leader && *from < at && at <= deposed_at + bound);
+        if knows_all_terms && !is_removed {
             self.usurpers.push(term + 1);
         } else {
+            self.after_removals.extend(knows_all_terms.then_some(term + 1));
             self.outages.push((stable_from.max(super::before(deposed_at, bound)), deposed_at));
         }
     }

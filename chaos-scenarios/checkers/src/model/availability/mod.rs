@@ -276,6 +276,11 @@ fn read_terms(model: &Model<'_>) -> Vec<Leadership> {
                     term.transfers.push(place);
                 }
             }
+            What::Broker { node, event: Event::ReplicaGivenUp { shard } } => {
+                if let Some(shard) = shards.get_mut(usize::from(shard.0)) {
+                    shard.removals.push((node, record.at));
+                }
+            }
             What::NodeDown { node, .. } => {
                 let current = shards.iter_mut().filter_map(|shard| shard.terms.last_mut());
                 for term in current.filter(|term| term.leader == node) {

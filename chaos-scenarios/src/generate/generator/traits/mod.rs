@@ -50,6 +50,7 @@ const TRAITS: &[Trait] = &[
     ("large payloads", 20, traffic::large_payloads),
     ("many retained messages", 14, traffic::many_retained_messages),
     ("pipelining devices", 8, traffic::pipelining_devices),
+    ("message properties", 8, traffic::message_properties),
     ("unlogged traffic", 5, traffic::unlogged_traffic),
     ("small files", 6, settings::small_files),
     ("unequal disks", 7, settings::unequal_disks),

@@ -1,8 +1,8 @@
 //! Traits that add publishers and requests.
 
 use super::builder::Builder;
-use sim::history::{Disconnect, Subscription};
-use sim::scenario::{Action, Architecture, PublishSpec, Span, Weights};
+use sim::history::{Disconnect, Subscription, Version};
+use sim::scenario::{Action, Architecture, PublishSpec, Span, Weights, WillSpec};
 
 /// Each of these filters matches every topic under `r/t/`.
 const RETAINED_FILTERS: [&str; 12] =
@@ -159,6 +159,31 @@ pub(super) fn pipelining_devices(builder: &mut Builder<'_>) {
             builder.at(at_ms, device, Action::Disconnect(Disconnect::default()));
             at_ms += builder.pick(&[1, 10, 600]);
         }
+    }
+}
+
+/// Adds a client whose messages and wills carry all MQTT 5.0 properties, because their topics end with
+/// `/request`. One subscriber receives them live, and another one as retained messages.
+pub(super) fn message_properties(builder: &mut Builder<'_>) {
+    let publisher = builder.add_any_client("requester");
+    let (qos, retain) = (builder.any_qos(), builder.rng.chance(1, 3));
+    let spec = builder.spec(publisher);
+    spec.version = Version::V5;
+    spec.will = Some(WillSpec { topic: "will/request".to_owned(), qos, retain, delay_s: 0, expiry_s: None });
+    let weights = Weights {
+        publish_qos0: 2,
+        publish_qos1: 2,
+        publish_qos2: 2,
+        retain: 2,
+        drop: 1,
+        ..Weights::default()
+    };
+    builder.work(publisher, builder.base, Span { min: 100, max: 600 }, weights).topics =
+        vec!["a/request".to_owned()];
+    for at_ms in [builder.base.min, builder.within(builder.base)] {
+        let (subscriber, qos) = (builder.add_any_client("responder"), builder.any_qos());
+        builder.spec(subscriber).version = Version::V5;
+        builder.subscribe(at_ms, subscriber, "+/request", qos);
     }
 }
 

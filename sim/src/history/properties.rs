@@ -1,0 +1,52 @@
+//! The MQTT 5.0 properties that simulated clients attach to requests.
+//!
+//! A *request* is a PUBLISH or a will whose topic ends with `/request`. It carries every property that a
+//! broker must forward, with values that follow from its [`Tag`].
+
+use super::{Connect, Publish, Tag, Version};
+
+/// [`Publish`] is released and has no field for the Content Type, so the client's codec represents it as a
+/// User Property with this name.
+pub(crate) const CONTENT_TYPE: &str = "$content-type";
+/// Like [`CONTENT_TYPE`], for the Payload Format Indicator. The value is `true` for UTF-8.
+pub(crate) const PAYLOAD_IS_UTF8: &str = "$payload-is-utf8";
+
+impl Publish {
+    /// Adds the properties of a request, if the topic names one.
+    pub(crate) fn add_request_properties(&mut self) {
+        let Some(tag @ Tag { number, .. }) = self.tag().filter(|_| self.topic.ends_with("/request")) else {
+            return;
+        };
+        self.response_topic = Some(format!("response/{tag}").into());
+        // Correlation Data is binary, so it need not be valid UTF-8.
+        self.correlation = Some([&[0xff, 0][..], &number.to_be_bytes()].concat().into());
+        // A name may repeat, and the order must be kept. [MQTT-3.3.2-18] [MQTT-3.1.3-10]
+        let user = [("z", tag.to_string()), ("a", String::new()), ("z", "again".to_owned())];
+        let reserved = [(CONTENT_TYPE, format!("text/{tag}")), (PAYLOAD_IS_UTF8, true.to_string())];
+        let added = user.into_iter().chain(reserved).map(|(name, value)| (name.into(), value.into()));
+        self.user_properties.extend(added);
+    }
+}
+
+impl Connect {
+    /// The will as the PUBLISH that a subscriber must receive, with the Will Properties that a simulated
+    /// client sends.
+    #[doc(hidden)]
+    pub fn will_message(&self) -> Option<Publish> {
+        let will = self.will.as_ref()?;
+        let (topic, payload) = (will.topic.clone(), will.payload.clone());
+        let mut message = Publish {
+            qos: will.qos,
+            retain: will.retain,
+            topic,
+            payload,
+            expiry_s: will.expiry_s,
+            topic_on_wire: true,
+            ..Publish::default()
+        };
+        if self.version == Version::V5 {
+            message.add_request_properties();
+        }
+        Some(message)
+    }
+}
