@@ -168,6 +168,11 @@ impl IntentQueue {
         self.requeued.pop()
     }
 
+    /// Drops the intents that `keeps` does not select. Those that a connection had held back stay.
+    pub(super) fn retain_new(&mut self, keeps: impl FnMut(&Intent) -> bool) {
+        self.new.retain(keeps);
+    }
+
     pub(super) fn push_closing(&mut self, id: ConnId) {
         self.closing.push_back(id);
     }

@@ -11,7 +11,7 @@ use crate::gateway::Gateway;
 use crate::gateway::client::Client;
 use crate::gateway::connected_client::ConnectedClient;
 use crate::gateway::connection::{Conn, ConnState};
-use crate::gateway::inbound::order::CloseCause;
+use crate::gateway::inbound::order::{CloseCause, ordered_conn};
 use crate::gateway::intent::Intent;
 use crate::replication::{Receipt, ResponseKind};
 use crate::shard::Detach;
@@ -220,6 +220,10 @@ impl Gateway {
         discard_will: bool,
     ) {
         self.unindex(id, &connected);
+        // The held packets end with the connection, so its later ones must not be applied. [MQTT-4.6.0-5]
+        if connected.order.len() > 0 {
+            self.shared.intents.retain_new(|intent| ordered_conn(intent) != Some(id));
+        }
         // Progress comes first: the detach may end the session, and reassign its unacknowledged shared
         // messages.
         self.shared.intents.extend(connected.take_progress());

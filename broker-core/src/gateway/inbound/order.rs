@@ -95,7 +95,7 @@ impl InboundOrder {
     }
 
     /// Returns the number of requests that are held back until earlier ones are applied.
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.0.held.len()
     }
 
@@ -131,7 +131,7 @@ impl InboundOrder {
 
 /// Returns the connection that sent `intent`, if this kind of intent must stay in order with the
 /// connection's other packets.
-pub(super) fn ordered_conn(intent: &Intent) -> Option<ConnId> {
+pub(crate) fn ordered_conn(intent: &Intent) -> Option<ConnId> {
     match intent {
         Intent::Publish { conn, .. } => Some(*conn),
         Intent::Answer { receipt, .. }
