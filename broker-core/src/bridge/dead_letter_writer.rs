@@ -111,6 +111,7 @@ impl DeadLetterWriter {
             let result = match cx.routing.admin_mut() {
                 Some(_) if !has_space => Err(AdminError::RetainedFull),
                 Some(backend) => {
+                    marker!(BridgeDeadLetterWriting);
                     let message = Rc::new(stored.to_stored(bridge));
                     let shard = backend.placement().topic_shard(&message.topic);
                     backend.submit(request, Request::Shard(shard, Op::Report(message)), cx.gateway)

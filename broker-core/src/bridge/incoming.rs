@@ -55,6 +55,7 @@ impl Incoming {
             return;
         }
         let topic = publish.topic.clone();
+        marker!(BridgeIdentifierHeld, if publish.id.is_some_and(|id| self.unreleased.contains(&id)));
         ends.counters.received += 1;
         // A broker that restarts from older data reuses identifiers without releasing them. Only DUP tells such
         // a new message from a retransmission. [MQTT-3.3.1-1]

@@ -23,7 +23,7 @@ const BYTES_MAX: usize = 64 << 20;
 
 #[derive(Debug)]
 pub(super) struct Outgoing {
-    sites: Sites,
+    pub(super) sites: Sites,
     /// The number of messages that may be in flight.
     pub(super) window: u16,
     /// Whether retransmissions must precede the new messages of all shards.
@@ -76,7 +76,8 @@ impl Outgoing {
     }
 
     pub(super) fn is_congested(&self) -> bool {
-        self.waiting_bytes + self.in_flight.bytes() > BYTES_MAX
+        let bytes = self.waiting_bytes + self.in_flight.bytes();
+        bytes > BYTES_MAX || (self.in_flight.bytes() > 0 && buggify!(SmallBridgeBuffer))
     }
 
     pub(super) fn waiting(&self) -> &VecDeque<Publish> {
@@ -91,6 +92,7 @@ impl Outgoing {
     /// Handles a message of the local session.
     pub(super) fn on_publish(&mut self, mut publish: Publish, ends: &mut Endpoints<'_>) {
         if ends.has_dead_letter_store && unwrap_resent(&mut publish) {
+            marker!(BridgeDeadLetterResent);
             ends.isolation.forget_rejections(&publish.topic);
         }
         let Some(id) = publish.id else { return self.send(publish, ends) };
@@ -100,6 +102,7 @@ impl Outgoing {
         }
         let is_superseded = ends.isolation.is_superseded(&publish);
         if ends.isolation.take_rejection(id, &publish, ends.now) {
+            marker!(BridgeRejectionInferred);
             let publish = Publish { retain: publish.retain && !is_superseded, ..publish };
             // No PUBREL is needed: a remote broker that held the packet identifier would have acknowledged a
             // retry. A message of a quarantined topic was only sent after a rejected one, so it was not
@@ -190,6 +193,7 @@ impl Outgoing {
             if publish.retain && ends.config.retain && !self.retain {
                 ends.warnings.on_retain_cleared();
             }
+            marker!(BridgeRetransmitting, if publish.dup);
             ends.counters.sent += 1;
             let forwarded_id = translated.id;
             ends.remote.send(&Packet::Publish(translated));

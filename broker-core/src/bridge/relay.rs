@@ -55,6 +55,10 @@ pub(super) enum Skip {
 }
 
 impl Sites {
+    pub(super) fn has_visited_remote(&self, user: &UserProperties) -> bool {
+        self.remote.as_ref().is_some_and(|remote| sites(user).any(|site| site == remote))
+    }
+
     pub(super) fn on_outgoing(&self, user: &mut UserProperties) -> Result<(), Skip> {
         self.record_hop(user, |remote| (&self.local, remote))
     }
@@ -76,6 +80,7 @@ impl Sites {
             return Ok(());
         };
         if sites(user).any(|site| site == target) {
+            marker!(BridgeLoopDetected);
             return Err(Skip::Loop);
         }
         if user.len() >= USER_PROPERTIES_MAX {

@@ -5,6 +5,7 @@ use crate::base::time::WallTime;
 use crate::codec::QoS;
 use crate::codec::packet::Publish;
 use crate::message::{Message, expires_at};
+use crate::shard::Attachment;
 use crate::topic::TopicName;
 use bytestring::ByteString;
 use std::collections::BTreeMap;
@@ -17,9 +18,23 @@ const BYTES_MAX: u64 = 64 << 20;
 pub(super) struct RetainedBuffer {
     messages: BTreeMap<ByteString, Message>,
     bytes: u64,
+    /// The local connection on which the latest messages have arrived.
+    attachment: Option<Attachment>,
 }
 
 impl RetainedBuffer {
+    /// Records the bridge's local connection. If another node may have run the bridge since the previous one,
+    /// discards the messages, which could replace newer ones, and returns true.
+    pub(super) fn on_attached(&mut self, attachment: Attachment) -> bool {
+        let previous = self.attachment.replace(attachment).unwrap_or(attachment);
+        let is_stale =
+            previous.incarnation != attachment.incarnation || previous.epoch.next() < attachment.epoch;
+        if is_stale {
+            (self.messages, self.bytes) = Default::default();
+        }
+        is_stale
+    }
+
     pub(super) fn insert(&mut self, publish: Publish, now: WallTime) {
         self.remove(&publish.topic);
         let message = Message {
@@ -32,6 +47,7 @@ impl RetainedBuffer {
             publisher: ByteString::new(),
         };
         if self.bytes + memory(&message) <= BYTES_MAX {
+            marker!(BridgeRetainedBuffered);
             let message = message.owned();
             self.bytes += memory(&message);
             self.messages.insert(message.topic.text().clone(), message);

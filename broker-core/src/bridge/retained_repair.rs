@@ -7,6 +7,8 @@ use super::context::Context;
 use crate::base::time::{Duration, Instant};
 use crate::codec::QoS;
 use crate::codec::packet::Publish;
+use crate::ids::{ConnId, Position, ShardId};
+use crate::shard::ShardState;
 use crate::topic::{TopicFilter, TopicName};
 use bytestring::ByteString;
 use std::collections::BTreeMap;
@@ -22,14 +24,23 @@ const BYTES_MAX: usize = 16 << 20;
 pub(super) struct RetainedRepair {
     /// The topics that have had a retained QoS 0 message, each with the time of its pending check.
     topics: BTreeMap<ByteString, Option<Instant>>,
-    /// The pending checks by due time and topic. The flag is true if the forwarded message was a deletion.
-    checks: BTreeMap<(Instant, ByteString), bool>,
+    /// The pending checks by due time and topic.
+    checks: BTreeMap<(Instant, ByteString), Check>,
     bytes: usize,
 }
 
+/// A forwarded message that may have replaced a newer one.
+#[derive(Debug)]
+struct Check {
+    is_deletion: bool,
+    shard: ShardId,
+    /// A replica has applied the message once the bridge's queue in `shard` has reached this position.
+    queued_upto: Position,
+}
+
 impl RetainedRepair {
-    /// Records a retained message from the local session.
-    pub(super) fn record(&mut self, publish: &Publish, now: Instant) {
+    /// Records a retained message from the local connection `conn`.
+    pub(super) fn record(&mut self, publish: &Publish, conn: ConnId, cx: &Context<'_>) {
         // Copy the topic, because a slice would keep the whole packet buffer alive.
         let topic = || ByteString::from(&*publish.topic);
         let is_queued = publish.qos != QoS::AtMostOnce;
@@ -37,9 +48,11 @@ impl RetainedRepair {
             if let Some(at) = check_at.take() {
                 self.checks.remove(&(at, publish.topic.clone()));
             }
-            if is_queued {
-                self.checks
-                    .insert((*check_at.insert(now + CHECK_DELAY), topic()), publish.payload.is_empty());
+            if is_queued && let Some(backend) = cx.routing.admin() {
+                let shard = backend.placement().topic_shard(&TopicName::of_parsed(publish.topic.clone()));
+                let queued_upto = cx.gateway.conns.sent_upto(conn, shard).unwrap_or_default();
+                let check = Check { is_deletion: publish.payload.is_empty(), shard, queued_upto };
+                self.checks.insert((*check_at.insert(cx.now + CHECK_DELAY), topic()), check);
             }
         } else if !is_queued && self.bytes < BYTES_MAX {
             self.bytes += publish.topic.len() + size_of::<(ByteString, Option<Instant>)>();
@@ -58,12 +71,23 @@ impl RetainedRepair {
     }
 
     /// Runs the due checks, until one yields a message to send again.
-    pub(super) fn next_correction(&mut self, cx: &Context<'_>) -> Option<Publish> {
+    pub(super) fn next_correction(&mut self, conn: ConnId, cx: &Context<'_>) -> Option<Publish> {
         while self.deadline().is_some_and(|at| at <= cx.now) {
-            let ((_, topic), is_deleted) = self.checks.pop_first()?;
-            if let Some(publish) = correction(topic, cx)
-                && !(is_deleted && publish.payload.is_empty())
+            let ((_, topic), check) = self.checks.pop_first()?;
+            let Some(state) = cx.routing.machines().into_iter().find(|state| state.shard() == check.shard)
+            else {
+                continue;
+            };
+            let session = cx.gateway.conns.attachment(conn);
+            let participant = session.and_then(|session| state.participant(session.incarnation));
+            if participant.is_none_or(|participant| participant.queue.tail() < check.queued_upto) {
+                // A lagging replica would yield an older message, or a deletion.
+                self.topics.insert(topic.clone(), Some(cx.now + CHECK_DELAY));
+                self.checks.insert((cx.now + CHECK_DELAY, topic), check);
+            } else if let Some(publish) = correction(topic, state, cx)
+                && !(check.is_deletion && publish.payload.is_empty())
             {
+                marker!(BridgeRetainedCorrected);
                 return Some(publish);
             }
         }
@@ -72,10 +96,8 @@ impl RetainedRepair {
 }
 
 /// The PUBLISH that sets or deletes the topic's retained message at the remote broker. `None` if that message
-/// has QoS 1 or 2, so that the bridge's queue delivers it, or if this node has no replica of the topic.
-fn correction(topic: ByteString, cx: &Context<'_>) -> Option<Publish> {
-    let shard = cx.routing.admin()?.placement().topic_shard(&TopicName::of_parsed(topic.clone()));
-    let state = cx.routing.machines().into_iter().find(|state| state.shard() == shard)?;
+/// has QoS 1 or 2, so that the bridge's queue delivers it.
+fn correction(topic: ByteString, state: &ShardState, cx: &Context<'_>) -> Option<Publish> {
     let (filter, now) =
         (TopicFilter::parse(&topic).ok().filter(|filter| filter.share().is_none())?, cx.gateway.wall());
     let mut publish = Publish { retain: true, ..Publish::new(topic, "") };

@@ -223,6 +223,7 @@ impl Runner {
             is_congested = remote.is_congested();
             if let Stage::Relaying(relaying) = stage {
                 is_congested |= relaying.outgoing.is_congested();
+                marker!(BridgeCongested, if is_congested);
                 if !relaying.is_window_widened
                     && self.isolation.needs_more_messages(relaying.outgoing.waiting(), cx.now)
                 {
@@ -314,6 +315,7 @@ impl Runner {
     /// Starts running the bridge by attaching to its session. Without a replica of the session's shard, this
     /// node knows the session's filters only from `former` and from polling the other members.
     fn take_over(&mut self, mut former: Vec<TopicFilter>, cx: &mut Context<'_>) {
+        marker!(BridgeTakingOver);
         let members = cx.shared.members.get_mut(&self.session).expect("the bridge is configured");
         former.extend(members.on_takeover());
         let mut local = LocalConnection::open(&self.session, &self.config, cx);
@@ -399,11 +401,14 @@ impl Runner {
     /// Handles the packets that have arrived on both connections.
     fn forward(&mut self, cx: &mut Context<'_>) -> Result<(), Failure> {
         let Some(local) = &mut self.local else { return Ok(()) };
+        if cx.gateway.conns.attachment(local.conn).is_some_and(|it| self.retained.on_attached(it)) {
+            self.repair = RetainedRepair::default();
+        }
         let Some((remote, Stage::Relaying(relaying))) = &mut self.remote else {
             // The gateway's send window stays closed until the relay starts, so only QoS 0 messages arrive.
             while let Some(packet) = local.next_packet().map_err(Failure::Local)? {
                 if let Packet::Publish(publish @ Publish { retain: true, .. }) = packet {
-                    self.repair.record(&publish, cx.now);
+                    self.repair.record(&publish, local.conn, cx);
                     self.retained.insert(publish, cx.gateway.wall());
                 }
             }
@@ -442,6 +447,7 @@ impl Runner {
         let local_refusal = self.local.as_ref().and_then(|local| local.refusal.as_ref());
         let needs_restart = relaying.refusal().or(local_refusal).cloned();
         if let Some(refusal) = &needs_restart {
+            marker!(BridgeRefused, if relaying.restart_at.is_none());
             let delay = self.backoff.delay(&self.config).max(REFUSAL_DELAY_MIN);
             if cx.now >= *relaying.restart_at.get_or_insert(cx.now + delay) {
                 return Err(Failure::Remote(refusal.clone()));

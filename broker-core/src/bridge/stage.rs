@@ -91,6 +91,7 @@ impl Verification {
             backend.submit(request, Request::Shard(shard, op), cx.gateway)?;
             unanswered += 1;
         }
+        marker!(BridgeVerifying);
         Ok(Verification { connack, request, unanswered, unreleased: BTreeSet::new() })
     }
 
@@ -208,7 +209,7 @@ impl Relaying {
         repair: &mut RetainedRepair,
         cx: &Context<'_>,
     ) -> Result<(), Failure> {
-        while let Some(publish) = repair.next_correction(cx) {
+        while let Some(publish) = repair.next_correction(ends.local.conn, cx) {
             if self.outgoing.retain {
                 retained.insert(publish, cx.gateway.wall());
             }
@@ -222,7 +223,10 @@ impl Relaying {
         while let Some(packet) = ends.local.next_packet().map_err(Failure::Local)? {
             if let Packet::Publish(publish @ Publish { retain: true, .. }) = &packet {
                 retained.remove(&publish.topic);
-                repair.record(publish, cx.now);
+                // A message from the remote site is not returned, so it needs no correction there.
+                if !self.outgoing.sites.has_visited_remote(&publish.properties.user) {
+                    repair.record(publish, ends.local.conn, cx);
+                }
             }
             match packet {
                 // While a suspected message is tested, QoS 0 messages are dropped, or buffered if retained.

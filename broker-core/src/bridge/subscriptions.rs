@@ -66,6 +66,7 @@ impl Subscriptions {
             let is_repeated =
                 session != RemoteSession::New || config.clean_start || config.protocol == Protocol::V31;
             if is_two_way && is_repeated && (refetches || is_v3 || config.clean_start) {
+                marker!(BridgeSubscriptionDeferred);
                 subscriptions.after_backlog.insert(number);
             } else {
                 subscriptions.request(number, rule, remote);

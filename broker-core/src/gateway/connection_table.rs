@@ -211,6 +211,12 @@ impl ConnectionTable {
         self.connected(id).map(|connected| connected.session)
     }
 
+    /// The position after the last item that an open connection has been sent from its queue in `shard`.
+    pub(crate) fn sent_upto(&self, id: ConnId, shard: ShardId) -> Option<Position> {
+        let cursor = self.connected(id)?.cursors.iter().find(|cursor| cursor.shard == shard)?;
+        Some(cursor.window.next())
+    }
+
     /// Whether a publish can be refused with a reason code in its acknowledgement \[MQTT-3.4.2-1\].
     /// False for MQTT 3.1.1, and for peer nodes, which must keep the message and retry.
     pub(crate) fn can_refuse_in_ack(&self, id: ConnId) -> bool {

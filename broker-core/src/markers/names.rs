@@ -193,6 +193,32 @@ named_enum! {
         MigrationCatchingUp = "migration-catching-up",
         /// A federated node ends a session that has migrated.
         MigrationFinished = "migration-finished",
+        /// A node attaches to the session of a bridge, to run that bridge.
+        BridgeTakingOver = "bridge-taking-over",
+        /// A bridge has the remote broker's CONNACK, and has yet to verify its epoch.
+        BridgeVerifying = "bridge-verifying",
+        /// A bridge subscribes only after its outgoing queue has drained.
+        BridgeSubscriptionDeferred = "bridge-subscription-deferred",
+        /// A bridge retransmits an outgoing message.
+        BridgeRetransmitting = "bridge-retransmitting",
+        /// A bridge forwards an incoming QoS 2 retransmission, whose identifier the local session holds.
+        BridgeIdentifierHeld = "bridge-identifier-held",
+        /// A bridge withholds the gateway's send credit, because the remote broker is behind.
+        BridgeCongested = "bridge-congested",
+        /// A broker has temporarily refused a request of a bridge.
+        BridgeRefused = "bridge-refused",
+        /// A bridge skips a message that has already visited its target.
+        BridgeLoopDetected = "bridge-loop-detected",
+        /// A bridge has identified a message on which the remote broker closes the connection.
+        BridgeRejectionInferred = "bridge-rejection-inferred",
+        /// A bridge has submitted a dead letter, and has yet to acknowledge its message.
+        BridgeDeadLetterWriting = "bridge-dead-letter-writing",
+        /// A bridge has received a dead letter that the operator has resent.
+        BridgeDeadLetterResent = "bridge-dead-letter-resent",
+        /// A bridge keeps a retained QoS 0 message in memory.
+        BridgeRetainedBuffered = "bridge-retained-buffered",
+        /// A bridge repeats a retained QoS 0 message that an older, queued one has replaced.
+        BridgeRetainedCorrected = "bridge-retained-corrected",
         /// A node begins to write a message segment.
         MessageSegmentWriting = "message-segment-writing",
         /// A node has read a page of a message segment.
@@ -268,5 +294,7 @@ named_enum! {
         EvictPages = "evict-pages",
         /// A running bridge restarts, as it does when its settings change.
         ReconfigureBridge = "reconfigure-bridge",
+        /// A bridge applies backpressure as soon as one message is unacknowledged.
+        SmallBridgeBuffer = "small-bridge-buffer",
     }
 }

@@ -80,8 +80,8 @@ pub(super) fn add_conditions(scenario: &mut Scenario, policy: &Policy, until: In
     let has_delays = policy.unsynced_rate > 0;
     if rng.chance(2, 3) {
         let share = rng.between(2, 5);
-        // Scenarios with bridges enable `ReconfigureBridge` themselves.
-        for &point in BuggifyPoint::ALL.iter().filter(|point| **point != BuggifyPoint::ReconfigureBridge) {
+        // Scenarios with bridges enable the bridges' points themselves.
+        for &point in BuggifyPoint::ALL.iter().filter(|point| !point.name().contains("bridge")) {
             let share = if is_seldom_passed(point) { 2 } else { share };
             let is_drawn =
                 if delays_requests(point) { has_delays && rng.chance(3, 4) } else { rng.chance(1, share) };
@@ -126,7 +126,7 @@ pub(super) fn add_conditions(scenario: &mut Scenario, policy: &Policy, until: In
 fn period(point: BuggifyPoint, scenario: &Scenario) -> Option<(u64, u64)> {
     let migrates = matches!(scenario.architecture, Architecture::Federated(federation) if federation.policy == RoutingPolicy::Routes);
     let (exists, range) = match point {
-        BuggifyPoint::ReconfigureBridge => return None,
+        BuggifyPoint::ReconfigureBridge | BuggifyPoint::SmallBridgeBuffer => return None,
         BuggifyPoint::EvictPages => (true, (8, 64)),
         BuggifyPoint::EarlySnapshot => (true, (50, 800)),
         BuggifyPoint::SlowSnapshotEncoding | BuggifyPoint::EarlyProgress => (true, (1, 4)),

@@ -50,7 +50,10 @@ impl Source {
                 | Marker::UnloggedDelegationDeclined
                 | Marker::UnloggedRetryDeduplicated,
             )
-            | Source::Buggify(BuggifyPoint::DeclineDelegation | BuggifyPoint::ReconfigureBridge) => 2,
+            | Source::Buggify(BuggifyPoint::DeclineDelegation) => 2,
+            // Only one seed in 50 has a bridge.
+            Source::Marker(marker) if marker.name().contains("bridge") => 1,
+            Source::Buggify(point) if point.name().contains("bridge") => 2,
             Source::Marker(_) | Source::Buggify(_) => 10,
         }
     }
