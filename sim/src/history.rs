@@ -9,12 +9,14 @@
 //! reasons.
 
 mod backup;
+mod bridge;
 mod display;
 mod index;
 mod packet;
 mod state_violation;
 
 pub use backup::{BackupEvent, RestoreRun};
+pub use bridge::{BridgeEvent, DeadLetterFate};
 #[doc(hidden)]
 pub use display::group_name;
 pub use index::{Connection, Index, Session};
@@ -237,6 +239,8 @@ pub enum What {
     ExactTiming,
     /// The progress of the operator's backup.
     Backup(BackupEvent),
+    /// An observation by the operator of bridged sites.
+    Bridge(BridgeEvent),
 }
 
 /// The party that closed a connection.

@@ -14,7 +14,7 @@ mod step;
 #[doc(hidden)]
 pub use broker_core::internal::markers::BuggifyPoint;
 pub use client::{Backoff, CleanStart, ClientSpec, Conduct, Roams, Span, Weights, WillSpec, Workload};
-pub use fault::{Direction, Fault, FaultKind};
+pub use fault::{BridgeCommand, Direction, Fault, FaultKind};
 pub use sans_io_sim::world::LinkConfig;
 /// The former name of [`LinkConfig`].
 #[doc(hidden)]

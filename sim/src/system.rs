@@ -46,7 +46,7 @@ pub(crate) struct BrokerSystem<'a> {
     /// One state monitor for each site (a cluster or standalone node that bridges connect to others).
     monitors: Vec<Monitor>,
     sites: Option<Sites<'a>>,
-    sockets: bridges::BridgeSockets,
+    bridges: bridges::BridgeDriver,
     operator: Operator,
     settings: settings::SettingsOracle,
     pub(crate) backup: Backup,
@@ -98,6 +98,7 @@ impl<'a> System for BrokerSystem<'a> {
     }
 
     fn on_started(&mut self, world: &mut World<Self>, node: Node) {
+        self.configure_bridges(node);
         self.with_process(world, node, Process::schedule_turn);
         self.observe_start(world, node);
     }
@@ -106,7 +107,7 @@ impl<'a> System for BrokerSystem<'a> {
         self.operations[node.0] = self.operations_of(node.0);
         self.processes[node.0] = None;
         self.observe_stop(node);
-        self.sockets.retain(|_, (owner, _)| *owner != node);
+        self.bridges.on_stopped(node);
         self.monitors.iter_mut().for_each(Monitor::on_topology_change);
         self.view.directories.remove(&self.id(node));
     }
@@ -202,7 +203,7 @@ impl<'a> System for BrokerSystem<'a> {
         stream: StreamId,
         event: ClientEvent,
     ) {
-        if self.sockets.contains_key(&stream) {
+        if self.bridges.sockets.contains_key(&stream) {
             return self.on_bridge_stream_event(world, stream, event);
         }
         let (client, conn) = (self.paths.client(stream, client), conn_of(stream));
@@ -266,7 +267,7 @@ impl<'a> BrokerSystem<'a> {
                 .map(|_| Monitor::new())
                 .collect(),
             sites: scenario.sites(),
-            sockets: BTreeMap::new(),
+            bridges: bridges::BridgeDriver::default(),
             operator: Operator::default(),
             settings: settings::SettingsOracle::default(),
             backup: Backup::default(),
@@ -300,13 +301,12 @@ impl<'a> BrokerSystem<'a> {
 
     /// The clients that have unfinished work.
     pub(crate) fn unfinished_clients(&self) -> Vec<ClientNo> {
-        let bridge =
-            self.sites.as_ref().filter(|_| !self.are_bridges_settled()).map(|sites| sites.bridges[0].client);
-        self.clients.unfinished().chain(bridge).collect()
+        self.clients.unfinished().chain(self.unsettled_bridge()).collect()
     }
 
     /// Runs the state monitor's final checks.
     pub(crate) fn finish(&mut self, context: &mut SimContext) {
+        self.inspect_sites(context);
         for (site, monitor) in self.monitors.iter_mut().enumerate() {
             monitor
                 .finish(context, &running_nodes(self.scenario, &self.processes, self.sites.as_ref(), site));
@@ -446,6 +446,7 @@ impl<'a> BrokerSystem<'a> {
             }
             FaultKind::Backup { .. } if has_started => self.start_backup(world, kind),
             FaultKind::ChangeSettings { .. } if has_started => self.change_settings(world, kind),
+            FaultKind::AdministerBridges { command } => self.administer_bridges(world, id, command, phase),
             FaultKind::RestoreCopy { node } if has_started => {
                 let (host, _) = world.host_mut(engine_node(self.scenario, node));
                 self.copies.insert(id, DirectoryCopy::take(&host.disk));
@@ -462,13 +463,12 @@ impl<'a> BrokerSystem<'a> {
         world.retire(node);
     }
 
-    /// Sends the operator's pending membership change to a running node. Each request tries the next node.
+    /// Sends the operator's pending membership change to the next running node of the first site.
     fn send_operator_request(&mut self, world: &mut World<Self>) {
         let Some((request, input)) = self.operator.next_request() else { return };
         let (first, count) = (usize::try_from(request).unwrap_or(0), self.processes.len());
-        if let Some(node) =
-            (0..count).map(|offset| Node((first + offset) % count)).find(|node| world.is_running(*node))
-        {
+        let mut nodes = (0..count).map(|offset| Node((first + offset) % count));
+        if let Some(node) = nodes.find(|node| world.is_running(*node) && self.site(*node) == 0) {
             self.input(world, node, input);
         }
         world.context.schedule_in(operator::REQUEST_TIMEOUT, SimEvent::OperatorTimeout(request));

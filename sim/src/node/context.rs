@@ -25,7 +25,7 @@ impl NodeContext<'_> {
     }
 
     /// The node's monotonic clock.
-    pub(super) fn local_now(&self) -> Instant {
+    pub(crate) fn local_now(&self) -> Instant {
         time::to_core(self.host.clock.local(self.context.now()))
     }
 

@@ -109,7 +109,7 @@ impl Process {
             );
         }
         if let Some(port) = BridgePort::of(&mut *broker) {
-            port.configure(cx.scenario.bridges(spec.node), wal.data_id());
+            port.configure(Vec::new(), wal.data_id());
         }
         cx.host.rng = rng;
         cx.monitor.on_start(cx.context, monitored_setup, &monitored, &*broker);
@@ -266,8 +266,8 @@ impl Process {
         Ok(())
     }
 
-    pub(crate) fn bridge_port(&mut self) -> Option<BridgePort<'_>> {
-        BridgePort::of(&mut *self.broker)
+    pub(crate) fn broker_mut(&mut self) -> &mut dyn Broker {
+        &mut *self.broker
     }
 
     /// A description of each shard.

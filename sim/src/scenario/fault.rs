@@ -4,7 +4,7 @@
 mod engine;
 mod targets;
 
-use crate::history::{ClientNo, FaultId};
+use crate::history::{ClientNo, FaultId, Qos};
 use broker_core::FeatureLevel;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::internal::markers::BuggifyPoint;
@@ -443,4 +443,42 @@ pub enum FaultKind {
         /// The size of the value that each change stores.
         bytes: u32,
     },
+    /// For the whole run, the bridges of [`FaultKind::BridgedSites`] forward only these topics. They also
+    /// report their state to the remote broker, and are polled and maintained as in production.
+    BridgeRules {
+        /// The filters of the topics that leave the first site.
+        outgoing: Vec<String>,
+        /// The filters of the topics that enter the first site.
+        incoming: Vec<String>,
+        /// The prefix that these topics have at the other sites.
+        remote_prefix: String,
+        /// The highest QoS with which a message is forwarded.
+        qos: Qos,
+    },
+    /// The operator administers all bridges.
+    AdministerBridges {
+        /// The operator's action.
+        command: BridgeCommand,
+    },
+}
+
+/// An operator's action on the bridges. A change of their settings is reverted when its fault ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum BridgeCommand {
+    /// Removes the bridges from the configuration. Their sessions remain.
+    Remove,
+    /// Removes the last outgoing filter of the first site.
+    Narrow,
+    /// Sets `packet_bytes_max` to [`BridgeCommand::PACKET_BYTES_MAX`].
+    LimitPackets,
+    /// Queues all dead letters again.
+    Resend,
+    /// Deletes all dead letters.
+    Discard,
+}
+
+impl BridgeCommand {
+    /// The limit of [`BridgeCommand::LimitPackets`].
+    pub const PACKET_BYTES_MAX: u32 = 250;
 }

@@ -1,6 +1,6 @@
 //! Divides a scenario's nodes into sites: separate clusters that MQTT bridges connect.
 
-use super::{FaultKind, NodeSpec, Scenario};
+use super::{BridgeCommand, FaultKind, NodeSpec, Scenario};
 use crate::history::{ClientNo, Version};
 use broker_core::TopicName;
 use broker_core::codec::QoS;
@@ -15,6 +15,8 @@ pub(crate) struct Sites<'a> {
     /// The nodes of each separate cluster (site). Bridges connect the first site to each of the others.
     pub(crate) nodes: Vec<&'a [NodeSpec]>,
     pub(crate) bridges: Vec<SiteBridge>,
+    /// Whether the scenario has a [`FaultKind::BridgeRules`].
+    pub(crate) has_rules: bool,
 }
 
 /// An MQTT bridge that the cluster with index `from` runs, and that connects to the cluster with index `to`.
@@ -40,8 +42,9 @@ impl Sites<'_> {
 
 impl Scenario {
     pub(crate) fn sites(&self) -> Option<Sites<'_>> {
-        let mut sites = Sites { nodes: vec![&self.topology.nodes], bridges: Vec::new() };
+        let mut sites = Sites { nodes: vec![&self.topology.nodes], bridges: Vec::new(), has_rules: false };
         for fault in &self.faults {
+            sites.has_rules |= matches!(fault.kind, FaultKind::BridgeRules { .. });
             let (hub, remote) = (sites.nodes[0], sites.nodes.len());
             if let FaultKind::BridgedSites { remote_nodes, client, both_dial } = fault.kind
                 && hub.len() > 1
@@ -65,29 +68,62 @@ impl Scenario {
         self.sites().map_or(0, |sites| sites.bridges.len())
     }
 
-    /// The MQTT bridges in the configuration of `node`. Each lists the nodes of the remote cluster as
-    /// addresses.
-    pub(crate) fn bridges(&self, node: NodeId) -> Vec<BridgeConfig> {
-        let Some(sites) = self.sites() else { return Vec::new() };
+    /// The index of the site that `node` belongs to. 0 without bridges.
+    #[doc(hidden)]
+    pub fn site_of(&self, node: NodeId) -> usize {
+        self.sites().map_or(0, |sites| sites.of(node))
+    }
+
+    /// The MQTT bridges in the configuration of `node` while the operator's `changes` apply. Each lists the
+    /// nodes of the remote cluster as addresses.
+    pub(crate) fn bridges(&self, node: NodeId, changes: &[BridgeCommand]) -> Vec<BridgeConfig> {
+        let Some(sites) = self.sites().filter(|_| !changes.contains(&BridgeCommand::Remove)) else {
+            return Vec::new();
+        };
+        let (mut leaving, entering) = self.bridge_rules();
+        if changes.contains(&BridgeCommand::Narrow) {
+            leaving.pop();
+        }
         let config = |SiteBridge { from, to, client, is_outgoing_only }| {
             let spec = &self.clients[client.index()];
             let addresses = sites.nodes[to].iter().map(|spec| format!("node {}", spec.node)).collect();
-            let rule = Rule::new("#", QoS::ExactlyOnce, "", "").expect("the filter is valid");
             // Give each bridge a name that is unique across all the bridged clusters.
             let name = if from > 1 { format!("site1-{from}") } else { format!("site{}", to + 1) };
-            BridgeConfig {
+            let state_topic =
+                |end| TopicName::parse(format!("$SYS/broker/connection/{name}{end}/state").into());
+            let mut config = BridgeConfig {
                 protocol: if spec.version == Version::V5 { Protocol::V5 } else { Protocol::V311 },
-                incoming: if is_outgoing_only { Vec::new() } else { vec![rule.clone()] },
-                outgoing: vec![rule],
+                incoming: if is_outgoing_only { Vec::new() } else { entering.clone() },
+                outgoing: if from == 0 { leaving.clone() } else { entering.clone() },
                 user: Some("bridge".into()),
-                local_status_topic: TopicName::parse(format!("$SYS/broker/connection/{name}/state").into())
-                    .ok(),
+                local_status_topic: state_topic("").ok(),
+                status_topic: state_topic("-remote").ok().filter(|_| sites.has_rules),
                 keep_alive_s: spec.keep_alive_s.max(2),
                 backoff_min: Duration::from_millis(spec.conduct.backoff.first_ms.max(1)),
                 backoff_max: Duration::from_millis(spec.conduct.backoff.max_ms.max(1)),
                 ..BridgeConfig::new(name, addresses)
+            };
+            if changes.contains(&BridgeCommand::LimitPackets) {
+                config.packet_bytes_max = BridgeCommand::PACKET_BYTES_MAX;
             }
+            config
         };
         sites.bridges_of(sites.of(node)).map(config).collect()
+    }
+
+    /// The rules for the messages that leave the first site, and for those that enter it. A filter that is
+    /// invalid together with the prefix is left out.
+    fn bridge_rules(&self) -> (Vec<Rule>, Vec<Rule>) {
+        let rules = |filters: &[String], qos, source: &str, target: &str| -> Vec<Rule> {
+            filters.iter().filter_map(|filter| Rule::new(filter, qos, source, target).ok()).collect()
+        };
+        for fault in &self.faults {
+            if let FaultKind::BridgeRules { outgoing, incoming, remote_prefix, qos } = &fault.kind {
+                let qos = [QoS::AtMostOnce, QoS::AtLeastOnce, QoS::ExactlyOnce][*qos as usize];
+                return (rules(outgoing, qos, "", remote_prefix), rules(incoming, qos, remote_prefix, ""));
+            }
+        }
+        let all = rules(&["#".to_owned()], QoS::ExactlyOnce, "", "");
+        (all.clone(), all)
     }
 }

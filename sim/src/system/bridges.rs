@@ -1,17 +1,32 @@
 //! Carries the connections of MQTT bridges between sites (separate clusters or standalone brokers).
 
+mod operator;
+
 use super::BrokerSystem;
 use crate::context::CoreTime as _;
+use crate::history::ClientNo;
 use crate::world_config::engine_node;
 use broker_core::internal::base::password::Password;
-use broker_core::internal::bridge::{self, BridgeState, SocketCommand, SocketEvent, SocketId};
+use broker_core::internal::bridge::{self, BridgePort, BridgeState, SocketCommand, SocketEvent, SocketId};
 use sans_io_sim::Node;
 use sans_io_sim::world::{ClientEvent, StreamId, World};
 use std::collections::BTreeMap;
 
-/// The open bridge sockets of running processes. When a process stops, the remote broker's end stays open, as
-/// after a power loss, and data in transit still arrives.
-pub(super) type BridgeSockets = BTreeMap<StreamId, (Node, SocketId)>;
+/// The state that the bridges' driver and operator keep outside the cores.
+#[derive(Default)]
+pub(super) struct BridgeDriver {
+    /// The open sockets of running processes. When a process stops, the remote broker's end stays open, as
+    /// after a power loss, and data in transit still arrives.
+    pub(super) sockets: BTreeMap<StreamId, (Node, SocketId)>,
+    operator: operator::BridgeOperator,
+}
+
+impl BridgeDriver {
+    pub(super) fn on_stopped(&mut self, node: Node) {
+        self.sockets.retain(|_, (owner, _)| *owner != node);
+        self.operator.on_stopped(node);
+    }
+}
 
 impl BrokerSystem<'_> {
     /// The index of the site (bridged cluster or standalone broker) that `node` belongs to. 0 without
@@ -20,24 +35,31 @@ impl BrokerSystem<'_> {
         self.sites.as_ref().map_or(0, |sites| sites.of(self.id(node)))
     }
 
+    fn bridge_port(&mut self, node: Node) -> Option<BridgePort<'_>> {
+        BridgePort::of(self.processes[node.0].as_mut()?.broker_mut())
+    }
+
     pub(super) fn execute_bridge_commands(&mut self, world: &mut World<Self>, node: Node) {
         if self.sites.is_none() {
             return;
         }
-        let Some(port) = self.processes[node.0].as_mut().and_then(|process| process.bridge_port()) else {
-            return;
-        };
+        self.operate_bridges(world, node);
+        let Some(port) = self.bridge_port(node) else { return };
         for (socket, command) in port.take_commands() {
-            let stream =
-                self.sockets.iter().find(|(_, owner)| **owner == (node, socket)).map(|(stream, _)| *stream);
+            let stream = self
+                .bridges
+                .sockets
+                .iter()
+                .find(|(_, owner)| **owner == (node, socket))
+                .map(|(stream, _)| *stream);
             match (command, stream) {
-                (SocketCommand::Dial { bridge, address }, _) => {
+                (SocketCommand::Dial { bridge: key, address }, _) => {
                     let sites = self.sites.as_ref().expect("only sites have bridges");
-                    let bridge =
-                        sites.bridges_of(self.site(node)).nth(bridge).expect("the bridge is configured");
+                    let bridges: Vec<_> = sites.bridges_of(self.site(node)).collect();
+                    let bridge = bridges[key % bridges.len()];
                     let target = engine_node(self.scenario, sites.nodes[bridge.to][address].node);
                     self.clients.on_bridge_dialled(world.context.core_now());
-                    self.sockets.insert(world.connect(bridge.client.index(), target), (node, socket));
+                    self.bridges.sockets.insert(world.connect(bridge.client.index(), target), (node, socket));
                     let password = Password::new(bridge.client.to_string());
                     self.push_socket_event(world, (node, socket), SocketEvent::Connected(Some(password)));
                 }
@@ -48,7 +70,7 @@ impl BrokerSystem<'_> {
                     world.client_write(stream, bytes);
                 }
                 (SocketCommand::Close, Some(stream)) => {
-                    self.sockets.remove(&stream);
+                    self.bridges.sockets.remove(&stream);
                     world.client_close(stream, false);
                 }
                 // The dialling end of a simulated stream has no flow control.
@@ -63,7 +85,7 @@ impl BrokerSystem<'_> {
         stream: StreamId,
         event: ClientEvent,
     ) {
-        let Some(owner) = self.sockets.get(&stream).copied() else { return };
+        let Some(owner) = self.bridges.sockets.get(&stream).copied() else { return };
         let event = match event {
             ClientEvent::Data(bytes) => {
                 self.count_bridge_io(owner.0, &bytes);
@@ -74,7 +96,8 @@ impl BrokerSystem<'_> {
         self.push_socket_event(world, owner, event);
     }
 
-    /// Whether each bridge runs on exactly one node, is connected, and has no queued or dead-letter message.
+    /// Whether each bridge runs on exactly one node, is connected, and has no queued message. Only a shard's
+    /// leader reports its queues and retained messages, so each shard must have one.
     pub(super) fn are_bridges_settled(&self) -> bool {
         let Some(sites) = &self.sites else { return true };
         (0..sites.nodes.len()).all(|site| {
@@ -82,9 +105,17 @@ impl BrokerSystem<'_> {
             let statuses: Vec<_> = running.iter().flat_map(|node| bridge::statuses(node.broker)).collect();
             let active =
                 statuses.iter().map(|status| status.state).filter(|state| *state != BridgeState::Standby);
-            active.eq(sites.bridges_of(site).map(|_| BridgeState::Connected))
-                && statuses.iter().all(|status| status.queued_messages + status.dead_letters == 0)
+            let browsers = running.iter().filter_map(|node| operator::browse(node.broker));
+            let led: usize = browsers.map(|browser| browser.led_shards().count()).sum();
+            led == if sites.nodes[site].len() > 1 { self.scenario.shards() } else { 1 }
+                && active.eq(sites.bridges_of(site).map(|_| BridgeState::Connected))
+                && statuses.iter().all(|status| status.queued_messages == 0)
         })
+    }
+
+    /// The client that stands for the bridges, unless they are settled.
+    pub(super) fn unsettled_bridge(&self) -> Option<ClientNo> {
+        self.sites.as_ref().filter(|_| !self.are_bridges_settled()).map(|sites| sites.bridges[0].client)
     }
 
     fn count_bridge_io(&mut self, node: Node, bytes: &[u8]) {
@@ -100,7 +131,7 @@ impl BrokerSystem<'_> {
         event: SocketEvent,
     ) {
         self.with_process(world, node, |process, cx| {
-            process.bridge_port().expect("the socket came from this port").push(socket, event);
+            BridgePort::of(process.broker_mut()).expect("the socket came from this port").push(socket, event);
             process.schedule_turn(cx);
         });
     }

@@ -17,6 +17,8 @@ use std::collections::BTreeSet;
 /// - Runs that may lose acknowledged data, such as a crash with `async` durability.
 /// - Messages that the session need not receive, for example because it ends or unsubscribes. `NoGap` covers
 ///   those two cases.
+/// - At another site: messages from before the bridge's first connection with their filter, and dead letters
+///   that remain, have expired or were discarded. `DeadLetterJustified` requires a reason for each.
 /// - Messages that have a recorded drop reason or may have expired before the run ended, and sessions that
 ///   set a Maximum Packet Size or may have lacked the permission for the topic: the broker may drop these.
 ///   `NoSilentDrop` (checker 2) requires a valid reason for each drop. A message may expire 2 s plus twice
@@ -35,9 +37,8 @@ pub(super) const ACK_OWNED: Checker = Checker {
 /// - Messages that the session need not receive.
 /// - Only the first record of a drop reason for each message and client is checked. The reason may have
 ///   applied at any time since the publish, with the tolerances of `RefusalJustified` (checker 50).
-/// - `Expired` may be recorded 1 s (0.25 s in the simulator, unless nodes are federated) plus the clock
-///   error early. `SessionEnded` may be recorded 1 s plus the clock error before a
-///   session expiry.
+/// - `Expired` may be recorded 1 s (0.25 s in the simulator, unless nodes are federated or bridged) plus
+///   the clock error early. `SessionEnded` may be recorded 1 s plus the clock error before a session expiry.
 /// - For expired messages on disk, the broker records only their number. That record excuses each message of
 ///   that queue that may have expired by then.
 /// - An expired message counts towards `QueueFull`, except in a simulation at feature level 4 in which no

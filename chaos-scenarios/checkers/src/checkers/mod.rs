@@ -8,6 +8,7 @@
 
 mod acknowledgements;
 pub(crate) mod backup;
+mod bridges;
 #[doc(hidden)]
 pub mod cases;
 mod causes;
@@ -214,12 +215,16 @@ pub const ALL: &[Checker] = &[
     timing::disk_space::SMALL_MINORITY_TOLERATED,
     timing::disk_space::BACKLOG_ISOLATED,
     timing::narrow_links::BROKEN_LINK_TOLERATED,
+    bridges::BRIDGE_MAPPING,
+    bridges::DEAD_LETTER_JUSTIFIED,
+    bridges::BRIDGE_STATE,
+    bridges::retained::BRIDGE_RETAINED,
 ];
 
 /// The checkers that also apply to two bridged clusters, viewed as one broker. The checkers of the internal
 /// state apply too. All others assume a single cluster, or would report the QoS 1 duplicates and the delays
 /// that a bridge may cause.
-const ACROSS_BRIDGES: [u8; 14] = [
+const ACROSS_BRIDGES: [u8; 17] = [
     delivery::ACK_OWNED.number,
     delivery::NO_SILENT_DROP.number,
     qos2::QOS2_NO_DUPLICATE.number,
@@ -233,7 +238,10 @@ const ACROSS_BRIDGES: [u8; 14] = [
     CONVERGES,
     acknowledgements::WELL_FORMED.number,
     causes::NODE_FAILURE_JUSTIFIED.number,
-    messages::UNALTERED.number,
+    bridges::BRIDGE_MAPPING.number,
+    bridges::DEAD_LETTER_JUSTIFIED.number,
+    bridges::BRIDGE_STATE.number,
+    bridges::retained::BRIDGE_RETAINED.number,
 ];
 
 /// Judges a run by all checkers that apply to it, in the order of their numbers.

@@ -2,7 +2,8 @@
 
 use super::{Checker, Violation, if_durable};
 use crate::checkers::cases::{self, is_judged};
-use crate::model::{Copy, Delivery, Model, Published, SessionLifetime};
+use crate::model::bridges::Bridges;
+use crate::model::{Copy, Delivery, Model, Published, SessionLifetime, Sub};
 use sim::history::{ClientNo, Qos};
 use sim::scenario::Architecture;
 use std::collections::BTreeMap;
@@ -10,6 +11,9 @@ use std::collections::BTreeMap;
 /// Exemptions:
 /// - Runs that may lose acknowledged data, such as a crash with `async` durability.
 /// - Will messages, whose publish time the broker chooses, and duplicates.
+/// - At another site: a dead letter, which may be resent or also forwarded. A message while that site
+///   refused the bridge for lack of memory. A message that the bridge may repeat, if it preceded the
+///   subscription.
 /// - Topics that a shared subscription of the session matches: a group may reassign a message late.
 /// - Messages that differ in the QoS of their publish or of their delivery: MQTT orders only within
 ///   a QoS.
@@ -32,6 +36,7 @@ pub(super) const ORDER: Checker = Checker {
 
 fn order(model: &Model<'_>) -> Option<Violation> {
     const DELIVERIES: &str = "first deliveries";
+    let bridges = Bridges::of(model);
     for (life, subs, deliveries) in model.sessions() {
         let mut last: BTreeMap<Ordered<'_>, (&Delivery<'_>, &Published<'_>)> = BTreeMap::new();
         for delivery in deliveries.iter().filter(|delivery| delivery.copy == Copy::First) {
@@ -40,6 +45,11 @@ fn order(model: &Model<'_>) -> Option<Violation> {
             let shared = subs.iter().any(|sub| sub.is_shared() && sub.matches(&message.topic));
             if shared || message.will_of.is_some() {
                 cases::exempt(DELIVERIES, if shared { "a shared subscription matches" } else { "a will" });
+                continue;
+            }
+            let bridges = bridges.as_ref().filter(|bridges| bridges.crosses(message, delivery.client));
+            if bridges.is_some_and(|bridges| bridges.may_be_dead_letter(message)) {
+                cases::exempt(DELIVERIES, "a dead letter");
                 continue;
             }
             let topic = message.topic.as_str();
@@ -58,10 +68,17 @@ fn order(model: &Model<'_>) -> Option<Violation> {
                 Some((other, later)) if message.tag.number < later.tag.number => {
                     let is_ordered = entirely_before(model, message, later)
                         || first_sending_counts(model, life, delivery, message, later);
+                    let is_earlier =
+                        |sub: &Sub<'_>| sub.granted().is_some_and(|it| it.0 < message.first().place);
                     let is_judged = is_judged!(DELIVERIES,
                         !is_ordered => "the message was resent after the later one",
                         may_be_stale_qos0(model, message, other, delivery)
                             => "feature levels below 3 may reorder QoS 0",
+                        bridges.is_some_and(|it| it.was_refused(message.first().place..other.place))
+                            => "the other site refused a message of the bridge",
+                        bridges.is_some_and(|it| message.qos == Qos::AtLeastOnce || it.may_repeat(message))
+                            && !subs.iter().any(is_earlier)
+                            => "the first copy may have preceded the subscription",
                     );
                     if !is_judged {
                         continue;

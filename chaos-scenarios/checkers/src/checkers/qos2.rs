@@ -2,6 +2,7 @@
 
 use super::{Checker, NOT_AT_REST, Violation, if_durable};
 use crate::checkers::cases::{self, is_judged};
+use crate::model::bridges::Bridges;
 use crate::model::{Delivery, Model, Published, RecordIndex, SessionLifetime, Sub};
 use broker_core::ids::ConnId;
 use sim::history::{Packet, Qos, Tag, What};
@@ -13,6 +14,8 @@ use std::collections::BTreeMap;
 ///   accepted: packet identifiers end with their session.
 /// - One further copy for each matching shared subscription, which MQTT requires. Copies with RETAIN, which
 ///   `RetainHandling` (checker 28) counts.
+/// - At another site: a message that the bridge forwards with a lower QoS, a resent dead letter, and a
+///   retained message that a new filter or an MQTT 3 bridge copies.
 pub(super) const QOS2_NO_DUPLICATE: Checker = Checker {
     number: 3,
     name: "Qos2NoDuplicate",
@@ -45,6 +48,7 @@ pub(super) const OWED_PUBREL: Checker = Checker {
 };
 
 fn no_duplicate(model: &Model<'_>) -> Option<Violation> {
+    let bridges = Bridges::of(model);
     for (life, subs, deliveries) in model.sessions() {
         let mut live: BTreeMap<Tag, Vec<&Delivery<'_>>> = BTreeMap::new();
         for delivery in deliveries.iter().filter(|delivery| delivery.begins() && !delivery.retained) {
@@ -54,12 +58,14 @@ fn no_duplicate(model: &Model<'_>) -> Option<Violation> {
         }
         for (tag, copies) in live {
             let Some(message) = model.published.get(&tag) else { continue };
+            let bridge = bridges.as_ref().filter(|bridges| bridges.crosses(message, model.client_of(life)));
             let exact = message.qos == Qos::ExactlyOnce
                 && is_judged!("received QoS 2 messages",
                     !model.sent_in_one_life(message) => "the message may have been sent in several sessions",
+                    bridge.is_some_and(|it| it.may_repeat(message)) => "a bridge may repeat the message",
                 );
             let (Some(first), Some(last)) = (copies.first(), copies.last()) else { continue };
-            if exact && copies.len() > routes(subs, message, last.place) {
+            if exact && copies.len() > routes(subs, message, last.place).max(bridge.is_some().into()) {
                 let what = format!(
                     "{tag} on '{}', published with QoS 2, was delivered {} times to '{}'",
                     message.topic,

@@ -6,6 +6,7 @@
 //! later. Each derived fact therefore states whether it surely holds or only may hold.
 
 pub(crate) mod availability;
+pub(crate) mod bridges;
 mod connections;
 mod deliveries;
 mod fault_timeline;

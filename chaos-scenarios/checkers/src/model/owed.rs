@@ -1,6 +1,7 @@
 //! The deliveries that the broker owes: each acknowledged message, to each session that was surely subscribed
 //! and is idle at the end of the run.
 
+use super::bridges::Bridges;
 use super::publishes::Published;
 use super::subscriptions::Sub;
 use super::{LifetimeId, Model, RecordIndex, SessionLifetime};
@@ -57,15 +58,13 @@ pub(super) fn read(model: &Model<'_>) -> Vec<Owed> {
     let nobody = BTreeSet::new();
     let mut subscribers: BTreeMap<&TopicName, Vec<Subscriber<'_, '_>>> = BTreeMap::new();
     let mut owed = Vec::new();
-    let bridged_from = bridged_from(model);
-    let binding = model
-        .published
-        .values()
-        .filter(|message| message.first().place >= bridged_from && is_binding(model, message));
-    for message in binding {
+    for message in model.published.values().filter(|message| is_binding(model, message)) {
         let receivers = received.get(&message.tag).unwrap_or(&nobody);
         let matching = subscribers.entry(&message.topic).or_insert_with(|| subscribed(model, &message.topic));
         owed.extend(matching.iter().filter_map(|subscriber| debt(model, message, receivers, subscriber)));
+    }
+    if let Some(bridges) = Bridges::of(model) {
+        owed.retain_mut(|owed| holds_across_sites(model, &bridges, owed));
     }
     excuse_counted_drops(model, &mut owed);
     owed
@@ -104,7 +103,7 @@ impl Model<'_> {
                     () if !life.at_rest => "the session is not connected and idle at the end",
                     () if !is_binding(self, message) => "the publish may be forbidden",
                     () if sub.is_shared() => "another member of the group has QoS 0 or is absent",
-                    () => "the subscription was replaced, or a bridge had yet to connect",
+                    () => "the subscription was replaced, or no bridge had to forward the message",
                 };
                 visit(life.no, reason);
             }
@@ -144,16 +143,31 @@ fn excuse_counted_drops(model: &Model<'_>, owed: &mut [Owed]) {
     }
 }
 
-/// The record by which every bridge has connected once, and has therefore subscribed. 0 without bridges.
-fn bridged_from(model: &Model<'_>) -> RecordIndex {
-    let (mut connected, count) = (BTreeSet::new(), model.scenario.bridge_count());
-    let found = model.history.records.iter().position(|record| {
-        if let What::Broker { event: Event::BridgeConnected { bridge, .. }, .. } = &record.what {
-            connected.insert(bridge);
-        }
-        connected.len() == count
-    });
-    found.unwrap_or(RecordIndex::MAX)
+/// Whether `owed` holds although the sites are separate. Also corrects its excuse: a message can be dropped
+/// from the queue of a bridge, and the remote broker's refusal must lead to a dead letter.
+fn holds_across_sites(model: &Model<'_>, bridges: &Bridges<'_, '_>, owed: &mut Owed) -> bool {
+    let (message, client) = (&model.published[&owed.tag], model.client_of(model.life(owed.life)));
+    if matches!(owed.missing, Missing::Excused(_, DropReason::NotAuthorized))
+        && bridges.is_v5
+        && bridges.may_be_forbidden(message)
+    {
+        owed.missing = Missing::Silently;
+    }
+    if !bridges.crosses(message, client) {
+        return true;
+    }
+    if owed.missing == Missing::Silently {
+        let mut drops = model.drops.iter().filter(|((holder, tag), _)| {
+            *tag == owed.tag && holder.is_some_and(|holder| bridges.is_session(holder))
+        });
+        let excuse = drops.next().map(|(_, list)| list[0]);
+        let excuse = excuse.or_else(|| counted_expiry(model, message, |holder| bridges.is_session(holder)));
+        owed.missing = excuse.map_or(Missing::Silently, |(place, reason)| Missing::Excused(place, reason));
+    }
+    let topic = bridges.topic_at(message, client);
+    topic.is_some_and(|topic| model.subs_of(owed.life)[owed.sub].matches(&topic))
+        && bridges.must_queue(message)
+        && (owed.missing == Missing::No || !bridges.is_given_up(message))
 }
 
 /// A subscription that matches one topic, with its session's No Local option and access rights for that

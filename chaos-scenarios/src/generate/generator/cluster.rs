@@ -15,9 +15,9 @@ use sim::scenario::{
 };
 
 /// How long the nodes of a cluster have to find each other and to elect leaders, in milliseconds.
-const START_MS: u64 = 3_000;
+pub(super) const START_MS: u64 = 3_000;
 /// Random cluster scenarios scale all single-node times by this factor, since a failover takes seconds.
-const STRETCH: u64 = 2;
+pub(super) const STRETCH: u64 = 2;
 
 /// The base scenario of `seed`, and the time at which its clients begin, in milliseconds.
 pub(super) fn base_scenario(seed: u64) -> (Scenario, u64) {

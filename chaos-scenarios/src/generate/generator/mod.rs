@@ -10,6 +10,7 @@ mod clients;
 pub(crate) mod cluster;
 mod faults;
 mod rights;
+pub(crate) mod sites;
 mod traits;
 
 use broker_core::internal::base::rng::mix;

@@ -3,12 +3,12 @@
 use super::fields::{Choice, Fields};
 use super::limits::{FAULTS_MAX, LIST_MAX, NODES_MAX};
 use super::numbers::{BYTES, COUNT, MILLIS, NANOS, PERCENT, POSITIVE, Range};
-use super::values::{ClientRef, Flag, List, NodeRef, Optional, Pair, are_distinct};
+use super::values::{ClientRef, Flag, List, NodeRef, Optional, Pair, Text, are_distinct};
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::Instant;
 use broker_core::{FeatureLevel, SHARDS_MAX};
-use sim::history::{ClientNo, FaultId};
-use sim::scenario::{BuggifyPoint, Direction, Fault, FaultKind, Scenario, Span};
+use sim::history::{ClientNo, FaultId, Qos};
+use sim::scenario::{BridgeCommand, BuggifyPoint, Direction, Fault, FaultKind, Scenario, Span};
 use std::collections::BTreeSet;
 
 /// The default length of a fault that is not instantaneous (the key `for`).
@@ -18,6 +18,14 @@ const JUMP_MS_MAX: i128 = 3_650 * 86_400_000;
 
 const DIRECTIONS: [(&str, Direction); 3] =
     [("both", Direction::Both), ("to-broker", Direction::ToBroker), ("to-client", Direction::ToClient)];
+
+const BRIDGE_COMMANDS: [(&str, BridgeCommand); 5] = [
+    ("remove", BridgeCommand::Remove),
+    ("narrow", BridgeCommand::Narrow),
+    ("limit-packets", BridgeCommand::LimitPackets),
+    ("resend", BridgeCommand::Resend),
+    ("discard", BridgeCommand::Discard),
+];
 
 /// The ranges from which each seed draws the start and the length of a fault, in nanoseconds.
 #[derive(Clone, Copy, Debug)]
@@ -39,6 +47,7 @@ pub(super) struct Targets<'a> {
 pub fn kinds() -> Vec<(&'static str, FaultKind)> {
     let (node, client, shard) = (NodeId(1), ClientNo(0), ShardId(0));
     let (from, to, extra_ms) = (node, node, 0);
+    let (outgoing, incoming, remote_prefix, qos) = Default::default();
     vec![
         ("kill", FaultKind::Kill { node }),
         ("power-loss", FaultKind::PowerLoss { node }),
@@ -92,6 +101,8 @@ pub fn kinds() -> Vec<(&'static str, FaultKind)> {
         ("backup", FaultKind::Backup { nodes: 1, shards: 1, replicas: 1 }),
         ("change-settings", FaultKind::ChangeSettings { node, count: 1, bytes: 100 }),
         ("bridged-sites", FaultKind::BridgedSites { remote_nodes: 1, client, both_dial: false }),
+        ("bridge-rules", FaultKind::BridgeRules { outgoing, incoming, remote_prefix, qos }),
+        ("bridge-command", FaultKind::AdministerBridges { command: BridgeCommand::Remove }),
         ("buggify", FaultKind::Buggify { point: BuggifyPoint::EarlySnapshot, node: None, one_in: 1 }),
         ("upgrade", FaultKind::Upgrade { node, orderly: true }),
         ("upgrade-from", FaultKind::UpgradeFrom { node, orderly: true, level: FeatureLevel::FIRST }),
@@ -184,6 +195,7 @@ fn is_instantaneous(kind: &FaultKind) -> bool {
             | FaultKind::Backup { .. }
             | FaultKind::ChangeSettings { .. }
             | FaultKind::BridgedSites { .. }
+            | FaultKind::BridgeRules { .. }
     )
 }
 
@@ -354,6 +366,18 @@ pub(super) fn visit_kind(fields: &mut Fields<'_>, kind: &mut FaultKind, targets:
             fields.optional("remote_nodes", remote_nodes, 1, &POSITIVE.at_most(NODES_MAX as i128));
             fields.required("client", client, &clients);
             fields.optional("both_dial", both_dial, false, &Flag);
+        }
+        FaultKind::BridgeRules { outgoing, incoming, remote_prefix, qos } => {
+            fields.optional("out", outgoing, Vec::new(), &List(Text::Filter));
+            fields.optional("in", incoming, Vec::new(), &List(Text::Filter));
+            fields.optional("remote_prefix", remote_prefix, String::new(), &Text::Topic);
+            fields.ensure(remote_prefix.is_empty() || remote_prefix.ends_with('/'), "remote_prefix", || {
+                "the prefix must consist of whole topic levels; end it with \"/\"".to_owned()
+            });
+            fields.optional("qos", qos, Qos::ExactlyOnce, &COUNT);
+        }
+        FaultKind::AdministerBridges { command } => {
+            fields.required("command", command, &Choice(&BRIDGE_COMMANDS));
         }
         FaultKind::Upgrade { node, orderly } => {
             visit_node(fields, node, nodes);

@@ -62,6 +62,8 @@ const fn engines(kind: &FaultKind) -> &'static [Engine] {
         | FaultKind::RestoreCopy { .. }
         | FaultKind::Backup { .. }
         | FaultKind::BridgedSites { .. }
+        | FaultKind::BridgeRules { .. }
+        | FaultKind::AdministerBridges { .. }
         | FaultKind::ChangeSettings { .. }
         | FaultKind::Upgrade { .. }
         | FaultKind::UpgradeFrom { .. } => &[],

@@ -115,6 +115,8 @@ impl FaultKind {
             | FaultKind::Backup { .. }
             | FaultKind::ChangeSettings { .. }
             | FaultKind::BridgedSites { .. }
+            | FaultKind::BridgeRules { .. }
+            | FaultKind::AdministerBridges { .. }
             | FaultKind::Stranger { .. } => Fault::Custom(self.name().to_owned()),
         }
     }

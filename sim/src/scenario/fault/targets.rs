@@ -13,6 +13,8 @@ impl FaultKind {
         "bit rot",
         "block between nodes",
         "bridge",
+        "bridge command",
+        "bridge rules",
         "bridged sites",
         "buggify",
         "client crash",
@@ -120,6 +122,8 @@ impl FaultKind {
             FaultKind::RestoreCopy { .. } => "restored copy",
             FaultKind::Backup { .. } => "backup",
             FaultKind::BridgedSites { .. } => "bridged sites",
+            FaultKind::BridgeRules { .. } => "bridge rules",
+            FaultKind::AdministerBridges { .. } => "bridge command",
             FaultKind::ChangeSettings { .. } => "settings change",
             FaultKind::SetReplicas { .. } => "replica count change",
             FaultKind::PermanentFailure { .. } => "permanent failure",
@@ -177,6 +181,10 @@ impl FaultKind {
             FaultKind::RestoreCopy { .. } => "a node restarts from an earlier copy of its data directory",
             FaultKind::Backup { .. } => "the operator takes a backup, and restores it into another cluster",
             FaultKind::BridgedSites { .. } => "the nodes form two sites, which an MQTT bridge connects",
+            FaultKind::BridgeRules { .. } => "the MQTT bridges select and rename topics, and limit the QoS",
+            FaultKind::AdministerBridges { .. } => {
+                "the operator changes the MQTT bridges or their dead letters"
+            }
             FaultKind::LateAck { .. } => "a client delays its acknowledgements",
             FaultKind::NoAck { .. } => "a client withholds its acknowledgements",
             FaultKind::PeerLatency { .. } => "the link from one node to another has extra latency",

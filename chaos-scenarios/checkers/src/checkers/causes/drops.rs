@@ -7,6 +7,7 @@ use super::period::Period;
 use super::{exchanges, occupancy};
 use crate::checkers::Violation;
 use crate::checkers::cases;
+use crate::model::bridges::Bridges;
 use crate::model::{Conn, Model, Published, RecordIndex, Sub};
 use broker_core::FeatureLevel;
 use broker_core::auth::Action;
@@ -22,7 +23,7 @@ pub(in crate::checkers) fn first_unjustified_drop(model: &Model<'_>) -> Option<V
     if model.drops.is_empty() {
         return None;
     }
-    let cx = Conditions::new(model);
+    let (cx, bridges) = (Conditions::new(model), Bridges::of(model));
     // Check only the first `Dropped` event for each message, client and reason: a node that replays its log
     // repeats the event much later.
     let mut judged = BTreeSet::new();
@@ -41,6 +42,14 @@ pub(in crate::checkers) fn first_unjustified_drop(model: &Model<'_>) -> Option<V
         let (whose, why) = match client_id {
             Some(peer) if is_node(peer) => ("another node".to_owned(), drop.of_peer(*reason)?),
             Some(group) if group.starts_with("$share/") => (group.to_owned(), drop.of_group(group, *reason)?),
+            Some(session) if bridges.as_ref().is_some_and(|bridges| bridges.is_session(session)) => {
+                (format!("the bridge '{session}'"), drop.of_bridge(*reason)?)
+            }
+            None if *reason == DropReason::NotAuthorized
+                && bridges.as_ref().is_some_and(|bridges| bridges.may_be_forbidden(message)) =>
+            {
+                return None;
+            }
             Some(client_id) => (format!("'{client_id}'"), drop.of_session(client_id, *reason)?),
             None => ("all sessions".to_owned(), drop.of_publish(*reason)?),
         };
@@ -125,6 +134,29 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
             | DropReason::RetainedFull
             | DropReason::NoRoom => {
                 Some("that drop reason does not apply to forwarding between nodes".to_owned())
+            }
+        }
+    }
+
+    /// Checks the `reason` why the message was dropped from the local or remote queue of a bridge. Returns
+    /// the contradiction, if any.
+    fn of_bridge(&self, reason: DropReason) -> Option<String> {
+        let sent = || self.cx.backlogs().sent_by(self.period.until);
+        match reason {
+            DropReason::QueueFull => self.fits_queue(sent()),
+            DropReason::SlowConsumer => self.fits_send_buffer(sent()),
+            DropReason::Expired => self.has_not_expired(),
+            // The remote broker discards messages above the packet limit of the bridge's site.
+            DropReason::PacketTooLarge => {
+                let mut nodes = self.cx.model.scenario.topology.nodes.iter();
+                let is_large = nodes.any(|spec| self.packet_bytes() > spec.limits.packet_bytes_max.into());
+                unless(is_large, "the message is within the packet limit of every node")
+            }
+            DropReason::NotAuthorized => {
+                unless(!self.cx.model.scenario.acl.is_empty(), "there are no access rules")
+            }
+            DropReason::SessionEnded | DropReason::RetainedFull | DropReason::Apart | DropReason::NoRoom => {
+                Some("that drop reason does not apply to the sessions of a bridge".to_owned())
             }
         }
     }
@@ -280,8 +312,9 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
         };
         let lasted = self.period.length();
         let ground = &self.cx.model.ground;
-        // Federated nodes forward the remaining interval in whole seconds.
-        let is_exact = ground.has_exact_timing() && !self.cx.is_federated();
+        // Federated nodes and bridges forward the remaining interval in whole seconds.
+        let is_forwarded = self.cx.is_federated() || self.cx.model.scenario.bridge_count() > 0;
+        let is_exact = ground.has_exact_timing() && !is_forwarded;
         let margin = Duration::from_millis(if is_exact { 250 } else { 1_000 });
         let slack = ground.clock_slack_between(self.period.from, self.period.until) + margin;
         let is_early = lasted + slack < Duration::from_secs(expiry_s.into());

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 /// Exemptions:
 /// - `$SYS` messages, and messages whose topic alias cannot be resolved.
-/// - The properties of will messages, and of deliveries in MQTT 3.1.1 or between bridged clusters.
+/// - The properties of will messages, and of deliveries in MQTT 3.1.1.
 pub(in crate::checkers) const UNALTERED: Checker = Checker {
     number: 76,
     name: "Unaltered",
@@ -18,7 +18,6 @@ pub(in crate::checkers) const UNALTERED: Checker = Checker {
 };
 
 fn unaltered(model: &Model<'_>) -> Verdict {
-    let is_bridged = model.scenario.bridge_count() > 0;
     // The PUBLISH packets that carried each payload and topic. `None` stands for a will message.
     let mut sent: BTreeMap<_, Vec<Option<&Publish>>> = BTreeMap::new();
     for (index, record) in model.history.records.iter().enumerate() {
@@ -40,9 +39,7 @@ fn unaltered(model: &Model<'_>) -> Verdict {
                 };
                 let altered = match sent.get(&(&delivered.payload, &delivered.topic)) {
                     None => "a payload",
-                    Some(originals)
-                        if originals.iter().any(is_copy) || is_bridged || !model.conns[conn].is_v5() =>
-                    {
+                    Some(originals) if originals.iter().any(is_copy) || !model.conns[conn].is_v5() => {
                         continue;
                     }
                     Some(_) => "properties",

@@ -225,6 +225,7 @@ impl Reader<'_, '_> {
             | FaultKind::Join { .. }
             | FaultKind::Drain { .. }
             | FaultKind::Backup { .. } | FaultKind::BridgedSites { .. }
+            | FaultKind::BridgeRules { .. } | FaultKind::AdministerBridges { .. }
             | FaultKind::ChangeSettings { .. }
             | FaultKind::SetReplicas { .. } => {}
             FaultKind::ClockRate { ppm, .. } if ppm.unsigned_abs() <= TOLERATED_DRIFT_PPM => {}

@@ -1,108 +1,210 @@
-//! Two sites that a bridge connects, with clients and faults on both sides and faults between them.
+//! Two sites that a bridge connects, with the swarm's faults on both sides and between them.
+//!
+//! ```text
+//! founding | workloads, faults and the operator's commands | recovery | outage of the link | heal
+//! ```
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{NOTHING, ScenarioBuilder};
-use crate::generate::generator::cluster::{blackout, longer_than_a_lease_ms, outage};
+use crate::generate::generator::cluster::members;
+use crate::generate::generator::sites::add_swarm_faults;
 use broker_core::ids::NodeId;
+use broker_core::internal::base::rng::Rng;
+use broker_core::time::Instant;
 use sim::history::{ClientNo, Qos, Version};
-use sim::scenario::{BuggifyPoint, Direction, FaultKind, NodeSpec, Scenario, Weights};
+use sim::scenario::{
+    AccessAction, AccessList, AccessRule, Action, Architecture, BridgeCommand, BuggifyPoint, Direction,
+    FaultKind, NodeSpec, PublishSpec, Scenario, Span, Weights, When,
+};
 
 pub(super) static FAMILY: ScenarioFamily = ScenarioFamily::new(
     "bridged-sites",
-    "a bridge between two sites loses, repeats, reorders or loops a message, or does not recover",
+    "a bridge between two sites loses, repeats, reorders, alters or loops a message, or does not recover",
     "ours",
     make,
 )
-.of_one_version();
+.of_one_version()
+.guided();
 
-const TOPICS: [&str; 4] = ["lab/a", "lab/b", "lab/c/1", "hall/a"];
-const SAFETY_MS: u64 = 16_000;
+const OUTGOING: [&str; 3] = ["both/#", "up/#", "side/#"];
+const INCOMING: [&str; 2] = ["both/#", "down/#"];
+
+/// The topics of each site's publisher. No rule forwards the last one.
+const TOPICS: [[&str; 5]; 2] =
+    [["both/a", "up/a", "up/b", "side/a", "down/a"], ["both/a", "both/b", "down/a", "down/b", "up/a"]];
+
+/// The parents of each site's retained topics. A retained topic is written at one site only.
+const RETAINED: [&[&str]; 2] = [&["both/first", "up/kept", "side/kept"], &["both/second", "down/kept"]];
+
+const WORK_MS: u64 = 9_000;
+const RECOVERY_MS: u64 = 4_000;
+const OUTAGE_MS: u64 = 1_000;
+
+/// The packet limit of a remote site that rejects large messages.
+const REMOTE_PACKET_BYTES_MAX: u32 = 1_000;
 
 fn make(seed: u64) -> Scenario {
-    let mut builder = ScenarioBuilder::on_three_nodes(FAMILY.name, seed, &[1, 2, 4]);
-    let (local_nodes, remote_nodes) = *builder.rng.pick(&[(3, 3), (3, 3), (3, 1), (3, 1), (1, 3), (1, 1)]);
-    let mut like = builder.scenario.topology.nodes[0].clone();
-    like.limits.inflight_max = *builder.rng.pick(&[3, 20, like.limits.inflight_max]);
-    let all: Vec<NodeId> = (1..=u32::from(local_nodes + remote_nodes)).map(NodeId).collect();
-    builder.scenario.topology.nodes =
-        all.iter().map(|node| NodeSpec { node: *node, ..like.clone() }).collect();
-    let sites: [&[NodeId]; 2] = all.split_at(usize::from(local_nodes)).into();
-
-    builder.nodes = sites[1].to_vec();
-    let bridge = builder.durable("bridge");
-    builder.spec(bridge).connect_at = None;
-    builder.spec(bridge).keep_alive_s = *builder.rng.pick(&[2, 4, 10]);
-    // Two opposite bridges rely on MQTT 5.0 to detect their loop.
-    let both_dial = builder.spec(bridge).version == Version::V5 && builder.rng.chance(1, 3);
-    builder.fault(0, 0, FaultKind::BridgedSites { remote_nodes, client: bridge, both_dial });
-
-    for (site, nodes) in (1..).zip(sites) {
-        builder.nodes = nodes.to_vec();
-        let subscriber = builder.durable(&format!("subscriber{site}"));
-        builder.subscribe(20, subscriber, "#", Qos::ExactlyOnce);
-        let publisher = builder.durable(&format!("publisher{site}"));
-        let weights = Weights { publish_qos0: 1, publish_qos1: 4, publish_qos2: 12, ..NOTHING };
-        builder.work(publisher, (300, SAFETY_MS), (1, 250), weights, &TOPICS);
+    let mut builder = ScenarioBuilder::in_cluster(FAMILY.name, seed);
+    let [local, remote] = add_nodes(&mut builder);
+    let prefix = *builder.rng.pick(&["", "north/", "north/"]);
+    let writer = add_clients(&mut builder, 0, &local, "");
+    add_clients(&mut builder, 1, &remote, prefix);
+    let link = add_link(&mut builder);
+    let is_v5 = builder.spec(link).version == Version::V5;
+    add_commands(&mut builder);
+    // MQTT 3.1.1 cannot refuse a message, so the remote broker would acknowledge and discard it.
+    if is_v5 && builder.rng.chance(1, 2) {
+        forbid(&mut builder, link, format!("{prefix}up/b"));
     }
+    let has_large_messages = builder.rng.chance(if is_v5 { 1 } else { 4 }, 5);
+    for _ in 0..if has_large_messages { builder.rng.between(1, 2) } else { 0 } {
+        let (at_ms, spec) = (builder.ms(300, 2_000), PublishSpec::new("up/a", builder.reliable()));
+        let payload_bytes = Some(REMOTE_PACKET_BYTES_MAX + 1);
+        builder.at(at_ms, writer, Action::Publish(PublishSpec { payload_bytes, ..spec }));
+    }
+
+    let mut rng = builder.rng.fork("rules");
+    let mut scenario = builder.ends(WORK_MS);
+    add_swarm_faults(&mut scenario, [&local, &remote], link);
+    for spec in
+        scenario.topology.nodes.iter_mut().filter(|it| has_large_messages && remote.contains(&it.node))
+    {
+        spec.limits.packet_bytes_max = REMOTE_PACKET_BYTES_MAX;
+    }
+    // Two opposite bridges rely on MQTT 5.0 to detect their loop.
+    let (remote_nodes, both_dial) = (remote.len() as u8, is_v5 && rng.chance(1, 2));
+    scenario.fault(0, 0, FaultKind::BridgedSites { remote_nodes, client: link, both_dial });
+    let (outgoing, incoming) = (OUTGOING.map(String::from).into(), INCOMING.map(String::from).into());
+    let qos = *rng.pick(&[Qos::AtLeastOnce, Qos::ExactlyOnce, Qos::ExactlyOnce, Qos::ExactlyOnce]);
+    scenario.fault(
+        0,
+        0,
+        FaultKind::BridgeRules { outgoing, incoming, remote_prefix: prefix.to_owned(), qos },
+    );
+    if rng.chance(1, 5) {
+        // The bridge is added to sites that already have retained messages.
+        scenario.fault(
+            0,
+            rng.between(4_000, 7_000),
+            FaultKind::AdministerBridges { command: BridgeCommand::Remove },
+        );
+    }
+    add_final_outage(&mut scenario, &mut rng, link, writer);
+    scenario
+}
+
+/// Creates the nodes, with small windows, and returns the founders of both sites.
+fn add_nodes(builder: &mut ScenarioBuilder) -> [Vec<NodeId>; 2] {
+    let (local, remote) = *builder.rng.pick(&[(3, 3), (3, 1), (3, 1), (4, 1), (1, 3), (1, 1)]);
+    let (scenario, rng) = (&mut builder.scenario, &mut builder.rng);
+    scenario.architecture = Architecture::Ownership { shards: *rng.pick(&[1, 2, 4]), replicas: 3 };
+    let mut like = scenario.topology.nodes[0].clone();
+    like.limits.inflight_max = *rng.pick(&[3, 20, like.limits.inflight_max]);
+    like.limits.receive_max = *rng.pick(&[2, 8, like.limits.receive_max]);
+    like.limits.outbox_bytes_max = *rng.pick(&[2 << 10, like.limits.outbox_bytes_max]);
+    let spec = |node: &NodeId| NodeSpec { node: *node, ..like.clone() };
+    let local: Vec<NodeId> = (1..=local).map(NodeId).collect();
+    scenario.topology.nodes = local.iter().map(spec).collect();
+    scenario.phases.safety_ms = WORK_MS;
+    if local.len() > 1 && rng.chance(1, 4) {
+        members::change(scenario, rng);
+    }
+    let remote: Vec<NodeId> =
+        (1..=remote).map(|n| NodeId(scenario.topology.nodes.len() as u32 + n)).collect();
+    scenario.topology.nodes.extend(remote.iter().map(spec));
+    [local, remote]
+}
+
+/// Adds a subscriber, a publisher and a writer of retained messages to a site. Returns the writer.
+fn add_clients(builder: &mut ScenarioBuilder, site: usize, nodes: &[NodeId], prefix: &str) -> ClientNo {
+    builder.nodes = nodes.to_vec();
+    let [subscriber, publisher, writer] =
+        ["subscriber", "publisher", "writer"].map(|role| builder.durable(&format!("{role}{}", site + 1)));
+    builder.subscribe(20, subscriber, "#", Qos::ExactlyOnce);
+    builder.subscribe(20, subscriber, "$SYS/broker/connection/+/state", Qos::AtMostOnce);
+
+    let weights = Weights { publish_qos0: 1, publish_qos1: 4, publish_qos2: 12, ..NOTHING };
+    builder.work(publisher, (300, WORK_MS), (1, 300), weights, &[]);
+    let expiry_percent = *builder.rng.pick(&[0, 0, 30]);
+    let load = builder.spec(publisher).workload.as_mut().expect("the publisher has a workload");
+    load.topics = TOPICS[site].map(|topic| format!("{prefix}{topic}")).into();
+    (load.payload_bytes.max, load.expiry_percent, load.expiry_s) =
+        (300, expiry_percent, Span { min: 1, max: 8 });
+    for _ in 0..3 {
+        let mut spec = PublishSpec::new(&format!("{prefix}both/a"), builder.reliable());
+        spec.user_properties =
+            [("unit", "K"), ("unit", "mK")].map(|(name, unit)| (name.into(), unit.into())).into();
+        let at_ms = builder.ms(300, WORK_MS);
+        builder.at(at_ms, publisher, Action::Publish(spec));
+    }
+
+    builder.work(writer, (300, WORK_MS), (1, 600), Weights { retain: 4, clear: 1, ..NOTHING }, &[]);
+    let load = builder.spec(writer).workload.as_mut().expect("the writer has a workload");
+    let topics =
+        RETAINED[site].iter().flat_map(|parent| (0..3).map(move |n| format!("{prefix}{parent}/{n}")));
+    (load.topics, load.payload_bytes.max) = (topics.collect(), 40);
+    writer
+}
+
+/// Adds the client that stands for the bridge, and faults that make the bridge reconnect with open exchanges.
+fn add_link(builder: &mut ScenarioBuilder) -> ClientNo {
+    let client = builder.durable("bridge");
+    builder.spec(client).connect_at = None;
+    builder.spec(client).keep_alive_s = *builder.rng.pick(&[2, 4, 10]);
     if builder.rng.chance(2, 3) {
         let extra_ms = builder.ms(5, 200);
-        builder.fault(0, SAFETY_MS, FaultKind::Latency { client: bridge, extra_ms });
+        builder.fault(0, WORK_MS, FaultKind::Latency { client, extra_ms });
     }
-    for _ in 0..builder.rng.between(1, 7) {
-        let from_ms = builder.ms(500, SAFETY_MS - 1_000);
-        match builder.rng.below(5) {
-            0 => add_link_fault(&mut builder, bridge, from_ms),
-            // The node that runs the bridge fails while it reconnects.
-            1 => {
-                builder.fault(from_ms, from_ms, FaultKind::Reset { client: bridge });
-                let later_ms = from_ms + builder.ms(0, 400);
-                add_site_fault(&mut builder, sites[0], later_ms);
-            }
-            _ => {
-                let site = *builder.rng.pick(&sites);
-                add_site_fault(&mut builder, site, from_ms);
-            }
+    for _ in 0..builder.rng.below(4) {
+        let at_ms = builder.ms(500, WORK_MS);
+        builder.fault(at_ms, at_ms, FaultKind::Reset { client });
+    }
+    for (point, one_in) in [(BuggifyPoint::ReconfigureBridge, 1_000), (BuggifyPoint::SmallBridgeBuffer, 1)] {
+        if builder.rng.chance(1, 2) {
+            builder.fault(500, WORK_MS, FaultKind::Buggify { point, node: None, one_in });
         }
     }
-    if builder.rng.chance(2, 3) {
-        let (point, one_in) = (BuggifyPoint::ReconfigureBridge, *builder.rng.pick(&[500, 2_000]));
-        builder.fault(500, SAFETY_MS, FaultKind::Buggify { point, node: None, one_in });
-    }
-    builder.ends(SAFETY_MS)
+    client
 }
 
-fn add_link_fault(builder: &mut ScenarioBuilder, client: ClientNo, from_ms: u64) {
-    let direction = *builder.rng.pick(&[Direction::Both, Direction::ToBroker, Direction::ToClient]);
-    let kinds = [
-        FaultKind::Reset { client },
-        FaultKind::HalfOpen { client },
-        FaultKind::Stall { client, direction },
-        FaultKind::Fragment { client, bytes_max: 16 },
-    ];
-    let (kind, length_ms) = (builder.rng.pick(&kinds).clone(), builder.ms(100, 8_000));
-    builder.fault(from_ms, from_ms + length_ms, kind);
-}
-
-fn add_site_fault(builder: &mut ScenarioBuilder, nodes: &[NodeId], from_ms: u64) {
-    let node = *builder.rng.pick(nodes);
-    let length_ms = match builder.rng.below(6) {
-        0 => longer_than_a_lease_ms(&mut builder.rng),
-        _ => builder.ms(100, 7_000),
-    };
-    let kind = match builder.rng.below(12) {
-        0 | 1 => return builder.crash_of(node, from_ms),
-        2 => {
-            let faults = blackout(&mut builder.rng, nodes, from_ms);
-            return faults
-                .into_iter()
-                .for_each(|(from_ms, until_ms, kind)| builder.fault(from_ms, until_ms, kind));
+/// Lets the operator change the bridge temporarily, and handle its dead letters.
+fn add_commands(builder: &mut ScenarioBuilder) {
+    use BridgeCommand::{Discard, LimitPackets, Narrow, Remove, Resend};
+    for (command, one_in) in [(Remove, 4), (Narrow, 3), (LimitPackets, 3)] {
+        if builder.rng.chance(1, one_in) {
+            let (from_ms, length_ms) = (builder.ms(500, WORK_MS - 3_000), builder.ms(10, 3_000));
+            builder.fault(from_ms, from_ms + length_ms, FaultKind::AdministerBridges { command });
         }
-        3 => FaultKind::Stop { node },
-        4 => FaultKind::MemoryPressure { node, exhausted: true },
-        5 => FaultKind::DiskFull { node },
-        6 => FaultKind::SlowSync { node, extra_ms: builder.ms(20, 300) },
-        _ if nodes.len() > 1 => outage(&mut builder.rng, nodes),
-        _ => FaultKind::Pause { node },
-    };
-    builder.fault(from_ms, from_ms + length_ms, kind);
+    }
+    for _ in 0..2 {
+        let (at_ms, command) =
+            (builder.ms(WORK_MS / 2, WORK_MS), *builder.rng.pick(&[Resend, Resend, Discard]));
+        builder.fault(at_ms, at_ms, FaultKind::AdministerBridges { command });
+    }
+}
+
+/// Denies the bridge a topic at the remote site for a while.
+fn forbid(builder: &mut ScenarioBuilder, link: ClientNo, filter: String) {
+    let rule = AccessRule { client: Some(link), allow: false, action: AccessAction::Publish, filter };
+    for (from_ms, rules) in [(0, vec![rule]), (builder.ms(2_000, WORK_MS), Vec::new())] {
+        builder.scenario.acl.push(AccessList { from: Instant::from_millis(from_ms), rules, otherwise: true });
+    }
+}
+
+/// Cuts the link once the nodes have recovered, when even retained QoS 0 messages must survive. Meanwhile
+/// `writer` replaces messages of each QoS by messages of each QoS.
+fn add_final_outage(scenario: &mut Scenario, rng: &mut Rng, client: ClientNo, writer: ClientNo) {
+    let from_ms = scenario.phases.safety_ms + RECOVERY_MS;
+    scenario.phases.safety_ms = from_ms + OUTAGE_MS;
+    scenario.fault(from_ms, from_ms, FaultKind::Reset { client });
+    scenario.fault(from_ms + 1, from_ms + OUTAGE_MS, FaultKind::Stall { client, direction: Direction::Both });
+    for number in 0..8 {
+        let qos = *rng.pick(&[Qos::AtMostOnce, Qos::AtMostOnce, Qos::AtLeastOnce, Qos::ExactlyOnce]);
+        let spec = PublishSpec::new(&format!("up/late/{}", number % 4), qos).retained();
+        scenario.step(
+            When::At(Instant::from_millis(from_ms + 400 + 50 * number)),
+            writer,
+            Action::Publish(spec),
+        );
+    }
 }

@@ -13,6 +13,7 @@ mod handovers;
 mod lifetimes;
 mod link_outages;
 mod settings;
+pub(super) mod sites;
 mod subscribers;
 mod traffic;
 

@@ -1,0 +1,204 @@
+//! The guarantees of bridges (checkers 86 to 88). The checkers of loss, QoS 2 duplicates and order also apply
+//! across sites.
+
+pub(super) mod retained;
+#[cfg(test)]
+mod tests;
+
+use super::{Checker, Verdict, Violation};
+use crate::checkers::cases::{self, is_judged};
+use crate::model::bridges::{Bridges, Connection};
+use crate::model::{Delivery, Model, Published, Sub};
+use broker_core::TopicName;
+use sim::history::{Packet, What};
+
+/// Exemptions:
+/// - Will messages, of which only the topic is compared. `$SYS` messages.
+/// - Properties, if the subscriber or the bridge uses MQTT 3.1.1.
+/// - The expiry interval need not shrink. It may shrink by the time since the message was first sent, plus
+///   2 s and twice the clock error.
+pub(super) const BRIDGE_MAPPING: Checker = Checker {
+    number: 86,
+    name: "BridgeMapping",
+    statement: "a message reaches another site only if a rule of the bridge selects it, with the rule's topic and QoS, and with its own payload, User Properties and remaining expiry interval",
+    clause: "ours",
+    check: |model| judge(model, mapping),
+};
+
+/// Exemptions:
+/// - The cause may have applied at any time since the publish. A packet may be 60 bytes below a limit.
+/// - Dead letters that expire before the operator lists them.
+pub(super) const DEAD_LETTER_JUSTIFIED: Checker = Checker {
+    number: 87,
+    name: "DeadLetterJustified",
+    statement: "a bridge dead-letters only a message that is too large, that the remote broker forbids, or whose filter was removed",
+    clause: "ours",
+    check: |model| judge(model, dead_letters),
+};
+
+/// Exemptions:
+/// - Changes of state before the last disturbance of a node, or within 2 s of it, and runs with a small disk:
+///   the state is published with QoS 0.
+/// - Subscribers whose connection ends afterwards.
+pub(super) const BRIDGE_STATE: Checker = Checker {
+    number: 88,
+    name: "BridgeState",
+    statement: "the state topics of a bridge report 0 after its connection has failed, and retain 1 while it is connected",
+    clause: "ours",
+    check: |model| judge(model, state),
+};
+
+fn judge(model: &Model<'_>, check: fn(&Model<'_>, &Bridges<'_, '_>) -> Option<Violation>) -> Verdict {
+    Verdict::first(Bridges::of(model).and_then(|bridges| check(model, &bridges)))
+}
+
+fn mapping(model: &Model<'_>, bridges: &Bridges<'_, '_>) -> Option<Violation> {
+    for (_, subs, deliveries) in model.sessions() {
+        for delivery in deliveries {
+            let message = delivery.tag.and_then(|tag| model.published.get(&tag));
+            let is_remote = message.is_some_and(|message| bridges.crosses(message, delivery.client));
+            cases::judged(if is_remote { "deliveries at another site" } else { "other deliveries" });
+            let problem = match message {
+                Some(message) => alteration(model, bridges, subs, message, delivery),
+                None => {
+                    (!is_deletion(model, bridges, delivery)).then_some("a payload that no client published")
+                }
+            };
+            if let Some(problem) = problem {
+                let what = format!("a delivery on '{}' has {problem}", delivery.publish.topic);
+                let sent = message.map(|message| message.first().place);
+                return Some(Violation::at(model, delivery.place, what).about(delivery.tag).after(sent));
+            }
+        }
+    }
+    None
+}
+
+/// Whether `delivery` is the copy of a publish that deletes a retained message.
+fn is_deletion(model: &Model<'_>, bridges: &Bridges<'_, '_>, delivery: &Delivery<'_>) -> bool {
+    let maps = |topic, from| {
+        let mapped = bridges.map(topic, bridges.site(from), bridges.site(delivery.client));
+        mapped.is_some_and(|mapped| *mapped.text() == delivery.publish.topic)
+    };
+    delivery.publish.payload.is_empty()
+        && model
+            .writes
+            .iter()
+            .any(|(topic, all)| all.iter().any(|it| it.tag.is_none() && maps(topic, it.client)))
+}
+
+/// Describes how `delivery` differs from the required copy of `message`.
+fn alteration(
+    model: &Model<'_>,
+    bridges: &Bridges<'_, '_>,
+    subs: &[Sub<'_>],
+    message: &Published<'_>,
+    delivery: &Delivery<'_>,
+) -> Option<&'static str> {
+    let (copy, is_remote) = (delivery.publish, bridges.crosses(message, delivery.client));
+    let Some(topic) = bridges.topic_at(message, delivery.client).filter(|it| *it.text() == copy.topic) else {
+        return Some("a topic to which no rule of the bridge maps the message");
+    };
+    let original = bridges.original(message)?;
+    let qos = if is_remote { message.qos.min(bridges.qos) } else { message.qos };
+    let has_properties = model.conns[&delivery.conn].is_v5() && (bridges.is_v5 || !is_remote);
+    let keeps_expiry = match (original.expiry_s, copy.expiry_s) {
+        (Some(sent_s), Some(left_s)) => sent_s.checked_sub(left_s).is_some_and(|passed_s| {
+            u64::from(passed_s) <= model.greatest_age(message, model.at(delivery.place)).as_secs()
+        }),
+        (sent_s, left_s) => sent_s == left_s,
+    };
+    match () {
+        () if copy.payload != original.payload => Some("an altered payload"),
+        () if !subs.iter().any(|sub| sub.matches(&topic) && copy.qos == qos.min(sub.options.qos)) => {
+            Some("another QoS than the lowest of the publish, the bridge and the subscription")
+        }
+        () if has_properties && copy.user_properties != original.user_properties => {
+            Some("altered User Properties")
+        }
+        () if has_properties && !keeps_expiry => Some("a wrong expiry interval"),
+        () => None,
+    }
+}
+
+fn dead_letters(model: &Model<'_>, bridges: &Bridges<'_, '_>) -> Option<Violation> {
+    let unjustified = bridges.letters.iter().find(|letter| {
+        cases::judged("dead letters");
+        !model.history.records.iter().any(|record| match &record.what {
+            What::Sent { client, packet: Packet::Publish(publish), .. } => {
+                publish.topic == letter.topic
+                    && publish.tag() == letter.tag
+                    && bridges.may_reject(publish, bridges.site(*client), record.at)
+            }
+            What::Sent { packet: Packet::Connect(connect), .. } => {
+                connect.will.as_ref().is_some_and(|will| will.topic == letter.topic)
+            }
+            _ => false,
+        })
+    })?;
+    let what = format!(
+        "a message on '{}' is dead-lettered because \"{}\", but the bridge could forward it",
+        unjustified.topic, unjustified.reason
+    );
+    Some(Violation::at(model, unjustified.place, what).about(unjustified.tag))
+}
+
+fn state(model: &Model<'_>, bridges: &Bridges<'_, '_>) -> Option<Violation> {
+    const DISTURBED: &str = "a node was disturbed";
+    let undisturbed_from = bridges.undisturbed_from();
+    let is_disturbed = |place| undisturbed_from.is_none_or(|from| model.at(place) < from);
+    for (index, connection) in bridges.connections.iter().enumerate() {
+        let is_last = bridges.connections[index + 1..].iter().all(|later| later.bridge != connection.bridge);
+        for is_local in [true, false].into_iter().filter(|is_local| *is_local || bridges.has_remote_state) {
+            let end = if is_local { "" } else { "-remote" };
+            let topic = format!("$SYS/broker/connection/{}{end}/state", connection.bridge);
+            let topic = TopicName::parse(topic.into()).expect("a bridge's name is a topic level");
+            let is_at_end = |site| (site == connection.site) == is_local;
+            if let Some(failed) = connection.failed
+                && is_judged!("failed connections", is_disturbed(failed) => DISTURBED)
+                && let Some(client_id) = uninformed(model, bridges, connection, &topic, is_at_end)
+            {
+                let what =
+                    format!("a bridge's connection failed, but '{client_id}' received no 0 on '{topic}'");
+                return Some(Violation::at(model, failed, what).after([connection.connected]));
+            }
+            let mut retained = bridges.retained.iter().filter(|(site, _)| is_at_end(**site));
+            if is_last
+                && !bridges.retained.is_empty()
+                && is_judged!("final states", is_disturbed(connection.connected) => DISTURBED)
+                && !retained.any(|(_, messages)| messages.get(topic.text()).is_some_and(|state| state == "1"))
+            {
+                let what = format!("a bridge is connected at the end, but '{topic}' does not retain 1");
+                return Some(Violation::at(model, connection.connected, what));
+            }
+        }
+    }
+    None
+}
+
+/// A session that stayed connected and subscribed to `topic` at one of the selected sites, and that did not
+/// learn of the failure of `connection`.
+fn uninformed<'a>(
+    model: &Model<'a>,
+    bridges: &Bridges<'_, '_>,
+    connection: &Connection<'_>,
+    topic: &TopicName,
+    is_selected: impl Fn(usize) -> bool,
+) -> Option<&'a str> {
+    let (life, ..) = model.sessions().find(|(life, subs, _)| {
+        let Some(conn) = model.conn_before(life, connection.connected) else { return false };
+        let is_subscribed = subs.iter().any(|sub| {
+            sub.matches(topic) && model.surely(life.no, sub, connection.connected, usize::MAX).is_some()
+        });
+        let is_informed = conn.places.iter().filter(|place| **place > connection.connected).any(|place| {
+            matches!(&model.record(*place).what, What::Received { packet: Packet::Publish(publish), .. }
+                if publish.topic == *topic.text() && publish.payload == "0")
+        });
+        is_selected(bridges.site(conn.client))
+            && life.at_rest
+            && conn.closed.is_none()
+            && is_subscribed
+            && !is_informed
+    })?;
+    Some(life.client_id)
+}

@@ -1,0 +1,324 @@
+//! The guarantees of `docs/guide/bridges.md`, applied to a run with bridged sites: where a message must
+//! arrive, under which topic, and when a bridge may give it up or repeat it.
+
+use super::{Model, Published, RecordIndex, Window};
+use broker_core::auth::Action;
+use broker_core::event::Event;
+use broker_core::time::{Duration, Instant};
+use broker_core::{TopicFilter, TopicName};
+use bytestring::ByteString;
+use sim::history::{BridgeEvent, ClientNo, DeadLetterFate, Packet, Publish, Qos, Tag, Version, What};
+use sim::scenario::{BridgeCommand, FaultKind};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+/// An upper bound on the size of a forwarded PUBLISH, without its topic, payload and the client's properties.
+const PACKET_OVERHEAD_BYTES: usize = 60;
+
+/// How long after a disturbance of the nodes QoS 0 messages may still be lost.
+const RECOVERY_TIME: Duration = Duration::from_secs(2);
+
+/// The bridges of a run. Each connects the first site with another one.
+pub(crate) struct Bridges<'m, 'a> {
+    model: &'m Model<'a>,
+    /// The site of each client.
+    sites: Vec<usize>,
+    /// The clients whose protocol, permissions and network faults the bridges have.
+    links: Vec<ClientNo>,
+    outgoing: Vec<TopicFilter>,
+    incoming: Vec<TopicFilter>,
+    remote_prefix: &'a str,
+    /// The highest QoS with which a message is forwarded.
+    pub(crate) qos: Qos,
+    /// Whether all bridges use MQTT 5.0.
+    pub(crate) is_v5: bool,
+    /// Whether every site sends its messages through a bridge of its own.
+    pub(crate) both_dial: bool,
+    /// Whether the bridges also report their state to the remote broker.
+    pub(crate) has_remote_state: bool,
+    /// The record by which every bridge has connected, and has therefore subscribed.
+    subscribed: RecordIndex,
+    /// The same for the filter that [`BridgeCommand::Narrow`] removes.
+    resubscribed: RecordIndex,
+    /// The dead letters that the operator has found.
+    pub(crate) letters: Vec<Letter<'a>>,
+    /// The topics of the messages that a bridge has dropped or dead-lettered.
+    dropped: BTreeSet<&'a str>,
+    /// The topics of the messages that were dropped for lack of space for a dead letter.
+    unstored: BTreeSet<&'a str>,
+    /// The retained messages of each site at the end. Empty unless the bridges have settled.
+    pub(crate) retained: BTreeMap<usize, &'a BTreeMap<ByteString, String>>,
+    /// The established connections, in order.
+    pub(crate) connections: Vec<Connection<'a>>,
+}
+
+/// A dead letter.
+pub(crate) struct Letter<'a> {
+    pub(crate) place: RecordIndex,
+    pub(crate) topic: &'a str,
+    pub(crate) tag: Option<Tag>,
+    pub(crate) reason: &'a str,
+    pub(crate) fate: DeadLetterFate,
+}
+
+/// An established connection of a bridge.
+pub(crate) struct Connection<'a> {
+    pub(crate) bridge: &'a str,
+    /// The site that runs the bridge.
+    pub(crate) site: usize,
+    pub(crate) connected: RecordIndex,
+    /// The record in which the bridge first reported a failure of the connection.
+    pub(crate) failed: Option<RecordIndex>,
+}
+
+impl<'m, 'a> Bridges<'m, 'a> {
+    /// `None` if the run has no bridge.
+    pub(crate) fn of(model: &'m Model<'a>) -> Option<Self> {
+        let scenario = Some(model.scenario).filter(|scenario| scenario.bridge_count() > 0)?;
+        let parse = |filters: &[String]| -> Vec<TopicFilter> {
+            filters.iter().filter_map(|filter| TopicFilter::parse(&filter.as_str().into()).ok()).collect()
+        };
+        let all = parse(&["#".to_owned()]);
+        let mut bridges = Bridges {
+            model,
+            sites: scenario.clients.iter().map(|client| scenario.site_of(client.nodes[0])).collect(),
+            links: Vec::new(),
+            outgoing: all.clone(),
+            incoming: all,
+            remote_prefix: "",
+            qos: Qos::ExactlyOnce,
+            is_v5: true,
+            both_dial: true,
+            has_remote_state: false,
+            subscribed: 0,
+            resubscribed: 0,
+            letters: Vec::new(),
+            dropped: BTreeSet::new(),
+            unstored: BTreeSet::new(),
+            retained: BTreeMap::new(),
+            connections: Vec::new(),
+        };
+        for fault in &scenario.faults {
+            match &fault.kind {
+                FaultKind::BridgedSites { client, both_dial, .. } => {
+                    bridges.links.push(*client);
+                    bridges.is_v5 &= scenario.clients[client.index()].version == Version::V5;
+                    bridges.both_dial &= *both_dial;
+                }
+                FaultKind::BridgeRules { outgoing, incoming, remote_prefix, qos }
+                    if !bridges.has_remote_state =>
+                {
+                    (bridges.outgoing, bridges.incoming) = (parse(outgoing), parse(incoming));
+                    (bridges.remote_prefix, bridges.qos, bridges.has_remote_state) =
+                        (remote_prefix, *qos, true);
+                }
+                _ => {}
+            }
+        }
+        bridges.read_history();
+        bridges.subscribed = bridges.all_connected_after(Instant::ZERO);
+        let widened_at = bridges.windows(BridgeCommand::Narrow).map(|window| window.until).max();
+        bridges.resubscribed = bridges.all_connected_after(widened_at.unwrap_or_default());
+        Some(bridges)
+    }
+
+    fn read_history(&mut self) {
+        let has_full_disk =
+            self.model.ground.windows.iter().any(|window| {
+                matches!(window.kind, FaultKind::DiskFull { .. } | FaultKind::SmallDisk { .. })
+            });
+        for (place, record) in self.model.history.records.iter().enumerate() {
+            match &record.what {
+                What::Bridge(BridgeEvent::DeadLetter { topic, tag, reason, fate }) => {
+                    self.letters.push(Letter { place, topic, tag: *tag, reason, fate: *fate });
+                }
+                What::Bridge(BridgeEvent::Retained { site, messages }) => {
+                    self.retained.insert(*site, messages);
+                }
+                What::Broker { node, event: Event::BridgeConnected { bridge, .. } } => {
+                    let site = self.model.scenario.site_of(*node);
+                    self.connections.push(Connection { bridge, site, connected: place, failed: None });
+                }
+                What::Broker { event: Event::BridgeFailed { bridge, .. }, .. } => {
+                    if let Some(last) = self.connections.iter_mut().rfind(|it| it.bridge == bridge) {
+                        last.failed.get_or_insert(place);
+                    }
+                }
+                What::Broker { event: Event::BridgeDropped { topic, reason, .. }, .. } => {
+                    self.dropped.insert(topic);
+                    if has_full_disk && reason.ends_with("there is no space for a dead letter") {
+                        self.unstored.insert(topic);
+                    }
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// The record by which every bridge has connected after `at`.
+    fn all_connected_after(&self, at: Instant) -> RecordIndex {
+        let (mut names, count) = (BTreeSet::new(), self.model.scenario.bridge_count());
+        let mut later = self.connections.iter().filter(|it| self.model.at(it.connected) > at);
+        later
+            .find(|it| names.insert(it.bridge) && names.len() == count)
+            .map_or(RecordIndex::MAX, |it| it.connected)
+    }
+
+    fn windows(&self, command: BridgeCommand) -> impl Iterator<Item = &Window<'a>> {
+        let windows = self.model.ground.windows.iter();
+        windows.filter(move |window| *window.kind == FaultKind::AdministerBridges { command })
+    }
+
+    pub(crate) fn site(&self, client: ClientNo) -> usize {
+        self.sites[client.index()]
+    }
+
+    /// Whether `client` is at another site than the publisher of `message`.
+    pub(crate) fn crosses(&self, message: &Published<'_>, client: ClientNo) -> bool {
+        self.site(message.tag.publisher) != self.site(client)
+    }
+
+    /// Whether `client_id` belongs to the local or remote session of a bridge.
+    pub(crate) fn is_session(&self, client_id: &str) -> bool {
+        client_id.starts_with("$bridge/")
+            || (client_id.starts_with("site") && !self.model.by_client_id.contains_key(client_id))
+    }
+
+    /// The topic at the site `to` of a message on `topic` at the site `from`. `None` if it is not forwarded.
+    pub(crate) fn map(&self, topic: &str, from: usize, to: usize) -> Option<TopicName> {
+        let parse = |topic: &str| TopicName::parse(topic.into()).ok();
+        if from == to {
+            return parse(topic);
+        }
+        let at_first = parse(if from == 0 { topic } else { topic.strip_prefix(self.remote_prefix)? })?;
+        let selects = |filters: &[TopicFilter]| filters.iter().any(|filter| filter.matches(&at_first));
+        if (from != 0 && !selects(&self.incoming)) || (to != 0 && !selects(&self.outgoing)) {
+            return None;
+        }
+        parse(&format!("{}{at_first}", if to == 0 { "" } else { self.remote_prefix }))
+    }
+
+    /// The topic under which `client` may receive `message`.
+    pub(crate) fn topic_at(&self, message: &Published<'_>, client: ClientNo) -> Option<TopicName> {
+        self.map(message.topic.as_str(), self.site(message.tag.publisher), self.site(client))
+    }
+
+    /// Whether the operator has temporarily removed the only filter that forwards `topic` from `site`.
+    pub(crate) fn is_narrowed(&self, topic: &TopicName, site: usize) -> bool {
+        site == 0
+            && self.windows(BridgeCommand::Narrow).next().is_some()
+            && self.outgoing.iter().position(|filter| filter.matches(topic))
+                == self.outgoing.len().checked_sub(1)
+    }
+
+    /// Whether the bridges' durable subscriptions surely existed from the publish of `message` on.
+    pub(crate) fn must_queue(&self, message: &Published<'_>) -> bool {
+        let is_narrowed = self.is_narrowed(&message.topic, self.site(message.tag.publisher));
+        self.qos != Qos::AtMostOnce
+            && message.first().place >= if is_narrowed { self.resubscribed } else { self.subscribed }
+    }
+
+    /// Whether `message` was dead-lettered, or may have been although the operator did not find it.
+    pub(crate) fn may_be_dead_letter(&self, message: &Published<'_>) -> bool {
+        self.was_resent(message)
+            || (self.dropped.contains(message.topic.as_str()) && self.may_be_rejected(message))
+    }
+
+    /// Whether a node has refused a bridge's publish for lack of memory, within these records.
+    pub(crate) fn was_refused(&self, places: Range<RecordIndex>) -> bool {
+        self.model.history.records.get(places).unwrap_or_default().iter().any(|record| {
+            matches!(&record.what, What::Broker { event: Event::LimitReached { limit, client_id: Some(id) }, .. }
+                if *limit == "memory_max_mib" && self.is_session(id))
+        })
+    }
+
+    fn was_resent(&self, message: &Published<'_>) -> bool {
+        self.letters.iter().any(|it| it.tag == Some(message.tag) && it.fate == DeadLetterFate::Resent)
+    }
+
+    /// Whether the QoS 2 `message` may arrive more than once at another site.
+    pub(crate) fn may_repeat(&self, message: &Published<'_>) -> bool {
+        let may_be_copied = message.retain && !(self.is_v5 && self.must_queue(message));
+        self.qos != Qos::ExactlyOnce || may_be_copied || self.was_resent(message)
+    }
+
+    /// Whether `message` is a dead letter that the operator has not resent, or cannot resend.
+    pub(crate) fn is_given_up(&self, message: &Published<'_>) -> bool {
+        let is_gone = self.unstored.contains(message.topic.as_str())
+            || self.model.may_have_expired(message, self.model.ground.last_at);
+        self.letters.iter().any(|it| it.tag == Some(message.tag) && it.fate != DeadLetterFate::Resent)
+            || (is_gone && self.may_be_rejected(message))
+    }
+
+    /// The first PUBLISH of `message`. `None` for a will.
+    pub(crate) fn original(&self, message: &Published<'_>) -> Option<&'a Publish> {
+        match &self.model.record(message.first().place).what {
+            What::Sent { packet: Packet::Publish(publish), .. } => Some(publish),
+            _ => None,
+        }
+    }
+
+    /// Whether the access rules of another site denied the topic of `message` to a bridge, since its publish.
+    pub(crate) fn may_be_forbidden(&self, message: &Published<'_>) -> bool {
+        self.may_forbid(
+            message.topic.as_str(),
+            self.site(message.tag.publisher),
+            self.model.at(message.first().place),
+        )
+    }
+
+    fn may_forbid(&self, topic: &str, site: usize, since: Instant) -> bool {
+        let (model, target) = (self.model, self.map(topic, site, usize::from(site == 0)));
+        target.is_some_and(|topic| {
+            let period = (since, model.ground.last_at);
+            self.links
+                .iter()
+                .any(|link| model.allowed_on(*link, Action::Publish, &topic, period) != Some(true))
+        })
+    }
+
+    /// Whether a bridge had a reason to dead-letter `message`.
+    pub(crate) fn may_be_rejected(&self, message: &Published<'_>) -> bool {
+        self.original(message).is_none_or(|publish| {
+            self.may_reject(publish, self.site(message.tag.publisher), self.model.at(message.first().place))
+        })
+    }
+
+    /// Whether `publish`, sent at `site`, was too large, forbidden or unmatched at some time after `since`.
+    pub(crate) fn may_reject(&self, publish: &Publish, site: usize, since: Instant) -> bool {
+        let scenario = self.model.scenario;
+        let applied = |command| self.windows(command).any(|window| window.until >= since);
+        let remote = scenario.topology.nodes.iter().filter(|spec| scenario.site_of(spec.node) != site);
+        let limits = remote
+            .map(|spec| spec.limits.packet_bytes_max)
+            .chain(applied(BridgeCommand::LimitPackets).then_some(BridgeCommand::PACKET_BYTES_MAX));
+        let properties = publish.user_properties.iter().map(|(name, value)| 5 + name.len() + value.len());
+        let texts = self.remote_prefix.len() + publish.topic.len() + properties.sum::<usize>();
+        let bytes = PACKET_OVERHEAD_BYTES + texts + publish.payload.len();
+        let is_narrowed = TopicName::parse(publish.topic.clone()).is_ok_and(|it| self.is_narrowed(&it, site));
+        limits.min().is_some_and(|limit| bytes > limit as usize)
+            || (is_narrowed && applied(BridgeCommand::Narrow))
+            || self.may_forbid(&publish.topic, site, since)
+    }
+
+    /// The time from which only the network between the sites has faults. `None` if a disk may stay full.
+    pub(crate) fn undisturbed_from(&self) -> Option<Instant> {
+        let mut latest = Instant::ZERO;
+        for window in &self.model.ground.windows {
+            match window.kind {
+                FaultKind::SmallDisk { .. } => return None,
+                kind if kind.client().is_some_and(|client| self.links.contains(&client)) => {}
+                _ => latest = latest.max(window.until),
+            }
+        }
+        let event = self.model.history.records.iter().rfind(|record| {
+            matches!(
+                record.what,
+                What::NodeUp { .. }
+                    | What::NodeDown { .. }
+                    | What::Broker { event: Event::Leading { .. }, .. }
+            )
+        });
+        Some(latest.max(event.map_or(Instant::ZERO, |record| record.at)) + RECOVERY_TIME)
+    }
+}
