@@ -9,6 +9,7 @@
 //! reasons.
 
 mod backup;
+mod bridge;
 mod display;
 mod index;
 mod packet;
@@ -16,6 +17,7 @@ pub(crate) mod properties;
 mod state_violation;
 
 pub use backup::{BackupEvent, Damage, ReportedLosses, RestoreRun, SalvageReport};
+pub use bridge::{BridgeEvent, DeadLetterFate};
 #[doc(hidden)]
 pub use display::group_name;
 pub use index::{Connection, Index, Session};
@@ -248,6 +250,8 @@ pub enum What {
         /// The packet.
         packet: Packet,
     },
+    /// An observation by the operator of bridged sites.
+    Bridge(BridgeEvent),
 }
 
 /// The party that closed a connection.

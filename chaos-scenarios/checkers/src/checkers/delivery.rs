@@ -21,6 +21,8 @@ use std::collections::BTreeSet;
 ///   `DeliveredInTime` cover them. A durable session in the simulator has no such exemption, except in a
 ///   federation or with a bridge: its messages must arrive, or have a recorded drop reason.
 /// - Messages for a shared subscription that has a member with QoS 0, or that may still be queued at the end.
+/// - At another site: messages from before the bridge's first connection with their filter, and dead letters
+///   that remain, have expired or were discarded. `DeadLetterJustified` requires a reason for each.
 /// - Messages that have a recorded drop reason or may have expired before the run ended, and sessions that
 ///   set a Maximum Packet Size or may have lacked the permission for the topic: the broker may drop these.
 ///   `NoSilentDrop` (checker 2) requires a valid reason for each drop. A message may expire 2 s plus twice
@@ -41,9 +43,8 @@ pub(super) const ACK_OWNED: Checker = Checker {
 ///   excuses that many messages.
 /// - Only the first record of a drop reason for each message and client is checked. The reason may have
 ///   applied at any time since the publish, with the tolerances of `RefusalJustified` (checker 50).
-/// - `Expired` may be recorded 1 s (0.25 s in the simulator, unless nodes are federated) plus the clock
-///   error early. `SessionEnded` may be recorded 1 s plus the clock error before a
-///   session expiry.
+/// - `Expired` may be recorded 1 s (0.25 s in the simulator, unless nodes are federated or bridged) plus
+///   the clock error early. `SessionEnded` may be recorded 1 s plus the clock error before a session expiry.
 /// - For expired messages on disk, the broker records only their number. That record excuses each message of
 ///   that queue that may have expired by then.
 /// - An expired message counts towards `QueueFull`, except in a simulation at feature level 4 in which no

@@ -71,7 +71,7 @@ impl Model<'_> {
             () if life.may_end.is_some() => "the session may have ended later",
             () if sub.unsubscribing.is_some() && !has_queue => "the client unsubscribed later",
             () if !life.at_rest => "the session is not connected and idle at the end",
-            () => "No Local was requested at another time, or a bridge had yet to connect",
+            () => "No Local was requested at another time, or no bridge had to forward the message",
         }
     }
 }

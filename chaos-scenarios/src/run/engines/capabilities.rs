@@ -63,6 +63,8 @@ const fn engines(kind: &FaultKind) -> &'static [Engine] {
         | FaultKind::Backup { .. }
         | FaultKind::Salvage { .. }
         | FaultKind::BridgedSites { .. }
+        | FaultKind::BridgeRules { .. }
+        | FaultKind::AdministerBridges { .. }
         | FaultKind::ChangeSettings { .. }
         | FaultKind::Upgrade { .. }
         | FaultKind::UpgradeFrom { .. } => &[],

@@ -116,6 +116,8 @@ impl FaultKind {
             | FaultKind::Salvage { .. }
             | FaultKind::ChangeSettings { .. }
             | FaultKind::BridgedSites { .. }
+            | FaultKind::BridgeRules { .. }
+            | FaultKind::AdministerBridges { .. }
             | FaultKind::Stranger { .. } => Fault::Custom(self.name().to_owned()),
         }
     }

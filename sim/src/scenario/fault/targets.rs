@@ -13,6 +13,8 @@ impl FaultKind {
         "bit rot",
         "block between nodes",
         "bridge",
+        "bridge command",
+        "bridge rules",
         "bridged sites",
         "buggify",
         "client crash",
@@ -122,6 +124,8 @@ impl FaultKind {
             FaultKind::Backup { .. } => "backup",
             FaultKind::Salvage { .. } => "salvage",
             FaultKind::BridgedSites { .. } => "bridged sites",
+            FaultKind::BridgeRules { .. } => "bridge rules",
+            FaultKind::AdministerBridges { .. } => "bridge command",
             FaultKind::ChangeSettings { .. } => "settings change",
             FaultKind::SetReplicas { .. } => "replica count change",
             FaultKind::PermanentFailure { .. } => "permanent failure",
@@ -180,6 +184,10 @@ impl FaultKind {
             FaultKind::Backup { .. } => "the operator takes a backup, and restores it into another cluster",
             FaultKind::Salvage { .. } => "the operator restores the directories that a crash would leave",
             FaultKind::BridgedSites { .. } => "the nodes form two sites, which an MQTT bridge connects",
+            FaultKind::BridgeRules { .. } => "the MQTT bridges select and rename topics, and limit the QoS",
+            FaultKind::AdministerBridges { .. } => {
+                "the operator changes the MQTT bridges or their dead letters"
+            }
             FaultKind::LateAck { .. } => "a client delays its acknowledgements",
             FaultKind::NoAck { .. } => "a client withholds its acknowledgements",
             FaultKind::PeerLatency { .. } => "the link from one node to another has extra latency",

@@ -1,6 +1,6 @@
 //! Messages arrive as they were published (checker 76).
 
-use crate::checkers::cases::{self, is_judged};
+use crate::checkers::cases;
 use crate::checkers::{Checker, Verdict, Violation};
 use crate::model::Model;
 use sim::history::{Packet, Publish, What};
@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 /// Exemptions:
 /// - `$SYS` messages, and messages whose topic alias cannot be resolved.
-/// - The properties of deliveries in MQTT 3.1.1, which has none, or between bridged clusters.
+/// - The properties of deliveries in MQTT 3.1.1, which has none.
 pub(in crate::checkers) const UNALTERED: Checker = Checker {
     number: 76,
     name: "Unaltered",
@@ -19,7 +19,6 @@ pub(in crate::checkers) const UNALTERED: Checker = Checker {
 };
 
 fn unaltered(model: &Model<'_>) -> Verdict {
-    let is_bridged = model.scenario.bridge_count() > 0;
     // The messages that carried each payload and topic, and the kind of case that their properties count as.
     let mut sent: BTreeMap<_, Vec<(Cow<'_, Publish>, &str)>> = BTreeMap::new();
     for (index, record) in model.history.records.iter().enumerate() {
@@ -44,10 +43,10 @@ fn unaltered(model: &Model<'_>) -> Verdict {
                     Some(originals) => {
                         let (first, kind) = &originals[0];
                         if first.correlation.is_some() {
-                            is_judged!(kind, is_bridged => "two bridged sites");
+                            cases::judged(kind);
                         }
                         let mut originals = originals.iter().map(|(original, _)| original);
-                        if is_bridged || originals.any(|original| have_equal_properties(original, delivered))
+                        if originals.any(|original| have_equal_properties(original, delivered))
                         {
                             continue;
                         }
