@@ -14,7 +14,7 @@ use crate::time;
 use crate::trace::TraceEvent;
 use crate::world_config::world_config;
 use broker_core::ids::{NodeId, ShardId};
-use broker_core::internal::markers::install;
+use broker_core::internal::markers::{install, lower_thresholds};
 use broker_core::time::Instant;
 use sans_io_sim::world::{Ending, Entry, HistoryEvent, Run, TraceHash, World};
 use sans_io_sim::{Node, StopReason};
@@ -220,6 +220,7 @@ fn simulate(
     config.end_at = options.until.map_or(config.end_at, |until| time::to_engine(until).min(config.end_at));
     config.reseed = options.reseed.map(|(at, seed)| (time::to_engine(at), seed));
     (config.keep_trace, config.trace_events_max) = (options.events, options.events_max);
+    let _lowered = lower_thresholds(|threshold| scenario.threshold(threshold));
     let mut world = World::new(config);
     let mut system = BrokerSystem::new(scenario, opener, &mut world.context);
     let is_target = extras.backup.is_some();

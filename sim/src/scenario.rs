@@ -12,7 +12,7 @@ mod sites;
 mod step;
 
 #[doc(hidden)]
-pub use broker_core::internal::markers::BuggifyPoint;
+pub use broker_core::internal::markers::{BuggifyPoint, Threshold};
 pub use client::{Backoff, CleanStart, ClientSpec, Conduct, Roams, Span, Weights, WillSpec, Workload};
 pub use fault::{Direction, Fault, FaultKind};
 pub use sans_io_sim::world::LinkConfig;

@@ -446,6 +446,10 @@ impl<'a> BrokerSystem<'a> {
             }
             FaultKind::Backup { .. } if has_started => self.start_backup(world, kind),
             FaultKind::ChangeSettings { .. } if has_started => self.change_settings(world, kind),
+            FaultKind::SegmentRot { node, bits } if has_started => {
+                let (host, _) = world.host_mut(engine_node(self.scenario, node));
+                (0..bits).for_each(|_| drop(host.disk.rot_random("messages-", host.rng.stream())));
+            }
             FaultKind::RestoreCopy { node } if has_started => {
                 let (host, _) = world.host_mut(engine_node(self.scenario, node));
                 self.copies.insert(id, DirectoryCopy::take(&host.disk));

@@ -75,6 +75,7 @@ impl<'a> NodeBacklog<'a> {
         let applies = is_limited(state) && state.level() >= FeatureLevel::DISK_BUDGET;
         let margin_bytes = self.margin_bytes.filter(|_| applies);
         let full = margin_bytes.map_or_else(Vec::new, |margin| self.full_sessions(state, free_bytes, margin));
+        marker!(DiskBudgetProposed, if full != state.full_sessions());
         (full != state.full_sessions()).then_some(BacklogOp::SetFullSessions(full))
     }
 

@@ -26,7 +26,8 @@ impl ExpirySearch {
             led.filter(|(state, now)| state.earliest_expiry().is_some_and(|at| at <= *now)).collect();
         let ops = due.iter().filter_map(|(state, now)| {
             let cursor = self.cursors.entry(state.shard()).or_default();
-            Some((state.shard(), state.find_expired(cursor, SWEEP_WORK / due.len() as u64, *now)?))
+            let work = threshold!(ExpiryWork, SWEEP_WORK / due.len() as u64);
+            Some((state.shard(), state.find_expired(cursor, work, *now)?))
         });
         ops.collect()
     }

@@ -25,7 +25,7 @@ const COMPACTIONS_MAX: usize = 32;
 const SWEEP_INTERVAL: Duration = Duration::from_millis(200);
 
 /// One file is verified per interval, so that bit rot is found while other replicas are intact.
-const SCRUB_INTERVAL: Duration = Duration::from_secs(5);
+const SCRUB_INTERVAL_MS: u64 = 5_000;
 
 /// The number of files that one step of a verification reads.
 const VERIFY_FILES_MAX: usize = 16;
@@ -35,7 +35,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A sparse segment is compacted after it has been unchanged for this long. A segment that is being
 /// drained is about to be deleted anyway.
-const COMPACTION_DELAY: Duration = Duration::from_secs(2);
+const COMPACTION_DELAY_MS: u64 = 2_000;
 
 /// How a segment file is used, as determined by the periodic sweep.
 pub(super) enum Usage<'a> {
@@ -93,7 +93,7 @@ impl SegmentFiles {
 
     /// Whether further writes should wait for those in flight.
     pub(super) fn is_busy(&self) -> bool {
-        self.writing.len() >= WRITES_MAX
+        self.writing.len() >= threshold!(SegmentWrites, WRITES_MAX)
     }
 
     pub(super) fn damaged(&self) -> impl Iterator<Item = SegmentId> {
@@ -165,7 +165,7 @@ impl SegmentFiles {
             has_progress |= self.load(segments, extent, &bytes, &mut woken, turn);
         }
         let mut from = Offset(0);
-        while self.reading.len() < READS_MAX
+        while self.reading.len() < threshold!(SegmentReads, READS_MAX)
             && let Some(offset) = segments.next_miss(from)
         {
             let Some(page) = segments.page_of(offset) else {
@@ -226,10 +226,12 @@ impl SegmentFiles {
         // A compaction uses the disk's reserve until the old file is deleted.
         let compactions_max = if is_disk_full { 1 } else { COMPACTIONS_MAX };
         let mut garbage = Vec::new();
+        let files_max = threshold!(SweepFiles, SWEEP_FILES_MAX);
+        let delay = Duration::from_millis(threshold!(CompactionDelayMs, COMPACTION_DELAY_MS));
         for (nth, (id, file)) in
-            self.files.range_mut(after(self.sweep_cursor.take())).take(SWEEP_FILES_MAX).enumerate()
+            self.files.range_mut(after(self.sweep_cursor.take())).take(files_max).enumerate()
         {
-            self.sweep_cursor = (nth + 1 == SWEEP_FILES_MAX).then_some(*id);
+            self.sweep_cursor = (nth + 1 == files_max).then_some(*id);
             let before = std::mem::take(file);
             match usage(*id) {
                 Usage::Garbage => {
@@ -239,7 +241,7 @@ impl SegmentFiles {
                 Usage::Live(segment, true) if segment.is_sparse() && !self.damaged.contains_key(id) => {
                     let unchanged = before.unchanged.filter(|(weight, _)| *weight == segment.live_weight);
                     let since = unchanged.map_or(now, |(_, since)| since);
-                    if now >= since + COMPACTION_DELAY && self.compactions.len() < compactions_max {
+                    if now >= since + delay && self.compactions.len() < compactions_max {
                         self.compactions.insert(*id);
                     } else {
                         file.unchanged = Some((segment.live_weight, since));
@@ -300,7 +302,7 @@ impl SegmentFiles {
         if unread.is_empty() {
             return in_flight().all(|extent| extent.segment.shard != shard);
         }
-        let count = VERIFY_FILES_MAX.saturating_sub(in_flight().count());
+        let count = threshold!(VerifyFiles, VERIFY_FILES_MAX).saturating_sub(in_flight().count());
         for id in unread.split_off(unread.len().saturating_sub(count)) {
             self.read(id.whole());
         }
@@ -310,7 +312,7 @@ impl SegmentFiles {
     /// Tries to read each missing file that has not been reported yet. The failed read emits the report.
     pub(super) fn report_missing(&mut self) {
         let missing = self.damaged.iter().filter(|(_, is_reported)| !**is_reported).map(|(id, _)| *id);
-        for id in missing.take(READS_MAX).collect::<Vec<_>>() {
+        for id in missing.take(threshold!(SegmentReads, READS_MAX)).collect::<Vec<_>>() {
             self.read(id.whole());
         }
     }
@@ -366,7 +368,7 @@ impl SegmentFiles {
 
     fn scrub(&mut self, now: Instant) {
         if now >= self.scrub_at {
-            self.scrub_at = now + SCRUB_INTERVAL;
+            self.scrub_at = now + Duration::from_millis(threshold!(ScrubIntervalMs, SCRUB_INTERVAL_MS));
             self.scrub_cursor = self.files.range(after(self.scrub_cursor)).next().map(|(id, _)| *id);
             // Skip missing files that are not reported yet: a restarted replica may refer to deleted files
             // until it has caught up.
@@ -391,8 +393,9 @@ impl SegmentFiles {
     }
 
     fn on_intact(&mut self, id: SegmentId, turn: &mut Turn) {
-        if self.damaged.remove(&id).is_some() {
+        if let Some(is_reported) = self.damaged.remove(&id) {
             self.unreadable.retain(|extent| extent.segment != id);
+            marker!(MessageSegmentRepaired, if is_reported);
             turn.event(Event::SegmentRepaired { file: id.file_name() });
         }
     }

@@ -174,7 +174,7 @@ impl Client<'_> {
             self.shared.intents.push_closing(self.id);
         }
         let held = connected.order.take_held();
-        if held.len() >= HELD_MAX {
+        if held.len() >= threshold!(HeldPackets, HELD_MAX) {
             self.pause(Pause::Order, false);
         }
         self.shared.intents.requeue(held);

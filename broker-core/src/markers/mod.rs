@@ -5,12 +5,13 @@
 //!   `marker!(Name, if condition)` does so only if the condition holds. A marker changes nothing.
 //! - `buggify!(Name)` is true if the simulator wants the core to take a path that is legal but rare.
 //!   The broker must be correct for every sequence of results.
+//! - `threshold!(Name, VALUE)` is `VALUE`, unless the simulator has lowered it for the whole run.
 //! - `audit!(check)` evaluates a `Result<(), String>` that checks volatile state, and reports an error to
 //!   the simulator. The check must change nothing.
 //!
 //! Only the crate `sim` enables the cargo feature `simulation`. Without that feature, markers and
-//! audits generate no code and `buggify!` is the constant `false`. With it, all are inert on every thread
-//! that has no hooks installed. See `docs/internals/search.md`.
+//! audits generate no code, `buggify!` is the constant `false`, and `threshold!` is its value. With it, all
+//! are inert on every thread that runs no simulation. See `docs/internals/search.md`.
 
 #[cfg(feature = "simulation")]
 macro_rules! marker {
@@ -48,6 +49,20 @@ macro_rules! buggify {
 }
 
 #[cfg(feature = "simulation")]
+macro_rules! threshold {
+    ($name:ident, $value:expr) => {
+        $crate::markers::threshold($crate::markers::Threshold::$name, $value)
+    };
+}
+
+#[cfg(not(feature = "simulation"))]
+macro_rules! threshold {
+    ($name:ident, $value:expr) => {
+        $value
+    };
+}
+
+#[cfg(feature = "simulation")]
 macro_rules! audit {
     ($check:expr) => {
         $crate::markers::audit(|| $check)
@@ -66,7 +81,10 @@ macro_rules! audit {
 #[cfg(feature = "simulation")]
 mod hooks;
 #[cfg(feature = "simulation")]
+#[macro_use]
 mod names;
+#[cfg(feature = "simulation")]
+mod thresholds;
 
 #[cfg(feature = "simulation")]
 pub use hooks::{Hooks, Installed, install};
@@ -74,3 +92,7 @@ pub use hooks::{Hooks, Installed, install};
 pub(crate) use hooks::{audit, is_buggified, probe, probe_state, reach};
 #[cfg(feature = "simulation")]
 pub use names::{BuggifyPoint, Marker};
+#[cfg(feature = "simulation")]
+pub(crate) use thresholds::threshold;
+#[cfg(feature = "simulation")]
+pub use thresholds::{Lowered, Threshold, lower_thresholds};

@@ -203,6 +203,22 @@ named_enum! {
         MessageSegmentCompacting = "message-segment-compacting",
         /// A replica has received a message segment from a peer.
         MessageSegmentFetched = "message-segment-fetched",
+        /// A node has an intact copy of a damaged message segment again.
+        MessageSegmentRepaired = "message-segment-repaired",
+        /// A shard's state is read from a snapshot that refers to message segments.
+        MessageSegmentsRestored = "message-segments-restored",
+        /// A shard drops an expired message that is in a message segment.
+        SealedMessageExpired = "sealed-message-expired",
+        /// A shard assigns a message from a message segment to a member of a shared subscription.
+        SealedMessageShared = "sealed-message-shared",
+        /// A leader proposes to change the sessions whose queues the disk budget stops.
+        DiskBudgetProposed = "disk-budget-proposed",
+        /// A shard packs a block of queue slots.
+        QueueBlockPacked = "queue-block-packed",
+        /// A shard defers a subscription, because its retained messages do not fit into the hub queue.
+        SubscriptionDeferred = "subscription-deferred",
+        /// A leader answers a publish that it has delayed for a congested hub queue.
+        ThrottledAnswerReleased = "throttled-answer-released",
         /// A link between nodes sends several delayed frames as one batch.
         FramesBatched = "frames-batched",
     }

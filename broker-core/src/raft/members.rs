@@ -98,8 +98,10 @@ impl RaftGroup {
         // Also require a replicated entry, because raft-rs sets `recent_active` on a newly added
         // member that has not responded yet.
         let answered = progress.filter(|progress| progress.recent_active && progress.matched > 0);
-        answered
-            .is_some_and(|progress| progress.matched + CAUGHT_UP_ENTRIES >= self.raw.raft.raft_log.committed)
+        answered.is_some_and(|progress| {
+            progress.matched + threshold!(CaughtUpEntries, CAUGHT_UP_ENTRIES)
+                >= self.raw.raft.raft_log.committed
+        })
     }
 
     /// Whether this replica is the leader and the group's members are exactly `wanted`, the nodes

@@ -144,7 +144,7 @@ pub(super) fn config(setup: &GroupSetup, applied: Index) -> Config {
         max_election_tick: ELECTION_TICKS_END,
         applied: applied.0,
         max_size_per_msg: setup.limits.append_bytes_max,
-        max_inflight_msgs: APPENDS_IN_FLIGHT,
+        max_inflight_msgs: threshold!(AppendsInFlight, APPENDS_IN_FLIGHT),
         // A leader without a quorum must step down, so that it stops confirming the leases of gateways.
         check_quorum: true,
         // A cut-off replica must not raise its term, or it would depose a healthy leader on its return.

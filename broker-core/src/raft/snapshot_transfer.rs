@@ -136,7 +136,7 @@ impl SnapshotSender {
 
 impl Transfer {
     fn send(&mut self, to: NodeId, out: &mut Vec<(NodeId, Bytes)>) {
-        let end = self.prepared.count().min(self.taken + WINDOW);
+        let end = self.prepared.count().min(self.taken + threshold!(SnapshotWindow, WINDOW));
         for number in self.sent..end {
             let wire = Wire::Piece {
                 term: self.term,
@@ -192,7 +192,8 @@ impl SnapshotReceiver {
     /// Stores a piece, and returns the number of contiguous pieces received.
     pub(super) fn take(&mut self, number: u32, piece: Bytes) -> u32 {
         // Ignore pieces beyond the window, which cannot belong to this transfer.
-        let expected = self.taken..self.count.min(self.taken.saturating_add(u32_of(WINDOW)));
+        let expected =
+            self.taken..self.count.min(self.taken.saturating_add(u32_of(threshold!(SnapshotWindow, WINDOW))));
         if expected.contains(&number) {
             self.pieces.insert(number, piece);
         }

@@ -29,7 +29,11 @@ impl Unsynced {
     /// Raft tolerates lost messages, so beyond [`WAITING_MAX`] the new one replaces the last.
     pub(super) fn append_to(self, steps: &mut VecDeque<Unsynced>) {
         // The replaced `Ready` wrote no record, so no snapshot or configuration change is lost with it.
-        if steps.len().checked_sub(WAITING_MAX).is_some_and(|first| steps[first].needs == self.needs) {
+        if steps
+            .len()
+            .checked_sub(threshold!(UnsyncedReadies, WAITING_MAX))
+            .is_some_and(|first| steps[first].needs == self.needs)
+        {
             steps.pop_back();
         }
         steps.push_back(self);

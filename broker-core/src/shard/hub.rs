@@ -89,15 +89,16 @@ impl HubQueue {
 
     /// Whether the publishers of further messages must wait for the gateway.
     pub(crate) fn is_congested(&self) -> bool {
-        self.entries.len() as u64 - self.retained >= CONGESTED_MESSAGES || self.bytes >= CONGESTED_BYTES
+        self.entries.len() as u64 - self.retained >= threshold!(HubQueueMessages, CONGESTED_MESSAGES)
+            || self.bytes >= CONGESTED_BYTES
     }
 
     /// Whether a subscription may add `count` retained messages now.
     pub(super) fn admits_retained(&self, count: u64) -> bool {
         match count {
             0 => true,
-            1..=SMALL_SUBSCRIPTION => self.retained < SMALL_RETAINED_WINDOW,
-            _ => self.retained < RETAINED_WINDOW,
+            1..=SMALL_SUBSCRIPTION => self.retained < threshold!(HubRetainedMessages, SMALL_RETAINED_WINDOW),
+            _ => self.retained < threshold!(HubRetainedMessages, RETAINED_WINDOW),
         }
     }
 

@@ -179,7 +179,7 @@ impl MessageStore {
     /// Moves the oldest messages into segments while the unsealed ones exceed the policy's memory limit.
     pub(super) fn seal_excess(&mut self, shard: ShardId, level: FeatureLevel) {
         let Some(policy) = self.segments.policy else { return };
-        for _ in 0..SEALS_PER_ENTRY_MAX {
+        for _ in 0..threshold!(SealsPerEntry, SEALS_PER_ENTRY_MAX) {
             if self.unsealed_weight <= policy.memory_bytes.into() {
                 return;
             }

@@ -49,7 +49,7 @@ impl SnapshotJob {
     /// Writes and syncs about one megabyte. Returns true when all chunks are written.
     pub(super) fn step<D: Disk>(&mut self, disk: &mut D) -> Result<bool, DiskError> {
         let mut step = Vec::new();
-        while step.len() < STEP_BYTES {
+        while step.len() < threshold!(SnapshotStepBytes, STEP_BYTES) {
             let Some(chunk) = self.snapshot.chunks.get_mut(self.chunk) else { break };
             // Free each chunk as it is written. Freeing them all at the end would cause a long
             // pause.

@@ -2,7 +2,7 @@
 //! compatibility.
 
 use super::{Action, FaultKind};
-use super::{NodeSpec, Scenario};
+use super::{NodeSpec, Scenario, Threshold};
 use broker_core::internal::architecture::ownership::FoundingKey;
 use broker_core::internal::backlog::BacklogOptions;
 use broker_core::limits::Limits;
@@ -14,6 +14,16 @@ use broker_core::wal::WalOptions;
 const SEGMENT_BYTES: [u32; 3] = [400, 1_200, 4_000];
 
 impl Scenario {
+    /// The value to which a [`FaultKind::LowThreshold`] lowers `threshold`.
+    #[doc(hidden)]
+    pub fn threshold(&self, threshold: Threshold) -> Option<u32> {
+        let values = self.faults_that_happen().filter_map(|fault| match fault.kind {
+            FaultKind::LowThreshold { threshold: lowered, value } if lowered == threshold => Some(value),
+            _ => None,
+        });
+        values.min().map(|value| value.max(threshold.minimum()))
+    }
+
     /// The node's settings for storing queued messages on disk. As in a configuration file, the default queue
     /// limits apply only when disk space is low, but limits that differ from the defaults always apply.
     #[doc(hidden)]
@@ -33,6 +43,14 @@ impl Scenario {
         if node.segment_bytes < WalOptions::SEGMENT_BYTES {
             let bytes = SEGMENT_BYTES[(self.seed % SEGMENT_BYTES.len() as u64) as usize];
             (options.policy.segment_bytes, options.policy.memory_bytes) = (bytes, 2 * bytes);
+        }
+        if let Some(bytes) = self.threshold(Threshold::MessageSegmentBytes) {
+            let bytes = bytes.min(options.policy.segment_bytes);
+            (options.policy.segment_bytes, options.policy.memory_bytes) = (bytes, 2 * bytes);
+        }
+        if let Some(bytes) = self.threshold(Threshold::BacklogMarginBytes) {
+            (options.policy.is_unlimited, options.margin_bytes) =
+                (true, options.margin_bytes.min(bytes.into()));
         }
         options
     }

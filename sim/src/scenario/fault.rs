@@ -7,7 +7,7 @@ mod targets;
 use crate::history::{ClientNo, FaultId};
 use broker_core::FeatureLevel;
 use broker_core::ids::{NodeId, ShardId};
-use broker_core::internal::markers::BuggifyPoint;
+use broker_core::internal::markers::{BuggifyPoint, Threshold};
 use broker_core::time::Instant;
 use serde::{Deserialize, Serialize};
 
@@ -442,5 +442,20 @@ pub enum FaultKind {
         count: u8,
         /// The size of the value that each change stores.
         bytes: u32,
+    },
+    /// For the whole run, all nodes use a lower value for a size or threshold of the broker core. The set of
+    /// thresholds follows the core's implementation, and may change in any release.
+    LowThreshold {
+        /// The threshold.
+        threshold: Threshold,
+        /// The value. It has no effect if the production value is lower.
+        value: u32,
+    },
+    /// Bits flip in the node's message segments, if it has any. The node keeps running.
+    SegmentRot {
+        /// The node.
+        node: NodeId,
+        /// The number of bits.
+        bits: u32,
     },
 }

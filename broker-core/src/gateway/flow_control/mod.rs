@@ -18,7 +18,7 @@ impl Gateway {
     pub fn add_uncommitted(&mut self, id: ConnId) {
         let Some(connected) = self.conns.connected_mut(id) else { return };
         connected.uncommitted += 1;
-        if connected.uncommitted == UNCOMMITTED_MAX
+        if connected.uncommitted == threshold!(UncommittedPackets, UNCOMMITTED_MAX)
             && let Some(mut client) = self.client(id)
         {
             client.pause(Pause::Log, true);
@@ -37,7 +37,7 @@ impl Gateway {
         if uncommitted == 0 {
             client.requeue_held();
         }
-        if uncommitted == UNCOMMITTED_MAX / 2 {
+        if uncommitted == threshold!(UncommittedPackets, UNCOMMITTED_MAX) / 2 {
             client.pause(Pause::Log, false);
         }
     }
@@ -109,7 +109,7 @@ impl Client<'_> {
     /// Pauses reading from a client that has sent too much before CONNACK.
     pub(super) fn pause_if_too_much_before_connack(&mut self) {
         let early = matches!(self.conn.state, ConnState::Authenticating(_) | ConnState::Attaching(_));
-        if early && self.conn.framer.held_bytes() > EARLY_BYTES_MAX {
+        if early && self.conn.framer.held_bytes() > threshold!(EarlyBytes, EARLY_BYTES_MAX) {
             self.pause(Pause::Handshake, true);
         }
     }

@@ -156,8 +156,9 @@ impl Gateway {
                 if let Some(rest) = self.shared.intents.pop_rest_of_batch() {
                     connected.order.hold_all(rest);
                 }
-                if held_before < HELD_MAX
-                    && connected.order.len() >= HELD_MAX
+                let held_max = threshold!(HeldPackets, HELD_MAX);
+                if held_before < held_max
+                    && connected.order.len() >= held_max
                     && let Some(mut client) = self.client(id)
                 {
                     client.pause(Pause::Order, true);

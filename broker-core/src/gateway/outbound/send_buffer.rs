@@ -65,7 +65,7 @@ impl SendBuffer {
 
     /// Appends a payload after the header in `buffer`.
     pub fn payload(&mut self, payload: &Bytes) {
-        if payload.len() < SHARE_PAYLOAD_BYTES {
+        if payload.len() < threshold!(SharedPayloadBytes, SHARE_PAYLOAD_BYTES) {
             self.buffer().extend_from_slice(payload);
             return;
         }

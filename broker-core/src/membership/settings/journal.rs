@@ -29,7 +29,7 @@ impl Journal {
     pub(super) fn record(&mut self, revision: u64, keys: Arc<[Key]>) {
         self.bytes += size_of(&keys);
         self.keys.insert(revision, keys);
-        while self.bytes > BYTES_MAX
+        while self.bytes > threshold!(SettingsJournalBytes, BYTES_MAX)
             && let Some((&oldest, keys)) = self.keys.first().filter(|(oldest, _)| **oldest < revision)
         {
             (self.since, self.bytes) = (oldest, self.bytes - size_of(keys));

@@ -74,7 +74,7 @@ impl Segment {
         for (nth, (offset, stored)) in messages.iter().enumerate() {
             format::append(&(offset, &stored.message), &mut file);
             let len = narrow((file.len() - start) as u64);
-            if len >= segment_bytes / PAGES || nth + 1 == messages.len() {
+            if len >= segment_bytes / threshold!(SegmentPages, PAGES) || nth + 1 == messages.len() {
                 let checksum = crc32c::crc32c(&file[start..]);
                 pages.push(PageEntry { last: *offset, start: narrow(start as u64), len, checksum });
                 start = file.len();
@@ -100,7 +100,7 @@ impl Segment {
     }
 
     pub(crate) fn is_sparse(&self) -> bool {
-        self.live_weight <= self.weight / SPARSE_FACTOR
+        self.live_weight <= self.weight / threshold!(SparseFactor, SPARSE_FACTOR)
     }
 
     /// The entry of the message at `offset`, if it is still referenced.

@@ -71,6 +71,7 @@ impl Segments {
             previous = Some(segment.last());
             segments.insert(segment);
         }
+        marker!(MessageSegmentsRestored, if !segments.is_empty());
         segments.unwritten = reader.map().await?;
         let is_intact = segments
             .unwritten
@@ -253,7 +254,7 @@ impl Segments {
         mut session: Option<Incarnation>,
     ) {
         let (mut bytes, mut covered) = (0, None);
-        for offset in offsets.take(READ_AHEAD) {
+        for offset in offsets.take(threshold!(ReadAheadMessages, READ_AHEAD)) {
             if Some(offset) <= covered {
                 continue;
             }
@@ -301,7 +302,8 @@ impl Segments {
     }
 
     pub(crate) fn cache_bytes_max(&self) -> u64 {
-        self.policy.map_or(0, |policy| policy.memory_bytes.max(CACHE_BYTES_MIN).into())
+        self.policy
+            .map_or(0, |policy| policy.memory_bytes.max(threshold!(PageCacheBytes, CACHE_BYTES_MIN)).into())
     }
 }
 

@@ -17,6 +17,10 @@ const BLOCK: usize = 256;
 /// The length up to which a queue is not packed. It covers the default window of a connected client.
 const HEAD: usize = 1_024;
 
+fn block_len() -> usize {
+    threshold!(QueueBlockSlots, BLOCK)
+}
+
 /// A copy-on-write queue of slots.
 #[derive(Clone, Default)]
 pub(in crate::shard) struct Slots {
@@ -65,7 +69,7 @@ impl From<Slot> for Element {
 impl Element {
     /// The number of slots that the element stands for.
     pub(in crate::shard) fn slots(&self) -> usize {
-        if matches!(self, Element::Block(_)) { BLOCK } else { 1 }
+        if matches!(self, Element::Block(_)) { block_len() } else { 1 }
     }
 }
 
@@ -104,7 +108,8 @@ impl Block {
 
 impl Slots {
     pub(in crate::shard) fn len(&self) -> usize {
-        self.head.len() + self.rest.as_ref().map_or(0, |rest| rest.blocks.len() * BLOCK + rest.tail.len())
+        self.head.len()
+            + self.rest.as_ref().map_or(0, |rest| rest.blocks.len() * block_len() + rest.tail.len())
     }
 
     pub(in crate::shard) fn is_empty(&self) -> bool {
@@ -128,7 +133,7 @@ impl Slots {
         }
         let head = self.head.iter().enumerate().filter_map(|(index, slot)| shared(index, slot));
         head.chain(self.rest.iter().flat_map(|rest| {
-            let blocks = (self.head.len()..).step_by(BLOCK).zip(rest.blocks.iter());
+            let blocks = (self.head.len()..).step_by(block_len()).zip(rest.blocks.iter());
             let packed = blocks
                 .filter(|(_, block)| block.templates.iter().any(|slot| shared(0, slot).is_some()))
                 .flat_map(|(first, block)| (first..).zip(block.unpack()))
@@ -142,9 +147,9 @@ impl Slots {
     pub(in crate::shard) fn get(&self, index: usize) -> Option<&Slot> {
         let Some(index) = index.checked_sub(self.head.len()) else { return self.head.get(index) };
         let Rest { blocks, tail } = self.rest.as_deref()?;
-        match blocks.get(index / BLOCK) {
-            Some(block) => block.unpacked.get_or_init(|| block.unpack().collect()).get(index % BLOCK),
-            None => tail.get(index - blocks.len() * BLOCK),
+        match blocks.get(index / block_len()) {
+            Some(block) => block.unpacked.get_or_init(|| block.unpack().collect()).get(index % block_len()),
+            None => tail.get(index - blocks.len() * block_len()),
         }
     }
 
@@ -158,9 +163,9 @@ impl Slots {
         let head = (from..).map_while(|index| self.head.get(index).cloned());
         let from = from.saturating_sub(self.head.len());
         head.chain(self.rest.iter().flat_map(move |rest| {
-            let first = (from / BLOCK).min(rest.blocks.len());
+            let first = (from / block_len()).min(rest.blocks.len());
             let packed = (first..).map_while(|index| rest.blocks.get(index)).flat_map(|block| block.unpack());
-            packed.chain(rest.tail.iter().cloned()).skip(from - first * BLOCK)
+            packed.chain(rest.tail.iter().cloned()).skip(from - first * block_len())
         }))
     }
 
@@ -179,11 +184,12 @@ impl Slots {
         for index in in_head {
             change(self.head.get_mut(*index).expect("the index is within the head"));
         }
-        for run in in_rest.chunk_by(|one, next| (one - head) / BLOCK == (next - head) / BLOCK) {
+        for run in in_rest.chunk_by(|one, next| (one - head) / block_len() == (next - head) / block_len()) {
             let Rest { blocks, tail } = self.rest.as_deref_mut().expect("the slots exist");
-            let mut change_run =
-                |slots: &mut [Slot]| run.iter().for_each(|index| change(&mut slots[(index - head) % BLOCK]));
-            if let Some(block) = blocks.get_mut((run[0] - head) / BLOCK) {
+            let mut change_run = |slots: &mut [Slot]| {
+                run.iter().for_each(|index| change(&mut slots[(index - head) % block_len()]));
+            };
+            if let Some(block) = blocks.get_mut((run[0] - head) / block_len()) {
                 let mut slots: Vec<Slot> = block.unpack().collect();
                 change_run(&mut slots);
                 *block = Rc::new(Block::pack(slots));
@@ -194,12 +200,13 @@ impl Slots {
     }
 
     pub(in crate::shard) fn push_back(&mut self, slot: Slot) {
-        if self.rest.is_none() && self.head.len() < HEAD {
+        if self.rest.is_none() && self.head.len() < threshold!(QueueHeadSlots, HEAD) {
             return self.head.push_back(slot);
         }
         let rest = self.rest.get_or_insert_default();
         rest.tail.push(slot);
-        if rest.tail.len() == BLOCK {
+        if rest.tail.len() == block_len() {
+            marker!(QueueBlockPacked);
             rest.blocks.push_back(Rc::new(Block::pack(std::mem::take(&mut rest.tail))));
         }
     }
@@ -210,7 +217,7 @@ impl Slots {
             Element::Waiting(queued) => self.push_back(Slot::Waiting(queued)),
             Element::Received => self.push_back(Slot::Received),
             Element::Done => self.push_back(Slot::Done),
-            Element::Block(block) if block.unpack().count() != BLOCK => return None,
+            Element::Block(block) if block.unpack().count() != block_len() => return None,
             Element::Block(block) => match self.rest.as_mut().filter(|rest| rest.tail.is_empty()) {
                 Some(rest) => rest.blocks.push_back(block),
                 None => block.unpack().for_each(|slot| self.push_back(slot)),
@@ -230,10 +237,10 @@ impl Slots {
         &self,
         is_packed: bool,
     ) -> (usize, impl Iterator<Item = Element> + use<>) {
-        let blocks = if is_packed { self.len() / BLOCK } else { 0 };
-        let (count, slots) = (self.len() - blocks * (BLOCK - 1), self.clone());
-        let elements = (0..self.len().div_ceil(BLOCK)).flat_map(move |nth| {
-            let run = slots.scan(nth * BLOCK).take(BLOCK);
+        let blocks = if is_packed { self.len() / block_len() } else { 0 };
+        let (count, slots) = (self.len() - blocks * (block_len() - 1), self.clone());
+        let elements = (0..self.len().div_ceil(block_len())).flat_map(move |nth| {
+            let run = slots.scan(nth * block_len()).take(block_len());
             if nth < blocks {
                 vec![Element::Block(Rc::new(Block::pack(run.collect())))]
             } else {

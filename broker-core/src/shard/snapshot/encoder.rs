@@ -85,10 +85,11 @@ impl ShardSnapshotEncoder {
         let item = std::mem::take(&mut self.item);
         let mut rest = &item[..];
         while !rest.is_empty() {
-            if self.chunk.len() == CHUNK_BYTES {
+            if self.chunk.len() == threshold!(SnapshotChunkBytes, CHUNK_BYTES) {
                 self.end_chunk();
             }
-            let (head, later) = rest.split_at(rest.len().min(CHUNK_BYTES - self.chunk.len()));
+            let (head, later) =
+                rest.split_at(rest.len().min(threshold!(SnapshotChunkBytes, CHUNK_BYTES) - self.chunk.len()));
             self.chunk.extend_from_slice(head);
             rest = later;
         }
@@ -179,7 +180,7 @@ impl ShardSnapshotEncoder {
                 return current.is_some().then_some(ITEM_WORK);
             };
             let mut slots = 0;
-            while slots < SLOTS_PER_ITEM
+            while slots < threshold!(SnapshotItemSlots, SLOTS_PER_ITEM)
                 && let Some(element) = elements.next()
             {
                 format::append(&element, out);

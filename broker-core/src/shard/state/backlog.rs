@@ -70,10 +70,12 @@ impl ShardState {
         let is_missing = position < participant.queue.tail() && self.pending(participant, position).is_none();
         if is_missing {
             let offsets =
-                participant.queue.scan(position).take(READ_AHEAD).filter_map(|(_, slot)| match slot {
-                    Slot::Waiting(queued) => Some(queued.offset),
-                    Slot::Received | Slot::Done => None,
-                });
+                participant.queue.scan(position).take(threshold!(ReadAheadMessages, READ_AHEAD)).filter_map(
+                    |(_, slot)| match slot {
+                        Slot::Waiting(queued) => Some(queued.offset),
+                        Slot::Received | Slot::Done => None,
+                    },
+                );
             self.segments().request(offsets, Some(session));
         }
         is_missing

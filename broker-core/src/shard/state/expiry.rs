@@ -84,6 +84,7 @@ impl Topics {
             expired(participant, range.from, range.to, &self.messages, context.time).collect();
         let mut group = None;
         for queued in participant.queue.discard(&positions, |queued| self.messages.size_of(queued.offset)) {
+            marker!(SealedMessageExpired, if self.messages.resident(queued.offset).is_none());
             overflow::record_drop(
                 &participant.client_id,
                 &queued,
@@ -126,7 +127,7 @@ fn expired(
             return None;
         };
         let is_dropped = messages.expires_at(queued.offset).is_some_and(|at| at <= now)
-            && (is_front || !position.next().0.is_multiple_of(GAP_MAX));
+            && (is_front || !position.next().0.is_multiple_of(threshold!(ExpiryGap, GAP_MAX)));
         is_front &= is_dropped;
         is_dropped.then_some(position)
     })

@@ -169,6 +169,7 @@ impl Topics {
             let (hub, offsets) = (&self.hubs.by_gateway()[&gateway], self.retained.matching(filter));
             let retained = offsets.len() as u64;
             if context.level >= FeatureLevel::LOSSLESS_HUB_QUEUES && !hub.admits_retained(retained) {
+                marker!(SubscriptionDeferred);
                 return Verdict::HubBusy { tail: hub.tail(), retained };
             }
             for offset in offsets {

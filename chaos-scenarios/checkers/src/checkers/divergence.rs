@@ -29,7 +29,8 @@ fn first_report(model: &Model<'_>) -> Option<Violation> {
             .scenario
             .faults
             .iter()
-            .any(|fault| matches!(fault.kind, FaultKind::BitRot { node: rotten, .. } if rotten == node))
+            .filter(|fault| fault.kind.node() == Some(node))
+            .any(|fault| matches!(fault.kind, FaultKind::BitRot { .. } | FaultKind::SegmentRot { .. }))
     };
     model.history.records.iter().enumerate().find_map(|(place, record)| {
         let What::Broker { node, event } = &record.what else { return None };

@@ -112,7 +112,10 @@ impl<'a> FaultTimeline<'a> {
                         What::FaultEnded { fault: ended } if ended == *fault => Some(later.at),
                         _ => None,
                     });
-                    if let Some(kind) = scenario.faults.iter().find(|known| known.id == *fault) {
+                    // A low threshold is a valid configuration, and excuses nothing.
+                    if let Some(kind) = scenario.faults.iter().find(|known| known.id == *fault)
+                        && !matches!(kind.kind, FaultKind::LowThreshold { .. })
+                    {
                         let until = last_move_at(history, &kind.kind).or(until).unwrap_or(last_at);
                         let from = record.at;
                         ground.windows.push(Window { kind: &kind.kind, from, until });

@@ -46,6 +46,8 @@ impl Source {
             // These points get a lower minimum, because they need a rare workload and a rare fault together.
             Source::Marker(
                 Marker::CompactedPastFollower
+                | Marker::DiskBudgetProposed
+                | Marker::MessageSegmentRepaired
                 | Marker::Qos2RefusalChecking
                 | Marker::UnloggedDelegationDeclined
                 | Marker::UnloggedRetryDeduplicated,
@@ -68,6 +70,11 @@ impl Source {
                 | Marker::WalSegmentAdded
                 | Marker::DiskFilled
                 | Marker::DiskFreed
+                | Marker::MessageSegmentsRestored
+                | Marker::SealedMessageExpired
+                | Marker::SealedMessageShared
+                | Marker::DiskBudgetProposed
+                | Marker::QueueBlockPacked
                 | Marker::SessionTakenOver
                 | Marker::SessionDetached
                 | Marker::SessionEnded
@@ -83,6 +90,12 @@ impl Source {
                 BuggifyPoint::EarlySnapshot
                 | BuggifyPoint::SlowSnapshotEncoding
                 | BuggifyPoint::EarlyProgress,
+            ) => Scope::All,
+            Source::Marker(
+                Marker::MessageSegmentWriting
+                | Marker::MessagePageLoaded
+                | Marker::MessageSegmentDeleting
+                | Marker::MessageSegmentCompacting,
             ) => Scope::All,
             Source::Marker(Marker::LazyCommit) => Scope::Standalone,
             Source::Marker(marker) if marker.name().starts_with("migration-") => Scope::Routes,

@@ -5,7 +5,7 @@
 
 use super::print::print;
 use broker_core::ids::NodeId;
-use broker_core::internal::markers::{BuggifyPoint, Marker};
+use broker_core::internal::markers::{BuggifyPoint, Marker, Threshold};
 use chaos_scenarios::check::checkers::{self, Checker};
 use chaos_scenarios::explain::labels::label;
 use chaos_scenarios::generate::{families, scenario_file};
@@ -71,7 +71,9 @@ fn entries(topic: &str) -> serde_json::Result<Vec<Value>> {
         "markers" => {
             let markers = Marker::ALL.iter().map(|marker| ("marker", marker.name()));
             let points = BuggifyPoint::ALL.iter().map(|point| ("buggify", point.name()));
-            markers.chain(points).map(|(kind, name)| json!({ "kind": kind, "name": name })).collect()
+            let thresholds = Threshold::ALL.iter().map(|threshold| ("threshold", threshold.name()));
+            let all = markers.chain(points).chain(thresholds);
+            all.map(|(kind, name)| json!({ "kind": kind, "name": name })).collect()
         }
         "seeded-bugs" => SEEDED_BUGS.lines().map(serde_json::from_str).collect::<Result<_, _>>()?,
         _ => (families::ALL.iter().chain(families::cluster::all()))

@@ -204,6 +204,7 @@ mod tests {
             |scenario: &Scenario| scenario.topology.nodes.iter().filter(|node| !node.joins).count();
         let sizes: BTreeSet<usize> = all.iter().map(founders).collect();
         assert_eq!(sizes.into_iter().collect::<Vec<_>>(), [3, 4, 5, 6, 7]);
-        assert!(all.iter().any(|scenario| scenario.faults.is_empty()), "some seed has no fault at all");
+        let mut scenarios = (0..10_000).map(crate::generate::generator::cluster_scenario);
+        assert!(scenarios.any(|scenario| scenario.faults.is_empty()), "some seed has no fault at all");
     }
 }

@@ -8,7 +8,7 @@ use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::Instant;
 use broker_core::{FeatureLevel, SHARDS_MAX};
 use sim::history::{ClientNo, FaultId};
-use sim::scenario::{BuggifyPoint, Direction, Fault, FaultKind, Scenario, Span};
+use sim::scenario::{BuggifyPoint, Direction, Fault, FaultKind, Scenario, Span, Threshold};
 use std::collections::BTreeSet;
 
 /// The default length of a fault that is not instantaneous (the key `for`).
@@ -54,6 +54,7 @@ pub fn kinds() -> Vec<(&'static str, FaultKind)> {
         ("disk-full", FaultKind::DiskFull { node }),
         ("small-disk", FaultKind::SmallDisk { node, bytes: 0 }),
         ("bit-rot", FaultKind::BitRot { node, bits: 1 }),
+        ("segment-rot", FaultKind::SegmentRot { node, bits: 1 }),
         ("wipe", FaultKind::Wipe { node }),
         ("restore-copy", FaultKind::RestoreCopy { node }),
         ("memory-pressure", FaultKind::MemoryPressure { node, exhausted: false }),
@@ -93,6 +94,7 @@ pub fn kinds() -> Vec<(&'static str, FaultKind)> {
         ("change-settings", FaultKind::ChangeSettings { node, count: 1, bytes: 100 }),
         ("bridged-sites", FaultKind::BridgedSites { remote_nodes: 1, client, both_dial: false }),
         ("buggify", FaultKind::Buggify { point: BuggifyPoint::EarlySnapshot, node: None, one_in: 1 }),
+        ("low-threshold", FaultKind::LowThreshold { threshold: Threshold::ExpiryGap, value: 1 }),
         ("upgrade", FaultKind::Upgrade { node, orderly: true }),
         ("upgrade-from", FaultKind::UpgradeFrom { node, orderly: true, level: FeatureLevel::FIRST }),
     ]
@@ -181,6 +183,8 @@ fn is_instantaneous(kind: &FaultKind) -> bool {
             | FaultKind::SetReplicas { .. }
             | FaultKind::PermanentFailure { .. }
             | FaultKind::Stranger { .. }
+            | FaultKind::SegmentRot { .. }
+            | FaultKind::LowThreshold { .. }
             | FaultKind::Backup { .. }
             | FaultKind::ChangeSettings { .. }
             | FaultKind::BridgedSites { .. }
@@ -259,7 +263,7 @@ pub(super) fn visit_kind(fields: &mut Fields<'_>, kind: &mut FaultKind, targets:
             fields.optional("publishes_per_second", publishes_per_s, 0, &COUNT);
             fields.optional("bytes_per_second", bytes_per_s, 0, &BYTES);
         }
-        FaultKind::BitRot { node, bits } => {
+        FaultKind::BitRot { node, bits } | FaultKind::SegmentRot { node, bits } => {
             visit_node(fields, node, nodes);
             fields.optional("bits", bits, 1, &repetitions);
         }
@@ -336,6 +340,11 @@ pub(super) fn visit_kind(fields: &mut Fields<'_>, kind: &mut FaultKind, targets:
             fields.required("point", point, &Choice(&points));
             fields.optional("node", node, None, &Optional(nodes));
             fields.optional("one_in", one_in, 1, &POSITIVE);
+        }
+        FaultKind::LowThreshold { threshold, value } => {
+            let names: Vec<_> = Threshold::ALL.iter().map(|known| (known.name(), *known)).collect();
+            fields.required("threshold", threshold, &Choice(&names));
+            fields.required("value", value, &POSITIVE.at_least(threshold.minimum().into()));
         }
         FaultKind::SetReplicas { replicas } => {
             fields.required("replicas", replicas, &POSITIVE.at_most(NODES_MAX as i128));

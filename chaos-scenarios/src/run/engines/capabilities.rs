@@ -55,6 +55,8 @@ const fn engines(kind: &FaultKind) -> &'static [Engine] {
         | FaultKind::PermanentFailure { .. }
         | FaultKind::Replace { .. } => &[Process],
         FaultKind::Buggify { .. }
+        | FaultKind::LowThreshold { .. }
+        | FaultKind::SegmentRot { .. }
         | FaultKind::ClockRate { .. }
         | FaultKind::MemoryPressure { .. }
         | FaultKind::RateLimit { .. }

@@ -108,6 +108,8 @@ impl FaultKind {
             | FaultKind::LateAck { .. }
             | FaultKind::NoAck { .. }
             | FaultKind::Buggify { .. }
+            | FaultKind::LowThreshold { .. }
+            | FaultKind::SegmentRot { .. }
             | FaultKind::MemoryPressure { .. }
             | FaultKind::RateLimit { .. }
             | FaultKind::EnhancedAuth { .. }

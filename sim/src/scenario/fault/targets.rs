@@ -37,6 +37,7 @@ impl FaultKind {
         "latency",
         "latency between nodes",
         "lost node that is replaced",
+        "low threshold",
         "memory pressure",
         "narrow road between nodes",
         "no acknowledgements",
@@ -54,6 +55,7 @@ impl FaultKind {
         "reset between nodes",
         "restored copy",
         "ring of majorities",
+        "segment rot",
         "settings change",
         "slow reader",
         "slow sync",
@@ -104,6 +106,8 @@ impl FaultKind {
             FaultKind::IsolateLeader { .. } => "isolated leader",
             FaultKind::Bridge { .. } => "bridge",
             FaultKind::Buggify { .. } => "buggify",
+            FaultKind::LowThreshold { .. } => "low threshold",
+            FaultKind::SegmentRot { .. } => "segment rot",
             FaultKind::MajoritiesRing { .. } => "ring of majorities",
             FaultKind::Flap { .. } => "flapping link between nodes",
             FaultKind::Clog { .. } => "clogged node",
@@ -149,6 +153,8 @@ impl FaultKind {
             FaultKind::DiskFull { .. } => "files cannot be created or grown",
             FaultKind::SmallDisk { .. } => "a disk has a fixed capacity until the end of the run",
             FaultKind::BitRot { .. } => "bits of synced data flip",
+            FaultKind::SegmentRot { .. } => "bits flip in the message segments of a running node",
+            FaultKind::LowThreshold { .. } => "a size or threshold of the broker is lower for the whole run",
             FaultKind::Wipe { .. } => "a node restarts with the same ID and an empty disk",
             FaultKind::Latency { .. } => "the link between a client and its node has extra latency",
             FaultKind::Reset { .. } => "a client's connection is reset",
@@ -221,6 +227,7 @@ impl FaultKind {
             | FaultKind::DiskFull { node }
             | FaultKind::SmallDisk { node, .. }
             | FaultKind::BitRot { node, .. }
+            | FaultKind::SegmentRot { node, .. }
             | FaultKind::Wipe { node }
             | FaultKind::MemoryPressure { node, .. }
             | FaultKind::RateLimit { node, .. }
@@ -258,6 +265,7 @@ impl FaultKind {
             | FaultKind::DiskFull { node }
             | FaultKind::SmallDisk { node, .. }
             | FaultKind::BitRot { node, .. }
+            | FaultKind::SegmentRot { node, .. }
             | FaultKind::Wipe { node }
             | FaultKind::MemoryPressure { node, .. }
             | FaultKind::RateLimit { node, .. }

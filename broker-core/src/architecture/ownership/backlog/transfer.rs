@@ -246,7 +246,10 @@ impl Ownership {
         let Some(round) = download.failures.checked_div(peers.len()) else { return };
         // Each round skips one more segment, so a segment without any intact copy does not block the others.
         let missing = download.wanted.iter().filter(|id| !files.has(**id) && !files.is_writing(**id));
-        let next = missing.cycle().skip(round % download.wanted.len().max(1)).take(WINDOW_FILES);
+        let next = missing
+            .cycle()
+            .skip(round % download.wanted.len().max(1))
+            .take(threshold!(FetchFiles, WINDOW_FILES));
         if download.in_flight.is_empty() {
             download.source = Some((peers[download.failures % peers.len()], now + FETCH_TIMEOUT));
         }
@@ -254,7 +257,7 @@ impl Ownership {
         let Some((to, _)) = download.source.filter(|_| !files.is_busy()) else { return };
         for &id in next {
             let bytes: u64 = download.in_flight.iter().map(|id| u64::from(id.len)).sum();
-            if download.in_flight.len() >= WINDOW_FILES || bytes >= WINDOW_BYTES {
+            if download.in_flight.len() >= threshold!(FetchFiles, WINDOW_FILES) || bytes >= WINDOW_BYTES {
                 return;
             }
             if download.in_flight.insert(id) {

@@ -42,8 +42,10 @@ impl DirectorySync {
 impl Ownership {
     /// The frame that offers this node's directory to peers that probably have `revision` of the settings.
     pub(crate) fn directory_offer(&self, revision: u64) -> Frame {
-        let small =
-            self.directory.update_since(revision).filter(|update| update.bytes() <= UNREQUESTED_BYTES_MAX);
+        let small = self
+            .directory
+            .update_since(revision)
+            .filter(|update| update.bytes() <= threshold!(UnrequestedSettingsBytes, UNREQUESTED_BYTES_MAX));
         self.directory_frame(
             small.or_else(|| self.directory.update_since(self.directory.settings().revision())),
         )

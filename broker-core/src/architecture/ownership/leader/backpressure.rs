@@ -166,6 +166,7 @@ impl ShardLeader {
             return;
         }
         for ThrottledAnswer { to, sequence, verdict } in self.throttled.remove(&hub).unwrap_or_default() {
+            marker!(ThrottledAnswerReleased);
             self.push_answer(to, sequence, verdict, cx);
         }
     }

@@ -32,7 +32,7 @@ impl PendingRequests {
     /// Whether an unapplied entry will answer the request, so that the leader need not propose it.
     pub(super) fn is_redundant(&self, gateway: GatewayId, sequence: u64) -> bool {
         self.0.get(&gateway).is_some_and(|backlog| {
-            backlog.len >= BACKLOG_MIN
+            backlog.len >= threshold!(PendingRequests, BACKLOG_MIN)
                 && backlog.last.checked_sub(sequence).is_some_and(|distance| distance < backlog.run_len)
         })
     }

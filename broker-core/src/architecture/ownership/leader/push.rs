@@ -137,7 +137,7 @@ impl Pushes {
             return;
         };
         feed.next = push_start(feed.next, hub.base());
-        let end = Position(hub.base().0 + HUB_WINDOW).min(hub.tail());
+        let end = Position(hub.base().0 + threshold!(HubQueueMessages, HUB_WINDOW)).min(hub.tail());
         let (shard, to) = (cx.state.shard(), feed.to);
         while feed.next < end {
             let unlogged_id = cx.state.unlogged_publish_id(gateway, feed.next);
@@ -225,8 +225,9 @@ impl Pushes {
             let mut feeds = self.hub_feeds.iter().filter(|(gateway, _)| !self.hubs_ready.contains(gateway));
             feeds.find_map(|(gateway, feed)| {
                 let hub = state.hub(*gateway)?;
-                (feed.next < Position(hub.base().0 + HUB_WINDOW).min(hub.tail()))
-                    .then(|| format!("item {} of the hub queue for node {}", feed.next, feed.to))
+                (feed.next
+                    < Position(hub.base().0 + threshold!(HubQueueMessages, HUB_WINDOW)).min(hub.tail()))
+                .then(|| format!("item {} of the hub queue for node {}", feed.next, feed.to))
             })
         })
     }

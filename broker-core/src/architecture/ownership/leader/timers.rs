@@ -49,7 +49,7 @@ impl ShardLeader {
         let applied = cx.state.last_sequence(Producer::Gateway(gateway));
         if applied > 0 || cx.state.level() >= FeatureLevel::LINK_LANES {
             // The gateway resends the requests after `last`.
-            let is_bulk = group.uncommitted_bytes() > CHEAP_RESEND_BYTES_MAX;
+            let is_bulk = group.uncommitted_bytes() > threshold!(CheapResendBytes, CHEAP_RESEND_BYTES_MAX);
             let last = if is_bulk { self.pending.last_accepted(gateway, applied) } else { applied };
             self.last_seen.insert(gateway, cx.clock.now);
             let frame = Frame::Renewed { shard: self.shard, gateway, at, last };

@@ -182,7 +182,8 @@ impl ShardClient {
         self.stream(shard).hub_next = Some(next);
         self.advance_hub_subscriptions(shard, gateway);
         let stream = self.stream(shard);
-        if next.0 - stream.hub_reported.0 >= HUB_PROGRESS_STEP || buggify!(EarlyHubProgress) {
+        let step = threshold!(HubQueueMessages, 4 * HUB_PROGRESS_STEP) / 4;
+        if next.0 - stream.hub_reported.0 >= step || buggify!(EarlyHubProgress) {
             stream.report_hub_progress(now);
         }
     }

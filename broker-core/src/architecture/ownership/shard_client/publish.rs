@@ -123,7 +123,7 @@ impl ShardClient {
         let skips_log = |held: &HeldPublish| {
             let message = &held.publish.message;
             let is_first = held.unlogged_id.is_none() && held.publish.inbound.is_none();
-            let is_small = message.size() <= UNLOGGED_BYTES_MAX;
+            let is_small = message.size() <= threshold!(UnloggedMessageBytes, UNLOGGED_BYTES_MAX);
             may_skip_log && is_first && is_small && message.qos > QoS::AtMostOnce && !message.retain
         };
         let is_next = |held: &mut HeldPublish| if skips_log(held) { logged == 0 } else { unlogged == 0 };

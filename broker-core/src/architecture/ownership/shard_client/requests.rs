@@ -281,7 +281,7 @@ impl ShardClient {
                 *op = Op::ProgressBatch(vec![(*session, std::mem::take(steps))]);
             }
             if let (Op::ProgressBatch(batch), OnAnswer::ProgressBatch(sessions)) = (op, ticket)
-                && batch.len() < PROGRESS_BATCH_MAX
+                && batch.len() < threshold!(ProgressBatchSessions, PROGRESS_BATCH_MAX)
             {
                 batch.push((session, steps));
                 sessions.push(session);

@@ -9,7 +9,7 @@ use crate::model::{Began, Conn, Model, RecordIndex};
 use broker_core::time::{Duration, Instant};
 use broker_core::{FeatureLevel, TopicFilter, TopicName};
 use sim::history::{Packet, Publish, Qos, Tag, What};
-use sim::scenario::Architecture;
+use sim::scenario::{Architecture, Threshold};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The time until a subscriber's acknowledgement is durable: the gateway's batching delay, a deferred fsync
@@ -260,8 +260,12 @@ impl<'s> Queue<'s> {
     fn release_expired(&mut self, model: &Model<'_>, client_id: &str, transit: Duration) {
         let (ground, level) = (&model.ground, FeatureLevel::new(4));
         let is_federated = matches!(model.scenario.architecture, Architecture::Federated(_));
+        // A search that visits fewer positions than a queue has may take longer than `EXPIRY_DELAY`.
+        let is_searched_slowly = model.scenario.threshold(Threshold::ExpiryWork).is_some();
+        let gap = model.scenario.threshold(Threshold::ExpiryGap).map_or(EXPIRY_GAP, |gap| gap as usize);
         if self.expiring.is_empty()
-            || self.copies.len() >= EXPIRY_GAP
+            || self.copies.len() >= gap
+            || is_searched_slowly
             || is_federated
             || !ground.has_exact_timing()
         {

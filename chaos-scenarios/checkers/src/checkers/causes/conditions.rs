@@ -431,6 +431,7 @@ fn disruption(model: &Model<'_>, window: &Window<'_>) -> Option<(Period, Impact)
         | FaultKind::PermanentFailure { .. }
         | FaultKind::MemoryPressure { .. }
         | FaultKind::RateLimit { .. }
+        | FaultKind::SegmentRot { .. }
         | FaultKind::WallJump { .. } => return None,
         ref kind if kind.client().is_some() => return None,
         _ => Impact::Outage,

@@ -15,6 +15,7 @@ use broker_core::ids::NodeId;
 use broker_core::internal::message::is_node;
 use broker_core::time::{Duration, Instant};
 use sim::history::{Packet, Publish, Qos, Tag, What};
+use sim::scenario::Threshold;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The first recorded drop whose cause did not hold at that time.
@@ -292,9 +293,17 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
     fn fits_queue(&self, load: Load) -> Option<String> {
         let fits = load.messages <= self.cx.limit(|limits| limits.queue_messages_max)
             && load.bytes <= self.cx.limit(|limits| limits.queue_bytes_max);
-        fits.then(|| {
+        (fits && !self.may_exceed_disk_budget()).then(|| {
             format!("the queue had room for all {} messages that can have been outstanding", load.messages)
         })
+    }
+
+    /// Whether the scenario's disks are near their margin, and all queues together may have had the size of
+    /// one queue's limit. The disk budget then stops smaller queues too.
+    fn may_exceed_disk_budget(&self) -> bool {
+        let (cx, period) = (self.cx, self.cx.with_stale_news(self.period, Duration::from_secs(1)));
+        cx.model.scenario.threshold(Threshold::BacklogMarginBytes).is_some()
+            && cx.backlogs().stored_bytes(period) >= cx.limit(|limits| limits.queue_bytes_max)
     }
 
     /// Describes why the drop reason `SlowConsumer` is false, if `load` is below a quarter of the send

@@ -7,7 +7,7 @@ use broker_core::event::Event;
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
 use sim::history::{NodeDown, What};
-use sim::scenario::{BuggifyPoint, FaultKind};
+use sim::scenario::{BuggifyPoint, FaultKind, Threshold};
 use std::collections::BTreeMap;
 
 /// The end of an interval that lasts beyond the run.
@@ -85,6 +85,8 @@ pub(super) fn read(model: &Model<'_>, budget: &Budget) -> Vec<Impairment> {
         reader.read_fault(window);
     }
     reader.read_snapshots();
+    reader.read_thresholds();
+    reader.read_repairs();
     reader.found
 }
 
@@ -222,6 +224,7 @@ impl Reader<'_, '_> {
             | FaultKind::PeerReset { .. }
             // These faults impair no node and no link.
             | FaultKind::WallJump { .. }
+            | FaultKind::SegmentRot { .. }
             | FaultKind::Join { .. }
             | FaultKind::Drain { .. }
             | FaultKind::Backup { .. } | FaultKind::BridgedSites { .. }
@@ -276,6 +279,32 @@ impl Reader<'_, '_> {
                     self.add(Target::Node(node), Effect::Slow, from, until + SPACE_CHECK);
                 }
             }
+        }
+    }
+
+    /// A window of a few messages for each round trip delays a burst without a bound.
+    fn read_thresholds(&mut self) {
+        let mut windows = Threshold::ALL.iter().filter(|threshold| threshold.limits_throughput());
+        if windows.any(|threshold| self.model.scenario.threshold(*threshold).is_some()) {
+            for node in self.nodes.clone() {
+                self.add(Target::Node(node), Effect::Slow, Instant::ZERO, NEVER);
+            }
+        }
+    }
+
+    /// A node cannot deliver from a damaged segment until a peer has supplied a copy. After the faults have
+    /// ended, that may take as long as closing a dead link and retrying one request.
+    fn read_repairs(&mut self) {
+        let (history, heal_at) = (self.model.history, self.model.scenario.phases.heal_at());
+        for (at, node, event) in history.events() {
+            let Event::SegmentDamaged { file: damaged, .. } = event else { continue };
+            let repair = history.events().find(|(later, of, event)| {
+                *later >= at
+                    && *of == node
+                    && matches!(event, Event::SegmentRepaired { file } if file == damaged)
+            });
+            let limit = at.max(heal_at) + LINK_TIMEOUT + SNAPSHOT_TRANSFER;
+            self.add(Target::Node(node), Effect::Slow, at, repair.map_or(limit, |(at, ..)| at.min(limit)));
         }
     }
 

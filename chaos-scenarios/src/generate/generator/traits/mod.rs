@@ -13,6 +13,7 @@ mod handovers;
 mod lifetimes;
 mod link_outages;
 mod settings;
+mod sizes;
 mod subscribers;
 mod traffic;
 
@@ -51,6 +52,7 @@ const TRAITS: &[Trait] = &[
     ("many retained messages", 14, traffic::many_retained_messages),
     ("pipelining devices", 8, traffic::pipelining_devices),
     ("unlogged traffic", 5, traffic::unlogged_traffic),
+    ("backlog on disk", 2, sizes::backlog_on_disk),
     ("small files", 6, settings::small_files),
     ("unequal disks", 7, settings::unequal_disks),
     ("clock skew", 8, settings::clock_skew),
@@ -71,6 +73,9 @@ const TRAITS: &[Trait] = &[
     ("restored copy", 20, faults::restored_copy),
     ("low replication limits", 3, settings::low_replication_limits),
     ("low quotas", 8, settings::low_quotas),
+    ("disk budget", 3, sizes::disk_budget),
+    ("damaged segments", 4, sizes::damaged_segments),
+    ("low thresholds", 2, sizes::low_thresholds),
     ("will observer", 1, lifetimes::will_observer),
     ("probes", 1, subscribers::probes),
 ];

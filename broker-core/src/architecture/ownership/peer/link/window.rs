@@ -64,7 +64,7 @@ impl SendWindow {
 
     /// The size of the largest frame that is sent in one piece.
     pub(super) fn chunk_bytes(&self) -> usize {
-        (self.size / 4) as usize
+        threshold!(LinkChunkBytes, (self.size / 4) as usize)
     }
 
     pub(super) fn sent(&self) -> u64 {

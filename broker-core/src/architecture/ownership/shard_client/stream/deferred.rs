@@ -50,7 +50,7 @@ impl DeferredSubscriptions {
         if self.in_flight.is_some() || next < self.resume_at {
             return batch;
         }
-        while retained < RETAINED_WINDOW
+        while retained < threshold!(HubRetainedMessages, RETAINED_WINDOW)
             && let Some((_, subscription)) = self.waiting.pop_first()
         {
             retained = retained.saturating_add(subscription.retained);

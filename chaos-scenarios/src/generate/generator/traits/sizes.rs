@@ -1,0 +1,211 @@
+//! Traits that lower the broker's sizes and thresholds, so that small workloads reach them.
+
+use super::builder::Builder;
+use sim::history::{ClientNo, Qos, Subscription, Version};
+use sim::scenario::{Action, FaultKind, PublishSpec, Span, Threshold, Weights};
+
+/// The topic of few messages. They stay queued after the others have been delivered, in sparse segments.
+const RARE_TOPIC: &str = "queued/x/rare";
+
+/// With more operations than this, tiny segments would make a run expensive.
+const OPERATIONS_MAX: u64 = 1_200;
+
+/// Lowers each threshold of the core with a probability of a half. Those that limit throughput suspend the
+/// deadlines, so they share a quarter of these runs.
+pub(super) fn low_thresholds(builder: &mut Builder<'_>) {
+    let is_heavy = is_heavy(builder);
+    let may_throttle = builder.rng.chance(1, 4) && !is_heavy;
+    for &threshold in Threshold::ALL {
+        let mut rng = builder.rng.fork(threshold.name());
+        let Some((min, max)) = range(threshold) else { continue };
+        let is_expensive = is_heavy && threshold.name().ends_with("-bytes");
+        let is_drawn =
+            if threshold.limits_throughput() { may_throttle && rng.chance(3, 4) } else { rng.chance(1, 2) };
+        if is_drawn && !is_expensive {
+            // Low values are the most likely.
+            let limit = rng.between(min, max);
+            lower(builder, threshold, rng.between(min, limit));
+        }
+    }
+    if may_throttle {
+        fill_hub_queue(builder);
+    }
+}
+
+/// Sends a burst to a clean session, and then asks for one retained message several times at once.
+fn fill_hub_queue(builder: &mut Builder<'_>) {
+    let (client, at_ms) = (builder.add_client("burst", false), builder.base.max - 300);
+    builder.subscribe(builder.base.min, client, "hub/x/#", Qos::AtLeastOnce);
+    for _ in 0..16 {
+        builder.publish(at_ms - 500, client, PublishSpec::new("hub/x/t", Qos::AtLeastOnce).retained());
+    }
+    let filters = ["hub/x/t", "hub/x/+", "hub/+/t", "hub/+/+", "hub/#"];
+    let filters = filters.map(|filter| Subscription::plain(filter, Qos::AtLeastOnce)).to_vec();
+    builder.at(at_ms, client, Action::Subscribe { filters, subscription_id: None });
+}
+
+/// The values that a few hundred small messages reach. `None` if another trait sets the value.
+fn range(threshold: Threshold) -> Option<(u64, u64)> {
+    use Threshold as T;
+    Some(match threshold {
+        T::MessageSegmentBytes | T::BacklogMarginBytes => return None,
+        T::SealsPerEntry | T::SegmentWrites | T::SnapshotWindow | T::ProgressBatchSessions => (1, 2),
+        T::SegmentPages | T::SegmentReads | T::VerifyFiles | T::FetchFiles | T::SharedSkips => (1, 4),
+        T::AppendsInFlight | T::PendingRequests | T::HubRetainedMessages | T::HeldPackets => (1, 4),
+        T::SparseFactor => (2, 2),
+        T::ReadAheadMessages | T::QueueHeadSlots | T::SnapshotItemSlots | T::UncommittedPackets => (1, 12),
+        T::ExpiryGap | T::QueueBlockSlots | T::UnsyncedReadies | T::CaughtUpEntries => (2, 16),
+        T::HubQueueMessages => (4, 12),
+        T::SweepFiles | T::ExpiryWork => (4, 64),
+        T::EarlyBytes | T::SharedPayloadBytes => (1, 64),
+        T::UnloggedMessageBytes => (16, 128),
+        T::CheapResendBytes | T::UnrequestedSettingsBytes | T::SettingsJournalBytes => (1, 512),
+        T::CompactionDelayMs | T::ScrubIntervalMs => (200, 1_000),
+        T::LinkChunkBytes => (64, 1_024),
+        T::PageCacheBytes | T::SnapshotChunkBytes => (64, 4_096),
+        T::SnapshotStepBytes => (512, 8_192),
+    })
+}
+
+/// Makes a few messages fill a segment, and queues messages for subscribers that are absent or slow. All of
+/// them drain their queues, at the latest when the faults end.
+pub(super) fn backlog_on_disk(builder: &mut Builder<'_>) {
+    if builder.is_clean_only || builder.has_small_disks() || is_heavy(builder) {
+        return;
+    }
+    let segment_bytes = builder.pick(&[100, 400, 400, 400]);
+    lower(builder, Threshold::MessageSegmentBytes, segment_bytes);
+    if builder.rng.chance(2, 3) {
+        // Such a segment has four or five messages, so few would shrink to a quarter.
+        lower(builder, Threshold::SparseFactor, 2);
+    }
+    let from_ms = builder.base.min + 700;
+    let period = Span { min: from_ms, max: from_ms + (builder.base.max - from_ms) / 2 };
+    add_producer(builder, period);
+
+    let filter = builder.pick(&["queued/#", "queued/#", "#"]);
+    let absent = add_absent_subscriber(builder, filter);
+    if builder.rng.chance(3, 4) {
+        let at_ms = builder.rng.between(period.max - 1_000, period.max + 1_000);
+        builder.connect(at_ms, absent);
+        builder.spec(absent).conduct.ack_ms = Span { min: 0, max: 30 };
+        add_absent_subscriber(builder, RARE_TOPIC);
+    }
+    if builder.rng.chance(2, 3) {
+        for _ in 0..2 {
+            let member = add_absent_subscriber(builder, "$share/queued/queued/#");
+            if builder.rng.chance(1, 2) {
+                let at_ms = builder.rng.between(period.max - 1_000, builder.base.max);
+                builder.connect(at_ms, member);
+            }
+        }
+    }
+    if builder.is_cluster() && builder.rng.chance(2, 3) {
+        // A member misses so many entries that it needs a snapshot and its segments.
+        builder.scenario.topology.nodes.iter_mut().for_each(|node| node.groups.kept_entries_max = 5);
+        let (node, at_ms) = (builder.any_node(), builder.rng.between(period.max - 2_000, period.max - 1_000));
+        let crash = builder.crash_of(node);
+        builder.fault(at_ms, 1_500, crash);
+    }
+}
+
+/// Flips bits in the message segments of one member. The other replicas must supply intact copies.
+pub(super) fn damaged_segments(builder: &mut Builder<'_>) {
+    let may_lose_copies = builder.has_fault(|kind| {
+        matches!(
+            kind,
+            FaultKind::Wipe { .. }
+                | FaultKind::Leave { .. }
+                | FaultKind::Drain { .. }
+                | FaultKind::BitRot { .. }
+                | FaultKind::PermanentFailure { .. }
+                | FaultKind::RestoreCopy { .. }
+                | FaultKind::Replace { lost: true, .. }
+                | FaultKind::SetReplicas { replicas: ..3 }
+        )
+    });
+    if !builder.is_cluster() || may_lose_copies {
+        return;
+    }
+    let node = builder.any_node();
+    for _ in 0..2 {
+        let (at_ms, bits) =
+            (builder.rng.between(builder.base.min + 2_000, builder.base.max), builder.pick(&[2, 10]));
+        builder.fault(at_ms, 0, FaultKind::SegmentRot { node, bits });
+    }
+}
+
+/// Gives all nodes disks whose free space is near the margin, and a low queue limit that applies below it.
+pub(super) fn disk_budget(builder: &mut Builder<'_>) {
+    if builder.scenario.threshold(Threshold::MessageSegmentBytes).is_none() {
+        return;
+    }
+    // About 3.5 MiB of these disks is free for new messages.
+    let (margin_bytes, queue_bytes_max) =
+        (builder.pick(&[4 << 20, 6 << 20]), builder.pick(&[1 << 10, 2 << 10]));
+    lower(builder, Threshold::BacklogMarginBytes, margin_bytes);
+    builder.scenario.topology.nodes.iter_mut().for_each(|node| node.limits.queue_bytes_max = queue_bytes_max);
+    for node in builder.nodes.clone() {
+        builder.fault(0, 10, FaultKind::SmallDisk { node, bytes: 8 << 20 });
+    }
+}
+
+fn add_producer(builder: &mut Builder<'_>, period: Span) {
+    let (producer, expiry_percent) = (builder.add_any_client("producer"), builder.pick(&[0, 30, 30, 80]));
+    builder.spec(producer).version = Version::V5;
+    // Each shard seals its own messages, so they share few topics.
+    let mut topics = vec!["queued/x/a".to_owned(); 4];
+    topics.extend(["queued/x/b", RARE_TOPIC].map(str::to_owned));
+    let pause_ms = (period.max - period.min) / 50;
+    let weights = Weights { publish_qos1: 3, publish_qos2: 1, ..Weights::default() };
+    let workload = builder.work(producer, period, Span { min: 0, max: 2 * pause_ms }, weights);
+    (workload.topics, workload.expiry_percent) = (topics, expiry_percent);
+    workload.expiry_s = Span { min: 1, max: 3 };
+}
+
+fn add_absent_subscriber(builder: &mut Builder<'_>, filter: &str) -> ClientNo {
+    let (client, qos) = (builder.add_client("absent", true), builder.reliable_qos());
+    builder.subscribe(builder.base.min, client, filter, qos);
+    builder.leave(builder.base.min + 700, client);
+    client
+}
+
+fn is_heavy(builder: &Builder<'_>) -> bool {
+    let steps = builder.scenario.steps.len() as u64;
+    builder.base_operations() + steps > OPERATIONS_MAX || builder.has_large_payloads()
+}
+
+fn lower(builder: &mut Builder<'_>, threshold: Threshold, value: u64) {
+    let value = u32::try_from(value).expect("lowered thresholds are small");
+    builder.fault(0, 0, FaultKind::LowThreshold { threshold, value });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Threshold, range};
+    use crate::generate::generator::{cluster_scenario, scenario};
+
+    #[test]
+    fn each_threshold_is_lowered_to_valid_values() {
+        let scenarios: Vec<_> = (0..200).map(cluster_scenario).collect();
+        for &threshold in Threshold::ALL {
+            assert!(
+                range(threshold).is_none_or(|(min, _)| min >= threshold.minimum().into()),
+                "{threshold:?}"
+            );
+            assert!(
+                scenarios.iter().any(|scenario| scenario.threshold(threshold).is_some()),
+                "{threshold:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_sixth_of_the_seeds_has_tiny_segments() {
+        for generate in [scenario, cluster_scenario] {
+            let count =
+                (0..200).filter_map(|seed| generate(seed).threshold(Threshold::MessageSegmentBytes)).count();
+            assert!(count >= 33, "only {count} of 200 seeds");
+        }
+    }
+}
