@@ -447,6 +447,10 @@ impl<'a> BrokerSystem<'a> {
             }
             FaultKind::ChangeSettings { .. } if has_started => self.change_settings(world, kind),
             FaultKind::AdministerBridges { command } => self.administer_bridges(world, id, command, phase),
+            FaultKind::SegmentRot { node, bits } if has_started => {
+                let (host, _) = world.host_mut(engine_node(self.scenario, node));
+                (0..bits).for_each(|_| drop(host.disk.rot_random("messages-", host.rng.stream())));
+            }
             FaultKind::RestoreCopy { node } if has_started => {
                 let (host, _) = world.host_mut(engine_node(self.scenario, node));
                 self.copies.insert(id, DirectoryCopy::take(&host.disk));

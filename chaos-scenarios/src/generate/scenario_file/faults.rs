@@ -8,7 +8,7 @@ use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::Instant;
 use broker_core::{FeatureLevel, SHARDS_MAX};
 use sim::history::{ClientNo, FaultId, Qos};
-use sim::scenario::{BridgeCommand, BuggifyPoint, Direction, Fault, FaultKind, Scenario, Span};
+use sim::scenario::{BridgeCommand, BuggifyPoint, Direction, Fault, FaultKind, Scenario, Span, Threshold};
 use std::collections::BTreeSet;
 
 /// The default length of a fault that is not instantaneous (the key `for`).
@@ -63,6 +63,7 @@ pub fn kinds() -> Vec<(&'static str, FaultKind)> {
         ("disk-full", FaultKind::DiskFull { node }),
         ("small-disk", FaultKind::SmallDisk { node, bytes: 0 }),
         ("bit-rot", FaultKind::BitRot { node, bits: 1 }),
+        ("segment-rot", FaultKind::SegmentRot { node, bits: 1 }),
         ("wipe", FaultKind::Wipe { node }),
         ("restore-copy", FaultKind::RestoreCopy { node }),
         ("memory-pressure", FaultKind::MemoryPressure { node, exhausted: false }),
@@ -115,6 +116,7 @@ pub fn kinds() -> Vec<(&'static str, FaultKind)> {
         ("bridge-rules", FaultKind::BridgeRules { outgoing, incoming, remote_prefix, qos }),
         ("bridge-command", FaultKind::AdministerBridges { command: BridgeCommand::Remove }),
         ("buggify", FaultKind::Buggify { point: BuggifyPoint::EarlySnapshot, node: None, one_in: 1 }),
+        ("low-threshold", FaultKind::LowThreshold { threshold: Threshold::ExpiryGap, value: 1 }),
         ("upgrade", FaultKind::Upgrade { node, orderly: true }),
         ("upgrade-from", FaultKind::UpgradeFrom { node, orderly: true, level: FeatureLevel::FIRST }),
     ]
@@ -203,6 +205,8 @@ fn is_instantaneous(kind: &FaultKind) -> bool {
             | FaultKind::SetReplicas { .. }
             | FaultKind::PermanentFailure { .. }
             | FaultKind::Stranger { .. }
+            | FaultKind::SegmentRot { .. }
+            | FaultKind::LowThreshold { .. }
             | FaultKind::Backup { .. }
             | FaultKind::Salvage { .. }
             | FaultKind::ChangeSettings { .. }
@@ -283,7 +287,7 @@ pub(super) fn visit_kind(fields: &mut Fields<'_>, kind: &mut FaultKind, targets:
             fields.optional("publishes_per_second", publishes_per_s, 0, &COUNT);
             fields.optional("bytes_per_second", bytes_per_s, 0, &BYTES);
         }
-        FaultKind::BitRot { node, bits } => {
+        FaultKind::BitRot { node, bits } | FaultKind::SegmentRot { node, bits } => {
             visit_node(fields, node, nodes);
             fields.optional("bits", bits, 1, &repetitions);
         }
@@ -360,6 +364,11 @@ pub(super) fn visit_kind(fields: &mut Fields<'_>, kind: &mut FaultKind, targets:
             fields.required("point", point, &Choice(&points));
             fields.optional("node", node, None, &Optional(nodes));
             fields.optional("one_in", one_in, 1, &POSITIVE);
+        }
+        FaultKind::LowThreshold { threshold, value } => {
+            let names: Vec<_> = Threshold::ALL.iter().map(|known| (known.name(), *known)).collect();
+            fields.required("threshold", threshold, &Choice(&names));
+            fields.required("value", value, &POSITIVE.at_least(threshold.minimum().into()));
         }
         FaultKind::SetReplicas { replicas } => {
             fields.required("replicas", replicas, &POSITIVE.at_most(NODES_MAX as i128));

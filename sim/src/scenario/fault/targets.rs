@@ -39,6 +39,7 @@ impl FaultKind {
         "latency",
         "latency between nodes",
         "lost node that is replaced",
+        "low threshold",
         "memory pressure",
         "narrow road between nodes",
         "no acknowledgements",
@@ -57,6 +58,7 @@ impl FaultKind {
         "restored copy",
         "ring of majorities",
         "salvage",
+        "segment rot",
         "settings change",
         "slow reader",
         "slow sync",
@@ -107,6 +109,8 @@ impl FaultKind {
             FaultKind::IsolateLeader { .. } => "isolated leader",
             FaultKind::Bridge { .. } => "bridge",
             FaultKind::Buggify { .. } => "buggify",
+            FaultKind::LowThreshold { .. } => "low threshold",
+            FaultKind::SegmentRot { .. } => "segment rot",
             FaultKind::MajoritiesRing { .. } => "ring of majorities",
             FaultKind::Flap { .. } => "flapping link between nodes",
             FaultKind::Clog { .. } => "clogged node",
@@ -155,6 +159,8 @@ impl FaultKind {
             FaultKind::DiskFull { .. } => "files cannot be created or grown",
             FaultKind::SmallDisk { .. } => "a disk has a fixed capacity until the end of the run",
             FaultKind::BitRot { .. } => "bits of synced data flip",
+            FaultKind::SegmentRot { .. } => "bits flip in the message segments of a running node",
+            FaultKind::LowThreshold { .. } => "a size or threshold of the broker is lower for the whole run",
             FaultKind::Wipe { .. } => "a node restarts with the same ID and an empty disk",
             FaultKind::Latency { .. } => "the link between a client and its node has extra latency",
             FaultKind::Reset { .. } => "a client's connection is reset",
@@ -232,6 +238,7 @@ impl FaultKind {
             | FaultKind::DiskFull { node }
             | FaultKind::SmallDisk { node, .. }
             | FaultKind::BitRot { node, .. }
+            | FaultKind::SegmentRot { node, .. }
             | FaultKind::Wipe { node }
             | FaultKind::MemoryPressure { node, .. }
             | FaultKind::RateLimit { node, .. }
@@ -269,6 +276,7 @@ impl FaultKind {
             | FaultKind::DiskFull { node }
             | FaultKind::SmallDisk { node, .. }
             | FaultKind::BitRot { node, .. }
+            | FaultKind::SegmentRot { node, .. }
             | FaultKind::Wipe { node }
             | FaultKind::MemoryPressure { node, .. }
             | FaultKind::RateLimit { node, .. }

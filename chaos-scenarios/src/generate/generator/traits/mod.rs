@@ -15,6 +15,7 @@ mod lifetimes;
 mod link_outages;
 mod settings;
 pub(super) mod sites;
+mod sizes;
 mod subscribers;
 mod traffic;
 
@@ -54,6 +55,7 @@ const TRAITS: &[Trait] = &[
     ("pipelining devices", 8, traffic::pipelining_devices),
     ("message properties", 8, traffic::message_properties),
     ("unlogged traffic", 5, traffic::unlogged_traffic),
+    ("backlog on disk", 2, sizes::backlog_on_disk),
     ("small files", 6, settings::small_files),
     ("unequal disks", 7, settings::unequal_disks),
     ("clock skew", 8, settings::clock_skew),
@@ -75,6 +77,9 @@ const TRAITS: &[Trait] = &[
     ("restored copy", 20, faults::restored_copy),
     ("low replication limits", 3, settings::low_replication_limits),
     ("low quotas", 8, settings::low_quotas),
+    ("disk budget", 3, sizes::disk_budget),
+    ("damaged segments", 4, sizes::damaged_segments),
+    ("low thresholds", 2, sizes::low_thresholds),
     ("will observer", 1, lifetimes::will_observer),
     ("probes", 1, subscribers::probes),
 ];
