@@ -56,6 +56,7 @@ pub mod inspect {
 #[cfg(feature = "simulation")]
 pub mod markers {
     pub use crate::markers::{BuggifyPoint, Hooks, Installed, Marker, install};
+    pub use crate::variants::Variant;
 }
 
 pub mod probe {

@@ -113,6 +113,8 @@ mod backup;
 mod bridge;
 mod gateway;
 mod raft;
+#[cfg(feature = "simulation")]
+mod variants;
 
 #[doc(hidden)]
 mod compat;

@@ -7,7 +7,7 @@ pub use observer::Observer;
 
 use crate::scenario::FaultKind;
 use broker_core::ids::NodeId;
-use broker_core::internal::markers::{BuggifyPoint, Hooks, Marker};
+use broker_core::internal::markers::{BuggifyPoint, Hooks, Marker, Variant};
 use broker_core::internal::probe::Probe;
 use broker_core::time::Instant;
 use sans_io_sim::Rng;
@@ -18,11 +18,12 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-/// How often a run reached each coverage marker, and took the rare path at each buggify point.
+/// How often a run reached each coverage marker and variant, and took the rare path at each buggify point.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reach {
     markers: Vec<u32>,
     buggified: Vec<u32>,
+    variants: Vec<u32>,
 }
 
 impl Reach {
@@ -35,11 +36,20 @@ impl Reach {
     pub fn of_buggify_point(&self, point: BuggifyPoint) -> u32 {
         self.buggified[point as usize]
     }
+
+    /// How often the run reached the variant with this index in [`Variant::ALL`].
+    pub fn of_variant(&self, index: usize) -> u32 {
+        self.variants[index]
+    }
 }
 
 impl Default for Reach {
     fn default() -> Self {
-        Reach { markers: vec![0; Marker::ALL.len()], buggified: vec![0; BuggifyPoint::ALL.len()] }
+        Reach {
+            markers: vec![0; Marker::ALL.len()],
+            buggified: vec![0; BuggifyPoint::ALL.len()],
+            variants: vec![0; Variant::ALL.len()],
+        }
     }
 }
 
@@ -101,6 +111,12 @@ impl CoreHooks {
         self.reach.take()
     }
 
+    /// Adds the variants that a second run, such as the restore of a backup, has reached.
+    pub(crate) fn add_variants(&self, other: &Reach) {
+        let mut reach = self.reach.borrow_mut();
+        reach.variants.iter_mut().zip(&other.variants).for_each(|(count, more)| *count += more);
+    }
+
     /// Enables a buggify point when its fault starts, and disables it when the fault ends. Ignores other
     /// faults.
     pub(crate) fn on_fault(&self, id: FaultId, kind: &FaultKind, phase: FaultPhase, seed: u64, now: Instant) {
@@ -128,6 +144,10 @@ impl Hooks for CoreHooks {
         if !latest.contains(&marker) {
             latest.push(marker);
         }
+    }
+
+    fn reach_variant(&self, index: usize) {
+        self.reach.borrow_mut().variants[index] += 1;
     }
 
     fn buggify(&self, point: BuggifyPoint) -> bool {

@@ -271,8 +271,9 @@ fn restore(
     let stores = system.backup.stores.take();
     let clients_keep_state = stores.is_some();
     let extras = Extras { backup: Some(file), stores: stores.unwrap_or_default(), ..Extras::default() };
-    let (Outcome { history, trace, crash, .. }, ..) =
+    let (Outcome { history, trace, crash, .. }, reach, _) =
         simulate(&scenario, opener, RunOptions::default(), extras);
+    system.hooks.add_variants(&reach);
     context.trace("restored", &[trace.0], b"");
     let run = RestoreRun { scenario, history, clients_keep_state };
     context.record(What::Backup(BackupEvent::Restored(Box::new(run))));

@@ -56,6 +56,7 @@ impl Admin for Node {
 
     fn submit(&mut self, now: Instant, command: Command) -> RequestId {
         self.advance_to(now);
+        count_variant!(&command);
         self.commands.last += 1;
         let number = self.commands.last;
         match self.start(number, command) {

@@ -10,6 +10,11 @@ pub trait Hooks {
     /// The core has reached `marker`.
     fn reach(&self, marker: Marker);
 
+    /// The core handles a value of the variant with this index in `Variant::ALL`.
+    fn reach_variant(&self, index: usize) {
+        let _ = index;
+    }
+
     /// Whether the core takes the rare path at `point` this time.
     fn buggify(&self, point: BuggifyPoint) -> bool;
 
@@ -57,6 +62,16 @@ impl Drop for Installed {
 
 pub(crate) fn reach(marker: Marker) {
     HOOKS.with_borrow(|hooks| hooks.iter().for_each(|hooks| hooks.reach(marker)));
+}
+
+/// An enum whose variants the campaigns must reach. The module `variants` has all implementations.
+pub(crate) trait Counted {
+    /// Reports the variant of `self` to the hooks.
+    fn count(&self);
+}
+
+pub(crate) fn reach_variant(index: usize) {
+    HOOKS.with_borrow(|hooks| hooks.iter().for_each(|hooks| hooks.reach_variant(index)));
 }
 
 pub(crate) fn is_buggified(point: BuggifyPoint) -> bool {

@@ -5,6 +5,7 @@
 //!   `marker!(Name, if condition)` does so only if the condition holds. A marker changes nothing.
 //! - `buggify!(Name)` is true if the simulator wants the core to take a path that is legal but rare.
 //!   The broker must be correct for every sequence of results.
+//! - `count_variant!(value)` reports the variant of a log operation, WAL record, peer frame or command.
 //! - `audit!(check)` evaluates a `Result<(), String>` that checks volatile state, and reports an error to
 //!   the simulator. The check must change nothing.
 //!
@@ -30,6 +31,20 @@ macro_rules! marker {
     ($name:ident, if $condition:expr) => {
         // The closure is never called. It keeps the condition's variables in use.
         let _ = || $condition;
+    };
+}
+
+#[cfg(feature = "simulation")]
+macro_rules! count_variant {
+    ($value:expr) => {
+        $crate::markers::Counted::count($value)
+    };
+}
+
+#[cfg(not(feature = "simulation"))]
+macro_rules! count_variant {
+    ($value:expr) => {
+        let _ = $value;
     };
 }
 
@@ -69,8 +84,8 @@ mod hooks;
 mod names;
 
 #[cfg(feature = "simulation")]
-pub use hooks::{Hooks, Installed, install};
+pub(crate) use hooks::{Counted, audit, is_buggified, probe, probe_state, reach, reach_variant};
 #[cfg(feature = "simulation")]
-pub(crate) use hooks::{audit, is_buggified, probe, probe_state, reach};
+pub use hooks::{Hooks, Installed, install};
 #[cfg(feature = "simulation")]
 pub use names::{BuggifyPoint, Marker};

@@ -277,6 +277,7 @@ impl Centralized {
             let verdict = commit.entry.map(|entry| {
                 probe!(state: &self.state);
                 let verdict = self.state.apply(&entry, &mut effects);
+                count_variant!(&entry.op);
                 probe!(Probe::applied(None, &entry, &verdict));
                 probe!(state: &self.state);
                 if let Some(changes) = &mut self.member_changes {

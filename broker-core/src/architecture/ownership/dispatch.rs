@@ -24,8 +24,9 @@ impl Ownership {
     pub fn on_peer_frame(&mut self, peer: NodeId, bytes: &Bytes, gateway: &mut Gateway) {
         self.peers.on_received(peer, gateway.now());
         match Frame::decode(self.max_level, bytes) {
-            Ok(Frame::Batch(frames)) => {
-                for bytes in &frames {
+            Ok(ref batch @ Frame::Batch(ref frames)) => {
+                count_variant!(batch);
+                for bytes in frames {
                     self.on_decoded(peer, Frame::decode(self.max_level, bytes), bytes, gateway);
                     // Finish the work caused by each frame of the batch before handling the next frame.
                     crate::architecture::settle(self, gateway);
@@ -50,6 +51,9 @@ impl Ownership {
         bytes: &Bytes,
         gateway: &mut Gateway,
     ) {
+        if let Ok(frame) = &frame {
+            count_variant!(frame);
+        }
         match frame {
             Ok(Frame::Introduction(introduction, levels)) => {
                 self.on_introduction(peer, introduction, levels, gateway.turn());

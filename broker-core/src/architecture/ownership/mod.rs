@@ -26,7 +26,7 @@ mod leader_table;
 mod leadership_transfer;
 mod local_replicas;
 mod open;
-mod peer;
+pub(crate) mod peer;
 mod replica;
 mod shard_client;
 mod snapshot_decoding;

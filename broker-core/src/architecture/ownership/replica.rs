@@ -337,6 +337,7 @@ impl ShardReplica {
         let mut effects = std::mem::take(&mut self.effects);
         probe!(state: &self.state);
         let verdict = self.state.apply(&entry, &mut effects);
+        count_variant!(&entry.op);
         probe!(Probe::applied(Some(index), &entry, &verdict));
         probe!(state: &self.state);
         // Every replica logs why a message was dropped, so that the event survives the loss of any

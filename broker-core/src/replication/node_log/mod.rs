@@ -5,7 +5,7 @@
 //! on the records of other groups. The format is specified in `docs/reference/wal-format.md`.
 
 pub(crate) mod inspect;
-mod record;
+pub(crate) mod record;
 mod recovery;
 mod snapshot;
 #[cfg(test)]
@@ -341,6 +341,7 @@ impl NodeLog {
 
     fn push(&mut self, body: &Body) -> Lsn {
         self.last = self.last.next();
+        count_variant!(body);
         let body = body.encode();
         self.log_bytes += body.len() as u64;
         self.unwritten_bytes += body.len() as u64;

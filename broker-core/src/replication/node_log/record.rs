@@ -23,7 +23,7 @@ pub(super) const VERSIONS: Versions =
 /// The content of a WAL record. The variant order is part of the format: add new variants at the
 /// end, and assign them a feature level.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Body {
+pub(crate) enum Body {
     /// The node started with this boot epoch.
     BootEpoch(u64),
     /// An update of one group's hard state and log.

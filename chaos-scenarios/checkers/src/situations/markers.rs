@@ -1,8 +1,9 @@
-//! Makes a coverage point of each marker (a named code location) and each buggify point in the broker core.
-//! The core lists them, so campaigns must reach a new marker without any change here.
+//! Makes a coverage point of each marker (a named code location) and each buggify point in the broker core,
+//! and of each variant of its log operations, WAL records, peer frames and commands.
+//! The core lists them, so campaigns must reach a new one without any change here.
 
 use broker_core::RoutingPolicy;
-use broker_core::internal::markers::{BuggifyPoint, Marker};
+use broker_core::internal::markers::{BuggifyPoint, Marker, Variant};
 use sim::ObservedRun;
 use sim::scenario::Architecture;
 use std::sync::LazyLock;
@@ -36,6 +37,8 @@ impl Scope {
 enum Source {
     Marker(Marker),
     Buggify(BuggifyPoint),
+    /// An index into [`Variant::ALL`].
+    Variant(usize),
 }
 
 impl Source {
@@ -52,6 +55,8 @@ impl Source {
             )
             | Source::Buggify(BuggifyPoint::DeclineDelegation | BuggifyPoint::ReconfigureBridge) => 2,
             Source::Marker(_) | Source::Buggify(_) => 10,
+            // One run of the campaign suffices.
+            Source::Variant(_) => 0,
         }
     }
 
@@ -87,22 +92,25 @@ impl Source {
             Source::Marker(Marker::LazyCommit) => Scope::Standalone,
             Source::Marker(marker) if marker.name().starts_with("migration-") => Scope::Routes,
             Source::Buggify(BuggifyPoint::SmallMigrationChunks) => Scope::Routes,
-            Source::Marker(_) | Source::Buggify(_) => Scope::Ownership,
+            Source::Marker(_) | Source::Buggify(_) | Source::Variant(_) => Scope::Ownership,
         }
     }
 }
 
-/// All coverage markers and buggify points of the broker core, each with its name in coverage reports.
+/// All coverage markers, buggify points and variants of the broker core, with their names in reports.
 static ALL: LazyLock<Vec<(String, Source)>> = LazyLock::new(|| {
     let markers =
         Marker::ALL.iter().map(|marker| (format!("marker: {}", marker.name()), Source::Marker(*marker)));
     let points =
         BuggifyPoint::ALL.iter().map(|point| (format!("buggify: {}", point.name()), Source::Buggify(*point)));
-    markers.chain(points).collect()
+    let variants = Variant::ALL.iter().enumerate().filter(|(_, variant)| variant.not_in_cluster.is_none());
+    let variants =
+        variants.map(|(index, variant)| (format!("variant: {}", variant.name), Source::Variant(index)));
+    markers.chain(points).chain(variants).collect()
 });
 
 /// How many of 1,000 runs must reach the coverage point `name`. `None` unless `name` belongs to a coverage
-/// marker or a buggify point of the broker core.
+/// marker, a buggify point or a variant of the broker core.
 pub fn minimum_per_mille(name: &str) -> Option<u64> {
     ALL.iter().find(|(known, _)| known == name).map(|(_, source)| source.minimum_per_mille())
 }
@@ -117,6 +125,7 @@ pub fn reached(run: &ObservedRun) -> impl Iterator<Item = (&'static str, u32)> {
     let counts = ALL.iter().map(|(name, source)| match *source {
         Source::Marker(marker) => (name.as_str(), run.reach.of_marker(marker)),
         Source::Buggify(point) => (name.as_str(), run.reach.of_buggify_point(point)),
+        Source::Variant(index) => (name.as_str(), run.reach.of_variant(index)),
     });
     counts.filter(|(_, count)| *count > 0)
 }

@@ -237,6 +237,7 @@ impl MetaReplica {
     fn apply(&mut self, term: Term, data: &[u8], cx: &mut NodeContext<'_>) {
         let MetaEntry { op, asked } = MetaEntry::decode(FeatureLevel::NEWEST, data)
             .expect("the entry was validated before it was stored");
+        count_variant!(&op);
         if let (MetaOp::Settings { id, change }, Some(leader)) = (&op, &mut self.leader) {
             leader.pending_changes.retain(|pending| pending != id);
             let frame =

@@ -1,13 +1,13 @@
 //! The protocol between cluster members: frames, the handshake, links and heartbeats.
 
-pub(super) mod admin_frame;
+pub(crate) mod admin_frame;
 pub(super) mod contacts;
-pub(super) mod frame;
+pub(crate) mod frame;
 pub(super) mod frame_view;
 mod handshake;
 pub(super) mod heartbeats;
 pub(super) mod link;
-mod link_frame;
+pub(crate) mod link_frame;
 mod pacing;
 mod piggyback;
 mod validate_frame;

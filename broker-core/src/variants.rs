@@ -1,0 +1,116 @@
+//! Lists the variants of log operations, WAL records, peer frames and commands, for the simulator's coverage.
+//!
+//! Each list becomes a `match` without a wildcard, so a new variant does not compile until it is listed.
+//! The full cluster campaign then fails unless a run reaches that variant.
+
+use crate::admin::Command;
+use crate::admin::backup::BackupRequest;
+use crate::architecture::ownership::peer::admin_frame::AdminFrame;
+use crate::architecture::ownership::peer::frame::{Frame, SegmentFrame};
+use crate::architecture::ownership::peer::link_frame::LinkFrame;
+use crate::markers::{Counted, reach_variant};
+use crate::membership::Change;
+use crate::membership::directory::MetaOp;
+use crate::replication::node_log::record::Body;
+use crate::shard::admin::AdminOp;
+use crate::shard::admin::restore::RestoreOp;
+use crate::shard::backlog::BacklogOp;
+use crate::shard::late_wills::WillOp;
+use crate::shard::{Op, PeerOp};
+
+/// A variant of a log operation, WAL record, peer frame or command.
+#[derive(Clone, Copy, Debug)]
+pub struct Variant {
+    /// The variant's path, such as `Op::Publish`.
+    pub name: &'static str,
+    /// The reason why the variant cannot occur in a cluster, if there is one.
+    pub not_in_cluster: Option<&'static str>,
+}
+
+/// `Name(inner)` also counts the variant of the field. `Name = "reason"` cannot occur in a cluster.
+macro_rules! variants {
+    (@reason) => { None };
+    (@reason $reason:literal) => { Some($reason) };
+    ($($kind:ident { $($variant:ident $(($inner:ident))? $(= $reason:literal)?,)* })*) => {
+        impl Variant {
+            /// All variants, in the order of the indexes that the hooks receive.
+            pub const ALL: &[Variant] = &[$($(Variant {
+                name: concat!(stringify!($kind), "::", stringify!($variant)),
+                not_in_cluster: variants!(@reason $($reason)?),
+            },)*)*];
+        }
+
+        $(impl Counted for $kind {
+            fn count(&self) {
+                match self {
+                    $($kind::$variant { $(0: $inner,)? .. } => {
+                        const INDEX: usize = index(concat!(stringify!($kind), "::", stringify!($variant)));
+                        reach_variant(INDEX);
+                        $($inner.count();)?
+                    })*
+                }
+            }
+        })*
+    };
+}
+
+/// The index of the variant `name` in [`Variant::ALL`].
+const fn index(name: &str) -> usize {
+    let mut index = 0;
+    while !Variant::ALL[index].name.as_bytes().eq_ignore_ascii_case(name.as_bytes()) {
+        index += 1;
+    }
+    index
+}
+
+variants! {
+    // Counted when a replica applies the entry.
+    Op {
+        Boot = "a cluster's leader logs `Lead` instead",
+        Clock = "a member stores its clock offsets in `Body::Clocks` instead",
+        Adopt = "only federated nodes migrate sessions",
+        Tick, Attach, Detach, Publish, Release, Subscribe, Unsubscribe, Progress, Lead, GatewayLost, Touch,
+        Hear, Unhear, Heard, StreamConfirmed, Peer(op), Report, Level, AttachAs, Own, PublishAgain, AskTaken,
+        SetReadRules, Admin(op), Backlog(op), ProgressBatch, Will(op),
+    }
+    PeerOp { Bind, Unbind, Route, Unroute, Retire, Publish, ReadRules, PublishDue, }
+    AdminOp {
+        ChangeSettings = "a cluster changes its settings with `MetaOp::Settings`",
+        DeleteSession, DeleteSessionsOf, Barrier, Restore(op), ForgetExchanges, VerifyEpoch,
+    }
+    RestoreOp { Query, Begin, Abort, Load, Finish, }
+    BacklogOp { SetPolicy, Compact, SetFullSessions, ForgoGroupQueues, DropExpired, }
+    WillOp { Closed, GatewaysAlive, }
+    MetaOp { Change(change), Move, Settled, Gone, Lead, Raise, Settings, }
+    Change { Join, Drain, Serve, Leave, Replace, Replicas, Address, }
+
+    // Counted when a member appends the record to its WAL.
+    Body {
+        BootEpoch, GroupUpdate, SnapshotPiece, Base, ReplicaRemoved, Directory, DataDirId, PeerIntroduced,
+        Cluster, Clocks, DirectoryUpdate,
+    }
+
+    // Counted when a member decodes the frame of another member.
+    Frame {
+        Raft, LeaderAnnouncement, Request, Answer, Feed, FeedStart, Push, HubFeed, HubPush, Volatile,
+        VolatilePush, Evicted, OpenConnections, Renew, Renewed, Forward, Confirmed, SessionQuery,
+        SessionResponse, Directory, Change, Changed, Settled, Returned, Recall, Recalled, Yield, Yielded,
+        Introduction, HandshakeRejected, EncodedDirectory, UnsupportedLevel, UserSessionQuery,
+        UserSessionResponse, UnloggedPublish, UnloggedAnswer, UnloggedPush, LeaderCheck, LeaderCheckResponse,
+        HubPushRetry, DelegateAnswer, DelegationDeclined, CoalescedHeartbeat, Identity, Disk, Status,
+        VolatilePushFrom, VolatileInTerm, SessionQueryInTerm, Admin(frame), Segment(frame), ShardKey,
+        PushBatch, Batch, DiskLatency, FlushFeed, FeedFlushed, Link(frame),
+    }
+    AdminFrame {
+        ChangeSettings, SettingsChanged, Export, Exported, Exchanges, DirectoryUpdate, DirectoryRequest,
+    }
+    SegmentFrame { Fetch, File, Obsolete, Unavailable, }
+    LinkFrame { Chunk, AckRequest, Ack, Lagging, Slow, }
+
+    // Counted when the command is submitted.
+    Command {
+        ChangeSettings, Publish, DeleteSession, DeleteSessionsOf, Backup(request), ResendDeadLetter,
+        DiscardDeadLetter,
+    }
+    BackupRequest { Describe, Barrier, Export, Restore, }
+}
