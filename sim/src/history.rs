@@ -8,12 +8,14 @@
 //! The broker's own events have a separate variant, for the few checkers that need recorded
 //! reasons.
 
+mod admin;
 mod backup;
 mod display;
 mod index;
 mod packet;
 mod state_violation;
 
+pub use admin::AdminEvent;
 pub use backup::{BackupEvent, RestoreRun};
 #[doc(hidden)]
 pub use display::group_name;
@@ -237,6 +239,8 @@ pub enum What {
     ExactTiming,
     /// The progress of the operator's backup.
     Backup(BackupEvent),
+    /// An administrative command of the operator, or its result.
+    Admin(Box<AdminEvent>),
 }
 
 /// The party that closed a connection.

@@ -2,6 +2,7 @@
 //! them.
 
 mod admin;
+mod commands;
 mod context;
 mod cpu;
 mod directory_copy;
@@ -14,6 +15,7 @@ mod protection;
 mod segment_io;
 mod trace;
 
+pub(crate) use commands::QueuedCommand;
 pub(crate) use context::NodeContext;
 pub(crate) use cpu::Cpu;
 pub(crate) use directory_copy::DirectoryCopy;

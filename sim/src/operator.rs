@@ -1,7 +1,7 @@
 //! The cluster's operator, who requests membership changes one at a time and retries each request
 //! until a node answers.
 
-use crate::scenario::FaultKind;
+use crate::scenario::{AdminCommand, FaultKind};
 use broker_core::Input;
 use broker_core::membership::{Change, Member};
 use broker_core::time::Duration;
@@ -34,6 +34,9 @@ impl Operator {
                 Change::Replace { old, new, address: String::new() }
             }
             (FaultPhase::Started, &FaultKind::SetReplicas { replicas }) => Change::Replicas(replicas),
+            (FaultPhase::Started, &FaultKind::Admin { node, command: AdminCommand::SetAddress }) => {
+                Change::Address { node, address: format!("moved-{}:1", self.request) }
+            }
             _ => return false,
         };
         self.pending.push_back(change);

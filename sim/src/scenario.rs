@@ -5,12 +5,14 @@
 //! `ClientNo` is an index into the list of clients, so clients keep their positions. A step that
 //! waits for a removed step never runs.
 
+mod admin;
 mod client;
 mod derived;
 mod fault;
 mod sites;
 mod step;
 
+pub use admin::AdminCommand;
 #[doc(hidden)]
 pub use broker_core::internal::markers::BuggifyPoint;
 pub use client::{Backoff, CleanStart, ClientSpec, Conduct, Roams, Span, Weights, WillSpec, Workload};

@@ -1,5 +1,6 @@
 //! The broker cluster and its MQTT clients, as a [`System`] for the simulation engine.
 
+mod admin;
 mod backup;
 mod bridges;
 mod points;
@@ -10,14 +11,14 @@ use crate::backup::Backup;
 use crate::clients::Clients;
 use crate::cluster_view::ClusterView;
 use crate::context::{CoreTime, NodeEvent, SimContext, SimEvent};
-use crate::history::{ClientNo, Closer, What};
+use crate::history::{self, ClientNo, Closer, What};
 use crate::markers::CoreHooks;
 use crate::measure::{CpuModel, Environment, Measurements, Operations};
 use crate::monitor::{Monitor, RunningNode};
 use crate::nemesis::Nemesis;
 use crate::node::{Cpu, DirectoryCopy, NodeContext, Process};
 use crate::opener::Opener;
-use crate::operator::{self, Operator};
+use crate::operator::Operator;
 use crate::scenario::{FaultKind, Scenario, Sites};
 use crate::world_config::{engine_fault, engine_node, fault_kind};
 use broker_core::ids::{NodeId, ShardId};
@@ -372,6 +373,7 @@ impl<'a> BrokerSystem<'a> {
         self.outputs = outputs;
         self.collect_backup_response(world, node);
         self.check_settings(world, node);
+        self.record_commands(world, node);
         self.execute_bridge_commands(world, node);
         result.expect("the engine delivers events only to running processes")
     }
@@ -446,6 +448,7 @@ impl<'a> BrokerSystem<'a> {
             }
             FaultKind::Backup { .. } if has_started => self.start_backup(world, kind),
             FaultKind::ChangeSettings { .. } if has_started => self.change_settings(world, kind),
+            FaultKind::Admin { .. } if has_started => self.administer(world, history::FaultId(id.0), kind),
             FaultKind::RestoreCopy { node } if has_started => {
                 let (host, _) = world.host_mut(engine_node(self.scenario, node));
                 self.copies.insert(id, DirectoryCopy::take(&host.disk));
@@ -460,18 +463,6 @@ impl<'a> BrokerSystem<'a> {
     fn retire(&mut self, world: &mut World<Self>, node: Node, reason: StopReason) {
         world.stop_node(self, node, reason);
         world.retire(node);
-    }
-
-    /// Sends the operator's pending membership change to a running node. Each request tries the next node.
-    fn send_operator_request(&mut self, world: &mut World<Self>) {
-        let Some((request, input)) = self.operator.next_request() else { return };
-        let (first, count) = (usize::try_from(request).unwrap_or(0), self.processes.len());
-        if let Some(node) =
-            (0..count).map(|offset| Node((first + offset) % count)).find(|node| world.is_running(*node))
-        {
-            self.input(world, node, input);
-        }
-        world.context.schedule_in(operator::REQUEST_TIMEOUT, SimEvent::OperatorTimeout(request));
     }
 }
 

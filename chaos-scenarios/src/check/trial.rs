@@ -10,6 +10,7 @@ use chaos_checkers::coverage::Coverage;
 use chaos_checkers::model::Model;
 use chaos_checkers::situations;
 use serde::{Deserialize, Serialize};
+use sim::history::What;
 use sim::scenario::Scenario;
 use sim::{ObservedRun, Outcome, Production, RunOptions, TraceHash};
 use std::collections::BTreeMap;
@@ -217,8 +218,12 @@ pub fn judge(story: &ScenarioFamily, scenario: &Scenario, outcome: &Outcome) -> 
         checkers::add_context(&model, &mut violated.because);
     }
     let mut faults = BTreeMap::new();
-    for window in &model.ground.windows {
-        *faults.entry(window.kind.name()).or_default() += 1;
+    for record in &outcome.history.records {
+        if let What::FaultStarted { fault } = record.what
+            && let Some(fault) = scenario.faults.iter().find(|known| known.id == fault)
+        {
+            *faults.entry(fault.kind.name()).or_default() += 1;
+        }
     }
     if scenario.bridge_count() == 0 {
         chaos_checkers::latency::sample(&model, &mut coverage);

@@ -120,6 +120,7 @@ impl fmt::Display for What {
                 if f.alternate() { write!(f, ": {}", violation.message) } else { Ok(()) }
             }
             What::Backup(event) => event.fmt(f),
+            What::Admin(event) => event.fmt(f),
             What::ExactTiming => write!(f, "the simulator made this run, so all times are exact"),
             What::Health(health) => {
                 let ready = health.why_unready().unwrap_or_else(|| "ready".to_owned());

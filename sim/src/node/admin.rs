@@ -1,6 +1,8 @@
-//! The simulated operator's admin requests (backup, restore and settings changes) to one broker process.
+//! The simulated operator's admin requests to one broker process.
 
+use super::commands::QueuedCommand;
 use crate::backup::Response;
+use crate::history::{AdminEvent, FaultId};
 use broker_core::Broker;
 use broker_core::internal::admin::{self, Command, Outcome, RequestId, SettingsChange};
 use broker_core::internal::backup::{BackupRequest, CallError};
@@ -10,7 +12,7 @@ use std::collections::BTreeMap;
 /// The simulated operator's admin requests to one broker process. Each backup request is tagged with a
 /// sequence number (`step`) that matches it with its response.
 #[derive(Default)]
-pub(super) struct AdminRequests {
+pub(crate) struct AdminRequests {
     /// The backup requests to submit in the next event loop iteration, each with its sequence number.
     queued: Vec<(u64, BackupRequest)>,
     /// The latest submitted backup request. Responses to earlier requests are no longer awaited.
@@ -22,6 +24,12 @@ pub(super) struct AdminRequests {
     changes: BTreeMap<RequestId, String>,
     /// The acknowledged settings changes: the first key that each writes, and the revision that includes it.
     pub(super) changed: Vec<(String, u64)>,
+    /// The commands to execute in the next event loop iteration.
+    pub(crate) commands: Vec<QueuedCommand>,
+    /// The unanswered commands.
+    faults: BTreeMap<RequestId, FaultId>,
+    /// The records of commands that are not in the history yet.
+    pub(crate) events: Vec<AdminEvent>,
 }
 
 impl AdminRequests {
@@ -31,6 +39,11 @@ impl AdminRequests {
 
     /// Submits the queued requests to the core.
     pub(super) fn submit(&mut self, broker: &mut dyn Broker, now: Instant) {
+        for command in self.commands.drain(..) {
+            let fault = command.fault;
+            self.faults
+                .extend(command.execute(broker, now, &mut self.events).map(|request| (request, fault)));
+        }
         for change in self.queued_changes.drain(..) {
             let admin = admin::of_mut(broker).expect("only a core with settings is sent changes");
             let key = change.entries[0].0.clone();
@@ -49,11 +62,17 @@ impl AdminRequests {
 
     /// Collects the results of admin requests from the broker core, after an event loop iteration.
     pub(super) fn collect(&mut self, broker: &mut dyn Broker) {
-        if self.submitted.is_none() && self.changes.is_empty() {
+        if self.submitted.is_none() && self.changes.is_empty() && self.faults.is_empty() {
             return;
         }
         let outcomes = admin::of_mut(broker).expect("the core has accepted a request").take_outcomes();
         for (request, outcome) in outcomes {
+            if let Some(fault) = self.faults.remove(&request) {
+                let deleted =
+                    |outcome| if let Outcome::Deleted { sessions } = outcome { sessions } else { 0 };
+                self.events.push(AdminEvent::Answered { fault, result: outcome.map(deleted) });
+                continue;
+            }
             if let (Some(key), Ok(Outcome::Settings { revision })) = (self.changes.remove(&request), &outcome)
             {
                 self.changed.push((key, *revision));

@@ -52,7 +52,7 @@ pub(crate) struct Process {
     enhanced_auth: EnhancedAuth,
     permissions: Permissions,
     protection: Protection,
-    admin: AdminRequests,
+    pub(crate) admin: AdminRequests,
     /// The version of the cluster directory that was last recorded.
     directory_version: u64,
     health: HealthSampler,
@@ -180,9 +180,9 @@ impl Process {
         std::mem::take(&mut self.admin.changed)
     }
 
-    /// The replicated settings, if the core is a cluster member that can be administered.
-    pub(crate) fn cluster_settings(&self) -> Option<&Settings> {
-        self.broker.directory().and(admin::of(&*self.broker)).map(|admin| admin.settings())
+    /// The replicated settings, if the core can be administered.
+    pub(crate) fn settings(&self) -> Option<&Settings> {
+        admin::of(&*self.broker).map(|admin| admin.settings())
     }
 
     pub(crate) fn schedule_turn(&mut self, cx: &mut NodeContext<'_>) {

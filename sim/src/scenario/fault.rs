@@ -4,6 +4,7 @@
 mod engine;
 mod targets;
 
+use super::admin::AdminCommand;
 use crate::history::{ClientNo, FaultId};
 use broker_core::FeatureLevel;
 use broker_core::ids::{NodeId, ShardId};
@@ -434,13 +435,21 @@ pub enum FaultKind {
         /// first cluster runs one bridge for both directions.
         both_dial: bool,
     },
-    /// The operator submits changes of the replicated settings at a member, if that member is running.
+    /// The operator submits changes of the replicated settings at a node, if that node is running.
     ChangeSettings {
-        /// The member.
+        /// The node.
         node: NodeId,
         /// The number of concurrent changes.
         count: u8,
         /// The size of the value that each change stores.
         bytes: u32,
+    },
+    /// The operator issues an administrative command, which a node that is down misses. Federated nodes
+    /// ignore this fault.
+    Admin {
+        /// The node that receives the command, or whose address the command changes.
+        node: NodeId,
+        /// The command.
+        command: AdminCommand,
     },
 }

@@ -6,8 +6,9 @@
 use super::BrokerSystem;
 use crate::history::{StateInvariant, StateViolation, What};
 use crate::node::Process;
-use crate::scenario::FaultKind;
+use crate::scenario::{Architecture, FaultKind, Scenario};
 use crate::world_config::engine_node;
+use broker_core::Durability;
 use broker_core::ids::NodeId;
 use broker_core::internal::admin::{Settings, SettingsChange};
 use bytes::Bytes;
@@ -66,15 +67,36 @@ impl SettingsOracle {
         }
         Ok(())
     }
+
+    /// Checks that a standalone node, which cannot lag, has every acknowledged change.
+    fn check_current(&self, node: NodeId, settings: &Settings) -> Result<(), String> {
+        match self.acknowledged.iter().find(|(_, since)| *since > settings.revision()) {
+            Some((key, _)) => Err(format!("node {node} has lost the acknowledged setting {key}")),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Whether the nodes of `scenario` must agree on their settings, and keep every acknowledged change.
+fn keeps_settings(scenario: &Scenario) -> bool {
+    let loses_data = |kind: &FaultKind| {
+        matches!(kind, FaultKind::BitRot { .. } | FaultKind::Wipe { .. } | FaultKind::RestoreCopy { .. })
+    };
+    let is_redundant_or_intact = match scenario.architecture {
+        Architecture::Ownership { .. } => true,
+        Architecture::Centralized => !scenario.faults.iter().any(|fault| loses_data(&fault.kind)),
+        Architecture::Federated(_) => false,
+    };
+    is_redundant_or_intact && scenario.topology.nodes.iter().all(|node| node.durability == Durability::Sync)
 }
 
 impl BrokerSystem<'_> {
-    /// Submits the settings changes of a `ChangeSettings` fault, if its node is a running member of the first
-    /// cluster.
+    /// Submits the settings changes of a `ChangeSettings` fault, if its node is running and belongs to the
+    /// first site.
     pub(super) fn change_settings(&mut self, world: &mut World<Self>, kind: &FaultKind) {
         let FaultKind::ChangeSettings { node, count, bytes } = *kind else { return };
         let node = engine_node(self.scenario, node);
-        if self.member_settings(node).is_some() {
+        if self.member_settings(node).is_some() && keeps_settings(self.scenario) {
             let changes = (0..count).map(|_| self.settings.next_change(bytes)).collect();
             self.with_process(world, node, |process, cx| process.change_settings(cx, changes));
         }
@@ -89,7 +111,11 @@ impl BrokerSystem<'_> {
         let new =
             self.processes[node.0].as_deref_mut().map(Process::take_changed_settings).unwrap_or_default();
         let id = self.id(node);
-        if let Err(message) = self.settings.check(id, &settings, new) {
+        let mut result = self.settings.check(id, &settings, new);
+        if !self.scenario.has_leaders() {
+            result = result.and_then(|()| self.settings.check_current(id, &settings));
+        }
+        if let Err(message) = result {
             self.settings.has_failed = true;
             let violation = StateViolation::new(StateInvariant::MembershipAgrees, message);
             world.context.record(What::StateViolation(Box::new(violation)));
@@ -108,7 +134,7 @@ impl BrokerSystem<'_> {
     }
 
     fn member_settings(&self, node: Node) -> Option<&Settings> {
-        self.processes[node.0].as_deref().filter(|_| self.site(node) == 0)?.cluster_settings()
+        self.processes[node.0].as_deref().filter(|_| self.site(node) == 0)?.settings()
     }
 }
 
@@ -125,6 +151,8 @@ mod tests {
             settings
         });
         assert_eq!(oracle.check(NodeId(1), &first, vec![("change/1".to_owned(), 1)]), Ok(()));
+        assert_eq!(oracle.check_current(NodeId(1), &first), Ok(()));
+        assert!(oracle.check_current(NodeId(1), &Settings::default()).is_err());
         let divergent = oracle.check(NodeId(2), &second, Vec::new());
         assert!(divergent.is_err_and(|message| message.contains("different settings at revision 1")));
         let lost = oracle.check(NodeId(1), &first, vec![("change/2".to_owned(), 1)]);

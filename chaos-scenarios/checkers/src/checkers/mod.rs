@@ -7,6 +7,7 @@
 //! configured limits.
 
 mod acknowledgements;
+mod admin;
 pub(crate) mod backup;
 #[doc(hidden)]
 pub mod cases;
@@ -214,6 +215,9 @@ pub const ALL: &[Checker] = &[
     timing::disk_space::SMALL_MINORITY_TOLERATED,
     timing::disk_space::BACKLOG_ISOLATED,
     timing::narrow_links::BROKEN_LINK_TOLERATED,
+    admin::ADMIN_ANSWERED,
+    admin::ADMIN_EFFECTIVE,
+    admin::LISTING_TRUE,
 ];
 
 /// The checkers that also apply to two bridged clusters, viewed as one broker. The checkers of the internal

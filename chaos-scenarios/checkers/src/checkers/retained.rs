@@ -113,7 +113,7 @@ fn own_message(model: &Model<'_>, writes: &Writes<'_>, life: &SessionLifetime<'_
     }
     reads(model, writes, life).find_map(|Read { topic, tag, write, requested, delivered }| {
         let name = TopicName::parse(topic.into()).ok()?;
-        let is_own = write.sent.iter().all(|(_, conn)| model.conns[conn].client_id() == Some(life.client_id));
+        let is_own = write.sent.iter().all(|(_, conn)| model.writer(*conn) == Some(life.client_id));
         (is_own && asking(subs, &name, delivered).all(|sub| sub.options.no_local)).then(|| {
             let what = format!(
                 "'{}' received its own retained message {tag} on '{topic}'; expected No Local to withhold it",
@@ -259,8 +259,8 @@ fn is_excluded_by_no_local(
     sub: &Sub<'_>,
     write: &Write,
 ) -> bool {
-    let own = |conn| model.conns[conn].client_id() == Some(life.client_id);
-    sub.options.no_local && write.sent.iter().any(|(_, conn)| own(conn))
+    let own = |conn| model.writer(conn) == Some(life.client_id);
+    sub.options.no_local && write.sent.iter().any(|(_, conn)| own(*conn))
 }
 
 /// Proves that a topic had a retained message from the SUBSCRIBE (`asked`) to the SUBACK (`answered`).
@@ -436,14 +436,14 @@ fn gap(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
                     other.tag == write.tag || other.surely_before(write) || other.first() > answered
                 });
                 let exact = write.qos.min(granted) != Qos::AtMostOnce && write.expiry_s.is_none();
-                let publisher = &model.conns[&write.sent[0].1];
+                let publisher = model.conns.get(&write.sent[0].1);
+                let may_be_denied = |conn| model.allowed(conn, Action::Publish, topic) != Some(true);
                 let is_judged = around
                     && is_judged!("retained publishes during a SUBSCRIBE",
                         !alone => "another retained publish was concurrent",
                         !exact => "the message has QoS 0 or an expiry",
                         has_reason(model, life, &[write]) => HAS_REASON,
-                        model.allowed(publisher, Action::Publish, topic) != Some(true)
-                            => "the publish may be unauthorized",
+                        publisher.is_some_and(may_be_denied) => "the publish may be unauthorized",
                     );
                 if is_judged && !was_given(model, life, std::slice::from_ref(write), sub, usize::MAX) {
                     let what = format!(

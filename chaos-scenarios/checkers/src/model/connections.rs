@@ -285,6 +285,7 @@ fn is_goodbye_heard(
         && delayed.is_none_or(|end| end <= at)
         && !dismissed
         && !taken
+        && !ground.may_close(conn, until, None)
 }
 
 /// Sets `kept_until` of each connection: the time at which its client closed it or opened the next one.

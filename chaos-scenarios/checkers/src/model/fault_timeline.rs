@@ -4,6 +4,7 @@
 mod clocks;
 
 use super::RecordIndex;
+use super::admin::AdminLog;
 use broker_core::event::Event;
 use broker_core::ids::{ConnId, NodeId};
 use broker_core::time::{Duration, Instant};
@@ -32,8 +33,10 @@ const ELECTION: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub struct FaultTimeline<'a> {
     scenario: &'a Scenario,
-    /// The faults, each with the time during which it was active.
+    /// The faults, each with the time during which it was active. Administrative commands and changes of the
+    /// settings are omitted, because they must not disturb anything but their targets.
     pub windows: Vec<Window<'a>>,
+    pub(crate) admin: AdminLog<'a>,
     /// When nodes went down, in order.
     pub downs: Vec<Down<'a>>,
     /// When nodes came up, in order.
@@ -93,6 +96,7 @@ impl<'a> FaultTimeline<'a> {
         let mut ground = FaultTimeline {
             scenario,
             windows: Vec::new(),
+            admin: AdminLog::new(scenario, history),
             downs: Vec::new(),
             ups: Vec::new(),
             disturbances: Vec::new(),
@@ -112,7 +116,9 @@ impl<'a> FaultTimeline<'a> {
                         What::FaultEnded { fault: ended } if ended == *fault => Some(later.at),
                         _ => None,
                     });
-                    if let Some(kind) = scenario.faults.iter().find(|known| known.id == *fault) {
+                    if let Some(kind) = scenario.faults.iter().find(|known| known.id == *fault)
+                        && !matches!(kind.kind, FaultKind::Admin { .. } | FaultKind::ChangeSettings { .. })
+                    {
                         let until = last_move_at(history, &kind.kind).or(until).unwrap_or(last_at);
                         let from = record.at;
                         ground.windows.push(Window { kind: &kind.kind, from, until });
@@ -229,6 +235,15 @@ impl<'a> FaultTimeline<'a> {
         let pending =
             self.windows.iter().filter(|window| window.kind.node() == Some(node) && at < window.until);
         pending.filter_map(|window| window.kind.upgrades_from()).min().unwrap_or(FeatureLevel::NEWEST)
+    }
+
+    /// Whether the session of a connection certainly belongs to the user named like its client identifier.
+    /// Sessions have no owner below feature level 2, which a cluster reaches once all members have met.
+    pub(super) fn records_owner(&self, client: ClientNo, opened_at: Instant) -> bool {
+        let mut nodes = self.scenario.topology.nodes.iter();
+        !self.scenario.is_stranger(client)
+            && !nodes.any(|spec| self.starts_older(spec.node, Instant::ZERO))
+            && self.caught_up_at(Instant::ZERO).is_some_and(|at| at <= opened_at)
     }
 
     /// Whether a half-open link of `client` began or lasted between the two times.

@@ -5,8 +5,10 @@
 //! to an operation never came, the operation may or may not have happened, and this never becomes clear
 //! later. Each derived fact therefore states whether it surely holds or only may hold.
 
+pub(crate) mod admin;
 pub(crate) mod availability;
 mod connections;
+mod deletions;
 mod deliveries;
 mod fault_timeline;
 mod owed;
@@ -117,6 +119,7 @@ impl<'a> Model<'a> {
         model.deliveries = deliveries::read(&model);
         model.owed = owed::read(&model);
         model.refuse_unauthorized_writes();
+        model.ground.admin.add_writes(&mut model.writes);
         model
     }
 
@@ -132,6 +135,11 @@ impl<'a> Model<'a> {
             }
         }
         self.writes = writes;
+    }
+
+    /// The client identifier of the connection that sent a [`Write`]. `None` for the operator's writes.
+    pub(crate) fn writer(&self, conn: ConnId) -> Option<&'a str> {
+        self.conns.get(&conn)?.client_id()
     }
 
     /// The record at `place`.

@@ -69,6 +69,8 @@ pub enum Gone {
     EndedWithConnection,
     /// The session's expiry interval had passed.
     Expired,
+    /// The operator had deleted the session.
+    Deleted,
 }
 
 /// Connections by MQTT client identifier, in the order in which CONNECT was sent.
@@ -170,6 +172,9 @@ pub(super) fn expectation(
     if unclear.iter().any(|other| may_reset(other)) {
         return Expectation::Either;
     }
+    if unclear.is_empty() && ground.certain_deletion(last, connect_place).is_some() {
+        return Expectation::Gone(Gone::Deleted);
+    }
     let held_at = last.pinged_at(history).map_or(last.alive_at, |at| at.max(last.alive_at));
     let away = connack_at.saturating_since(held_at);
     // If the client has not seen the last connection end, the broker may have closed it for its
@@ -177,6 +182,7 @@ pub(super) fn expectation(
     // the session still existed at that time.
     let takeover = unclear.is_empty() && last.taken_over_after(connect_place);
     if shortest_s > 0
+        && ground.possible_deletion(last, connack_at).is_none()
         && (takeover || shortest_s == u32::MAX || away + slack < Duration::from_secs(shortest_s.into()))
     {
         return Expectation::Held { by: last.id };
@@ -259,8 +265,10 @@ fn may_have_changed(
     // in either order.
     let crossed =
         conn.connect.is_some_and(|(sent, _, _)| previous.accepted().is_some_and(|place| sent < place));
+    let is_deleted = conn.connack.is_some_and(|(_, at, _)| ground.possible_deletion(previous, at).is_some());
     between.iter().any(|other| may_reset(other))
         || (expirable && !between.is_empty())
+        || (is_deleted && (crossed || !between.is_empty()))
         || (crossed && may_reset(conn))
 }
 
@@ -287,6 +295,7 @@ fn may_end(
             ends.push(accepted);
         }
     }
+    ends.extend(ground.possible_deletion(last, ground.last_at).map(|it| it.submitted.max(accepted)));
     let (shortest_s, _) = last.expiry_s();
     let gone = last.closed.map(|(place, at, _)| (place, at));
     if shortest_s == 0 {

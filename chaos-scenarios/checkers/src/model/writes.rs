@@ -17,7 +17,7 @@ pub struct Write {
     /// The client that published the retained message.
     pub client: ClientNo,
     /// The history record and the connection of each transmission, in order. For a will message, that is its
-    /// CONNECT.
+    /// CONNECT. The operator's writes have a connection and a client that do not exist.
     pub sent: Vec<(RecordIndex, ConnId)>,
     /// The history record of the PUBACK or PUBREC. QoS 0 publishes and will messages have none.
     pub acknowledged: Option<RecordIndex>,

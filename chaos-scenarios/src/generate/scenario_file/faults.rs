@@ -3,12 +3,12 @@
 use super::fields::{Choice, Fields};
 use super::limits::{FAULTS_MAX, LIST_MAX, NODES_MAX};
 use super::numbers::{BYTES, COUNT, MILLIS, NANOS, PERCENT, POSITIVE, Range};
-use super::values::{ClientRef, Flag, List, NodeRef, Optional, Pair, are_distinct};
+use super::values::{ClientRef, Flag, List, NodeRef, Optional, Pair, Text, are_distinct};
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::Instant;
 use broker_core::{FeatureLevel, SHARDS_MAX};
-use sim::history::{ClientNo, FaultId};
-use sim::scenario::{BuggifyPoint, Direction, Fault, FaultKind, Scenario, Span};
+use sim::history::{ClientNo, FaultId, Qos};
+use sim::scenario::{AdminCommand, BuggifyPoint, Direction, Fault, FaultKind, Scenario, Span};
 use std::collections::BTreeSet;
 
 /// The default length of a fault that is not instantaneous (the key `for`).
@@ -91,6 +91,7 @@ pub fn kinds() -> Vec<(&'static str, FaultKind)> {
         ("set-replicas", FaultKind::SetReplicas { replicas: 1 }),
         ("backup", FaultKind::Backup { nodes: 1, shards: 1, replicas: 1 }),
         ("change-settings", FaultKind::ChangeSettings { node, count: 1, bytes: 100 }),
+        ("admin", FaultKind::Admin { node, command: AdminCommand::List }),
         ("bridged-sites", FaultKind::BridgedSites { remote_nodes: 1, client, both_dial: false }),
         ("buggify", FaultKind::Buggify { point: BuggifyPoint::EarlySnapshot, node: None, one_in: 1 }),
         ("upgrade", FaultKind::Upgrade { node, orderly: true }),
@@ -183,6 +184,7 @@ fn is_instantaneous(kind: &FaultKind) -> bool {
             | FaultKind::Stranger { .. }
             | FaultKind::Backup { .. }
             | FaultKind::ChangeSettings { .. }
+            | FaultKind::Admin { .. }
             | FaultKind::BridgedSites { .. }
     )
 }
@@ -350,6 +352,10 @@ pub(super) fn visit_kind(fields: &mut Fields<'_>, kind: &mut FaultKind, targets:
             fields.optional("count", count, 1, &POSITIVE.at_most(u8::MAX.into()));
             fields.optional("bytes", bytes, 100, &POSITIVE.at_most(SETTING_BYTES_MAX));
         }
+        FaultKind::Admin { node, command } => {
+            visit_node(fields, node, nodes);
+            visit_command(fields, command, clients);
+        }
         FaultKind::BridgedSites { remote_nodes, client, both_dial } => {
             fields.optional("remote_nodes", remote_nodes, 1, &POSITIVE.at_most(NODES_MAX as i128));
             fields.required("client", client, &clients);
@@ -364,6 +370,31 @@ pub(super) fn visit_kind(fields: &mut Fields<'_>, kind: &mut FaultKind, targets:
             fields.required("level", level, &POSITIVE.at_most(FeatureLevel::NEWEST.number().into()));
             fields.optional("graceful", orderly, true, &Flag);
         }
+    }
+}
+
+fn visit_command(fields: &mut Fields<'_>, command: &mut AdminCommand, clients: ClientRef<'_>) {
+    let client = ClientNo(0);
+    let commands = [
+        ("publish", AdminCommand::Publish { topic: String::new(), qos: Qos::AtLeastOnce, retain: false }),
+        ("delete-retained", AdminCommand::DeleteRetained(String::new())),
+        ("delete-session", AdminCommand::DeleteSession(client)),
+        ("delete-sessions-of", AdminCommand::DeleteSessionsOf(client)),
+        ("kick", AdminCommand::Kick(client)),
+        ("ban", AdminCommand::Ban(client)),
+        ("redirect", AdminCommand::Redirect(client)),
+        ("list", AdminCommand::List),
+        ("set-address", AdminCommand::SetAddress),
+    ];
+    fields.variant("command", command, &commands);
+    match command {
+        AdminCommand::Publish { topic, qos, retain } => {
+            fields.required("topic", topic, &Text::Topic);
+            fields.optional("qos", qos, Qos::AtLeastOnce, &COUNT);
+            fields.optional("retain", retain, false, &Flag);
+        }
+        AdminCommand::DeleteRetained(topic) => fields.required("topic", topic, &Text::Topic),
+        other => other.client_mut().into_iter().for_each(|it| fields.required("client", it, &clients)),
     }
 }
 

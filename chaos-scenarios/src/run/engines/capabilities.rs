@@ -63,6 +63,7 @@ const fn engines(kind: &FaultKind) -> &'static [Engine] {
         | FaultKind::Backup { .. }
         | FaultKind::BridgedSites { .. }
         | FaultKind::ChangeSettings { .. }
+        | FaultKind::Admin { .. }
         | FaultKind::Upgrade { .. }
         | FaultKind::UpgradeFrom { .. } => &[],
     }

@@ -114,6 +114,7 @@ impl FaultKind {
             | FaultKind::RestoreCopy { .. }
             | FaultKind::Backup { .. }
             | FaultKind::ChangeSettings { .. }
+            | FaultKind::Admin { .. }
             | FaultKind::BridgedSites { .. }
             | FaultKind::Stranger { .. } => Fault::Custom(self.name().to_owned()),
         }

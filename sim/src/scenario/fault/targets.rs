@@ -9,6 +9,7 @@ use sans_io_sim::Node;
 impl FaultKind {
     /// The names of all fault kinds, in alphabetical order.
     pub const ALL_NAMES: &[&str] = &[
+        "admin command",
         "backup",
         "bit rot",
         "block between nodes",
@@ -121,6 +122,7 @@ impl FaultKind {
             FaultKind::Backup { .. } => "backup",
             FaultKind::BridgedSites { .. } => "bridged sites",
             FaultKind::ChangeSettings { .. } => "settings change",
+            FaultKind::Admin { .. } => "admin command",
             FaultKind::SetReplicas { .. } => "replica count change",
             FaultKind::PermanentFailure { .. } => "permanent failure",
             FaultKind::SmallDisk { .. } => "small disk",
@@ -168,7 +170,8 @@ impl FaultKind {
             FaultKind::Leave { .. } => "the operator drains a member and removes it",
             FaultKind::Drain { .. } => "the operator drains a member temporarily",
             FaultKind::Replace { .. } => "the operator replaces a member with a new node",
-            FaultKind::ChangeSettings { .. } => "the operator changes the replicated settings at a member",
+            FaultKind::ChangeSettings { .. } => "the operator changes the replicated settings at a node",
+            FaultKind::Admin { .. } => "the operator administers clients, sessions or messages",
             FaultKind::SetReplicas { .. } => "the operator changes the number of replicas of every group",
             FaultKind::PermanentFailure { .. } => "a member loses power and never restarts",
             FaultKind::MemoryPressure { .. } => "a node is low on memory, and sheds load",
@@ -266,6 +269,8 @@ impl FaultKind {
             | FaultKind::ClockRate { node, .. }
             | FaultKind::Isolate { node }
             | FaultKind::Clog { node }
+            | FaultKind::ChangeSettings { node, .. }
+            | FaultKind::Admin { node, .. }
             | FaultKind::UpgradeFrom { node, .. }
             | FaultKind::Upgrade { node, .. } => *node = other,
             _ => {}
@@ -289,6 +294,7 @@ impl FaultKind {
             | FaultKind::LateAck { client, .. }
             | FaultKind::BridgedSites { client, .. }
             | FaultKind::NoAck { client } => *client = other,
+            FaultKind::Admin { command, .. } => command.client_mut().into_iter().for_each(|it| *it = other),
             _ => {}
         }
         self
@@ -324,6 +330,7 @@ impl FaultKind {
             | FaultKind::Join { node }
             | FaultKind::Leave { node }
             | FaultKind::ChangeSettings { node, .. }
+            | FaultKind::Admin { node, .. }
             | FaultKind::Buggify { node: Some(node), .. }
             | FaultKind::PermanentFailure { node }
             | FaultKind::Drain { node } => here(node),
@@ -384,6 +391,7 @@ impl FaultKind {
             | FaultKind::NoAck { client }
             | FaultKind::BridgedSites { client, .. }
             | FaultKind::Stranger { client } => Some(*client),
+            FaultKind::Admin { command, .. } => command.client(),
             _ => None,
         }
     }

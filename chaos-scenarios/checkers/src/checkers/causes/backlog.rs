@@ -466,13 +466,8 @@ fn sendings(model: &Model<'_>, transit: Duration) -> Vec<Sending> {
             }
             What::Sent { packet: Packet::Connect(connect), .. } => {
                 let will = connect.will.as_ref()?;
-                (
-                    &will.topic,
-                    &will.payload,
-                    (will.topic.len() + will.payload.len()) as u64,
-                    will.retain,
-                    None,
-                )
+                let bytes = (will.topic.len() + will.payload.len()) as u64;
+                (&will.topic, &will.payload, bytes, will.retain, None)
             }
             _ => return None,
         };
@@ -483,5 +478,19 @@ fn sendings(model: &Model<'_>, transit: Duration) -> Vec<Sending> {
         };
         Some(Sending { at, tag: Tag::parse(payload), topic, bytes, retain, routed_at, expiry_s })
     };
-    model.history.records.iter().map(|record| &record.what).enumerate().filter_map(sending).collect()
+    let commands = model.ground.admin.messages().filter_map(|(request, message)| {
+        let (topic, bytes) = (TopicName::parse(message.topic.into()).ok()?, message.bytes());
+        let (at, routed_at) = (request.submitted_at, model.ground.decided_at(request));
+        Some(Sending {
+            at,
+            tag: message.tag,
+            topic,
+            bytes,
+            retain: message.retain,
+            routed_at,
+            expiry_s: None,
+        })
+    });
+    let records = model.history.records.iter().map(|record| &record.what);
+    records.enumerate().filter_map(sending).chain(commands).collect()
 }

@@ -106,7 +106,8 @@ pub(super) fn first_unjustified_close(cx: &Conditions<'_, '_>) -> Option<Violati
     conns.filter(|conn| conn.left.is_none()).find_map(|conn| {
         if let Some((place, disconnect)) = conn.dismissed {
             let (end, code) = (Ending::new(cx, conn, place)?, disconnect.reason);
-            let is_justified = DISCONNECTS.iter().any(|(known, _, holds)| *known == code && holds(&end));
+            let is_justified = DISCONNECTS.iter().any(|(known, _, holds)| *known == code && holds(&end))
+                || cx.model.ground.may_close(conn, end.period.until, Some(code));
             return (!is_justified).then(|| {
                 end.violation(&format!("was disconnected with 0x{code:02X}"), &missing(&DISCONNECTS, code))
             });
@@ -114,8 +115,9 @@ pub(super) fn first_unjustified_close(cx: &Conditions<'_, '_>) -> Option<Violati
         let (place, _, _) = conn.closed.filter(|(_, _, by)| *by != Closer::Client)?;
         let end = Ending::new(cx, conn, place)?;
         let refusals = REFUSALS.iter().filter(|_| conn.connack.is_none());
-        let is_justified =
-            end.was_interrupted() || DISCONNECTS.iter().chain(refusals).any(|(_, _, holds)| holds(&end));
+        let is_justified = end.was_interrupted()
+            || cx.model.ground.may_close(conn, end.period.until, None)
+            || DISCONNECTS.iter().chain(refusals).any(|(_, _, holds)| holds(&end));
         let why = "but no fault, takeover, limit, timeout or protocol violation explains the close";
         (!is_justified).then(|| end.violation("was closed without a reason code", why))
     })

@@ -179,8 +179,8 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
                 self.fits_send_buffer(backlog()?)
             }
             DropReason::SessionEnded => unless(
-                conns.any(|conn| self.may_end_session(conn)),
-                "no clean start or expiry can have ended the session since the message was sent",
+                conns.any(|conn| self.may_end_session(conn)) || self.may_be_deleted(client_id),
+                "no clean start, expiry or deletion can have ended the session since the message was sent",
             ),
             DropReason::NotAuthorized => {
                 // Shards keep the access rules of a shared subscription's member while it is offline, so any
@@ -248,6 +248,15 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
         model.sessions().any(|(life, subs, _)| {
             subs.iter().any(|sub| sub.is_shared() && sub.matches(topic))
                 && !model.may_always_read(life.client_id, topic)
+        })
+    }
+
+    /// Whether the operator can have deleted the session of `client_id` after the message was queued in it.
+    fn may_be_deleted(&self, client_id: &str) -> bool {
+        let ground = &self.cx.model.ground;
+        ground.deletions(Some(client_id), self.period.until).any(|deletion| {
+            let known_at = ground.decided_at(deletion).and_then(|at| ground.caught_up_at(at));
+            known_at.is_none_or(|at| at >= self.period.from)
         })
     }
 

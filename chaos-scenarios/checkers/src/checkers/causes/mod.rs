@@ -85,6 +85,8 @@ pub(super) const NACK_JUSTIFIED: Checker = Checker {
 ///   during a fault, because the broker does not read a connection during its takeover.
 /// - Packet Too Large (0x95) is allowed if the client's Maximum Packet Size is below 64 bytes, because a
 ///   response may not fit.
+/// - The operator's kick, ban or redirect justifies the close of that connection, and the deletion of its
+///   session justifies 0x8E.
 /// - A close is not checked if the client did not observe it, or had sent DISCONNECT before.
 pub(super) const CLOSE_JUSTIFIED: Checker = Checker {
     number: 52,

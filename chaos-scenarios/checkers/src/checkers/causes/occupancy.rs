@@ -160,7 +160,8 @@ fn replaces_retained(
     let is_permanent = |write: &Write| write.tag.is_some() && write.expiry_s.is_none();
     // Only a PUBACK of MQTT 5 proves that the message was stored: a PUBREC may answer a duplicate, and MQTT
     // 3.1.1 acknowledges a refused publish too.
-    let is_v5 = |write: &Write| write.sent.iter().all(|(_, conn)| model.conns[conn].is_v5());
+    let is_v5 =
+        |write: &Write| write.sent.iter().all(|(_, conn)| model.conns.get(conn).is_none_or(Conn::is_v5));
     let is_stored = |write: &&Write| {
         is_permanent(write) && write.qos == Qos::AtLeastOnce && is_v5(write) && write.surely_done(from)
     };

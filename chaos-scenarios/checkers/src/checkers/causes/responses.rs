@@ -348,6 +348,9 @@ fn subscribers<'m, 'a>(
         let alive_at =
             life.conns.iter().map(|conn| model.conns[conn].alive_at).max().unwrap_or(Instant::ZERO);
         let exists_until = if life.at_rest { model.ground.last_at } else { alive_at };
+        let last = &model.conns[life.conns.last().expect("a lifetime has a connection")];
+        let deletion = model.ground.possible_deletion(last, exists_until);
+        let exists_until = deletion.map_or(exists_until, |deletion| deletion.submitted_at);
         // A shared subscription skips a member that may not read the topic, or that is offline with QoS 0.
         let is_eligible = |sub: &Sub<'_>| {
             let mut requests = subs.iter().filter(|other| other.filter == sub.filter);

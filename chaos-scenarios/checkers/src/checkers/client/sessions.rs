@@ -30,6 +30,7 @@ pub(in crate::checkers) const CLEAN_START_DISCARDS: Checker = Checker {
 /// - The session may have expired. Its expiry counts from the last answered request, allowing for clock
 ///   error. If a DISCONNECT that changed the interval may have been lost, the shorter interval applies. A
 ///   takeover (0x8E) proves that the session had not expired.
+/// - The operator may have deleted the session.
 /// - No earlier connection had its CONNACK before this CONNECT.
 pub(in crate::checkers) const RESUME: Checker = Checker {
     number: 19,
@@ -193,6 +194,7 @@ fn wrongly_resumed(model: &Model<'_>, concerned: impl Fn(Gone) -> bool) -> Optio
                 Gone::NeverWas => "no client had connected with that identifier",
                 Gone::EndedWithConnection => "the session had ended with its connection",
                 Gone::Expired => "its expiry interval had passed",
+                Gone::Deleted => "the operator had deleted the session",
             };
             let client_id = conn.client_id().unwrap_or_default();
             let what = format!("Session Present is set for '{client_id}', although {why}");

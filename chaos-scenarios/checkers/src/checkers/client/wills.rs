@@ -17,6 +17,7 @@ use sim::scenario::Architecture;
 /// - Runs that may lose acknowledged data, such as a crash with `async` durability.
 /// - Connections that were not accepted, sent DISCONNECT with a reason other than 0x04, may have lacked the
 ///   permission for the will topic, or whose close the broker may not have noticed.
+/// - Connections that a ban closed.
 /// - A delayed will message, if the client sent another CONNECT before the delay had surely ended.
 /// - A will message is due 1 s plus the clock error after its delay. After a fault, the delay counts from
 ///   when all nodes had restarted and recovered. A nonzero delay then gets 10 s more in a cluster, or if a
@@ -107,7 +108,7 @@ fn due_at(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<In
     let accepted = conn.accepted()?;
     let (_, _, connect) = conn.connect?;
     let delay_s = connect.will.as_ref()?.delay_s;
-    if has_withdrawn_will(conn) {
+    if has_withdrawn_will(conn) || model.ground.admin.is_banned(conn.id) {
         return None;
     }
     if model.may(conn, Action::Publish, &will.topic) != Some(true) {
@@ -116,6 +117,9 @@ fn due_at(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<In
     let delay = Duration::from_secs(delay_s.into());
     let margin =
         model.ground.clock_slack_between(conn.alive_at, model.ground.last_at) + Duration::from_secs(1);
+    if let Some(deleted_at) = deleted_at(model, conn).filter(|_| delay_s > 0) {
+        return Some(deleted_at + margin);
+    }
     let when_calm = || {
         let soon = conn.closed?.1 + delay + margin;
         Some(conn.detached_at(&model.ground, soon)? + delay + margin)
@@ -128,6 +132,18 @@ fn due_at(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<In
         other.connect.is_some_and(|(sent, sent_at, _)| sent > accepted && sent_at <= due_at)
     };
     (delay_s == 0 || !later.any(in_time)).then_some(due_at)
+}
+
+/// The time by which all shards knew that the operator had deleted the session of `conn`, which ends the will
+/// delay. `None` if the client may have resumed the session before.
+fn deleted_at(model: &Model<'_>, conn: &Conn<'_>) -> Option<Instant> {
+    let (answered, at) = model.ground.certain_deletion(conn, RecordIndex::MAX)?.acknowledged()?;
+    let mut others = model.by_client_id[conn.client_id()?].iter().map(|id| &model.conns[id]);
+    let may_resume = |other: &Conn<'_>| {
+        let is_earlier = other.accepted().is_some_and(|accepted| accepted < conn.opened);
+        other.id != conn.id && other.opened < answered && !is_earlier
+    };
+    model.ground.caught_up_at(at).filter(|_| !others.any(may_resume))
 }
 
 /// The deadline for publishing the will message of `conn` in a run with faults. A node that is down publishes

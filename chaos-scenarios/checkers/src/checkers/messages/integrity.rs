@@ -3,6 +3,7 @@
 use crate::checkers::cases;
 use crate::checkers::{Checker, Verdict, Violation};
 use crate::model::Model;
+use crate::model::admin::AdminRequest;
 use sim::history::{Packet, Publish, What};
 use std::collections::BTreeMap;
 
@@ -19,8 +20,13 @@ pub(in crate::checkers) const UNALTERED: Checker = Checker {
 
 fn unaltered(model: &Model<'_>) -> Verdict {
     let is_bridged = model.scenario.bridge_count() > 0;
-    // The PUBLISH packets that carried each payload and topic. `None` stands for a will message.
+    // The PUBLISH packets that carried each payload and topic. `None` stands for a will or a command.
     let mut sent: BTreeMap<_, Vec<Option<&Publish>>> = BTreeMap::new();
+    let commands = model.ground.admin.requests.iter().filter_map(AdminRequest::message);
+    let commands: Vec<_> = commands
+        .map(|message| (message.tag.map(|tag| tag.payload(0)).unwrap_or_default(), message.topic.into()))
+        .collect();
+    sent.extend(commands.iter().map(|(payload, topic)| ((payload, topic), vec![None])));
     for (index, record) in model.history.records.iter().enumerate() {
         match &record.what {
             What::Sent { packet: Packet::Publish(publish), .. } => {

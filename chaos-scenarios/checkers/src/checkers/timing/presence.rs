@@ -65,7 +65,7 @@ pub(in crate::checkers) fn superseded_at(model: &Model<'_>, will: &Published<'_>
 fn rival_writes<'m>(model: &'m Model<'_>, will: &'m Published<'_>) -> impl Iterator<Item = &'m Write> {
     let writes = model.writes.get(will.topic.as_str()).into_iter().flatten();
     writes.filter(|write| {
-        !write.will && write.sent.iter().any(|(_, conn)| model.conns[conn].client_id() != will.client_id)
+        !write.will && write.sent.iter().any(|(_, conn)| model.writer(*conn) != will.client_id)
     })
 }
 
@@ -113,7 +113,7 @@ fn overwrites(
             // the newest state, so the will message may overwrite it.
             let is_replaced = |other: &Write| {
                 other.tag != Some(will.tag)
-                    && (other.will || model.conns[&other.sent[0].1].client_id() == will.client_id)
+                    && (other.will || model.writer(other.sent[0].1) == will.client_id)
                     && !other.surely_before(write)
                     && (!other.will || was_sent(model, other))
             };

@@ -19,8 +19,8 @@ use std::collections::BTreeMap;
 
 /// Exemptions:
 /// - All exemptions of the session expiry checker `ExpiresOnTime` apply.
-/// - Connections that sent DISCONNECT with a reason other than 0x04 (Disconnect with Will Message), or that
-///   may have lacked permission to publish to the will topic.
+/// - Connections that sent DISCONNECT with a reason other than 0x04 (Disconnect with Will Message), that
+///   a ban closed, or that may have lacked permission to publish to the will topic.
 pub(in crate::checkers) const WILL_ON_TIME: Checker = Checker {
     number: 71,
     name: "WillOnTime",
@@ -42,6 +42,7 @@ pub(in crate::checkers) const WILL_ON_TIME: Checker = Checker {
 /// - A gateway may lose its lease in an outage of 5 s. Outages less than a renewal interval apart add up.
 /// - A new leader's clock may lag by the length of each earlier impairment of its node or links.
 /// - The broker's event for the expiry may be missing if the leader failed after the earliest time for it.
+/// - A session that the operator may have deleted can end early.
 /// - Sessions without an expiry interval on a single node, which logs them lazily.
 pub(in crate::checkers) const EXPIRES_ON_TIME: Checker = Checker {
     number: 72,
@@ -119,7 +120,8 @@ impl<'m, 'a> Timers<'m, 'a> {
             Timer::Expiry => u32::MAX,
             Timer::Will => {
                 let will = conn.connect?.2.will.as_ref()?;
-                let is_kept = conn.left.is_none_or(|(_, left)| left.reason == WITH_WILL);
+                let is_kept = conn.left.is_none_or(|(_, left)| left.reason == WITH_WILL)
+                    && !self.model.ground.admin.is_banned(conn.id);
                 (is_kept && self.model.allowed(conn, Action::Publish, &will.topic) == Some(true))
                     .then_some(will.delay_s)?
             }
@@ -151,6 +153,7 @@ impl<'m, 'a> Timers<'m, 'a> {
         let ended_at = self.earliest_end(conn);
         let tolerance = self.clock_error(shard, ended_at.min(at), at) + CLOCK_RESOLUTION;
         let is_early = !length.is_zero() && at + tolerance < ended_at + length;
+        let is_timeout = is_timeout && model.ground.possible_deletion(conn, at).is_none();
         (is_early && is_timeout && is_current && !self.has_rival(conn, at)).then(|| {
             let what = format!(
                 "{} at {}, but its connection lasted until {} and its {} is {} s",
@@ -185,9 +188,11 @@ impl<'m, 'a> Timers<'m, 'a> {
         };
         let due_at = self.fires_by(shard, ended_at, detached_at + longest);
         let is_late = fired_at > due_at;
+        let deleted_at = model.ground.possible_deletion(conn, due_at).map_or(NEVER, |it| it.submitted_at);
+        let earliest = deleted_at.min(ended_at + shortest);
         let is_judged = is_judged!("timers",
             is_late && !longest.is_zero() && self.has_rival(conn, due_at) => "the client may have returned",
-            is_late && self.may_lose_event(shard, ended_at + shortest, due_at) => "the leader failed",
+            is_late && self.may_lose_event(shard, earliest, due_at) => "the leader failed",
         );
         (is_judged && is_late).then(|| {
             let what = format!(

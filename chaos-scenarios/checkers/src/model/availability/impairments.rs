@@ -226,6 +226,7 @@ impl Reader<'_, '_> {
             | FaultKind::Drain { .. }
             | FaultKind::Backup { .. } | FaultKind::BridgedSites { .. }
             | FaultKind::ChangeSettings { .. }
+            | FaultKind::Admin { .. }
             | FaultKind::SetReplicas { .. } => {}
             FaultKind::ClockRate { ppm, .. } if ppm.unsigned_abs() <= TOLERATED_DRIFT_PPM => {}
             FaultKind::Pause { node } => self.add(Target::Node(node), Effect::Silent, from, until),

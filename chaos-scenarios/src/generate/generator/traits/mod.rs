@@ -8,6 +8,7 @@
 //! ```
 
 mod builder;
+mod commands;
 mod faults;
 mod handovers;
 mod lifetimes;
@@ -61,6 +62,8 @@ const TRAITS: &[Trait] = &[
     ("full disks", 14, faults::full_disks),
     ("lost disk", 16, faults::lost_disk),
     ("administration", 14, faults::administration),
+    ("admin commands", 6, commands::admin_commands),
+    ("settings changes", 10, commands::settings_changes),
     ("memory pressure", 10, faults::memory_pressure),
     ("rate limits", 14, faults::rate_limits),
     ("enhanced authentication", 14, faults::enhanced_authentication),

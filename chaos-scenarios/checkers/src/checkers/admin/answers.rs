@@ -1,0 +1,72 @@
+//! Checks when and how commands are answered.
+
+use crate::checkers::cases::is_judged;
+use crate::checkers::{Verdict, Violation};
+use crate::model::admin::AdminRequest;
+use crate::model::availability::{Availability, Scope, before, deadline};
+use crate::model::{Model, SETTLING};
+use broker_core::FeatureLevel;
+use broker_core::internal::admin::AdminError;
+use sim::history::What;
+use sim::scenario::FaultKind;
+
+/// The feature level that introduced the deletion of sessions.
+const ADMINISTRATION: FeatureLevel = FeatureLevel::new(3);
+
+pub(super) fn check(model: &Model<'_>) -> Verdict {
+    let requests = &model.ground.admin.requests;
+    let availability = if requests.is_empty() { None } else { Availability::new(model) };
+    Verdict::first(availability.and_then(|availability| {
+        requests.iter().find_map(|request| {
+            let problem =
+                late(model, &availability, request).or_else(|| failed(model, &availability, request))?;
+            let what = format!("the command to {} at node {} {problem}", request.command, request.node);
+            let place = request.answer.map_or(request.submitted, |(place, ..)| place);
+            Some(Violation::at(model, place, what).after([request.submitted]))
+        })
+    }))
+}
+
+fn late(model: &Model<'_>, availability: &Availability, request: &AdminRequest<'_>) -> Option<String> {
+    let (ground, from) = (&model.ground, request.submitted_at);
+    let exit = ground.downs.iter().find(|down| down.node == request.node && down.place > request.submitted);
+    let until = request.answer.map(|(_, at, _)| at).or(exit.map(|down| down.at)).unwrap_or(ground.last_at);
+    let bound = availability.budget.connack() + availability.queueing(from).max(availability.queueing(until));
+    let due_at = deadline(from, bound, availability.outages(request.node, Scope::All, from));
+    let is_judged = is_judged!("commands",
+        until > from + bound && until <= due_at => "a shard was unavailable",
+        request.answer.is_none() && until <= due_at => "the process ended",
+    );
+    let waited_s = until.saturating_since(from).as_secs_f64();
+    (is_judged && until > due_at).then(|| format!("had no answer for {waited_s:.3} s"))
+}
+
+fn failed(model: &Model<'_>, availability: &Availability, request: &AdminRequest<'_>) -> Option<String> {
+    let (_, at, result) = request.answer?;
+    let (error, ground) = (result.as_ref().err()?, &model.ground);
+    let level = || {
+        let mut earlier = model.history.records[..request.submitted].iter().rev();
+        earlier.find_map(|record| match record.what {
+            What::Cluster { node, level, .. } if node == request.node => Some(level),
+            _ => None,
+        })
+    };
+    let has_cause = match error {
+        AdminError::NotUpgraded if ground.is_cluster() => level().is_none_or(|level| level < ADMINISTRATION),
+        AdminError::NotUpgraded => ground.program(request.node, at) < ADMINISTRATION,
+        AdminError::RetainedFull => request.message().is_some_and(|it| it.retain && it.tag.is_some()),
+        AdminError::DiskFull => ground.windows.iter().any(|window| {
+            window.from <= at
+                && matches!(window.kind, FaultKind::DiskFull { .. } | FaultKind::SmallDisk { .. })
+        }),
+        AdminError::Unavailable | AdminError::Undecided => {
+            let from = before(request.submitted_at, SETTLING);
+            let outages = availability.outages(request.node, Scope::All, from);
+            (ground.is_cluster() && level().is_none())
+                || outages.iter().any(|(begin, _)| *begin <= at)
+                || availability.impaired(from, at).next().is_some()
+        }
+        _ => false,
+    };
+    (is_judged!("failed commands") && !has_cause).then(|| format!("failed without a cause: {error}"))
+}

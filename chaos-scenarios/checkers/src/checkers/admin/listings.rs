@@ -1,0 +1,96 @@
+//! Compares the nodes' listings with the state that clients and commands have established.
+
+use crate::checkers::Violation;
+use crate::checkers::cases::is_judged;
+use crate::checkers::messages::observed_writes;
+use crate::model::{Conn, Model, RecordIndex, Write};
+use broker_core::TopicName;
+use broker_core::ids::{ConnId, NodeId, ShardId};
+use bytestring::ByteString;
+use sim::history::{AdminEvent, Closer, Tag, What};
+use std::collections::{BTreeMap, BTreeSet};
+
+pub(super) fn first_violation(model: &Model<'_>) -> Option<Violation> {
+    model.history.records.iter().enumerate().find_map(|(place, record)| {
+        let What::Admin(event) = &record.what else { return None };
+        let AdminEvent::Listed { node, shards, conns, sessions, retained } = &**event else { return None };
+        let listing = Listing { model, place, node: *node, shards };
+        let problem = listing.wrong_connection(conns).or_else(|| {
+            let is_stale = model.ground.disturbed(record.at, record.at);
+            is_judged!("listings of shards", is_stale => "the node may be a former leader").then_some(())?;
+            listing.wrong_session(sessions).or_else(|| listing.wrong_retained(retained))
+        })?;
+        Some(Violation::at(model, place, format!("node {node} {problem}")))
+    })
+}
+
+struct Listing<'m, 'a> {
+    model: &'m Model<'a>,
+    place: RecordIndex,
+    node: NodeId,
+    /// The shards that the node leads.
+    shards: &'m [ShardId],
+}
+
+impl Listing<'_, '_> {
+    /// Whether the broker had accepted `conn` before the listing, and answered a request sent after it.
+    fn is_established(&self, conn: &Conn<'_>) -> bool {
+        conn.accepted().is_some_and(|accepted| accepted < self.place)
+            && conn.alive_at > self.model.at(self.place)
+    }
+
+    fn wrong_connection(&self, listed: &BTreeMap<ConnId, ByteString>) -> Option<String> {
+        self.model.conns.values().find_map(|conn| {
+            let is_here = conn.node == self.node;
+            let Some(client_id) = listed.get(&conn.id) else {
+                return (is_here && self.is_established(conn))
+                    .then(|| format!("does not list the open connection {}", conn.id));
+            };
+            let is_closed =
+                conn.closed.is_some_and(|(place, _, by)| place < self.place && by == Closer::Broker);
+            let is_true = is_here && !is_closed && conn.client_id().is_none_or(|own| own == &**client_id);
+            (is_judged!("listed connections") && !is_true)
+                .then(|| format!("lists connection {} of '{client_id}', which it does not have", conn.id))
+        })
+    }
+
+    fn wrong_session(&self, listed: &BTreeSet<String>) -> Option<String> {
+        let (model, ground, at) = (self.model, &self.model.ground, self.model.at(self.place));
+        let placement = model.scenario.placement();
+        model.by_client_id.iter().find_map(|(client_id, conns)| {
+            let conns = || conns.iter().map(|id| &model.conns[id]).filter(|conn| conn.opened < self.place);
+            let exists = conns().any(|conn| {
+                self.is_established(conn)
+                    && conn.expiry_s().0 > 0
+                    && ground.possible_deletion(conn, at).is_none()
+            });
+            let is_gone = conns().all(|conn| ground.certain_deletion(conn, self.place).is_some());
+            let is_led = self.shards.contains(&placement.session_shard(client_id));
+            let is_judged =
+                is_led && is_judged!("sessions", !exists && !is_gone => "the session may not exist");
+            (is_judged && listed.contains(*client_id) != exists).then(|| match exists {
+                true => format!("does not list the session of '{client_id}'"),
+                false => format!("lists a session of '{client_id}', which was deleted or never created"),
+            })
+        })
+    }
+
+    fn wrong_retained(&self, listed: &BTreeMap<String, Tag>) -> Option<String> {
+        let placement = self.model.scenario.placement();
+        observed_writes(self.model).iter().find_map(|(topic, writes)| {
+            let name = TopicName::parse((*topic).into()).ok()?;
+            let begun: Vec<&Write> = writes.iter().filter(|write| write.first() < self.place).collect();
+            let (latest, earlier) = begun.split_last()?;
+            let is_known = latest.surely_done(self.place)
+                && latest.expiry_s.is_none()
+                && earlier.iter().all(|write| write.surely_before(latest));
+            let is_judged = self.shards.contains(&placement.topic_shard(&name))
+                && is_judged!("retained topics", !is_known => "the latest retained message is unknown");
+            let found = listed.get(*topic).copied();
+            let text = |tag: Option<Tag>| tag.map_or("no message".to_owned(), |tag| tag.to_string());
+            (is_judged && found != latest.tag).then(|| {
+                format!("lists {} as retained on '{topic}', expected {}", text(found), text(latest.tag))
+            })
+        })
+    }
+}

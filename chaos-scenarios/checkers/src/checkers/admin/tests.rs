@@ -1,0 +1,213 @@
+//! Histories with administrative commands, for their own checkers and for those that the commands affect.
+
+use crate::checkers::history_builder::{HistoryBuilder, QOS1};
+use broker_core::ids::{NodeId, ShardId};
+use broker_core::internal::admin::AdminError;
+use sim::history::{AdminEvent, ClientNo, Closer, Connect, Disconnect, FaultId, Packet, Publish, Tag, What};
+use sim::scenario::AdminCommand;
+
+const FAULT: FaultId = FaultId(7);
+const NODE: NodeId = NodeId(1);
+
+/// A simulated single node with the durable clients `alice` and `bob`.
+fn start() -> (HistoryBuilder, ClientNo, ClientNo) {
+    let mut run = HistoryBuilder::new();
+    run.push(What::ExactTiming);
+    run.starts();
+    run.wait_ms(20_000);
+    let (alice, bob) = (run.durable("alice"), run.durable("bob"));
+    (run, alice, bob)
+}
+
+fn record(run: &mut HistoryBuilder, event: AdminEvent) {
+    run.push(What::Admin(Box::new(event)));
+}
+
+fn execute(run: &mut HistoryBuilder, command: AdminCommand, result: Result<u64, AdminError>) {
+    record(run, AdminEvent::Submitted { fault: FAULT, node: NODE, command });
+    record(run, AdminEvent::Answered { fault: FAULT, result });
+}
+
+fn dismiss(run: &mut HistoryBuilder, client: ClientNo, reason: u8) {
+    run.got(client, Packet::Disconnect(Disconnect { reason, session_expiry_s: None }));
+    run.closes(client, Closer::Broker);
+}
+
+#[test]
+fn a_deletion_ends_only_its_own_session_and_only_if_it_took_effect() {
+    // The result, whether alice's session is the target and is resumed, and the checker that objects.
+    let cases = [
+        (Ok(1), true, false, None),
+        (Ok(1), true, true, Some(20)),
+        (Ok(0), true, true, Some(20)),
+        (Ok(1), false, false, Some(19)),
+        (Err(AdminError::Undecided), true, false, None),
+        (Err(AdminError::Undecided), true, true, None),
+        (Err(AdminError::DiskFull), true, false, Some(19)),
+    ];
+    for (result, is_target, is_resumed, violated) in cases {
+        let (mut run, alice, bob) = start();
+        run.leaves(alice, 0);
+        execute(&mut run, AdminCommand::DeleteSession(if is_target { alice } else { bob }), result);
+        run.join_as(alice, run.connect_of(alice), is_resumed);
+        match violated {
+            Some(number) => assert_eq!(run.violation(number).client, Some(alice)),
+            None => run.holds(&[19, 20]),
+        }
+    }
+}
+
+#[test]
+fn a_deletion_closes_the_connection_and_publishes_a_delayed_will() {
+    for is_correct in [true, false] {
+        let (mut run, alice, bob) = start();
+        run.subscribes(bob, "will", QOS1);
+        run.leaves(alice, 0);
+        let (tag, will) = run.will(alice, "will", 60);
+        run.join_as(alice, Connect { will: Some(will), ..run.connect_of(alice) }, true);
+        execute(&mut run, AdminCommand::DeleteSession(alice), Ok(1));
+        run.push(What::End { restless: Vec::new() });
+        assert!(run.violation(87).what.contains("stayed open"));
+        run.history.records.pop();
+        dismiss(&mut run, alice, 0x8E);
+        run.join_as(alice, run.connect_of(alice), false);
+        if is_correct {
+            run.takes(bob, tag, 1);
+        }
+        run.ends();
+        run.holds(&[52, 87]);
+        assert_eq!(run.verdict(29).violation().is_none(), is_correct);
+    }
+}
+
+#[test]
+fn a_kick_closes_only_its_connection_with_its_reason_code() {
+    let kick = || {
+        let (mut run, alice, bob) = start();
+        let conn = run.conn(alice);
+        record(&mut run, AdminEvent::Closed { conn, reason: 0x98 });
+        (run, alice, bob)
+    };
+    let (mut run, alice, bob) = kick();
+    dismiss(&mut run, alice, 0x98);
+    run.holds(&[52, 87]);
+    dismiss(&mut run, bob, 0x98);
+    assert_eq!(run.violation(52).client, Some(bob));
+
+    let (mut run, alice, _) = kick();
+    dismiss(&mut run, alice, 0x8E);
+    assert!(run.violation(87).what.contains("ended with 0x8E"));
+
+    let (mut run, alice, _) = kick();
+    run.says(alice, "a", QOS1);
+    assert!(run.violation(87).what.contains("answered a later request"));
+    run.ends();
+    assert!(run.violation(87).what.contains("stayed open"));
+}
+
+#[test]
+fn a_kick_publishes_the_will_but_a_ban_need_not() {
+    for reason in [0x98, 0x87] {
+        let (mut run, alice, bob) = start();
+        run.subscribes(bob, "will", QOS1);
+        run.leaves(alice, 0);
+        let (_, will) = run.will(alice, "will", 0);
+        let conn = run.join_as(alice, Connect { will: Some(will), ..run.connect_of(alice) }, true);
+        record(&mut run, AdminEvent::Closed { conn, reason });
+        dismiss(&mut run, alice, reason);
+        run.ends();
+        assert_eq!(run.verdict(29).violation().is_some(), reason == 0x98);
+    }
+}
+
+#[test]
+fn a_redirect_waits_for_the_acknowledgements() {
+    for is_acknowledged in [true, false] {
+        let (mut run, alice, bob) = start();
+        run.subscribes(bob, "a", QOS1);
+        let (tag, conn) = (run.publishes(alice, "a", QOS1, 1), run.conn(alice));
+        record(&mut run, AdminEvent::Closed { conn, reason: 0x9C });
+        run.takes(bob, tag, 1);
+        if is_acknowledged {
+            run.acknowledged(alice, tag);
+        }
+        dismiss(&mut run, alice, 0x9C);
+        assert_eq!(run.verdict(87).violation().is_none(), is_acknowledged);
+    }
+}
+
+#[test]
+fn the_operators_message_arrives_once_unless_it_was_refused() {
+    let refused = || Err(AdminError::DiskFull);
+    for (result, copies, holds) in
+        [(Ok(0), 1, true), (Ok(0), 0, false), (Ok(0), 2, false), (refused(), 0, true), (refused(), 1, false)]
+    {
+        let (mut run, alice, _) = start();
+        run.subscribes(alice, "a", QOS1);
+        execute(&mut run, AdminCommand::Publish { topic: "a".into(), qos: QOS1, retain: false }, result);
+        for id in 1..=copies {
+            let payload = Tag::of_operator(FAULT).payload(0);
+            run.takes_as(alice, Publish { topic: "a".into(), payload, qos: QOS1, id, ..Publish::default() });
+        }
+        run.ends();
+        run.holds(&[76]);
+        assert_eq!(run.verdict(87).violation().is_none(), holds);
+    }
+}
+
+#[test]
+fn a_deleted_retained_message_is_not_sent_but_another_one_is() {
+    for (deleted, is_sent) in [("a", true), ("a", false), ("b", true), ("b", false)] {
+        let (mut run, alice, bob) = start();
+        let tag = run.retains(alice, "a");
+        execute(&mut run, AdminCommand::DeleteRetained(deleted.into()), Ok(0));
+        run.subscribes(bob, "a", QOS1);
+        if is_sent {
+            run.takes_as(bob, Publish { retain: true, ..run.copy(tag, 1) });
+        }
+        run.ends();
+        assert_eq!(run.verdict(27).violation().is_none(), is_sent == (deleted == "b"));
+    }
+}
+
+#[test]
+fn a_healthy_node_answers_at_once_and_without_an_error() {
+    let (mut run, alice, _) = start();
+    execute(&mut run, AdminCommand::DeleteSession(alice), Ok(1));
+    run.holds(&[86]);
+    run.history.records.pop();
+    run.ends();
+    assert!(run.violation(86).what.contains("had no answer"));
+
+    for error in [AdminError::Undecided, AdminError::DiskFull, AdminError::NotUpgraded] {
+        let (mut run, alice, _) = start();
+        execute(&mut run, AdminCommand::DeleteSession(alice), Err(error));
+        assert!(run.violation(86).what.contains("without a cause"));
+    }
+}
+
+#[test]
+fn a_listing_has_exactly_the_established_state() {
+    for wrong in ["", "open connection", "does not have", "the session of", "a session of", "as retained"] {
+        let (mut run, alice, bob) = start();
+        let tag = run.retains(alice, "a");
+        execute(&mut run, AdminCommand::DeleteSession(bob), Ok(1));
+        dismiss(&mut run, bob, 0x8E);
+        let clients = [(alice, "alice"), (bob, "bob")];
+        let count = |missing, extra| 1 + usize::from(wrong == extra) - usize::from(wrong == missing);
+        let conns = clients.iter().take(count("open connection", "does not have"));
+        let conns = conns.map(|(client, id)| (run.conn(*client), (*id).into())).collect();
+        let sessions = clients.iter().take(count("the session of", "a session of"));
+        let sessions = sessions.map(|(_, id)| (*id).to_owned()).collect();
+        let retained = (wrong != "as retained").then(|| ("a".to_owned(), tag)).into_iter().collect();
+        record(
+            &mut run,
+            AdminEvent::Listed { node: NODE, shards: vec![ShardId(0)], conns, sessions, retained },
+        );
+        run.says(alice, "b", QOS1);
+        match wrong {
+            "" => run.holds(&[88]),
+            _ => assert!(run.violation(88).what.contains(wrong), "{wrong}"),
+        }
+    }
+}

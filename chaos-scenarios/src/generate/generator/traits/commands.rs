@@ -1,0 +1,76 @@
+//! Traits in which the operator administers clients, sessions, messages and settings.
+
+use super::builder::Builder;
+use broker_core::ids::NodeId;
+use sim::history::ClientNo;
+use sim::scenario::{AdminCommand, FaultKind, Span, Weights, WillSpec};
+
+/// Issues administrative commands of all kinds.
+pub(super) fn admin_commands(builder: &mut Builder<'_>) {
+    let managed = add_managed_client(builder);
+    // If the session of an owner were deleted, the other user could take the identifier for good.
+    let scenario = &*builder.scenario;
+    let clients = || (0..).map(ClientNo).zip(&scenario.clients);
+    let is_contested =
+        |id: &str| clients().any(|(no, spec)| spec.client_id == id && scenario.is_stranger(no));
+    let targets = clients().filter(|(_, spec)| !spec.client_id.is_empty() && !is_contested(&spec.client_id));
+    let targets: Vec<ClientNo> = targets.map(|(client, _)| client).collect();
+    for _ in 0..builder.rng.between(4, 16) {
+        let client = if builder.rng.chance(1, 3) { managed } else { builder.pick(&targets) };
+        let (topic, qos, retain) = (builder.any_topic(), builder.any_qos(), builder.rng.chance(1, 2));
+        let command = match builder.rng.below(14) {
+            0..3 => AdminCommand::DeleteSession(client),
+            3 => AdminCommand::DeleteSessionsOf(client),
+            4 => AdminCommand::Kick(client),
+            5 => AdminCommand::Ban(client),
+            6 | 7 => AdminCommand::Redirect(client),
+            8 | 9 => AdminCommand::Publish { topic, qos, retain },
+            10 | 11 => AdminCommand::DeleteRetained(topic),
+            12 if builder.is_cluster() => AdminCommand::SetAddress,
+            _ => AdminCommand::List,
+        };
+        let (at_ms, node) = time_and_node(builder);
+        builder.fault(at_ms, 0, FaultKind::Admin { node, command });
+    }
+}
+
+/// Changes the replicated settings. Members must fetch a large change, which is not broadcast.
+pub(super) fn settings_changes(builder: &mut Builder<'_>) {
+    for _ in 0..builder.rng.between(2, 8) {
+        let (count, bytes) = builder.pick(&[(1, 20), (2, 20), (7, 20), (1, 9_000)]);
+        let (at_ms, node) = time_and_node(builder);
+        builder.fault(at_ms, 0, FaultKind::ChangeSettings { node, count, bytes });
+    }
+}
+
+/// Adds a durable subscriber with a will, which publishes steadily and is offline for a while.
+fn add_managed_client(builder: &mut Builder<'_>) -> ClientNo {
+    let (client, base) = (builder.add_client("managed", true), builder.base);
+    let (qos, delay_s) = (builder.reliable_qos(), builder.pick(&[0, 2, 60]));
+    let spec = builder.spec(client);
+    let topic = format!("will/{}", spec.client_id);
+    spec.will = Some(WillSpec { topic, qos, retain: false, delay_s, expiry_s: None });
+    let (filter, left_ms) = (builder.any_topic(), builder.rng.between(base.min + 500, base.max - 500));
+    let back_ms = builder.rng.between(left_ms + 100, base.max);
+    if !builder.is_clean_only {
+        builder.subscribe(base.min, client, &filter, qos);
+        builder.subscribe(back_ms, client, &filter, qos);
+    }
+    let weights = Weights { publish_qos1: 2, publish_qos2: 1, retain: 1, ..Weights::default() };
+    builder.work(client, Span { min: base.min, max: left_ms }, Span { min: 20, max: 400 }, weights);
+    builder.leave(left_ms, client);
+    builder.connect(back_ms, client);
+    client
+}
+
+/// Draws the time of a command, in half of the cases just before a fault, and any node, which may join later.
+fn time_and_node(builder: &mut Builder<'_>) -> (u64, NodeId) {
+    let Span { min, max } = builder.base;
+    let starts = builder.scenario.faults.iter().map(|fault| fault.from.as_millis());
+    let starts: Vec<u64> = starts.filter(|at_ms| (min + 50..max).contains(at_ms)).collect();
+    let at_ms = match starts.is_empty() || builder.rng.chance(1, 2) {
+        true => builder.rng.between(min, max - 1),
+        false => builder.pick(&starts) - builder.pick(&[0, 1, 3, 10, 40]),
+    };
+    (at_ms, builder.rng.pick(&builder.scenario.topology.nodes).node)
+}

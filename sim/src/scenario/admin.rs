@@ -1,0 +1,82 @@
+//! The administrative commands that the operator can issue.
+
+use crate::history::{ClientNo, Qos};
+use serde::{Deserialize, Serialize};
+use std::fmt;
+
+/// An administrative command. A command that names a client applies to that client's identifier, so it does
+/// nothing for a client without one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum AdminCommand {
+    /// Publishes a message without a session.
+    Publish {
+        /// The topic name.
+        topic: String,
+        /// The message's QoS.
+        qos: Qos,
+        /// Whether the message is retained.
+        retain: bool,
+    },
+    /// Deletes the retained message of this topic.
+    DeleteRetained(String),
+    /// Deletes the client's session.
+    DeleteSession(ClientNo),
+    /// Deletes all sessions of the user whose name is the client's identifier.
+    DeleteSessionsOf(ClientNo),
+    /// Closes the client's connections on all nodes.
+    Kick(ClientNo),
+    /// Closes the client's connections on all nodes, as a ban does. The ban ends at once.
+    Ban(ClientNo),
+    /// Tells the client to use another node, as the balancer does.
+    Redirect(ClientNo),
+    /// Lists the connections, sessions and retained messages of all nodes.
+    List,
+    /// Changes the member's address in the cluster directory. The simulated network ignores addresses.
+    SetAddress,
+}
+
+impl AdminCommand {
+    /// The client that the command names.
+    pub const fn client(&self) -> Option<ClientNo> {
+        match self {
+            AdminCommand::DeleteSession(client)
+            | AdminCommand::DeleteSessionsOf(client)
+            | AdminCommand::Kick(client)
+            | AdminCommand::Ban(client)
+            | AdminCommand::Redirect(client) => Some(*client),
+            _ => None,
+        }
+    }
+
+    /// Like [`AdminCommand::client`], for changing the client.
+    pub const fn client_mut(&mut self) -> Option<&mut ClientNo> {
+        match self {
+            AdminCommand::DeleteSession(client)
+            | AdminCommand::DeleteSessionsOf(client)
+            | AdminCommand::Kick(client)
+            | AdminCommand::Ban(client)
+            | AdminCommand::Redirect(client) => Some(client),
+            _ => None,
+        }
+    }
+}
+
+impl fmt::Display for AdminCommand {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            AdminCommand::Publish { topic, qos, retain } => {
+                let retained = if *retain { " retained" } else { "" };
+                write!(f, "publish a{retained} message on '{topic}' with QoS {}", *qos as u8)
+            }
+            AdminCommand::DeleteRetained(topic) => write!(f, "delete the retained message of '{topic}'"),
+            AdminCommand::DeleteSession(client) => write!(f, "delete the session of {client}"),
+            AdminCommand::DeleteSessionsOf(client) => write!(f, "delete the sessions of {client}'s user"),
+            AdminCommand::Kick(client) => write!(f, "kick {client}"),
+            AdminCommand::Ban(client) => write!(f, "ban {client}"),
+            AdminCommand::Redirect(client) => write!(f, "redirect {client}"),
+            AdminCommand::List => f.write_str("list clients, sessions and retained messages"),
+            AdminCommand::SetAddress => f.write_str("change the member's address"),
+        }
+    }
+}

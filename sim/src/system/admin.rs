@@ -1,0 +1,62 @@
+//! Passes the operator's commands to the nodes, and records the results.
+
+use super::BrokerSystem;
+use crate::context::{CoreTime, SimEvent};
+use crate::history::{FaultId, What};
+use crate::node::QueuedCommand;
+use crate::operator::REQUEST_TIMEOUT;
+use crate::scenario::{AdminCommand, Architecture, FaultKind};
+use crate::world_config::engine_node;
+use sans_io_sim::Node;
+use sans_io_sim::world::World;
+
+impl BrokerSystem<'_> {
+    /// Queues the command of an `Admin` fault at the running nodes that execute it.
+    pub(super) fn administer(&mut self, world: &mut World<Self>, fault: FaultId, kind: &FaultKind) {
+        let FaultKind::Admin { node, command } = kind else { return };
+        let client_id = command.client().map(|client| &*self.scenario.clients[client.index()].client_id);
+        if client_id == Some("") || matches!(self.scenario.architecture, Architecture::Federated(_)) {
+            return;
+        }
+        let receiver = engine_node(self.scenario, *node).0;
+        let hosts = match command {
+            AdminCommand::SetAddress => return,
+            // The real runtime forwards these commands to all members.
+            AdminCommand::Kick(_) | AdminCommand::Ban(_) | AdminCommand::Redirect(_) | AdminCommand::List => {
+                0..self.processes.len()
+            }
+            _ => receiver..receiver + 1,
+        };
+        for host in hosts.map(Node) {
+            let (node, client_id) = (self.id(host), client_id.unwrap_or_default().into());
+            self.with_process(world, host, |process, cx| {
+                process.admin.commands.push(QueuedCommand {
+                    fault,
+                    node,
+                    command: command.clone(),
+                    client_id,
+                });
+                process.schedule_turn(cx);
+            });
+        }
+    }
+
+    /// Records the commands that `node` has started or finished while it handled an event.
+    pub(super) fn record_commands(&mut self, world: &mut World<Self>, node: Node) {
+        for event in self.processes[node.0].iter_mut().flat_map(|process| process.admin.events.drain(..)) {
+            world.context.record(What::Admin(Box::new(event)));
+        }
+    }
+
+    /// Sends the operator's pending membership change to a running node. Each request tries the next node.
+    pub(super) fn send_operator_request(&mut self, world: &mut World<Self>) {
+        let Some((request, input)) = self.operator.next_request() else { return };
+        let (first, count) = (usize::try_from(request).unwrap_or(0), self.processes.len());
+        if let Some(node) =
+            (0..count).map(|offset| Node((first + offset) % count)).find(|node| world.is_running(*node))
+        {
+            self.input(world, node, input);
+        }
+        world.context.schedule_in(REQUEST_TIMEOUT, SimEvent::OperatorTimeout(request));
+    }
+}
