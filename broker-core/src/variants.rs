@@ -79,7 +79,10 @@ variants! {
         DeleteSession, DeleteSessionsOf, Barrier, Restore(op), ForgetExchanges, VerifyEpoch,
     }
     RestoreOp { Query, Begin, Abort, Load, Finish, }
-    BacklogOp { SetPolicy, Compact, SetFullSessions, ForgoGroupQueues, DropExpired, }
+    BacklogOp {
+        ForgoGroupQueues = "only a federated node does without the queues of shared subscriptions",
+        SetPolicy, Compact, SetFullSessions, DropExpired,
+    }
     WillOp { Closed, GatewaysAlive, }
     MetaOp { Change(change), Move, Settled, Gone, Lead, Raise, Settings, }
     Change { Join, Drain, Serve, Leave, Replace, Replicas, Address, }
