@@ -5,22 +5,42 @@ use crate::checkers::cases::is_judged;
 use crate::checkers::messages::observed_writes;
 use crate::model::{Conn, Model, RecordIndex, Write};
 use broker_core::TopicName;
+use broker_core::event::Event;
 use broker_core::ids::{ConnId, NodeId, ShardId};
 use bytestring::ByteString;
 use sim::history::{AdminEvent, Closer, Tag, What};
 use std::collections::{BTreeMap, BTreeSet};
 
+const NOT_LEADER: &str = "the node is a former leader, or does not serve the shard yet";
+
 pub(super) fn first_violation(model: &Model<'_>) -> Option<Violation> {
     model.history.records.iter().enumerate().find_map(|(place, record)| {
         let What::Admin(event) = &record.what else { return None };
         let AdminEvent::Listed { node, shards, conns, sessions, retained } = &**event else { return None };
+        let is_current = |shard: &ShardId| {
+            is_judged!("listings of shards", !is_latest_leader(model, place, *node, *shard) => NOT_LEADER)
+        };
+        let shards = shards.iter().copied().filter(is_current).collect();
         let listing = Listing { model, place, node: *node, shards };
-        let problem = listing.wrong_connection(conns).or_else(|| {
-            let is_stale = model.ground.disturbed(record.at, record.at);
-            is_judged!("listings of shards", is_stale => "the node may be a former leader").then_some(())?;
-            listing.wrong_session(sessions).or_else(|| listing.wrong_retained(retained))
-        })?;
+        let problem = listing
+            .wrong_connection(conns)
+            .or_else(|| listing.wrong_session(sessions))
+            .or_else(|| listing.wrong_retained(retained))?;
         Some(Violation::at(model, place, format!("node {node} {problem}")))
+    })
+}
+
+/// Whether `node` was the last to begin serving `shard` before `place`, and has run since. Its state then has
+/// every acknowledged change.
+fn is_latest_leader(model: &Model<'_>, place: RecordIndex, node: NodeId, shard: ShardId) -> bool {
+    let terms = model.history.records[..place].iter().filter_map(|record| match record.what {
+        What::Broker { node, event: Event::Leading { shard: led, term } } if led == shard => {
+            Some((term, record.at, node))
+        }
+        _ => None,
+    });
+    terms.max().map_or(!model.ground.is_cluster(), |(_, since, leader)| {
+        leader == node && model.ground.is_up_throughout(node, since, model.at(place))
     })
 }
 
@@ -29,7 +49,7 @@ struct Listing<'m, 'a> {
     place: RecordIndex,
     node: NodeId,
     /// The shards that the node leads.
-    shards: &'m [ShardId],
+    shards: Vec<ShardId>,
 }
 
 impl Listing<'_, '_> {

@@ -42,8 +42,8 @@ pub(super) const ADMIN_EFFECTIVE: Checker = Checker {
 
 /// Exemptions:
 /// - Runs that may lose acknowledged data, such as a crash with `async` durability.
-/// - Sessions and retained messages within 5 s of a fault or an election in a cluster, because a former
-///   leader may list them.
+/// - The sessions and retained messages of a shard that has a later leader, or that the node does not serve
+///   yet.
 /// - Connections and sessions that may have begun or ended at the time of the listing. Topics whose latest
 ///   retained publish is unknown or expires.
 pub(super) const LISTING_TRUE: Checker = Checker {
