@@ -29,7 +29,7 @@ pub mod bridge {
     pub use crate::bridge::config::{BridgeConfig, Protocol, RULES_MAX, Rule};
     pub use crate::bridge::members::MemberReport;
     pub use crate::bridge::port::{BridgeEntry, SocketCommand, SocketEvent, SocketId};
-    pub use crate::bridge::status::{BridgeCounters, BridgeState, BridgeStatus};
+    pub use crate::bridge::status::{BridgeCounters, BridgeState, BridgeStatus, connection_event};
     pub use crate::broker::bridges::{BridgePort, statuses};
     pub use crate::message::dead_letters::DeadLetter;
 }
@@ -57,6 +57,7 @@ pub mod inspect {
 pub mod markers {
     pub use crate::markers::{BuggifyPoint, Hooks, Installed, Marker, install};
     pub use crate::markers::{Lowered, Threshold, lower_thresholds};
+    pub use crate::variants::Variant;
 }
 
 pub mod probe {

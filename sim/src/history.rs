@@ -8,6 +8,7 @@
 //! The broker's own events have a separate variant, for the few checkers that need recorded
 //! reasons.
 
+mod admin;
 mod backup;
 mod bridge;
 mod display;
@@ -16,6 +17,7 @@ mod packet;
 pub(crate) mod properties;
 mod state_violation;
 
+pub use admin::AdminEvent;
 pub use backup::{BackupEvent, Damage, ReportedLosses, RestoreRun, SalvageReport};
 pub use bridge::{BridgeEvent, DeadLetterFate};
 #[doc(hidden)]
@@ -252,6 +254,8 @@ pub enum What {
     },
     /// An observation by the operator of bridged sites.
     Bridge(BridgeEvent),
+    /// An administrative command of the operator, or its result.
+    Admin(Box<AdminEvent>),
 }
 
 /// The party that closed a connection.

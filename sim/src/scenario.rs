@@ -5,16 +5,18 @@
 //! `ClientNo` is an index into the list of clients, so clients keep their positions. A step that
 //! waits for a removed step never runs.
 
+mod admin;
 mod client;
 mod derived;
 mod fault;
 mod sites;
 mod step;
 
+pub use admin::{AdminCommand, BridgeCommand};
 #[doc(hidden)]
 pub use broker_core::internal::markers::{BuggifyPoint, Threshold};
 pub use client::{Backoff, CleanStart, ClientSpec, Conduct, Roams, Span, Weights, WillSpec, Workload};
-pub use fault::{BridgeCommand, Direction, Fault, FaultKind};
+pub use fault::{Direction, Fault, FaultKind};
 pub use sans_io_sim::world::LinkConfig;
 /// The former name of [`LinkConfig`].
 #[doc(hidden)]

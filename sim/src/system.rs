@@ -1,5 +1,6 @@
 //! The broker cluster and its MQTT clients, as a [`System`] for the simulation engine.
 
+mod admin;
 mod backup;
 mod bridges;
 mod points;
@@ -10,14 +11,14 @@ use crate::backup::Backup;
 use crate::clients::Clients;
 use crate::cluster_view::ClusterView;
 use crate::context::{CoreTime, NodeEvent, SimContext, SimEvent};
-use crate::history::{ClientNo, Closer, What};
+use crate::history::{self, ClientNo, Closer, What};
 use crate::markers::CoreHooks;
 use crate::measure::{CpuModel, Environment, Measurements, Operations};
 use crate::monitor::{Monitor, RunningNode};
 use crate::nemesis::BrokerNemesis;
 use crate::node::{Cpu, DirectoryCopy, NodeContext, Process};
 use crate::opener::Opener;
-use crate::operator::{self, Operator};
+use crate::operator::Operator;
 use crate::scenario::{FaultKind, Scenario, Sites};
 use crate::world_config::{engine_fault, engine_node, fault_kind};
 use broker_core::ids::{NodeId, ShardId};
@@ -373,6 +374,7 @@ impl<'a> BrokerSystem<'a> {
         self.outputs = outputs;
         self.collect_backup_response(world, node);
         self.check_settings(world, node);
+        self.record_commands(world, node);
         self.execute_bridge_commands(world, node);
         result.expect("the engine delivers events only to running processes")
     }
@@ -451,6 +453,7 @@ impl<'a> BrokerSystem<'a> {
                 let (host, _) = world.host_mut(engine_node(self.scenario, node));
                 (0..bits).for_each(|_| drop(host.disk.rot_random("messages-", host.rng.stream())));
             }
+            FaultKind::Admin { .. } if has_started => self.administer(world, history::FaultId(id.0), kind),
             FaultKind::RestoreCopy { node } if has_started => {
                 let (host, _) = world.host_mut(engine_node(self.scenario, node));
                 self.copies.insert(id, DirectoryCopy::take(&host.disk));
@@ -465,17 +468,6 @@ impl<'a> BrokerSystem<'a> {
     fn retire(&mut self, world: &mut World<Self>, node: Node, reason: StopReason) {
         world.stop_node(self, node, reason);
         world.retire(node);
-    }
-
-    /// Sends the operator's pending membership change to the next running node of the first site.
-    fn send_operator_request(&mut self, world: &mut World<Self>) {
-        let Some((request, input)) = self.operator.next_request() else { return };
-        let (first, count) = (usize::try_from(request).unwrap_or(0), self.processes.len());
-        let mut nodes = (0..count).map(|offset| Node((first + offset) % count));
-        if let Some(node) = nodes.find(|node| world.is_running(*node) && self.site(*node) == 0) {
-            self.input(world, node, input);
-        }
-        world.context.schedule_in(operator::REQUEST_TIMEOUT, SimEvent::OperatorTimeout(request));
     }
 }
 

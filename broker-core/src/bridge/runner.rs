@@ -23,7 +23,7 @@ use super::remote::{Received, RemoteConnection, describe, quote, sets_bridge_fla
 use super::retained_buffer::RetainedBuffer;
 use super::retained_repair::RetainedRepair;
 use super::stage::{Failure, Relaying, Stage, Verification};
-use super::status::{BridgeCounters, BridgeState, BridgeStatus};
+use super::status::{BridgeCounters, BridgeState, BridgeStatus, connection_event};
 use super::warnings::Warnings;
 use crate::admin::AdminError;
 use crate::api::Output;
@@ -465,8 +465,7 @@ impl Runner {
             }
             self.counters.connects += 1;
             self.subscribed_at = Some(self.backoff.address(&self.config));
-            cx.dirty_gateway()
-                .record(Event::BridgeConnected { bridge: self.config.name.clone(), address: self.address() });
+            cx.dirty_gateway().record(connection_event(self.config.name.clone(), self.address(), None));
         }
         Ok(())
     }
@@ -518,10 +517,6 @@ impl Runner {
 
     fn report(&mut self, reason: String, cx: &mut Context<'_>) {
         self.error = Some(reason.clone());
-        cx.dirty_gateway().record(Event::BridgeFailed {
-            bridge: self.config.name.clone(),
-            address: self.address(),
-            reason,
-        });
+        cx.dirty_gateway().record(connection_event(self.config.name.clone(), self.address(), Some(reason)));
     }
 }

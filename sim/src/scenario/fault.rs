@@ -4,6 +4,7 @@
 mod engine;
 mod targets;
 
+use super::admin::{AdminCommand, BridgeCommand};
 use crate::history::{ClientNo, FaultId, Qos};
 use broker_core::FeatureLevel;
 use broker_core::ids::{NodeId, ShardId};
@@ -434,9 +435,9 @@ pub enum FaultKind {
         /// first cluster runs one bridge for both directions.
         both_dial: bool,
     },
-    /// The operator submits changes of the replicated settings at a member, if that member is running.
+    /// The operator submits changes of the replicated settings at a node, if that node is running.
     ChangeSettings {
-        /// The member.
+        /// The node.
         node: NodeId,
         /// The number of concurrent changes.
         count: u8,
@@ -491,25 +492,12 @@ pub enum FaultKind {
         /// The number of bits.
         bits: u32,
     },
-}
-
-/// An operator's action on the bridges. A change of their settings is reverted when its fault ends.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub enum BridgeCommand {
-    /// Removes the bridges from the configuration. Their sessions remain.
-    Remove,
-    /// Removes the last outgoing filter of the first site.
-    Narrow,
-    /// Sets `packet_bytes_max` to [`BridgeCommand::PACKET_BYTES_MAX`].
-    LimitPackets,
-    /// Queues all dead letters again.
-    Resend,
-    /// Deletes all dead letters.
-    Discard,
-}
-
-impl BridgeCommand {
-    /// The limit of [`BridgeCommand::LimitPackets`].
-    pub const PACKET_BYTES_MAX: u32 = 250;
+    /// The operator issues an administrative command, which a node that is down misses. Federated nodes
+    /// ignore this fault.
+    Admin {
+        /// The node that receives the command, or whose address the command changes.
+        node: NodeId,
+        /// The command.
+        command: AdminCommand,
+    },
 }

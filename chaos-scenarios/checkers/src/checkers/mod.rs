@@ -7,6 +7,7 @@
 //! configured limits.
 
 mod acknowledgements;
+mod admin;
 pub(crate) mod backup;
 mod bridges;
 #[doc(hidden)]
@@ -219,6 +220,9 @@ pub const ALL: &[Checker] = &[
     bridges::DEAD_LETTER_JUSTIFIED,
     bridges::BRIDGE_STATE,
     bridges::retained::BRIDGE_RETAINED,
+    admin::ADMIN_ANSWERED,
+    admin::ADMIN_EFFECTIVE,
+    admin::LISTING_TRUE,
 ];
 
 /// The checkers that also apply to two bridged clusters, viewed as one broker. The checkers of the internal

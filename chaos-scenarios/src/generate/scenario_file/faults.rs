@@ -8,7 +8,9 @@ use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::Instant;
 use broker_core::{FeatureLevel, SHARDS_MAX};
 use sim::history::{ClientNo, FaultId, Qos};
-use sim::scenario::{BridgeCommand, BuggifyPoint, Direction, Fault, FaultKind, Scenario, Span, Threshold};
+use sim::scenario::{
+    AdminCommand, BridgeCommand, BuggifyPoint, Direction, Fault, FaultKind, Scenario, Span, Threshold,
+};
 use std::collections::BTreeSet;
 
 /// The default length of a fault that is not instantaneous (the key `for`).
@@ -112,6 +114,7 @@ pub fn kinds() -> Vec<(&'static str, FaultKind)> {
             },
         ),
         ("change-settings", FaultKind::ChangeSettings { node, count: 1, bytes: 100 }),
+        ("admin", FaultKind::Admin { node, command: AdminCommand::List }),
         ("bridged-sites", FaultKind::BridgedSites { remote_nodes: 1, client, both_dial: false }),
         ("bridge-rules", FaultKind::BridgeRules { outgoing, incoming, remote_prefix, qos }),
         ("bridge-command", FaultKind::AdministerBridges { command: BridgeCommand::Remove }),
@@ -210,6 +213,7 @@ fn is_instantaneous(kind: &FaultKind) -> bool {
             | FaultKind::Backup { .. }
             | FaultKind::Salvage { .. }
             | FaultKind::ChangeSettings { .. }
+            | FaultKind::Admin { .. }
             | FaultKind::BridgedSites { .. }
             | FaultKind::BridgeRules { .. }
     )
@@ -387,6 +391,10 @@ pub(super) fn visit_kind(fields: &mut Fields<'_>, kind: &mut FaultKind, targets:
             fields.optional("count", count, 1, &POSITIVE.at_most(u8::MAX.into()));
             fields.optional("bytes", bytes, 100, &POSITIVE.at_most(SETTING_BYTES_MAX));
         }
+        FaultKind::Admin { node, command } => {
+            visit_node(fields, node, nodes);
+            visit_command(fields, command, clients);
+        }
         FaultKind::BridgedSites { remote_nodes, client, both_dial } => {
             fields.optional("remote_nodes", remote_nodes, 1, &POSITIVE.at_most(NODES_MAX as i128));
             fields.required("client", client, &clients);
@@ -420,6 +428,31 @@ fn visit_restore_target(fields: &mut Fields<'_>, nodes: &mut u8, shards: &mut u1
     fields.optional("target_nodes", nodes, 3, &POSITIVE.at_most(NODES_MAX as i128));
     fields.optional("target_shards", shards, 4, &POSITIVE.at_most(SHARDS_MAX.into()));
     fields.optional("target_replicas", replicas, 3, &POSITIVE.at_most(NODES_MAX as i128));
+}
+
+fn visit_command(fields: &mut Fields<'_>, command: &mut AdminCommand, clients: ClientRef<'_>) {
+    let client = ClientNo(0);
+    let commands = [
+        ("publish", AdminCommand::Publish { topic: String::new(), qos: Qos::AtLeastOnce, retain: false }),
+        ("delete-retained", AdminCommand::DeleteRetained(String::new())),
+        ("delete-session", AdminCommand::DeleteSession(client)),
+        ("delete-sessions-of", AdminCommand::DeleteSessionsOf(client)),
+        ("kick", AdminCommand::Kick(client)),
+        ("ban", AdminCommand::Ban(client)),
+        ("redirect", AdminCommand::Redirect(client)),
+        ("list", AdminCommand::List),
+        ("set-address", AdminCommand::SetAddress),
+    ];
+    fields.variant("command", command, &commands);
+    match command {
+        AdminCommand::Publish { topic, qos, retain } => {
+            fields.required("topic", topic, &Text::Topic);
+            fields.optional("qos", qos, Qos::AtLeastOnce, &COUNT);
+            fields.optional("retain", retain, false, &Flag);
+        }
+        AdminCommand::DeleteRetained(topic) => fields.required("topic", topic, &Text::Topic),
+        other => other.client_mut().into_iter().for_each(|it| fields.required("client", it, &clients)),
+    }
 }
 
 /// Visits `node`, which is optional if the scenario has only one.

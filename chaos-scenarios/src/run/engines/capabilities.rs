@@ -68,6 +68,7 @@ const fn engines(kind: &FaultKind) -> &'static [Engine] {
         | FaultKind::BridgeRules { .. }
         | FaultKind::AdministerBridges { .. }
         | FaultKind::ChangeSettings { .. }
+        | FaultKind::Admin { .. }
         | FaultKind::Upgrade { .. }
         | FaultKind::UpgradeFrom { .. } => &[],
     }

@@ -117,6 +117,7 @@ impl FaultKind {
             | FaultKind::Backup { .. }
             | FaultKind::Salvage { .. }
             | FaultKind::ChangeSettings { .. }
+            | FaultKind::Admin { .. }
             | FaultKind::BridgedSites { .. }
             | FaultKind::BridgeRules { .. }
             | FaultKind::AdministerBridges { .. }

@@ -9,6 +9,7 @@ use sans_io_sim::Node;
 impl FaultKind {
     /// The names of all fault kinds, in alphabetical order.
     pub const ALL_NAMES: &[&str] = &[
+        "admin command",
         "backup",
         "bit rot",
         "block between nodes",
@@ -131,6 +132,7 @@ impl FaultKind {
             FaultKind::BridgeRules { .. } => "bridge rules",
             FaultKind::AdministerBridges { .. } => "bridge command",
             FaultKind::ChangeSettings { .. } => "settings change",
+            FaultKind::Admin { .. } => "admin command",
             FaultKind::SetReplicas { .. } => "replica count change",
             FaultKind::PermanentFailure { .. } => "permanent failure",
             FaultKind::SmallDisk { .. } => "small disk",
@@ -180,7 +182,8 @@ impl FaultKind {
             FaultKind::Leave { .. } => "the operator drains a member and removes it",
             FaultKind::Drain { .. } => "the operator drains a member temporarily",
             FaultKind::Replace { .. } => "the operator replaces a member with a new node",
-            FaultKind::ChangeSettings { .. } => "the operator changes the replicated settings at a member",
+            FaultKind::ChangeSettings { .. } => "the operator changes the replicated settings at a node",
+            FaultKind::Admin { .. } => "the operator administers clients, sessions or messages",
             FaultKind::SetReplicas { .. } => "the operator changes the number of replicas of every group",
             FaultKind::PermanentFailure { .. } => "a member loses power and never restarts",
             FaultKind::MemoryPressure { .. } => "a node is low on memory, and sheds load",
@@ -285,6 +288,8 @@ impl FaultKind {
             | FaultKind::ClockRate { node, .. }
             | FaultKind::Isolate { node }
             | FaultKind::Clog { node }
+            | FaultKind::ChangeSettings { node, .. }
+            | FaultKind::Admin { node, .. }
             | FaultKind::UpgradeFrom { node, .. }
             | FaultKind::Upgrade { node, .. } => *node = other,
             _ => {}
@@ -308,6 +313,7 @@ impl FaultKind {
             | FaultKind::LateAck { client, .. }
             | FaultKind::BridgedSites { client, .. }
             | FaultKind::NoAck { client } => *client = other,
+            FaultKind::Admin { command, .. } => command.client_mut().into_iter().for_each(|it| *it = other),
             _ => {}
         }
         self
@@ -343,6 +349,7 @@ impl FaultKind {
             | FaultKind::Join { node }
             | FaultKind::Leave { node }
             | FaultKind::ChangeSettings { node, .. }
+            | FaultKind::Admin { node, .. }
             | FaultKind::Buggify { node: Some(node), .. }
             | FaultKind::PermanentFailure { node }
             | FaultKind::Drain { node } => here(node),
@@ -403,6 +410,7 @@ impl FaultKind {
             | FaultKind::NoAck { client }
             | FaultKind::BridgedSites { client, .. }
             | FaultKind::Stranger { client } => Some(*client),
+            FaultKind::Admin { command, .. } => command.client(),
             _ => None,
         }
     }

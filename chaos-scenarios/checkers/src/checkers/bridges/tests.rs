@@ -2,8 +2,8 @@ use super::retained::BRIDGE_RETAINED;
 use super::{BRIDGE_MAPPING, BRIDGE_STATE, DEAD_LETTER_JUSTIFIED};
 use crate::checkers::delivery::ACK_OWNED;
 use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1, QOS2};
-use broker_core::event::Event;
 use broker_core::ids::NodeId;
+use broker_core::internal::bridge::connection_event;
 use sim::history::{BridgeEvent, ClientNo, DeadLetterFate, Packet, Publish, Tag, What};
 use sim::scenario::{BridgeCommand, FaultKind};
 
@@ -30,7 +30,7 @@ fn sites() -> (HistoryBuilder, ClientNo, ClientNo) {
 }
 
 fn connects(builder: &mut HistoryBuilder) {
-    let event = Event::BridgeConnected { bridge: "site2".to_owned(), address: String::new() };
+    let event = connection_event("site2".to_owned(), String::new(), None);
     builder.push(What::Broker { node: NodeId(1), event });
 }
 
@@ -123,8 +123,7 @@ fn the_state_topics_follow_the_connection() {
         [(true, ["1", "1"]), (false, ["1", "1"]), (true, ["0", "1"]), (true, ["1", "0"])]
     {
         let (mut builder, local, _) = sites();
-        let event =
-            Event::BridgeFailed { bridge: "site2".into(), address: String::new(), reason: String::new() };
+        let event = connection_event("site2".to_owned(), String::new(), Some(String::new()));
         builder.push(What::Broker { node: NodeId(1), event });
         if is_reported {
             let state = Publish { topic: STATES[0].into(), payload: "0".into(), ..Publish::default() };

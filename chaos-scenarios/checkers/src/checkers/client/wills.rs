@@ -18,6 +18,7 @@ use sim::scenario::Architecture;
 /// - Runs that may lose acknowledged data, such as a crash with `async` durability.
 /// - Connections that were not accepted, sent DISCONNECT with a reason other than 0x04, may have lacked the
 ///   permission for the will topic, or whose close the broker may not have noticed.
+/// - Connections that a ban closed.
 /// - A delayed will message, if the client may have resumed its session before the delay had surely ended.
 /// - A will message is due 1 s plus the clock error after its delay. After a fault, the delay counts from
 ///   when all nodes had restarted and recovered. A nonzero delay then gets 10 s more in a cluster, or if a
@@ -109,7 +110,7 @@ fn due_at(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<In
     let accepted = conn.accepted()?;
     let (_, _, connect) = conn.connect?;
     let delay_s = connect.will.as_ref()?.delay_s;
-    if has_withdrawn_will(conn) {
+    if has_withdrawn_will(conn) || model.ground.admin.is_banned(conn.id) {
         return None;
     }
     if model.may(conn, Action::Publish, &will.topic) != Some(true) {
@@ -118,6 +119,9 @@ fn due_at(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<In
     let delay = Duration::from_secs(delay_s.into());
     let margin =
         model.ground.clock_slack_between(conn.alive_at, model.ground.last_at) + Duration::from_secs(1);
+    if let Some(deleted_at) = deleted_at(model, conn).filter(|_| delay_s > 0) {
+        return Some(deleted_at + margin);
+    }
     let when_calm = || {
         let soon = conn.closed?.1 + delay + margin;
         Some(conn.detached_at(&model.ground, soon)? + delay + margin)
@@ -160,6 +164,18 @@ fn proven_due(model: &Model<'_>, conn: &Conn<'_>, delay_s: u32) -> Option<Record
         rivals(model, conn).filter(|other| other.unanswered() || other.accepted() > Some(conn.opened));
     let next = undecided.next().filter(|next| is_later(next) && !next.resumed())?.accepted()?;
     undecided.all(|other| other.opened > next).then_some(next)
+}
+
+/// The time by which all shards knew that the operator had deleted the session of `conn`, which ends the will
+/// delay. `None` if the client may have resumed the session before.
+fn deleted_at(model: &Model<'_>, conn: &Conn<'_>) -> Option<Instant> {
+    let (answered, at) = model.ground.certain_deletion(conn, RecordIndex::MAX)?.acknowledged()?;
+    let mut others = model.by_client_id[conn.client_id()?].iter().map(|id| &model.conns[id]);
+    let may_resume = |other: &Conn<'_>| {
+        let is_earlier = other.accepted().is_some_and(|accepted| accepted < conn.opened);
+        other.id != conn.id && other.opened < answered && !is_earlier
+    };
+    model.ground.caught_up_at(at).filter(|_| !others.any(may_resume))
 }
 
 /// The deadline for publishing the will message of `conn` in a run with faults. A node that is down publishes

@@ -3,6 +3,7 @@
 use crate::checkers::cases;
 use crate::checkers::{Checker, Verdict, Violation};
 use crate::model::Model;
+use crate::model::admin::AdminRequest;
 use sim::history::{Packet, Publish, What};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -19,8 +20,20 @@ pub(in crate::checkers) const UNALTERED: Checker = Checker {
 };
 
 fn unaltered(model: &Model<'_>) -> Verdict {
+    let commands = model.ground.admin.requests.iter().filter_map(AdminRequest::message);
+    let commands: Vec<Publish> = commands
+        .map(|message| Publish {
+            payload: message.tag.map(|tag| tag.payload(0)).unwrap_or_default(),
+            topic: message.topic.into(),
+            ..Publish::default()
+        })
+        .collect();
     // The messages that carried each payload and topic, and the kind of case that their properties count as.
     let mut sent: BTreeMap<_, Vec<(Cow<'_, Publish>, &str)>> = BTreeMap::new();
+    for publish in &commands {
+        let original = (Cow::Borrowed(publish), "deliveries of requests with all properties");
+        sent.entry((&publish.payload, &publish.topic)).or_default().push(original);
+    }
     for (index, record) in model.history.records.iter().enumerate() {
         match &record.what {
             What::Sent { packet: Packet::Publish(publish), .. } => {
@@ -46,8 +59,7 @@ fn unaltered(model: &Model<'_>) -> Verdict {
                             cases::judged(kind);
                         }
                         let mut originals = originals.iter().map(|(original, _)| original);
-                        if originals.any(|original| have_equal_properties(original, delivered))
-                        {
+                        if originals.any(|original| have_equal_properties(original, delivered)) {
                             continue;
                         }
                         "properties"

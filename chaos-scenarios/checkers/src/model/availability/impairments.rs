@@ -231,6 +231,7 @@ impl Reader<'_, '_> {
             | FaultKind::Backup { .. } | FaultKind::BridgedSites { .. }
             | FaultKind::BridgeRules { .. } | FaultKind::AdministerBridges { .. }
             | FaultKind::ChangeSettings { .. }
+            | FaultKind::Admin { .. }
             | FaultKind::SetReplicas { .. } => {}
             FaultKind::ClockRate { ppm, .. } if ppm.unsigned_abs() <= TOLERATED_DRIFT_PPM => {}
             FaultKind::Pause { node } => self.add(Target::Node(node), Effect::Silent, from, until),

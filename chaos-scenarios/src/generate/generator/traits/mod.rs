@@ -9,6 +9,7 @@
 
 mod backup;
 mod builder;
+mod commands;
 mod faults;
 mod handovers;
 mod lifetimes;
@@ -66,6 +67,9 @@ const TRAITS: &[Trait] = &[
     ("full disks", 14, faults::full_disks),
     ("lost disk", 16, faults::lost_disk),
     ("administration", 14, faults::administration),
+    ("outdated new member", 40, commands::outdated_new_member),
+    ("admin commands", 6, commands::admin_commands),
+    ("settings changes", 10, commands::settings_changes),
     ("memory pressure", 10, faults::memory_pressure),
     ("rate limits", 14, faults::rate_limits),
     ("enhanced authentication", 14, faults::enhanced_authentication),
