@@ -198,3 +198,22 @@ fn refused_subscription_does_not_delay_later_responses() {
     bed.send(device, Packet::PingReq);
     assert_eq!((bed.next(device), bed.now), (Some(Packet::PingResp), before));
 }
+
+#[test]
+fn a_protocol_error_does_not_let_a_publish_overtake_one_that_waits_for_a_suback() {
+    let (mut bed, layout) = settled(THREE);
+    bed.add_absent_subscriber("archive", &layout.near);
+    let device = layout.connect(&mut bed, true);
+    layout.delay(&mut bed);
+    let numbered = |number: u16| publish(&layout.near, &number.to_string(), QOS1, number);
+    bed.send_together([subscribe(&layout.far, QOS1), numbered(7)].map(|packet| (device, packet)));
+    bed.write(device, &[numbered(8), Packet::Connect(Box::new(clean("again")))]);
+    bed.network.delayed = None;
+    bed.advance(Duration::from_secs(1));
+    assert!(!bed.is_open(device));
+
+    let device = layout.connect(&mut bed, true);
+    bed.send_together([7, 8].map(|number| (device, numbered(number))));
+    bed.advance(Duration::from_secs(1));
+    assert_eq!(bed.payloads_of("archive"), ["7", "8"]);
+}

@@ -3,7 +3,7 @@
 use crate::checkers::cases::is_judged;
 use crate::checkers::delivery::{QOS0_DELAY_MAX, reachable};
 use crate::checkers::messages::has_ordered_topics;
-use crate::checkers::timing::presence::superseded_at;
+use crate::checkers::timing::presence::superseded_wills;
 use crate::checkers::{Checker, Violation, if_durable};
 use crate::model::availability::before;
 use crate::model::{Conn, LATE_DETACH, Model, Published, RecordIndex, SessionLifetime};
@@ -44,8 +44,12 @@ pub(in crate::checkers) const WILL_SENT: Checker = Checker {
     clause: "MQTT-3.1.2-8",
     check: |model| {
         if_durable(model, || {
-            let judge = |(will, conn)| {
-                twice(model, will).or_else(|| unsent(model, will, conn)).or_else(|| late(model, will, conn))
+            let superseded = superseded_wills(model);
+            let judge = |(will, conn): (&Published<'_>, _)| {
+                let is_superseded = will.retain && superseded.contains_key(&will.tag);
+                twice(model, will)
+                    .or_else(|| unsent(model, will, conn, is_superseded))
+                    .or_else(|| late(model, will, conn))
             };
             wills(model).find_map(judge)
         })
@@ -246,7 +250,12 @@ fn late(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<Viol
     None
 }
 
-fn unsent(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<Violation> {
+fn unsent(
+    model: &Model<'_>,
+    will: &Published<'_>,
+    conn: &Conn<'_>,
+    is_superseded: bool,
+) -> Option<Violation> {
     let due_at = due_at(model, will, conn).filter(|due_at| *due_at < model.ground.last_at);
     let is_abnormal = conn.accepted().is_some() && conn.closed.is_some() && !has_withdrawn_will(conn);
     let is_delayed = conn.connect?.2.will.as_ref()?.delay_s > 0;
@@ -258,7 +267,7 @@ fn unsent(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<Vi
                 => "the session was resumed within the delay, which WillSuppressed judges",
             due_at.is_none() && is_delayed && has_returned() => "a reconnect may have cancelled the will",
             due_at.is_none() => "the will may not be due before the end of the run",
-            superseded_at(model, will).is_some() => "a newer retained message superseded the will",
+            is_superseded => "a newer retained message superseded the will",
         );
     let due_at = due_at.filter(|_| is_judged)?;
     let sent = will.first().place;

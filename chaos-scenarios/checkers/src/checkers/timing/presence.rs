@@ -11,6 +11,7 @@ use broker_core::event::Event;
 use broker_core::time::{Duration, Instant};
 use sim::history::{Tag, What};
 use sim::scenario::FaultKind;
+use std::collections::BTreeMap;
 
 /// Exemptions:
 /// - Runs outside the simulator, the federated architectures, runs that may lose acknowledged data, and
@@ -31,11 +32,13 @@ pub(in crate::checkers) const PRESENCE_CURRENT: Checker = Checker {
     check: |model| {
         if_exact(model, |availability| {
             let is_retained_will = |message: &&Published<'_>| message.retain && message.will_of.is_some();
+            let superseded = superseded_wills(model);
             let mut wills = model.published.values().filter(is_retained_will);
             wills.find_map(|will| {
                 let conn = &model.conns[&will.will_of?];
-                overwrites(model, availability, will, conn)
-                    .or_else(|| wrongly_superseded(model, availability, will, conn))
+                overwrites(model, availability, will, conn).or_else(|| {
+                    wrongly_superseded(model, availability, will, conn, *superseded.get(&will.tag)?)
+                })
             })
         })
     },
@@ -50,17 +53,17 @@ const AFTERMATH: Duration = Duration::from_secs(3);
 /// The time after which all shards use a feature level that their cluster has reached.
 const LEVEL_DELAY: Duration = Duration::from_secs(2);
 
-/// The first history record in which the broker reports that it suppressed the will message `will` in favour
-/// of a newer retained message.
-pub(in crate::checkers) fn superseded_at(model: &Model<'_>, will: &Published<'_>) -> Option<RecordIndex> {
-    let is_superseded = |what: &What| match what {
+/// For each will message that the broker suppressed in favour of a newer retained message, the first record
+/// that reports it.
+pub(in crate::checkers) fn superseded_wills(model: &Model<'_>) -> BTreeMap<Tag, RecordIndex> {
+    let records = model.history.records.iter().enumerate().rev();
+    let reports = records.filter_map(|(place, record)| match &record.what {
         What::Broker { event: Event::WillSuperseded { payload, .. }, .. } => {
-            Tag::parse(payload) == Some(will.tag)
+            Some((Tag::parse(payload)?, place))
         }
-        _ => false,
-    };
-    let mut records = model.history.records.iter();
-    will.retain.then(|| records.position(|record| is_superseded(&record.what)))?
+        _ => None,
+    });
+    reports.collect()
 }
 
 /// The retained publishes of other clients to the topic of `will`.
@@ -200,8 +203,8 @@ fn wrongly_superseded(
     availability: &Availability,
     will: &Published<'_>,
     conn: &Conn<'_>,
+    place: RecordIndex,
 ) -> Option<Violation> {
-    let place = superseded_at(model, will)?;
     cases::judged("superseded wills");
     let impairments = availability.impaired(before(conn.alive_at, LIVENESS_AGE), conn.alive_at);
     let healthy_until = impairments.map(|one| one.from).fold(conn.alive_at, Instant::min);
