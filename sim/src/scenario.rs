@@ -269,6 +269,12 @@ impl Scenario {
             if !has_client || fault.kind.clone().among(&nodes).as_ref() != Some(&fault.kind) {
                 return Err(format!("fault {} names a client or a node that does not exist", fault.id));
             }
+            if matches!(fault.kind, FaultKind::Admin { .. }) && self.bridge_count() > 0 {
+                return Err(format!(
+                    "fault {} is an admin command, which bridged sites do not support",
+                    fault.id
+                ));
+            }
         }
         Ok(())
     }

@@ -44,10 +44,8 @@ impl RetainedRepair {
         // Copy the topic, because a slice would keep the whole packet buffer alive.
         let topic = || ByteString::from(&*publish.topic);
         let is_queued = publish.qos != QoS::AtMostOnce;
+        self.cancel(&publish.topic);
         if let Some(check_at) = self.topics.get_mut(&publish.topic) {
-            if let Some(at) = check_at.take() {
-                self.checks.remove(&(at, publish.topic.clone()));
-            }
             if is_queued && let Some(backend) = cx.routing.admin() {
                 let shard = backend.placement().topic_shard(&TopicName::of_parsed(publish.topic.clone()));
                 let queued_upto = cx.gateway.conns.sent_upto(conn, shard).unwrap_or_default();
@@ -57,6 +55,13 @@ impl RetainedRepair {
         } else if !is_queued && self.bytes < BYTES_MAX {
             self.bytes += publish.topic.len() + size_of::<(ByteString, Option<Instant>)>();
             self.topics.insert(topic(), None);
+        }
+    }
+
+    /// Cancels the pending check of `topic`, because a newer message has replaced the forwarded one.
+    pub(super) fn cancel(&mut self, topic: &ByteString) {
+        if let Some(at) = self.topics.get_mut(topic).and_then(Option::take) {
+            self.checks.remove(&(at, topic.clone()));
         }
     }
 

@@ -224,7 +224,9 @@ impl Relaying {
             if let Packet::Publish(publish @ Publish { retain: true, .. }) = &packet {
                 retained.remove(&publish.topic);
                 // A message from the remote site is not returned, so it needs no correction there.
-                if !self.outgoing.sites.has_visited_remote(&publish.properties.user) {
+                if self.outgoing.sites.has_visited_remote(&publish.properties.user) {
+                    repair.cancel(&publish.topic);
+                } else {
                     repair.record(publish, ends.local.conn, cx);
                 }
             }

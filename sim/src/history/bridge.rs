@@ -32,6 +32,7 @@ pub enum BridgeEvent {
 
 /// The operator's action on a dead letter. A command is recorded when it is submitted, so it may fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
 pub enum DeadLetterFate {
     /// The operator queues the message again, and deletes the dead letter if that succeeds.
     Resent,

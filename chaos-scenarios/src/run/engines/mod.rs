@@ -31,7 +31,7 @@ mod turmoil;
 
 use crate::check::trial::Trial;
 use crate::generate::families::ScenarioFamily;
-use sim::scenario::Scenario;
+use sim::scenario::{FaultKind, Scenario};
 use sim::{Outcome, Production, RunOptions};
 
 /// An environment that runs scenarios.
@@ -67,7 +67,7 @@ impl Engine {
     pub fn adapted(self, mut scenario: Scenario) -> Option<Scenario> {
         let has_joins = scenario.topology.nodes.iter().any(|node| node.joins);
         let is_supported = scenario.acl.is_empty() && (self == Engine::Process || !has_joins);
-        let had_faults = !scenario.faults.is_empty();
+        let had_faults = scenario.faults.iter().any(|it| !matches!(it.kind, FaultKind::LowThreshold { .. }));
         scenario.faults.retain(|fault| self.can(&fault.kind));
         let is_supported = is_supported && (!had_faults || !scenario.faults.is_empty());
         #[cfg(not(madsim))]

@@ -3,6 +3,7 @@
 use super::evidence::{Evidence, Session};
 use crate::checkers::Violation;
 use crate::checkers::cases::{self, is_judged};
+use crate::checkers::messages::have_equal_properties;
 use crate::model::{Published, RecordIndex, Sub};
 use broker_core::TopicName;
 use broker_core::time::{Duration, Instant};
@@ -46,9 +47,12 @@ fn alteration(
     at: Instant,
 ) -> Option<&'static str> {
     let source = evidence.source;
-    let Some(message) = source.published.get(&publish.tag()?).filter(|it| it.first().place < evidence.ended)
-    else {
-        return Some("although it was not published before the backup ended");
+    let tag = publish.tag()?;
+    let Some(message) = source.published.get(&tag).filter(|it| it.first().place < evidence.ended) else {
+        let is_from_operator = source.ground.admin.messages().any(|(request, message)| {
+            request.submitted < evidence.ended && message.tag == Some(tag) && *message.topic == *publish.topic
+        });
+        return (!is_from_operator).then_some("although it was not published before the backup ended");
     };
     cases::judged("message contents");
     if *publish.topic != *message.topic.as_str() {
@@ -64,9 +68,7 @@ fn alteration(
     if evidence.target.scenario.clients[client.index()].version == Version::V311 {
         return None;
     }
-    if publish.user_properties != original.user_properties
-        || publish.expiry_s.is_some() != message.expiry_s.is_some()
-    {
+    if !have_equal_properties(original, publish) || publish.expiry_s.is_some() != message.expiry_s.is_some() {
         return Some("with other properties");
     }
     // The broker started the interval before its acknowledgement. A resend starts another one.
@@ -176,6 +178,7 @@ fn is_committed(evidence: &Evidence<'_, '_>, ack: RecordIndex) -> bool {
     let conn = &source.conns[&source.record(ack).what.conn().expect("a packet has a connection")];
     deadline < source.at(evidence.began)
         && source.ground.windows.iter().all(|window| deadline < window.from)
+        && !source.has_throttling_threshold()
         && deadline < conn.kept_until
         && source.scenario.clients[conn.client.index()].conduct.answers_in_order
 }

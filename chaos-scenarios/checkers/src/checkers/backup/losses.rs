@@ -108,6 +108,7 @@ fn is_owed_will(evidence: &Evidence<'_, '_>, session: &Session<'_, '_>, message:
             != Limits::default().queue_messages_max;
     message.qos != Qos::AtMostOnce
         && conn.client != session.client
+        && !source.ground.admin.is_banned(conn.id)
         && (will.delay_s == 0 || evidence.has_elapsed(will.delay_s))
         && conn.accepted().is_some_and(|accepted| accepted < evidence.began)
         && conn.left.is_none_or(|(left, _)| evidence.ended < left)

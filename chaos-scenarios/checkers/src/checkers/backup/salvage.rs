@@ -79,6 +79,10 @@ pub(super) fn unjustified_report(model: &Model<'_>) -> Option<Violation> {
     // One damaged byte is corrected, except in a message segment.
     let damage = report.damage.as_ref().filter(|it| it.bytes > 1 || it.file.starts_with("messages-"));
     let is_log_damaged = damage.is_some_and(|damage| !damage.file.starts_with("messages-"));
+    let has_rotten_segments = model.ground.windows.iter().any(|window| {
+        matches!(window.kind, FaultKind::SegmentRot { node, .. } if report.directories.contains(node))
+            && window.from <= model.at(index)
+    });
     let has_served =
         model.conns.values().any(|conn| conn.accepted().is_some_and(|accepted| accepted < index));
     let nodes = &model.scenario.topology.nodes;
@@ -93,7 +97,7 @@ pub(super) fn unjustified_report(model: &Model<'_>) -> Option<Violation> {
     let message = if let Some((_, why)) = report.refused.iter().find(|(node, _)| !may_refuse(*node)) {
         format!("the salvage refused an intact directory: {why}")
     } else if (!is_log_damaged && (*is_log_truncated || *records > 0))
-        || (damage.is_none() && *messages > 0)
+        || (damage.is_none() && !has_rotten_segments && *messages > 0)
         || (has_all && has_served && (!missing_shards.is_empty() || (!stale_shards.is_empty() && !has_moves)))
     {
         format!("the salvage reported a loss without a cause: {}", report.warnings.join(" "))

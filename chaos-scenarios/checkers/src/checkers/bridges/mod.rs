@@ -7,6 +7,7 @@ mod tests;
 
 use super::{Checker, Verdict, Violation};
 use crate::checkers::cases::{self, is_judged};
+use crate::checkers::messages::have_equal_properties;
 use crate::model::bridges::{Bridges, Connection};
 use crate::model::{Delivery, Model, Published, Sub};
 use broker_core::TopicName;
@@ -20,7 +21,7 @@ use sim::history::{Packet, What};
 pub(super) const BRIDGE_MAPPING: Checker = Checker {
     number: 86,
     name: "BridgeMapping",
-    statement: "a message reaches another site only if a rule of the bridge selects it, with the rule's topic and QoS, and with its own payload, User Properties and remaining expiry interval",
+    statement: "a message reaches another site only if a rule of the bridge selects it, with the rule's topic and QoS, and with its own payload, properties and remaining expiry interval",
     clause: "ours",
     check: |model| judge(model, mapping),
 };
@@ -113,9 +114,7 @@ fn alteration(
         () if !subs.iter().any(|sub| sub.matches(&topic) && copy.qos == qos.min(sub.options.qos)) => {
             Some("another QoS than the lowest of the publish, the bridge and the subscription")
         }
-        () if has_properties && copy.user_properties != original.user_properties => {
-            Some("altered User Properties")
-        }
+        () if has_properties && !have_equal_properties(original, copy) => Some("altered properties"),
         () if has_properties && !keeps_expiry => Some("a wrong expiry interval"),
         () => None,
     }

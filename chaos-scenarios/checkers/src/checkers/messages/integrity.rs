@@ -78,7 +78,7 @@ fn unaltered(model: &Model<'_>) -> Verdict {
 }
 
 /// The User Properties of a history include the Content Type and the Payload Format Indicator.
-fn have_equal_properties(one: &Publish, other: &Publish) -> bool {
+pub(in crate::checkers) fn have_equal_properties(one: &Publish, other: &Publish) -> bool {
     one.user_properties == other.user_properties
         && one.response_topic == other.response_topic
         && one.correlation == other.correlation

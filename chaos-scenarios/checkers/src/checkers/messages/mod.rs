@@ -14,7 +14,7 @@ mod stability;
 pub use context::add_context;
 pub(super) use extras::NO_EXTRA_DELIVERY;
 pub(super) use gaps::NO_GAP;
-pub(super) use integrity::UNALTERED;
+pub(super) use integrity::{UNALTERED, have_equal_properties};
 pub(super) use observed_writes::observed_writes;
 pub(super) use stability::Stability;
 

@@ -7,7 +7,7 @@ use broker_core::event::Event;
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
 use sim::history::{NodeDown, What};
-use sim::scenario::{BuggifyPoint, FaultKind, Threshold};
+use sim::scenario::{BuggifyPoint, FaultKind};
 use std::collections::BTreeMap;
 
 /// The end of an interval that lasts beyond the run.
@@ -239,8 +239,13 @@ impl Reader<'_, '_> {
                 self.add(Target::Node(node), Effect::Slow, from, after(extra_ms));
             }
             FaultKind::DiskFull { node } => self.add(Target::Node(node), Effect::Slow, from, until + SPACE_CHECK),
-            FaultKind::SmallDisk { node, .. }
-            | FaultKind::BitRot { node, .. }
+            // A small disk has no effect until the first node runs out of space.
+            FaultKind::SmallDisk { node, .. } => {
+                if let Some((at, ..)) = self.model.history.events().find(|(.., event)| **event == Event::NoRoom) {
+                    self.add(Target::Node(node), Effect::Slow, at.max(from), NEVER);
+                }
+            }
+            FaultKind::BitRot { node, .. }
             | FaultKind::Wipe { node }
             | FaultKind::RestoreCopy { node } => self.add(Target::Node(node), Effect::Slow, from, NEVER),
             FaultKind::Leave { node } | FaultKind::Replace { old: node, .. } => self.read_removal(node, from),
@@ -287,8 +292,7 @@ impl Reader<'_, '_> {
 
     /// A window of a few messages for each round trip delays a burst without a bound.
     fn read_thresholds(&mut self) {
-        let mut windows = Threshold::ALL.iter().filter(|threshold| threshold.limits_throughput());
-        if windows.any(|threshold| self.model.scenario.threshold(*threshold).is_some()) {
+        if self.model.has_throttling_threshold() {
             for node in self.nodes.clone() {
                 self.add(Target::Node(node), Effect::Slow, Instant::ZERO, NEVER);
             }
