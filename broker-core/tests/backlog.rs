@@ -2,6 +2,7 @@
 
 mod budget;
 mod expiry;
+mod new_leader;
 
 use crate::backup::salvage::rescue;
 use crate::testbed::prelude::*;

@@ -100,6 +100,13 @@ impl RaftGroup {
             .then_some((deferred.base.index, &self.receiving.segments.1[..]))
     }
 
+    /// Whether `leader` has sent the deferred snapshot, and took it before applying an entry of its own term.
+    /// Such a snapshot may lack entries that were committed in earlier terms.
+    pub(crate) fn has_snapshot_before_term_of(&self, leader: NodeId) -> bool {
+        let deferred = self.receiving.deferred.as_ref();
+        deferred.is_some_and(|deferred| deferred.from == leader && deferred.base.term < deferred.term)
+    }
+
     /// Whether a snapshot is on its way to replace this replica's state.
     pub(crate) fn is_receiving_snapshot(&self) -> bool {
         self.receiving.partial.is_some() || self.receiving.deferred.is_some() || self.is_installing()
@@ -147,7 +154,7 @@ impl RaftGroup {
         }
     }
 
-    /// Passes the validated snapshot to raft-rs. Its message segments must be on disk, or no longer needed.
+    /// Passes the validated snapshot to raft-rs. The download of its message segments must have ended.
     pub(crate) fn install_deferred_snapshot(&mut self) {
         self.discard_stale_snapshot();
         let valid = self.receiving.deferred.take_if(|deferred| deferred.validation == Validation::Passed);

@@ -5,7 +5,7 @@ use crate::testbed::prelude::*;
 use broker_core::event::DropReason;
 use broker_core::internal::backlog::Overflow;
 
-fn publish_expiring(bed: &mut Testbed, sensor: ConnId, count: usize, expiry_s: u32) {
+pub(super) fn publish_expiring(bed: &mut Testbed, sensor: ConnId, count: usize, expiry_s: u32) {
     (0..count).for_each(|_| bed.publish(sensor, expiring("lab/heat", "short-lived", expiry_s)));
 }
 

@@ -36,6 +36,8 @@ struct Download {
     snapshot: Option<Index>,
     wanted: BTreeSet<SegmentId>,
     obsolete: BTreeSet<SegmentId>,
+    /// The segments that the snapshot is installed without. They are repaired afterwards, if still needed.
+    postponed: BTreeSet<SegmentId>,
     /// The requests in flight.
     in_flight: BTreeSet<SegmentId>,
     /// The peer that has received these requests, and the time limit for its next response.
@@ -87,6 +89,8 @@ impl Ownership {
             SegmentFrame::File(id, _) | SegmentFrame::Obsolete(id) | SegmentFrame::Unavailable(id) => id,
         };
         let fits = self.has_space_for_segment(id);
+        let group = self.replicas.get(id.shard).map(|replica| replica.group());
+        let is_new_leader = group.is_some_and(|group| group.has_snapshot_before_term_of(from));
         let Some(download) = self.backlog.transfers.downloads.get_mut(&id.shard) else { return };
         let is_awaited =
             download.source.is_some_and(|(peer, _)| peer == from) && download.in_flight.remove(&id);
@@ -108,6 +112,12 @@ impl Ownership {
             SegmentFrame::Obsolete(_) => {
                 download.wanted.remove(&id);
                 download.obsolete.insert(id);
+            }
+            // The leader may have deleted the file because of an entry that it no longer knows to be
+            // committed. To commit that entry again, it may need this replica, so waiting could deadlock.
+            SegmentFrame::Unavailable(_) if is_new_leader => {
+                download.wanted.remove(&id);
+                download.postponed.insert(id);
             }
             _ if is_awaited => {
                 download.in_flight.clear();
@@ -216,11 +226,14 @@ impl Ownership {
     fn update_wanted(&self, shard: ShardId, download: &mut Download, is_sweep: bool) {
         let Some(replica) = self.replicas.get(shard) else { return };
         let (files, deferred) = (&self.backlog.files, replica.group().deferred_snapshot());
-        let Download { snapshot, wanted, obsolete, .. } = download;
+        let Download { snapshot, wanted, obsolete, postponed, .. } = download;
         while wanted.first().is_some_and(|id| files.has(*id)) {
             wanted.pop_first();
         }
         let index = deferred.map(|(index, _)| index);
+        if *snapshot != index {
+            postponed.clear();
+        }
         // Check all segments again before installing the snapshot: files may have been lost meanwhile.
         if std::mem::replace(snapshot, index) != index || wanted.is_empty() || (is_sweep && index.is_none()) {
             *wanted = match deferred {
@@ -229,7 +242,7 @@ impl Ownership {
                     files.damaged().filter(|id| replica.state.segments().get(*id).is_some()).collect_btree()
                 }
             };
-            wanted.retain(|id| !obsolete.contains(id));
+            wanted.retain(|id| !obsolete.contains(id) && !postponed.contains(id));
         }
     }
 

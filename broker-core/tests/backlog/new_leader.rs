@@ -1,0 +1,59 @@
+//! A new leader lacks a segment file, and needs a lagging replica for its quorum.
+
+use super::expiry::publish_expiring;
+use super::{WAIT, damaged_files, files, logged, publish_readings, readings, with_logger};
+use crate::testbed::prelude::*;
+use broker_core::internal::backlog::Overflow;
+
+/// Three replicas, of which node 1 is down. Also returns the connection of a publisher.
+fn with_lagging_replica() -> (Testbed, ConnId) {
+    let (mut bed, sensor) = with_logger(Shape::cluster(3, 1, 3), Overflow::DropNewest);
+    bed.kill(1);
+    bed.advance(WAIT);
+    (bed, sensor)
+}
+
+#[test]
+fn files_deleted_ahead_of_the_durable_commit_index_do_not_block_the_shard() {
+    let (mut bed, sensor) = with_lagging_replica();
+    publish_expiring(&mut bed, sensor, 200, 20);
+    bed.advance(WAIT);
+    assert!(!files(&mut bed, 2).is_empty());
+    // Restart as soon as the files are deleted, before a later entry records the commit index.
+    let is_deleted = (0..500).any(|_| {
+        bed.advance(Duration::from_millis(100));
+        files(&mut bed, 2).is_empty()
+    });
+    assert!(is_deleted);
+    bed.kill(3);
+    bed.restart_node(2);
+    bed.advance(WAIT);
+    let queued = bed.health(2).backlog.expect("the health report includes the backlog").bytes;
+    let stored = files(&mut bed, 2).values().map(Vec::len).sum::<usize>() as u64;
+    assert!(queued > stored + 2_000, "the recovered state must refer to deleted files");
+    bed.start(1);
+    bed.advance(3 * WAIT);
+    assert_eq!(bed.leaders(1), bed.leaders(2));
+    assert_eq!((damaged_files(&mut bed, 1), damaged_files(&mut bed, 2)), (0, 0));
+    bed.check();
+}
+
+#[test]
+fn lost_file_is_repaired_after_the_snapshot_is_installed() {
+    let (mut bed, sensor) = with_lagging_replica();
+    publish_readings(&mut bed, sensor, 0..200);
+    bed.advance(WAIT);
+    let intact = files(&mut bed, 3);
+    let lost = intact.keys().next().expect("a file");
+    bed.files(2).0.remove(lost);
+    bed.kill(3);
+    bed.restart_node(2);
+    bed.start(1);
+    bed.advance(3 * WAIT);
+    assert_eq!(bed.leaders(1), [2]);
+    assert!(!files(&mut bed, 1).contains_key(lost));
+    bed.start(3);
+    bed.advance(WAIT);
+    (1..=3).for_each(|node| assert!(files(&mut bed, node) == intact, "node {node}"));
+    assert_eq!(logged(&mut bed), readings(0..200));
+}
