@@ -239,6 +239,25 @@ fn one_member_with_little_space_causes_no_drop() {
 }
 
 #[test]
+fn full_voter_supports_a_new_leader_during_a_replica_move() {
+    let (mut bed, sensor) = with_logger(Shape::cluster(3, 1, 3), Overflow::DropNewest);
+    let leader = bed.leaders(1)[0];
+    let (full, lost) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    bed.start(4);
+    bed.set_disk_space(&[full], DiskSpace { bytes: 1 << 20, reserve: 3 << 19 });
+    publish_readings(&mut bed, sensor, 0..3);
+    // The leader and node 4 are a majority of the assignment, but node 4 has no vote yet.
+    bed.request_change(Change::Replace { old: NodeId(lost), new: NodeId(4), address: String::new() });
+    assert!(!bed.directory(full).assignments()[&ShardId(0)].settled);
+    bed.kill(leader);
+    bed.kill(lost);
+    bed.start(leader);
+    bed.advance(4 * WAIT);
+    assert!(bed.directory(full).assignments()[&ShardId(0)].settled, "{:?}", bed.health(full));
+    assert_eq!(logged(&mut bed), readings(0..3));
+}
+
+#[test]
 fn absent_session_is_full_across_shards_until_it_returns() {
     for shape in [SINGLE, THREE] {
         let (mut bed, sensor) = with_logger(shape, Overflow::DropNewest);

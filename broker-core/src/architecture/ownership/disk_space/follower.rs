@@ -122,15 +122,22 @@ impl Ownership {
     /// not report that they drop appends.
     ///
     /// During a reconfiguration, the voters that the leader reports count. The assignment is only
-    /// the target, and the leader postpones a step that would need a stalled follower.
+    /// the target, and the leader postpones a step that would need a stalled follower. A new leader
+    /// reports nothing until it has committed an entry, which may need this replica. Without a
+    /// report, the voters in this replica's own configuration therefore count too.
     pub(crate) fn is_needed_for_quorum(&self, shard: ShardId) -> bool {
         let Some(assigned) = self.directory.assignments().get(&shard) else { return true };
         let stores =
             |node: NodeId| self.peers.is_up(node) && !self.disks.of_peer(node).stalled.contains_key(&shard);
-        let has_quorum = match self.reported_configuration(shard).filter(|_| !assigned.settled) {
+        let has_assigned_quorum =
+            assigned.replicas.iter().filter(|node| stores(**node)).count() > assigned.replicas.len() / 2;
+        let has_quorum = match self.reported_configuration(shard) {
+            _ if assigned.settled => has_assigned_quorum,
             Some(configuration) => configuration.is_majority(stores),
             None => {
-                assigned.replicas.iter().filter(|node| stores(**node)).count() > assigned.replicas.len() / 2
+                let own = self.replicas.get(shard).map(|replica| replica.group().members());
+                let own = own.filter(|members| members.voting().any(|voter| voter == self.node));
+                has_assigned_quorum && own.is_none_or(|members| members.is_majority(stores))
             }
         };
         self.directory.level() < FeatureLevel::DISK_STATUS || !has_quorum
