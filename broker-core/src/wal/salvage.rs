@@ -26,6 +26,8 @@ pub(crate) struct Salvaged {
     pub(crate) records: Vec<Record>,
     /// The last record that is known to have been durable. It may be lost.
     pub(crate) last: Lsn,
+    /// Whether the newest WAL file is unreadable, so that records after `last` may be lost too.
+    pub(crate) is_end_unreadable: bool,
     /// Human-readable descriptions of the damage that was found.
     pub(crate) findings: Vec<String>,
 }
@@ -47,6 +49,7 @@ pub(crate) fn salvage(disk: &mut impl Disk) -> Result<Salvaged, WalError> {
             segments.push(segment);
         }
     }
+    found.is_end_unreadable = files.segments.last() != segments.last().map(|segment| &segment.name);
     found.choose_snapshot(disk, &files.snapshots, segments.first().map(|segment| segment.first))?;
     let base = found.snapshot.as_ref().map_or(Lsn(0), |snapshot| snapshot.upto);
     let named = files.snapshots.iter().filter_map(|name| snapshot::upto(name));
@@ -54,7 +57,8 @@ pub(crate) fn salvage(disk: &mut impl Disk) -> Result<Salvaged, WalError> {
         named.chain(segments.last().map(|segment| Lsn(segment.first.0 - 1))).max().unwrap_or_default();
     for (index, segment) in segments.iter().enumerate() {
         if segments.get(index + 1).is_none_or(|next| next.first > base.next()) {
-            found.read_segment(disk, segment, base)?;
+            let is_read = found.read_segment(disk, segment, base)?;
+            found.is_end_unreadable |= !is_read && index + 1 == segments.len();
         }
     }
     // After a power loss, unsynced records can survive beyond a torn one. None was acknowledged.
@@ -133,10 +137,11 @@ impl Salvaged {
         Ok(())
     }
 
-    fn read_segment(&mut self, disk: &mut impl Disk, segment: &Segment, base: Lsn) -> Result<(), WalError> {
+    /// Adds the records of `segment` after `base`. Returns false if the file cannot be read.
+    fn read_segment(&mut self, disk: &mut impl Disk, segment: &Segment, base: Lsn) -> Result<bool, WalError> {
         let length = usize::try_from(segment.bytes).unwrap_or(usize::MAX);
         let bytes = disk.read_at(&segment.name, 0, length).map_err(WalError::from);
-        let Some(bytes) = self.tolerate(&segment.name, bytes)? else { return Ok(()) };
+        let Some(bytes) = self.tolerate(&segment.name, bytes)? else { return Ok(false) };
         let SalvagedFrames { records, corrected, durable } =
             frame::salvage(bytes, DATA_START, segment.salt, segment.first);
         for lsn in corrected.into_iter().filter(|lsn| *lsn > base) {
@@ -144,6 +149,6 @@ impl Salvaged {
         }
         self.last = self.last.max(durable);
         self.records.extend(records.into_iter().filter(|record| record.lsn > base));
-        Ok(())
+        Ok(true)
     }
 }

@@ -39,6 +39,24 @@ fn last_survivor_has_everything_but_cannot_prove_it() {
 }
 
 #[test]
+fn member_whose_last_wal_file_is_unreadable_is_not_intact() {
+    let mut source = Testbed::with(THREE, |config| config.snapshot_log_bytes = 2_000);
+    source.add_absent_subscriber("logger", "a");
+    let sensor = source.connect("sensor", false);
+    (0..50).for_each(|n| source.publish(sensor, message("a", &n.to_string())));
+    source.advance(Duration::from_secs(5));
+    let mut disks = [1, 2].map(|node| source.take_files(node));
+    assert_eq!(rescue(&disks).expect("salvaged").1, "");
+    let (_, last) = disks[1].0.iter_mut().rfind(|(name, _)| name.starts_with("wal-")).expect("a WAL file");
+    last[..64].fill(0xee);
+    let (_, warnings) = rescue(&disks).expect("salvaged");
+    assert!(
+        warnings.contains("Possibly stale: all 4 shards") && warnings.contains("nodes: 2, 3."),
+        "{warnings}"
+    );
+}
+
+#[test]
 fn most_recent_replica_wins_in_either_order() {
     let mut source = Testbed::new(THREE);
     source.add_absent_subscriber("logger", "#");

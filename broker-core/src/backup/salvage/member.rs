@@ -43,7 +43,7 @@ impl Members {
     /// Adds one member's log. Raft entries cannot be applied past a gap, so the log ends at the
     /// first lost record.
     pub(super) fn add(&mut self, found: Salvaged, findings: &mut Vec<String>) -> Result<(), String> {
-        let Salvaged { node, snapshot, mut records, last, .. } = found;
+        let Salvaged { node, snapshot, mut records, last, is_end_unreadable, .. } = found;
         let base = snapshot.as_ref().map_or(0, |snapshot| snapshot.upto.0);
         let usable = records.iter().zip(1..).take_while(|(record, nth)| record.lsn.0 - base == *nth).count();
         records.truncate(usable);
@@ -74,9 +74,10 @@ impl Members {
         if self.directory.as_ref().is_none_or(|known| known.version() < directory.version()) {
             self.directory = Some(directory);
         }
+        let is_intact = first_lost > last.0 && !is_end_unreadable;
         // A replica that has not received its first snapshot is empty.
         for (group, replica) in replicas.into_iter().filter(|(_, replica)| replica.base.index > Index(0)) {
-            self.intact.entry(group).or_default().extend(node.filter(|_| first_lost > last.0));
+            self.intact.entry(group).or_default().extend(node.filter(|_| is_intact));
             if self.replicas.get(&group).is_none_or(|(known, _)| recency(known) < recency(&replica)) {
                 self.replicas.insert(group, (replica, log.clocks().get(&group).copied().unwrap_or_default()));
             }
