@@ -18,6 +18,11 @@ pub trait Inspect {
     /// description stays the same while its work makes no progress.
     fn outstanding_work(&self, gateway: &Gateway) -> Vec<String>;
 
+    /// The number of segment files that this member has yet to verify for the replica moves that it leads.
+    fn unverified_segments(&self) -> usize {
+        0
+    }
+
     /// The ID under which the node's gateway uses `shard`, and the filters of its clean sessions.
     /// `None` for a standalone node.
     fn gateway_at(&self, _shard: ShardId) -> Option<(GatewayId, Vec<&TopicFilter>)> {

@@ -307,6 +307,11 @@ impl SegmentFiles {
         false
     }
 
+    /// The number of files that the verifications of all shards have yet to read.
+    pub(super) fn unverified_count(&self) -> usize {
+        self.verifications.values().map(|(_, unread)| unread.len()).sum()
+    }
+
     /// Tries to read each missing file that has not been reported yet. The failed read emits the report.
     pub(super) fn report_missing(&mut self) {
         let missing = self.damaged.iter().filter(|(_, is_reported)| !**is_reported).map(|(id, _)| *id);

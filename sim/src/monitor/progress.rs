@@ -100,7 +100,8 @@ impl Outstanding {
     }
 
     /// Lists as unfinished work each difference between the newest cluster directory and the running `nodes`
-    /// with their `replicas`.
+    /// with their `replicas`. For a replica move, each segment file that the leader verifies counts as
+    /// progress, in any shard, because its shards take turns.
     pub(super) fn add_rebalancing(
         &mut self,
         cluster: &Cluster,
@@ -139,8 +140,14 @@ impl Outstanding {
             });
             if !is_catching_up && assignment.replicas.iter().all(|node| nodes.contains_key(node)) {
                 let wanted: Vec<u32> = assignment.replicas.iter().map(|node| node.0).collect();
+                let leaders = replicas.iter().filter(|(_, replica)| {
+                    replica.group == *group && replica.raft.is_some_and(|raft| raft.leader_term().is_some())
+                });
+                let leaders = leaders.filter_map(|(node, _)| nodes.get(node)?.internals());
+                let unverified: usize = leaders.map(|leader| leader.unverified_segments()).sum();
                 add(format!(
-                    "{} does not complete its replica move; it is assigned to the nodes {wanted:?} and has {}",
+                    "{} does not complete its replica move; it is assigned to the nodes {wanted:?} and \
+                     has {}, with {unverified} segment files to verify",
                     group_name(*group),
                     describe(members)
                 ));

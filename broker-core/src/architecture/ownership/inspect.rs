@@ -57,6 +57,10 @@ impl Inspect for Ownership {
         work
     }
 
+    fn unverified_segments(&self) -> usize {
+        self.backlog.files.unverified_count()
+    }
+
     fn gateway_at(&self, shard: ShardId) -> Option<(GatewayId, Vec<&TopicFilter>)> {
         self.shard_client.gateway_at(shard)
     }
