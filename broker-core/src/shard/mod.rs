@@ -50,6 +50,7 @@ pub(crate) use shared_subscriptions::peers::Presence;
 pub(crate) use shared_subscriptions::queues::is_subqueue;
 pub use snapshot::SnapshotError;
 pub use snapshot::encoder::ShardSnapshotEncoder;
+pub(crate) use snapshot::encoder::snapshot_chunk_bytes;
 pub use state::ShardState;
 pub use verdict::{CachedResponse, Effect, Verdict};
 

@@ -127,7 +127,9 @@ impl Members {
                 newest.to_utc_string()
             ));
         }
-        if has_settings && !self.has_every_commit(META, &directory) {
+        let is_unreadable =
+            self.replicas.get(&META).is_some_and(|(replica, _)| replay_meta(replica).is_none());
+        if has_settings && (is_unreadable || !self.has_every_commit(META, &directory)) {
             warnings
                 .push("Possibly stale: the users and access rules may lack their latest changes.".to_owned());
         }

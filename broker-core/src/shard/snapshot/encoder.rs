@@ -22,8 +22,10 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::rc::Rc;
 
-/// The maximum size of a chunk.
-const CHUNK_BYTES: usize = 1 << 20;
+/// The size of each chunk of a snapshot but the last.
+pub(crate) fn snapshot_chunk_bytes() -> usize {
+    threshold!(SnapshotChunkBytes, 1 << 20)
+}
 
 /// The number of queue slots after which the encoder ends one item, its unit of incremental work.
 const SLOTS_PER_ITEM: usize = 128;
@@ -85,11 +87,10 @@ impl ShardSnapshotEncoder {
         let item = std::mem::take(&mut self.item);
         let mut rest = &item[..];
         while !rest.is_empty() {
-            if self.chunk.len() == threshold!(SnapshotChunkBytes, CHUNK_BYTES) {
+            if self.chunk.len() == snapshot_chunk_bytes() {
                 self.end_chunk();
             }
-            let (head, later) =
-                rest.split_at(rest.len().min(threshold!(SnapshotChunkBytes, CHUNK_BYTES) - self.chunk.len()));
+            let (head, later) = rest.split_at(rest.len().min(snapshot_chunk_bytes() - self.chunk.len()));
             self.chunk.extend_from_slice(head);
             rest = later;
         }

@@ -6,7 +6,7 @@ use crate::checkers::cases;
 use crate::model::{Conn, Grant, Model, Published, RecordIndex, SessionLifetime};
 use broker_core::limits::Limits;
 use sim::history::{Packet, What};
-use sim::scenario::Architecture;
+use sim::scenario::{Architecture, Threshold};
 use std::collections::BTreeSet;
 
 /// Exemptions:
@@ -16,6 +16,7 @@ use std::collections::BTreeSet;
 /// - The queue limit is checked only with messages that were published and acknowledged while the client was
 ///   surely offline, and is multiplied by the number of shards. Queued bytes are not checked, nor are the
 ///   messages of shared subscriptions, which have their own queues outside the federated architectures.
+/// - The queue limit, if it applies only while the disk is nearly full.
 /// - A connection counts towards the connection limit only until its last answered request.
 pub(super) const BOUNDED: Checker = Checker {
     number: 39,
@@ -89,7 +90,9 @@ fn subscriptions(model: &Model<'_>, life: &SessionLifetime<'_>, limits: &Limits)
 fn queue(model: &Model<'_>, life: &SessionLifetime<'_>, limits: &Limits) -> Option<Violation> {
     // In a cluster a session has a queue in each shard.
     let most = limits.queue_messages_max as usize * model.scenario.shards();
-    if model.deliveries_of(life.no).len() <= most {
+    // With a lowered margin, the scenario's limit stands for the default one, which needs a nearly full disk.
+    let is_suspended = model.scenario.threshold(Threshold::BacklogMarginBytes).is_some();
+    if is_suspended || model.deliveries_of(life.no).len() <= most {
         return None;
     }
     let has_group_queues = !matches!(model.scenario.architecture, Architecture::Federated(_));

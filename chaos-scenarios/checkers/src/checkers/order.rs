@@ -11,9 +11,9 @@ use std::collections::BTreeMap;
 /// Exemptions:
 /// - Runs that may lose acknowledged data, such as a crash with `async` durability.
 /// - Will messages, whose publish time the broker chooses, and duplicates.
-/// - At another site: a dead letter, which may be resent or also forwarded. A message while that site
-///   refused the bridge for lack of memory. A message that the bridge may repeat, if it preceded the
-///   subscription.
+/// - At another site: a message that was too large, forbidden or unmatched for some time. Later ones pass
+///   it, and it may still be forwarded after a crash or a resend. A message while that site refused the
+///   bridge for lack of memory. A repeated message, if it preceded the bridge's or the client's subscription.
 /// - Topics that a shared subscription of the session matches: a group may reassign a message late.
 /// - Messages that differ in the QoS of their publish or of their delivery: MQTT orders only within
 ///   a QoS.
@@ -48,8 +48,8 @@ fn order(model: &Model<'_>) -> Option<Violation> {
                 continue;
             }
             let bridges = bridges.as_ref().filter(|bridges| bridges.crosses(message, delivery.client));
-            if bridges.is_some_and(|bridges| bridges.may_be_dead_letter(message)) {
-                cases::exempt(DELIVERIES, "a dead letter");
+            if bridges.is_some_and(|bridges| bridges.may_be_rejected(message)) {
+                cases::exempt(DELIVERIES, "the bridge or the other site may have rejected the message");
                 continue;
             }
             let topic = message.topic.as_str();
@@ -76,6 +76,8 @@ fn order(model: &Model<'_>) -> Option<Violation> {
                             => "feature levels below 3 may reorder QoS 0",
                         bridges.is_some_and(|it| it.was_refused(message.first().place..other.place))
                             => "the other site refused a message of the bridge",
+                        bridges.is_some_and(|it| message.sent.len() > 1 && !it.must_queue(message))
+                            => "the first copy may have preceded the bridge's subscription",
                         bridges.is_some_and(|it| message.qos == Qos::AtLeastOnce || it.may_repeat(message))
                             && !subs.iter().any(is_earlier)
                             => "the first copy may have preceded the subscription",

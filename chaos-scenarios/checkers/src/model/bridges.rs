@@ -42,8 +42,6 @@ pub(crate) struct Bridges<'m, 'a> {
     resubscribed: RecordIndex,
     /// The dead letters that the operator has found.
     pub(crate) letters: Vec<Letter<'a>>,
-    /// The topics of the messages that a bridge has dropped or dead-lettered.
-    dropped: BTreeSet<&'a str>,
     /// The topics of the messages that were dropped for lack of space for a dead letter.
     unstored: BTreeSet<&'a str>,
     /// The retained messages of each site at the end. Empty unless the bridges have settled.
@@ -93,7 +91,6 @@ impl<'m, 'a> Bridges<'m, 'a> {
             subscribed: 0,
             resubscribed: 0,
             letters: Vec::new(),
-            dropped: BTreeSet::new(),
             unstored: BTreeSet::new(),
             retained: BTreeMap::new(),
             connections: Vec::new(),
@@ -145,7 +142,6 @@ impl<'m, 'a> Bridges<'m, 'a> {
                     }
                 }
                 What::Broker { event: Event::BridgeDropped { topic, reason, .. }, .. } => {
-                    self.dropped.insert(topic);
                     if has_full_disk && reason.ends_with("there is no space for a dead letter") {
                         self.unstored.insert(topic);
                     }
@@ -216,12 +212,6 @@ impl<'m, 'a> Bridges<'m, 'a> {
         let is_narrowed = self.is_narrowed(&message.topic, self.site(message.tag.publisher));
         self.qos != Qos::AtMostOnce
             && message.first().place >= if is_narrowed { self.resubscribed } else { self.subscribed }
-    }
-
-    /// Whether `message` was dead-lettered, or may have been although the operator did not find it.
-    pub(crate) fn may_be_dead_letter(&self, message: &Published<'_>) -> bool {
-        self.was_resent(message)
-            || (self.dropped.contains(message.topic.as_str()) && self.may_be_rejected(message))
     }
 
     /// Whether a node has refused a bridge's publish for lack of memory, within these records.

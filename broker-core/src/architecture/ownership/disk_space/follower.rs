@@ -15,6 +15,7 @@ use crate::base::ids::{NodeId, ShardId};
 use crate::membership::META;
 use crate::raft::DiskDemand;
 use crate::replication::local::decode_entry;
+use crate::shard::snapshot_chunk_bytes;
 
 /// A follower may use `1 / GRACE_SHARE` of its disk reserve to store messages. Replicas with equal
 /// disks become full at slightly different times, and this margin keeps the first of them from
@@ -25,7 +26,7 @@ impl Ownership {
     /// Returns whether there is disk space to store an incoming Raft message, and marks the shard
     /// as stalled if not. A rejected message is treated as lost, and the leader resends it.
     pub(crate) fn admit_raft_message(&mut self, shard: ShardId, message: &[u8]) -> bool {
-        let demand = DiskDemand::of(message, self.group_limits.piece_bytes_max);
+        let demand = DiskDemand::of(message, self.group_limits.piece_bytes_max.min(snapshot_chunk_bytes()));
         let bytes = match demand {
             DiskDemand::Nothing => return true,
             DiskDemand::Entries | DiskDemand::Snapshot { is_last_piece: false, .. } => message.len() as u64,
