@@ -141,10 +141,10 @@ impl<'m, 'a> Bridges<'m, 'a> {
                         last.failed.get_or_insert(place);
                     }
                 }
-                What::Broker { event: Event::BridgeDropped { topic, reason, .. }, .. } => {
-                    if has_full_disk && reason.ends_with("there is no space for a dead letter") {
-                        self.unstored.insert(topic);
-                    }
+                What::Broker { event: Event::BridgeDropped { topic, reason, .. }, .. }
+                    if has_full_disk && reason.ends_with("there is no space for a dead letter") =>
+                {
+                    self.unstored.insert(topic);
                 }
                 _ => {}
             }
