@@ -174,6 +174,27 @@ fn qos_2_resend_after_revocation_is_acknowledged_as_a_duplicate() {
 }
 
 #[test]
+fn pubcomp_for_a_forgotten_identifier_frees_its_receive_maximum_slot() {
+    // At feature level 1, the check for a duplicate releases the packet identifier.
+    let mut bed = Testbed::with(THREE, |config| {
+        (config.max_level, config.limits.receive_max) = (broker_core::FeatureLevel::FIRST, 1);
+    });
+    let publisher = bed.connect("publisher", false);
+    bed.send(publisher, publish("t", "taken", QOS2, 1));
+    assert_eq!(bed.next(publisher).map(|packet| matches!(packet, Packet::PubRec(_))), Some(true));
+    bed.drop_connection(publisher);
+    bed.permissions = denying(Action::Publish, &["t"]);
+
+    let publisher = bed.connect("publisher", true);
+    bed.send(publisher, publish("t", "taken", QOS2, 1));
+    assert_eq!(bed.next(publisher), Some(Packet::PubRec(ack(1))));
+    bed.send(publisher, Packet::PubRel(ack(1)));
+    assert!(matches!(bed.next(publisher), Some(Packet::PubComp(ack)) if ack.reason.is_error()));
+    bed.send(publisher, publish("u", "next", QOS1, 2));
+    assert!(matches!(bed.next(publisher), Some(Packet::PubAck(_))));
+}
+
+#[test]
 fn retained_message_is_refused_when_the_store_is_full() {
     let mut harness = Harness::with_limits(Limits { retained_messages_max: 1, ..Limits::default() });
     harness.records_events = true;

@@ -402,9 +402,9 @@ impl Client<'_> {
                 self.send(Packet::PubRec(Ack { id, reason, properties }))
             }
             ResponseKind::PubComp(id) => {
-                // Free a Receive Maximum slot only on success: a PUBREL with an unknown packet
-                // identifier never occupied one.
-                if reason == ReasonCode::Success {
+                // A clean session's unknown packet identifier never occupied a Receive Maximum slot. A
+                // durable session's may have: a shard can forget it during the exchange. [MQTT-4.9.0-2]
+                if reason == ReasonCode::Success || self.conn.connected_mut().is_some_and(|it| it.durable) {
                     self.release_receive_quota();
                 }
                 self.send(Packet::PubComp(Ack::new(id, reason)))
