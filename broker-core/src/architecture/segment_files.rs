@@ -290,7 +290,7 @@ impl SegmentFiles {
 
     /// Reads each file of `shard` once for the assignment `epoch`, a few in each call. Returns true when all
     /// have been read, so that [`SegmentFiles::damaged`] lists every bad one.
-    pub(super) fn verify(&mut self, shard: ShardId, epoch: u64) -> bool {
+    pub(super) fn verify(&mut self, shard: ShardId, epoch: u64, segments: &Segments) -> bool {
         let files = || (epoch, self.files.keys().copied().filter(|id| id.shard == shard).collect());
         let verification = self.verifications.entry(shard).or_insert_with(files);
         if verification.0 != epoch {
@@ -304,7 +304,10 @@ impl SegmentFiles {
         }
         let count = threshold!(VerifyFiles, VERIFY_FILES_MAX).saturating_sub(in_flight().count());
         for id in unread.split_off(unread.len().saturating_sub(count)) {
-            self.read(id.whole());
+            // A missing file that has become obsolete is no damage. The next sweep forgets it.
+            if !self.damaged.contains_key(&id) || segments.get(id).is_some() {
+                self.read(id.whole());
+            }
         }
         false
     }

@@ -133,7 +133,8 @@ impl Ownership {
     /// Whether this leader has verified its files of `shard` for the assignment `epoch`, and has repaired
     /// those that a linked member can supply. Until then, a former replica may hold the only intact copy.
     pub(crate) fn has_verified_segments(&mut self, shard: ShardId, epoch: u64) -> bool {
-        let is_read = self.backlog.files.verify(shard, epoch);
+        let Some(replica) = self.replicas.get(shard) else { return false };
+        let is_read = self.backlog.files.verify(shard, epoch, replica.state.segments());
         let damaged = self.backlog.files.damaged().filter(|id| id.shard == shard).count();
         let Some(download) = self.backlog.transfers.downloads.get_mut(&shard) else {
             return is_read && damaged == 0;
