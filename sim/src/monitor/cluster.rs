@@ -441,7 +441,10 @@ impl Cluster {
             RaftClaim::Term => ("a Raft message", true),
             RaftClaim::VoteRequest => ("a vote request", image.vote == Some(node)),
             RaftClaim::Vote => ("a vote", image.vote == Some(peer)),
-            RaftClaim::Stored(index) => ("an acknowledgement of entries", index <= image.last()),
+            RaftClaim::Stored(index) => {
+                let last = if image.exists { image.last() } else { image.removed_at };
+                ("an acknowledgement of entries", index <= last)
+            }
         };
         // A later term supersedes the vote, and its leader may have replaced the entries.
         if image.term < term || (image.term == term && !is_durable) {

@@ -20,6 +20,8 @@ pub(super) struct ReplicaImage {
     pub(super) vote: Option<NodeId>,
     /// False once the replica is removed. Its term and vote remain.
     pub(super) exists: bool,
+    /// The last index of the log at its removal. An acknowledgement may still wait in a link's queue then.
+    pub(super) removed_at: Index,
     /// The index of the snapshot with which the log begins.
     pub(super) base: Index,
     base_term: Term,
@@ -44,6 +46,7 @@ impl Image {
             }
             MemberRecord::Removed { group } => {
                 let replica = self.replicas.entry(*group).or_default();
+                replica.removed_at = replica.last();
                 (replica.exists, replica.base, replica.base_term) = (false, Index(0), Term(0));
                 replica.terms.clear();
             }

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 /// - Will messages, whose publish time the broker chooses, and duplicates.
 /// - At another site: a message that was too large, forbidden or unmatched for some time. Later ones pass
 ///   it, and it may still be forwarded after a crash or a resend. A message while that site refused the
-///   bridge for lack of memory. A repeated message, if it preceded the bridge's or the client's subscription.
+///   bridge for lack of memory. A repeated message, if its first copy preceded a subscription or was dropped.
 /// - Topics that a shared subscription of the session matches: a group may reassign a message late.
 /// - Messages that differ in the QoS of their publish or of their delivery: MQTT orders only within
 ///   a QoS.
@@ -70,6 +70,10 @@ fn order(model: &Model<'_>) -> Option<Violation> {
                         || first_sending_counts(model, life, delivery, message, later);
                     let is_earlier =
                         |sub: &Sub<'_>| sub.granted().is_some_and(|it| it.0 < message.first().place);
+                    let may_be_dropped = || {
+                        model.may_have_expired(message, model.at(delivery.place))
+                            || model.drops.contains_key(&(Some(life.client_id), message.tag))
+                    };
                     let is_judged = is_judged!(DELIVERIES,
                         !is_ordered => "the message was resent after the later one",
                         may_be_stale_qos0(model, message, other, delivery)
@@ -79,8 +83,8 @@ fn order(model: &Model<'_>) -> Option<Violation> {
                         bridges.is_some_and(|it| message.sent.len() > 1 && !it.must_queue(message))
                             => "the first copy may have preceded the bridge's subscription",
                         bridges.is_some_and(|it| message.qos == Qos::AtLeastOnce || it.may_repeat(message))
-                            && !subs.iter().any(is_earlier)
-                            => "the first copy may have preceded the subscription",
+                            && (!subs.iter().any(is_earlier) || may_be_dropped())
+                            => "the first copy may have preceded the subscription, or been dropped",
                     );
                     if !is_judged {
                         continue;
