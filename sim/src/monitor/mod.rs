@@ -288,10 +288,7 @@ impl Monitor {
         running: &[RunningNode<'_>],
     ) {
         let now = context.core_now();
-        // A cluster of one node has no links, but it holds elections and renews leases.
-        let is_cluster =
-            scenario.nodes_have_links() || matches!(scenario.architecture, Architecture::Ownership { .. });
-        let limit = if is_cluster { progress::CLUSTER_LIMIT } else { progress::SINGLE_NODE_LIMIT };
+        let limit = progress::limit(scenario);
         self.check(context, |monitor| {
             let items = monitor.outstanding(scenario, running).unwrap_or_default();
             // If work is stuck, first compares all replicas: a corrupted state would be the root cause.

@@ -9,6 +9,7 @@ use super::membership::CAUGHT_UP_ENTRIES;
 use crate::history::StateInvariant::{NoLeak, ReplicasCatchUp};
 use crate::history::group_name;
 use crate::history::{StateInvariant, StateViolation};
+use crate::scenario::{Architecture, Scenario};
 use broker_core::Broker;
 use broker_core::broker::Node;
 use broker_core::ids::{NodeId, ShardId, Term};
@@ -19,14 +20,28 @@ use std::collections::BTreeMap;
 
 /// The time in which a cluster must complete outstanding work. It covers the detection of a half-open link,
 /// or an election and a retransmission.
-pub(super) const CLUSTER_LIMIT: Duration = Duration::from_secs(4);
+const CLUSTER_LIMIT: Duration = Duration::from_secs(4);
 /// The time in which a single node must complete outstanding work.
-pub(super) const SINGLE_NODE_LIMIT: Duration = Duration::from_secs(1);
+const SINGLE_NODE_LIMIT: Duration = Duration::from_secs(1);
+/// The limit if the scenario shrinks a window to a few messages, so that work waits behind any backlog.
+const THROTTLED_LIMIT: Duration = Duration::from_secs(40);
 /// The additional time for which a shard keeps the state of a gateway that is gone: its lease.
 const LEASE: Duration = Duration::from_secs(11);
 
 /// A replica with its node.
 type NodeReplica<'a> = (NodeId, ReplicaView<'a>);
+
+/// The time for which an item may stay outstanding.
+pub(super) fn limit(scenario: &Scenario) -> Duration {
+    // A cluster of one node has no links, but it holds elections and renews leases.
+    let is_cluster =
+        scenario.nodes_have_links() || matches!(scenario.architecture, Architecture::Ownership { .. });
+    match (scenario.is_throttled(), is_cluster) {
+        (true, _) => THROTTLED_LIMIT,
+        (false, true) => CLUSTER_LIMIT,
+        (false, false) => SINGLE_NODE_LIMIT,
+    }
+}
 
 /// The nodes that are receiving a snapshot of `group`, if the group has no quorum without them.
 pub(super) fn snapshot_receivers_in_quorum(

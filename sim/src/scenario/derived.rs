@@ -24,6 +24,12 @@ impl Scenario {
         values.min().map(|value| value.max(threshold.minimum()))
     }
 
+    /// Whether the scenario lowers a threshold that limits the messages for each round trip.
+    #[doc(hidden)]
+    pub fn is_throttled(&self) -> bool {
+        Threshold::ALL.iter().any(|it| it.limits_throughput() && self.threshold(*it).is_some())
+    }
+
     /// The node's settings for storing queued messages on disk. As in a configuration file, the default queue
     /// limits apply only when disk space is low, but limits that differ from the defaults always apply.
     #[doc(hidden)]

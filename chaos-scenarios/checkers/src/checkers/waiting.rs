@@ -14,13 +14,17 @@ use std::collections::BTreeMap;
 ///   client opened another connection.
 /// - A CONNECT gets the client's timeout and longest backoff on top of the 3 s. Clients that do not wait for
 ///   CONNACK, give up early or stop retrying are not judged.
+/// - Scenarios that shrink a window to a few messages. A response then waits behind any backlog.
 /// - A refusal counts as an answer, unless it is 0x88, 0x89, 0x8B, 0x9C or 0x9D.
 pub(super) const ANSWERED_IN_TIME: Checker = Checker {
     number: 46,
     name: "AnsweredInTime",
     statement: "without faults, a request is answered within 3 s of the previous answer, and a client that retries is accepted within the same time",
     clause: "ours",
-    check: |model| Verdict::first(unanswered(model).or_else(|| shut_out(model))),
+    check: |model| {
+        let is_judged = is_judged!("runs", model.scenario.is_throttled() => "a threshold limits throughput");
+        Verdict::first(is_judged.then(|| unanswered(model).or_else(|| shut_out(model))).flatten())
+    },
 };
 
 /// The maximum response time while no fault is active.

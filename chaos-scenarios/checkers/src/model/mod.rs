@@ -42,7 +42,7 @@ use broker_core::ids::ConnId;
 use broker_core::internal::message::is_node;
 use broker_core::time::Instant;
 use sim::history::{ClientNo, History, Packet, Record, Tag, What};
-use sim::scenario::{Scenario, Threshold};
+use sim::scenario::Scenario;
 use std::collections::BTreeMap;
 
 /// An index into `History::records`, called a *place*. A lower place happened earlier.
@@ -159,12 +159,6 @@ impl<'a> Model<'a> {
     pub(crate) fn level_reached_at(&self, wanted: FeatureLevel) -> Option<Instant> {
         let mut records = self.history.records.iter();
         Some(records.find(|record| matches!(record.what, What::Cluster { level, .. } if level >= wanted))?.at)
-    }
-
-    /// Whether the scenario lowers a threshold that limits the messages for each round trip.
-    pub(crate) fn has_throttling_threshold(&self) -> bool {
-        let mut windows = Threshold::ALL.iter().filter(|threshold| threshold.limits_throughput());
-        windows.any(|threshold| self.scenario.threshold(*threshold).is_some())
     }
 
     /// The session lifetimes with their subscriptions and deliveries.

@@ -178,7 +178,7 @@ fn is_committed(evidence: &Evidence<'_, '_>, ack: RecordIndex) -> bool {
     let conn = &source.conns[&source.record(ack).what.conn().expect("a packet has a connection")];
     deadline < source.at(evidence.began)
         && source.ground.windows.iter().all(|window| deadline < window.from)
-        && !source.has_throttling_threshold()
+        && !source.scenario.is_throttled()
         && deadline < conn.kept_until
         && source.scenario.clients[conn.client.index()].conduct.answers_in_order
 }

@@ -292,7 +292,7 @@ impl Reader<'_, '_> {
 
     /// A window of a few messages for each round trip delays a burst without a bound.
     fn read_thresholds(&mut self) {
-        if self.model.has_throttling_threshold() {
+        if self.model.scenario.is_throttled() {
             for node in self.nodes.clone() {
                 self.add(Target::Node(node), Effect::Slow, Instant::ZERO, NEVER);
             }

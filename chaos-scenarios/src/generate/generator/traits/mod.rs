@@ -80,10 +80,10 @@ const TRAITS: &[Trait] = &[
     ("handovers over slow links", 2, handovers::handovers_over_slow_links),
     ("restored copy", 20, faults::restored_copy),
     ("low replication limits", 3, settings::low_replication_limits),
+    ("low thresholds", 2, sizes::low_thresholds),
     ("low quotas", 8, settings::low_quotas),
     ("disk budget", 3, sizes::disk_budget),
     ("damaged segments", 4, sizes::damaged_segments),
-    ("low thresholds", 2, sizes::low_thresholds),
     ("will observer", 1, lifetimes::will_observer),
     ("probes", 1, subscribers::probes),
 ];

@@ -89,8 +89,9 @@ pub(super) fn low_quotas(builder: &mut Builder<'_>) {
     let identifiers: BTreeSet<&str> = clients.iter().map(|client| client.client_id.as_str()).collect();
     let sessions = u32::try_from(identifiers.len() + later).expect("clients are few");
     // Each fault may leave a half-open connection, which the node still counts.
-    let connections =
-        u32::try_from(clients.len() + later + builder.scenario.faults.len()).expect("clients are few");
+    let faults =
+        builder.scenario.faults.iter().filter(|it| !matches!(it.kind, FaultKind::LowThreshold { .. }));
+    let connections = u32::try_from(clients.len() + later + faults.count()).expect("clients are few");
     let rng = &mut builder.rng;
     if rng.chance(1, 2) {
         (limits.sessions_max, limits.connections_max) = (sessions, connections);
