@@ -25,6 +25,8 @@ pub(super) struct LocalConnection {
     pub(super) conn: ConnId,
     /// The requests that bring the session's subscriptions up to date, in reverse order.
     setup: Vec<Packet>,
+    /// Whether `setup` was derived after the session was attached.
+    is_setup_current: bool,
     /// Whether the session is attached and subscribed.
     pub(super) is_ready: bool,
     /// Why a subscription was refused, or a message cannot be dead-lettered. The bridge runs anyway, since
@@ -50,6 +52,7 @@ impl LocalConnection {
         LocalConnection {
             conn,
             setup,
+            is_setup_current: false,
             is_ready: false,
             refusal: None,
             is_writable: true,
@@ -58,6 +61,20 @@ impl LocalConnection {
             uncredited_bytes: 0,
             outgoing: BytesMut::new(),
         }
+    }
+
+    /// Derives the setup again once the session is attached. Until then, a request of the previous connection
+    /// may still change the subscriptions.
+    pub(super) fn update_setup(&mut self, session: &ByteString, config: &BridgeConfig, cx: &Context<'_>) {
+        let Some(attached) = cx.gateway.conns.attachment(self.conn).filter(|_| !self.is_setup_current) else {
+            return;
+        };
+        self.is_setup_current = true;
+        let record = home_shard(cx.routing, session).and_then(|home| home.session_of(session));
+        let record = record.filter(|it| (it.incarnation, it.epoch) == (attached.incarnation, attached.epoch));
+        // Without an up-to-date replica, subscribe to every filter, and keep the earlier removals.
+        self.setup.retain(|request| record.is_none() && matches!(request, Packet::Unsubscribe(_)));
+        self.setup.extend(setup_requests(record, config));
     }
 
     /// Ends the setup by unsubscribing from those `former` filters that `rules` lack.

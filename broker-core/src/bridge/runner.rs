@@ -401,6 +401,7 @@ impl Runner {
     /// Handles the packets that have arrived on both connections.
     fn forward(&mut self, cx: &mut Context<'_>) -> Result<(), Failure> {
         let Some(local) = &mut self.local else { return Ok(()) };
+        local.update_setup(&self.session, &self.config, cx);
         if cx.gateway.conns.attachment(local.conn).is_some_and(|it| self.retained.on_attached(it)) {
             self.repair = RetainedRepair::default();
         }

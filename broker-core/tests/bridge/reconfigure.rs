@@ -67,6 +67,29 @@ fn a_removed_bridge_stops_silently_and_keeps_its_queue() {
 }
 
 #[test]
+fn a_filter_survives_its_unfinished_removal() {
+    for syncs in 0..6 {
+        let mut bed = Testbed::new(SINGLE);
+        let client = bed.connect("client", false);
+        reconfigure(&mut bed, 1, Some((0, with_out("out/#"))));
+        bed.await_dial();
+        bed.write_latency.insert(1, Duration::MAX);
+        reconfigure(&mut bed, 1, Some((1, with_out("other/#"))));
+        for _ in 0..syncs {
+            bed.sync(1);
+            bed.settle();
+        }
+        reconfigure(&mut bed, 1, Some((2, with_out("out/#"))));
+        bed.write_latency.clear();
+        bed.advance(Duration::from_secs(1));
+        ["out/a", "other/a"].into_iter().for_each(|topic| bed.publish(client, message(topic, "text")));
+        assert_eq!(queued(&bed), 1, "after {syncs} syncs");
+        bed.publish(client, message("out/b", "text"));
+        assert_eq!(queued(&bed), 2, "after {syncs} syncs");
+    }
+}
+
+#[test]
 fn a_member_without_a_replica_runs_the_bridge_and_updates_its_filters() {
     let mut bed = Testbed::new(FIVE);
     let client = bed.connect("client", false);
