@@ -152,7 +152,7 @@ const STRANDED: Shortcoming = Shortcoming {
 
 const TWO_SESSIONS: Shortcoming = Shortcoming {
     what: "a client that cannot reach its session gets a second one, and is served at two nodes at once",
-    breaks: &[16, 19, 23],
+    breaks: &[12, 16, 19, 20, 23],
     when: Occasion::Apart,
 };
 

@@ -62,7 +62,7 @@ const LAYERS: [&[&str]; 13] = [
     &["raft"],
     &["gateway"],
     &["architecture"],
-    &["backup", "bridge"],
+    &["backup", "bridge", "variants"],
     &["broker"],
 ];
 

@@ -138,7 +138,10 @@ pub fn names(architecture: Architecture) -> impl Iterator<Item = &'static str> {
 
 /// The coverage points that a run reached, and how often.
 pub fn reached(run: &ObservedRun) -> impl Iterator<Item = (&'static str, u32)> {
-    let counts = ALL.iter().map(|(name, source)| match *source {
+    // A backup uses the buggify point of migrations too, which does not count as a migration's coverage.
+    let migrates = Scope::Routes.contains(run.scenario.architecture);
+    let points = ALL.iter().filter(move |(_, source)| migrates || source.scope() != Scope::Routes);
+    let counts = points.map(|(name, source)| match *source {
         Source::Marker(marker) => (name.as_str(), run.reach.of_marker(marker)),
         Source::Buggify(point) => (name.as_str(), run.reach.of_buggify_point(point)),
         Source::Variant(index) => (name.as_str(), run.reach.of_variant(index)),

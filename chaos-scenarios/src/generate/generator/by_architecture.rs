@@ -6,7 +6,7 @@ use broker_core::RoutingPolicy;
 use broker_core::ids::NodeId;
 use broker_core::internal::base::rng::Rng;
 use broker_core::limits::Limits;
-use sim::scenario::{Action, Architecture, FaultKind, Roams, Scenario};
+use sim::scenario::{Action, Architecture, FaultKind, Roams, Scenario, Threshold};
 use std::collections::BTreeMap;
 
 /// Turns a single-node scenario into one for nodes of this architecture. If nodes do not know each
@@ -34,6 +34,16 @@ pub(crate) fn in_architecture(mut scenario: Scenario, kind: Architecture) -> Sce
             limits.connections_max += peers;
             limits.sessions_max += peers;
         }
+    }
+    // A session migrates as many messages in each round trip as are cached, so a small cache throttles it.
+    if federation.policy == RoutingPolicy::Routes && !scenario.is_throttled() {
+        use Threshold::{PageCacheBytes, ReadAheadMessages};
+        scenario.faults.retain(|fault| {
+            !matches!(
+                fault.kind,
+                FaultKind::LowThreshold { threshold: PageCacheBytes | ReadAheadMessages, .. }
+            )
+        });
     }
     if federation.policy != RoutingPolicy::Routes {
         scenario.steps.iter_mut().for_each(|step| forward_large_payloads(&mut step.action));
