@@ -204,11 +204,12 @@ fn a_protocol_error_does_not_let_a_publish_overtake_one_that_waits_for_a_suback(
     let (mut bed, layout) = settled(THREE);
     bed.add_absent_subscriber("archive", &layout.near);
     let device = layout.connect(&mut bed, true);
-    layout.delay(&mut bed);
+    // No disk syncs, so the SUBSCRIBE stays uncommitted.
+    bed.write_latency.extend(THREE.nodes().map(|node| (node, Duration::MAX)));
     let numbered = |number: u16| publish(&layout.near, &number.to_string(), QOS1, number);
     bed.send_together([subscribe(&layout.far, QOS1), numbered(7)].map(|packet| (device, packet)));
     bed.write(device, &[numbered(8), Packet::Connect(Box::new(clean("again")))]);
-    bed.network.delayed = None;
+    bed.write_latency.clear();
     bed.advance(Duration::from_secs(1));
     assert!(!bed.is_open(device));
 

@@ -6,6 +6,7 @@ use broker_core::Broker as _;
 use broker_core::auth::{Action, ClientIds};
 use broker_core::codec::PACKET_BYTES_MAX;
 use broker_core::codec::packet::{PayloadFormat, WillProperties};
+use broker_core::internal::architecture::ownership::FoundingKey;
 use bytes::Bytes;
 use insta::assert_snapshot;
 use std::num::NonZeroU32;
@@ -177,7 +178,8 @@ fn qos_2_resend_after_revocation_is_acknowledged_as_a_duplicate() {
 fn pubcomp_for_a_forgotten_identifier_frees_its_receive_maximum_slot() {
     // At feature level 1, the check for a duplicate releases the packet identifier.
     let mut bed = Testbed::with(THREE, |config| {
-        (config.max_level, config.limits.receive_max) = (broker_core::FeatureLevel::FIRST, 1);
+        (config.max_level, config.key) = (broker_core::FeatureLevel::FIRST, FoundingKey::WHOLE_TOPIC);
+        config.limits.receive_max = 1;
     });
     let publisher = bed.connect("publisher", false);
     bed.send(publisher, publish("t", "taken", QOS2, 1));
