@@ -18,7 +18,8 @@ use sim::scenario::{Architecture, FaultKind};
 ///   value. A deletion on a topic whose filter was removed.
 /// - A last message with QoS 0, unless it is outgoing, no node was disturbed from 2 s before it, and no
 ///   established connection failed later. An older, queued message may replace it if a node lacks a replica.
-/// - An older QoS 1 message may replace a QoS 2 message: only the former is processed again if resent.
+/// - An older message with a lower QoS, because MQTT orders only within a QoS: a QoS 1 message is processed
+///   again if resent, and a QoS 0 message can wait for a congested bridge.
 pub(in crate::checkers) const BRIDGE_RETAINED: Checker = Checker {
     number: 89,
     name: "BridgeRetained",
@@ -77,8 +78,7 @@ fn check_topic(
                 => "a QoS 0 message may be lost",
             qos == Qos::AtMostOnce && is_older(&|qos| qos != Qos::AtMostOnce) && may_lack_replica(model, home)
                 => "the bridge's node may have no replica",
-            qos == Qos::ExactlyOnce && is_older(&|qos| qos == Qos::AtLeastOnce)
-                => "MQTT orders only within a QoS",
+            is_older(&|older| older < qos) => "MQTT orders only within a QoS",
         );
         if is_judged && value != latest {
             let what = format!(
