@@ -25,7 +25,7 @@ pub(super) struct LocalConnection {
     pub(super) conn: ConnId,
     /// The requests that bring the session's subscriptions up to date, in reverse order.
     setup: Vec<Packet>,
-    /// Whether `setup` was derived after the session was attached.
+    /// Whether `setup` was completed after the session was attached.
     is_setup_current: bool,
     /// Whether the session is attached and subscribed.
     pub(super) is_ready: bool,
@@ -63,8 +63,8 @@ impl LocalConnection {
         }
     }
 
-    /// Derives the setup again once the session is attached. Until then, a request of the previous connection
-    /// may still change the subscriptions.
+    /// Completes the setup once the session is attached. Until then, a request of the previous connection may
+    /// still change the subscriptions.
     pub(super) fn update_setup(&mut self, session: &ByteString, config: &BridgeConfig, cx: &Context<'_>) {
         let Some(attached) = cx.gateway.conns.attachment(self.conn).filter(|_| !self.is_setup_current) else {
             return;
@@ -72,9 +72,14 @@ impl LocalConnection {
         self.is_setup_current = true;
         let record = home_shard(cx.routing, session).and_then(|home| home.session_of(session));
         let record = record.filter(|it| (it.incarnation, it.epoch) == (attached.incarnation, attached.epoch));
-        // Without an up-to-date replica, subscribe to every filter, and keep the earlier removals.
-        self.setup.retain(|request| record.is_none() && matches!(request, Packet::Unsubscribe(_)));
-        self.setup.extend(setup_requests(record, config));
+        // Without an up-to-date replica, this subscribes to every filter. A planned SUBSCRIBE stays even if
+        // the session now has its filter, because only its SUBACK shows that all shards have the route.
+        for request in setup_requests(record, config) {
+            if !self.setup.contains(&request) {
+                let is_removal = matches!(request, Packet::Unsubscribe(_));
+                self.setup.insert(if is_removal { 0 } else { self.setup.len() }, request);
+            }
+        }
     }
 
     /// Ends the setup by unsubscribing from those `former` filters that `rules` lack.
