@@ -110,6 +110,14 @@ impl DirLock {
     }
 }
 
+impl Drop for DirLock {
+    /// Closing the file is not enough: a child process shares the lock between its `fork` and its `exec`.
+    fn drop(&mut self) {
+        // If this fails, the lock ends when the last descriptor is closed.
+        let _ = self.file.as_ref().map(File::unlock);
+    }
+}
+
 fn locked(folder: &Path, file: File) -> Result<File, DataDirError> {
     match file.try_lock() {
         Ok(()) => Ok(file),
