@@ -4,7 +4,7 @@
 //! new behavior of the replicated state machine belongs to a feature level. It is used only after
 //! the cluster has reached that level, which requires every member to support it.
 //!
-//! Levels 1 to 3 are released, and must not change. New formats belong to level 4.
+//! Levels 1 to 4 are released, and must not change. New formats belong to level 5.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -20,10 +20,11 @@ impl FeatureLevel {
     /// Sessions are owned by the user who created them, and every stored or transmitted type has
     /// its own format version.
     pub const OWNED_SESSIONS: FeatureLevel = FeatureLevel(2);
-    // Use `SECOND` to `FOURTH` only in tables of format versions. Feature checks use the named constants.
+    // Use `SECOND` to `FIFTH` only in tables of format versions. Feature checks use the named constants.
     const SECOND: FeatureLevel = FeatureLevel::OWNED_SESSIONS;
     pub(crate) const THIRD: FeatureLevel = FeatureLevel(3);
     pub(crate) const FOURTH: FeatureLevel = FeatureLevel(4);
+    pub(crate) const FIFTH: FeatureLevel = FeatureLevel(5);
 
     /// The WAL records the offset between the wall clock and shard time.
     pub(crate) const CLOCK_OFFSETS: FeatureLevel = FeatureLevel::SECOND;
@@ -99,8 +100,9 @@ impl FeatureLevel {
     pub const REPLICATED_BRIDGES: FeatureLevel = FeatureLevel::FOURTH;
     /// Members send and store only the changes of the settings, which may exceed 4 MiB.
     pub(crate) const SETTINGS_DELTAS: FeatureLevel = FeatureLevel::FOURTH;
+
     /// The highest feature level that this build supports.
-    pub const NEWEST: FeatureLevel = FeatureLevel::FOURTH;
+    pub const NEWEST: FeatureLevel = FeatureLevel::FIFTH;
 
     /// The feature level with the given number.
     pub const fn new(number: u16) -> Self {

@@ -23,6 +23,7 @@ pub(super) const VERSIONS: Versions = Versions(&[
     (8, FeatureLevel::OWNED_SESSIONS),
     (16, FeatureLevel::THIRD),
     (22, FeatureLevel::FOURTH),
+    (25, FeatureLevel::FIFTH),
 ]);
 
 /// An error decoding a WAL record.

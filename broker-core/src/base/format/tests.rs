@@ -9,11 +9,12 @@ use std::fmt::Debug;
 
 /// Golden files with the encodings introduced at each feature level. The files of released levels
 /// must never change.
-const GOLDEN_FILES: [&str; 4] = [
+const GOLDEN_FILES: [&str; 5] = [
     include_str!("../../../tests/formats/9b8caab.txt"),
     include_str!("../../../tests/formats/level-2.txt"),
     include_str!("../../../tests/formats/level-3.txt"),
     include_str!("../../../tests/formats/level-4.txt"),
+    include_str!("../../../tests/formats/level-5.txt"),
 ];
 
 /// Checks a type against the golden files in `broker-core/tests/formats`: every stored encoding
@@ -56,7 +57,7 @@ pub(crate) fn hold<T: Debug>(
     let missing: Vec<String> = new.iter().map(line).filter(|line| !is_stored(line)).collect();
     assert!(
         missing.is_empty(),
-        "broker-core/tests/formats lacks these lines. Level 3 is released, so they belong in level-4.txt. \
+        "broker-core/tests/formats lacks these lines. Level 4 is released, so they belong in level-5.txt. \
          If there are others of the same name, {CHANGED}:\n{}",
         missing.join("\n")
     );
@@ -175,7 +176,7 @@ fn hex_of(chunks: &[Bytes]) -> String {
 fn released_levels_get_no_new_formats() {
     let is_value = |line: &&str| !line.is_empty() && !line.starts_with('#');
     let counts = GOLDEN_FILES.map(|file| file.lines().filter(is_value).count());
-    assert_eq!(counts[..3], [301, 34, 71], "a new format needs a new feature level");
+    assert_eq!(counts[..4], [301, 34, 71, 22], "a new format needs a new feature level");
     assert_eq!(counts.len(), usize::from(FeatureLevel::NEWEST.number()), "each level has a golden file");
 }
 

@@ -33,6 +33,7 @@ const VERSIONS: Versions = Versions(&[
     (6, FeatureLevel::OWNED_SESSIONS),
     (7, FeatureLevel::THIRD),
     (8, FeatureLevel::FOURTH),
+    (9, FeatureLevel::FIFTH),
 ]);
 
 /// The leader stops adding messages to a frame for a gateway once they total this many bytes.

@@ -8,7 +8,8 @@ use broker_core::internal::base::rng::Rng;
 use sim::scenario::FaultKind;
 
 /// The newest feature level of each released version, where that is below [`FeatureLevel::NEWEST`].
-const RELEASED: [FeatureLevel; 3] = [FeatureLevel::FIRST, FeatureLevel::OWNED_SESSIONS, FeatureLevel::new(3)];
+const RELEASED: [FeatureLevel; 4] =
+    [FeatureLevel::FIRST, FeatureLevel::OWNED_SESSIONS, FeatureLevel::new(3), FeatureLevel::new(4)];
 
 /// Lets half of the scenarios for several nodes start with older versions. Everything else in these scenarios
 /// stays the same.
@@ -70,9 +71,9 @@ mod tests {
     #[test]
     fn clusters_start_from_each_released_level_and_from_each_mixture() {
         let levels = |seed| -> BTreeSet<FeatureLevel> {
-            (1..=3).filter_map(|node| upgrade(seed, NodeId(node), true).upgrades_from()).collect()
+            (1..=4).filter_map(|node| upgrade(seed, NodeId(node), true).upgrades_from()).collect()
         };
-        let drawn: BTreeSet<Vec<FeatureLevel>> = (0..200).map(|seed| Vec::from_iter(levels(seed))).collect();
+        let drawn: BTreeSet<Vec<FeatureLevel>> = (0..1_000).map(|seed| Vec::from_iter(levels(seed))).collect();
         assert_eq!(drawn.len(), (1 << RELEASED.len()) - 1, "{drawn:?}");
     }
 }
