@@ -27,10 +27,10 @@ fn single_node() {
 #[test]
 fn cluster() {
     let mut tasks = campaign::tasks_of_cluster(0, short_or_full(500, 5_000));
-    // Three scenario families use seeds that would otherwise go to the randomized (swarm) families. Run those
+    // Four scenario families use seeds that would otherwise go to the randomized (swarm) families. Run those
     // seeds with a swarm family too, so that its coverage is not reduced.
     let taken = tasks.iter().filter(|task| {
-        ["backup-and-restore", "bridged-sites", "recorded-readings"].contains(&task.story.name)
+        ["backup-and-restore", "bridged-sites", "recorded-readings", "lost-gateway"].contains(&task.story.name)
             && !task.regression
     });
     let swarms: Vec<Task> =
@@ -59,6 +59,12 @@ fn bridged_sites() {
 fn recorded_readings() {
     let family = families::find("recorded-readings").expect("the family exists");
     run("recorded readings", &campaign::tasks(0, short_or_full(22, 220), Some(family)));
+}
+
+#[test]
+fn lost_gateway() {
+    let family = families::find("lost-gateway").expect("the family exists");
+    run("lost gateway", &campaign::tasks(0, short_or_full(20, 200), Some(family)));
 }
 
 #[test]

@@ -24,6 +24,7 @@ mod liveness;
 mod memory;
 mod messages;
 mod order;
+mod outcomes;
 mod qos2;
 mod reports;
 mod resend;
@@ -112,7 +113,7 @@ pub const CAUSE_SEPARATOR: &str = "; observed: ";
 
 /// The checkers that report a missing or duplicated message. That is a symptom of many different bugs.
 #[doc(hidden)]
-pub const SYMPTOMS: [u8; 14] = [
+pub const SYMPTOMS: [u8; 15] = [
     delivery::ACK_OWNED.number,
     delivery::NO_SILENT_DROP.number,
     qos2::QOS2_NO_DUPLICATE.number,
@@ -127,6 +128,7 @@ pub const SYMPTOMS: [u8; 14] = [
     delivery::HEARD_OUT.number,
     messages::NO_GAP.number,
     timing::deliveries::DELIVERED_IN_TIME.number,
+    outcomes::OUTCOMES.number,
 ];
 
 /// All checkers, in the order of their numbers.
@@ -225,12 +227,13 @@ pub const ALL: &[Checker] = &[
     admin::LISTING_TRUE,
     messages::ARRIVAL_TIME,
     messages::QOS0_QUEUED,
+    outcomes::OUTCOMES,
 ];
 
 /// The checkers that also apply to two bridged clusters, viewed as one broker. The checkers of the internal
 /// state apply too. All others assume a single cluster, or would report the QoS 1 duplicates and the delays
 /// that a bridge may cause.
-const ACROSS_BRIDGES: [u8; 17] = [
+const ACROSS_BRIDGES: [u8; 18] = [
     delivery::ACK_OWNED.number,
     delivery::NO_SILENT_DROP.number,
     qos2::QOS2_NO_DUPLICATE.number,
@@ -248,6 +251,7 @@ const ACROSS_BRIDGES: [u8; 17] = [
     bridges::DEAD_LETTER_JUSTIFIED.number,
     bridges::BRIDGE_STATE.number,
     bridges::retained::BRIDGE_RETAINED.number,
+    outcomes::OUTCOMES.number,
 ];
 
 /// Judges a run by all checkers that apply to it, in the order of their numbers.

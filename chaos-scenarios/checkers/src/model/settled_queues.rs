@@ -33,7 +33,7 @@ impl Model<'_> {
     }
 
     /// Whether every CONNECT of `life` asked for a session that outlives its connection.
-    pub(super) fn is_durable(&self, life: &SessionLifetime<'_>) -> bool {
+    pub(crate) fn is_durable(&self, life: &SessionLifetime<'_>) -> bool {
         life.conns.iter().all(|conn| requested_expiry_s(&self.conns[conn]) > 0)
     }
 }

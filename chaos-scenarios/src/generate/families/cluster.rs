@@ -11,6 +11,7 @@ mod failover;
 mod forgotten_session;
 mod full_member;
 mod lost_answer;
+mod lost_gateway;
 mod many_retained;
 mod members;
 mod recorded_readings;
@@ -110,16 +111,16 @@ pub fn all() -> &'static [ScenarioFamily] {
         OWN.into_iter()
             .chain(endurance::ALL)
             .chain(portable)
-            .chain([backup::FAMILY, bridged_sites::FAMILY, recorded_readings::FAMILY])
+            .chain([backup::FAMILY, bridged_sites::FAMILY, recorded_readings::FAMILY, lost_gateway::FAMILY])
             .collect()
     });
     &FAMILIES
 }
 
-/// The families that share the odd seeds: all except the two swarms and the last three,
+/// The families that share the odd seeds: all except the two swarms and the last four,
 /// which get seeds of their own, in the simulator only.
 fn named() -> &'static [ScenarioFamily] {
-    &all()[2..all().len() - 3]
+    &all()[2..all().len() - 4]
 }
 
 /// The family for `seed`. Even seeds get a swarm, and odd seeds get the other families in turn.
@@ -132,11 +133,15 @@ pub fn turn(seed: u64) -> &'static ScenarioFamily {
 
 /// Like [`turn`], but the guided swarm replaces the targeted families in their second to fourth round. That
 /// finds failures sooner, because a targeted family seldom finds a bug that its first run missed. The
-/// families for backups, bridges and recorded readings each take one seed in 50 from the swarms.
+/// families for backups, bridges, recorded readings and lost gateways each take one seed in 50 from the
+/// swarms.
 pub(crate) fn campaign_turn(seed: u64) -> &'static ScenarioFamily {
     // The measurements of the seeded bugs depend on the swarms of the first 150 seeds.
     if seed % 50 == 44 && seed >= 150 {
         return &recorded_readings::FAMILY;
+    }
+    if seed % 50 == 42 && seed >= 150 {
+        return &lost_gateway::FAMILY;
     }
     if seed % 50 == 46 {
         return &backup::FAMILY;

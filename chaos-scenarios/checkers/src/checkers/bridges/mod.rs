@@ -7,7 +7,7 @@ mod tests;
 
 use super::{Checker, Verdict, Violation};
 use crate::checkers::cases::{self, is_judged};
-use crate::checkers::messages::have_equal_properties;
+use crate::checkers::messages::{have_equal_properties, without_timestamp};
 use crate::model::bridges::{Bridges, Connection};
 use crate::model::{Delivery, Model, Published, Sub};
 use broker_core::TopicName;
@@ -103,6 +103,10 @@ fn alteration(
     let original = bridges.original(message)?;
     let qos = if is_remote { message.qos.min(bridges.qos) } else { message.qos };
     let has_properties = model.conns[&delivery.conn].is_v5() && (bridges.is_v5 || !is_remote);
+    let keeps_properties = || match model.scenario.annotates_messages() {
+        true => have_equal_properties(&without_timestamp(original), &without_timestamp(copy)),
+        false => have_equal_properties(original, copy),
+    };
     let keeps_expiry = match (original.expiry_s, copy.expiry_s) {
         (Some(sent_s), Some(left_s)) => sent_s.checked_sub(left_s).is_some_and(|passed_s| {
             u64::from(passed_s) <= model.greatest_age(message, model.at(delivery.place)).as_secs()
@@ -114,7 +118,7 @@ fn alteration(
         () if !subs.iter().any(|sub| sub.matches(&topic) && copy.qos == qos.min(sub.options.qos)) => {
             Some("another QoS than the lowest of the publish, the bridge and the subscription")
         }
-        () if has_properties && !have_equal_properties(original, copy) => Some("altered properties"),
+        () if has_properties && !keeps_properties() => Some("altered properties"),
         () if has_properties && !keeps_expiry => Some("a wrong expiry interval"),
         () => None,
     }

@@ -86,7 +86,7 @@ fn unaltered(model: &Model<'_>) -> Verdict {
     Verdict::Holds
 }
 
-fn without_timestamp(publish: &Publish) -> Publish {
+pub(in crate::checkers) fn without_timestamp(publish: &Publish) -> Publish {
     let mut publish = publish.clone();
     publish.user_properties.retain(|(name, _)| name != ARRIVAL_PROPERTY);
     publish

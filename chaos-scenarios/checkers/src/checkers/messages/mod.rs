@@ -16,7 +16,7 @@ pub(super) use annotations::{ARRIVAL_TIME, QOS0_QUEUED};
 pub use context::add_context;
 pub(super) use extras::NO_EXTRA_DELIVERY;
 pub(super) use gaps::NO_GAP;
-pub(super) use integrity::{UNALTERED, have_equal_properties};
+pub(super) use integrity::{UNALTERED, have_equal_properties, without_timestamp};
 pub(super) use observed_writes::observed_writes;
 pub(super) use stability::Stability;
 

@@ -73,7 +73,8 @@ mod tests {
         let levels = |seed| -> BTreeSet<FeatureLevel> {
             (1..=4).filter_map(|node| upgrade(seed, NodeId(node), true).upgrades_from()).collect()
         };
-        let drawn: BTreeSet<Vec<FeatureLevel>> = (0..1_000).map(|seed| Vec::from_iter(levels(seed))).collect();
+        let drawn: BTreeSet<Vec<FeatureLevel>> =
+            (0..1_000).map(|seed| Vec::from_iter(levels(seed))).collect();
         assert_eq!(drawn.len(), (1 << RELEASED.len()) - 1, "{drawn:?}");
     }
 }

@@ -1,0 +1,176 @@
+//! Finds the devices of a history, their true state, and the state that subscribers and retained messages
+//! show.
+//!
+//! A device is named by its state topic. It connects with a retained will message on that topic, which means
+//! offline, and announces itself with a retained publish, which means online.
+
+use super::readings::{may_exceed_retained_limits, queue_limits};
+use crate::checkers::{Violation, cases};
+use crate::model::bridges::Bridges;
+use crate::model::{Conn, Model, RecordIndex, SessionLifetime, Sub, Write};
+use broker_core::FeatureLevel;
+use broker_core::time::{Duration, Instant};
+use broker_core::topic::TopicName;
+use quorate_ledger::{DeviceState, Devices};
+use sim::history::{Qos, Tag, What};
+use sim::scenario::FaultKind;
+
+const VIEWS: &str = "views of a device's state";
+
+/// Reason code 0x87, with which a client is refused however often it tries.
+const NOT_AUTHORIZED: u8 = 0x87;
+
+/// The feature level from which a late will message does not replace a newer announcement.
+const LATE_WILLS: FeatureLevel = FeatureLevel::new(4);
+
+/// The time for a published will message to reach its subscribers.
+const DELIVERY: Duration = Duration::from_secs(1);
+
+pub(super) fn first_misreport(
+    model: &Model<'_>,
+    bridges: Option<&Bridges<'_, '_>>,
+    end: RecordIndex,
+) -> Option<Violation> {
+    let mut devices = Devices::default();
+    add_trying(model, end, &mut devices);
+    let is_administered =
+        |kind: &FaultKind| matches!(kind, FaultKind::Admin { .. } | FaultKind::AdministerBridges { .. });
+    let may_discard = !model.scenario.acl.is_empty()
+        || model.scenario.faults.iter().any(|fault| is_administered(&fault.kind))
+        || queue_limits(model).is_some()
+        || may_exceed_retained_limits(model);
+    for (topic, writes) in model.writes.iter().filter(|(_, writes)| writes.iter().any(|write| write.will)) {
+        match true_state(model, writes, end).filter(|_| !may_discard) {
+            Some((state, announcement)) => {
+                devices.set_state(topic, state);
+                add_views(model, bridges, topic, announcement, &mut devices);
+            }
+            None => cases::exempt(VIEWS, "the history does not determine the state"),
+        }
+    }
+    cases::count(VIEWS, None, devices.judged_views());
+    let misreport = devices.misreports().into_iter().next()?;
+    let writes = model.writes.get(misreport.device.as_str()).into_iter().flatten();
+    Some(Violation::at(model, end, misreport.to_string()).after(writes.map(Write::first)))
+}
+
+/// Adds the clients that still had no connection when the run ended.
+fn add_trying(model: &Model<'_>, end: RecordIndex, devices: &mut Devices) {
+    let What::End { restless } = &model.record(end).what else { return };
+    if model.history.records.iter().any(|record| matches!(record.what, What::NodeRefused { .. })) {
+        return;
+    }
+    for client in restless {
+        let conns = || model.conns.values().filter(|conn| conn.client == *client);
+        let is_connected = conns().any(|conn| conn.accepted().is_some() && conn.closed.is_none());
+        let last_answer = conns().filter_map(|conn| conn.connack).next_back();
+        if !is_connected && last_answer.is_none_or(|(.., connack)| connack.reason != NOT_AUTHORIZED) {
+            devices.set_state(&client.to_string(), DeviceState::Trying);
+        }
+    }
+}
+
+/// The state of the device that makes `writes`, and its last announcement. `None` if a single broker could
+/// end in either state.
+fn true_state<'w>(
+    model: &Model<'_>,
+    writes: &'w [Write],
+    end: RecordIndex,
+) -> Option<(DeviceState, &'w Write)> {
+    let announcement = writes.iter().rfind(|write| !write.will)?;
+    let &[(sent, conn)] = &announcement.sent[..] else { return None };
+    let conn = model.conns.get(&conn)?;
+    let is_plain =
+        |write: &Write| write.tag.is_some() && write.expiry_s.is_none() && write.qos != Qos::AtMostOnce;
+    let mut earlier = writes.iter().filter(|write| !write.will && write.first() != sent);
+    let wills =
+        || writes.iter().filter(|write| write.will).map(|write| (write, &model.conns[&write.sent[0].1]));
+    let has_no_delay =
+        |conn: &Conn<'_>| conn.connect.and_then(|it| it.2.will.as_ref()).is_some_and(|it| it.delay_s == 0);
+    let is_determined = announcement.surely_done(end)
+        && is_plain(announcement)
+        && earlier.all(|write| write.surely_before(announcement) && write.sent.len() == 1)
+        && wills().any(|(_, other)| other.id == conn.id)
+        && wills().all(|(will, other)| is_plain(will) && has_no_delay(other));
+    if !is_determined {
+        return None;
+    }
+    let life = model.life(*model.life_of.get(&conn.id)?);
+    if life.at_rest && life.conns.last() == Some(&conn.id) {
+        let mut others = wills().filter(|(_, other)| other.id != conn.id);
+        let is_alone = others.all(|(_, other)| has_ended_before(model, other, conn));
+        return is_alone.then_some((DeviceState::Connected, announcement));
+    }
+    let published_at = will_published_at(model, conn).filter(|_| conn.left.is_none())?;
+    (published_at + DELIVERY <= model.ground.last_at).then_some((DeviceState::Dead, announcement))
+}
+
+/// Whether `earlier` had certainly ended when `later` was opened, so that a single broker would have published
+/// its will message by then.
+fn has_ended_before(model: &Model<'_>, earlier: &Conn<'_>, later: &Conn<'_>) -> bool {
+    let Some(accepted) = earlier.accepted().filter(|accepted| *accepted < later.opened) else {
+        return earlier.connack.is_some() && earlier.accepted().is_none() && !earlier.unanswered();
+    };
+    let dates_wills = !model.ground.is_cluster()
+        || model.level_reached_at(LATE_WILLS).is_some_and(|at| at + DELIVERY <= earlier.opened_at);
+    let mut downs = model.ground.downs.iter().filter(|down| down.node == earlier.node);
+    earlier.client_id() == later.client_id()
+        || (dates_wills && downs.any(|down| (accepted..later.opened).contains(&down.place)))
+        || earlier.detached_at(&model.ground, Instant::ZERO).is_some_and(|at| at <= later.opened_at)
+}
+
+/// The time by which the broker has certainly noticed the end of `conn`, and published its will message.
+fn will_published_at(model: &Model<'_>, conn: &Conn<'_>) -> Option<Instant> {
+    let ground = &model.ground;
+    let accepted = conn.accepted()?;
+    let restart = ground.ups.iter().find(|(place, node)| *node == conn.node && *place > accepted);
+    let after_restart = restart.and_then(|(place, _)| ground.caught_up_at(model.at(*place)));
+    [after_restart, conn.detached_at(ground, Instant::ZERO), conn.settled_at(ground)]
+        .into_iter()
+        .flatten()
+        .min()
+}
+
+fn add_views(
+    model: &Model<'_>,
+    bridges: Option<&Bridges<'_, '_>>,
+    topic: &str,
+    announcement: &Write,
+    devices: &mut Devices,
+) {
+    let message = &model.published[&announcement.tag.expect("an announcement has a tag")];
+    let is_online = |tag: Option<Tag>| Some(model.published.get(&tag?)?.will_of.is_none());
+    let topic_at = |site| match bridges {
+        Some(bridges) if site != bridges.site(announcement.client) => bridges
+            .map(topic, bridges.site(announcement.client), site)
+            .filter(|_| bridges.must_queue(message) && !bridges.retained.is_empty()),
+        _ => Some(message.topic.clone()),
+    };
+    for (site, retained) in bridges.iter().flat_map(|bridges| &bridges.retained) {
+        if let Some(mapped) = topic_at(*site) {
+            let tag = retained.get(mapped.as_str()).and_then(|payload| Tag::parse(payload.as_bytes()));
+            devices.show(topic, &format!("the retained state of site {}", site + 1), is_online(tag));
+        }
+    }
+    for (life, subs, deliveries) in model.sessions().filter(|(life, ..)| life.at_rest) {
+        let site = bridges.map_or(0, |bridges| bridges.site(model.client_of(life)));
+        let Some(mapped) = topic_at(site).filter(|it| is_listener(model, life, subs, it)) else { continue };
+        let last = deliveries.iter().rfind(|delivery| delivery.publish.topic == mapped.as_str());
+        devices.show(topic, &format!("'{}'", life.client_id), is_online(last.and_then(|it| it.tag)));
+    }
+}
+
+/// Whether the session gets the retained message of `topic` and every later one, all with QoS 1 or 2.
+fn is_listener(model: &Model<'_>, life: &SessionLifetime<'_>, subs: &[Sub<'_>], topic: &TopicName) -> bool {
+    let mut matching = subs.iter().filter(|sub| sub.matches(topic)).peekable();
+    let is_complete = |sub: &Sub<'_>| {
+        sub.granted().is_some_and(|(_, qos)| qos != Qos::AtMostOnce)
+            && !(sub.carried || sub.is_shared() || sub.unsubscribing.is_some())
+            && !sub.options.no_local
+            && sub.options.retain_handling == 0
+    };
+    let mut connects = life.conns.iter().filter_map(|conn| model.conns[conn].connect);
+    matching.peek().is_some()
+        && matching.all(is_complete)
+        && connects.all(|(.., connect)| connect.packet_bytes_max.is_none())
+}

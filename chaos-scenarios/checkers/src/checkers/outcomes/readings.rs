@@ -1,0 +1,288 @@
+//! Translates the publishes and sessions of a history into the ledger's readings and consumers.
+
+use crate::checkers::{Violation, cases};
+use crate::model::bridges::Bridges;
+use crate::model::{Conn, Down, Grant, Model, Published, RecordIndex, SessionLifetime, Sub, Window};
+use broker_core::FeatureLevel;
+use broker_core::auth::Action;
+use broker_core::limits::Limits;
+use broker_core::time::{Duration, Instant};
+use broker_core::topic::TopicName;
+use quorate_ledger::{Consumer, Exception, Fate, QueueLimits, Reading, Readings, Subscription};
+use sim::history::{ClientNo, Packet, Publish, Qos, Tag, What};
+use sim::scenario::{BuggifyPoint, FaultKind};
+use std::collections::{BTreeMap, BTreeSet};
+
+const DELIVERIES: &str = "deliveries";
+
+/// The time within which a cluster detects a failed member: a second of silence, and the next tick.
+const DETECTION: Duration = Duration::from_millis(1_200);
+
+/// Another fault within this time of a crash may delay its detection, or the election that records it.
+const DETECTION_SHADOW: Duration = Duration::from_secs(4);
+
+/// The feature level from which a cluster acts on a detected failure, and queues QoS 0 for groups.
+const LEVEL: FeatureLevel = FeatureLevel::new(5);
+
+/// An upper bound on the bytes that a message needs beside its topic, payload and user properties.
+const MESSAGE_OVERHEAD_BYTES: usize = 160;
+const USER_PROPERTY_OVERHEAD_BYTES: usize = 64;
+
+pub(super) fn first_loss(
+    model: &Model<'_>,
+    bridges: Option<&Bridges<'_, '_>>,
+    end: RecordIndex,
+) -> Option<Violation> {
+    let translator = Translator { model, bridges, supported_from: supported_from(model) };
+    let messages: Vec<&Published<'_>> = model.published.values().collect();
+    let indexes: BTreeMap<Tag, usize> = model.published.keys().copied().zip(0..).collect();
+    let mut published: Vec<Reading> = messages.iter().map(|message| translator.reading(message)).collect();
+    let queue_limits = queue_limits(model);
+    if queue_limits.is_some() {
+        published.extend(translator.other_transmissions());
+    }
+    let topics: BTreeSet<&str> = published.iter().flat_map(|it| &it.topics).map(|(_, it)| &it[..]).collect();
+    let consumers = model.lives.iter().map(|life| translator.consumer(life, &indexes, &topics)).collect();
+    let readings = Readings { published, consumers, queue_limits };
+    let balance = readings.balance();
+    cases::count(DELIVERIES, None, balance.owed);
+    for (exception, count) in &balance.excepted {
+        cases::count(DELIVERIES, Some(exception.text()), *count);
+    }
+    let loss = balance.losses.first()?;
+    let (message, life) = (messages[loss.reading], &model.lives[loss.consumer]);
+    let what =
+        format!("{}; that is {}, one of {} lost", readings.describe(loss), message.tag, balance.losses.len());
+    let seen = message.acknowledged.unwrap_or(message.first().place);
+    let violation = Violation::at(model, seen, what).about(message.tag).after([message.first().place, end]);
+    Some(Violation { client: Some(model.client_of(life)), conn: life.conns.last().copied(), ..violation })
+}
+
+/// The lowest queue limits of any node, unless disk space alone bounds the queues and is ample.
+pub(super) fn queue_limits(model: &Model<'_>) -> Option<QueueLimits> {
+    let limits = || model.scenario.topology.nodes.iter().map(|node| &node.limits);
+    let messages = limits().map(|limits| limits.queue_messages_max).min()?;
+    let bytes = limits().map(|limits| limits.queue_bytes_max).min()?;
+    if (messages, bytes) == (Limits::default().queue_messages_max, Limits::default().queue_bytes_max) {
+        return None;
+    }
+    // The limit of a queue falls with the free space.
+    let is_short =
+        |it: &Window<'_>| matches!(it.kind, FaultKind::SmallDisk { .. } | FaultKind::DiskFull { .. });
+    let bytes = if model.ground.windows.iter().any(is_short) { 0 } else { bytes };
+    Some(QueueLimits { messages: messages.into(), bytes })
+}
+
+/// Whether the retained messages of the run can exceed the limits of any node.
+pub(super) fn may_exceed_retained_limits(model: &Model<'_>) -> bool {
+    let topic_bytes = model.writes.keys().map(|topic| topic.len() as u64).max().unwrap_or(0);
+    let bytes = model.payload_bytes_max + topic_bytes + MESSAGE_OVERHEAD_BYTES as u64;
+    let (count, default) = (model.writes.len() as u64, Limits::default());
+    model.scenario.topology.nodes.iter().any(|node| {
+        let Limits { retained_messages_max, retained_bytes_max, .. } = node.limits;
+        // A node's `$SYS` reports are retained too.
+        let has_reports = node.report_every_ms.is_some()
+            && (retained_messages_max < default.retained_messages_max
+                || retained_bytes_max < default.retained_bytes_max);
+        has_reports || count > retained_messages_max.into() || count * bytes > retained_bytes_max
+    })
+}
+
+/// The time from which all shards are certainly at [`LEVEL`].
+fn supported_from(model: &Model<'_>) -> Option<Instant> {
+    if model.ground.is_cluster() {
+        return model.ground.caught_up_at(model.level_reached_at(LEVEL)?);
+    }
+    let mut starts = model.ground.ups.iter().map(|(place, node)| (model.at(*place), *node));
+    starts.find(|(at, node)| model.ground.program(*node, *at) >= LEVEL).map(|(at, _)| at)
+}
+
+fn since_start(at: Instant) -> Duration {
+    at.saturating_since(Instant::ZERO)
+}
+
+struct Translator<'m, 'a> {
+    model: &'m Model<'a>,
+    bridges: Option<&'m Bridges<'m, 'a>>,
+    supported_from: Option<Instant>,
+}
+
+impl Translator<'_, '_> {
+    fn site(&self, client: ClientNo) -> usize {
+        self.bridges.map_or(0, |bridges| bridges.site(client))
+    }
+
+    fn reading(&self, message: &Published<'_>) -> Reading {
+        let (model, sent_at) = (self.model, self.model.at(message.first().place));
+        let is_allowed = message.sent.iter().all(|sending| {
+            model.may(&model.conns[&sending.conn], Action::Publish, &message.topic) == Some(true)
+        });
+        let exceptions = [
+            (!is_allowed, Exception::Forbidden),
+            (model.may_have_expired(message, model.ground.last_at), Exception::Expired),
+            (message.retain && may_exceed_retained_limits(model), Exception::RetainedFull),
+        ];
+        let bytes = match &model.record(message.first().place).what {
+            What::Sent { packet: Packet::Publish(publish), .. } => size(publish),
+            _ => (message.topic.as_str().len() + MESSAGE_OVERHEAD_BYTES) as u64,
+        };
+        Reading {
+            publisher: message.client_id.unwrap_or_default().to_owned(),
+            topics: self.topics(message),
+            // A will message only takes room here, so its delivery must not count as an acknowledgement.
+            qos: if message.will_of.is_some() { 1 } else { message.qos as u8 },
+            queues_qos0: model.scenario.annotates_messages()
+                && self.supported_from.is_some_and(|from| from <= sent_at),
+            bytes,
+            sent_at: since_start(sent_at),
+            is_acknowledged: message.acknowledged.is_some() && message.refused.is_none(),
+            exception: exceptions.into_iter().find(|(applies, _)| *applies).map(|(_, exception)| exception),
+        }
+    }
+
+    /// The sites at which `message` is due. A bridge need not forward a message that the remote broker
+    /// rejects, or one for which its queue may be full. The history does not show which QoS 0 messages were
+    /// in flight on the bridge's connection.
+    fn topics(&self, message: &Published<'_>) -> Vec<(usize, String)> {
+        let home = self.site(message.tag.publisher);
+        let mut topics = vec![(home, message.topic.to_string())];
+        if let Some(bridges) = self.bridges
+            && message.qos != Qos::AtMostOnce
+            && bridges.must_queue(message)
+            && !bridges.may_be_rejected(message)
+            && queue_limits(self.model).is_none()
+        {
+            let others = (0..=self.model.scenario.bridge_count()).filter(|site| *site != home);
+            let map = |site| Some((site, bridges.map(message.topic.as_str(), home, site)?.to_string()));
+            topics.extend(others.filter_map(map));
+        }
+        topics
+    }
+
+    /// The retransmissions and the publishes without a tag. Nothing is owed for them, but they take room.
+    fn other_transmissions(&self) -> impl Iterator<Item = Reading> {
+        self.model.history.records.iter().enumerate().filter_map(|(place, record)| {
+            let What::Sent { client, packet: Packet::Publish(publish), .. } = &record.what else {
+                return None;
+            };
+            let message = publish.tag().and_then(|tag| self.model.published.get(&tag));
+            message.is_none_or(|message| message.first().place != place).then(|| Reading {
+                topics: vec![(self.site(*client), publish.topic.to_string())],
+                bytes: size(publish),
+                ..Reading::default()
+            })
+        })
+    }
+
+    fn consumer(
+        &self,
+        life: &SessionLifetime<'_>,
+        indexes: &BTreeMap<Tag, usize>,
+        topics: &BTreeSet<&str>,
+    ) -> Consumer {
+        let model = self.model;
+        let conns = || life.conns.iter().map(|conn| &model.conns[conn]);
+        let is_forbidden = |topic: &&&str| {
+            TopicName::parse((**topic).into()).is_ok_and(|topic| {
+                conns().any(|conn| model.may(conn, Action::Subscribe, &topic) != Some(true))
+            })
+        };
+        let restricted = topics.iter().take_while(|_| !model.scenario.acl.is_empty());
+        let tags = model.deliveries_of(life.no).iter().filter_map(|delivery| delivery.tag);
+        let successor = model.lives.get(life.no.0 + 1).filter(|next| next.previous == Some(life.no));
+        // An unanswered CONNECT may have resumed the session, and have been sent messages.
+        let next = successor.and_then(|next| next.conns.first());
+        let attempts = model.by_client_id[life.client_id].iter().take_while(|conn| Some(*conn) != next);
+        let attempts = || attempts.clone().map(|conn| &model.conns[conn]).chain(conns());
+        let current = life.conns.last().filter(|_| life.at_rest);
+        let broken =
+            attempts().filter(|it| Some(&it.id) != current && (it.accepted().is_some() || it.unanswered()));
+        Consumer {
+            name: life.client_id.to_owned(),
+            site: self.site(model.client_of(life)),
+            is_durable: model.is_durable(life),
+            fate: self.fate(life, successor.is_some()),
+            subscriptions: model.subs_of(life.no).iter().filter_map(|sub| self.subscription(sub)).collect(),
+            received: tags.filter_map(|tag| indexes.get(&tag).copied()).collect(),
+            last_break: broken.filter_map(|conn| self.detected_at(conn)).max(),
+            forbidden: restricted.filter(is_forbidden).map(|topic| (*topic).to_owned()).collect(),
+            packet_bytes_max: attempts().filter_map(|it| it.connect?.2.packet_bytes_max).min().map(u64::from),
+        }
+    }
+
+    fn fate(&self, life: &SessionLifetime<'_>, is_replaced: bool) -> Fate {
+        let last = &self.model.conns[life.conns.last().expect("a lifetime has a connection")];
+        let is_half_open =
+            self.model.ground.half_open(last.client, last.opened_at, self.model.ground.last_at);
+        if life.at_rest {
+            Fate::Connected
+        } else if is_replaced || (last.expiry_s().1 == 0 && last.closed.is_some() && !is_half_open) {
+            Fate::Ended
+        } else {
+            Fate::Pending
+        }
+    }
+
+    fn subscription(&self, sub: &Sub<'_>) -> Option<Subscription> {
+        if matches!(sub.answered, Some((_, Grant::Refused(_)))) {
+            return None;
+        }
+        // A publish at the very instant of the SUBACK may precede it.
+        let granted_at = |place| since_start(self.model.at(place)) + Duration::from_nanos(1);
+        Some(Subscription {
+            filter: sub.options.filter.to_string(),
+            qos: sub.granted().map_or(sub.options.qos, |(_, qos)| qos) as u8,
+            granted_at: sub.granted().filter(|_| !sub.carried).map(|(place, _)| granted_at(place)),
+            is_withdrawn: sub.unsubscribing.is_some(),
+            no_local: sub.options.no_local,
+        })
+    }
+
+    /// The time by which the broker could detect the end of `conn`. `None` if the connection never reached a
+    /// running node.
+    fn detected_at(&self, conn: &Conn<'_>) -> Option<Duration> {
+        let (model, ground) = (self.model, &self.model.ground);
+        let downs = || ground.downs.iter().filter(|down| down.node == conn.node);
+        let until = conn.closed.map_or(ground.last_at, |(_, at, _)| at) + DETECTION_SHADOW;
+        let last_down = downs().rfind(|down| down.place < conn.opened);
+        let has_returned = |down: &Down<'_>| {
+            let mut ups = ground.ups.iter().filter(|(place, node)| *node == conn.node && *place > down.place);
+            ups.next().is_some_and(|(place, _)| model.at(*place) <= until)
+        };
+        if conn.connack.is_none() && last_down.is_some_and(|down| !has_returned(down)) {
+            return None;
+        }
+        let crash = downs().find(|down| conn.accepted().is_some_and(|accepted| down.place > accepted));
+        let detected_at = crash
+            .filter(|crash| self.is_isolated_failure(crash))
+            .map(|crash| crash.at + DETECTION + ground.healthy_delay());
+        let bounds = [detected_at, conn.detached_at(ground, Instant::ZERO), conn.settled_at(ground)];
+        Some(bounds.into_iter().flatten().min().map_or(Duration::MAX, since_start))
+    }
+
+    /// Whether nothing but the silence of the crashed member decides when the cluster detects its failure.
+    fn is_isolated_failure(&self, crash: &Down<'_>) -> bool {
+        let ground = &self.model.ground;
+        let is_near = |from: Instant, until: Instant| {
+            from <= crash.at + DETECTION_SHADOW && crash.at <= until + DETECTION_SHADOW
+        };
+        let is_harmless = |window: &Window<'_>| match window.kind {
+            FaultKind::Buggify { point, .. } => {
+                !matches!(point, BuggifyPoint::RefuseProposal | BuggifyPoint::RefuseInternalProposal)
+            }
+            FaultKind::BridgedSites { .. } | FaultKind::BridgeRules { .. } => true,
+            kind => kind.client().is_some(),
+        };
+        let faults = ground.windows.iter().filter(|it| is_near(it.from, it.until) && !is_harmless(it));
+        self.supported_from.is_some_and(|from| from <= crash.at)
+            && faults.count() <= 1
+            && ground.downs.iter().filter(|down| is_near(down.at, down.at)).count() == 1
+    }
+}
+
+/// An upper bound on the size of `publish`, as a packet and in a queue.
+fn size(publish: &Publish) -> u64 {
+    let properties = publish.user_properties.iter();
+    let properties = properties.map(|(name, value)| name.len() + value.len() + USER_PROPERTY_OVERHEAD_BYTES);
+    (publish.topic.len() + publish.payload.len() + properties.sum::<usize>() + MESSAGE_OVERHEAD_BYTES) as u64
+}
