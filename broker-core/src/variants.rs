@@ -71,7 +71,7 @@ variants! {
         Adopt = "only federated nodes migrate sessions",
         Tick, Attach, Detach, Publish, Release, Subscribe, Unsubscribe, Progress, Lead, GatewayLost, Touch,
         Hear, Unhear, Heard, StreamConfirmed, Peer(op), Report, Level, AttachAs, Own, PublishAgain, AskTaken,
-        SetReadRules, Admin(op), Backlog(op), ProgressBatch, Will(op),
+        SetReadRules, Admin(op), Backlog(op), ProgressBatch, Will(op), Suspension,
     }
     PeerOp { Bind, Unbind, Route, Unroute, Retire, Publish, ReadRules, PublishDue, }
     AdminOp {

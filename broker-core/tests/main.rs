@@ -12,6 +12,7 @@ mod federated_links;
 mod federated_timeouts;
 mod group_queues;
 mod leadership_transfer;
+mod lost_gateway;
 mod packet_order;
 mod presence;
 mod raft_groups;

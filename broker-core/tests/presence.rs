@@ -94,11 +94,10 @@ fn assert_presence(bed: &mut Testbed) {
 
 #[test]
 fn devices_that_move_after_a_kill_stay_online() {
-    // `error_ms` is the error in the estimated time of the node's failure. It is larger with five members,
-    // because two of them may exchange no frames except lease renewals.
-    for (shape, error_ms) in [(THREE, 300), (FIVE, 1_700)] {
+    for shape in [THREE, FIVE] {
         let mut bed = with_devices(shape);
-        write_before_loss(&mut bed, Duration::from_millis(error_ms));
+        // The estimated time of the node's failure is early by up to one heartbeat.
+        write_before_loss(&mut bed, Duration::from_millis(300));
         let lost_at = bed.now;
         bed.kill(1);
         bed.advance(TICK);

@@ -101,6 +101,11 @@ impl FeatureLevel {
     /// Members send and store only the changes of the settings, which may exceed 4 MiB.
     pub(crate) const SETTINGS_DELTAS: FeatureLevel = FeatureLevel::FOURTH;
 
+    /// Leaders suspend the delivery to the connections of a suspected gateway, and members send each other a
+    /// frame with every heartbeat.
+    pub(crate) const SUSPENSIONS: FeatureLevel = FeatureLevel::FIFTH;
+    /// The shards divide the window of a shared subscription's member among them.
+    pub(crate) const MEMBER_WINDOWS: FeatureLevel = FeatureLevel::FIFTH;
     /// The highest feature level that this build supports.
     pub const NEWEST: FeatureLevel = FeatureLevel::FIFTH;
 

@@ -429,7 +429,7 @@ impl RaftGroup {
         Replica { hard, base: log.base_at(index), machine: snapshot, entries: log.after(index) }
     }
 
-    pub(super) fn is_leader(&self) -> bool {
+    pub(crate) fn is_leader(&self) -> bool {
         self.raw.raft.state == StateRole::Leader
     }
 

@@ -3,6 +3,7 @@
 use super::admin::AdminOp;
 use super::backlog::BacklogOp;
 use super::late_wills::WillOp;
+use super::participant::suspension::SuspensionOp;
 use super::peer::PeerOp;
 use super::queue::Queued;
 pub use super::request_id::Attachment;
@@ -206,6 +207,8 @@ pub enum Op {
     ProgressBatch(Vec<(Attachment, Vec<(Position, DeliveryStep)>)>),
     /// Records when connections with a retained will message ended, to detect late will messages.
     Will(WillOp),
+    /// Suspends or resumes the delivery to the connections of gateways that may have failed.
+    Suspension(Box<SuspensionOp>),
 }
 
 impl Op {
@@ -234,6 +237,7 @@ impl Op {
             Op::Level(level) => *level,
             Op::Peer(op) => op.level(),
             Op::Will(_) => FeatureLevel::LATE_WILLS,
+            Op::Suspension(_) => FeatureLevel::SUSPENSIONS,
             Op::Progress { steps, .. } if steps.iter().any(|(_, step)| *step == DeliveryStep::Declined) => {
                 FeatureLevel::READ_RULES
             }

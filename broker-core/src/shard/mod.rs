@@ -48,6 +48,7 @@ pub use session::read_rules::ReadRules;
 pub use shard_set::ShardSet;
 pub(crate) use shared_subscriptions::peers::Presence;
 pub(crate) use shared_subscriptions::queues::is_subqueue;
+pub(crate) use shared_subscriptions::window::window_share;
 pub use snapshot::SnapshotError;
 pub use snapshot::encoder::ShardSnapshotEncoder;
 pub(crate) use snapshot::encoder::snapshot_chunk_bytes;

@@ -3,6 +3,7 @@
 
 pub(super) mod overflow;
 pub(super) mod retired;
+pub(crate) mod suspension;
 
 use super::by_session::BySession;
 use super::deadlines::{Deadlines, TOMBSTONE_TTL, Timeout};
@@ -27,6 +28,7 @@ use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+use suspension::Suspensions;
 
 #[doc(hidden)]
 pub use crate::compat::names::shard_participant::*;
@@ -98,15 +100,18 @@ impl Participant {
     }
 }
 
+/// By how much the span exceeds twice the client's window.
+pub(super) const SPAN_SLACK: u64 = 16;
+
 /// The number of queue positions that a gateway may send beyond the committed delivery progress.
 /// This bounds the number of messages that count as possibly sent after a crash.
 ///
 /// The span is slightly more than twice the client's in-flight `window`, so that progress can be
 /// committed lazily without stalling the client. It is capped below the size of each shard's range
 /// of packet identifiers, so that no two in-flight positions share an identifier.
-pub(super) fn send_span(window: u16, shards: u16) -> u64 {
+pub(crate) fn send_span(window: u16, shards: u16) -> u64 {
     let max = (1 << 15) / (u64::from(shards) + 1);
-    (2 * u64::from(window) + 16).min(max)
+    (2 * u64::from(window) + SPAN_SLACK).min(max)
 }
 
 /// A recipient session with its delivery options. Overlapping subscriptions are merged into the
@@ -160,12 +165,13 @@ pub(super) struct Participants {
     routes: SubscriptionTrie<Incarnation, Subscription>,
     /// The sessions whose queues in all shards together have reached their limit, in ascending order.
     pub(super) full_sessions: Vec<Incarnation>,
+    pub(super) suspensions: Suspensions,
 }
 
 impl Participants {
     pub(super) fn new() -> Self {
-        let (by_session, tombstones) = (BySession::default(), SharedMap::new());
-        Participants { by_session, tombstones, routes: SubscriptionTrie::new(), full_sessions: Vec::new() }
+        let (by_session, tombstones, full_sessions, suspensions) = Default::default();
+        Participants { by_session, tombstones, routes: SubscriptionTrie::new(), full_sessions, suspensions }
     }
 
     /// Builds the subscription index from `by_session`, and schedules the removal of the tombstones
@@ -189,7 +195,7 @@ impl Participants {
             deadlines.schedule(Some(*until), || Timeout::Tombstone(*session));
             budget.spend(ITEM_WORK).await;
         }
-        Participants { by_session, tombstones, routes, full_sessions: Vec::new() }
+        Participants { by_session, tombstones, routes, ..Participants::new() }
     }
 
     pub(super) fn by_session(&self) -> &BySession<Participant> {
@@ -215,8 +221,10 @@ impl Participants {
         &mut self.by_session.get_or_insert_with(subqueue, new).queue
     }
 
+    /// Whether the session has a connection that is not suspended.
     pub(super) fn is_connected(&self, session: Incarnation) -> bool {
         self.get(session).is_some_and(|participant| participant.bound.is_some())
+            && !self.suspensions.contains(session)
     }
 
     /// Whether to accept a request from `session`, whose home is another shard. False if this shard
@@ -263,6 +271,9 @@ impl Participants {
             let session = Attachment { incarnation: attachment.incarnation, epoch };
             effects.push(Effect::Unbound { session, gateway });
         }
+        if previous != bound {
+            self.suspensions.on_bound(attachment.incarnation, gateway);
+        }
         if bound.is_some() {
             effects.push(Effect::Bound(attachment));
         }
@@ -273,23 +284,25 @@ impl Participants {
     /// loss of the gateway, because a `Bind` may arrive here late, and only the home shard knows
     /// whether the client connected before or after the loss.
     pub(super) fn unbind(&mut self, attachment: Attachment, sent: Sent, effects: &mut Vec<Effect>) {
-        let Some(participant) = self.get_mut(attachment.incarnation) else { return };
+        let Some(participant) = self.by_session.get_mut(&attachment.incarnation) else { return };
         if !participant.is_bound(attachment) {
             return;
         }
+        let pushed_end = self.suspensions.remove(attachment.incarnation);
         if let Some(BoundConnection { gateway, .. }) = participant.bound.take() {
             effects.push(Effect::Unbound { session: attachment, gateway });
         }
         match sent {
             Sent::Nothing => {}
             Sent::Below(position) => participant.queue.mark_sent(position),
-            Sent::Unknown => participant.queue.mark_sent(participant.send_end()),
+            Sent::Unknown => participant.queue.mark_sent(pushed_end.unwrap_or(participant.send_end())),
         }
     }
 
     /// Removes and returns this shard's state for `session`. The caller must remove the session's
     /// subscriptions from the index and release its queued messages.
     pub(super) fn remove(&mut self, session: Incarnation) -> Option<Participant> {
+        self.suspensions.remove(session);
         self.by_session.remove(&session)
     }
 
@@ -493,5 +506,6 @@ impl Participants {
             }
         }
         assert_eq!(self.routes.len(), routes, "number of routes");
+        self.check_suspensions();
     }
 }

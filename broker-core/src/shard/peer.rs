@@ -130,6 +130,6 @@ pub enum Sent {
     /// Only messages at queue positions below this one may have been sent to the client.
     Below(Position),
     /// The amount sent is unknown, so every position that flow control allowed the gateway to send
-    /// counts as possibly sent.
+    /// counts as possibly sent, unless it was queued while the connection was suspended.
     Unknown,
 }

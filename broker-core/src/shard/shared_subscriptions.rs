@@ -3,6 +3,7 @@
 pub(super) mod dispatch;
 pub(super) mod peers;
 pub(super) mod queues;
+pub(super) mod window;
 
 use super::participant::{Participants, Recipient};
 use super::session::Subscription;
@@ -10,6 +11,7 @@ use super::session::read_rules::ReadRules;
 use crate::base::ids::Incarnation;
 use crate::base::shared_map::SharedMap;
 use crate::codec::packet::QoS;
+use crate::membership::Placement;
 use crate::message::{Message, is_node};
 use crate::topic::trie::SubscriptionTrie;
 use crate::topic::{TopicFilter, TopicName};
@@ -64,6 +66,8 @@ pub(super) struct SharedSubscriptions {
     pub(super) queues: GroupQueues,
     /// An index of the groups' filters.
     routes: SubscriptionTrie<TopicFilter, ()>,
+    /// The shards that divide a member's [`window`]. `None` below feature level 5.
+    placement: Option<Placement>,
 }
 
 impl SharedSubscriptions {
@@ -72,7 +76,7 @@ impl SharedSubscriptions {
         for filter in groups.filters() {
             routes.insert(filter, filter.clone(), ());
         }
-        SharedSubscriptions { groups, read_rules, queues: GroupQueues::default(), routes }
+        SharedSubscriptions { groups, read_rules, queues: GroupQueues::default(), routes, placement: None }
     }
 
     pub(super) fn with_queues(self, queues: GroupQueues) -> Self {

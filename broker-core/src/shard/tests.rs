@@ -1,6 +1,7 @@
 use super::admin::AdminOp;
 use super::admin::tests::settings_change;
 use super::late_wills::{RetainedWrites, WillOp, WillTimes};
+use super::participant::suspension::{SuspensionOp, Suspensions, UNREACHABLE};
 use super::peer::PeerOp;
 use super::queue::{Queued, Slot};
 use super::session::Subscription;
@@ -180,6 +181,12 @@ fn op_and_verdict_encodings_are_stable() {
     let closed = Op::Will(WillOp::Closed { session, at, is_gateway_lost: true });
     let alive = Op::Will(WillOp::GatewaysAlive(vec![(GatewayId::default(), at)]));
     check_golden_nested("Op", &[("WillClosed", closed), ("GatewaysAlive", alive)]);
+    let suspension = SuspensionOp { alive_from: vec![(NodeId(2), UNREACHABLE)], resumed: vec![session] };
+    check_golden_nested("Op", &[("Suspension", Op::Suspension(Box::new(suspension)))]);
+    let mut suspensions = Suspensions::default();
+    suspensions.alive_from.insert(NodeId(2), 3);
+    suspensions.pushed_end.insert(session.incarnation, Position(7));
+    check_golden_nested("Suspensions", &[("state", suspensions)]);
     let mut times = WillTimes::default();
     times.on_closed(session.incarnation, at, true);
     times.on_alive(GatewayId::default(), at);

@@ -64,7 +64,7 @@ impl Ownership {
             }
             let (leaders, linked) = (&self.leaders, self.peers.linked());
             let cx = &mut NodeContext { turn: gateway.turn(), leaders, linked, out: &mut out };
-            let mut needs_advance = self.replicas.advance(&mut self.log, cx);
+            let mut needs_advance = self.replicas.advance(&mut self.log, self.peers.contacts(), cx);
             self.emit_recovered(gateway.turn());
             let version = self.directory.version();
             needs_advance |= self.advance_meta(gateway.turn(), &mut out);

@@ -130,11 +130,17 @@ impl Replicas {
 
     /// Advances the dirty replicas: appends to the WAL, sends messages, and applies committed
     /// entries. Returns true if another pass is needed in this event-loop turn.
-    pub(super) fn advance(&mut self, log: &mut NodeLog, cx: &mut NodeContext<'_>) -> bool {
+    pub(super) fn advance(
+        &mut self,
+        log: &mut NodeLog,
+        contacts: &Contacts,
+        cx: &mut NodeContext<'_>,
+    ) -> bool {
         let mut needs_advance = false;
         for shard in std::mem::take(&mut self.dirty).iter() {
             let Some(replica) = self.all.get_mut(&shard) else { continue };
             replica.advance(log, cx);
+            replica.review_gateways(log, contacts, cx.turn);
             needs_advance |= replica.group().needs_advance();
             if replica.is_settled(log) {
                 replica.clear_dirty();

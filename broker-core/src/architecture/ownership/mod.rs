@@ -180,7 +180,9 @@ impl Ownership {
         // Leaders raise their shards only to the cluster's feature level: other members may be older builds.
         let level = self.directory.level();
         let coalesces = elapsed.beats && level >= FeatureLevel::COALESCED_HEARTBEATS;
-        let mut heartbeats = Heartbeats::new(coalesces.then_some(self.peers.linked()));
+        let watchers = self.peers.up().iter().filter(|_| elapsed.beats && level >= FeatureLevel::SUSPENSIONS);
+        let mut heartbeats =
+            Heartbeats::new(coalesces.then_some(self.peers.linked()), watchers.copied().collect());
         let is_idle =
             self.replicas.on_tick(&self.log, self.peers.contacts(), elapsed, level, &mut heartbeats, turn);
 

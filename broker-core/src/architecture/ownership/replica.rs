@@ -242,6 +242,15 @@ impl ShardReplica {
         }
     }
 
+    /// Lets the leader log a change of the suspected gateways that cannot wait for the next tick.
+    pub(super) fn review_gateways(&mut self, log: &NodeLog, contacts: &Contacts, turn: &Turn) {
+        if self.leader.as_ref().is_some_and(|leader| leader.serves() && leader.must_review_gateways()) {
+            let clock = self.read_clock(turn);
+            let leader = self.leader.as_mut().expect("checked above");
+            leader.review_gateways(&self.state, &mut self.group, log, contacts, clock);
+        }
+    }
+
     /// Processes the Raft group's pending writes and messages, and creates or drops the leader
     /// state.
     fn advance_group(&mut self, log: &mut NodeLog, cx: &mut NodeContext<'_>) {
@@ -415,6 +424,7 @@ impl ShardReplica {
         let clock = self.read_clock(turn);
         if let Some(leader) = self.leader.as_mut().filter(|leader| leader.serves()) {
             audit!(leader.audit(&self.state, &self.group));
+            leader.review_gateways(&self.state, &mut self.group, log, contacts, clock);
             leader.log_system_clock(&self.state, &mut self.group, turn, clock);
             leader.on_timer(&self.state, &mut self.group, level, log, contacts, clock);
         }

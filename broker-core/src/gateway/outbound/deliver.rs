@@ -19,7 +19,7 @@ use crate::probe::Probe;
 use crate::replication::{Receipt, ResponseKind};
 use crate::shard::queue::Queued;
 use crate::shard::state::read::Pending;
-use crate::shard::{DeliveryStep, Participant, ShardSet, ShardState};
+use crate::shard::{DeliveryStep, Participant, ShardSet, ShardState, window_share};
 use crate::view::Direction;
 use bytestring::ByteString;
 
@@ -208,8 +208,10 @@ impl Client<'_> {
                 cursor.cache = Some(cache);
             }
             result?;
-            let limits = self.limits;
-            if self.connected().cursors.get_mut(shard).is_some_and(|it| it.take_due_progress(limits)) {
+            let (limits, id_ranges) = (self.limits, self.shared.id_ranges);
+            let connected = self.connected();
+            let share = || id_ranges.window_share(connected.limits.receive_max);
+            if connected.cursors.get_mut(shard).is_some_and(|it| it.take_due_progress(limits, share)) {
                 self.propose_progress();
             }
         }
@@ -236,6 +238,7 @@ impl Client<'_> {
                 return Ok(());
             }
             let Some(pending) = pending else { return Ok(()) };
+            cursor.has_shared |= matches!(pending, Pending::Message { queued, .. } if queued.group.is_some());
             let is_blocked = quota == 0 || !has_space;
             match pending {
                 // This message is being dropped; wait until the drop is durable.
@@ -350,7 +353,10 @@ impl Client<'_> {
         // acknowledgements once `ahead` exceeds half of `span - window`, so that delivery can
         // continue during the fsync.
         let is_near_end = ahead > participant.span.saturating_sub(window) / 2;
-        if is_near_end && participant.queue.tail() > cursor.window.next() {
+        // A member of a group gets no more messages than its share, so that the queue never looks long.
+        let share = window_share(participant.span, 1);
+        let awaits_share = cursor.has_shared && u64::from(messages) >= share && ahead >= share.div_ceil(2);
+        if awaits_share || (is_near_end && participant.queue.tail() > cursor.window.next()) {
             // Propose only if the previous urgent proposal has committed, so that at most one is in
             // flight. Later acknowledgements go into the next proposal.
             if committed >= cursor.urgent_upto {

@@ -5,7 +5,8 @@ use super::window::{PacketIdRange, Window};
 use crate::base::ids::{PacketId, Position, ShardId};
 use crate::base::lazy_box::{Empty, LazyBox};
 use crate::base::limits::Limits;
-use crate::shard::DeliveryStep;
+use crate::shard::participant::send_span;
+use crate::shard::{DeliveryStep, window_share};
 
 /// The division of a connection's packet identifiers into ranges: one for the queue that the
 /// gateway holds for a clean session, and one for the session's queue in each shard. Each queue can
@@ -25,6 +26,11 @@ impl PacketIdRanges {
     /// Returns the packet identifier range of the queue that the gateway holds for a clean session.
     pub(crate) const fn local(self) -> PacketIdRange {
         PacketIdRange::of(0, self.shards + 1)
+    }
+
+    /// The fewest shared messages that a shard assigns to a client with this in-flight `window`.
+    pub(super) fn window_share(self, window: u16) -> u64 {
+        window_share(send_span(window, self.shards), self.shards)
     }
 
     /// Returns the identifier range of a shard's queue.
@@ -51,6 +57,8 @@ pub(crate) struct DeliveryCursor {
     /// The queue position up to which the client's acknowledgements were last proposed with a
     /// request for an immediate write.
     pub(crate) urgent_upto: Position,
+    /// Whether the queue has had a message of a shared subscription on this connection.
+    pub(super) has_shared: bool,
     /// The cached part of the queue that the shard leader has pushed, or `None` if the queue is
     /// read directly from the local shard state.
     pub(crate) cache: Option<QueueCache>,
@@ -61,7 +69,15 @@ impl DeliveryCursor {
     /// on an earlier connection.
     pub(crate) fn new(id_ranges: PacketIdRanges, shard: ShardId, base: Position, sent: Position) -> Self {
         let window = Window::new(id_ranges.shard(shard), base, sent);
-        DeliveryCursor { shard, window, dropped: base, progress: Vec::new(), urgent_upto: base, cache: None }
+        DeliveryCursor {
+            shard,
+            window,
+            dropped: base,
+            progress: Vec::new(),
+            urgent_upto: base,
+            has_shared: false,
+            cache: None,
+        }
     }
 
     /// Like `new`, but for a queue that the shard leader pushes to this gateway.
@@ -73,12 +89,14 @@ impl DeliveryCursor {
     }
 
     /// Whether acknowledgements must be reported to the shard now, because the acknowledged messages fill a
-    /// quarter of the queue's limits. The shard counts them as queued until they are reported.
-    pub(super) fn take_due_progress(&mut self, limits: &Limits) -> bool {
+    /// quarter of the queue's limits, or half of a group member's `share`. The shard counts them as queued
+    /// until they are reported.
+    pub(super) fn take_due_progress(&mut self, limits: &Limits, share: impl FnOnce() -> u64) -> bool {
         let (acknowledged, in_flight) = (self.progress.len() as u64, u64::from(self.window.in_flight()));
         let Some(cache) = self.cache.as_mut().filter(|_| acknowledged > 0) else { return false };
         let is_due = acknowledged >= u64::from(limits.queue_messages_max / 4)
-            || cache.unreported_bytes >= limits.queue_bytes_max / 4;
+            || cache.unreported_bytes >= limits.queue_bytes_max / 4
+            || (self.has_shared && acknowledged >= share() / 2);
         if is_due {
             cache.unreported_bytes = cache.unreported_bytes / (acknowledged + in_flight) * in_flight;
         }

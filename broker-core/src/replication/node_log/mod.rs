@@ -251,6 +251,11 @@ impl NodeLog {
         self.node.introductions.get(&member).copied()
     }
 
+    /// The nodes that have ever introduced themselves to this one.
+    pub(crate) fn introduced(&self) -> impl Iterator<Item = NodeId> {
+        self.node.introductions.keys().copied().filter(|node| *node != IDENTITY_SLOT)
+    }
+
     /// The cluster that this data directory belongs to, if that is known.
     pub(crate) fn affiliation(&self) -> Option<Affiliation> {
         self.introduction_of(IDENTITY_SLOT).and_then(Affiliation::from_stored)

@@ -17,6 +17,7 @@ use super::late_wills::{RetainedWrites, WillTimes};
 use super::message_store::MessageStore;
 use super::outbox::Outboxes;
 use super::participant::Participant;
+use super::participant::suspension::Suspensions;
 use super::publisher_fencing::PublisherFencing;
 use super::queue::Queue;
 use super::queue::slots::{Element, Slots};
@@ -50,6 +51,7 @@ pub(super) const VERSIONS: Versions = Versions(&[
     (WITH_ADMIN, FeatureLevel::ADMINISTRATION),
     (WITH_BACKLOG, FeatureLevel::MESSAGE_SEGMENTS),
     (WITH_RETIRED, FeatureLevel::RETIRED_QUEUES),
+    (WITH_SUSPENSIONS, FeatureLevel::SUSPENSIONS),
 ]);
 
 /// The format version of a snapshot that includes [`SnapshotExtension::unlogged_ids`].
@@ -64,9 +66,12 @@ pub(super) const WITH_ADMIN: u8 = 20;
 /// The format version of a snapshot that ends with message segments, and whose queues are packed.
 pub(super) const WITH_BACKLOG: u8 = 21;
 
-/// The format version of a snapshot with all of [`SnapshotExtension`]. The message segments follow as an
-/// option, each with the expiry times of its messages.
+/// The format version of a snapshot with the fields up to [`SnapshotExtension::full_sessions`]. The message
+/// segments follow as an option, each with the expiry times of its messages.
 pub(super) const WITH_RETIRED: u8 = 23;
+
+/// The format version of a snapshot that also has [`SnapshotExtension::suspensions`] before the segments.
+pub(super) const WITH_SUSPENSIONS: u8 = 26;
 
 /// The part of a snapshot that is present at every feature level.
 #[cfg_attr(test, derive(Debug, Serialize))]
@@ -120,6 +125,9 @@ pub(super) struct SnapshotExtension {
     /// The sessions whose queues, summed over all shards, have reached their limit.
     #[serde(skip)]
     pub(super) full_sessions: Vec<Incarnation>,
+    /// The suspected gateways and the suspended connections.
+    #[serde(skip)]
+    pub(super) suspensions: Suspensions,
 }
 
 /// An error restoring a shard snapshot.
@@ -193,6 +201,10 @@ async fn read(reader: &mut SnapshotReader) -> Option<(BaseSnapshot, SnapshotExte
         extension.late_wills = (will_times, writes);
         extension.group_queues = reader.value().await?;
         (extension.full_sessions, has_backlog) = reader.value().await?;
+    }
+    if version >= WITH_SUSPENSIONS {
+        extension.suspensions =
+            Suspensions { alive_from: reader.value().await?, pushed_end: reader.map().await? };
     }
     if has_backlog {
         base.log.read_backlog(base.shard, extension.level, reader).await?;

@@ -37,7 +37,7 @@ use super::request_id::{GatewayId, Producer, Stamp, UnloggedPublishId};
 use super::shard_set::ShardSet;
 use super::verdict::{CachedResponse, Effect, Verdict};
 use crate::base::feature_level::FeatureLevel;
-use crate::base::ids::{Incarnation, ShardId};
+use crate::base::ids::{Incarnation, NodeId, ShardId};
 use crate::base::limits::Limits;
 use crate::base::time::{ClockOffset, WallTime};
 use crate::event::SessionEnd;
@@ -123,6 +123,9 @@ impl ShardState {
             && !is_federated
         {
             self.topics.dispatcher(&self.context.limits, effects).enable();
+        }
+        if before < FeatureLevel::MEMBER_WINDOWS && self.context.level >= FeatureLevel::MEMBER_WINDOWS {
+            self.topics.shared.divide_windows(self.context.placement);
         }
     }
 
@@ -272,6 +275,13 @@ impl ShardState {
                 self.apply_will_op(op);
                 Verdict::Applied
             }
+            Op::Suspension(op) => {
+                for session in self.topics.participants.apply_suspension(op) {
+                    effects.push(Effect::Ready(session));
+                    self.topics.dispatcher(&self.context.limits, effects).refill(session);
+                }
+                Verdict::Applied
+            }
             Op::Clock(offset) => {
                 self.context.clock = *offset;
                 Verdict::Applied
@@ -382,6 +392,20 @@ impl ShardState {
         shards.iter().filter_map(last).collect()
     }
 
+    /// The lowest boot epoch of `node` whose gateways this shard does not suspect.
+    pub(crate) fn alive_from(&self, node: NodeId) -> u64 {
+        self.topics.participants.suspensions.alive_from(node)
+    }
+
+    /// Whether no leader may push the session's queue, because its gateway is or was suspected.
+    pub(crate) fn is_suspended(&self, session: Incarnation) -> bool {
+        self.topics.participants.suspensions.contains(session)
+    }
+
+    pub(crate) fn suspended_sessions(&self) -> impl Iterator<Item = Incarnation> {
+        self.topics.participants.suspensions.pushed_end.iter().map(|(session, _)| *session)
+    }
+
     /// Whether a connection has a retained will message, so that the leader must log when gateways were
     /// alive.
     pub(crate) fn dates_wills(&self) -> bool {
@@ -451,7 +475,7 @@ fn may_request(producer: Option<Producer>, op: &Op) -> bool {
         Op::Hear { .. } | Op::Unhear { .. } | Op::Heard { .. } | Op::PublishAgain { .. } => {
             matches!(producer, Some(Producer::Gateway(_)))
         }
-        Op::Will(WillOp::GatewaysAlive(_)) => producer.is_none(),
+        Op::Will(WillOp::GatewaysAlive(_)) | Op::Suspension(_) => producer.is_none(),
         Op::Will(WillOp::Closed { .. }) => matches!(producer, Some(Producer::Gateway(_))),
         Op::Peer(_) => matches!(producer, Some(Producer::Shard(_))),
         Op::Attach(_)

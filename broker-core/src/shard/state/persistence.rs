@@ -23,7 +23,7 @@ use crate::shard::shard_set::ShardSet;
 use crate::shard::shared_subscriptions::SharedSubscriptions;
 use crate::shard::snapshot::encoder::ShardSnapshotEncoder;
 use crate::shard::snapshot::{
-    self, SnapshotError, WITH_ADMIN, WITH_BACKLOG, WITH_RETIRED, WITH_UNLOGGED_IDS,
+    self, SnapshotError, WITH_ADMIN, WITH_BACKLOG, WITH_RETIRED, WITH_SUSPENSIONS, WITH_UNLOGGED_IDS,
 };
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -61,7 +61,9 @@ impl ShardState {
         } = &self.topics;
         let has_unlogged_ids = !hubs.unlogged_ids().is_empty();
         let has_read_rules = level >= FeatureLevel::READ_RULES;
-        let version = if level >= FeatureLevel::RETIRED_QUEUES {
+        let version = if level >= FeatureLevel::SUSPENSIONS {
+            WITH_SUSPENSIONS
+        } else if level >= FeatureLevel::RETIRED_QUEUES {
             WITH_RETIRED
         } else if messages.seals() {
             WITH_BACKLOG
@@ -122,6 +124,10 @@ impl ShardState {
             encoder.value(shared.queues.clone());
             encoder.value((participants.full_sessions.clone(), messages.seals()));
         }
+        if version >= WITH_SUSPENSIONS {
+            encoder.value(participants.suspensions.alive_from.clone());
+            encoder.map(&participants.suspensions.pushed_end);
+        }
         encoder.backlog(messages, level, includes_unwritten);
         encoder
     }
@@ -179,7 +185,8 @@ impl ShardState {
         let mut participants =
             Participants::restore(base.participants, base.tombstones, &mut deadlines, &budget).await;
         participants.full_sessions = extension.full_sessions;
-        let topics = Topics {
+        participants.suspensions = extension.suspensions;
+        let mut topics = Topics {
             retained: retained.ok_or(SnapshotError::Malformed)?,
             messages: base.log,
             recipient_buffer: Vec::new(),
@@ -191,6 +198,9 @@ impl ShardState {
             hubs: HubQueues::new(base.hubs, extension.unlogged_ids),
             retired: RetiredQueues(extension.retired),
         };
+        if extension.level >= FeatureLevel::MEMBER_WINDOWS {
+            topics.shared.divide_windows(placement);
+        }
         Ok(ShardState {
             context: ShardContext {
                 clock: extension.clock,

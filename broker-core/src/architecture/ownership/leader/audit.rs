@@ -62,6 +62,9 @@ impl ShardLeader {
         if let Some(gateway) = state.gateways().find(|gateway| self.lost.contains(gateway)) {
             return Some(format!("the drop of the gateway of node {}", gateway.node));
         }
+        if self.suspicions.awaits_proposal() {
+            return Some("a suspension".to_owned());
+        }
         self.outboxes.awaited_trim(state)
     }
 }

@@ -10,6 +10,7 @@ mod push;
 mod qos0;
 mod reconnect_buffer;
 mod request;
+mod suspicion;
 mod takeover;
 mod timers;
 mod unlogged_publish;
@@ -32,6 +33,7 @@ use push::Pushes;
 use reconnect_buffer::ReconnectBuffer;
 pub(super) use request::{GatewayRequest, propose};
 use std::collections::{BTreeMap, BTreeSet};
+use suspicion::Suspicions;
 pub(super) use takeover::SessionQuery;
 use takeover::Takeovers;
 pub(super) use unlogged_publish::UnloggedBatch;
@@ -80,6 +82,7 @@ pub(super) struct ShardLeader {
     last_seen: BTreeMap<GatewayId, Instant>,
     liveness_logged_at: Instant,
     lost: BTreeSet<GatewayId>,
+    suspicions: Suspicions,
     last_entry_at: Instant,
     tick_proposed: bool,
     /// Whether a follower has reconnected since the last [`Op::Tick`](crate::shard::Op::Tick).
@@ -146,6 +149,7 @@ impl ShardLeader {
     /// reconnecting.
     pub(super) fn on_peer_down(&mut self, peer: NodeId) {
         self.pushes.on_peer_down(peer);
+        self.suspicions.is_stale = true;
         self.pushes.schedule(self.reconnect_buffer.on_peer_down(peer));
         self.takeovers.on_peer_down(peer);
         self.unlogged.on_peer_down(peer);

@@ -89,7 +89,7 @@ impl Pushes {
             feed.waiting_since.get_or_insert(cx.clock.now);
         }
         // Until this shard has applied the attach, the queue belongs to the previous connection.
-        if !participant.is_bound(feed.session) {
+        if !participant.is_bound(feed.session) || cx.state.is_suspended(session) {
             return;
         }
         let (shard, session, to) = (cx.state.shard(), feed.session, feed.to);
@@ -189,6 +189,11 @@ impl Pushes {
         self.hubs_ready.extend(gateways);
     }
 
+    /// Whether a gateway has asked for the queue of `session` over its current link.
+    fn is_requested(&self, session: Incarnation) -> bool {
+        self.feeds.contains_key(&session)
+    }
+
     pub(super) fn has_work(&self) -> bool {
         !self.ready.is_empty() || !self.hubs_ready.is_empty()
     }
@@ -232,6 +237,9 @@ impl Pushes {
         let mut feeds = self.feeds.iter().filter(|(session, _)| !self.ready.contains(session));
         let of_session = feeds.find_map(|(session, feed)| {
             let participant = state.participant(*session).filter(|one| one.is_bound(feed.session))?;
+            if state.is_suspended(*session) {
+                return None;
+            }
             let Some(next) = feed.next else {
                 return Some(format!("the start of a session's queue for node {}", feed.to));
             };
@@ -286,6 +294,7 @@ impl ShardLeader {
         self.takeovers.answer_session_queries(cx);
         for session in std::mem::take(&mut self.pushes.ready) {
             self.pushes.push_feed(session, &mut self.reconnect_buffer, cx);
+            self.suspicions.is_stale |= cx.state.is_suspended(session) && self.pushes.is_requested(session);
         }
         for gateway in std::mem::take(&mut self.pushes.hubs_ready) {
             self.pushes.push_hub(gateway, cx);

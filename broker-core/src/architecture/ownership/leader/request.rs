@@ -112,6 +112,7 @@ impl ShardLeader {
         }
         match &entry.op {
             Op::Tick => self.tick_proposed = false,
+            Op::Suspension(op) if term == self.term => self.suspicions.on_applied(op),
             Op::GatewayLost(lost) => {
                 cx.turn.event(Event::GatewayDropped { shard: self.shard, node: lost.node });
             }
@@ -188,6 +189,8 @@ impl ShardLeader {
     fn begin(&mut self, cx: &mut LeaderContext<'_>) {
         marker!(LeaderServing);
         self.serves = true;
+        // The previous leader's node may have failed. Log that before the gateways resend their publishes.
+        self.suspicions.is_stale = true;
         self.since = cx.clock.now;
         self.outboxes.schedule(cx.state.outbox_shards());
         self.announce(cx);

@@ -1,5 +1,5 @@
-//! When this node lost contact with each peer. That dates the loss of a gateway more exactly than its lease
-//! renewals do, also for a shard that this node did not lead at the time.
+//! When this node lost contact with each peer. That reveals and dates the loss of a gateway more exactly than
+//! its lease renewals do, also for a shard that this node did not lead at the time.
 
 use crate::base::ids::NodeId;
 use crate::base::time::{Duration, Instant};
@@ -18,21 +18,31 @@ pub(crate) struct Contacts(BTreeMap<NodeId, Contact>);
 #[derive(Debug)]
 struct Contact {
     last_frame_at: Instant,
+    is_linked: bool,
     /// The arrival of the last frame before each silence or link loss, oldest first.
     losses: VecDeque<Instant>,
 }
 
 impl Contacts {
     pub(crate) fn on_frame(&mut self, peer: NodeId, now: Instant) {
-        let contact = self.0.entry(peer).or_insert(Contact { last_frame_at: now, losses: VecDeque::new() });
+        let new = || Contact { last_frame_at: now, is_linked: true, losses: VecDeque::new() };
+        let contact = self.0.entry(peer).or_insert_with(new);
         if contact.is_silent(now) {
             contact.record_loss();
         }
-        contact.last_frame_at = now;
+        (contact.last_frame_at, contact.is_linked) = (now, true);
     }
 
     pub(crate) fn on_peer_down(&mut self, peer: NodeId) {
-        self.0.get_mut(&peer).into_iter().for_each(Contact::record_loss);
+        if let Some(contact) = self.0.get_mut(&peer) {
+            contact.is_linked = false;
+            contact.record_loss();
+        }
+    }
+
+    /// Whether `peer` has a link to this node, and is not silent.
+    pub(crate) fn is_current(&self, peer: NodeId, now: Instant) -> bool {
+        self.0.get(&peer).is_some_and(|contact| contact.is_linked && !contact.is_silent(now))
     }
 
     /// The first time from `since` on at which contact with `peer` was lost.

@@ -82,6 +82,7 @@ impl<'a> Driver<'a> {
             separate_nodes: policy(architecture).is_some(),
             local_groups: policy(architecture).is_some_and(|policy| policy != RoutingPolicy::Routes),
             local_dollar_topics: policy(architecture).is_some_and(|policy| policy != RoutingPolicy::Routes),
+            shards: testbed.config.shape.shards,
         };
         let mut sessions = Sessions::new(testbed.now.as_millis(), differences, quota);
         sessions.journal = if inspector.is_some() { Journal::enabled() } else { Journal::default() };

@@ -35,6 +35,8 @@ pub(super) struct Session {
     scope: usize,
     /// The number of QoS 1 and 2 messages that were ever queued, up to [`SPAN_MIN`].
     queued: usize,
+    /// The fewest shared messages that a shard assigns to the session's connection.
+    share: usize,
 }
 
 impl Session {
@@ -61,7 +63,7 @@ impl Session {
     }
 }
 
-/// The documented differences of the federated architectures from a single broker.
+/// The documented differences of an architecture from a single broker.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Differences {
     /// A node may answer 0x10 if only other nodes have subscribers.
@@ -70,6 +72,8 @@ pub(super) struct Differences {
     pub(super) local_groups: bool,
     /// A message whose topic starts with `$` stays at the node of its publisher.
     pub(super) local_dollar_topics: bool,
+    /// The number of shards that divide the window of a group's member.
+    pub(super) shards: u16,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

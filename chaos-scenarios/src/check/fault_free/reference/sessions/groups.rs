@@ -46,11 +46,20 @@ impl Session {
     /// Whether the broker may consider this member too busy for another shared message. Acknowledgements free
     /// room only once they are committed, which clients cannot observe.
     fn may_be_busy(&self) -> bool {
-        self.queued >= SPAN_MIN && !self.queue.deliveries.is_empty()
+        self.queued >= self.share.min(SPAN_MIN) && !self.queue.deliveries.is_empty()
     }
 }
 
 impl Sessions {
+    /// Records the in-flight window of a session's new connection. A member holds twice that, in all shards.
+    pub(in crate::check::fault_free::reference) fn set_window(
+        &mut self,
+        client_id: &ByteString,
+        window: usize,
+    ) {
+        self.get(client_id).share = (2 * window / usize::from(self.differences.shards.max(1))).max(1);
+    }
+
     /// Gives a message to any connected member, or else to the group's queue. A federation has no such queue,
     /// and uses any offline member with QoS 1 or 2. The session that set a will message may also get it.
     /// Returns `None` if nobody can take the message, and otherwise whether the broker must keep it.
