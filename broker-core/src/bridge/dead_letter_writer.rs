@@ -1,7 +1,8 @@
 //! Moves messages from a bridge's queue to its [dead letters](crate::message::dead_letters).
 //!
 //! A message is acknowledged to the local session only after its copy is committed. A crash between the two
-//! steps can store it twice, but cannot lose it.
+//! steps can store it twice, but cannot lose it. If the store is full, the message is
+//! [postponed](super::postponed).
 
 use super::context::Context;
 use super::local::LocalConnection;
@@ -33,9 +34,6 @@ const COMMIT_DELAY: Duration = Duration::from_secs(5);
 #[derive(Clone, Debug)]
 pub(super) struct Cause {
     pub(super) reason: String,
-    /// Whether the reason is only inferred from closed connections. If so, the message stays queued instead
-    /// of being dropped when there is no space for a dead letter.
-    pub(super) is_inferred: bool,
     /// The packet that removes the message from the local session.
     pub(super) acknowledgement: Packet,
 }
@@ -46,6 +44,8 @@ struct Entry {
     topic: ByteString,
     checksum: u32,
     cause: Cause,
+    /// Whether the dead letter has been stored and counted.
+    is_stored: bool,
     /// When the acknowledgement was sent on the current local connection.
     acknowledged_at: Option<Instant>,
 }
@@ -57,8 +57,12 @@ pub(super) struct DeadLetterWriter {
     recent: BTreeMap<PacketId, Entry>,
     /// The dead letters to store. The flag is false for a retransmission, which already has an ID.
     unsubmitted: Vec<(PacketId, Publish, bool)>,
-    /// The packet identifiers of the dead letters that await their commit, by shard request number.
-    submitted: BTreeMap<u64, PacketId>,
+    /// The dead letters that await their commit, by shard request number.
+    submitted: BTreeMap<u64, (PacketId, Publish)>,
+    /// The messages for which the store had no space, each with the reason why it was not forwarded.
+    pub(super) unstored: Vec<(Publish, String)>,
+    /// The number of stored dead letters that the bridge's counters do not include yet.
+    pub(super) uncounted: u64,
     /// When to forget the messages whose acknowledgements are committed.
     prune_at: Option<Instant>,
     last_id: u64,
@@ -70,7 +74,8 @@ impl DeadLetterWriter {
     pub(super) fn push(&mut self, packet: PacketId, publish: Publish, cause: Cause) {
         // Copy the topic, because a slice would keep the whole packet buffer alive.
         let (topic, checksum) = (ByteString::from(&*publish.topic), crc32c::crc32c(&publish.payload));
-        self.recent.insert(packet, Entry { id: 0, topic, checksum, cause, acknowledged_at: None });
+        let entry = Entry { id: 0, topic, checksum, cause, is_stored: false, acknowledged_at: None };
+        self.recent.insert(packet, entry);
         self.unsubmitted.push((packet, publish, true));
     }
 
@@ -104,9 +109,10 @@ impl DeadLetterWriter {
                 self.last_id = (self.last_id + 1).max(cx.gateway.wall().as_millis() * 1_000);
                 entry.id = self.last_id;
             }
-            let stored = DeadLetter::new(entry.id, publish, entry.cause.reason.clone(), cx.gateway.wall());
+            let reason = entry.cause.reason.clone();
+            let stored = DeadLetter::new(entry.id, publish.clone(), reason, cx.gateway.wall());
             let request = cx.shared.next_id();
-            self.submitted.insert(request, packet);
+            self.submitted.insert(request, (packet, publish));
             cx.shared.has_local_work = true;
             let result = match cx.routing.admin_mut() {
                 Some(_) if !has_space => Err(AdminError::RetainedFull),
@@ -133,31 +139,29 @@ impl DeadLetterWriter {
         local: &mut LocalConnection,
         cx: &mut Context<'_>,
     ) {
-        let Some(entry) = self.submitted.remove(&request).and_then(|packet| self.recent.get_mut(&packet))
-        else {
-            return;
-        };
-        let Cause { reason, is_inferred, acknowledgement } = &entry.cause;
-        let is_full = matches!(
-            response,
-            Ok(Response::Shard(Verdict::RetainedFull)) | Err(AdminError::RetainedFull | AdminError::DiskFull)
-        );
-        let outcome = match response {
-            Ok(Response::Shard(Verdict::Accepted { .. })) => "it is dead-lettered",
-            // Drop the message: if the bridge's queue has filled the disk, nothing else frees space.
-            _ if is_full && !is_inferred => "there is no space for a dead letter",
-            _ => {
-                let problem = if is_full { "there is no space" } else { "its shard is unavailable" };
-                local.refusal.get_or_insert_with(|| {
-                    format!("no dead letter stored: {problem}; see `quorate bridges dead-letters {bridge}`")
-                });
+        let Some((packet, publish)) = self.submitted.remove(&request) else { return };
+        let Some(entry) = self.recent.get_mut(&packet) else { return };
+        let Cause { reason, acknowledgement } = &entry.cause;
+        match response {
+            Ok(Response::Shard(Verdict::Accepted { .. })) => {}
+            Ok(Response::Shard(Verdict::RetainedFull))
+            | Err(AdminError::RetainedFull | AdminError::DiskFull) => {
+                self.unstored.push((publish, reason.clone()));
+                // Forget the refusal, so that the next attempt goes to the remote broker.
+                self.recent.remove(&packet);
                 return;
             }
-        };
+            _ => {
+                let problem = "a dead letter cannot be stored, because its shard is unavailable";
+                local.refusal.get_or_insert_with(|| format!("{problem}; see `quorate status`"));
+                return;
+            }
+        }
         local.send(acknowledgement);
         entry.acknowledged_at = Some(cx.now);
+        self.uncounted += u64::from(!std::mem::replace(&mut entry.is_stored, true));
         self.prune_at.get_or_insert(cx.now + COMMIT_DELAY);
-        let (topic, reason) = (entry.topic.clone(), format!("{reason}; {outcome}"));
+        let (topic, reason) = (entry.topic.clone(), format!("{reason}; it is dead-lettered"));
         cx.dirty_gateway().record(Event::BridgeDropped { bridge: bridge.to_owned(), topic, reason });
     }
 
@@ -169,6 +173,7 @@ impl DeadLetterWriter {
             }
         }
         self.submitted.clear();
+        self.unstored.clear();
         // The last acknowledgements may be lost, so keep the entries to recognize the retransmissions.
         self.recent.values_mut().for_each(|entry| entry.acknowledged_at = None);
     }

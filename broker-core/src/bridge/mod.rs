@@ -15,6 +15,7 @@ mod local;
 pub(crate) mod members;
 mod outgoing;
 pub(crate) mod port;
+mod postponed;
 mod relay;
 mod remote;
 mod retained_buffer;

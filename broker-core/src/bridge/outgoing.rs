@@ -5,6 +5,7 @@ use super::config::BridgeConfig;
 use super::dead_letter_writer::Cause;
 use super::in_flight::InFlight;
 use super::isolation::Next;
+use super::postponed::Postponed;
 use super::relay::{Endpoints, Sites, Skip, acknowledgement, map, success};
 use super::remote::{describe, quote};
 use crate::base::time::{Duration, Instant};
@@ -37,6 +38,7 @@ pub(super) struct Outgoing {
     waiting: VecDeque<Publish>,
     waiting_bytes: usize,
     pub(super) in_flight: InFlight,
+    pub(super) postponed: Postponed,
     /// When the next waiting message is due.
     pub(super) resume_at: Option<Instant>,
     /// Why the remote broker has temporarily refused a message. Outgoing messages stop until the next
@@ -70,13 +72,14 @@ impl Outgoing {
             waiting: VecDeque::new(),
             waiting_bytes: 0,
             in_flight: InFlight::default(),
+            postponed: Postponed::default(),
             resume_at: None,
             refusal: None,
         }
     }
 
     pub(super) fn is_congested(&self) -> bool {
-        let bytes = self.waiting_bytes + self.in_flight.bytes();
+        let bytes = self.waiting_bytes + self.in_flight.bytes() + self.postponed.bytes();
         bytes > BYTES_MAX || (self.in_flight.bytes() > 0 && buggify!(SmallBridgeBuffer))
     }
 
@@ -100,6 +103,7 @@ impl Outgoing {
         if self.refusal.is_some() {
             return;
         }
+        let Some(publish) = self.postponed.keep_order(publish) else { return };
         let is_superseded = ends.isolation.is_superseded(&publish);
         if ends.isolation.take_rejection(id, &publish, ends.now) {
             marker!(BridgeRejectionInferred);
@@ -108,11 +112,19 @@ impl Outgoing {
             // retry. A message of a quarantined topic was only sent after a rejected one, so it was not
             // processed either.
             let reason = "the remote broker closes the connection on it, or does not acknowledge it";
-            return dead_letter(id, publish, reason.to_owned(), Certainty::Inferred, ends);
+            return dead_letter(id, publish, reason.to_owned(), false, ends);
         }
         self.waiting_bytes += publish.payload.len();
         self.waiting.push_back(publish);
         self.send_waiting(ends);
+    }
+
+    /// Postpones the messages that could not be dead-lettered, and retries those that are due.
+    pub(super) fn retry_postponed(&mut self, ends: &mut Endpoints<'_>) {
+        for (publish, reason) in ends.dead_letters.unstored.drain(..) {
+            self.postponed.push(publish, reason, ends.now);
+        }
+        self.postponed.take_due(ends.now).into_iter().for_each(|publish| self.on_publish(publish, ends));
     }
 
     /// Handles a PUBREL of the local session.
@@ -142,7 +154,7 @@ impl Outgoing {
         let reason = describe(ack.reason, ack.properties.reason_string);
         if is_permanent(ack.reason) {
             let reason = format!("the remote broker refused it: {reason}");
-            return dead_letter(ack.id, publish, reason, Certainty::Known { awaits_pubrel: false }, ends);
+            return dead_letter(ack.id, publish, reason, false, ends);
         }
         self.refusal.get_or_insert_with(|| {
             format!("the remote broker refuses a message on {}: {reason}", quote(&publish.topic))
@@ -205,7 +217,7 @@ impl Outgoing {
         let awaits_pubrel = result.is_err() && publish.dup && publish.qos == QoS::ExactlyOnce;
         match (result, publish.id) {
             (Err(Skip::Undeliverable(reason)), Some(id)) => {
-                return dead_letter(id, publish, reason.to_owned(), Certainty::Known { awaits_pubrel }, ends);
+                return dead_letter(id, publish, reason.to_owned(), awaits_pubrel, ends);
             }
             (Err(skip), _) => ends.record_skip(publish.topic, &skip),
             (Ok(()), _) => {}
@@ -235,28 +247,17 @@ impl Outgoing {
     }
 }
 
-/// How the bridge knows that a message cannot be forwarded.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Certainty {
-    /// The bridge's own settings or the remote broker's reason code show it.
-    Known { awaits_pubrel: bool },
-    /// The remote broker repeatedly closed the connection on the message, or never acknowledged it.
-    Inferred,
-}
-
+/// Moves a message to the dead letters. `awaits_pubrel` is set if the remote broker may hold its identifier.
 fn dead_letter(
     id: PacketId,
     publish: Publish,
     reason: String,
-    certainty: Certainty,
+    awaits_pubrel: bool,
     ends: &mut Endpoints<'_>,
 ) {
-    ends.counters.dropped += 1;
     ends.stall.take_if(|(stalled, _)| *stalled == id);
-    let awaits_pubrel = certainty == Certainty::Known { awaits_pubrel: true };
     let acknowledgement = acknowledgement(id, publish.qos, awaits_pubrel);
-    let cause = Cause { reason, is_inferred: certainty == Certainty::Inferred, acknowledgement };
-    ends.dead_letters.push(id, publish, cause);
+    ends.dead_letters.push(id, publish, Cause { reason, acknowledgement });
 }
 
 /// Whether a receiver may treat the packet as malformed, as mosquitto does. \[MQTT-1.5.4\]

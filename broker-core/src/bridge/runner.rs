@@ -207,6 +207,7 @@ impl Runner {
     pub(super) fn advance(&mut self, cx: &mut Context<'_>) {
         self.poll_remote(cx).unwrap_or_else(|failure| self.fail(failure, cx));
         self.warnings.expire(cx.now);
+        self.counters.dropped += std::mem::take(&mut self.dead_letters.uncounted);
         let is_forwarding = self.state() == BridgeState::Connected;
         let Some(local) = &mut self.local else { return self.poll_election(cx) };
         local.publish_status(self.config.local_status_topic.as_ref(), is_forwarding);
@@ -246,6 +247,7 @@ impl Runner {
                 Some(remote.deadline()),
                 relaying.restart_at,
                 relaying.outgoing.resume_at,
+                relaying.outgoing.postponed.deadline(),
                 relaying.subscriptions.retry_at,
                 self.repair.deadline(),
             ]
@@ -274,6 +276,7 @@ impl Runner {
             Some((_, Stage::Relaying(relaying)))
                 if relaying.restart_at.is_some()
                     || relaying.subscriptions.refusal().is_some()
+                    || relaying.outgoing.postponed.reason().is_some()
                     || self.stall.is_some()
                     || self.isolation.suspected_topic().is_some() =>
             {
@@ -287,6 +290,15 @@ impl Runner {
 
     /// Describes the outgoing message that blocks the queue, because the remote broker does not accept it.
     fn blockage(&self) -> Option<String> {
+        if let Some((_, Stage::Relaying(relaying))) = &self.remote
+            && let Some(reason) = relaying.outgoing.postponed.reason()
+        {
+            return Some(format!(
+                "a message cannot be forwarded ({reason}), and waits because there is no space for a dead \
+                 letter; remove the cause, or see `quorate bridges dead-letters {}`",
+                self.config.name
+            ));
+        }
         self.stall.as_ref().map(|(_, problem)| problem.clone()).or_else(|| {
             Some(format!(
                 "the remote broker closes the connection on a message on {}; the message is dead-lettered \

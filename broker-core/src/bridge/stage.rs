@@ -209,6 +209,7 @@ impl Relaying {
         repair: &mut RetainedRepair,
         cx: &Context<'_>,
     ) -> Result<(), Failure> {
+        self.outgoing.retry_postponed(ends);
         while let Some(publish) = repair.next_correction(ends.local.conn, cx) {
             if self.outgoing.retain {
                 retained.insert(publish, cx.gateway.wall());
@@ -261,9 +262,10 @@ impl Relaying {
         }
         let is_backlog_sent =
             self.backlog.is_empty() && retained.is_empty() && !repair.has_check_from(self.backlog_seen_at);
-        // After a refusal or behind a suspected message, the queue cannot drain, so subscribe without
-        // waiting.
-        let is_blocked = ends.isolation.suspected_topic().is_some() && !ends.isolation.is_in_trial();
+        // After a refusal, or behind a suspected or postponed message, the queue cannot drain, so subscribe
+        // without waiting.
+        let is_blocked = (ends.isolation.suspected_topic().is_some() && !ends.isolation.is_in_trial())
+            || self.outgoing.postponed.reason().is_some();
         if is_backlog_sent || is_blocked || self.refusal().is_some() {
             self.subscriptions.request_deferred(&ends.config.incoming, ends.remote);
         }

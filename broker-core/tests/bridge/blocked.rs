@@ -1,6 +1,6 @@
 //! A remote broker that closes the connection on a message, or never acknowledges it.
 
-use super::{config, connack, queued, rule, start};
+use super::{answer, config, connack, queued, rule, start};
 use crate::testbed::bridge::Remote;
 use crate::testbed::prelude::*;
 use broker_core::codec::packet::Disconnect;
@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 #[derive(Clone, Copy)]
 enum Answer {
     Accept,
+    Forbid,
     Ignore,
     Close,
     Disconnect(ReasonCode),
@@ -47,6 +48,10 @@ impl RemoteBroker {
                             let ack = acknowledgement(&publish);
                             self.accepted.push(publish);
                             ack
+                        }
+                        Answer::Forbid => {
+                            let kind = if publish.qos == QOS2 { Packet::PubRec } else { Packet::PubAck };
+                            Some(kind(answer(&publish, ReasonCode::NotAuthorized)))
                         }
                         Answer::Ignore => None,
                         Answer::Close => {
@@ -304,14 +309,19 @@ fn queued_messages_that_no_rule_maps_are_dead_lettered_and_hidden_from_clients()
     assert_eq!(restored.dead_letters("central"), bed.dead_letters("central"));
 }
 
-#[test]
-fn without_space_only_a_message_with_a_stated_refusal_is_dropped() {
-    let mut bed = Testbed::with(SINGLE, |node| {
+/// Starts nodes whose limit on retained messages leaves no space for a dead letter.
+fn start_without_space(shape: Shape) -> (Testbed, ConnId, RemoteBroker) {
+    let mut bed = Testbed::with(shape, |node| {
         node.limits.retained_bytes_max = 10;
         node.bridges.push(BridgeConfig { incoming: Vec::new(), ..config() });
     });
-    let mut central = RemoteBroker::default();
     let client = bed.connect("client", false);
+    (bed, client, RemoteBroker::default())
+}
+
+#[test]
+fn without_space_for_dead_letters_the_messages_wait() {
+    let (mut bed, client, mut central) = start_without_space(SINGLE);
     for (topic, text) in [("out/\n", "malformed"), ("out/a", "bad"), ("out/b", "good")] {
         bed.publish(client, message(topic, text));
     }
@@ -323,4 +333,50 @@ fn without_space_only_a_message_with_a_stated_refusal_is_dropped() {
     let mut central = RemoteBroker::default();
     central.serve(&mut bed, 10, |_| Answer::Accept);
     assert_eq!(central.payloads(), ["bad"]);
+    assert_eq!((dead_letter_payloads(&bed), queued(&bed)), (vec!["malformed".to_owned()], 0));
+}
+
+#[test]
+fn a_forbidden_backlog_waits_and_resumes_in_order_on_the_same_connection() {
+    for (shape, count, is_qos2) in [(SINGLE, 3, false), (SINGLE, 150, true), (THREE, 150, false)] {
+        let (mut bed, client, mut central) = start_without_space(shape);
+        let texts: Vec<String> = (0..=count).map(|number| number.to_string()).collect();
+        let publish = |bed: &mut Testbed, text: &String| match is_qos2 {
+            true => bed.publish_qos2(client, message("out/a", text)),
+            false => bed.publish(client, message("out/a", text)),
+        };
+        texts[..count].iter().for_each(|text| publish(&mut bed, text));
+        central.serve(&mut bed, 3, |_| Answer::Forbid);
+        for _ in 0..8 {
+            central.serve(&mut bed, 1, |_| Answer::Forbid);
+            assert_eq!((state(&bed), queued(&bed)), (BridgeState::Degraded, count as u64));
+        }
+        let statuses = bed.bridge_statuses();
+        let error = statuses.iter().find_map(|status| status.error.as_ref()).expect("an error");
+        assert!(error.contains("not authorized") && error.contains("no space"), "{error}");
+        assert!(statuses.iter().all(|status| status.counters.dropped == 0));
+        assert!(!bed.has_event(|event| matches!(event, Event::Dropped { .. } | Event::BridgeDropped { .. })));
+
+        publish(&mut bed, &texts[count]);
+        central.serve(&mut bed, 8, |_| Answer::Accept);
+        assert_eq!(central.payloads(), texts);
+        assert_eq!((state(&bed), queued(&bed), central.connections), (BridgeState::Connected, 0, 1));
+    }
+}
+
+#[test]
+fn discarding_dead_letters_makes_space_for_a_waiting_message() {
+    let mut bed = Testbed::with(SINGLE, |node| {
+        node.limits.retained_messages_max = 1;
+        node.bridges.push(BridgeConfig { incoming: Vec::new(), ..config() });
+    });
+    let (client, mut central) = (bed.connect("client", false), RemoteBroker::default());
+    ["bad 1", "bad 2", "good"].into_iter().for_each(|text| bed.publish(client, message("out/a", text)));
+    central.serve(&mut bed, 5, refuses_bad(Answer::Forbid));
+    assert_eq!((dead_letter_payloads(&bed), queued(&bed)), (vec!["bad 1".to_owned()], 1));
+    let (bridge, id) = ("central".to_owned(), bed.dead_letters("central")[0].id);
+    bed.execute(Command::DiscardDeadLetter { bridge, id }).expect("the node is available");
+    central.serve(&mut bed, 6, refuses_bad(Answer::Forbid));
+    assert_eq!((dead_letter_payloads(&bed), queued(&bed)), (vec!["bad 2".to_owned()], 0));
+    assert_eq!((state(&bed), bed.bridge_statuses()[0].counters.dropped), (BridgeState::Connected, 2));
 }

@@ -106,10 +106,14 @@ impl Topics {
         context: &mut ShardContext,
         effects: &mut Vec<Effect>,
     ) -> Verdict {
+        let earlier = effects.len();
         if self.drop_if_retained_full(message, &context.limits, effects) {
+            // A refused dead letter is not lost: its message stays in the bridge's queue.
+            if message.topic.is_dead_letter() {
+                effects.truncate(earlier);
+            }
             return Verdict::RetainedFull;
         }
-        let earlier = effects.len();
         let matched = self.fan_out(message, None, context, effects);
         // Report a dropped dead letter as unmatched. After a match its stored copy is deleted, which would
         // lose it.

@@ -42,8 +42,6 @@ pub(crate) struct Bridges<'m, 'a> {
     resubscribed: RecordIndex,
     /// The dead letters that the operator has found.
     pub(crate) letters: Vec<Letter<'a>>,
-    /// The topics of the messages that were dropped for lack of space for a dead letter.
-    unstored: BTreeSet<&'a str>,
     /// The retained messages of each site at the end. Empty unless the bridges have settled.
     pub(crate) retained: BTreeMap<usize, &'a BTreeMap<ByteString, String>>,
     /// The established connections, in order.
@@ -91,7 +89,6 @@ impl<'m, 'a> Bridges<'m, 'a> {
             subscribed: 0,
             resubscribed: 0,
             letters: Vec::new(),
-            unstored: BTreeSet::new(),
             retained: BTreeMap::new(),
             connections: Vec::new(),
         };
@@ -120,10 +117,6 @@ impl<'m, 'a> Bridges<'m, 'a> {
     }
 
     fn read_history(&mut self) {
-        let has_full_disk =
-            self.model.ground.windows.iter().any(|window| {
-                matches!(window.kind, FaultKind::DiskFull { .. } | FaultKind::SmallDisk { .. })
-            });
         for (place, record) in self.model.history.records.iter().enumerate() {
             match &record.what {
                 What::Bridge(BridgeEvent::DeadLetter { topic, tag, reason, fate }) => {
@@ -140,11 +133,6 @@ impl<'m, 'a> Bridges<'m, 'a> {
                     if let Some(last) = self.connections.iter_mut().rfind(|it| it.bridge == bridge) {
                         last.failed.get_or_insert(place);
                     }
-                }
-                What::Broker { event: Event::BridgeDropped { topic, reason, .. }, .. }
-                    if has_full_disk && reason.ends_with("there is no space for a dead letter") =>
-                {
-                    self.unstored.insert(topic);
                 }
                 _ => {}
             }
@@ -234,8 +222,7 @@ impl<'m, 'a> Bridges<'m, 'a> {
 
     /// Whether `message` is a dead letter that the operator has not resent, or cannot resend.
     pub(crate) fn is_given_up(&self, message: &Published<'_>) -> bool {
-        let is_gone = self.unstored.contains(message.topic.as_str())
-            || self.model.may_have_expired(message, self.model.ground.last_at);
+        let is_gone = self.model.may_have_expired(message, self.model.ground.last_at);
         self.letters.iter().any(|it| it.tag == Some(message.tag) && it.fate != DeadLetterFate::Resent)
             || (is_gone && self.may_be_rejected(message))
     }
