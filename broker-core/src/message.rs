@@ -2,7 +2,9 @@
 
 pub(crate) mod annotation;
 pub(crate) mod audience;
+pub(crate) mod copy_detector;
 pub(crate) mod dead_letters;
+pub(crate) mod marks;
 
 use crate::base::ids::NodeId;
 use crate::base::time::{Duration, WallTime};

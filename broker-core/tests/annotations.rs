@@ -1,4 +1,4 @@
-//! Queued QoS 0 and arrival times.
+//! Queued and upgraded QoS 0, and arrival times.
 
 use crate::backlog::{files, readings};
 use crate::testbed::prelude::*;
@@ -6,6 +6,7 @@ use broker_core::codec::packet::PublishProperties;
 use broker_core::internal::admin::browse::Browser;
 use broker_core::internal::admin::{Command, Message};
 use broker_core::internal::annotation::{ARRIVAL_PROPERTY, MessageOptions};
+use broker_core::internal::backlog::Overflow;
 use broker_core::{FeatureLevel, Federation, Forward, RoutingPolicy};
 use std::ops::Range;
 
@@ -72,6 +73,8 @@ fn a_backlog_on_disk_survives_a_restart_and_a_restore() {
         (SINGLE, THREE, "lab/#", QOS0),
         (THREE, THREE, "lab/#", QOS1),
         (THREE, SINGLE, "$share/g/lab/#", QOS1),
+        (SINGLE, THREE, "$share/g/lab/#", QOS0),
+        (THREE, SINGLE, "$share/g/lab/#", QOS0),
     ] {
         let mut bed = recording(from, |_| {});
         add_logger(&mut bed, 1, filter, qos);
@@ -345,4 +348,94 @@ fn a_retained_value_is_not_overtaken_after_queueing_is_disabled() {
     bed.send(logger, subscribe("lab/#", QOS1));
     bed.send(sensor, publish("lab/heat", "new", QOS0, 0));
     assert_eq!(payloads(&bed.drain(logger)), ["open", "old", "new"]);
+}
+
+#[test]
+fn a_member_with_qos0_gets_the_backlog_only_if_no_member_would_acknowledge_it() {
+    for shape in [SINGLE, THREE] {
+        let mut bed = recording(shape, |_| {});
+        bed.add_absent_subscriber("worker", "$share/g/#");
+        add_logger(&mut bed, 1, "$share/g/#", QOS0);
+        measure(&mut bed, 0..3);
+        let logger = bed.connect_at(1, durable("logger"));
+        assert_eq!(bed.drain(logger), []);
+        bed.connect_with(clean("worker"));
+        assert_eq!(bed.drain_payloads(logger), readings(0..3));
+
+        bed.drop_connection(logger);
+        let sensor = bed.connect_with(clean("camera"));
+        bed.publish(sensor, message("camera", "not selected"));
+        measure(&mut bed, 3..5);
+        assert_eq!(payloads(&resume(&mut bed, 1)), readings(3..5));
+        bed.check();
+    }
+}
+
+fn upgrading(config: &mut Config) {
+    let mut options = MessageOptions::default();
+    options.upgrade_qos0.push(topic_filter("lab/#"));
+    config.messages = Some(options);
+}
+
+#[test]
+fn an_upgraded_backlog_survives_a_visit_without_acknowledgements() {
+    for (shape, filter, is_federated) in
+        [(SINGLE, "#", false), (THREE, "#", false), (THREE, "$share/g/#", false), (THREE, "#", true)]
+    {
+        let mut bed = Testbed::with(shape, |config| {
+            upgrading(config);
+            if is_federated {
+                routes(config);
+            }
+        });
+        add_logger(&mut bed, 1, filter, QOS2);
+        bed.advance(WAIT);
+        measure(&mut bed, 0..150);
+        let camera = bed.connect_with(clean("camera"));
+        bed.send(camera, publish("camera", "not selected", QOS0, 0));
+        assert_eq!(bed.next(camera), None);
+        let visit = bed.connect_at(1, durable("logger"));
+        assert!(matches!(bed.next(visit), Some(Packet::Publish(_))));
+        bed.drop_connection(visit);
+        bed.restart();
+        let delivered = resume(&mut bed, 1);
+        assert_eq!(payloads(&delivered), readings(0..150));
+        assert!(delivered.iter().all(|it| it.qos == QOS1 && it.properties == PublishProperties::default()));
+        bed.check();
+    }
+}
+
+#[test]
+fn an_upgraded_message_is_not_acknowledged_and_stays_in_order_for_clean_sessions() {
+    for (shape, qos) in [(SINGLE, QOS0), (THREE, QOS0), (THREE, QOS1)] {
+        let mut bed = Testbed::with(shape, upgrading);
+        let (display, sensor) = (bed.connect_with(clean("display")), bed.connect_with(clean("sensor")));
+        bed.send(display, subscribe("lab/#", qos));
+        assert_eq!(bed.drain(display), []);
+        bed.publish(sensor, message("lab/heat", "0"));
+        let packets =
+            [("1", QOS0), ("2", QOS1), ("3", QOS0)].map(|(text, qos)| publish("lab/heat", text, qos, 1));
+        bed.send_together(packets.map(|packet| (sensor, packet)));
+        let delivered = bed.drain(display);
+        assert_eq!(payloads(&delivered), ["0", "1", "2", "3"]);
+        assert!(delivered.iter().all(|it| it.qos == qos));
+        assert!(matches!((bed.next(sensor), bed.next(sensor)), (Some(Packet::PubAck(_)), None)));
+        bed.check();
+    }
+}
+
+#[test]
+fn a_full_queue_does_not_refuse_an_upgraded_message_for_other_subscribers() {
+    for shape in [SINGLE, THREE] {
+        let mut bed = Testbed::with(shape, |config| {
+            upgrading(config);
+            (config.limits.queue_messages_max, config.backlog.is_unlimited) = (8, false);
+            config.backlog.overflow = Overflow::Refuse;
+        });
+        add_logger(&mut bed, 1, "lab/#", QOS1);
+        measure(&mut bed, 0..8);
+        bed.add_absent_subscriber("other", "lab/#");
+        measure(&mut bed, 8..9);
+        assert_eq!(bed.payloads_of("other"), readings(8..9));
+    }
 }

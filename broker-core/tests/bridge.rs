@@ -1,6 +1,8 @@
 //! A bridge against a scripted remote broker. The simulator covers bridges between two sites.
 
 mod blocked;
+mod copies;
+mod qos0;
 mod reconfigure;
 mod retained;
 mod state;

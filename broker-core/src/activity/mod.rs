@@ -72,4 +72,10 @@ impl Activity {
             self.devices.on_publish(conn, client_id, topic, now_ms);
         }
     }
+
+    /// Records a bridge's copy of an old retained message. It makes its topic known, but is no sign of life.
+    #[cold]
+    pub(crate) fn on_copy(&mut self, topic: &str, payload: &[u8], now_ms: u64) {
+        self.topics.on_copy(topic, payload, now_ms, &mut self.silence);
+    }
 }

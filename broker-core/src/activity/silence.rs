@@ -221,6 +221,13 @@ impl Silence {
         self.merge(topic, WatchState { last_ms: Some(now_ms), ..WatchState::default() });
     }
 
+    /// Starts to watch the topic of an old message, unless it is known.
+    pub(super) fn on_copy(&mut self, topic: &str, now_ms: u64) {
+        if self.table.get(topic).is_none_or(|watched| watched.state.last_ms.is_none()) {
+            self.on_message(topic, now_ms);
+        }
+    }
+
     /// Merges `other`. A change is offered to the other members even if it came from one of them: a single
     /// broken link would otherwise make a member's topics look silent.
     pub(super) fn merge(&mut self, topic: &str, other: WatchState) {

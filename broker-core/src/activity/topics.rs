@@ -1,6 +1,6 @@
 //! The last value and the message rate of each topic.
 
-use super::bounded_table::{BoundedTable, Record};
+use super::bounded_table::{BoundedTable, Entry, Record};
 use super::silence::Silence;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -27,6 +27,8 @@ pub struct TopicRecord {
     /// The time and the message count at the start of the previous and the current rate window.
     windows: [(u64, u64); 2],
     is_watched: bool,
+    /// Whether `last_ms` is only the time at which a copy of an old message made the topic known.
+    is_copy: bool,
 }
 
 /// The activity on a topic and on all topics below it.
@@ -58,13 +60,7 @@ impl Topics {
         now_ms: u64,
         silence: &mut Silence,
     ) -> &Rc<str> {
-        let slot = self.0.slot_of(topic);
-        let value = &payload[..payload.len().min(VALUE_BYTES_MAX)];
-        if self.0.entry(slot).record.value.capacity() < value.len() {
-            self.0.entry(slot).record.value = Vec::with_capacity(value.len().next_multiple_of(16));
-            self.0.charge(slot);
-        }
-        let entry = self.0.entry(slot);
+        let entry = self.set_value(topic, payload);
         let record = &mut entry.record;
         record.messages += 1;
         if record.messages == 1 {
@@ -72,21 +68,48 @@ impl Topics {
         } else if now_ms.abs_diff(record.windows[1].0) >= RATE_WINDOW_MS {
             record.windows = [record.windows[1], (now_ms, record.messages)];
         }
-        (record.last_ms, record.bytes) = (now_ms, payload.len());
-        record.value.clear();
-        record.value.extend_from_slice(value);
+        (record.last_ms, record.is_copy) = (now_ms, false);
         if record.is_watched {
             silence.on_message(topic, now_ms);
         }
         &entry.name
     }
 
+    /// Records the value of an old message. Its time counts only if the topic was unknown.
+    pub(super) fn on_copy(&mut self, topic: &str, payload: &[u8], now_ms: u64, silence: &mut Silence) {
+        let record = &mut self.set_value(topic, payload).record;
+        if record.messages == 0 {
+            (record.messages, record.last_ms, record.is_copy) = (1, now_ms, true);
+            (record.windows, record.is_watched) = ([(now_ms, 1); 2], silence.matches(topic));
+        }
+        if record.is_watched {
+            silence.on_copy(topic, now_ms);
+        }
+    }
+
+    #[inline(always)]
+    fn set_value(&mut self, topic: &str, payload: &[u8]) -> &mut Entry<TopicRecord> {
+        let slot = self.0.slot_of(topic);
+        let value = &payload[..payload.len().min(VALUE_BYTES_MAX)];
+        if self.0.entry(slot).record.value.capacity() < value.len() {
+            self.0.entry(slot).record.value = Vec::with_capacity(value.len().next_multiple_of(16));
+            self.0.charge(slot);
+        }
+        let entry = self.0.entry(slot);
+        entry.record.bytes = payload.len();
+        entry.record.value.clear();
+        entry.record.value.extend_from_slice(value);
+        entry
+    }
+
     /// Applies changed silence rules to the known topics.
     pub(super) fn rematch(&mut self, silence: &mut Silence) {
         for entry in self.0.entries_mut() {
             entry.record.is_watched = silence.matches(&entry.name);
-            if entry.record.is_watched {
-                silence.on_message(&entry.name, entry.record.last_ms);
+            match (entry.record.is_watched, entry.record.is_copy) {
+                (true, false) => silence.on_message(&entry.name, entry.record.last_ms),
+                (true, true) => silence.on_copy(&entry.name, entry.record.last_ms),
+                (false, _) => {}
             }
         }
     }

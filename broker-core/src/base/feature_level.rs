@@ -106,6 +106,11 @@ impl FeatureLevel {
     pub(crate) const SUSPENSIONS: FeatureLevel = FeatureLevel::FIFTH;
     /// The shards divide the window of a shared subscription's member among them.
     pub(crate) const MEMBER_WINDOWS: FeatureLevel = FeatureLevel::FIFTH;
+    /// Gateways mark the copies of old retained messages, and the messages whose QoS they have raised.
+    pub(crate) const MESSAGE_MARKS: FeatureLevel = FeatureLevel::FIFTH;
+    /// QoS 0 is also queued for bridges, and for groups whose members all subscribe with QoS 0.
+    pub(crate) const QOS0_FOR_ALL_QUEUES: FeatureLevel = FeatureLevel::FIFTH;
+
     /// The highest feature level that this build supports.
     pub const NEWEST: FeatureLevel = FeatureLevel::FIFTH;
 

@@ -153,7 +153,7 @@ impl DeadLetterWriter {
             }
             _ => {
                 let problem = "a dead letter cannot be stored, because its shard is unavailable";
-                local.refusal.get_or_insert_with(|| format!("{problem}; see `quorate status`"));
+                local.refusal.get_or_insert_with(|| format!("{problem}; see `quorate members`"));
                 return;
             }
         }

@@ -3,6 +3,7 @@
 
 use super::config::BridgeConfig;
 use super::relay::{Endpoints, Sites, Skip, acknowledgement, map, success};
+use super::subscriptions::Subscriptions;
 use crate::auth::Permissions;
 use crate::codec::packet::Publish;
 use crate::codec::{Packet, PublishHead, ReasonCode, Version};
@@ -10,6 +11,10 @@ use crate::gateway::inbound::publish::validate_message;
 use crate::ids::PacketId;
 use crate::limits::Limits;
 use crate::message::BRIDGE_ID_PREFIX;
+use crate::message::copy_detector::Arrival;
+use crate::message::marks::Resent;
+use bytes::Bytes;
+use bytestring::ByteString;
 use std::collections::BTreeSet;
 
 #[derive(Debug)]
@@ -23,15 +28,29 @@ pub(super) struct Incoming {
     unreleased: BTreeSet<PacketId>,
     /// The QoS 2 identifiers for which the bridge sent its own PUBREL. Their PUBCOMPs are not forwarded.
     releasing: BTreeSet<PacketId>,
+    /// The number of forwarded messages that await the local session's PUBACK or PUBREC.
+    unacknowledged: usize,
+    /// The local topics and the payloads of the echoes that have yet to be compared with this site's
+    /// messages.
+    pub(super) echoes: Vec<(ByteString, Bytes)>,
 }
 
 impl Incoming {
     pub(super) fn new(sites: Sites, unreleased: BTreeSet<PacketId>) -> Self {
-        Incoming { sites, refusal: None, unreleased, releasing: BTreeSet::new() }
+        Incoming {
+            sites,
+            refusal: None,
+            unreleased,
+            releasing: BTreeSet::new(),
+            unacknowledged: 0,
+            echoes: Vec::new(),
+        }
     }
 
     /// Handles the local session's PUBACK, PUBREC or PUBCOMP.
     pub(super) fn on_acknowledgement(&mut self, packet: &Packet, ends: &mut Endpoints<'_>) {
+        self.unacknowledged =
+            self.unacknowledged.saturating_sub(usize::from(!matches!(packet, Packet::PubComp(_))));
         match packet {
             // Messages are validated before they are forwarded, so every refusal is temporary.
             Packet::PubAck(ack) | Packet::PubRec(ack) if ack.reason.is_error() => {
@@ -50,7 +69,14 @@ impl Incoming {
         ends.local.send(&Packet::PubRel(success(id)));
     }
 
-    pub(super) fn on_publish(&mut self, mut publish: Publish, ends: &mut Endpoints<'_>) {
+    pub(super) fn on_publish(
+        &mut self,
+        mut publish: Publish,
+        subscriptions: &mut Subscriptions,
+        ends: &mut Endpoints<'_>,
+    ) {
+        let is_pipelined = self.unacknowledged > 0 || subscriptions.awaits_suback();
+        let copy = subscriptions.copies.on_publish(&publish.topic, &publish, is_pipelined, ends.now);
         if publish.id.is_some() && self.refusal.is_some() {
             return;
         }
@@ -67,7 +93,13 @@ impl Incoming {
             ends.local.send(&Packet::PubRel(success(id)));
         }
         match self.translate(&mut publish, ends.config, ends.limits) {
-            Ok(()) => ends.local.send(&Packet::Publish(publish)),
+            Ok(()) => {
+                if let Some(arrival) = copy {
+                    self.mark_copy(&mut publish, arrival, ends);
+                }
+                self.unacknowledged += usize::from(publish.id.is_some());
+                ends.local.send(&Packet::Publish(publish));
+            }
             Err(skip) => {
                 ends.record_skip(topic, &skip);
                 if let Some(id) = publish.id {
@@ -75,6 +107,19 @@ impl Incoming {
                 }
             }
         }
+    }
+
+    /// Marks a translated message that a subscription has fetched.
+    fn mark_copy(&mut self, publish: &mut Publish, arrival: Arrival, ends: &Endpoints<'_>) {
+        let resent = match arrival {
+            Arrival::Late => Resent::Possibly,
+            Arrival::InBurst if ends.config.retain && map(&ends.config.outgoing, publish).is_some() => {
+                self.echoes.push((publish.topic.clone(), publish.payload.clone()));
+                Resent::echo(ends.confirmed_at, ends.now)
+            }
+            Arrival::InBurst => Resent::Copy,
+        };
+        resent.mark(&mut publish.properties);
     }
 
     fn translate(&self, publish: &mut Publish, config: &BridgeConfig, limits: &Limits) -> Result<(), Skip> {

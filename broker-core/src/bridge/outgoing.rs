@@ -12,7 +12,6 @@ use crate::base::time::{Duration, Instant};
 use crate::codec::packet::{Ack, ConnAck, Publish};
 use crate::codec::{Packet, PublishHead, QoS, ReasonCode, Version};
 use crate::ids::PacketId;
-use crate::message::dead_letters::unwrap_resent;
 use std::collections::VecDeque;
 use std::num::{NonZeroU16, NonZeroU32};
 
@@ -93,11 +92,7 @@ impl Outgoing {
     }
 
     /// Handles a message of the local session.
-    pub(super) fn on_publish(&mut self, mut publish: Publish, ends: &mut Endpoints<'_>) {
-        if ends.has_dead_letter_store && unwrap_resent(&mut publish) {
-            marker!(BridgeDeadLetterResent);
-            ends.isolation.forget_rejections(&publish.topic);
-        }
+    pub(super) fn on_publish(&mut self, publish: Publish, ends: &mut Endpoints<'_>) {
         let Some(id) = publish.id else { return self.send(publish, ends) };
         let Some(publish) = ends.dead_letters.take_retransmission(id, publish) else { return };
         if self.refusal.is_some() {

@@ -22,6 +22,8 @@ use bytestring::ByteString;
 /// The connections and the state that both directions work on.
 pub(super) struct Endpoints<'a> {
     pub(super) now: Instant,
+    /// The time up to which the remote broker has, or will get, all messages of this site.
+    pub(super) confirmed_at: Option<Instant>,
     pub(super) config: &'a BridgeConfig,
     pub(super) limits: &'a Limits,
     pub(super) local: &'a mut LocalConnection,

@@ -41,7 +41,7 @@ pub(super) struct RemoteConnection {
     outgoing: BytesMut,
     unwritten_bytes: usize,
     is_reading: bool,
-    received_at: Instant,
+    pub(super) received_at: Instant,
     pinged_at: Instant,
     pub(super) pings_sent: u64,
     pub(super) pongs_received: u64,

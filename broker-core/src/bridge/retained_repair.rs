@@ -1,16 +1,20 @@
-//! Corrects the remote broker's retained message when a QoS 0 update has overtaken the backlog.
+//! Corrects the remote broker's retained message when a QoS 0 update has overtaken the backlog, or when a
+//! fetch shows that it has missed an update.
 //!
 //! QoS 0 messages bypass the queue, so an older retained message with QoS 1 or 2 can arrive after them. A
 //! typical pair is a device's will "offline" with QoS 1, followed by "online" with QoS 0.
 
 use super::context::Context;
+use crate::base::feature_level::FeatureLevel;
 use crate::base::time::{Duration, Instant};
 use crate::codec::QoS;
-use crate::codec::packet::Publish;
+use crate::codec::packet::{Publish, PublishProperties};
 use crate::ids::{ConnId, Position, ShardId};
+use crate::message::Message;
 use crate::message::annotation::ARRIVAL_PROPERTY;
 use crate::shard::ShardState;
 use crate::topic::{TopicFilter, TopicName};
+use bytes::Bytes;
 use bytestring::ByteString;
 use std::collections::BTreeMap;
 
@@ -23,17 +27,25 @@ const BYTES_MAX: usize = 16 << 20;
 
 #[derive(Debug, Default)]
 pub(super) struct RetainedRepair {
-    /// The topics that have had a retained QoS 0 message, each with the time of its pending check.
+    /// The topics that have had a retained QoS 0 message or an echo, each with the time of its pending check.
     topics: BTreeMap<ByteString, Option<Instant>>,
     /// The pending checks by due time and topic.
     checks: BTreeMap<(Instant, ByteString), Check>,
     bytes: usize,
 }
 
-/// A forwarded message that may have replaced a newer one.
+/// The reason to suspect that the remote broker retains an outdated message.
+#[derive(Clone, Copy, Debug)]
+enum Suspicion {
+    /// A forwarded message may have replaced a newer one.
+    Overtaken { is_deletion: bool },
+    /// A subscription has fetched a payload with this checksum.
+    Echo(u32),
+}
+
 #[derive(Debug)]
 struct Check {
-    is_deletion: bool,
+    suspicion: Suspicion,
     shard: ShardId,
     /// A replica has applied the message once the bridge's queue in `shard` has reached this position.
     queued_upto: Position,
@@ -50,13 +62,30 @@ impl RetainedRepair {
             if is_queued && let Some(backend) = cx.routing.admin() {
                 let shard = backend.placement().topic_shard(&TopicName::of_parsed(publish.topic.clone()));
                 let queued_upto = cx.gateway.conns.sent_upto(conn, shard).unwrap_or_default();
-                let check = Check { is_deletion: publish.payload.is_empty(), shard, queued_upto };
+                let suspicion = Suspicion::Overtaken { is_deletion: publish.payload.is_empty() };
+                let check = Check { suspicion, shard, queued_upto };
                 self.checks.insert((*check_at.insert(cx.now + CHECK_DELAY), topic()), check);
             }
         } else if !is_queued && self.bytes < BYTES_MAX {
             self.bytes += publish.topic.len() + size_of::<(ByteString, Option<Instant>)>();
             self.topics.insert(topic(), None);
         }
+    }
+
+    /// Records the remote broker's retained `payload` on a local topic that is bridged both ways.
+    pub(super) fn on_echo(&mut self, topic: &ByteString, payload: &[u8], cx: &Context<'_>) {
+        let (Some(backend), known) = (cx.routing.admin(), self.topics.get(topic).copied()) else { return };
+        match known {
+            Some(Some(_)) => return,
+            Some(None) => {}
+            None if self.bytes >= BYTES_MAX => return,
+            None => self.bytes += topic.len() + size_of::<(ByteString, Option<Instant>)>(),
+        }
+        let (topic, at) = (ByteString::from(&**topic), cx.now + CHECK_DELAY);
+        let shard = backend.placement().topic_shard(&TopicName::of_parsed(topic.clone()));
+        let suspicion = Suspicion::Echo(crc32c::crc32c(payload));
+        self.topics.insert(topic.clone(), Some(at));
+        self.checks.insert((at, topic), Check { suspicion, shard, queued_upto: Position::default() });
     }
 
     /// Cancels the pending check of `topic`, because a newer message has replaced the forwarded one.
@@ -86,13 +115,13 @@ impl RetainedRepair {
             };
             let session = cx.gateway.conns.attachment(conn);
             let participant = session.and_then(|session| state.participant(session.incarnation));
-            if participant.is_none_or(|participant| participant.queue.tail() < check.queued_upto) {
+            let Some(participant) = participant.filter(|it| it.queue.tail() >= check.queued_upto) else {
                 // A lagging replica would yield an older message, or a deletion.
                 self.topics.insert(topic.clone(), Some(cx.now + CHECK_DELAY));
                 self.checks.insert((cx.now + CHECK_DELAY, topic), check);
-            } else if let Some(publish) = correction(topic, state, cx)
-                && !(check.is_deletion && publish.payload.is_empty())
-            {
+                continue;
+            };
+            if let Some(publish) = correction(topic, check.suspicion, state, &participant.client_id, cx) {
                 marker!(BridgeRetainedCorrected);
                 return Some(publish);
             }
@@ -101,20 +130,56 @@ impl RetainedRepair {
     }
 }
 
-/// The PUBLISH that sets or deletes the topic's retained message at the remote broker. `None` if that message
-/// has QoS 1 or 2, so that the bridge's queue delivers it.
-fn correction(topic: ByteString, state: &ShardState, cx: &Context<'_>) -> Option<Publish> {
-    let (filter, now) =
-        (TopicFilter::parse(&topic).ok().filter(|filter| filter.share().is_none())?, cx.gateway.wall());
-    let mut publish = Publish { retain: true, ..Publish::new(topic, "") };
-    state.retained(&filter, now, |message| {
-        (publish.qos, publish.payload) = (message.qos, message.payload.clone());
-        publish.properties = message.properties.clone();
-        publish.properties.message_expiry_s = message.expiry_left_s(now);
-        publish.properties.topic_alias = None;
-        if cx.gateway.annotates_messages() {
-            publish.properties.user.retain(|(name, _)| *name != ARRIVAL_PROPERTY);
+/// Whether this site no longer retains the payload of `publish` on its topic. False without a replica.
+pub(super) fn is_replaced(publish: &Publish, cx: &Context<'_>) -> bool {
+    let topic = TopicName::of_parsed(publish.topic.clone());
+    let shard = cx.routing.admin().map(|backend| backend.placement().topic_shard(&topic));
+    let state = cx.routing.machines().into_iter().find(|state| Some(state.shard()) == shard);
+    state.and_then(|state| current(&publish.topic, state, cx)).is_some_and(|it| it.payload != publish.payload)
+}
+
+/// The topic's retained message, or an empty one. `None` if the topic looks like a shared subscription.
+fn current(topic: &ByteString, state: &ShardState, cx: &Context<'_>) -> Option<Message> {
+    let filter = TopicFilter::parse(topic).ok().filter(|filter| filter.share().is_none())?;
+    let mut found = Message::new(TopicName::of_parsed(topic.clone()), Bytes::new(), QoS::AtMostOnce);
+    state.retained(&filter, cx.gateway.wall(), |message| found = Message::clone(message));
+    Some(found)
+}
+
+/// The PUBLISH that sets or deletes the topic's retained message at the remote broker, if it needs one.
+fn correction(
+    topic: ByteString,
+    suspicion: Suspicion,
+    state: &ShardState,
+    bridge_session: &ByteString,
+    cx: &Context<'_>,
+) -> Option<Publish> {
+    let message = current(&topic, state, cx)?;
+    let is_needed = match suspicion {
+        Suspicion::Overtaken { is_deletion } => {
+            let is_queued = message.qos > QoS::AtMostOnce
+                || (message.queues_qos0() && state.level() >= FeatureLevel::QOS0_FOR_ALL_QUEUES);
+            !(is_queued || (is_deletion && message.payload.is_empty()))
         }
-    });
-    (publish.qos == QoS::AtMostOnce).then_some(publish)
+        // Without a message, this replica may just not have applied the echo yet. QoS 2 must not be repeated.
+        Suspicion::Echo(checksum) => {
+            !message.payload.is_empty()
+                && message.qos < QoS::ExactlyOnce
+                && crc32c::crc32c(&message.payload) != checksum
+        }
+    };
+    if !is_needed || message.publisher == *bridge_session {
+        return None;
+    }
+    let message_expiry_s = message.expiry_left_s(cx.gateway.wall());
+    let mut properties = PublishProperties {
+        message_expiry_s,
+        topic_alias: None,
+        subscription_ids: Vec::new(),
+        ..message.properties
+    };
+    if cx.gateway.annotates_messages() {
+        properties.user.retain(|(name, _)| *name != ARRIVAL_PROPERTY);
+    }
+    Some(Publish { retain: true, properties, ..Publish::new(topic, message.payload) })
 }

@@ -73,6 +73,9 @@ pub(super) struct Runner {
     has_sent_retained: bool,
     /// The address of the last accepted CONNECT.
     connected_to: Option<usize>,
+    /// When the last stable connection was last known to work. Earlier messages have reached the remote
+    /// broker or are queued. `None` if another node may have run the bridge since.
+    confirmed_at: Option<Instant>,
     isolation: Isolation,
     dead_letters: DeadLetterWriter,
     /// The exchange whose acknowledgement the remote broker has withheld, and a description. Kept on
@@ -99,6 +102,7 @@ impl Runner {
             subscribed_at: None,
             has_sent_retained: false,
             connected_to: None,
+            confirmed_at: None,
             isolation: Isolation::default(),
             dead_letters: DeadLetterWriter::default(),
             stall: None,
@@ -320,6 +324,7 @@ impl Runner {
             Decision::RunsElsewhere => {
                 (self.error, self.retained, self.repair, self.subscribed_at) = Default::default();
                 (self.isolation, self.stall, self.dead_letters, self.warnings) = Default::default();
+                self.confirmed_at = None;
             }
         }
     }
@@ -400,6 +405,7 @@ impl Runner {
         {
             local.requeue_retained(&self.config.outgoing);
         }
+        self.confirmed_at.take_if(|_| expects_session && !connack.session_present);
         let address = self.backoff.address(&self.config);
         let had_session = expects_session && self.connected_to.replace(address) == Some(address);
         self.warnings.on_connack(&self.config, &connack, had_session, cx.now);
@@ -415,7 +421,7 @@ impl Runner {
         let Some(local) = &mut self.local else { return Ok(()) };
         local.update_setup(&self.session, &self.config, cx);
         if cx.gateway.conns.attachment(local.conn).is_some_and(|it| self.retained.on_attached(it)) {
-            self.repair = RetainedRepair::default();
+            (self.repair, self.confirmed_at) = (RetainedRepair::default(), None);
         }
         let Some((remote, Stage::Relaying(relaying))) = &mut self.remote else {
             // The gateway's send window stays closed until the relay starts, so only QoS 0 messages arrive.
@@ -430,6 +436,7 @@ impl Runner {
         let mut last_drop = None;
         let mut ends = Endpoints {
             now: cx.now,
+            confirmed_at: self.confirmed_at,
             config: &self.config,
             limits: cx.gateway.limits(),
             local,
@@ -513,6 +520,9 @@ impl Runner {
             if let Stage::Relaying(relaying) = &stage {
                 let healthy_until = relaying.restart_at.map_or(cx.now, |_| relaying.since);
                 was_stable = healthy_until >= relaying.since + STABLE_AFTER;
+                if was_stable && relaying.is_established {
+                    self.confirmed_at = Some(remote.received_at);
+                }
                 // Reopen the local connection too, because only then does the gateway retransmit messages.
                 reelection_at.get_or_insert(cx.now);
             }

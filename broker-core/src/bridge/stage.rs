@@ -8,7 +8,7 @@ use super::outgoing::Outgoing;
 use super::relay::{Endpoints, Sites};
 use super::remote::{Received, RemoteConnection, quote};
 use super::retained_buffer::RetainedBuffer;
-use super::retained_repair::RetainedRepair;
+use super::retained_repair::{RetainedRepair, is_replaced};
 use super::subscriptions::{RemoteSession, Subscriptions};
 use crate::admin::AdminError;
 use crate::architecture::admin::{Request, Response};
@@ -16,6 +16,7 @@ use crate::base::time::{Duration, Instant};
 use crate::codec::packet::{ConnAck, Publish};
 use crate::codec::{Packet, QoS, Version};
 use crate::ids::{PacketId, Position, ShardId};
+use crate::message::dead_letters::unwrap_resent;
 use crate::message::sites;
 use crate::shard::admin::{AdminOp, AdminVerdict};
 use crate::shard::{Op, Verdict};
@@ -159,7 +160,7 @@ impl Relaying {
             (true, false) => RemoteSession::Present,
             (true, true) => RemoteSession::Subscribed,
         };
-        let subscriptions = Subscriptions::start(config, session, sites.remote.is_some(), remote);
+        let subscriptions = Subscriptions::start(config, session, sites.remote.is_some(), remote, cx.now);
         if let Some(topic) = &config.status_topic {
             remote
                 .send(&Packet::Publish(Publish { retain: true, ..Publish::new(topic.text().clone(), "1") }));
@@ -238,9 +239,20 @@ impl Relaying {
                         retained.insert(publish, cx.gateway.wall());
                     }
                 }
-                Packet::Publish(publish) => self.outgoing.on_publish(publish, ends),
+                Packet::Publish(mut publish) => {
+                    if ends.has_dead_letter_store && unwrap_resent(&mut publish) {
+                        marker!(BridgeDeadLetterResent);
+                        ends.isolation.forget_rejections(&publish.topic);
+                        // An old message must not replace the remote broker's newer retained one.
+                        publish.retain = publish.retain && !is_replaced(&publish, cx);
+                    }
+                    self.outgoing.on_publish(publish, ends);
+                }
                 Packet::PubRel(ack) => self.outgoing.on_pubrel(ack.id, ends),
-                packet => self.incoming.on_acknowledgement(&packet, ends),
+                packet => {
+                    self.subscriptions.copies.on_answer(cx.now);
+                    self.incoming.on_acknowledgement(&packet, ends);
+                }
             }
         }
         while let Some(packet) = ends.remote.next_packet().map_err(Failure::Remote)? {
@@ -252,6 +264,9 @@ impl Relaying {
                 }
                 Received::Disconnect { reason, .. } => return Err(Failure::Remote(reason)),
             }
+        }
+        for (topic, payload) in self.incoming.echoes.drain(..) {
+            repair.on_echo(&topic, &payload, cx);
         }
         self.outgoing.send_waiting(ends);
         if !self.backlog.is_empty() {
@@ -267,7 +282,7 @@ impl Relaying {
         let is_blocked = (ends.isolation.suspected_topic().is_some() && !ends.isolation.is_in_trial())
             || self.outgoing.postponed.reason().is_some();
         if is_backlog_sent || is_blocked || self.refusal().is_some() {
-            self.subscriptions.request_deferred(&ends.config.incoming, ends.remote);
+            self.subscriptions.request_deferred(&ends.config.incoming, ends.remote, cx.now);
         }
         Ok(())
     }
@@ -278,7 +293,7 @@ impl Relaying {
                 let reason = "the remote broker used a topic alias, although the bridge allows none";
                 return Err(Failure::Remote(reason.to_owned()));
             }
-            Packet::Publish(publish) => self.incoming.on_publish(publish, ends),
+            Packet::Publish(publish) => self.incoming.on_publish(publish, &mut self.subscriptions, ends),
             Packet::PubRel(ack) => self.incoming.on_pubrel(ack.id, ends),
             Packet::PubAck(ack) => self.outgoing.on_acknowledgement(ack, false, ends),
             Packet::PubRec(ack) => self.outgoing.on_acknowledgement(ack, true, ends),

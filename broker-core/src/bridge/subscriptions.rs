@@ -7,6 +7,7 @@ use crate::base::time::{Duration, Instant};
 use crate::codec::packet::{RetainHandling, SubAck, Subscribe, SubscribeProperties};
 use crate::codec::{Packet, QoS, Version};
 use crate::ids::PacketId;
+use crate::message::copy_detector::CopyDetector;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The bridge's knowledge of its session at the remote broker.
@@ -28,6 +29,10 @@ pub(super) struct Subscriptions {
     after_backlog: BTreeSet<u16>,
     /// The rules that fetch the retained messages even if their subscriptions exist.
     refetching: BTreeSet<u16>,
+    /// Whether each SUBSCRIBE fetches the retained messages.
+    always_fetches: bool,
+    /// Recognizes the fetched messages.
+    pub(super) copies: CopyDetector,
     unanswered: BTreeSet<u16>,
     refused: BTreeMap<u16, String>,
     pub(super) retry_at: Option<Instant>,
@@ -42,9 +47,11 @@ impl Subscriptions {
         session: RemoteSession,
         is_quorate: bool,
         remote: &mut RemoteConnection,
+        now: Instant,
     ) -> Self {
-        let mut subscriptions = Subscriptions::default();
         let is_v3 = config.protocol.version() == Version::V3;
+        let always_fetches = is_v3 || session == RemoteSession::New;
+        let mut subscriptions = Subscriptions { always_fetches, ..Subscriptions::default() };
         for (number, rule) in (1..).zip(&config.incoming) {
             let is_two_way = rule.is_two_way(&config.outgoing);
             // The remote broker queues no retained QoS 0 messages, so they must be fetched again. That also
@@ -69,16 +76,16 @@ impl Subscriptions {
                 marker!(BridgeSubscriptionDeferred);
                 subscriptions.after_backlog.insert(number);
             } else {
-                subscriptions.request(number, rule, remote);
+                subscriptions.request(number, rule, remote, now);
             }
         }
         subscriptions
     }
 
     /// Sends the subscriptions that have waited for the outgoing queue to drain.
-    pub(super) fn request_deferred(&mut self, rules: &[Rule], remote: &mut RemoteConnection) {
+    pub(super) fn request_deferred(&mut self, rules: &[Rule], remote: &mut RemoteConnection, now: Instant) {
         while let Some(number) = self.after_backlog.pop_first() {
-            self.request(number, &rules[usize::from(number) - 1], remote);
+            self.request(number, &rules[usize::from(number) - 1], remote, now);
         }
     }
 
@@ -89,7 +96,7 @@ impl Subscriptions {
         }
         for (number, rule) in (1..).zip(rules) {
             if self.refused.contains_key(&number) && !self.unanswered.contains(&number) {
-                self.request(number, rule, remote);
+                self.request(number, rule, remote, now);
             }
         }
     }
@@ -98,6 +105,7 @@ impl Subscriptions {
         let (rules, now, retry_delay) = (&ends.config.incoming, ends.now, ends.config.backoff_max);
         let Some(number) = self.unanswered.take(&ack.id.get()) else { return };
         self.unanswered_since = None;
+        self.copies.on_answer(now);
         let rule = &rules[usize::from(number) - 1];
         ack.reasons.iter().for_each(|reason| ends.warnings.on_grant(rule, reason.code()));
         self.refused.remove(&number);
@@ -135,10 +143,13 @@ impl Subscriptions {
     }
 
     /// Each filter gets a packet of its own, because some brokers limit the filters of a SUBSCRIBE.
-    fn request(&mut self, number: u16, rule: &Rule, remote: &mut RemoteConnection) {
+    fn request(&mut self, number: u16, rule: &Rule, remote: &mut RemoteConnection, now: Instant) {
         let mut filter = rule.subscription();
         if self.refetching.contains(&number) {
             filter.options.retain_handling = RetainHandling::Always;
+        }
+        if (self.always_fetches || self.refetching.contains(&number)) && rule.filter().share().is_none() {
+            self.copies.expect(rule.filter(), now);
         }
         let id = PacketId::new(number).expect("rules are numbered from 1");
         remote.send(&Packet::Subscribe(Subscribe {

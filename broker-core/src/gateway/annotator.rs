@@ -6,7 +6,7 @@ use super::connection::Conn;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::time::{ClockOffset, Duration, WallTime};
 use crate::codec::USER_PROPERTIES_MAX;
-use crate::codec::packet::{PublishProperties, Version};
+use crate::codec::packet::{PublishProperties, QoS, Version};
 use crate::message::Message;
 use crate::message::annotation::{ARRIVAL_PROPERTY, Annotation};
 use crate::topic::TopicFilter;
@@ -24,6 +24,8 @@ const FRESH_AGE_MAX: Duration = Duration::from_secs(1);
 pub struct MessageOptions {
     /// The topics whose messages are queued for durable sessions even with QoS 0.
     pub queue_qos0: Vec<TopicFilter>,
+    /// The topics whose QoS 0 messages are delivered as if they had been published with QoS 1.
+    pub upgrade_qos0: Vec<TopicFilter>,
     /// Whether MQTT 5.0 subscribers get [`ARRIVAL_PROPERTY`].
     pub arrival_property: bool,
 }
@@ -73,6 +75,7 @@ impl Annotator {
     pub(crate) fn on_arrival(&self, message: &mut Message, wall: WallTime) {
         // The flag for QoS 0 does not wait for the level, which a shard may reach before this gateway.
         self.annotate(message, self.is_enabled().then(|| self.system_time(wall)));
+        self.upgrade(message);
     }
 
     /// Annotates the PUBLISH of a client, a bridge or a federated peer.
@@ -85,6 +88,7 @@ impl Annotator {
     /// annotation without a time, so the clients that connect during an upgrade are covered too.
     pub(super) fn on_will(&self, message: &mut Message) {
         self.annotate(message, None);
+        self.upgrade(message);
     }
 
     /// The properties of `message` with its arrival time, if the connection `to` gets that time.
@@ -144,5 +148,18 @@ impl Annotator {
         let Some(options) = &self.options else { return };
         let queues_qos0 = options.queue_qos0.iter().any(|filter| filter.matches(&message.topic));
         message.annotate(Annotation { arrived_at, queues_qos0 });
+    }
+
+    /// Raises the QoS of a message that [`MessageOptions::upgrade_qos0`] selects.
+    #[inline]
+    fn upgrade(&self, message: &mut Message) {
+        if message.qos == QoS::AtMostOnce
+            && let Some(options) = &self.options
+            && options.upgrade_qos0.iter().any(|filter| filter.matches(&message.topic))
+            && self.level >= FeatureLevel::MESSAGE_MARKS
+        {
+            message.qos = QoS::AtLeastOnce;
+            message.mark_upgraded();
+        }
     }
 }

@@ -26,7 +26,7 @@ use crate::shard::ReadRules;
 use crate::view::Direction;
 use bytestring::ByteString;
 use std::cell::Cell;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
 /// One connection, borrowed together with the gateway's limits and shared state.
@@ -237,6 +237,8 @@ pub(super) struct Shared {
     pub(super) auth_requests: Vec<AuthRequest>,
     pub(super) tracer: PacketTracer,
     pub(super) presence: Presence,
+    /// When other brokers' bridges were last known to work, by the hashes of their client identifiers.
+    pub(super) bridges_active_at: BTreeMap<u64, Instant>,
 }
 
 impl Shared {
@@ -253,6 +255,7 @@ impl Shared {
             progressed: Vec::new(),
             progress_schedule: ProgressSchedule::default(),
             barrier_deadlines: VecDeque::new(),
+            bridges_active_at: BTreeMap::new(),
             suback_barrier_bytes: Rc::default(),
             auth_requests: Vec::new(),
             tracer: PacketTracer::default(),

@@ -18,6 +18,7 @@ use crate::base::ids::{PacketId, Position, ShardId};
 use crate::base::lazy_box::{Empty, LazyBox};
 use crate::base::limits::Limits;
 use crate::codec::packet::Version;
+use crate::gateway::inbound::bridge_copies::BridgeCopies;
 use crate::message::Message;
 use crate::shard::admin::record::Exchanges;
 use crate::shard::{Attachment, Owner, SentUpto};
@@ -223,6 +224,8 @@ pub(crate) struct ColdState {
     pub(crate) retransmits_first: bool,
     /// The open QoS 2 exchanges of a session that was restored from a backup.
     pub(crate) restored: Option<Box<Exchanges>>,
+    /// Set if the client is another broker's bridge, which sends its retained messages again.
+    pub(crate) bridge_copies: Option<Box<BridgeCopies>>,
 }
 
 impl Empty for ColdState {
@@ -242,6 +245,7 @@ impl Empty for ColdState {
         has_joined_group: false,
         retransmits_first: false,
         restored: None,
+        bridge_copies: None,
     };
 }
 

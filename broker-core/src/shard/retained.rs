@@ -11,8 +11,9 @@ use super::late_wills::RetainedWrites;
 use super::message_store::MessageStore;
 use crate::base::ids::Offset;
 use crate::base::stepwise::{Budget, ITEM_WORK};
-use crate::base::time::WallTime;
+use crate::base::time::{Duration, WallTime};
 use crate::message::Message;
+use crate::message::marks::Resent;
 use crate::topic::{RetainedTopics, TopicFilter, TopicName};
 use std::rc::Rc;
 
@@ -78,6 +79,55 @@ impl RetainedMessages {
                     && messages.get(*offset).publisher != will.publisher
             }
             None => self.writes.is_deleted_after(will, due_at),
+        }
+    }
+
+    /// Records that `will`, which has no payload, has deleted its topic's retained message.
+    pub(super) fn date_deletion_by_will(&mut self, will: &Message, at: WallTime) {
+        self.writes.on_deleted_by_will(will, at);
+    }
+
+    /// Whether `copy` is a bridge's echo of a message of this site, or would undo a write of this site that
+    /// the other broker may not have had when it made the copy.
+    pub(super) fn is_outdated_echo(&self, copy: &Message, now: WallTime, messages: &MessageStore) -> bool {
+        let Some(Resent::Echo { unconfirmed_s }) = Resent::of(&copy.properties) else { return false };
+        let is_unconfirmed =
+            |age: Duration| unconfirmed_s.is_none_or(|seconds| age <= Duration::from_secs(seconds.into()));
+        let Some(current) = self.by_topic.get(&copy.topic).map(|offset| messages.get(*offset)) else {
+            let deleted_at = self.writes.deleted_by_will_at(copy);
+            return deleted_at.is_some_and(|at| is_unconfirmed(now.saturating_since(at)));
+        };
+        let age = copy.arrived_at().zip(current.arrived_at()).map(|(now, at)| now.saturating_since(at));
+        current.publisher != copy.publisher
+            && (current.payload == copy.payload || age.is_none_or(is_unconfirmed))
+    }
+
+    /// Like [`RetainedMessages::set`] for a copy of an old message, which does not count as a write. An equal
+    /// message stays, with its arrival time.
+    pub(super) fn set_copy(
+        &mut self,
+        copy: &Rc<Message>,
+        messages: &mut MessageStore,
+        deadlines: &mut Deadlines,
+    ) {
+        let mut stored_at = None;
+        if let Some(offset) = self.by_topic.get(&copy.topic) {
+            let current = messages.get(*offset);
+            let (old, new) = (&current.properties, &copy.properties);
+            if (&current.payload, current.qos, current.expires_at)
+                == (&copy.payload, copy.qos, copy.expires_at)
+                && (&old.user, &old.extras, old.payload_format)
+                    == (&new.user, &new.extras, new.payload_format)
+            {
+                return;
+            }
+            // The bridge's earlier write still supersedes a late will message.
+            stored_at =
+                self.writes.stored_at.get(offset).copied().filter(|_| current.publisher == copy.publisher);
+        }
+        self.set(copy, messages, deadlines);
+        if let Some(at) = stored_at {
+            self.date_write(copy, at);
         }
     }
 

@@ -8,6 +8,7 @@ pub(super) mod window;
 use super::participant::{Participants, Recipient};
 use super::session::Subscription;
 use super::session::read_rules::ReadRules;
+use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::Incarnation;
 use crate::base::shared_map::SharedMap;
 use crate::codec::packet::QoS;
@@ -64,6 +65,8 @@ pub(super) struct SharedSubscriptions {
     /// The rules of the members that may not read every topic.
     read_rules: SharedMap<Incarnation, Rc<ReadRules>>,
     pub(super) queues: GroupQueues,
+    /// Whether the shard has reached [`FeatureLevel::QOS0_FOR_ALL_QUEUES`].
+    pub(super) queues_for_qos0_groups: bool,
     /// An index of the groups' filters.
     routes: SubscriptionTrie<TopicFilter, ()>,
     /// The shards that divide a member's [`window`]. `None` below feature level 5.
@@ -76,11 +79,22 @@ impl SharedSubscriptions {
         for filter in groups.filters() {
             routes.insert(filter, filter.clone(), ());
         }
-        SharedSubscriptions { groups, read_rules, queues: GroupQueues::default(), routes, placement: None }
+        SharedSubscriptions {
+            groups,
+            read_rules,
+            queues: GroupQueues::default(),
+            queues_for_qos0_groups: false,
+            routes,
+            placement: None,
+        }
     }
 
-    pub(super) fn with_queues(self, queues: GroupQueues) -> Self {
-        SharedSubscriptions { queues, ..self }
+    pub(super) fn with_queues(self, queues: GroupQueues, level: FeatureLevel) -> Self {
+        SharedSubscriptions {
+            queues,
+            queues_for_qos0_groups: level >= FeatureLevel::QOS0_FOR_ALL_QUEUES,
+            ..self
+        }
     }
 
     /// Restores the number of peers in each group, which a snapshot omits.
@@ -114,6 +128,18 @@ impl SharedSubscriptions {
     /// Whether the [`Dispatcher`](dispatch::Dispatcher) chooses the members for `message`.
     pub(super) fn queues_for(&self, message: &Message) -> bool {
         self.has_queues() && message.is_queueable() && !self.is_empty()
+    }
+
+    /// Whether the queue of `group` serves members with QoS 0, because it has no others. Beside a member that
+    /// acknowledges its messages, they get only new ones, so that they cannot lose its backlog.
+    fn is_qos0_group(&self, group: &TopicFilter) -> bool {
+        let has_only_qos0 = |group: &Group| !group.clients().iter().any(GroupMember::queues);
+        self.queues_for_qos0_groups && self.groups.groups.get(group).is_some_and(has_only_qos0)
+    }
+
+    /// Whether `message`, which is `None` if it is sealed, is queued for the members of `group` with QoS 0.
+    fn queues_qos0(&self, group: &TopicFilter, message: Option<&Message>) -> bool {
+        message.is_none_or(Message::queues_qos0) && self.is_qos0_group(group)
     }
 
     /// Whether any group matches `topic`.

@@ -380,3 +380,19 @@ fn discarding_dead_letters_makes_space_for_a_waiting_message() {
     assert_eq!((dead_letter_payloads(&bed), queued(&bed)), (vec!["bad 2".to_owned()], 0));
     assert_eq!((state(&bed), bed.bridge_statuses()[0].counters.dropped), (BridgeState::Connected, 2));
 }
+
+#[test]
+fn a_resent_dead_letter_does_not_replace_a_newer_retained_message() {
+    for is_replaced in [false, true] {
+        let (mut bed, client, mut central) = start_outgoing(THREE, Protocol::V5);
+        bed.publish(client, retained("out/a", "bad"));
+        central.serve(&mut bed, 3, refuses_bad(Answer::Forbid));
+        bed.publish(client, retained(if is_replaced { "out/a" } else { "out/b" }, "newer"));
+        central.serve(&mut bed, 2, |_| Answer::Accept);
+        let message = Box::new(bed.dead_letters("central").remove(0));
+        bed.execute(Command::ResendDeadLetter { bridge: "central".to_owned(), message }).expect("resent");
+        central.serve(&mut bed, 2, |_| Answer::Accept);
+        let resent = central.accepted.iter().find(|publish| publish.payload == "bad").expect("it arrives");
+        assert_eq!(resent.retain, !is_replaced);
+    }
+}

@@ -69,3 +69,15 @@ fn notifications_become_the_local_and_the_remote_status_topic() {
         assert_eq!((topic("local_status_topic"), topic("status_topic")), (local, remote), "{options}");
     }
 }
+
+#[test]
+fn queued_and_upgraded_qos0_are_imported() {
+    let install = Installation::new(
+        "queue_qos0_messages true\nupgrade_outgoing_qos true\n\
+         connection up\naddress localhost\ntopic # out 1",
+    );
+    let config: toml::Table = install.import_with("").1.parse().expect("valid TOML");
+    for option in ["queue_qos0", "upgrade_qos0"] {
+        assert_eq!(config["messages"][option], toml::Value::from(vec!["#"]), "{option}");
+    }
+}

@@ -200,7 +200,9 @@ impl<'a, 'o> Conversion<'a, 'o> {
             {
                 self.warn("Messages left out because their bridge does not forward their topic", client_id);
             } else if entry.qos == QoS::AtMostOnce && bridge.is_some() {
-                self.warn("Queued QoS 0 messages of a bridge left out", client_id);
+                // A bridge acknowledges queued QoS 0 to its own session. Its rule limits the forwarded QoS.
+                let entry = QueueEntry { qos: QoS::AtLeastOnce, subscription_ids: Vec::new(), ..*entry };
+                self.enqueue(index, &entry, message);
             } else {
                 if entry.qos == QoS::ExactlyOnce && entry.stage != Stage::Queued {
                     self.warn("QoS 2 messages that were in flight, and can arrive twice", client_id);

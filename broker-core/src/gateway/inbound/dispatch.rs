@@ -126,6 +126,7 @@ impl Client<'_> {
             }
             filters.push(filter.map(|filter| (filter, options)));
         }
+        self.expect_copies(&mut filters.iter().flatten().map(|(filter, _)| filter));
         let connected = self.connected();
         let intent = Intent::Subscribe {
             session: connected.session,
@@ -205,6 +206,7 @@ impl Client<'_> {
     pub(super) fn on_unsubscribe(&mut self, unsubscribe: &Unsubscribe) -> Result<(), ConnRefusal> {
         let filters = unsubscribe.filters.iter().map(|text| parse_filter(text).map(Ok));
         let filters = filters.collect::<Result<Vec<_>, ConnRefusal>>()?;
+        self.expect_copies(&mut std::iter::empty());
         let connected = self.connected();
         if !connected.cold.sys_filters.is_empty() {
             connected.cold.sys_filters.retain(|other| !filters.contains(&Ok(other.clone())));

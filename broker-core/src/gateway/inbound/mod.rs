@@ -4,6 +4,7 @@
 //!   bytes ──publish, dispatch──► Intent ──order──► routing layer ──confirm──► response
 //! ```
 
+pub(super) mod bridge_copies;
 mod dispatch;
 pub(super) mod order;
 pub(crate) mod publish;
@@ -316,7 +317,9 @@ impl Client<'_> {
             }
             self.shared.turn.stats.traffic(self.conn.is_peer).packets_received += 1;
             let packet = codec::decode(connected.version, frame)?;
-            if !(self.conn.supports_audience && matches!(packet, Packet::Publish(_))) {
+            // Peers and this node's bridges pass an audience or marks as Subscription Identifiers.
+            let is_internal = self.conn.supports_audience || self.conn.is_local_bridge();
+            if !(is_internal && matches!(packet, Packet::Publish(_))) {
                 codec::check_from_client(&packet)?;
             }
             self.shared.tracer.on_packet(self.conn, Direction::In, &packet);
@@ -369,7 +372,10 @@ impl Client<'_> {
             }
             Packet::Subscribe(subscribe) => self.on_subscribe(subscribe)?,
             Packet::Unsubscribe(unsubscribe) => self.on_unsubscribe(&unsubscribe)?,
-            Packet::PingReq => self.send(Packet::PingResp)?,
+            Packet::PingReq => {
+                self.note_bridge_activity();
+                self.send(Packet::PingResp)?;
+            }
             // A second CONNECT is a protocol violation. [MQTT-3.1.0-2]
             Packet::Connect(_) => return Err(violation("the client sent a second CONNECT")),
             Packet::Auth(auth) => self.on_auth(auth)?,

@@ -12,6 +12,7 @@ use crate::gateway::client::Client;
 use crate::gateway::connect::refusal::ConnRefusal;
 use crate::gateway::flow_control::memory_pressure::MEMORY_LIMIT;
 use crate::gateway::intent::Intent;
+use crate::message::marks::Resent;
 use crate::message::{self, Message};
 use crate::probe::Probe;
 use crate::replication::{Receipt, ResponseKind};
@@ -69,6 +70,9 @@ impl Client<'_> {
         if !publish.properties.user.is_empty() && self.conn.bridge.is_none() && !self.conn.is_peer {
             message::remove_sites(&mut publish.properties.user);
         }
+        if self.connected().cold.bridge_copies.is_some() {
+            self.mark_copy(&topic, &mut publish);
+        }
         let (id, wall, limits) = (self.id, self.shared.turn.wall, self.limits);
         // An MQTT 3 broker behind a bridge knows no Receive Maximum. Backpressure limits it instead.
         let receive_max = if self.conn.is_local_bridge() { u32::MAX } else { u32::from(limits.receive_max) };
@@ -124,6 +128,11 @@ impl Client<'_> {
             connected.awaiting_pubrel.insert(packet);
         }
         let mut message = build_message(publish, topic, connected.client_id.clone(), wall);
+        let is_copy = message.retain && Resent::of(&message.properties).is_some();
+        // The bridges of older versions would forward the marks.
+        if is_copy && self.shared.turn.annotator.level < FeatureLevel::MESSAGE_MARKS {
+            message.properties.subscription_ids.clear();
+        }
         self.shared.turn.annotator.on_publish(&mut message, self.conn, wall);
         let message = Rc::new(message);
         probe!(Probe::PublishAccepted { conn: id, payload: message.payload.clone() });
@@ -136,7 +145,10 @@ impl Client<'_> {
             self.shared.turn.stats.on_publish_received(&message, now);
             if let Some((activity, now_ms)) = self.shared.turn.recorder() {
                 let device = self.conn.is_client().then_some((id, &*message.publisher));
-                activity.on_publish(device, message.topic.as_str(), &message.payload, now_ms);
+                match is_copy {
+                    true => activity.on_copy(message.topic.as_str(), &message.payload, now_ms),
+                    false => activity.on_publish(device, message.topic.as_str(), &message.payload, now_ms),
+                }
             }
         }
         let connected = self.connected();

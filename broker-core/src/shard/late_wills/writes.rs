@@ -11,7 +11,10 @@ use xxhash_rust::xxh64::xxh64;
 /// How many deletions of retained messages a shard remembers. No other limit bounds them.
 const DELETIONS_MAX: usize = 4_096;
 
-/// When clients last set or deleted retained messages. Will messages are not recorded, so one never
+/// Replaces the publisher's hash in a deletion by a will message.
+const BY_WILL: u64 = 0;
+
+/// When clients last set or deleted retained messages. Will messages do not count, so one never
 /// supersedes another.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(in crate::shard) struct RetainedWrites {
@@ -30,18 +33,34 @@ pub(in crate::shard) struct Deletion {
 
 impl RetainedWrites {
     pub(in crate::shard) fn on_deleted(&mut self, message: &Message, at: WallTime) {
-        if self.deletions.len() == DELETIONS_MAX {
-            self.deletions.pop_front();
-        }
         let (topic, publisher) = hashed_names(message);
-        self.deletions.push_back(Deletion { topic, publisher, at });
+        self.push(Deletion { topic, publisher, at });
+    }
+
+    pub(in crate::shard) fn on_deleted_by_will(&mut self, will: &Message, at: WallTime) {
+        self.push(Deletion { topic: hashed_names(will).0, publisher: BY_WILL, at });
+    }
+
+    /// The time of the last deletion of the topic of `message`, if a will message made it.
+    pub(in crate::shard) fn deleted_by_will_at(&self, message: &Message) -> Option<WallTime> {
+        let (topic, _) = hashed_names(message);
+        let last = self.deletions.iter().rfind(|deletion| deletion.topic == topic)?;
+        (last.publisher == BY_WILL).then_some(last.at)
     }
 
     /// Whether the last deletion of the topic of `will` came from another client, and after `due_at`.
     pub(in crate::shard) fn is_deleted_after(&self, will: &Message, due_at: WallTime) -> bool {
         let (topic, publisher) = hashed_names(will);
         let mut recent = self.deletions.iter().rev().take_while(|deletion| deletion.at > due_at);
-        recent.find(|deletion| deletion.topic == topic).is_some_and(|last| last.publisher != publisher)
+        let last = recent.find(|deletion| deletion.topic == topic && deletion.publisher != BY_WILL);
+        last.is_some_and(|last| last.publisher != publisher)
+    }
+
+    fn push(&mut self, deletion: Deletion) {
+        if self.deletions.len() == DELETIONS_MAX {
+            self.deletions.pop_front();
+        }
+        self.deletions.push_back(deletion);
     }
 }
 

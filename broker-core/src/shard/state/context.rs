@@ -4,6 +4,7 @@ use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{Incarnation, ShardId};
 use crate::base::time::{ClockOffset, WallTime};
 use crate::membership::{FilterShards, Placement};
+use crate::message::Message;
 use crate::shard::deadlines::Deadlines;
 use crate::shard::entry::QueueLimits;
 use crate::shard::shard_set::ShardSet;
@@ -47,5 +48,10 @@ impl ShardContext {
     /// The shards in which any of the filters can match.
     pub(super) fn shards_of_all<'f>(&self, filters: impl Iterator<Item = &'f TopicFilter>) -> ShardSet {
         filters.fold(ShardSet::default(), |all, filter| all.union(self.shards_of(filter)))
+    }
+
+    /// Whether `message` is a bridge's copy of an old retained message.
+    pub(super) fn is_copy(&self, message: &Message) -> bool {
+        message.is_copy() && self.level >= FeatureLevel::MESSAGE_MARKS
     }
 }

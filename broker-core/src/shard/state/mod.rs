@@ -127,6 +127,12 @@ impl ShardState {
         if before < FeatureLevel::MEMBER_WINDOWS && self.context.level >= FeatureLevel::MEMBER_WINDOWS {
             self.topics.shared.divide_windows(self.context.placement);
         }
+        if before < FeatureLevel::QOS0_FOR_ALL_QUEUES
+            && self.context.level >= FeatureLevel::QOS0_FOR_ALL_QUEUES
+        {
+            self.topics.shared.queues_for_qos0_groups = true;
+            self.topics.dispatcher(&self.context.limits, effects).refill_all();
+        }
     }
 
     fn apply_unstamped(&mut self, op: &Op, last_entry_at: WallTime, effects: &mut Vec<Effect>) -> Verdict {
@@ -451,7 +457,9 @@ impl ShardState {
                 self.sessions.will_times.on_alive(gateway, self.context.time);
             }
             Verdict::Accepted { .. } => {
-                if let Some(publish) = op.publish().filter(|publish| publish.message.retain) {
+                if let Some(publish) = op.publish().filter(|publish| publish.message.retain)
+                    && !self.context.is_copy(&publish.message)
+                {
                     self.topics.retained.date_write(&publish.message, self.context.time);
                 }
             }

@@ -193,7 +193,7 @@ impl ShardState {
             publishers: base.publishers,
             shared: SharedSubscriptions::new(base.groups, extension.read_rules)
                 .with_peers(&participants)
-                .with_queues(extension.group_queues),
+                .with_queues(extension.group_queues, extension.level),
             participants,
             hubs: HubQueues::new(base.hubs, extension.unlogged_ids),
             retired: RetiredQueues(extension.retired),

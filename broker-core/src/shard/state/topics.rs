@@ -83,11 +83,17 @@ impl Topics {
         if inbound.is_some_and(|id| self.participants.has_inbound(session.incarnation, id)) {
             return Verdict::Duplicate;
         }
+        if context.is_copy(message) && self.retained.is_outdated_echo(message, context.time, &self.messages) {
+            inbound.iter().for_each(|id| self.participants.add_inbound(*session, &message.publisher, *id));
+            return Verdict::Accepted { matched: true };
+        }
         if self.drop_if_retained_full(message, &context.limits, effects) {
             return Verdict::RetainedFull;
         }
-        if overflow::refuses(message, &self.participants, &self.messages, &context.limits)
-            || self.shared.refuses(message, &self.participants, &self.messages, &context.limits)
+        // Nobody would resend an upgraded message, so only the full queue loses it.
+        if (overflow::refuses(message, &self.participants, &self.messages, &context.limits)
+            || self.shared.refuses(message, &self.participants, &self.messages, &context.limits))
+            && !(message.is_upgraded() && context.level >= FeatureLevel::MESSAGE_MARKS)
         {
             return Verdict::QueueFull;
         }
@@ -403,6 +409,9 @@ impl Topics {
             let reason = DropReason::RetainedFull;
             effects.push(Effect::Dropped { client_id: None, message: message.clone(), reason });
         }
+        if message.retain && message.payload.is_empty() && context.level >= FeatureLevel::MESSAGE_MARKS {
+            self.retained.date_deletion_by_will(&message, context.time);
+        }
         self.fan_out(&message, None, context, effects);
     }
 
@@ -432,7 +441,10 @@ impl Topics {
         effects: &mut Vec<Effect>,
     ) -> bool {
         if is_to_be_retained(message) {
-            self.retained.set(message, &mut self.messages, &mut context.deadlines);
+            match context.is_copy(message) {
+                true => self.retained.set_copy(message, &mut self.messages, &mut context.deadlines),
+                false => self.retained.set(message, &mut self.messages, &mut context.deadlines),
+            }
         }
         let gateways = self.hubs.subscribers(&message.topic);
         let (qos0_gateways, queueing_gateways) =
@@ -443,10 +455,13 @@ impl Topics {
         let mut matched = !recipients.is_empty() || !queueing_gateways.is_empty();
         // Store up to two copies: one pinned in memory, and one that may move to disk with session queues.
         let (mut stored, mut sealable) = (None, None);
-        for recipient in recipients.drain(..) {
-            if self.bypasses_queue(&recipient, message, context) {
-                effects.push(recipient.volatile(message));
-                continue;
+        for mut recipient in recipients.drain(..) {
+            if recipient.qos == QoS::AtMostOnce {
+                if self.bypasses_queue(&recipient, message, context) {
+                    effects.push(recipient.volatile(message));
+                    continue;
+                }
+                recipient.qos = self.qos_of_queued_qos0(recipient.session);
             }
             let is_pinned = recipient.group.is_some() || !self.messages.seals();
             let copy = if is_pinned { &mut stored } else { &mut sealable };
@@ -475,15 +490,23 @@ impl Topics {
     /// Whether `recipient` gets `message` at once or never. If QoS 0 is queued, it is also queued for a
     /// connected session, so that it cannot overtake the backlog. \[MQTT-4.6.0-6\]
     ///
-    /// Bridges and federated peers rely on acknowledgements to drain a backlog without loss, so they are
-    /// excluded.
+    /// Federated peers rely on acknowledgements to drain a backlog without loss, so they are excluded.
     fn bypasses_queue(&self, recipient: &Recipient, message: &Message, context: &ShardContext) -> bool {
-        let is_client = || {
+        let has_queue = || {
             let client_id = &self.participants.by_session()[&recipient.session].client_id;
-            !message::is_node(client_id) && !client_id.starts_with(message::BRIDGE_ID_PREFIX)
+            !message::is_node(client_id)
+                && (context.level >= FeatureLevel::QOS0_FOR_ALL_QUEUES
+                    || !client_id.starts_with(message::BRIDGE_ID_PREFIX))
         };
         recipient.qos == QoS::AtMostOnce
-            && !(message.queues_qos0() && context.level >= FeatureLevel::ANNOTATIONS && is_client())
+            && !(message.queues_qos0() && context.level >= FeatureLevel::ANNOTATIONS && has_queue())
+    }
+
+    /// The QoS with which a QoS 0 message is queued. A bridge acknowledges it, so that neither a dead
+    /// connection to the remote broker nor a crash of the waiting bridge's node loses it.
+    fn qos_of_queued_qos0(&self, session: Incarnation) -> QoS {
+        let client_id = &self.participants.by_session()[&session].client_id;
+        if client_id.starts_with(message::BRIDGE_ID_PREFIX) { QoS::AtLeastOnce } else { QoS::AtMostOnce }
     }
 
     /// All recipient sessions on this shard, including one chosen member of each matching shared

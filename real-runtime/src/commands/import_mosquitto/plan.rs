@@ -73,8 +73,12 @@ impl Plan {
         if let Some(line) = conf.global.enabled("queue_qos0_messages")? {
             options["messages"].or_insert(table())["queue_qos0"] = value(Array::from_iter(["#"]));
             if !conf.bridges.is_empty() {
-                line.note("QoS 0 messages are queued for clients, but not for bridges");
+                line.note("a bridge forwards QoS 0 messages with QoS 1, unless its `topic` has QoS 0");
             }
+        }
+        if let Some(line) = conf.global.enabled("upgrade_outgoing_qos")? {
+            options["messages"].or_insert(table())["upgrade_qos0"] = value(Array::from_iter(["#"]));
+            line.note("QoS 0 is raised to QoS 1, but no message is raised to QoS 2");
         }
         let mut database = persistence::read(&conf, &request.database, request.database_mib_max, &locator)?;
         let bridges = bridges::convert(&conf.bridges, database.as_ref(), &locator, &mut files)?;

@@ -32,7 +32,7 @@ pub(super) fn refusal(name: &str) -> Option<&'static str> {
 pub(super) fn omission(directive: &Directive) -> Option<&'static str> {
     Some(match (directive.name, directive.word()) {
         ("allow_zero_length_clientid" | "retain_available" | "set_tcp_nodelay", "true")
-        | ("allow_duplicate_messages" | "upgrade_outgoing_qos", "false")
+        | ("allow_duplicate_messages", "false")
         | ("bridge_insecure" | "bridge_require_ocsp", "false")
         | ("disable_client_cert_date_checks" | "enable_control_api", "false")
         | ("require_certificate" | "use_identity_as_username" | "use_subject_as_username", "false")
@@ -111,7 +111,6 @@ fn reason(name: &str) -> &'static str {
         | "trace_level"
         | "trace_output" => "the option is obsolete in mosquitto too",
         "round_robin" => "a bridge tries its next address when a connection fails",
-        "upgrade_outgoing_qos" => "a message is never delivered above the QoS that it was published with",
         _ if name.contains("log_") => "Quorate logs to standard error; see [log]",
         // The conversion uses every other option, unless its listener is left out or does not need it.
         _ => "it applies to none of the imported listeners",

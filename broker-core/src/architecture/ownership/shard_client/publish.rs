@@ -12,7 +12,6 @@ use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{ConnId, PacketId, ShardId, Term};
 use crate::base::time::Instant;
 use crate::codec::ReasonCode;
-use crate::codec::packet::QoS;
 use crate::event::DropReason;
 use crate::gateway::Gateway;
 use crate::gateway::inbound::Answer;
@@ -56,11 +55,12 @@ impl ShardClient {
         receipt.iter().for_each(|receipt| self.admission.on_accepted(receipt, &message));
         Rc::make_mut(&mut message).make_owned();
         let Some(client) = self.clients.get_mut(&conn) else { return };
-        if message.qos == QoS::AtMostOnce {
+        // Only a PUBLISH with QoS 0 has no receipt. Its message may have been upgraded to QoS 1.
+        if receipt.is_none() {
             // Only a QoS 0 publish that is not stored may bypass the Raft log. To preserve order, it
             // must use the log too while an earlier logged QoS 0 publish is unanswered.
             // [MQTT-4.6.0-6]
-            if !message.retain && !message.queues_qos0() && !client.unanswered_qos0.contains_key(&shard) {
+            if !message.retain && !message.is_queueable() && !client.unanswered_qos0.contains_key(&shard) {
                 let wall = gateway.wall();
                 if let (Some(to), term) = self.stream(shard).requests.leadership() {
                     let frame = match self.level >= FeatureLevel::QOS0_FENCING {
@@ -125,7 +125,7 @@ impl ShardClient {
             let message = &held.publish.message;
             let is_first = held.unlogged_id.is_none() && held.publish.inbound.is_none();
             let is_small = message.size() <= threshold!(UnloggedMessageBytes, UNLOGGED_BYTES_MAX);
-            may_skip_log && is_first && is_small && message.qos > QoS::AtMostOnce && !message.retain
+            may_skip_log && is_first && is_small && held.ack_slot.is_some() && !message.retain
         };
         let is_next = |held: &mut HeldPublish| if skips_log(held) { logged == 0 } else { unlogged == 0 };
         let Some(held) = client.held.pop_front_if(is_next) else { return false };

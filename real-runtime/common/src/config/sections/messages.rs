@@ -1,4 +1,4 @@
-//! The `[messages]` section: queued QoS 0 and arrival times.
+//! The `[messages]` section: queued and upgraded QoS 0, and arrival times.
 
 use crate::config::invalid_option::{InvalidOption, invalid};
 use crate::config::schema::section;
@@ -16,6 +16,10 @@ section! {
         /// Topic filters, such as `["lab/#"]`, whose messages are queued for durable sessions even with
         /// QoS 0. These messages are written to disk, and count towards the queue limits.
         pub queue_qos0: Vec<String> = Vec::new(),
+        /// Topic filters whose QoS 0 messages are delivered as if they had been published with QoS 1: they
+        /// are queued, and repeated until a subscriber with QoS 1 or 2 acknowledges them. MQTT does not allow
+        /// this.
+        pub upgrade_qos0: Vec<String> = Vec::new(),
         /// Send MQTT 5.0 subscribers the user property `quorate-arrived-ms`: the time at which the
         /// message reached the broker, in milliseconds since 1970.
         pub arrival_property: bool = false,
@@ -29,17 +33,22 @@ impl MessagesSection {
     /// If the section has not been validated.
     pub fn options(&self) -> MessageOptions {
         let mut options = MessageOptions::default();
-        let filters = self.queue_qos0.iter().map(|text| parse_filter(text).expect("the section is valid"));
-        (options.queue_qos0, options.arrival_property) = (filters.collect(), self.arrival_property);
+        let parse = |text: &String| parse_filter(text).expect("the section is valid");
+        options.queue_qos0 = self.queue_qos0.iter().map(parse).collect();
+        options.upgrade_qos0 = self.upgrade_qos0.iter().map(parse).collect();
+        options.arrival_property = self.arrival_property;
         options
     }
 
     /// Validates the section.
     pub(in crate::config) fn check(&self) -> Result<(), InvalidOption> {
-        const KEY: &str = "messages.queue_qos0";
-        for text in &self.queue_qos0 {
-            parse_filter(text)
-                .map_err(|why| invalid(KEY, format!("`{KEY}` has the invalid filter {text:?}: {why}")))?;
+        for (key, texts) in
+            [("messages.queue_qos0", &self.queue_qos0), ("messages.upgrade_qos0", &self.upgrade_qos0)]
+        {
+            for text in texts {
+                parse_filter(text)
+                    .map_err(|why| invalid(key, format!("`{key}` has the invalid filter {text:?}: {why}")))?;
+            }
         }
         Ok(())
     }

@@ -1,0 +1,94 @@
+//! Recognizes the retained messages that another broker's bridge sends again on each connection.
+//!
+//! mosquitto sends a SUBSCRIBE or UNSUBSCRIBE for each of its bridge's topics, and then a copy of every
+//! retained message that it forwards, including those that came from this site.
+
+use crate::auth::is_bridge_state_of;
+use crate::base::time::{Duration, Instant};
+use crate::codec::packet::Publish;
+use crate::gateway::client::Client;
+use crate::message::copy_detector::{Arrival, CopyDetector};
+use crate::message::marks::Resent;
+use crate::topic::{TopicFilter, TopicName};
+use xxhash_rust::xxh64::xxh64;
+
+/// Further subscriptions of a connection do not count as two-way.
+const FILTERS_MAX: usize = 1_000;
+
+/// The age from which a connection is assumed to have exchanged the retained messages of both sites.
+const STABLE_AFTER: Duration = Duration::from_secs(10);
+
+/// The number of bridges whose last activity a gateway remembers.
+const BRIDGES_MAX: usize = 1_000;
+
+/// The state of a connection from another broker's bridge.
+#[derive(Debug)]
+pub(crate) struct BridgeCopies {
+    detector: CopyDetector,
+    /// The filters through which the other broker gets this site's messages.
+    subscribed: Vec<TopicFilter>,
+    /// When an earlier connection of the bridge to this node was last known to work.
+    confirmed_at: Option<Instant>,
+}
+
+impl Client<'_> {
+    /// Handles a SUBSCRIBE with these `filters`, or an UNSUBSCRIBE, if the client is such a bridge.
+    pub(super) fn expect_copies(&mut self, filters: &mut dyn Iterator<Item = &TopicFilter>) {
+        // Quorate's bridges identify themselves in MQTT 5.0, and send no copies to a session that exists.
+        if self.conn.is_peer || self.conn.bridge.is_some() {
+            return;
+        }
+        let (has_flag, now) = (self.conn.dialect.is_bridge, self.shared.turn.now);
+        let Some(connected) = self.conn.connected_mut() else { return };
+        // MQTT 5.0 has no bridge flag, so only the topic of its will message identifies a bridge.
+        let will = connected.will.as_deref();
+        if !has_flag && !will.is_some_and(|topic| is_bridge_state_of(&connected.client_id, topic)) {
+            return;
+        }
+        let confirmed_at = self.shared.bridges_active_at.get(&hash(&connected.client_id)).copied();
+        let copies = connected.cold.bridge_copies.get_or_insert_with(|| {
+            let mut detector = CopyDetector::with_repetitions();
+            detector.expect(&TopicFilter::parse(&"#".into()).expect("the filter is valid"), now);
+            Box::new(BridgeCopies { detector, subscribed: Vec::new(), confirmed_at })
+        });
+        copies.subscribed.extend(filters.take(FILTERS_MAX - copies.subscribed.len()).cloned());
+    }
+
+    /// Records that the connection works, if the client is such a bridge.
+    pub(super) fn note_bridge_activity(&mut self) {
+        let (now, known) = (self.shared.turn.now, &mut self.shared.bridges_active_at);
+        if let Some(connected) = self.conn.connected().filter(|it| it.cold.bridge_copies.is_some())
+            && now >= self.conn.counters.since + STABLE_AFTER
+        {
+            known.insert(hash(&connected.client_id), now);
+            if known.len() > BRIDGES_MAX {
+                known.pop_first();
+            }
+        }
+    }
+
+    /// Marks `publish` if it is a copy. Call this only for a connection that has [`BridgeCopies`].
+    #[cold]
+    pub(super) fn mark_copy(&mut self, topic: &TopicName, publish: &mut Publish) {
+        self.note_bridge_activity();
+        let now = self.shared.turn.now;
+        let connected = self.connected();
+        let is_pipelined = connected.unacknowledged > 0;
+        // The bridge announces its own state on the topic of its will message.
+        let is_own_state = connected.will.as_deref() == Some(topic);
+        let Some(copies) = connected.cold.bridge_copies.as_mut().filter(|_| !is_own_state) else { return };
+        let resent = match copies.detector.on_publish(topic.as_str(), publish, is_pipelined, now) {
+            None => return,
+            Some(Arrival::Late) => Resent::Possibly,
+            Some(Arrival::InBurst) if copies.subscribed.iter().any(|filter| filter.matches(topic)) => {
+                Resent::echo(copies.confirmed_at, now)
+            }
+            Some(Arrival::InBurst) => Resent::Copy,
+        };
+        resent.mark(&mut publish.properties);
+    }
+}
+
+fn hash(client_id: &str) -> u64 {
+    xxh64(client_id.as_bytes(), 0)
+}

@@ -1,0 +1,86 @@
+//! The facts about a message's origin that its gateway passes to its shard, from feature level 5 on.
+//!
+//! Like the [audience](super::audience), whose values they avoid, the marks are stored as the message's
+//! Subscription Identifiers. A client can neither forge nor see them.
+//!
+//! | identifier | content |
+//! |---|---|
+//! | first | the flags below |
+//! | second, if any | [`Resent::Echo`]'s `unconfirmed_s` |
+
+use super::Message;
+use crate::base::time::Instant;
+use crate::codec::packet::PublishProperties;
+
+const UPGRADED: u32 = 1 << 2;
+const POSSIBLE_COPY: u32 = 1 << 3;
+const COPY: u32 = 1 << 4;
+const ECHO: u32 = 1 << 5;
+
+/// The largest Subscription Identifier that a packet can carry.
+const IDENTIFIER_MAX: u32 = (1 << 28) - 1;
+
+/// Why a retained message from a bridge [counts as old](super::copy_detector).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Resent {
+    /// It may be a copy that was delayed. Only the activity records treat it as one.
+    Possibly,
+    /// It is a copy of the other broker's retained message.
+    Copy,
+    /// It is a copy on a topic that this site also forwards to the other broker.
+    Echo {
+        /// For how long this site's messages may not have reached the other broker. `None` if unknown.
+        unconfirmed_s: Option<u32>,
+    },
+}
+
+impl Resent {
+    /// An echo from a broker that had this site's messages up to `confirmed_at`.
+    pub(crate) fn echo(confirmed_at: Option<Instant>, now: Instant) -> Self {
+        // Round up, so that a write just after that time counts as unconfirmed.
+        let seconds = confirmed_at.map(|at| now.saturating_since(at).as_secs() + 1);
+        Resent::Echo { unconfirmed_s: seconds.and_then(|seconds| seconds.try_into().ok()) }
+    }
+
+    pub(crate) fn of(properties: &PublishProperties) -> Option<Self> {
+        let (flags, rest) = properties.subscription_ids.split_first()?;
+        match () {
+            () if flags & ECHO != 0 => Some(Resent::Echo { unconfirmed_s: rest.first().copied() }),
+            () if flags & COPY != 0 => Some(Resent::Copy),
+            () => (flags & POSSIBLE_COPY != 0).then_some(Resent::Possibly),
+        }
+    }
+
+    /// Marks a message that has no marks yet.
+    pub(crate) fn mark(self, properties: &mut PublishProperties) {
+        properties.subscription_ids = match self {
+            Resent::Possibly => vec![POSSIBLE_COPY],
+            Resent::Copy => vec![COPY],
+            Resent::Echo { unconfirmed_s: None } => vec![ECHO],
+            Resent::Echo { unconfirmed_s: Some(seconds) } => vec![ECHO, seconds.clamp(1, IDENTIFIER_MAX)],
+        };
+    }
+}
+
+impl Message {
+    /// Whether a shard must treat this retained message as a copy of an old one.
+    pub(crate) fn is_copy(&self) -> bool {
+        self.has_flag(COPY | ECHO)
+    }
+
+    /// Whether the message was published with QoS 0, so that its publisher cannot learn of a refusal.
+    pub(crate) fn is_upgraded(&self) -> bool {
+        self.has_flag(UPGRADED)
+    }
+
+    pub(crate) fn mark_upgraded(&mut self) {
+        match self.properties.subscription_ids.first_mut() {
+            Some(flags) => *flags |= UPGRADED,
+            None => self.properties.subscription_ids.push(UPGRADED),
+        }
+    }
+
+    fn has_flag(&self, mask: u32) -> bool {
+        self.properties.subscription_ids.first().is_some_and(|flags| flags & mask != 0)
+    }
+}
