@@ -11,9 +11,11 @@
 mod consumer;
 mod devices;
 mod readings;
+mod sequence;
 #[cfg(test)]
 mod tests;
 
 pub use consumer::{Consumer, Fate, Subscription};
 pub use devices::{DeviceState, Devices, Misreport, PresenceEvent};
 pub use readings::{Balance, Exception, Loss, QueueLimits, Reading, Readings};
+pub use sequence::{Arrival, Sequence};
