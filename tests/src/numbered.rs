@@ -1,10 +1,11 @@
-//! A publisher and a subscriber of numbered messages, and a check that compares the acknowledged numbers with
-//! the received ones. Both clients have persistent sessions, and resume them as MQTT specifies. \[MQTT-4.4\]
+//! A publisher and a subscriber of numbered messages, whose losses the outcome ledger decides. Both clients
+//! have persistent sessions, and resume them as MQTT specifies. \[MQTT-4.4\]
 
 use crate::{Client, ConnectExt as _, ack};
 use broker_core::codec::packet::{Connect, Publish};
 use broker_core::codec::{Packet, QoS, Version};
 use broker_core::ids::PacketId;
+use quorate_ledger::{Arrival, Sequence};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::net::SocketAddr;
@@ -286,23 +287,21 @@ fn resume(address: SocketAddr, version: Version, client_id: &str, must_exist: bo
 /// arrivals are out of order \[MQTT-4.6.0-2, -3\], or a QoS 2 number is duplicated. \[MQTT-4.3.3\]
 pub fn violations(qos: QoS, sent: u64, acknowledged: &BTreeSet<u64>, received: &[u64]) -> Vec<String> {
     let mut found = Vec::new();
-    let mut seen = BTreeSet::new();
+    let mut sequence = Sequence::default();
     for &number in received {
         if number >= sent {
             found.push(format!("{number} was received but never sent"));
         }
-        let greatest = seen.last().copied();
-        let is_new = seen.insert(number);
-        if !is_new && qos == QoS::ExactlyOnce {
-            found.push(format!("{number} was received twice"));
-        }
-        if let Some(greatest) = greatest.filter(|&greatest| is_new && number < greatest) {
-            found.push(format!("{number} was first received after {greatest}"));
+        match sequence.receive(number) {
+            Arrival::Duplicate if qos == QoS::ExactlyOnce => {
+                found.push(format!("{number} was received twice"))
+            }
+            Arrival::Late => found.push(format!("{number} was first received after {}", sequence.end() - 1)),
+            Arrival::Newest | Arrival::Duplicate => {}
         }
     }
-    found.extend(
-        acknowledged.difference(&seen).map(|number| format!("{number} was acknowledged but never received")),
-    );
+    let lost = sequence.missing(0..sent).flatten().filter(|number| acknowledged.contains(number));
+    found.extend(lost.map(|number| format!("{number} was acknowledged but never received")));
     found
 }
 

@@ -11,7 +11,7 @@ use tests::sources::{
 };
 
 /// Which crates of the workspace a crate may depend on.
-const CRATES: [(&str, &[&str]); 13] = [
+const CRATES: [(&str, &[&str]); 14] = [
     ("broker-core", &["sans-io-sim"]),
     ("broker-core/testbed", &["broker-core"]),
     ("sim/sans-io-sim", &[]),
@@ -20,7 +20,7 @@ const CRATES: [(&str, &[&str]); 13] = [
     ("real-runtime/common", &["broker-core"]),
     ("real-runtime/node", &["broker-core", "quorate-common", "sans-io-sim"]),
     ("real-runtime/admin", &["broker-core", "quorate-common", "quorate-node"]),
-    ("real-runtime/loadgen", &["broker-core", "quorate-common", "quorate-node"]),
+    ("real-runtime/loadgen", &["broker-core", "quorate-common", "quorate-ledger", "quorate-node"]),
     (
         "real-runtime",
         &[
@@ -32,6 +32,7 @@ const CRATES: [(&str, &[&str]); 13] = [
             "quorate-version",
         ],
     ),
+    ("chaos-scenarios/ledger", &[]),
     ("chaos-scenarios/checkers", &["broker-core", "sim"]),
     (
         "chaos-scenarios",
@@ -39,6 +40,7 @@ const CRATES: [(&str, &[&str]); 13] = [
             "broker-core",
             "chaos-checkers",
             "quorate-common",
+            "quorate-ledger",
             "quorate-node",
             "quorate-testbed",
             "quorate-version",
@@ -46,7 +48,18 @@ const CRATES: [(&str, &[&str]); 13] = [
             "sim",
         ],
     ),
-    ("tests", &["broker-core", "chaos-scenarios", "quorate-common", "quorate-node", "real-runtime", "sim"]),
+    (
+        "tests",
+        &[
+            "broker-core",
+            "chaos-scenarios",
+            "quorate-common",
+            "quorate-ledger",
+            "quorate-node",
+            "real-runtime",
+            "sim",
+        ],
+    ),
 ];
 
 /// The layers of broker-core, lowest first. A module imports only from lower layers.

@@ -6,8 +6,9 @@
 //! node can still hold the earlier reading. Time alone never makes a reading lost, and a late arrival
 //! corrects the count.
 //!
-//! Memory grows with the number of gaps, not with the number of readings.
+//! The outcome ledger decides which readings are missing. This module adds when to stop waiting for them.
 
+use quorate_ledger::{Arrival, Sequence};
 use serde::Serialize;
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -46,10 +47,8 @@ struct Readings {
     taken: u64,
     /// The readings below this number are acknowledged.
     acknowledged: u64,
-    /// One more than the highest number that the logger has received.
-    received_end: u64,
-    /// The numbers below `received_end` that the logger has not received, in ascending order.
-    gaps: Vec<Range<u64>>,
+    /// The readings that the logger has received.
+    received: Sequence,
     /// The first reading that was taken [`SETTLE_TIME`] after the last disturbance.
     settled_from: Option<u64>,
     /// The gaps below this number are lost.
@@ -96,22 +95,14 @@ impl Ledger {
         if number >= readings.taken {
             return;
         }
-        if number >= readings.received_end {
-            if number > readings.received_end {
-                readings.gaps.push(readings.received_end..number);
+        match readings.received.receive(number) {
+            Arrival::Newest if readings.settled_from.is_some_and(|first| number >= first) => {
+                readings.judged_end = number + 1;
             }
-            readings.received_end = number + 1;
-            if readings.settled_from.is_some_and(|first| number >= first) {
-                readings.judged_end = readings.received_end;
-            }
-        } else if let Some(index) = readings.gaps.iter().position(|gap| gap.contains(&number)) {
-            let end = std::mem::replace(&mut readings.gaps[index].end, number);
-            readings.gaps.insert(index + 1, number + 1..end);
-            readings.gaps.retain(|gap| !gap.is_empty());
+            Arrival::Newest => {}
             // A node is forwarding an old queue, so more missing readings may follow.
-            self.disturb(now);
-        } else {
-            self.duplicated += 1;
+            Arrival::Late => self.disturb(now),
+            Arrival::Duplicate => self.duplicated += 1,
         }
     }
 
@@ -123,8 +114,8 @@ impl Ledger {
     pub(super) fn counts(&self) -> Counts {
         let mut counts = Counts { duplicated: self.duplicated, ..Counts::default() };
         for readings in &self.sensors {
-            let missing = readings.missing_below(readings.acknowledged);
-            let lost = readings.missing_below(readings.acknowledged.min(readings.judged_end));
+            let missing = readings.received.missing_count(0..readings.acknowledged);
+            let lost = readings.received.missing_count(0..readings.acknowledged.min(readings.judged_end));
             counts.unacknowledged += readings.taken - readings.acknowledged;
             counts.acknowledged += readings.acknowledged;
             counts.delivered += readings.acknowledged - missing;
@@ -132,14 +123,6 @@ impl Ledger {
             counts.lost += lost;
         }
         counts
-    }
-}
-
-impl Readings {
-    /// The number of readings below `end` that the logger has not received.
-    fn missing_below(&self, end: u64) -> u64 {
-        let in_gaps: u64 = self.gaps.iter().map(|gap| gap.end.min(end).saturating_sub(gap.start)).sum();
-        in_gaps + end.saturating_sub(self.received_end)
     }
 }
 
@@ -196,7 +179,7 @@ mod tests {
         [1, 1, 3, u64::MAX].into_iter().for_each(|number| ledger.deliver(0, number, later));
         assert_eq!((outcome(&ledger), ledger.is_settled()), ([2, 0, 2, 2], false));
         [0, 2].into_iter().for_each(|number| ledger.deliver(0, number, later));
-        assert_eq!((outcome(&ledger), ledger.sensors[0].gaps.len()), ([4, 0, 0, 2], 0));
+        assert_eq!(outcome(&ledger), [4, 0, 0, 2]);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Publishes numbered sensor readings, and verifies their delivery with one counter per topic.
+//! Publishes numbered sensor readings, and verifies their delivery with the outcome ledger.
 
 use crate::stamp::Stamp;
 use crate::{BenchClient, Endpoint};
@@ -7,7 +7,7 @@ use broker_core::codec::{Packet, QoS, ReasonCode};
 use broker_core::ids::PacketId;
 use bytestring::ByteString;
 use futures_util::future::try_join_all;
-use std::cmp::Ordering;
+use quorate_ledger::{Arrival, Sequence};
 use std::io;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -78,6 +78,7 @@ pub(super) async fn drain(endpoint: &Endpoint, messages: u32) -> io::Result<()> 
         }
         unless_stalled(client.send()).await?;
     }
+    verifier.check_complete(messages)?;
     eprintln!("all {messages} readings arrived in order, with {} duplicates", verifier.duplicates);
     client.disconnect().await
 }
@@ -100,8 +101,8 @@ fn reading(topics: &[ByteString], number: u32) -> Publish {
 
 struct Verifier {
     topics: Vec<ByteString>,
-    /// The next sequence number of each sensor.
-    expected: Vec<u64>,
+    /// The received readings of each sensor.
+    received: Vec<Sequence>,
     arrived: u32,
     /// Redeliveries, which QoS 1 allows.
     duplicates: u64,
@@ -109,7 +110,8 @@ struct Verifier {
 
 impl Verifier {
     fn new() -> Self {
-        Verifier { topics: topics(), expected: vec![0; SENSORS as usize], arrived: 0, duplicates: 0 }
+        let received = vec![Sequence::default(); SENSORS as usize];
+        Verifier { topics: topics(), received, arrived: 0, duplicates: 0 }
     }
 
     fn record(&mut self, Publish { topic, payload, .. }: &Publish) -> io::Result<()> {
@@ -120,17 +122,26 @@ impl Verifier {
         let Some(Stamp { publisher, sequence, .. }) = Stamp::of(payload).filter(is_intact) else {
             return Err(io::Error::other(format!("a reading on {topic} is corrupt")));
         };
-        let expected = &mut self.expected[publisher as usize];
-        match sequence.cmp(expected) {
-            Ordering::Less => self.duplicates += 1,
-            Ordering::Equal => {
-                *expected += 1;
-                self.arrived += 1;
-            }
-            Ordering::Greater => {
-                return Err(io::Error::other(format!(
-                    "reading {expected} on {topic} was lost or reordered: reading {sequence} arrived instead"
-                )));
+        let received = &mut self.received[publisher as usize];
+        if let Some(gap) = received.missing(0..sequence).next() {
+            return Err(io::Error::other(format!(
+                "reading {} on {topic} was lost or reordered: reading {sequence} arrived instead",
+                gap.start
+            )));
+        }
+        match received.receive(sequence) {
+            Arrival::Duplicate => self.duplicates += 1,
+            Arrival::Newest | Arrival::Late => self.arrived += 1,
+        }
+        Ok(())
+    }
+
+    /// Fails unless each of the first `messages` readings has arrived.
+    fn check_complete(&self, messages: u32) -> io::Result<()> {
+        for (sensor, (topic, received)) in (0..).zip(self.topics.iter().zip(&self.received)) {
+            let acknowledged = messages.saturating_sub(sensor).div_ceil(SENSORS);
+            if let Some(gap) = received.missing(0..acknowledged.into()).next() {
+                return Err(io::Error::other(format!("reading {} on {topic} was lost", gap.start)));
             }
         }
         Ok(())
@@ -148,6 +159,9 @@ mod tests {
             verifier.record(&reading(&topics, number)).expect("each topic is in order");
         }
         assert_eq!((verifier.arrived, verifier.duplicates), (3, 1));
+        verifier.check_complete(2).expect("the first two readings have arrived");
+        let lost = verifier.check_complete(3).expect_err("the third reading is missing");
+        assert_eq!(lost.to_string(), "reading 0 on lab/room2/sensor/2 was lost");
         let gap = verifier.record(&reading(&topics, 3 * SENSORS)).expect_err("a reading is missing");
         assert!(gap.to_string().starts_with("reading 2 on lab/room0/sensor/0 was lost"), "{gap}");
         let mut truncated = reading(&topics, 2);
