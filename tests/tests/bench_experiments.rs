@@ -34,22 +34,24 @@ fn a_backlog_is_delivered_after_a_restart() {
     assert_eq!(rows.iter().map(|row| &row[0]).collect::<Vec<_>>(), ["3001, one node"]);
 }
 
-/// `bench --lab` fails on a missing message, a wrong presence state, or a disconnect at a healthy node. Its
-/// faults last for half a minute, so only the full campaign runs it.
+/// `bench --lab` fails on a missing message, a wrong device state, or a disconnect at a healthy node. Its
+/// faults last for two minutes, so only the full campaign runs it.
 #[test]
-fn a_secured_lab_survives_a_crash_a_hung_disk_and_a_rolling_restart() {
+fn a_lab_with_all_features_survives_each_fault() {
     if !is_full_campaign() || !has_loopback_network() {
         return;
     }
     // The long `--deadline` allows for a busy host. Devices must still be served while each fault lasts.
     let rows = rows(&["--lab", "60", "--settle", "2", "--deadline", "60"]);
     let phases: Vec<_> = rows.iter().map(|row| (&*row[0], row[3] != "0")).collect();
-    let [login, kill, (hung_disk, _), restart, audit] = phases[..] else { panic!("{rows:?}") };
+    let [login, kill, (hung_disk, _), freeze, restart, power_cut, audit] = phases[..] else {
+        panic!("{rows:?}")
+    };
     assert_eq!([login, audit], [("first logins", false), ("retained state", false)]);
     assert_eq!(
-        [kill, restart],
-        [("`kill -9`", true), ("rolling restart", true)],
-        "a kill and a restart must make devices reconnect"
+        [kill, freeze, restart, power_cut],
+        [("`kill -9`", true), ("frozen node", true), ("rolling restart", true), ("power cut", true)],
+        "these faults must make devices reconnect"
     );
     assert_eq!(hung_disk, "hung disk");
 }

@@ -61,12 +61,14 @@ impl BenchClient {
 
     /// Like [`BenchClient::connect`], with the caller's CONNECT packet.
     pub(crate) async fn connect_with(endpoint: &Endpoint, connect: Connect) -> io::Result<Self> {
-        timeout(CONNECT_TIMEOUT, BenchClient::handshake(endpoint, connect)).await?
+        timeout(CONNECT_TIMEOUT, async { BenchClient::handshake(endpoint.open().await?, connect).await })
+            .await?
     }
 
-    async fn handshake(endpoint: &Endpoint, connect: Connect) -> io::Result<Self> {
+    /// Sends `connect` on an open `stream`, and waits for CONNACK without a timeout.
+    pub(crate) async fn handshake(stream: SecureStream<TcpStream>, connect: Connect) -> io::Result<Self> {
         let mut client = BenchClient {
-            stream: endpoint.open().await?,
+            stream,
             framer: Framer::new(PACKET_BYTES_MAX),
             buffer: BytesMut::new(),
             out: BytesMut::new(),

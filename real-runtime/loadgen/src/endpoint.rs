@@ -4,6 +4,7 @@ use broker_core::auth::Password;
 use broker_core::codec::Version;
 use broker_core::codec::packet::Connect;
 use bytestring::ByteString;
+use futures_util::FutureExt as _;
 use quorate_common::address::{Address, Host};
 use quorate_common::error::Failure;
 use quorate_node::transport::SecureStream;
@@ -13,9 +14,10 @@ use std::fmt;
 use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
+use std::pin::pin;
 use std::time::Duration;
 use tokio::net::{TcpStream, lookup_host};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsConnector;
 
 /// The default keep-alive, in seconds. It is not 0, because rumqttd rejects that.
@@ -97,12 +99,23 @@ impl Endpoint {
 
     /// Opens a TCP connection, and performs the TLS handshake if configured.
     pub(crate) async fn open(&self) -> io::Result<SecureStream<TcpStream>> {
+        self.open_slowly(Duration::ZERO).await
+    }
+
+    /// Like [`Endpoint::open`], with a `pause` after the ClientHello, in which a small device would compute.
+    pub(crate) async fn open_slowly(&self, pause: Duration) -> io::Result<SecureStream<TcpStream>> {
         let stream = TcpStream::connect(self.address).await?;
         stream.set_nodelay(true)?;
         match &self.tls {
             None => Ok(SecureStream::Plain(stream, None)),
             Some(connector) => {
-                let stream = connector.connect(self.name.clone(), stream).await?;
+                let mut handshake = pin!(connector.connect(self.name.clone(), stream));
+                // The first poll sends the ClientHello.
+                let stream = match handshake.as_mut().now_or_never() {
+                    Some(result) => result?,
+                    None if pause.is_zero() => handshake.await?,
+                    None => sleep(pause).then(|()| handshake).await?,
+                };
                 Ok(SecureStream::Dialled(Box::new(stream)))
             }
         }

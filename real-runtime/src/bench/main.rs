@@ -118,7 +118,7 @@ fn options() -> Options {
                 .num_args(0..=1)
                 .default_missing_value("3000")
                 .value_parser(value_parser!(u32).range(30..=10_000))
-                .help("Instead run a secured lab through three faults (3000 devices by default)"),
+                .help("Instead run a secured lab through five faults (3000 devices by default)"),
         )
         .arg(
             Arg::new("lab-json")
@@ -126,7 +126,9 @@ fn options() -> Options {
                 .value_name("FILE")
                 .requires("lab")
                 .value_parser(value_parser!(PathBuf))
-                .help("Also write the lab's CPU usage and failover times to this file, for `chaos study`"),
+                .help(
+                    "Also write a basic lab's CPU usage and failover times to this file, for `chaos study`",
+                ),
         )
         .arg(
             number("deadline", "10", "Time in which a device of the lab must publish again")

@@ -203,12 +203,12 @@ impl BrokerProcess {
         let _ = self.child.wait();
     }
 
-    /// Requests a graceful shutdown with SIGTERM.
-    pub(super) fn terminate(&mut self) -> Result<(), Failure> {
+    /// Sends `signal` to the process. Fails if it has exited.
+    pub(super) fn signal(&mut self, signal: Signal) -> Result<(), Failure> {
         // The PID of a process that has been reaped may belong to another process.
         self.check_running()?;
-        kill_process(Pid::from_child(&self.child), Signal::TERM)
-            .map_err(|error| failed("send SIGTERM", error))
+        kill_process(Pid::from_child(&self.child), signal)
+            .map_err(|error| failed(&format!("send a signal to {}", self.name), error))
     }
 
     /// The exit status, or `None` while the process runs.

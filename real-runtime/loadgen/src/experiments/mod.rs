@@ -60,8 +60,8 @@ pub enum Experiment {
     Storm(u32),
     /// Runs the devices of one node for [`Experiment::Storm`], in a child process.
     StormWorker,
-    /// Runs a sensor lab with TLS and passwords through `kill -9`, a hung disk and a rolling restart, and
-    /// checks the outcome.
+    /// Runs a sensor lab with TLS, passwords, a bridge, groups and presence through `kill -9`, a hung disk, a
+    /// frozen node, a rolling restart and a power cut, and checks the outcome.
     Lab {
         /// The number of devices.
         devices: usize,

@@ -1,8 +1,7 @@
 //! The users of the lab: a random password for each client, and the access rules.
 
-use super::history::Client;
+use super::roster::Client;
 use crate::experiments::failed;
-use broker_core::auth::Password;
 use futures_util::future::join_all;
 use quorate_common::error::Failure;
 use quorate_common::secret::new_secret;
@@ -10,13 +9,20 @@ use quorate_node::auth::Passwords;
 use std::collections::BTreeMap;
 use tokio::task::spawn_blocking;
 
-/// A device may publish to its own topics. The other users may only subscribe.
+/// A device may publish to its own topics, and subscribe to the weather station. The bridge and the mirror
+/// may publish to all. The other users may only subscribe.
 pub(super) const RULES: &str = r#"
 [[acl]]
 user = "device-*"
 access = "allow"
 action = "publish"
 filter = "lab/+/%u/#"
+
+[[acl]]
+user = "device-*"
+access = "allow"
+action = "subscribe"
+filter = "lab/+/device-12/reading"
 
 [[acl]]
 user = "device-*"
@@ -29,13 +35,37 @@ anonymous = false
 access = "allow"
 action = "subscribe"
 filter = "lab/#"
+
+[[acl]]
+user = "*watcher"
+access = "allow"
+action = "subscribe"
+filter = "$SYS/#"
+
+[[acl]]
+user = "bridge"
+access = "allow"
+action = "publish"
+filter = "$bridge"
+
+[[acl]]
+user = "bridge"
+access = "allow"
+action = "publish"
+filter = "lab/#"
+
+[[acl]]
+user = "mirror"
+access = "allow"
+action = "publish"
+filter = "lab/#"
 "#;
 
 /// The number of users between two progress lines.
 pub(super) const PROGRESS_STEP: usize = 500;
 
 pub(super) struct Accounts {
-    pub(super) passwords: BTreeMap<Client, Password>,
+    pub(super) passwords: BTreeMap<Client, String>,
     /// The text of the password file.
     pub(super) file: String,
 }
@@ -49,7 +79,7 @@ impl Accounts {
             for (client, result) in batch.iter().zip(hashed) {
                 let (password, hash) = result.map_err(|error| failed("hash a password", error))??;
                 accounts.file += &format!("{client}:{hash}\n");
-                accounts.passwords.insert(*client, Password::new(password));
+                accounts.passwords.insert(*client, password);
                 if accounts.passwords.len().is_multiple_of(PROGRESS_STEP) {
                     eprintln!("  {} of {}", accounts.passwords.len(), clients.len());
                 }

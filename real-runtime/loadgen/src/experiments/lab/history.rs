@@ -1,29 +1,15 @@
 //! The observations of the lab's clients, and the injected faults. Times count from the start.
 
+use super::roster::{Client, Roster, Topic};
+use broker_core::codec::QoS;
+use quorate_ledger::PresenceEvent;
 use std::collections::BTreeMap;
 use std::fmt;
+use std::ops::Range;
 use std::time::Duration;
 
-/// A client of the lab. Its name is also its user name and client identifier.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Client {
-    Device(usize),
-    /// Subscribes to all topics.
-    Logger,
-    /// A member of the shared subscription to all readings.
-    Worker(usize),
-    /// Subscribes to the online status of all devices, and to the readings of the room with this number.
-    Dashboard(usize),
-    /// Reads all retained messages at the end of the run.
-    Auditor(usize),
-}
-
-/// The two topics of a device. Both are retained.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Topic {
-    Presence,
-    Reading,
-}
+/// The time within which a broker must notice that a connection or a node is gone.
+const DETECTION_TIME: Duration = Duration::from_millis(1_500);
 
 /// A message of a device. The number is its index in [`Device::messages`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,12 +20,13 @@ pub(super) enum Payload {
     Offline,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct History {
-    pub(super) rooms: usize,
+    pub(super) roster: Roster,
+    pub(super) stage: Stage,
     pub(super) devices: Vec<Device>,
-    /// The clients that have been started and not powered off, with the node of their open connection.
-    pub(super) running: BTreeMap<Client, Option<usize>>,
+    /// The clients that have been started and not powered off.
+    pub(super) running: BTreeMap<Client, Link>,
     pub(super) sessions: Vec<Session>,
     pub(super) faults: Vec<Fault>,
     /// The occasions on which a client lost an established connection.
@@ -47,6 +34,32 @@ pub(super) struct History {
     pub(super) failed_connects: Vec<Incident>,
     /// Violations that a client recognized on its own, such as a lost session.
     pub(super) errors: Vec<Incident>,
+    /// The start of the bridge's latest connection, as the second site has announced it.
+    pub(super) bridge_connected: Duration,
+    /// Like [`Session::last_break`], for the bridge.
+    pub(super) bridge_break: Option<Duration>,
+}
+
+/// The part of the run, which determines the behaviour of the devices.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Stage {
+    /// Sleeping devices sleep between their readings.
+    Faults,
+    /// All faults are over, and all devices stay connected. The silence alerts are due.
+    Healed,
+    /// The devices stay connected, but publish no readings.
+    Quiet,
+}
+
+/// The state of a client's connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Link {
+    /// The client has been trying to connect since this time.
+    Trying(Duration),
+    /// The client is connected to the node with this index.
+    Connected(usize),
+    /// The client sleeps, or waits for the end of its node's fault.
+    Absent,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -54,6 +67,12 @@ pub(super) struct Device {
     pub(super) messages: Vec<Message>,
     /// Whether the device has closed its connection without DISCONNECT, and does not return.
     pub(super) is_powered_off: bool,
+    /// The device's events in `$SYS`, as the watcher of its site has received them.
+    pub(super) events: Vec<PresenceEvent>,
+    /// The times at which a silence alert fired for the device's readings.
+    pub(super) alerts: Vec<Duration>,
+    /// Whether the last such alert is still active.
+    pub(super) is_reported_silent: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -61,16 +80,19 @@ pub(super) struct Message {
     pub(super) topic: Topic,
     /// The time of the first transmission.
     pub(super) sent: Duration,
+    /// The time of the PUBACK or PUBREC. QoS 0 has neither.
     pub(super) acknowledged: Option<Duration>,
 }
 
 /// The session of a subscriber. A clean session ends with its connection.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Session {
     pub(super) client: Client,
     /// The time of the SUBACK.
     pub(super) subscribed: Option<Duration>,
     pub(super) has_ended: bool,
+    /// The [`History::detection_time`] of the last connection that has ended.
+    pub(super) last_break: Option<Duration>,
     /// The messages received from each device, in order of arrival.
     pub(super) received: Vec<Vec<Payload>>,
 }
@@ -78,10 +100,20 @@ pub(super) struct Session {
 /// A period in which a node is not healthy.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Fault {
+    pub(super) kind: FaultKind,
     pub(super) node: usize,
     pub(super) began: Duration,
     /// The time at which the node was ready again.
     pub(super) ended: Option<Duration>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum FaultKind {
+    Kill,
+    HungDisk,
+    Freeze,
+    Terminate,
+    PowerCut,
 }
 
 /// A failure that a client observed at a node.
@@ -94,37 +126,32 @@ pub(super) struct Incident {
 }
 
 impl History {
-    pub(super) fn new(devices: usize, rooms: usize) -> Self {
+    pub(super) fn new(roster: Roster) -> Self {
         History {
-            rooms,
-            devices: vec![Device::default(); devices],
+            roster,
+            stage: Stage::Faults,
+            devices: vec![Device::default(); roster.devices],
             running: BTreeMap::new(),
             sessions: Vec::new(),
             faults: Vec::new(),
             disconnects: Vec::new(),
             failed_connects: Vec::new(),
             errors: Vec::new(),
-        }
-    }
-
-    pub(super) fn room_of(&self, device: usize) -> usize {
-        device * self.rooms / self.devices.len()
-    }
-
-    /// Whether a filter of `client` matches `topic` of `device`.
-    pub(super) fn matches(&self, client: Client, device: usize, topic: Topic) -> bool {
-        match client {
-            Client::Device(_) => false,
-            Client::Logger | Client::Auditor(_) => true,
-            Client::Worker(_) => topic == Topic::Reading,
-            Client::Dashboard(room) => topic == Topic::Presence || room == self.room_of(device),
+            bridge_connected: Duration::ZERO,
+            bridge_break: None,
         }
     }
 
     /// Adds a session that has not subscribed yet, and returns its index.
     pub(super) fn begin_session(&mut self, client: Client) -> usize {
         let received = vec![Vec::new(); self.devices.len()];
-        self.sessions.push(Session { client, subscribed: None, has_ended: false, received });
+        self.sessions.push(Session {
+            client,
+            subscribed: None,
+            has_ended: false,
+            last_break: None,
+            received,
+        });
         self.sessions.len() - 1
     }
 
@@ -133,24 +160,49 @@ impl History {
         self.running.remove(&Client::Device(device));
     }
 
-    /// The fault that the node had at the time of `incident`.
-    pub(super) fn fault_at(&self, incident: &Incident) -> Option<&Fault> {
-        self.faults.iter().find(|fault| {
-            fault.node == incident.node
-                && fault.began <= incident.at
-                && fault.ended.is_none_or(|ended| incident.at <= ended)
+    /// The messages of `device` that await PUBACK or PUBREC, with their numbers.
+    pub(super) fn unacknowledged(&self, device: usize) -> impl Iterator<Item = (usize, &Message)> {
+        self.devices[device].messages.iter().enumerate().filter(move |(_, message)| {
+            message.acknowledged.is_none() && self.roster.qos(device, message.topic) != QoS::AtMostOnce
         })
     }
-}
 
-impl Client {
-    /// Whether the client connects with Clean Session 0.
-    pub(super) fn is_durable(self) -> bool {
-        match self {
-            Client::Device(number) => number.is_multiple_of(2),
-            Client::Logger | Client::Worker(_) => true,
-            Client::Dashboard(_) | Client::Auditor(_) => false,
+    /// The fault that `node` had at the time `at`.
+    pub(super) fn fault_at(&self, node: usize, at: Duration) -> Option<&Fault> {
+        let is_active = |fault: &Fault| fault.began <= at && fault.ended.is_none_or(|ended| at <= ended);
+        self.faults.iter().find(|fault| fault.node == node && is_active(fault))
+    }
+
+    /// The time by which the broker must have noticed the end of a connection, which lasted for `period` as
+    /// its client saw it. If `node` stopped in that period, the time counts from then, because a client
+    /// notices a frozen node late. `None` stands for the bridge's node, which each such fault hits.
+    pub(super) fn detection_time(&self, node: Option<usize>, period: &Range<Duration>) -> Duration {
+        let mut stops = self.faults.iter().filter(|fault| {
+            matches!(fault.kind, FaultKind::Kill | FaultKind::Freeze | FaultKind::PowerCut)
+                && node.is_none_or(|node| node == fault.node)
+                && period.contains(&fault.began)
+        });
+        stops.next().map_or(period.end, |fault| fault.began) + DETECTION_TIME
+    }
+
+    /// The faults and the incidents, one per line, in the order of their times.
+    pub(super) fn log(&self) -> String {
+        let mut lines = Vec::new();
+        for Fault { kind, node, began, ended } in &self.faults {
+            for (at, change) in [(Some(*began), "begins"), (*ended, "ends")] {
+                lines
+                    .extend(at.map(|at| (at, format!("node {} at {at:.1?}: {kind:?} {change}\n", node + 1))));
+            }
         }
+        for (name, incidents) in [
+            ("disconnect", &self.disconnects),
+            ("failed connect", &self.failed_connects),
+            ("error", &self.errors),
+        ] {
+            lines.extend(incidents.iter().map(|incident| (incident.at, format!("{name}: {incident}\n"))));
+        }
+        lines.sort();
+        lines.into_iter().map(|(_, line)| line).collect()
     }
 }
 
@@ -183,27 +235,6 @@ impl Payload {
             Payload::Online(number) | Payload::Reading(number) => Some(number),
             Payload::Offline => None,
         }
-    }
-}
-
-impl fmt::Display for Client {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Client::Device(number) => write!(f, "device-{number}"),
-            Client::Logger => f.write_str("logger"),
-            Client::Worker(number) => write!(f, "worker-{number}"),
-            Client::Dashboard(number) => write!(f, "dashboard-{number}"),
-            Client::Auditor(number) => write!(f, "auditor-{number}"),
-        }
-    }
-}
-
-impl fmt::Display for Topic {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Topic::Presence => "presence",
-            Topic::Reading => "reading",
-        })
     }
 }
 

@@ -1,16 +1,19 @@
-//! Runs a simulated sensor lab, with TLS and passwords, on three real nodes through `kill -9`, a hung disk
-//! and a rolling restart.
+//! Runs a simulated sensor lab on three real nodes and a bridged second site, with all features on at once,
+//! through `kill -9`, a hung disk, a frozen node, a rolling restart and a power cut.
 //!
-//! The [clients] record a [history], which the [judge] checks. This file schedules the phases. Each phase,
-//! and each crash or disk hang, lasts until the cluster has delivered all outstanding messages. So the two
-//! healthy nodes must deliver them without the faulty one.
+//! The [clients] of the [roster] record a [history], which the [judge] checks. This file schedules the
+//! phases, and [faults] injects their faults. Each phase lasts until nothing is outstanding. After a timeout,
+//! the run records the findings and continues, so that one run shows the losses of all phases.
 
 mod accounts;
 mod clients;
+mod faults;
+mod features;
 mod history;
 mod hung_disk;
 mod judge;
 mod nodes;
+mod roster;
 mod table;
 mod usage;
 
@@ -19,57 +22,56 @@ use crate::client::Refusal;
 use crate::proc_stats::host_description;
 use crate::progress::Progress;
 use crate::{BenchClient, EXTRA_FILES};
-use accounts::{Accounts, PROGRESS_STEP, RULES};
+use accounts::{Accounts, PROGRESS_STEP};
 use broker_core::auth::Password;
+use broker_core::time::WallTime;
 use clients::Context;
-use history::{Client, Fault, History};
-use judge::Findings;
-use nodes::{HUNG_NODE, Health, NODES, Nodes};
+use history::{History, Link, Stage};
+use judge::{Findings, Outstanding, Rule};
+use nodes::{Health, Nodes};
 use quorate_common::error::Failure;
 use quorate_node::os::limits::open_files;
+use roster::{Client, Kind, NODES, REMOTE_NODE, Roster, Workload};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::rc::Rc;
-use std::time::Duration;
-use tokio::task::{AbortHandle, JoinSet};
+use std::time::{Duration, SystemTime};
+use tokio::task::{AbortHandle, JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep};
 use usage::{Stopwatch, Usage};
 
-/// Each room has one dashboard.
-const DEVICES_PER_ROOM: usize = 60;
 /// A device publishes a reading every second, or less often to keep the total at this rate.
 const READINGS_PER_SECOND_MAX: f64 = 600.0;
-/// At each fault, one device per node is powered off for every this many devices in the lab.
-const DEVICES_PER_POWER_OFF: usize = 300;
 /// The number of concurrent first logins. Each needs a slow hash.
 const LOGINS_MAX: usize = 12;
-/// The index of the node that is killed.
-const KILLED_NODE: usize = 0;
-/// The minimum duration of the crash and of the disk hang. It exceeds a gateway's lease, and the default
-/// time within which a device must be able to publish after a fault.
-const FAULT_DURATION: Duration = Duration::from_secs(15);
 /// Timeout for the cluster to deliver all outstanding messages, or to accept a client's first login.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
-const JUDGE_INTERVAL: Duration = Duration::from_millis(500);
-const LOGIN_POLL_INTERVAL: Duration = Duration::from_millis(10);
+const JUDGE_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 #[derive(Clone, Copy)]
 enum Phase {
     Login,
     Kill,
     HungDisk,
+    Freeze,
     RollingRestart,
+    PowerCut,
     Audit,
 }
 
-const PHASES: [(Phase, &str); 5] = [
+const PHASES: [(Phase, &str); 7] = [
     (Phase::Login, "first logins"),
     (Phase::Kill, "`kill -9`"),
     (Phase::HungDisk, "hung disk"),
+    (Phase::Freeze, "frozen node"),
     (Phase::RollingRestart, "rolling restart"),
+    (Phase::PowerCut, "power cut"),
     (Phase::Audit, "retained state"),
 ];
+/// The number of phases of the basic workload: those that [`Usage`] measures.
+const BASIC_PHASES: usize = 2;
 
 struct Lab {
     /// Dropping the set ends all clients.
@@ -80,13 +82,15 @@ struct Lab {
     nodes: Nodes,
     /// The fault-free time after the logins and after each recovery, in which shard leaders are rebalanced.
     settle: Duration,
-    /// The outstanding deliveries at the last check.
-    outstanding: Findings,
+    /// The results that were still outstanding at a timeout. Later checks do not wait for them again.
+    findings: Findings,
+    /// The ledger's amounts at the last check.
+    summary: String,
     usage: Usage,
 }
 
-/// Runs the lab, and returns a Markdown table. Fails if a requirement is violated. Otherwise writes the
-/// [`Usage`] to `json`.
+/// Runs the lab, and returns a Markdown table. Fails if a requirement is violated. With `json`, first runs
+/// the basic workload on another cluster, and writes its [`Usage`] there.
 pub(super) async fn run(
     options: &Options,
     devices: usize,
@@ -95,65 +99,97 @@ pub(super) async fn run(
 ) -> Result<String, Failure> {
     let mut progress = Progress::new().map_err(|error| failed("install the signal handlers", error))?;
     let work = async {
-        let mut lab = Lab::start(devices, options.settle).await?;
-        let table = lab.run(deadline).await.map_err(|failure| match lab.nodes.save_logs() {
-            Ok(dir) => Failure::run(format!("{failure}\nthe logs of the nodes are in {}", dir.display())),
-            Err(error) => Failure::run(format!("{failure}\n{error}")),
-        })?;
+        let roster = Roster::new(Workload::Full, devices);
+        let accounts = create_accounts(roster).await?;
         if let Some(path) = json {
+            eprintln!("measuring the basic workload for {}", path.display());
+            let mut lab =
+                Lab::start(Roster::new(Workload::Basic, devices), &accounts, options.settle, deadline)?;
+            lab.run(&PHASES[..BASIC_PHASES], deadline).await?;
             std::fs::write(path, format!("{:#}\n", lab.usage.to_json(&lab.context)))
                 .map_err(|error| failed(&format!("write {}", path.display()), error))?;
         }
-        Ok::<String, Failure>(table)
+        Lab::start(roster, &accounts, options.settle, deadline)?.run(&PHASES, deadline).await
     };
     let table = progress.unless_stopped(work).await.ok_or_else(|| Failure::run("interrupted"))??;
     Ok(format!("Generated by `bench --lab {devices}`, {}.\n\n{table}", host_description()))
 }
 
+async fn create_accounts(roster: Roster) -> Result<Accounts, Failure> {
+    let mut clients =
+        [roster.subscribers(), roster.auditors(), vec![Client::Bridge, Client::Mirror]].concat();
+    clients.extend((0..roster.devices).map(Client::Device));
+    // A sleeping device has two sockets while it wakes.
+    let sleepers = clients.iter().filter(|client| roster.is(**client, Kind::Sleeper)).count();
+    let files = (clients.len() + sleepers) as u64 + EXTRA_FILES;
+    if open_files().is_some_and(|limit| limit < files) {
+        let remedy = "raise `ulimit -Hn`, or use fewer devices";
+        return Err(Failure::usage(format!("the lab needs {files} open files; {remedy}")));
+    }
+    eprintln!("hashing {} passwords with Argon2id", clients.len());
+    Accounts::create(&clients).await
+}
+
 impl Lab {
-    async fn start(devices: usize, settle: Duration) -> Result<Self, Failure> {
-        let rooms = devices.div_ceil(DEVICES_PER_ROOM).max(NODES);
-        let subscribers = subscribers(rooms).chain((0..NODES).map(Client::Auditor));
-        let clients: Vec<Client> = subscribers.chain((0..devices).map(Client::Device)).collect();
-        let files = clients.len() as u64 + EXTRA_FILES;
-        if open_files().is_some_and(|limit| limit < files) {
-            let remedy = "raise `ulimit -Hn`, or use fewer devices";
-            return Err(Failure::usage(format!("the lab needs {files} open files; {remedy}")));
-        }
-        eprintln!("hashing {} passwords with Argon2id", clients.len());
-        let Accounts { passwords, file } = Accounts::create(&clients).await?;
-        let nodes = Nodes::start(&file, RULES)?;
+    fn start(
+        roster: Roster,
+        accounts: &Accounts,
+        settle: Duration,
+        deadline: Duration,
+    ) -> Result<Self, Failure> {
+        let nodes = Nodes::start(roster.workload, accounts)?;
         let context = Rc::new(Context {
+            roster,
             endpoints: nodes.endpoints(),
-            history: RefCell::new(History::new(devices, rooms)),
-            interval: Duration::from_secs_f64((devices as f64 / READINGS_PER_SECOND_MAX).max(1.0)),
-            is_publishing: Cell::new(true),
+            history: RefCell::new(History::new(roster)),
+            interval: Duration::from_secs_f64((roster.devices as f64 / READINGS_PER_SECOND_MAX).max(1.0)),
+            ping_timeout: deadline.min(CATCH_UP_TIMEOUT / 4),
+            returns_home: Cell::new(false),
             started: Instant::now(),
+            started_wall: SystemTime::now(),
         });
-        let (tasks, handles, outstanding, usage) = Default::default();
-        Ok(Lab { tasks, handles, passwords, context, nodes, settle, outstanding, usage })
+        let passwords =
+            accounts.passwords.iter().map(|(client, it)| (*client, Password::new(it.clone()))).collect();
+        let (tasks, handles, findings, summary, usage) = Default::default();
+        Ok(Lab { tasks, handles, passwords, context, nodes, settle, findings, summary, usage })
     }
 
-    /// Runs all phases, and returns their table.
-    async fn run(&mut self, deadline: Duration) -> Result<String, Failure> {
+    /// Runs the `phases`, and returns their table. A failure lists all findings, and keeps the logs.
+    async fn run(&mut self, phases: &[(Phase, &str)], deadline: Duration) -> Result<String, Failure> {
         let (mut table, mut outcome) = (table::header(), Ok(()));
-        for (phase, name) in PHASES {
-            let began = self.context.now();
+        for &(phase, name) in phases {
+            let missing =
+                |lab: &Lab| lab.findings.count(&[Rule::Delivered, Rule::DeviceState, Rule::CurrentState]);
+            let (began, missing_before) = (self.context.now(), missing(self));
             outcome = self.run_phase(phase).await;
             let period = began..self.context.now();
-            let row = table::row(name, &self.context.history.borrow(), &period, &self.outstanding);
-            eprintln!("\n{}{row}", table::header());
+            let row =
+                table::row(name, &self.context.history.borrow(), &period, missing(self) - missing_before);
+            eprintln!("{}\n\n{}{row}", self.summary, table::header());
             table += &row;
             if outcome.is_err() {
                 break;
             }
         }
-        let violations = judge::violations(&self.context.history.borrow(), self.context.now(), deadline);
-        match outcome {
-            Ok(()) if violations.is_empty() => Ok(table),
-            Ok(()) => Err(Failure::run(format!("the lab failed:{violations}"))),
-            Err(failure) => Err(Failure::run(format!("{failure}{violations}"))),
-        }
+        let (history, silence_limit) = (self.context.history.borrow(), self.context.silence_limit());
+        self.findings.extend(&judge::violations(&history, self.context.now(), deadline, silence_limit));
+        let failure = match outcome {
+            Ok(()) if self.findings.is_empty() => return Ok(table),
+            Ok(()) => "the lab failed".to_owned(),
+            Err(failure) => failure.to_string(),
+        };
+        let started = self.context.started_wall.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+        let started = WallTime::from_millis(started.as_millis() as u64).to_utc_string();
+        let clients = format!("times count from {started}\n{}", history.log());
+        let logs = match self
+            .nodes
+            .save_logs([("clients.log", clients), ("findings.log", self.findings.log())])
+        {
+            Ok(dir) => format!("all findings and the logs of the nodes and clients are in {}", dir.display()),
+            Err(error) => error.to_string(),
+        };
+        eprintln!("{table}");
+        Err(Failure::run(format!("{failure}:{}\n{logs}", self.findings)))
     }
 
     async fn run_phase(&mut self, phase: Phase) -> Result<(), Failure> {
@@ -161,7 +197,9 @@ impl Lab {
             Phase::Login => self.log_in().await?,
             Phase::Kill => self.kill().await?,
             Phase::HungDisk => self.hang_disk().await?,
+            Phase::Freeze => self.freeze().await?,
             Phase::RollingRestart => self.restart_all().await?,
+            Phase::PowerCut => self.cut_power().await?,
             Phase::Audit => return self.audit().await,
         }
         self.announce(&format!("all nodes are healthy; running for {:?}", self.settle));
@@ -175,21 +213,26 @@ impl Lab {
     }
 
     async fn log_in(&mut self) -> Result<(), Failure> {
-        self.announce("starting three nodes");
+        let roster = self.context.roster;
+        self.announce("starting the nodes");
         for node in 0..NODES {
             self.nodes.wait_until_ready(node).await?;
         }
         self.check_wrong_password().await?;
-        let rooms = self.context.history.borrow().rooms;
-        self.announce(&format!("connecting a logger, {NODES} shared subscribers and {rooms} dashboards"));
-        self.start_clients(subscribers(rooms).collect()).await?;
+        if roster.is_full() {
+            self.nodes.wait_for_health(REMOTE_NODE, Health::Ready).await?;
+            features::enable_presence(&self.nodes).await?;
+            features::bridge_node(&self.nodes).await?;
+        }
+        let subscribers = roster.subscribers();
+        self.announce(&format!("connecting {} subscribers", subscribers.len()));
+        self.start_clients(&subscribers).await?;
         self.catch_up().await?;
-        let devices = self.context.history.borrow().devices.len();
-        self.announce(&format!("connecting {devices} devices"));
+        self.announce(&format!("connecting {} devices", roster.devices));
         let stopwatch = Stopwatch::start(self.nodes.pids())?;
-        self.start_clients((0..devices).map(Client::Device).collect()).await?;
+        self.start_clients(&(0..roster.devices).map(Client::Device).collect::<Vec<_>>()).await?;
         self.usage.logins = stopwatch.stop()?;
-        Ok(())
+        features::watch_rooms(&self.nodes, &self.context).await
     }
 
     /// Guards against measuring a cluster that checks no passwords.
@@ -202,61 +245,27 @@ impl Lab {
         }
     }
 
-    async fn kill(&mut self) -> Result<(), Failure> {
-        let mut survivors = self.nodes.pids();
-        survivors.remove(KILLED_NODE);
-        let stopwatch = Stopwatch::start(survivors)?;
-        self.begin_fault(KILLED_NODE, "kill -9");
-        self.nodes.kill(KILLED_NODE);
-        sleep(FAULT_DURATION).await;
-        self.usage.failover = stopwatch.stop()?;
-        self.catch_up().await?;
-        self.nodes.restart(KILLED_NODE).await?;
-        self.end_fault();
-        Ok(())
-    }
-
-    async fn hang_disk(&mut self) -> Result<(), Failure> {
-        self.begin_fault(HUNG_NODE, "the disk hangs");
-        self.nodes.disk.hang()?;
-        sleep(FAULT_DURATION).await;
-        self.nodes.wait_for_health(HUNG_NODE, Health::DiskStalled).await?;
-        self.catch_up().await?;
-        self.nodes.disk.release()?;
-        self.nodes.wait_for_health(HUNG_NODE, Health::Ready).await?;
-        self.end_fault();
-        Ok(())
-    }
-
-    /// Stops each node as soon as the previous one is ready, as in a rolling upgrade.
-    async fn restart_all(&mut self) -> Result<(), Failure> {
-        for node in 0..NODES {
-            self.begin_fault(node, "SIGTERM");
-            self.nodes.terminate(node)?;
-            self.nodes.wait_until_stopped(node).await?;
-            self.nodes.restart(node).await?;
-            self.end_fault();
-        }
-        Ok(())
-    }
-
-    /// Subscribes at each node after the last publish, so that only retained messages arrive.
+    /// Checks the sleeping devices and the silence alerts. Then subscribes at each node after the last
+    /// publish, so that only retained messages arrive.
     async fn audit(&mut self) -> Result<(), Failure> {
+        self.announce("waking the sleeping devices, and waiting for the silence alerts");
+        self.context.history.borrow_mut().stage = Stage::Healed;
+        self.catch_up_within(CATCH_UP_TIMEOUT + self.context.silence_limit()).await?;
         self.announce("reading the retained messages at each node");
-        self.context.is_publishing.set(false);
+        self.context.history.borrow_mut().stage = Stage::Quiet;
         self.catch_up().await?;
-        self.start_clients((0..NODES).map(Client::Auditor).collect()).await?;
+        self.start_clients(&self.context.roster.auditors()).await?;
         self.catch_up().await
     }
 
-    /// Starts `clients`, a few at a time, and waits until they are connected.
-    async fn start_clients(&mut self, clients: Vec<Client>) -> Result<(), Failure> {
+    /// Starts `clients`, a few at a time, and waits until each has connected.
+    async fn start_clients(&mut self, clients: &[Client]) -> Result<(), Failure> {
         let mut pending = Vec::new();
         for (started, &client) in clients.iter().enumerate() {
             if started > 0 && started.is_multiple_of(PROGRESS_STEP) {
                 eprintln!("  {started} of {}", clients.len());
             }
-            self.context.history.borrow_mut().running.insert(client, None);
+            self.context.history.borrow_mut().running.insert(client, Link::Trying(self.context.now()));
             let task = clients::run(self.context.clone(), client, self.passwords[&client].clone());
             self.handles.insert(client, self.tasks.spawn_local(task));
             pending.push(client);
@@ -264,68 +273,57 @@ impl Lab {
             let waiting_since = Instant::now();
             while pending.len() > pending_max {
                 if waiting_since.elapsed() > CATCH_UP_TIMEOUT {
-                    return Err(self.stalled(self.context.now()));
+                    self.catch_up_within(Duration::ZERO).await?;
                 }
-                sleep(LOGIN_POLL_INTERVAL).await;
-                pending.retain(|client| self.context.history.borrow().running[client].is_none());
+                sleep(POLL_INTERVAL).await;
+                pending.retain(|client| {
+                    matches!(self.context.history.borrow().running[client], Link::Trying(_))
+                });
             }
         }
         Ok(())
     }
 
-    /// Waits until all messages sent so far are acknowledged and delivered.
     async fn catch_up(&mut self) -> Result<(), Failure> {
+        self.catch_up_within(CATCH_UP_TIMEOUT).await
+    }
+
+    /// Waits until all messages sent so far are acknowledged and delivered, and each device is shown in its
+    /// true state. After `timeout`, records the findings. Fails only if clients are not served, because later
+    /// phases would then show nothing new.
+    async fn catch_up_within(&mut self, timeout: Duration) -> Result<(), Failure> {
         let cutoff = self.context.now();
-        while self.context.now() < cutoff + CATCH_UP_TIMEOUT {
+        let findings = loop {
             sleep(JUDGE_INTERVAL).await;
             while let Some(Err(error)) = self.tasks.try_join_next() {
                 if error.is_panic() {
                     return Err(failed("run a client", error));
                 }
             }
-            if judge::outstanding(&self.context.history.borrow(), cutoff).is_empty() {
+            // The ledger runs on another thread, so that it does not delay the clients.
+            let (history, known) = (self.context.history.borrow().clone(), self.findings.clone());
+            let judged = spawn_blocking(move || {
+                let Outstanding { findings, summary } = judge::outstanding(&history, cutoff);
+                (findings.without(&known), summary)
+            });
+            let (findings, summary) = judged.await.map_err(|error| failed("judge the history", error))?;
+            self.summary = summary;
+            if findings.is_empty() {
                 return Ok(());
             }
-        }
-        Err(self.stalled(cutoff))
-    }
-
-    /// Records the deliveries that are still outstanding for messages sent up to `cutoff`, and returns the
-    /// failure that lists them.
-    fn stalled(&mut self, cutoff: Duration) -> Failure {
-        self.outstanding = judge::outstanding(&self.context.history.borrow(), cutoff);
-        Failure::run(format!("the lab failed after waiting for {CATCH_UP_TIMEOUT:?}:{}", self.outstanding))
-    }
-
-    /// Records the start of a fault, and powers off some devices of each node. Their sockets close only when
-    /// this task next yields, so their will messages must survive the fault that the caller injects.
-    fn begin_fault(&mut self, node: usize, description: &str) {
-        self.announce(&format!("node {}: {description}", node + 1));
-        let mut history = self.context.history.borrow_mut();
-        history.faults.push(Fault { node, began: self.context.now(), ended: None });
-        let count = history.devices.len().div_ceil(DEVICES_PER_POWER_OFF);
-        for node in 0..NODES {
-            let is_here = |device: &usize| history.running.get(&Client::Device(*device)) == Some(&Some(node));
-            let devices: Vec<usize> = (0..history.devices.len()).filter(is_here).take(count).collect();
-            for device in devices {
-                self.handles[&Client::Device(device)].abort();
-                history.power_off(device);
+            if self.context.now() >= cutoff + timeout {
+                break findings;
             }
+        };
+        self.announce(&format!("still outstanding after {timeout:?}:{findings}"));
+        self.findings.extend(&findings);
+        match findings.count(&[Rule::Connected, Rule::Acknowledged]) {
+            0 => Ok(()),
+            _ => Err(Failure::run("the lab failed, and ended early because clients are not served")),
         }
-    }
-
-    fn end_fault(&self) {
-        let mut history = self.context.history.borrow_mut();
-        history.faults.last_mut().expect("a fault has begun").ended = Some(self.context.now());
     }
 
     fn announce(&self, step: &str) {
         eprintln!("{:6.1} s  {step}", self.context.now().as_secs_f64());
     }
-}
-
-/// The subscribers that stay for the whole run.
-fn subscribers(rooms: usize) -> impl Iterator<Item = Client> {
-    let workers = (0..NODES).map(Client::Worker);
-    [Client::Logger].into_iter().chain(workers).chain((0..rooms).map(Client::Dashboard))
 }

@@ -1,23 +1,30 @@
-//! The three nodes of the lab. They run the unchanged output of `quorate prepare`.
+//! The three nodes of the lab, and the single node of its second site. They run the output of
+//! `quorate prepare`, to which the full workload adds queued QoS 0 and the bridge.
 
+use super::accounts::{Accounts, RULES};
 use super::hung_disk::HungDisk;
+use super::roster::{Client, NODES, REMOTE_NODE, Workload};
 use crate::Endpoint;
 use crate::experiments::brokers::{BrokerProcess, quorate, temp_dir};
 use crate::experiments::failed;
 use quorate_common::config::MONITORING_PORT;
 use quorate_common::error::Failure;
+use rustix::process::Signal;
+use std::io::Write as _;
 use std::net::{Ipv4Addr, TcpListener};
-use std::path::PathBuf;
-use std::process::Command;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 use std::{fs, io};
 use tempfile::TempDir;
 use tokio::time::sleep;
 
-pub(super) const NODES: usize = 3;
 /// The index of the node whose disk can hang.
 pub(super) const HUNG_NODE: usize = 1;
-const NAMES: [&str; NODES] = ["node 1", "node 2", "node 3"];
+const NAMES: [&str; NODES + 1] = ["node 1", "node 2", "node 3", "node 4 (the second site)"];
+/// The directory for the second site's output of `quorate prepare`.
+const REMOTE_DIR: &str = "remote";
+const QUEUE_QOS0: &str = "\n[messages]\nqueue_qos0 = [\"lab/#\"]\n";
 /// The ports that `quorate prepare` configures.
 const CLIENT_PORT: u16 = 8883;
 const PORTS: [u16; 3] = [CLIENT_PORT, 7001, MONITORING_PORT];
@@ -26,42 +33,47 @@ const NETWORK_ATTEMPTS: u32 = 16;
 /// Timeout for a node to start, to stop, or to report a change of its disk.
 const TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// The interval between runs of `quorate health`.
+/// The interval between runs of a command such as `quorate health`.
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// On drop, the processes are killed, and then their files are removed.
 pub(super) struct Nodes {
     brokers: Vec<BrokerProcess>,
     /// The output of each node's earlier processes.
-    earlier_logs: [String; NODES],
+    earlier_logs: [String; NODES + 1],
     pub(super) disk: HungDisk,
     dir: TempDir,
 }
 
 impl Nodes {
-    /// Prepares the cluster with the given password file and access rules, and spawns its nodes.
-    pub(super) fn start(passwords: &str, rules: &str) -> Result<Self, Failure> {
+    /// Prepares the sites that `workload` needs, and spawns their nodes.
+    pub(super) fn start(workload: Workload, accounts: &Accounts) -> Result<Self, Failure> {
         let (dir, hosts) = (temp_dir()?, free_hosts()?);
-        for (name, text) in [("passwords", passwords), ("rules.toml", rules)] {
+        let bridge_password = &*accounts.passwords[&Client::Bridge];
+        let files =
+            [("passwords", &*accounts.file), ("rules.toml", RULES), ("bridge-password", bridge_password)];
+        for (name, text) in files {
             fs::write(dir.path().join(name), text)
                 .map_err(|error| failed(&format!("write {name}"), error))?;
         }
-        let mut prepare = Command::new(quorate()?);
-        prepare.args(["prepare", ".", "--acl", "rules.toml"]).args(hosts.map(|host| host.to_string()));
-        let output = prepare.current_dir(&dir).output().map_err(|error| failed("run quorate", error))?;
-        if !output.status.success() {
-            return Err(failed("prepare the cluster", String::from_utf8_lossy(&output.stderr).trim_end()));
-        }
+        prepare(dir.path(), &["."], &hosts[..NODES])?;
         let disk = HungDisk::build(dir.path())?;
         let mut nodes = Nodes { brokers: Vec::new(), earlier_logs: Default::default(), disk, dir };
-        for (node, host) in hosts.into_iter().enumerate() {
-            let mut command = nodes.command(node, "serve")?;
-            command.arg("--until-stdin-ends");
+        if workload == Workload::Full {
+            prepare(nodes.dir.path(), &[REMOTE_DIR, "--architecture", "centralized"], &hosts[NODES..])?;
+            nodes.configure(REMOTE_NODE, QUEUE_QOS0)?;
+            let options = format!("{QUEUE_QOS0}{}", bridge_table(nodes.dir.path(), hosts[REMOTE_NODE]));
+            (0..NODES).try_for_each(|node| nodes.configure(node, &options))?;
+        }
+        for (node, host) in
+            hosts.into_iter().enumerate().take(NODES + usize::from(workload == Workload::Full))
+        {
+            let mut command = nodes.command(node, &["serve", "--until-stdin-ends"])?;
             if node == HUNG_NODE {
                 nodes.disk.attach(&mut command);
             }
-            let ca = nodes.dir.path().join("certs/ca.crt");
-            let endpoint = Endpoint::encrypted((host, CLIENT_PORT).into(), &ca)?;
+            let endpoint =
+                Endpoint::encrypted((host, CLIENT_PORT).into(), &nodes.dir_of(node).join("ca.crt"))?;
             nodes.brokers.push(BrokerProcess::spawn(NAMES[node], command, endpoint, temp_dir()?)?);
         }
         Ok(nodes)
@@ -71,8 +83,9 @@ impl Nodes {
         self.brokers.iter().map(|broker| broker.endpoint().clone()).collect()
     }
 
+    /// The processes of the cluster.
     pub(super) fn pids(&self) -> Vec<u32> {
-        self.brokers.iter().map(BrokerProcess::pid).collect()
+        self.brokers[..NODES].iter().map(BrokerProcess::pid).collect()
     }
 
     /// Fails if the process of a node has exited.
@@ -84,8 +97,8 @@ impl Nodes {
         self.brokers[node].kill();
     }
 
-    pub(super) fn terminate(&mut self, node: usize) -> Result<(), Failure> {
-        self.brokers[node].terminate()
+    pub(super) fn signal(&mut self, node: usize, signal: Signal) -> Result<(), Failure> {
+        self.brokers[node].signal(signal)
     }
 
     /// Waits until a terminated node has exited with status 0.
@@ -101,12 +114,17 @@ impl Nodes {
         Err(failed(&action, format!("it still runs after {TIMEOUT:?}")))
     }
 
-    /// Starts a stopped node again, and waits until it is ready.
-    pub(super) async fn restart(&mut self, node: usize) -> Result<(), Failure> {
-        let log = self.log(node)?;
-        self.earlier_logs[node] += &log;
-        self.brokers[node].restart()?;
-        self.wait_until_ready(node).await
+    /// Starts stopped nodes again, and waits until they are ready.
+    pub(super) async fn restart(&mut self, nodes: &[usize]) -> Result<(), Failure> {
+        for &node in nodes {
+            let log = self.log(node)?;
+            self.earlier_logs[node] += &log;
+            self.brokers[node].restart()?;
+        }
+        for &node in nodes {
+            self.wait_until_ready(node).await?;
+        }
+        Ok(())
     }
 
     /// Waits until the node prints `cluster ready`.
@@ -124,38 +142,56 @@ impl Nodes {
 
     /// Waits until the output of `quorate health` for the node is `expected`.
     pub(super) async fn wait_for_health(&self, node: usize, expected: Health) -> Result<(), Failure> {
+        let (goal, is_expected): (_, fn(&Output) -> bool) = match expected {
+            Health::Ready => ("become ready", |output| output.status.success()),
+            Health::DiskStalled => {
+                ("report its disk", |output| !output.status.success() && text(output).contains("disk"))
+            }
+        };
+        self.poll(node, &["health"], goal, |output| is_expected(output).then_some(())).await
+    }
+
+    /// Runs a subcommand for `node` until it succeeds.
+    pub(super) async fn succeed(&self, node: usize, arguments: &[&str]) -> Result<(), Failure> {
+        self.poll(node, arguments, "accept a command", |output| output.status.success().then_some(())).await
+    }
+
+    /// Runs a subcommand for `node` until `accept` returns a value. After a timeout, the error says that the
+    /// node does not reach `goal`.
+    pub(super) async fn poll<T>(
+        &self,
+        node: usize,
+        arguments: &[&str],
+        goal: &str,
+        accept: impl Fn(&Output) -> Option<T>,
+    ) -> Result<T, Failure> {
         let started = Instant::now();
         loop {
-            let mut command = tokio::process::Command::from(self.command(node, "health")?);
+            let mut command = tokio::process::Command::from(self.command(node, arguments)?);
             let output = command.kill_on_drop(true).output().await;
             let output = output.map_err(|error| failed("run quorate", error))?;
-            let text = [output.stdout, output.stderr].concat();
-            let text = String::from_utf8_lossy(&text);
-            let (is_expected, state) = match expected {
-                Health::Ready => (output.status.success(), "become ready"),
-                Health::DiskStalled => (!output.status.success() && text.contains("disk"), "report its disk"),
-            };
-            if is_expected {
-                return Ok(());
+            if let Some(value) = accept(&output) {
+                return Ok(value);
             }
             if started.elapsed() > TIMEOUT {
-                let (name, text) = (NAMES[node], text.trim_end());
+                let (name, command, text) = (NAMES[node], arguments.join(" "), text(&output));
                 return Err(Failure::run(format!(
-                    "{name} does not {state}; `quorate health` prints: {text}"
+                    "{name} does not {goal}; `quorate {command}` prints: {text}"
                 )));
             }
             sleep(PROBE_INTERVAL).await;
         }
     }
 
-    /// Copies the output of all nodes to a new directory that outlives this process.
-    pub(super) fn save_logs(&self) -> Result<PathBuf, Failure> {
+    /// Writes the output of all nodes, and the `other` files, to a new directory that outlives this process.
+    pub(super) fn save_logs(&self, other: [(&str, String); 2]) -> Result<PathBuf, Failure> {
         let dir = temp_dir()?.keep();
-        for (node, earlier) in self.earlier_logs.iter().enumerate() {
-            let written =
-                fs::write(dir.join(format!("node-{}.log", node + 1)), earlier.clone() + &self.log(node)?);
-            written.map_err(|error| failed("save a log", error))?;
+        let save =
+            |name: &str, text| fs::write(dir.join(name), text).map_err(|error| failed("save a log", error));
+        for (node, earlier) in self.earlier_logs.iter().enumerate().take(self.brokers.len()) {
+            save(&format!("node-{}.log", node + 1), earlier.clone() + &self.log(node)?)?;
         }
+        other.into_iter().try_for_each(|(name, text)| save(name, text))?;
         Ok(dir)
     }
 
@@ -163,13 +199,56 @@ impl Nodes {
         self.brokers[node].log().map_err(|error| failed("read a log", error))
     }
 
+    /// Appends the TOML `tables` to the configuration of `node`.
+    fn configure(&self, node: usize, tables: &str) -> Result<(), Failure> {
+        let file = fs::File::options().append(true).open(self.dir_of(node).join("quorate.toml"));
+        let written = file.and_then(|mut file| file.write_all(tables.as_bytes()));
+        written.map_err(|error| failed("write a configuration file", error))
+    }
+
     /// A subcommand of `quorate` with the configuration of `node`.
-    fn command(&self, node: usize, subcommand: &str) -> Result<Command, Failure> {
+    fn command(&self, node: usize, arguments: &[&str]) -> Result<Command, Failure> {
         let mut command = Command::new(quorate()?);
-        command.args([subcommand, "--config", "quorate.toml"]);
-        command.current_dir(self.dir.path().join(format!("node-{}", node + 1)));
+        command.args(arguments).args(["--config", "quorate.toml"]).current_dir(self.dir_of(node));
         Ok(command)
     }
+
+    fn dir_of(&self, node: usize) -> PathBuf {
+        match node {
+            REMOTE_NODE => self.dir.path().join(REMOTE_DIR).join("node-1"),
+            _ => self.dir.path().join(format!("node-{}", node + 1)),
+        }
+    }
+}
+
+/// Runs `quorate prepare` in `dir`.
+fn prepare(dir: &Path, arguments: &[&str], hosts: &[Ipv4Addr]) -> Result<(), Failure> {
+    let mut command = Command::new(quorate()?);
+    command
+        .arg("prepare")
+        .args(arguments)
+        .args(["--acl", "rules.toml"])
+        .args(hosts.iter().map(Ipv4Addr::to_string));
+    let output = command.current_dir(dir).output().map_err(|error| failed("run quorate", error))?;
+    if !output.status.success() {
+        return Err(failed("prepare the nodes", String::from_utf8_lossy(&output.stderr).trim_end()));
+    }
+    Ok(())
+}
+
+/// A bridge that carries all topics in both directions. With MQTT 3.1.1, it cannot decline retained messages.
+fn bridge_table(dir: &Path, remote: Ipv4Addr) -> String {
+    let (user, password, ca) =
+        (Client::Bridge, dir.join("bridge-password"), dir.join(REMOTE_DIR).join("certs/ca.crt"));
+    format!(
+        "\n[[bridge]]\nname = \"remote\"\naddress = \"{remote}:{CLIENT_PORT}\"\nprotocol = \"3.1.1\"\n\
+         out = [\"lab/#\"]\nin = [\"lab/#\"]\nuser = \"{user}\"\npassword_file = {password:?}\nca = {ca:?}\n"
+    )
+}
+
+/// The standard output and standard error of a command.
+fn text(output: &Output) -> String {
+    String::from_utf8_lossy(&[&*output.stdout, &*output.stderr].concat()).trim_end().to_owned()
 }
 
 /// A state that `quorate health` reports.
@@ -180,16 +259,16 @@ pub(super) enum Health {
 }
 
 /// Finds a loopback address for each node, on which all its ports are free.
-fn free_hosts() -> Result<[Ipv4Addr; NODES], Failure> {
+fn free_hosts() -> Result<[Ipv4Addr; NODES + 1], Failure> {
     let attempt = || -> io::Result<_> {
         let [high, low, ..] = getrandom::u32().map_err(|it| io::Error::other(it.to_string()))?.to_le_bytes();
-        let hosts = [1, 2, 3].map(|host| Ipv4Addr::new(127, high.clamp(1, 254), low, host));
+        let hosts = [1, 2, 3, 4].map(|host| Ipv4Addr::new(127, high.clamp(1, 254), low, host));
         for host in hosts {
             PORTS.into_iter().try_for_each(|port| TcpListener::bind((host, port)).map(drop))?;
         }
         Ok(hosts)
     };
     (1..NETWORK_ATTEMPTS).fold(attempt(), |found, _| found.or_else(|_| attempt())).map_err(|error| {
-        failed(&format!("find three addresses in 127.0.0.0/8 with the free ports {PORTS:?}"), error)
+        failed(&format!("find four addresses in 127.0.0.0/8 with the free ports {PORTS:?}"), error)
     })
 }

@@ -1,7 +1,8 @@
 //! The table of the lab's results, with one row for each phase.
 
-use super::history::{Client, History, Incident};
-use super::judge::{self, Findings, Rule};
+use super::history::{History, Incident};
+use super::judge;
+use super::roster::Client;
 use crate::report::markdown;
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -21,8 +22,8 @@ pub(super) fn header() -> String {
     markdown::header("phase", COLUMNS)
 }
 
-/// The table row of the phase that ran during `period`. `outstanding` has the deliveries missing at its end.
-pub(super) fn row(name: &str, history: &History, period: &Range<Duration>, outstanding: &Findings) -> String {
+/// The table row of the phase that ran during `period`. In it, `missing` results did not arrive in time.
+pub(super) fn row(name: &str, history: &History, period: &Range<Duration>, missing: usize) -> String {
     let is_in_phase = |incident: &&Incident| period.contains(&incident.at);
     let messages = history.devices.iter().flat_map(|device| &device.messages);
     let acknowledged = messages.filter_map(|it| it.acknowledged).filter(|at| period.contains(at)).count();
@@ -34,10 +35,10 @@ pub(super) fn row(name: &str, history: &History, period: &Range<Duration>, outst
         outages.last().map(|max| format!("{}, {}", seconds(outages[outages.len() / 2]), seconds(*max)));
     let others = (0..history.devices.len()).filter(|device| !moved.contains(&Client::Device(*device)));
     let waits = others.flat_map(|device| judge::waits(history, device, period.end));
-    let wait = waits.filter(|(sent, _)| period.contains(sent)).map(|(_, wait)| wait).max().map(seconds);
+    let wait = waits.filter(|it| period.contains(&it.start)).map(|it| it.end - it.start).max().map(seconds);
     let cells: [String; COLUMNS.len()] = [
         acknowledged.to_string(),
-        (outstanding.count(Rule::Delivered) + outstanding.count(Rule::CurrentState)).to_string(),
+        missing.to_string(),
         moved.len().to_string(),
         outage.unwrap_or_else(|| "–".to_owned()),
         wait.unwrap_or_else(|| "–".to_owned()),

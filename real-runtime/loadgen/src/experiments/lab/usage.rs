@@ -54,7 +54,7 @@ impl Usage {
         json!({
             "host": host_description(),
             "devices": history.devices.len(),
-            "rooms": history.rooms,
+            "rooms": history.roster.rooms,
             "interval_ms": context.interval.as_millis(),
             "logins": period(&self.logins),
             "steady": period(&self.steady),

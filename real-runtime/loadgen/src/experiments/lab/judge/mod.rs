@@ -1,77 +1,88 @@
 //! Checks a run of the lab experiment, using only the history that its clients recorded.
 //!
-//! [`outstanding`] lists the acknowledgements and deliveries that are missing but may still arrive.
-//! [`violations`] lists the violated requirements that no later event can repair.
+//! [`outstanding`] lists the acknowledgements, deliveries and device states that are missing but may still
+//! arrive. The outcome [ledger] decides the last two. [`violations`] lists the violated requirements that no
+//! later event can repair.
 
-use super::history::{Client, History, Incident, Payload, Session, Topic};
-use std::collections::BTreeMap;
-use std::fmt;
+mod findings;
+mod ledger;
+mod outages;
+#[cfg(test)]
+mod tests;
+
+pub(super) use findings::{Findings, Rule};
+pub(super) use outages::{moves, waits};
+
+use super::history::{History, Incident, Link, Payload, Session};
+use super::roster::{Client, Kind, Topic};
+use broker_core::codec::QoS;
+use outages::Move;
+use quorate_ledger::{Arrival, Fate, Sequence};
 use std::time::Duration;
 
-/// A requirement of the lab.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Rule {
-    Connected,
-    Acknowledged,
-    Delivered,
-    CurrentState,
-    Ordered,
-    HealthyNodeKeepsClients,
-    AcknowledgedInTime,
-    MovedInTime,
-    NoClientError,
+const TOPICS: [Topic; 2] = [Topic::Presence, Topic::Reading];
+
+/// The result of [`outstanding`].
+pub(super) struct Outstanding {
+    pub(super) findings: Findings,
+    /// The amounts that the ledger has judged and excepted.
+    pub(super) summary: String,
 }
 
-/// For each violated rule, the number of cases and a description of the first.
-#[derive(Debug, Default)]
-pub(super) struct Findings(BTreeMap<Rule, (usize, String)>);
-
-/// A failover of a device: it lost its connection to a faulty node, and has to reconnect.
-pub(super) struct Move<'a> {
-    pub(super) disconnect: &'a Incident,
-    /// The time from the start of the fault to the PUBACK of the first reading on a new connection.
-    pub(super) outage: Duration,
-}
-
-/// The outstanding deliveries of the messages that were first sent up to `cutoff`.
-pub(super) fn outstanding(history: &History, cutoff: Duration) -> Findings {
+/// The outstanding results of the messages that were first sent up to `cutoff`.
+pub(super) fn outstanding(history: &History, cutoff: Duration) -> Outstanding {
     let mut findings = Findings::default();
-    check_connected(history, &mut findings);
+    let balance = ledger::check_readings(history, cutoff, &mut findings);
+    let views = ledger::check_devices(history, cutoff, &mut findings);
+    check_subscribed(history, &mut findings);
     for device in 0..history.devices.len() {
-        check_publisher(history, device, cutoff, &mut findings);
-        for session in history.sessions.iter().filter(|session| !is_worker(session)) {
-            for topic in [Topic::Presence, Topic::Reading] {
-                if history.matches(session.client, device, topic) {
-                    check_deliveries(history, session, (device, topic), cutoff, &mut findings);
-                    check_state(history, session, (device, topic), cutoff, &mut findings);
-                }
+        check_acknowledged(history, device, cutoff, &mut findings);
+    }
+    // A member gets only a share of the messages, and QoS 0 may be lost in flight.
+    let is_complete = |client: Client| !client.is_member() && client.subscription_qos() != QoS::AtMostOnce;
+    for session in &history.sessions {
+        if is_complete(session.client) && ledger::fate(history, session) == Fate::Connected {
+            for source in sources(history, session) {
+                check_current(history, session, source, cutoff, &mut findings);
             }
         }
     }
-    findings
+    let mut summary = format!("the ledger has judged {} deliveries and {views} device states", balance.owed);
+    for (exception, count) in balance.excepted {
+        summary += &format!("\n  {count} deliveries are not owed: {}", exception.text());
+    }
+    Outstanding { findings, summary }
 }
 
-/// The violations up to `now` that no later event can repair.
-pub(super) fn violations(history: &History, now: Duration, deadline: Duration) -> Findings {
+/// The violations up to `now` that no later event can repair. Silence alerts are due after `silence_limit`.
+pub(super) fn violations(
+    history: &History,
+    now: Duration,
+    deadline: Duration,
+    silence_limit: Duration,
+) -> Findings {
     let mut findings = Findings::default();
     for error in &history.errors {
-        findings.add(Rule::NoClientError, || error.to_string());
+        findings.add(Rule::NoClientError, error.to_string());
     }
     for disconnect in healthy_disconnects(history) {
-        findings.add(Rule::HealthyNodeKeepsClients, || disconnect.to_string());
+        findings.add(Rule::HealthyNodeKeepsClients, disconnect.to_string());
     }
-    for Move { disconnect, outage } in moves(history, now).filter(|moved| moved.outage > deadline) {
-        findings.add(Rule::MovedInTime, || format!("{outage:.1?} for {disconnect}"));
-    }
+    check_deadline(history, now, deadline, &mut findings);
     for device in 0..history.devices.len() {
-        for (sent, wait) in waits(history, device, now).filter(|(_, wait)| *wait > deadline) {
-            let client = Client::Device(device);
-            findings.add(Rule::AcknowledgedInTime, || format!("{wait:.1?} for {client}, from {sent:.1?}"));
-        }
-        // Check the order only at the logger, whose session is durable. A clean session can begin between a
-        // message and the resend of an earlier one, and then sees them out of order.
-        for session in history.sessions.iter().filter(|session| session.client == Client::Logger) {
-            check_order(session, device, &mut findings);
+        check_alerts(history, device, silence_limit, &mut findings);
+    }
+    for session in &history.sessions {
+        for source in sources(history, session) {
+            match session.client {
+                // Check the order only at the loggers, whose sessions are durable. A clean session can begin
+                // between a message and the resend of an earlier one, and then sees them out of order.
+                Client::Logger | Client::RemoteLogger => check_order(history, session, source, &mut findings),
+                client if session.has_ended && !client.is_member() => {
+                    check_gaps(history, session, source, &mut findings);
+                }
+                _ => {}
+            }
         }
     }
     findings
@@ -79,143 +90,138 @@ pub(super) fn violations(history: &History, now: Duration, deadline: Duration) -
 
 /// The connections that were lost while their node was healthy.
 pub(super) fn healthy_disconnects(history: &History) -> impl Iterator<Item = &Incident> {
-    history.disconnects.iter().filter(|disconnect| history.fault_at(disconnect).is_none())
+    history.disconnects.iter().filter(|disconnect| history.fault_at(disconnect.node, disconnect.at).is_none())
 }
 
-/// The failovers of all devices. The outage of an unfinished failover lasts until `now`.
-pub(super) fn moves(history: &History, now: Duration) -> impl Iterator<Item = Move<'_>> {
-    history.disconnects.iter().filter_map(move |disconnect| {
-        let Client::Device(device) = disconnect.client else { return None };
-        let (device, fault) = (&history.devices[device], history.fault_at(disconnect)?);
-        let mut later = device.messages.iter().filter(|message| message.sent > disconnect.at);
-        let published = later.find(|message| message.topic == Topic::Reading).and_then(|it| it.acknowledged);
-        let until = published.or((!device.is_powered_off).then_some(now))?;
-        Some(Move { disconnect, outage: until - fault.began })
-    })
+/// The devices and topics that match a filter of `session`.
+fn sources(history: &History, session: &Session) -> impl Iterator<Item = (usize, Topic)> {
+    let all = (0..history.devices.len()).flat_map(|device| TOPICS.map(|topic| (device, topic)));
+    all.filter(|(device, topic)| history.roster.matches(session.client, *device, *topic))
 }
 
-/// For each message of `device`, the time of its first transmission and its wait for PUBACK.
-pub(super) fn waits(
-    history: &History,
-    device: usize,
-    now: Duration,
-) -> impl Iterator<Item = (Duration, Duration)> {
-    let device = &history.devices[device];
-    device.messages.iter().filter_map(move |message| {
-        let until = message.acknowledged.or((!device.is_powered_off).then_some(now))?;
-        Some((message.sent, until - message.sent))
-    })
-}
-
-fn is_worker(session: &Session) -> bool {
-    matches!(session.client, Client::Worker(_))
-}
-
-fn check_connected(history: &History, findings: &mut Findings) {
-    for (&client, node) in &history.running {
+/// Checks that the clients other than devices are connected and subscribed, unless they wait for their node.
+fn check_subscribed(history: &History, findings: &mut Findings) {
+    for (&client, link) in history.running.iter().filter(|(client, _)| !matches!(client, Client::Device(_))) {
         let is_subscribed = |session: &Session| {
             session.client == client && session.subscribed.is_some() && !session.has_ended
         };
-        let is_ready = match client {
-            Client::Device(_) => true,
-            _ => history.sessions.iter().any(is_subscribed),
+        let is_ready = match link {
+            Link::Trying(_) => false,
+            Link::Connected(_) => history.sessions.iter().any(is_subscribed),
+            Link::Absent => true,
         };
-        if node.is_none() || !is_ready {
-            let failure = || history.failed_connects.iter().rfind(|failure| failure.client == client);
-            findings.add(Rule::Connected, || failure().map_or(client.to_string(), Incident::to_string));
+        if !is_ready {
+            let failure = history.failed_connects.iter().rfind(|failure| failure.client == client);
+            findings.add(Rule::Connected, failure.map_or(client.to_string(), Incident::to_string));
         }
     }
 }
 
-/// Checks that the messages of `device` are acknowledged, and that the shared group has its readings.
-fn check_publisher(history: &History, device: usize, cutoff: Duration, findings: &mut Findings) {
-    let (client, publisher) = (Client::Device(device), &history.devices[device]);
-    let workers = history.sessions.iter().filter(|session| is_worker(session));
-    let shared: Vec<Payload> = workers.flat_map(|worker| &worker.received[device]).copied().collect();
-    for (number, message) in publisher.messages.iter().enumerate().filter(|(_, it)| it.sent <= cutoff) {
-        let payload = Payload::new(message.topic, number);
-        if message.acknowledged.is_none() {
-            if !publisher.is_powered_off {
-                findings.add(Rule::Acknowledged, || format!("`{payload}` of {client}"));
-            }
-        } else if message.topic == Topic::Reading && !shared.contains(&payload) {
-            findings.add(Rule::Delivered, || format!("the shared group lacks `{payload}` of {client}"));
-        }
+fn check_acknowledged(history: &History, device: usize, cutoff: Duration, findings: &mut Findings) {
+    if history.devices[device].is_powered_off {
+        return;
+    }
+    for (number, message) in history.unacknowledged(device).filter(|(_, it)| it.sent <= cutoff) {
+        let (payload, client) = (Payload::new(message.topic, number), Client::Device(device));
+        findings.add(Rule::Acknowledged, format!("`{payload}` of {client}"));
     }
 }
 
-/// Checks that `session` has the acknowledged messages that were sent after its SUBACK.
-fn check_deliveries(
+/// Checks that the last message that `session` received on a topic is not outdated, which covers retained
+/// messages. Whether a device is online at all is for the ledger to decide.
+fn check_current(
     history: &History,
     session: &Session,
     (device, topic): (usize, Topic),
     cutoff: Duration,
+    findings: &mut Findings,
+) {
+    let publisher = &history.devices[device];
+    let last = session.received[device].iter().copied().rfind(|payload| payload.topic() == topic);
+    if topic == Topic::Presence && (publisher.is_powered_off || last.and_then(Payload::number).is_none()) {
+        return;
+    }
+    let newest = publisher.messages.iter().rposition(|message| {
+        message.topic == topic && message.sent <= cutoff && message.acknowledged.is_some()
+    });
+    if let Some(newest) = newest.filter(|newest| last.and_then(Payload::number) < Some(*newest)) {
+        let last = last.map_or("nothing".to_owned(), |last| format!("`{last}`"));
+        let (client, expected, device) =
+            (session.client, Payload::new(topic, newest), Client::Device(device));
+        let case = format!("{client} shows {last} instead of `{expected}` for {device}");
+        findings.add_for(Rule::CurrentState, client.to_string(), case);
+    }
+}
+
+fn check_deadline(history: &History, now: Duration, deadline: Duration, findings: &mut Findings) {
+    let mut exempt_periods = vec![Vec::new(); history.devices.len()];
+    for Move { disconnect, outage, exempt } in moves(history, now) {
+        if outage.saturating_sub(exempt.end - exempt.start) > deadline {
+            findings.add(Rule::MovedInTime, format!("{outage:.1?} for {disconnect}"));
+        }
+        exempt_periods[disconnect.client.number()].push(exempt);
+    }
+    for (device, exempt) in exempt_periods.iter().enumerate() {
+        for wait in waits(history, device, now).filter(|wait| outages::charged(wait, exempt) > deadline) {
+            let (length, client, sent) = (wait.end - wait.start, Client::Device(device), wait.start);
+            findings.add(Rule::AcknowledgedInTime, format!("{length:.1?} for {client}, from {sent:.1?}"));
+        }
+    }
+}
+
+/// Checks that no alert fired although the cluster had just acknowledged a reading. A device that a fault has
+/// kept away is rightly reported, and so is one whose readings wait behind the bridge.
+fn check_alerts(history: &History, number: usize, silence_limit: Duration, findings: &mut Findings) {
+    let device = &history.devices[number];
+    for &fired in device.alerts.iter().filter(|_| history.roster.kind(number) != Kind::Remote) {
+        let last = device.messages.iter().rfind(|message| {
+            message.topic == Topic::Reading && message.acknowledged.is_some_and(|at| at < fired)
+        });
+        if let Some(last) = last.filter(|message| message.sent + silence_limit / 2 > fired) {
+            let (client, sent) = (Client::Device(number), last.sent);
+            findings
+                .add(Rule::NoFalseAlert, format!("{client} at {fired:.1?}, after a reading at {sent:.1?}"));
+        }
+    }
+}
+
+/// Checks the order of first arrivals on a topic \[MQTT-4.6.0-5\]. QoS 1 allows duplicates. QoS 0 has no
+/// order across a publisher's connections, because the publisher cannot know when a message has arrived.
+fn check_order(
+    history: &History,
+    session: &Session,
+    (device, topic): (usize, Topic),
+    findings: &mut Findings,
+) {
+    if history.roster.qos(device, topic) == QoS::AtMostOnce {
+        return;
+    }
+    let mut sequence = Sequence::default();
+    for number in numbers(&session.received[device], topic) {
+        if sequence.receive(number as u64) == Arrival::Late {
+            let (payload, device) = (Payload::new(topic, number), Client::Device(device));
+            findings.add(Rule::Ordered, format!("`{payload}` of {device} at {}", session.client));
+        }
+    }
+}
+
+/// Checks a session that has ended. It may lack the last messages of a topic, but none between its SUBACK and
+/// a message that it has received. \[MQTT-4.6.0-6\]
+fn check_gaps(
+    history: &History,
+    session: &Session,
+    (device, topic): (usize, Topic),
     findings: &mut Findings,
 ) {
     let Some(subscribed) = session.subscribed else { return };
-    let received = &session.received[device];
-    // A session that has ended may lack the last messages of a topic, but has no gap [MQTT-4.6.0-6].
-    let owed_below = match session.has_ended {
-        true => numbers(received, topic).max().unwrap_or(0),
-        false => usize::MAX,
-    };
-    for (number, message) in history.devices[device].messages.iter().enumerate().take(owed_below) {
-        let is_owed = message.topic == topic
-            && message.acknowledged.is_some()
-            && (subscribed..=cutoff).contains(&message.sent);
-        let payload = Payload::new(topic, number);
-        if is_owed && !received.contains(&payload) {
-            let (client, device, sent) = (session.client, Client::Device(device), message.sent);
-            findings
-                .add(Rule::Delivered, || format!("{client} lacks `{payload}` of {device}, from {sent:.1?}"));
-        }
-    }
-}
-
-/// Checks that the last message that `session` received on a topic is the device's current state. That covers
-/// retained messages and will messages, including a late will message that marks a device as offline after it
-/// has reconnected.
-fn check_state(
-    history: &History,
-    session: &Session,
-    (device, topic): (usize, Topic),
-    cutoff: Duration,
-    findings: &mut Findings,
-) {
-    if session.has_ended {
-        return;
-    }
-    let publisher = &history.devices[device];
-    let last = session.received[device].iter().copied().rfind(|payload| payload.topic() == topic);
-    let (expected, is_current) = if topic == Topic::Presence && publisher.is_powered_off {
-        (Payload::Offline, last == Some(Payload::Offline))
-    } else {
-        let newest = publisher.messages.iter().rposition(|message| {
-            message.topic == topic && message.sent <= cutoff && message.acknowledged.is_some()
-        });
-        let Some(newest) = newest else { return };
-        (Payload::new(topic, newest), last.and_then(Payload::number) >= Some(newest))
-    };
-    if !is_current {
-        findings.add(Rule::CurrentState, || {
-            let last = last.map_or("nothing".to_owned(), |last| format!("`{last}`"));
-            format!("{} shows {last} instead of `{expected}` for {}", session.client, Client::Device(device))
-        });
-    }
-}
-
-/// Checks the order of first arrivals on each topic \[MQTT-4.6.0-5\]. QoS 1 allows duplicates.
-fn check_order(session: &Session, device: usize, findings: &mut Findings) {
-    for topic in [Topic::Presence, Topic::Reading] {
-        let mut seen = Vec::new();
-        for number in numbers(&session.received[device], topic) {
-            if let Err(index) = seen.binary_search(&number) {
-                if index < seen.len() {
-                    let (payload, device) = (Payload::new(topic, number), Client::Device(device));
-                    findings.add(Rule::Ordered, || format!("`{payload}` of {device} at {}", session.client));
-                }
-                seen.insert(index, number);
-            }
+    let mut sequence = Sequence::default();
+    numbers(&session.received[device], topic).for_each(|number| _ = sequence.receive(number as u64));
+    for number in sequence.missing(0..sequence.end()).flatten().map(|number| number as usize) {
+        let message = history.devices[device].messages[number];
+        if message.topic == topic && message.acknowledged.is_some() && message.sent >= subscribed {
+            let (client, payload, sent) = (session.client, Payload::new(topic, number), message.sent);
+            let case = format!("{client} lacks `{payload}` of {}, from {sent:.1?}", Client::Device(device));
+            findings.add_for(Rule::NoGap, client.to_string(), case);
         }
     }
 }
@@ -223,42 +229,3 @@ fn check_order(session: &Session, device: usize, findings: &mut Findings) {
 fn numbers(received: &[Payload], topic: Topic) -> impl Iterator<Item = usize> {
     received.iter().filter(move |payload| payload.topic() == topic).filter_map(|payload| payload.number())
 }
-
-impl Findings {
-    fn add(&mut self, rule: Rule, describe: impl FnOnce() -> String) {
-        self.0.entry(rule).or_insert_with(|| (0, describe())).0 += 1;
-    }
-
-    pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    /// The number of cases in which `rule` is violated.
-    pub(super) fn count(&self, rule: Rule) -> usize {
-        self.0.get(&rule).map_or(0, |(count, _)| *count)
-    }
-}
-
-/// One line for each rule, each preceded by a line break.
-impl fmt::Display for Findings {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (rule, (count, first)) in &self.0 {
-            let cases = match rule {
-                Rule::Connected => "clients that are not connected or not subscribed",
-                Rule::Acknowledged => "unacknowledged messages",
-                Rule::Delivered => "missing deliveries",
-                Rule::CurrentState => "outdated presence states or readings",
-                Rule::Ordered => "reordered messages",
-                Rule::HealthyNodeKeepsClients => "disconnects at a healthy node",
-                Rule::AcknowledgedInTime => "late acknowledgements",
-                Rule::MovedInTime => "moved devices that published too late",
-                Rule::NoClientError => "lost sessions or unexpected packets",
-            };
-            write!(f, "\n  {cases}: {count}; the first: {first}")?;
-        }
-        Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests;
