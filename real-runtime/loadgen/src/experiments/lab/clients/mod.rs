@@ -210,7 +210,7 @@ impl State<'_> {
         let mut gives_up: Option<Instant> = None;
         loop {
             connection.send().await?;
-            if let Some(departure) = self.departure() {
+            if let Some(departure) = self.departure().filter(|_| self.is_idle()) {
                 return Ok(departure);
             }
             let wake = gives_up.map_or(tick, |at| at.min(tick));
@@ -233,7 +233,8 @@ impl State<'_> {
     /// Queues a device's reading, and returns whether it has queued a PINGREQ. In the basic workload, which
     /// freezes no node, a reading replaces the PINGREQ.
     fn on_tick(&self, connection: &mut BenchClient) -> bool {
-        let is_quiet = self.context.history.borrow().stage == Stage::Quiet;
+        // On a slow cluster, new readings would keep a departing device from ever becoming idle.
+        let is_quiet = self.context.history.borrow().stage == Stage::Quiet || self.departure().is_some();
         if let (Client::Device(device), false) = (self.client, is_quiet) {
             self.publish(device, Topic::Reading, connection);
             if !self.context.roster.is_full() {
@@ -252,20 +253,25 @@ impl State<'_> {
         *started + offset + *interval * (ticks + 1)
     }
 
-    /// A client leaves only while none of its requests is outstanding.
+    /// The reason for which the client leaves as soon as it is idle.
     fn departure(&self) -> Option<Departure> {
         let (roster, history) = (self.context.roster, self.context.history.borrow());
-        let departure = match roster.is(self.client, Kind::Sleeper) {
+        match roster.is(self.client, Kind::Sleeper) {
             true => (history.stage == Stage::Faults).then_some(Departure::Sleep),
             false => (self.context.returns_home.get() && self.node != roster.home(self.client))
                 .then_some(Departure::Home),
-        }?;
+        }
+    }
+
+    /// Whether none of the client's requests is outstanding.
+    fn is_idle(&self) -> bool {
+        let history = self.context.history.borrow();
         let is_acknowledged = match self.client {
             Client::Device(device) => history.unacknowledged(device).next().is_none(),
             _ => true,
         };
         let is_subscribed = self.session.is_none_or(|session| history.sessions[session].subscribed.is_some());
-        (is_acknowledged && is_subscribed && self.uncompleted.is_empty()).then_some(departure)
+        is_acknowledged && is_subscribed && self.uncompleted.is_empty()
     }
 
     fn on_packet(&mut self, packet: &Packet, connection: &mut BenchClient) {
