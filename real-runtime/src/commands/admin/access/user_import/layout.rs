@@ -1,14 +1,11 @@
 //! Finds the separator, the header row, and the columns of names and passwords.
 
 use super::csv::{self, Row};
+use super::headings::{PASSWORD_HEADINGS, USER_HEADINGS, is_among};
 
 const SEPARATORS: [char; 4] = [',', ';', '\t', '|'];
 /// The header must be among this many rows at the start.
 const SEARCHED_ROWS_MAX: usize = 20;
-/// Normalized headings of the user name. The second group counts only in the absence of the first.
-const USER_HEADINGS: [&str; 2] =
-    ["user users username userid login benutzer benutzername", "name device devicename deviceid"];
-const PASSWORD_HEADINGS: &str = "password passwords passwd pass pwd pw passwort kennwort";
 
 /// The command-line options that describe the file.
 #[derive(Default)]
@@ -89,18 +86,9 @@ impl Layout {
 
 /// The columns of `row` with the `chosen` heading, or else with one of the `known` headings.
 fn columns(row: &Row, chosen: Option<&str>, known: &str) -> Vec<usize> {
-    let is_match = |column: &usize| {
-        let heading = row.text(*column).trim().to_lowercase();
-        if let Some(chosen) = chosen {
-            return heading == chosen.trim().to_lowercase();
-        }
-        // For example, "MQTT user_name* (required)" becomes "username".
-        let name = heading
-            .split_once('(')
-            .filter(|(_, remark)| remark.ends_with(')'))
-            .map_or(&*heading, |(name, _)| name);
-        let name = name.replace([' ', '\u{A0}', '\n', '_', '-', '*', '#'], "");
-        known.split(' ').any(|known| known == name.trim_start_matches("mqtt"))
+    let is_match = |column: &usize| match chosen {
+        Some(chosen) => row.text(*column).trim().to_lowercase() == chosen.trim().to_lowercase(),
+        None => is_among(row.text(*column), known),
     };
     (0..row.cells.len()).filter(is_match).collect()
 }

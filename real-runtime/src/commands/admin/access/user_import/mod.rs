@@ -3,6 +3,8 @@
 //! The command hashes the passwords itself, so that a large import does not delay the logins at a node.
 
 mod csv;
+mod formula_error;
+mod headings;
 mod layout;
 mod password_list;
 mod sheet;

@@ -1,6 +1,8 @@
 //! Reads and validates the users of a file. No message quotes a password.
 
 use super::csv::{self, Row};
+use super::formula_error::is_formula_error;
+use super::headings;
 use super::layout::{Hints, Layout};
 use super::password_list::{ORIGIN_HEADING, TEXT_MARK};
 use quorate_common::admin_types::v1::access::IMPORTED_USERS_MAX;
@@ -9,7 +11,6 @@ use std::collections::BTreeMap;
 
 /// Maximum number of items that a message lists.
 const SHOWN_MAX: usize = 10;
-const FORMULA_ERRORS: [&str; 6] = ["#N/A", "#NAME?", "#REF!", "#VALUE!", "#DIV/0!", "#ERROR!"];
 
 /// The valid contents of a file.
 pub(super) struct Sheet {
@@ -124,9 +125,11 @@ fn column_notes(layout: &Layout) -> Result<Vec<String>, String> {
 
 /// Whether `row` is a title, a repeated header or a Markdown code fence.
 fn is_decoration(row: &Row, layout: &Layout) -> bool {
-    let repeats = |header: &Row| (0..header.width()).all(|column| row.text(column) == header.text(column));
     row.width() == 1 && row.text(0).starts_with("```")
-        || layout.header.as_ref().is_some_and(|header| row.line < header.line || repeats(header))
+        || layout
+            .header
+            .as_ref()
+            .is_some_and(|header| row.line < header.line || headings::repeats(row, header))
 }
 
 /// Reads a row of data. With `is_marked`, the file is a list that an earlier import has written.
@@ -150,6 +153,13 @@ fn read_user(row: &Row, layout: &Layout, is_marked: bool) -> Result<SheetUser, S
         text.strip_prefix(TEXT_MARK).filter(|_| is_marked).or_else(formula).unwrap_or(text)
     };
     let (name, password) = (value(layout.user).trim(), layout.password.map_or("", value));
+    if headings::is_header(row, name, password, layout.header.as_ref()) {
+        return Err(
+            "the row looks like a header (import each table from its own file, without --no-header; add \
+                    such a user with `quorate users add`)"
+                .to_owned(),
+        );
+    }
     if row.cells.len() == 1 && name.contains([',', ';']) {
         return Err("the row has another separator than the first row".to_owned());
     }
@@ -174,7 +184,7 @@ fn check_value(text: &str) -> Result<(), String> {
     let is_rounded = text.contains("E+") && text.replace(',', ".").parse::<f64>().is_ok();
     if let Some(character) = text.chars().find(is_invisible) {
         Err(format!("contains the invisible character U+{:04X} (retype the cell)", u32::from(character)))
-    } else if is_rounded || FORMULA_ERRORS.contains(&text) {
+    } else if is_rounded || is_formula_error(text) {
         Err("is a rounded number or a formula error (format the column as text, and retype the cell)"
             .to_owned())
     } else if text.len() > usize::from(u16::MAX) {

@@ -79,3 +79,53 @@ fn the_list_stays_text_and_can_be_imported_again() {
     assert_eq!(users("user,pw\na,'b", &Hints::default()).expect("valid"), ["a='b"]);
     assert!((0..100).all(|_| !list(&generate_password().expect("random")).contains('\'')));
 }
+
+#[test]
+fn a_further_header_never_becomes_a_user() {
+    let with_row = |row: &str| users(format!("user,password,room\na,x1,1\n{row}\nb,x2,2"), &Hints::default());
+    for repeated in
+        ["User,PASSWORD,Room", "\u{FEFF}user,password,room", "MQTT user*,password (required),room:"]
+    {
+        assert_eq!(with_row(repeated).expect(repeated), ["a=x1", "b=x2"]);
+    }
+    for header in [
+        "user,password,floor",
+        "user,password",
+        "Passwort,Benutzer",
+        "Standort,Kennwort,Gerät",
+        "Nom d'utilisateur,Mot de passe",
+        "Логин,Пароль",
+        "user,Zugangscode",
+        "Messstelle,password",
+        "room,floor,user",
+        "Benutzername",
+    ] {
+        let error = with_row(header).expect_err(header);
+        assert!(error.starts_with("line 3: the row looks like a header"), "{header}: {error}");
+    }
+    for row in ["user,tk4wq", "freezer-1,password", "freezer,abcdef,device", "sensor,"] {
+        assert_eq!(with_row(row).expect(row).len(), 3);
+    }
+    let headless = Hints { has_no_header: true, ..Hints::default() };
+    assert!(users("user,password\na,x1", &headless).expect_err("a header").starts_with("line 1"));
+    let named = Hints { user_column: Some("Probe"), password_column: Some("Code"), has_no_header: false };
+    assert!(users("Probe,Code\na,x1\nCode,Probe", &named).expect_err("a header").starts_with("line 3"));
+}
+
+#[test]
+fn formula_errors_of_any_language_are_rejected() {
+    let errors = "#N/A #NUM! #NULL! #SPILL! #GETTING_DATA #ERROR! #NV #BEZUG! #ÜBERLAUF! #NOM? #VALEUR! #N/D \
+                  #¿NOMBRE? #¡DIV/0! #RIF! #N/B #DELING.DOOR.0! #SAKNAS! #I/T #JAKO/0! #N/D! #HIÁNYZIK #YOK \
+                  #NENÍ_K_DISPOZICI #Н/Д #ДЕЛ/0! #Δ/Υ #スピル! ##### Err:509 Fehler:502 Ошибка:504 错误:502";
+    let with_password = |password: &str| users(format!("user,password\na,{password}"), &Hints::default());
+    for error in errors.split(' ').chain(["Err :508", "\" #NV \""]) {
+        assert!(
+            with_password(error).expect_err(error).starts_with("line 2: the password is a rounded"),
+            "{error}"
+        );
+    }
+    assert!(users("user\n#NV", &Hints::default()).is_err());
+    for password in ["#Freezer!", "#A1B2C3!", "#QWERTZUI", "#", "lab:2024", "x9:509"] {
+        assert_eq!(with_password(password).expect(password), [format!("a={password}")]);
+    }
+}
