@@ -30,6 +30,8 @@ pub struct ListenerConfig {
     pub login: LoginPolicy,
     /// `None` for a plaintext listener.
     pub(crate) tls: Option<TlsFiles>,
+    /// Whether the issuer of a client certificate needs a current CRL.
+    pub requires_crl: bool,
     /// The peers that send a PROXY header.
     pub proxies: Vec<Network>,
     /// The `connections_max` of a `[[listener]]` table. 0 if there is no such limit.
@@ -114,6 +116,7 @@ impl ListenerConfig {
                 ..LoginPolicy::of(authentication)
             },
             tls: tls.map(TlsFiles::from),
+            requires_crl: false,
             proxies: config.proxy.from.clone(),
             connections_max: 0,
         }
@@ -131,6 +134,7 @@ impl ListenerConfig {
             has_default_addresses: false,
             login: table.login(),
             tls: tls.filter(|_| table.protocol.is_encrypted()),
+            requires_crl: table.require_crl == Some(true),
             proxies: table.proxy_from.as_ref().unwrap_or(&config.proxy.from).clone(),
             connections_max: table.connections_max,
         }

@@ -250,6 +250,7 @@ impl Listener<'_> {
             let mut trusted = authorities.to_pem(line)?;
             if let Some(crlfile) = section.single("crlfile")? {
                 trusted += &authorities.crls(crlfile, locator)?;
+                options["require_crl"] = value(true);
             }
             if authorities.lacks_an_issuer() {
                 line.widens_access(

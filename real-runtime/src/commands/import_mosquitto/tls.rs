@@ -8,6 +8,7 @@ use quorate_common::error::Failure;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
 use std::path::Path;
+use x509_parser::time::ASN1Time;
 
 /// Maximum length of a completed chain. It ends the search if CAs have signed each other.
 const CHAIN_MAX: usize = 8;
@@ -31,54 +32,72 @@ impl Certificate {
 
 /// The trusted certificate authorities (CAs).
 #[derive(Default)]
-pub(super) struct Authorities(Vec<Certificate>);
+pub(super) struct Authorities {
+    certificates: Vec<Certificate>,
+    /// The contents of the files from which OpenSSL reads CRLs along with the CAs.
+    crl_texts: String,
+}
 
 impl Authorities {
     /// Reads the CA file and the CA directory that the two options name.
     pub(super) fn read(section: &Section, options: [&str; 2], locator: &Locator) -> Result<Self, Failure> {
-        let mut all = Vec::new();
+        let (mut all, mut crl_texts) = (Vec::new(), String::new());
         if let Some(file) = section.single(options[0])? {
-            all = certificates(file, &locator.read(file)?.1)?;
+            crl_texts = locator.read(file)?.1;
+            all = certificates(file, &crl_texts)?;
         }
         if let Some(directory) = section.single(options[1])? {
-            for path in locator.list(directory)?.iter().filter(|path| is_hashed_name(path)) {
-                all.extend(certificates(
-                    directory,
-                    &locator::read(path).map_err(|why| directory.error(why))?,
-                )?);
+            for path in locator.list(directory)? {
+                let read = || locator::read(&path).map_err(|why| directory.error(why));
+                if is_hashed_name(&path, "") {
+                    all.extend(certificates(directory, &read()?)?);
+                } else if is_hashed_name(&path, "r") {
+                    crl_texts += &format!("\n{}", read()?);
+                }
             }
         }
-        Ok(Authorities(all))
+        Ok(Authorities { certificates: all, crl_texts })
     }
 
     /// The CAs in PEM format. Fails at the line `needed_by` if there are none.
     pub(super) fn to_pem(&self, needed_by: &Directive) -> Result<String, Failure> {
-        if self.0.is_empty() {
+        if self.certificates.is_empty() {
             return Err(
                 needed_by.error("no CA is trusted; name a CA file, or run `openssl rehash` in the CA path")
             );
         }
-        Ok(certificates_to_pem(&self.0))
+        Ok(certificates_to_pem(&self.certificates))
     }
 
     /// Whether there is an intermediate CA whose issuer is not trusted.
     pub(super) fn lacks_an_issuer(&self) -> bool {
-        self.0.iter().any(|ca| !self.0.iter().any(|issuer| issuer.has_issued(ca)))
+        self.certificates.iter().any(|ca| !self.certificates.iter().any(|issuer| issuer.has_issued(ca)))
     }
 
-    /// The CRLs of `crlfile` in PEM format.
+    /// The CRLs of `crlfile` and those among the CAs, in PEM format.
     pub(super) fn crls(&self, crlfile: &Directive, locator: &Locator) -> Result<String, Failure> {
-        let lists: Vec<CertificateRevocationListDer> = objects(crlfile, &locator.read(crlfile)?.1, "CRL")?;
+        let mut lists: Vec<CertificateRevocationListDer> =
+            objects(crlfile, &locator.read(crlfile)?.1, "CRL")?;
+        for list in CertificateRevocationListDer::pem_slice_iter(self.crl_texts.as_bytes()) {
+            let list =
+                list.map_err(|_| crlfile.error("a CRL among the CAs is damaged; check those files"))?;
+            if !lists.contains(&list) {
+                lists.push(list);
+            }
+        }
         let mut issuers = Vec::new();
         for list in &lists {
             let (_, list) = x509_parser::parse_x509_crl(list).map_err(|_| invalid(crlfile, "CRL"))?;
-            issuers.push(list.issuer().as_raw().to_vec());
+            if list.next_update().is_none_or(|due| ASN1Time::now() < due) {
+                issuers.push(list.issuer().as_raw().to_vec());
+            }
         }
-        if self.0.iter().any(|authority| !issuers.contains(&authority.subject)) {
-            return Err(crlfile.error(
-                "a trusted CA has no CRL, so mosquitto refuses the clients that it has signed, but \
-                 Quorate would accept them; add its CRL, or remove that CA from `cafile`",
-            ));
+        crlfile.note(
+            "as in mosquitto, a client is refused unless its issuer has a current CRL; the CRLs are copied, \
+             so renew them in the file of `client_ca` before they expire, or remove `require_crl`",
+        );
+        if self.certificates.iter().any(|authority| !issuers.contains(&authority.subject)) {
+            crlfile.note("a trusted CA has no current CRL, so the clients that it has signed stay refused");
         }
         Ok(lists.iter().map(|list| pem("X509 CRL", list)).collect())
     }
@@ -128,17 +147,21 @@ impl Identity {
     /// CAs among `authorities`, which peers need to verify it.
     pub(super) fn chain_to_pem(&self, authorities: &Authorities) -> String {
         let [leaf] = &self.chain[..] else { return certificates_to_pem(&self.chain) };
-        let issuer =
-            |last: &&Certificate| authorities.0.iter().find(|ca| ca.has_issued(last) && !ca.is_root());
+        let issuer = |last: &&Certificate| {
+            authorities.certificates.iter().find(|ca| ca.has_issued(last) && !ca.is_root())
+        };
         certificates_to_pem(std::iter::successors(Some(leaf), issuer).take(CHAIN_MAX))
     }
 }
 
-/// Whether OpenSSL trusts this file of a CA directory. It looks up only names like `1a2b3c4d.0`.
-fn is_hashed_name(path: &Path) -> bool {
+/// Whether OpenSSL reads this file of a CA directory. It looks up only names like `1a2b3c4d.0`, and for CRLs
+/// `1a2b3c4d.r0`, whose index has the `prefix` "r".
+fn is_hashed_name(path: &Path, prefix: &str) -> bool {
     let parts = path.file_name().and_then(|name| name.to_str()?.split_once('.'));
     parts.is_some_and(|(hash, index)| {
-        hash.len() == 8 && hash.bytes().all(|byte| byte.is_ascii_hexdigit()) && index.parse::<u32>().is_ok()
+        hash.len() == 8
+            && hash.bytes().all(|byte| byte.is_ascii_hexdigit())
+            && index.strip_prefix(prefix).is_some_and(|index| index.parse::<u32>().is_ok())
     })
 }
 

@@ -52,6 +52,11 @@ section! {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         #[example = "\"./certs/devices.crt\""]
         pub client_ca: Option<PathBuf>,
+        /// Whether a client certificate is refused unless `client_ca` has a current revocation list (CRL)
+        /// of its issuer, as with mosquitto's `crlfile`. If omitted, a CA needs no list.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[example = "true"]
+        pub require_crl: Option<bool>,
         /// Replaces `proxy.from` for this listener. If an "mqtt" or "ws" listener uses client
         /// certificates, these proxies verify them and send the result in a PROXY version 2 header. Any
         /// process that connects from such an address can then claim any certificate.
@@ -212,6 +217,11 @@ impl ListenerOptions {
                 is_tls && login.uses_certificates() && self.client_ca.is_none(),
                 "authentication",
                 "client certificates need a certificate authority; set `client_ca` in this table",
+            ),
+            (
+                self.require_crl == Some(true) && self.client_ca.is_none(),
+                "require_crl",
+                "`require_crl` has no effect without `client_ca`; set that, or remove the option",
             ),
             (
                 trusts_proxy && proxies.is_empty(),

@@ -8,6 +8,7 @@
 //! `openssl ca -gencrl`, and consults only the first CRL of each issuer.
 
 use super::certificate;
+use super::crl_scope::CrlScope;
 use super::error::{Defect, TlsConfigError};
 use super::issuer::{self, CanonicalName};
 use quorate_common::text_file;
@@ -61,7 +62,11 @@ struct CrlSummary {
     /// The issuer's encoded name, which is the key in [`Revocations::serials`].
     encoded_issuer: Vec<u8>,
     authority_key_id: Option<Vec<u8>>,
+    /// The file that the CRL was read from.
+    path: PathBuf,
     this_update: ASN1Time,
+    next_update: Option<ASN1Time>,
+    scope: CrlScope,
     has_unsupported_extension: bool,
     signer: Signer,
 }
@@ -157,7 +162,7 @@ impl Crl {
 }
 
 impl CrlSummary {
-    fn new(parsed: &CertificateRevocationList<'_>, signer: Signer) -> Self {
+    fn new(parsed: &CertificateRevocationList<'_>, path: &Path, signer: Signer) -> Self {
         let authority_key =
             issuer::authority_id(parsed.extensions()).and_then(|id| id.key_identifier.as_ref());
         let mut of_entries = parsed.iter_revoked_certificates().flat_map(|entry| entry.extensions());
@@ -165,7 +170,10 @@ impl CrlSummary {
         CrlSummary {
             encoded_issuer: parsed.issuer().as_raw().to_vec(),
             authority_key_id: authority_key.map(|id| id.0.to_vec()),
+            path: path.to_owned(),
             this_update: parsed.last_update(),
+            next_update: parsed.next_update(),
+            scope: CrlScope::of(parsed),
             has_unsupported_extension: of_list.any(|extension| extension.critical)
                 || of_entries.any(|extension| extension.critical),
             signer,
@@ -208,7 +216,7 @@ impl Revocations {
         let mut revocations = Revocations::default();
         for list in lists {
             let (parsed, file) = (list.parse()?, list.path.display());
-            let summary = CrlSummary::new(&parsed, list.verify(&parsed, &cas)?);
+            let summary = CrlSummary::new(&parsed, &list.path, list.verify(&parsed, &cas)?);
             revocations.lists.entry(CanonicalName::of(parsed.issuer())).or_default().push(summary);
             let serials = revocations.serials.entry(parsed.issuer().as_raw().to_vec()).or_default();
             for entry in parsed.iter_revoked_certificates() {
@@ -265,6 +273,32 @@ impl Revocations {
             Err(Defect::CrlNotYetValid)
         } else {
             Ok(())
+        }
+    }
+
+    /// Fails unless `ca` has a current CRL that covers `certificate`, in or beside `ca_file`. The CRLs of
+    /// other listeners do not count: they can revoke, but must not admit anybody.
+    pub(super) fn check_coverage(
+        &self,
+        certificate: &X509Certificate<'_>,
+        ca: &X509Certificate<'_>,
+        ca_file: &Path,
+    ) -> Result<(), Defect> {
+        let (beside, now) = (ca_file.with_extension("crl"), ASN1Time::now());
+        let lists = || {
+            let own = self
+                .lists_named(ca.subject())
+                .iter()
+                .filter(|list| list.path == ca_file || list.path == beside);
+            own.filter(|list| list.belongs_to(ca) && list.scope.covers(certificate))
+        };
+        if lists().next().is_none() {
+            Err(Defect::NoCrl)
+        } else if lists().any(|list| list.this_update <= now && list.next_update.is_none_or(|due| now < due))
+        {
+            Ok(())
+        } else {
+            Err(Defect::CrlOutdated)
         }
     }
 

@@ -103,6 +103,16 @@ pub(super) enum Defect {
     CrlExtension,
     #[error("has a revocation list (CRL) that is not valid yet; correct the clock of this host or of the CA")]
     CrlNotYetValid,
+    #[error(
+        "has no revocation list (CRL) that covers the peer's certificate, but the listener has \
+         `require_crl`; add the complete list to `client_ca`, and send SIGHUP"
+    )]
+    NoCrl,
+    #[error(
+        "has no current revocation list (CRL), but the listener has `require_crl`; put a new list into \
+         `client_ca`, and send SIGHUP"
+    )]
+    CrlOutdated,
 }
 
 impl PathError {

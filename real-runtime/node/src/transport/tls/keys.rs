@@ -244,10 +244,8 @@ impl KeyFiles {
     /// Reads the files of the cluster and of `listeners`. Every CRL applies to all of them.
     #[doc(hidden)]
     pub fn load_for(config: &Config, listeners: &Listeners) -> Result<Self, TlsConfigError> {
-        let servers: BTreeMap<_, _> = listeners
-            .with_tls()
-            .map(|(listener, tls)| (listener.source, (listener.login, tls)))
-            .collect_btree();
+        let servers: BTreeMap<_, _> =
+            listeners.with_tls().map(|(listener, tls)| (listener.source, (listener, tls))).collect_btree();
         let paths: BTreeSet<_> =
             servers.values().map(|(_, tls)| (&tls.certificate, &tls.key)).collect_btree();
         let pairs = paths.into_iter().map(|(certificate, key)| CertifiedKeyFiles::read(certificate, key));
@@ -269,12 +267,15 @@ impl KeyFiles {
             pair.warn_if_revoked(&revocations);
             files.valid_until.insert(pair.paths.0.to_owned(), pair.valid_until()?);
         }
-        for (source, (login, tls)) in &servers {
+        for (source, (listener, tls)) in &servers {
+            let login = listener.login;
+            let required_crls = tls.client_ca.as_deref().filter(|_| listener.requires_crl);
             let verifier = tls
                 .client_ca
                 .as_deref()
                 .map(|path| verifier(path, login.requires_certificate).map(Verifier::accepting_version_1));
-            let server = pair_of(tls).server_config(verifier.transpose()?)?;
+            let verifier = verifier.transpose()?.map(|verifier| verifier.requiring_crls_in(required_crls));
+            let server = pair_of(tls).server_config(verifier)?;
             let uses_common_name = login.authentication.uses_common_name();
             files.clients.insert(*source, Server { uses_common_name, ..server });
         }

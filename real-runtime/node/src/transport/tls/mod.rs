@@ -9,6 +9,7 @@ pub(crate) mod bridge;
 pub mod certificate;
 mod connect;
 pub(crate) mod crl;
+mod crl_scope;
 mod ecdsa;
 mod error;
 mod handshake_errors;

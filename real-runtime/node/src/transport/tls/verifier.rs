@@ -12,6 +12,7 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::sync::Arc;
 
 #[derive(Debug)]
@@ -32,6 +33,12 @@ impl Verifier {
     /// Also accepts X.509 version 1 certificates. Members cannot use those, because they name no addresses.
     pub(super) fn accepting_version_1(mut self) -> Self {
         self.paths.accepts_version_1 = true;
+        self
+    }
+
+    /// If `ca_file` is set, refuses a certificate whose issuer has no current CRL in or beside that file.
+    pub(super) fn requiring_crls_in(mut self, ca_file: Option<&Path>) -> Self {
+        self.paths.required_crls = ca_file.map(Path::to_owned);
         self
     }
 

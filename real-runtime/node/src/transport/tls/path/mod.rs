@@ -18,6 +18,7 @@ use super::{certificate, version_1};
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::{CertificateError, Error, OtherError};
 use std::cell::OnceCell;
+use std::path::PathBuf;
 use std::sync::Arc;
 use webpki::{EndEntityCert, KeyUsage, VerifiedPath};
 use x509_parser::certificate::X509Certificate;
@@ -29,11 +30,18 @@ pub(super) struct PathValidator {
     pub(super) revocations: Arc<Revocations>,
     /// Whether the peer's own certificate can be X.509 version 1.
     pub(super) accepts_version_1: bool,
+    /// If set, the issuer of the peer's own certificate needs a current CRL in or beside this CA file.
+    pub(super) required_crls: Option<PathBuf>,
 }
 
 impl PathValidator {
     pub(super) fn new(anchors: TrustAnchors, revocations: Arc<Revocations>) -> Self {
-        PathValidator { anchors: Arc::new(anchors), revocations, accepts_version_1: false }
+        PathValidator {
+            anchors: Arc::new(anchors),
+            revocations,
+            accepts_version_1: false,
+            required_crls: None,
+        }
     }
 
     /// Verifies a peer's `own` certificate for the time `at`. `sent` are its other certificates.
@@ -120,7 +128,10 @@ impl PathValidator {
         let ca = &self.anchors.cas[index];
         let parsed = parse(&ca.der)?;
         let path = [below, &[&parsed]].concat();
-        let Some(issuers) = &ca.issuers else { return checks::check(&path, &self.revocations, purpose, at) };
+        let Some(issuers) = &ca.issuers else {
+            checks::check(&path, &self.revocations, purpose, at)?;
+            return self.check_required_crl(&path);
+        };
         let mut first_refusal = None;
         // Skip issuers that are already in the chain, because cross-signed CAs can form a cycle.
         let is_new =
@@ -132,6 +143,15 @@ impl PathValidator {
             };
         }
         Err(first_refusal.unwrap_or_else(|| PathError::new(&parsed, below.len(), Defect::Unverified).into()))
+    }
+
+    /// Like mosquitto, this needs no CRL for the CAs of `path`, only for its first certificate.
+    fn check_required_crl(&self, path: &[&X509Certificate<'_>]) -> Result<(), Error> {
+        let Some(ca_file) = &self.required_crls else { return Ok(()) };
+        // A path of one certificate is self-signed.
+        let depth = usize::from(path.len() > 1);
+        let coverage = self.revocations.check_coverage(path[0], path[depth], ca_file);
+        coverage.map_err(|defect| PathError::new(path[depth], depth, defect).into())
     }
 
     /// Checks that each intermediate in `path` is the preferred certificate for its CA: from the CA file, or
