@@ -91,6 +91,12 @@ impl Admission {
         Admission { is_table: true, ..self.for_listeners(connections_max) }
     }
 
+    /// The limit on the connections of this group of listeners, if there is one.
+    #[cfg(not(madsim))]
+    pub(super) fn listener_max(&self) -> Option<usize> {
+        usize::try_from(self.listener_max).ok().filter(|limit| *limit > 0)
+    }
+
     /// Whether any limit is set.
     pub fn has_limits(&self) -> bool {
         let AdmissionLimits { per_address_max, per_second_max } = self.limits.get();

@@ -3,7 +3,7 @@
 //! optional.
 
 use super::admission::{Admission, Permit};
-use super::handshake_pool::{HandshakeLimits, HandshakePool, HandshakeResult};
+use super::handshake_pool::{HandshakeLimits, HandshakePool, HandshakeResult, HandshakeSlot};
 use super::proxy_protocol::listener::{Forwarded, ProxyListener};
 use super::stream::SecureStream;
 use super::tls::{self, Accepted, Keys, PeerKind};
@@ -145,11 +145,12 @@ where
     pub(super) async fn next(&mut self) -> HandshakeResult<SecureStream<L::Stream>> {
         let Handshakes { pool, keys, peer_kind, admission } = self;
         let peer_kind = *peer_kind;
-        let begin = |stream, peer| {
+        let begin = |stream, peer, slot| {
             let permit = admit(admission.as_ref(), peer)?;
             let keys = keys.clone();
             Ok(async move {
-                let accepted = Accepted { permit, ..tls::accept(stream, peer, &keys, peer_kind).await? };
+                let accepted =
+                    Accepted { permit, ..tls::accept(stream, peer, &keys, peer_kind, slot).await? };
                 Ok::<_, tls::AcceptError>((SecureStream::Accepted(Box::new(accepted)), peer))
             })
         };
@@ -197,7 +198,7 @@ where
     /// The next connection that has completed its WebSocket upgrade.
     pub(super) async fn next(&mut self) -> HandshakeResult<SecureStream<L::Stream>> {
         let WebSockets { pool, websocket_limits, requires_authentication } = self;
-        let begin = |stream: SecureStream<L::Stream>, peer| {
+        let begin = |stream: SecureStream<L::Stream>, peer, slot: HandshakeSlot| {
             let security = ConnectionSecurity {
                 requires_authentication: *requires_authentication,
                 is_encrypted: matches!(stream, SecureStream::Accepted(_)),
@@ -205,7 +206,8 @@ where
             };
             let websocket_limits = websocket_limits.clone();
             Ok(async move {
-                let stream = WebSocketTransport::upgrade_with(stream, &websocket_limits, security).await?;
+                let stream =
+                    WebSocketTransport::upgrade_with(stream, &websocket_limits, security, slot.quota).await?;
                 Ok::<_, UpgradeError>((SecureStream::Web(Box::new(stream)), peer))
             })
         };

@@ -23,11 +23,15 @@ mod listener;
 #[cfg(not(madsim))]
 pub mod proxy_protocol;
 #[cfg(not(madsim))]
+mod read_quota;
+#[cfg(not(madsim))]
 mod secure_net;
 #[cfg(not(madsim))]
 mod stream;
 #[cfg(not(madsim))]
 pub mod tls;
+#[cfg(not(madsim))]
+mod unanswered_handshakes;
 #[cfg(not(madsim))]
 pub mod websocket;
 
@@ -36,7 +40,7 @@ pub use offload::OffloadPool;
 pub use tcp::TokioNet;
 #[cfg(not(madsim))]
 pub use {
-    handshake_pool::HANDSHAKES_MAX,
+    handshake_pool::{HANDSHAKES_MAX, client_handshakes_max},
     listener::{Handshakes, SecureListener, WebSockets},
     proxy_protocol::listener::ProxyListener,
     secure_net::SecureNet,

@@ -30,12 +30,18 @@ use std::time::Duration;
 /// Timeout for the PROXY protocol header on listeners that have no handshake timeout of their own.
 const PROXY_HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// A handshake counts towards its listener's connection limit. So that idle sockets cannot use that limit up,
+/// the handshakes beyond [`HANDSHAKES_MAX`] take at most the limit divided by this number.
+const HANDSHAKE_SHARE: usize = 8;
+
 /// A network that adds TLS where certificates are configured.
 #[derive(Clone, Debug)]
 pub struct SecureNet<N> {
     net: N,
     keys: Keys,
     handshakes_max: usize,
+    /// Replaces `handshakes_max` on the listeners for clients.
+    client_handshakes_max: Option<usize>,
     evicts_handshakes: bool,
     /// Admission control for plaintext clients and for TLS clients.
     admissions: (Admission, Admission),
@@ -54,6 +60,7 @@ impl<N: Net> SecureNet<N> {
             net,
             keys,
             handshakes_max: HANDSHAKES_MAX,
+            client_handshakes_max: None,
             evicts_handshakes: false,
             admissions: Default::default(),
             proxies: Rc::default(),
@@ -65,6 +72,13 @@ impl<N: Net> SecureNet<N> {
     /// Limits the number of concurrent handshakes per listener.
     pub fn with_handshakes(self, handshakes_max: usize) -> Self {
         SecureNet { handshakes_max: handshakes_max.clamp(1, HANDSHAKES_MAX), ..self }
+    }
+
+    /// Sets the number of concurrent handshakes on listeners for clients, which may exceed
+    /// [`HANDSHAKES_MAX`].
+    #[doc(hidden)]
+    pub fn with_client_handshakes(self, handshakes_max: usize) -> Self {
+        SecureNet { client_handshakes_max: Some(handshakes_max.max(1)), ..self }
     }
 
     /// Applies `admission` to client listeners, and limits the total number of TLS client
@@ -94,10 +108,15 @@ impl<N: Net> SecureNet<N> {
     /// and must not be locked out by the limits on MQTT clients or by stalled handshakes.
     #[doc(hidden)]
     pub fn for_monitoring(self) -> Self {
-        SecureNet { admissions: Default::default(), evicts_handshakes: true, ..self.with_proxies(&[]) }
+        SecureNet {
+            admissions: Default::default(),
+            evicts_handshakes: true,
+            client_handshakes_max: None,
+            ..self.with_proxies(&[])
+        }
     }
 
-    /// Maximum number of concurrent handshakes of a listener, and of connections of a monitoring listener.
+    /// Maximum number of concurrent handshakes, and of connections, of a monitoring listener.
     #[doc(hidden)]
     pub fn slots_per_listener(&self) -> usize {
         self.handshakes_max
@@ -144,9 +163,10 @@ impl<N: Net> SecureNet<N> {
             true => self.bind_for_clients(address, handshake_timeout).await?,
             false => self.bind_plaintext(address, handshake_timeout).await?,
         };
+        let admission = if is_encrypted { &self.admissions.1 } else { &self.admissions.0 };
         Ok(SecureListener::Web(Box::new(WebSockets::new(
             listener,
-            self.limits(handshake_timeout),
+            self.client_limits(handshake_timeout, admission),
             websocket_limits,
         ))))
     }
@@ -182,7 +202,9 @@ impl<N: Net> SecureNet<N> {
         handshake_timeout: Duration,
     ) -> io::Result<ProxyListener<N::Listener>> {
         let listener = self.net.bind(address).await?;
-        Ok(ProxyListener::new(listener, self.limits(handshake_timeout), &self.proxies, self.proxy_login))
+        // Admission control needs the client's address, so it follows the PROXY header.
+        let limits = self.client_limits(handshake_timeout, &Admission::default());
+        Ok(ProxyListener::new(listener, limits, &self.proxies, self.proxy_login))
     }
 
     fn limits(&self, handshake_timeout: Duration) -> HandshakeLimits {
@@ -193,6 +215,14 @@ impl<N: Net> SecureNet<N> {
         }
     }
 
+    /// The limits for handshakes of clients that `admission` has counted.
+    fn client_limits(&self, handshake_timeout: Duration, admission: &Admission) -> HandshakeLimits {
+        let share =
+            admission.listener_max().map_or(usize::MAX, |limit| HANDSHAKES_MAX.max(limit / HANDSHAKE_SHARE));
+        let concurrent_max = self.client_handshakes_max.unwrap_or(self.handshakes_max).min(share);
+        HandshakeLimits { concurrent_max, ..self.limits(handshake_timeout) }
+    }
+
     fn tls_listener(
         &self,
         listener: ProxyListener<N::Listener>,
@@ -200,7 +230,10 @@ impl<N: Net> SecureNet<N> {
         handshake_timeout: Duration,
     ) -> SecureListener<N::Listener> {
         let admission = (peer_kind != PeerKind::Members).then(|| self.admissions.1.clone());
-        let limits = self.limits(handshake_timeout);
+        let limits = match &admission {
+            Some(admission) => self.client_limits(handshake_timeout, admission),
+            None => self.limits(handshake_timeout),
+        };
         SecureListener::Tls(Handshakes::new(listener, self.keys.clone(), peer_kind, limits, admission))
     }
 }

@@ -48,8 +48,8 @@ use quorate_node::os::systemd;
 use quorate_node::peer::handshake::Identity;
 use quorate_node::production;
 use quorate_node::storage::StorageError;
-use quorate_node::transport::HANDSHAKES_MAX;
 use quorate_node::transport::tls::Keys;
+use quorate_node::transport::{HANDSHAKES_MAX, client_handshakes_max};
 use quorate_node::transport::{Stream, TokioNet};
 use startup::{Mode, Prepared};
 use std::cell::RefCell;
@@ -118,7 +118,8 @@ struct ReservedDescriptors {
     /// Maximum number of connections above the limit that are accepted only to send a refusal.
     /// `None` if open files are not limited.
     refused: Option<u32>,
-    /// Maximum number of concurrent handshakes per listener.
+    /// Maximum number of concurrent handshakes per client listener. Other listeners have at most
+    /// [`HANDSHAKES_MAX`] of them.
     handshakes: usize,
 }
 
@@ -133,18 +134,20 @@ fn reserve_file_descriptors(config: &mut Config, extra: &ExtraOptions) -> Reserv
         );
         limits::open_files()
     });
-    let Some(files) = files else { return ReservedDescriptors { refused: None, handshakes: HANDSHAKES_MAX } };
-    let peers_use_tls = config.cluster.as_ref().is_some_and(|cluster| cluster.ca.is_some());
     let clients: usize = Listeners::new(config, &extra.listener).iter().map(handshake_pools).sum();
+    let handshakes = client_handshakes_max(clients);
+    let Some(files) = files else { return ReservedDescriptors { refused: None, handshakes } };
+    let peers_use_tls = config.cluster.as_ref().is_some_and(|cluster| cluster.ca.is_some());
     // The connections of a monitoring listener count as one pool, and its TLS handshakes as another.
     let monitoring = config
         .monitoring
         .as_ref()
         .map_or(0, |options| listener_count(&options.listen) + 2 * listener_count(&options.listen_tls));
-    let listeners = clients + monitoring + usize::from(peers_use_tls);
+    let others = monitoring + usize::from(peers_use_tls);
     let eighth = usize::try_from(files / 8).unwrap_or(usize::MAX);
-    let handshakes = HANDSHAKES_MAX.min(eighth / listeners.max(1));
-    let share = FdBudget::new(files - (handshakes * listeners) as u64, config.cluster.is_some());
+    let handshakes = handshakes.min(eighth / (clients + others).max(1));
+    let reserved = handshakes * clients + handshakes.min(HANDSHAKES_MAX) * others;
+    let share = FdBudget::new(files - reserved as u64, config.cluster.is_some());
     if share.served < config.limits.connections_max {
         tracing::warn!(
             name: "open_files_few", target: "node",

@@ -53,7 +53,7 @@ pub(super) struct Prepared<N: Net> {
 }
 
 /// Reads the files that `config` names, binds its addresses on `net`, and replays the log. Each
-/// listener may have `handshakes` TLS handshakes at a time.
+/// client listener may have `handshakes` TLS handshakes at a time.
 ///
 /// # Errors
 /// If a file, an address or the stored data cannot be used.
@@ -86,6 +86,7 @@ pub(super) async fn prepare<N: Net + Clone>(
     let admission = Admission::new(config.protection.admission());
     let net = SecureNet::new(net, keys)
         .with_handshakes(handshakes)
+        .with_client_handshakes(handshakes)
         .with_admission(&admission, config.tls.as_ref().map_or(0, |tls| tls.connections_max));
     // Bind the addresses first, so that a port in use is reported before a long log is read.
     let listeners = match &mut mode {

@@ -29,9 +29,9 @@ pub(super) fn pack(
             let Accepted { mut stream, user, peer_certificate, permit } = *accepted;
             // A TLS stream must always contain a socket, so it holds a placeholder while its real
             // socket is deregistered.
-            let socket = std::mem::replace(stream.get_mut().0, placeholder_socket).into_std();
+            let socket = std::mem::replace(&mut stream.get_mut().0.stream, placeholder_socket).into_std();
             let unpack = move || {
-                *stream.get_mut().0 = TcpStream::from_std(socket?)?;
+                stream.get_mut().0.stream = TcpStream::from_std(socket?)?;
                 Ok(SecureStream::Accepted(Box::new(Accepted {
                     stream,
                     user,

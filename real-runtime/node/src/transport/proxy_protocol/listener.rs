@@ -79,7 +79,7 @@ where
             ProxyListener::Behind(proxied) => &mut **proxied,
         };
         let login = *login;
-        let begin = |mut stream, peer: SocketAddr| {
+        let begin = |mut stream, peer: SocketAddr, _| {
             let is_proxy = proxies.iter().any(|network| network.contains(peer.ip()));
             Ok(async move {
                 let Header { client, tlvs } = match is_proxy {

@@ -7,6 +7,8 @@ use super::peer_certificates::PeerCertificate;
 use super::{PeerKind, certificate, handshake_errors};
 use crate::transport::Stream;
 use crate::transport::admission::Permit;
+use crate::transport::handshake_pool::HandshakeSlot;
+use crate::transport::read_quota::Metered;
 use rustls::server::Acceptor;
 use std::fmt;
 use std::io;
@@ -16,7 +18,7 @@ use tokio_rustls::{LazyConfigAcceptor, server};
 
 /// An accepted TLS connection and the peer's identity.
 pub struct Accepted<S> {
-    pub(crate) stream: server::TlsStream<S>,
+    pub(crate) stream: server::TlsStream<Metered<S>>,
     /// The user name from the client's certificate, if it presented one.
     pub(crate) user: Option<Box<str>>,
     /// Set if the peer has presented a certificate.
@@ -47,15 +49,19 @@ pub(crate) async fn accept<S: Stream>(
     peer: SocketAddr,
     keys: &Keys,
     peer_kind: PeerKind,
+    slot: HandshakeSlot,
 ) -> Result<Accepted<S>, AcceptError> {
     let failed = |error| AcceptError::Handshake(peer_kind, error);
+    let stream = Metered::new(stream, slot.quota);
     let start = LazyConfigAcceptor::new(Acceptor::default(), stream).await.map_err(failed)?;
+    slot.candidate.withdraw();
     let config = keys.config_for(peer_kind, start.client_hello().named_groups().unwrap_or_default());
     let offered = OfferedSuites::of(start.client_hello().cipher_suites(), config.crypto_provider());
-    let stream = start
+    let mut stream = start
         .into_stream(config.clone())
         .await
         .map_err(|error| offered.explain(&error).map_or_else(|| failed(error), AcceptError::CipherSuites))?;
+    stream.get_mut().0.end_handshake();
     let connection = stream.get_ref().1;
     let peer_certificate = keys
         .admit(peer_kind, peer, connection, &config)

@@ -14,6 +14,7 @@ pub use handshake::UpgradeError;
 pub(crate) use origin::ConnectionSecurity;
 
 use crate::transport::Stream;
+use crate::transport::read_quota::{Metered, ReadQuota};
 use bytes::{Buf as _, Bytes};
 use frames::{Decoder, End, Outgoing};
 use std::fmt;
@@ -50,18 +51,20 @@ impl<S: Stream> WebSocketTransport<S> {
     /// # Errors
     /// If the upgrade fails or is refused.
     pub async fn upgrade(stream: S, limits: &WebSocketLimits) -> Result<Self, UpgradeError> {
-        Self::upgrade_with(stream, limits, ConnectionSecurity::default()).await
+        Self::upgrade_with(stream, limits, ConnectionSecurity::default(), ReadQuota::default()).await
     }
 
     /// Like [`WebSocketTransport::upgrade`], and allows the further origins that `security` makes safe.
     pub(crate) async fn upgrade_with(
-        mut stream: S,
+        stream: S,
         limits: &WebSocketLimits,
         security: ConnectionSecurity,
+        quota: ReadQuota,
     ) -> Result<Self, UpgradeError> {
-        let early = handshake::accept(&mut stream, &limits.origins, security).await?;
+        let mut metered = Metered::new(stream, quota);
+        let early = handshake::accept(&mut metered, &limits.origins, security).await?;
         let (decoder, outgoing) = Default::default();
-        Ok(WebSocketTransport { stream, early, decoder, outgoing, has_pending_pong: false })
+        Ok(WebSocketTransport { stream: metered.stream, early, decoder, outgoing, has_pending_pong: false })
     }
 
     /// The underlying stream.

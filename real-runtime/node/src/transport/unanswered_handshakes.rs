@@ -1,0 +1,64 @@
+//! Tracks the handshakes whose peer has not completed its first message. A full listener evicts only those.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::future::pending;
+use std::rc::Rc;
+use std::time::Duration;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep_until};
+
+/// The acceptance time of each handshake and the means to evict it, by sequence number.
+type Candidates = Rc<RefCell<BTreeMap<u64, (Instant, oneshot::Sender<()>)>>>;
+
+/// The unanswered handshakes of one listener.
+#[derive(Default)]
+pub(super) struct UnansweredHandshakes {
+    candidates: Candidates,
+    next_number: u64,
+}
+
+/// A handshake's entry in [`UnansweredHandshakes`].
+#[derive(Clone)]
+pub(crate) struct Candidate {
+    candidates: Candidates,
+    number: u64,
+}
+
+impl UnansweredHandshakes {
+    /// Adds a handshake. The future completes if the handshake is evicted.
+    pub(super) fn insert(&mut self) -> (Candidate, impl Future<Output = ()> + use<>) {
+        let (number, (evict, evicted)) = (self.next_number, oneshot::channel());
+        self.next_number += 1;
+        self.candidates.borrow_mut().insert(number, (Instant::now(), evict));
+        let eviction = async {
+            if evicted.await.is_err() {
+                pending::<()>().await;
+            }
+        };
+        (Candidate { candidates: self.candidates.clone(), number }, eviction)
+    }
+
+    /// Evicts the oldest handshake as soon as it is `grace` old, if there is one. Cancel safe.
+    pub(super) async fn evict_oldest(&self, grace: Duration) {
+        loop {
+            let oldest = self.candidates.borrow().first_key_value().map(|(number, (at, _))| (*number, *at));
+            let Some((number, accepted_at)) = oldest else { return };
+            // Even an elapsed timer can wait for the next tick, which would limit the rate of evictions.
+            if accepted_at.elapsed() < grace {
+                sleep_until(accepted_at + grace).await;
+            }
+            let victim = self.candidates.borrow_mut().remove(&number);
+            if victim.is_some_and(|(_, evict)| evict.send(()).is_ok()) {
+                return;
+            }
+        }
+    }
+}
+
+impl Candidate {
+    /// Exempts the handshake from eviction, because it is answered or has ended.
+    pub(crate) fn withdraw(&self) {
+        self.candidates.borrow_mut().remove(&self.number);
+    }
+}
