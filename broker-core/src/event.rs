@@ -239,7 +239,7 @@ pub enum Event {
     },
     /// This node's replica has committed entries that its leader lacks, which means that a data
     /// directory was rolled back to an older state. The replica keeps its data and takes no further
-    /// part in its Raft group.
+    /// part in its Raft group. After a restart, the whole node stays out of the cluster.
     ReplicaDiverged {
         /// The shard whose replica has diverged.
         shard: ShardId,
@@ -329,6 +329,12 @@ pub enum Event {
         topic: ByteString,
         /// The will's payload.
         payload: Bytes,
+    },
+    /// A member has seen a start of this node that its data directory lacks, so the directory is an outdated
+    /// copy. This node neither links with members nor accepts clients, even after a restart.
+    OutdatedMemberFenced {
+        /// The member that reported it.
+        by: NodeId,
     },
 }
 

@@ -102,7 +102,7 @@ variants! {
         UserSessionResponse, UnloggedPublish, UnloggedAnswer, UnloggedPush, LeaderCheck, LeaderCheckResponse,
         HubPushRetry, DelegateAnswer, DelegationDeclined, CoalescedHeartbeat, Identity, Disk, Status,
         VolatilePushFrom, VolatileInTerm, SessionQueryInTerm, Admin(frame), Segment(frame), ShardKey,
-        PushBatch, Batch, DiskLatency, FlushFeed, FeedFlushed, Link(frame),
+        PushBatch, Batch, DiskLatency, FlushFeed, FeedFlushed, Link(frame), StartQuery, StartResponse,
     }
     AdminFrame {
         ChangeSettings, SettingsChanged, Export, Exported, Exchanges, DirectoryUpdate, DirectoryRequest,

@@ -7,6 +7,7 @@ mod new_leader;
 use crate::backup::salvage::rescue;
 use crate::testbed::prelude::*;
 use broker_core::Broker as _;
+use broker_core::FeatureLevel;
 use broker_core::internal::admin::Command;
 use broker_core::internal::backlog::Overflow;
 use broker_core::membership::Change;
@@ -20,7 +21,13 @@ const WAIT: Duration = Duration::from_secs(5);
 /// Starts nodes with an offline durable subscriber, "logger". Also returns the connection of a publisher,
 /// which is not on node 1.
 fn with_logger(shape: Shape, overflow: Overflow) -> (Testbed, ConnId) {
+    with_logger_at(FeatureLevel::NEWEST, shape, overflow)
+}
+
+/// Like [`with_logger`], with binaries whose highest feature level is `max_level`.
+fn with_logger_at(max_level: FeatureLevel, shape: Shape, overflow: Overflow) -> (Testbed, ConnId) {
     let mut bed = Testbed::with(shape, |config| {
+        config.max_level = max_level;
         (config.limits.queue_messages_max, config.backlog.overflow) = (LIMIT as u32, overflow);
         (config.snapshot_log_bytes, config.groups.kept_entries_max) = (2_000, 8);
     });

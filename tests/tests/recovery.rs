@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::net::SocketAddr;
-use tests::{Client, Cluster, Process, free_address, v3};
+use tests::{Client, Cluster, Process, free_address, succeed, v3};
 
 /// Starts three members, and stores a retained message.
 fn start() -> (Cluster, [Process; 3]) {
@@ -97,4 +97,31 @@ fn member_keeps_its_id_and_data_at_a_new_address() {
     first.kill();
     second.kill();
     assert_has_the_message(ready(&mut cluster.start("serve --config 1.toml")));
+}
+
+#[test]
+fn rolled_back_member_stays_refused_until_its_latest_data_is_back() {
+    let mut cluster = Cluster::builder(3).shards(2).start();
+    cluster.kill(3);
+    succeed(&mut cluster.program("cp", "-a 3 copy"));
+    cluster.start_nodes(&[3]);
+    Client::connect(cluster.address(3), v3("sensor")).publish_retained("kept", "21.5");
+    cluster.kill(3);
+    let rename = |cluster: &Cluster, from, to| {
+        fs::rename(cluster.path(from), cluster.path(to)).expect("the directory can be renamed");
+    };
+    rename(&cluster, "3", "latest");
+    rename(&cluster, "copy", "3");
+    // These starts raise the copy's boot epoch above the next one of the latest data.
+    for _ in 0..3 {
+        cluster.start_node(3);
+        cluster.process(3).expect_log("this node's data directory is an outdated copy");
+        let report = cluster.succeed("members --config 1.toml");
+        assert!(report.contains(ADVICE) && report.matches("cannot serve").count() == 1, "{report}");
+        cluster.kill(3);
+    }
+    rename(&cluster, "3", "copy");
+    rename(&cluster, "latest", "3");
+    cluster.start_nodes(&[3]);
+    assert_has_the_message(cluster.address(3));
 }

@@ -26,6 +26,12 @@ impl FeatureLevel {
     pub(crate) const FOURTH: FeatureLevel = FeatureLevel(4);
     pub(crate) const FIFTH: FeatureLevel = FeatureLevel(5);
 
+    /// A member records each of its starts, and stays fenced once its data is known to be rolled back.
+    /// Depends on the binaries, not on the cluster's level.
+    pub(crate) const START_HISTORY: FeatureLevel = FeatureLevel::FIFTH;
+    /// A new leader tells a lost message segment from an obsolete one. Depends only on its own binary.
+    pub(crate) const LOST_SEGMENTS: FeatureLevel = FeatureLevel::FIFTH;
+
     /// The WAL records the offset between the wall clock and shard time.
     pub(crate) const CLOCK_OFFSETS: FeatureLevel = FeatureLevel::SECOND;
     /// One frame carries the heartbeats of all idle groups.

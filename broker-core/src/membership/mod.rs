@@ -10,6 +10,7 @@ mod introduction;
 mod layout;
 mod plan;
 pub(crate) mod ring;
+pub(crate) mod rollback;
 pub(crate) mod settings;
 pub(crate) mod topic_sharding;
 mod xxh64;

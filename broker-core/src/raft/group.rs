@@ -202,6 +202,15 @@ impl RaftGroup {
         Index(self.raw.raft.raft_log.last_index())
     }
 
+    /// The state machine's entries after the applied index, committed or not. No received snapshot may be
+    /// waiting to be applied, which holds for a leader.
+    pub(crate) fn unapplied_entries(&self) -> impl Iterator<Item = Bytes> {
+        let entries = self.raw.store().after(self.applied).into_iter();
+        entries
+            .filter(|entry| entry.kind == EntryKind::Machine && !entry.data.is_empty())
+            .map(|entry| entry.data)
+    }
+
     /// Sets whether this node has too little disk space to accept new requests.
     pub fn set_full(&mut self, is_full: bool) {
         self.is_full = is_full;

@@ -1,13 +1,21 @@
 //! A new leader lacks a segment file, and needs a lagging replica for its quorum.
 
 use super::expiry::publish_expiring;
-use super::{WAIT, corrupt, damaged_files, files, logged, publish_readings, readings, with_logger};
+use super::{WAIT, corrupt, damaged_files, files, logged, publish_readings, readings, with_logger_at};
 use crate::testbed::prelude::*;
+use broker_core::FeatureLevel;
 use broker_core::internal::backlog::Overflow;
+
+/// The last level whose leaders cannot tell a lost file from an obsolete one.
+const OLDER: FeatureLevel = FeatureLevel::new(4);
 
 /// Three replicas, of which node 1 is down. Also returns the connection of a publisher.
 fn with_lagging_replica() -> (Testbed, ConnId) {
-    let (mut bed, sensor) = with_logger(Shape::cluster(3, 1, 3), Overflow::DropNewest);
+    with_lagging_replica_at(FeatureLevel::NEWEST)
+}
+
+fn with_lagging_replica_at(max_level: FeatureLevel) -> (Testbed, ConnId) {
+    let (mut bed, sensor) = with_logger_at(max_level, Shape::cluster(3, 1, 3), Overflow::DropNewest);
     bed.kill(1);
     bed.advance(WAIT);
     (bed, sensor)
@@ -46,8 +54,8 @@ fn files_deleted_ahead_of_the_durable_commit_index_do_not_block_the_shard() {
 }
 
 #[test]
-fn lost_file_is_repaired_after_the_snapshot_is_installed() {
-    let (mut bed, sensor) = with_lagging_replica();
+fn file_that_an_older_leader_has_lost_is_repaired_after_the_snapshot_is_installed() {
+    let (mut bed, sensor) = with_lagging_replica_at(OLDER);
     publish_readings(&mut bed, sensor, 0..200);
     bed.advance(WAIT);
     let intact = files(&mut bed, 3);
@@ -68,8 +76,8 @@ fn lost_file_is_repaired_after_the_snapshot_is_installed() {
 #[test]
 fn file_that_the_leader_cannot_read_is_fetched_from_another_replica_before_the_snapshot_is_installed() {
     let damages: [fn(&mut Testbed, u32, &str); 2] = [corrupt, remove];
-    for damage in damages {
-        let (mut bed, sensor) = with_lagging_replica();
+    for (damage, level) in damages.into_iter().flat_map(|it| [(it, OLDER), (it, FeatureLevel::NEWEST)]) {
+        let (mut bed, sensor) = with_lagging_replica_at(level);
         publish_readings(&mut bed, sensor, 0..200);
         bed.advance(WAIT);
         let intact = files(&mut bed, 3);
@@ -91,17 +99,27 @@ fn file_that_the_leader_cannot_read_is_fetched_from_another_replica_before_the_s
 
 #[test]
 fn snapshot_waits_for_an_intact_copy_of_a_corrupt_file() {
+    assert_snapshot_waits_after(corrupt);
+}
+
+#[test]
+fn snapshot_waits_for_a_copy_of_a_deleted_file() {
+    assert_snapshot_waits_after(remove);
+}
+
+fn assert_snapshot_waits_after(damage: fn(&mut Testbed, u32, &str)) {
     let (mut bed, sensor) = with_lagging_replica();
     publish_readings(&mut bed, sensor, 0..200);
     bed.advance(WAIT);
     let intact = files(&mut bed, 3);
-    corrupt(&mut bed, 2, "reading 0100");
+    damage(&mut bed, 2, "reading 0100");
     bed.kill(3);
     bed.restart_node(2);
     bed.events.clear();
     bed.start(1);
     bed.advance(3 * WAIT);
     assert!(!bed.has_event(|event| matches!(event, Event::StateTaken { shard: ShardId(0), .. })));
+    assert_eq!(damaged_files(&mut bed, 2), 1);
     bed.start(3);
     bed.advance(3 * WAIT);
     (1..=3).for_each(|node| assert!(files(&mut bed, node) == intact, "node {node}"));

@@ -13,6 +13,7 @@ use crate::base::ids::{NodeId, ShardId, Term};
 use crate::event::Event;
 use crate::gateway::hub::DeliveryPath;
 use crate::gateway::{Gateway, Turn};
+use crate::membership::rollback::Fence;
 use crate::membership::{Directory, META};
 use crate::probe::Probe;
 use crate::raft::{RaftGroup, StepError};
@@ -62,6 +63,10 @@ impl Ownership {
                 gateway.event(Event::ProgramTooOld { level, newest: self.max_level });
             }
             Ok(Frame::HandshakeRejected(why)) => self.on_refused(peer, why, gateway.turn()),
+            Ok(Frame::StartQuery(known)) => self.on_start_query(peer, known, gateway.turn()),
+            Ok(Frame::StartResponse { is_in_history }) => {
+                self.on_start_response(peer, is_in_history, gateway.turn());
+            }
             Ok(Frame::ShardKey(theirs)) => self.on_shard_key(peer, theirs, gateway.turn()),
             Ok(Frame::Identity(theirs)) => self.on_identity(peer, theirs, gateway.turn()),
             Ok(_) if !self.peers.is_up(peer) => {}
@@ -159,6 +164,9 @@ impl Ownership {
             Err(StepError::Diverged { index }) => {
                 self.replicas.group_mut(shard).into_iter().for_each(RaftGroup::quarantine);
                 turn.event(Event::ReplicaDiverged { shard, leader: from, index: index.0 });
+                // The leader may compact the conflicting entries away. A restarted replica would then notice
+                // no conflict, and install a snapshot. So the next start fences this node.
+                self.log.set_fence(Fence::Diverged { shard, leader: from, index: index.0 });
             }
             Err(error) => {
                 probe!(rejected_raft_message(from, shard, message, error));

@@ -104,8 +104,8 @@ pub struct Ownership {
     /// Whether this process founded the cluster above feature level 1, and has yet to emit the event for
     /// that.
     owes_level_event: bool,
-    /// The peer that reported that this node has lost its data. While set, the node refuses clients
-    /// and takes no part in the cluster. See [`Ownership::fence_if_empty`].
+    /// The peer that showed that this node's data is lost, outdated or diverged. While set, the node refuses
+    /// clients and takes no part in the cluster. See [`Ownership::fence_if_empty`] and [`NodeLog::fence`].
     fenced_by: Option<NodeId>,
     transfers: LeadershipTransfers,
     /// The WAL record of the current boot epoch. No request is sent to a shard before it is

@@ -26,6 +26,7 @@ use crate::base::time::Instant;
 use crate::event::Event;
 use crate::gateway::Turn;
 use crate::membership::identity::Affiliation;
+use crate::membership::rollback::{self, Fence};
 use crate::membership::{Directory, Introduction};
 use crate::replication::node_log::{NodeLog, NodeLogError, Opened};
 use crate::replication::replica::Replica as StoredReplica;
@@ -155,7 +156,7 @@ impl Ownership {
         let states = validate::restore_replicas(&found, placement)?;
         let fenced_by = match log.affiliation() {
             Some(Affiliation::Fenced { by }) => Some(by),
-            Some(Affiliation::Member(_)) | None => None,
+            Some(Affiliation::Member(_)) | None => log.fence().map(Fence::peer),
         };
         if begins {
             log.directory(&directory);
@@ -209,8 +210,14 @@ impl Ownership {
         let mut numbers = Rng::from_seed(seed).fork("introduction");
         let folder = ownership.log.data_dir_id(numbers.next_u64());
         ownership.boot_epoch_record = ownership.log.increment_boot_epoch();
-        let (life, start) = (ownership.log.boot_epoch(), numbers.next_u64());
-        ownership.peers.set_introduction(Introduction { folder, life, start });
+        let mut own = Introduction { folder, life: ownership.log.boot_epoch(), start: numbers.next_u64() };
+        if max_level >= FeatureLevel::START_HISTORY {
+            own.start = rollback::recorded_process_id(own.start);
+            // The introduction waits for this record. Otherwise a crash could lose a start that a peer
+            // remembers, and the peer would take this directory for a copy.
+            ownership.boot_epoch_record = ownership.log.record_start(own);
+        }
+        ownership.peers.set_introduction(own);
         Ok(ownership)
     }
 
@@ -237,7 +244,13 @@ impl Ownership {
         let (sessions, messages) = counts.fold((0, 0), |sum, each| (sum.0 + each.0, sum.1 + each.1));
         turn.event(Event::Recovered { entries, last, sessions: sessions as u64, messages: messages as u64 });
         if let Some(by) = self.fenced_by {
-            turn.event(Event::EmptyMemberFenced { by });
+            turn.event(match self.log.fence() {
+                None => Event::EmptyMemberFenced { by },
+                Some(Fence::Outdated { by }) => Event::OutdatedMemberFenced { by },
+                Some(Fence::Diverged { shard, leader, index }) => {
+                    Event::ReplicaDiverged { shard, leader, index }
+                }
+            });
         }
     }
 }

@@ -27,6 +27,7 @@ use crate::replication::local;
 use crate::replication::node_log::NodeLog;
 use crate::replication::replica::{EntryKind, LogEntry, Replica as StoredReplica, SnapshotMeta};
 use crate::shard::{Effect, Entry, Op, QueueLimits, ShardSnapshotEncoder, ShardState, SnapshotError};
+use crate::wal::message_files::SegmentId;
 use bytes::Bytes;
 
 /// One replica of a shard.
@@ -53,6 +54,8 @@ pub(super) struct ShardReplica {
     decoded: EntryCache,
     /// The applied index at the last compaction of the in-memory log.
     compacted_at: Index,
+    /// The cache of [`ShardReplica::is_segment_live`], and the term for which it holds.
+    live_segments: Option<(Term, Vec<SegmentId>)>,
 }
 
 impl ShardReplica {
@@ -80,6 +83,7 @@ impl ShardReplica {
             effects: Vec::new(),
             decoded: EntryCache::default(),
             compacted_at: Index(0),
+            live_segments: None,
         }
     }
 
@@ -113,6 +117,30 @@ impl ShardReplica {
     /// The current term, if this replica is the leader and has applied the first entry of its term.
     pub(super) fn serving_since(&self) -> Option<Term> {
         self.leader.as_ref().filter(|leader| leader.serves()).map(ShardLeader::term)
+    }
+
+    /// Whether this replica leads, and knows that no committed entry has made the segment `id` obsolete.
+    ///
+    /// A leader's log has every committed entry, but a new leader does not know which of its entries these
+    /// are. So it applies all of them to a copy of its state. If the copy still refers to the segment, then
+    /// so does every committed state, and no replica can have deleted the file as obsolete.
+    pub(super) fn is_segment_live(&mut self, id: SegmentId) -> bool {
+        let is_referenced = self.state.segments().get(id).is_some();
+        let Some(leader) = self.leader.as_ref().filter(|_| is_referenced) else { return false };
+        if leader.serves() {
+            return true;
+        }
+        let term = leader.term();
+        self.live_segments.take_if(|(cached, _)| *cached != term);
+        let (_, live) = self.live_segments.get_or_insert_with(|| {
+            let mut state = self.state.clone();
+            for data in self.group.unapplied_entries() {
+                let entry = local::decode_entry(&data).expect("the entry was validated before it was stored");
+                state.apply(&entry, &mut Vec::new());
+            }
+            (term, state.segments().ids().collect())
+        });
+        live.contains(&id)
     }
 
     /// The state that this replica keeps for the gateway of `node`, if it serves as the leader.

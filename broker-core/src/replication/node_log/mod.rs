@@ -18,6 +18,7 @@ use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{Index, Lsn, NodeId, ShardId, WriteId};
 use crate::base::time::{ClockOffset, Duration, Instant};
 use crate::membership::identity::{Affiliation, IDENTITY_SLOT};
+use crate::membership::rollback::{self, FENCE_SLOT, Fence};
 use crate::membership::{Directory, IdentityMismatch, Introduction};
 use bytes::Bytes;
 use record::Body;
@@ -251,9 +252,9 @@ impl NodeLog {
         self.node.introductions.get(&member).copied()
     }
 
-    /// The nodes that have ever introduced themselves to this one.
+    /// The nodes that have ever introduced themselves to this one. The reserved IDs follow theirs.
     pub(crate) fn introduced(&self) -> impl Iterator<Item = NodeId> {
-        self.node.introductions.keys().copied().filter(|node| *node != IDENTITY_SLOT)
+        self.node.introductions.keys().copied().take_while(|node| *node < FENCE_SLOT)
     }
 
     /// The cluster that this data directory belongs to, if that is known.
@@ -263,9 +264,36 @@ impl NodeLog {
 
     /// Records the cluster that this data directory belongs to.
     pub(crate) fn set_affiliation(&mut self, affiliation: Affiliation) {
-        let introduction = affiliation.to_stored();
-        self.node.introductions.insert(IDENTITY_SLOT, introduction);
-        self.push(&Body::PeerIntroduced { member: IDENTITY_SLOT, introduction });
+        self.write_slot(IDENTITY_SLOT, affiliation.to_stored());
+    }
+
+    /// Adds this process to the history of starts. No peer may learn `own` until the returned record is
+    /// synced.
+    pub(crate) fn record_start(&mut self, own: Introduction) -> Lsn {
+        self.write_slot(rollback::start_slot(own.life), own)
+    }
+
+    /// Whether this data directory has had the start `known`.
+    pub(crate) fn has_started_as(&self, known: Introduction) -> bool {
+        rollback::is_in_history(known, self.introduction_of(rollback::start_slot(known.life)))
+    }
+
+    /// Why this data directory must stay out of its cluster, if it must.
+    pub(crate) fn fence(&self) -> Option<Fence> {
+        self.introduction_of(FENCE_SLOT).and_then(Fence::from_stored)
+    }
+
+    /// Records `fence`, unless the data directory already has one.
+    pub(crate) fn set_fence(&mut self, fence: Fence) {
+        if self.fence().is_none() {
+            self.write_slot(FENCE_SLOT, fence.to_stored());
+        }
+    }
+
+    /// Stores a value under a reserved node ID.
+    fn write_slot(&mut self, slot: NodeId, introduction: Introduction) -> Lsn {
+        self.node.introductions.insert(slot, introduction);
+        self.push(&Body::PeerIntroduced { member: slot, introduction })
     }
 
     /// For each shard, the last recorded offset between this node's wall clock and the shard's

@@ -132,6 +132,14 @@ impl HealthLog {
                      {RESTORE}"
                 ),
             ),
+            Event::OutdatedMemberFenced { by } => (
+                Subject::Own,
+                "data_lost",
+                format!(
+                    "the data directory is an outdated copy: node {by} has seen this node with newer data; \
+                     {RESTORE}"
+                ),
+            ),
             Event::ForeignCluster { peer, .. } => {
                 // Nodes of different clusters also refuse each other as if they had lost data.
                 // Clear the `data_lost` problems recorded for this peer, because the cluster
@@ -146,7 +154,8 @@ impl HealthLog {
                 "replica_diverged",
                 format!(
                     "the node has committed entries that node {leader} lacks, which can happen after \
-                     a restore from copies"
+                     a restore from copies; it may hold the only copy of acknowledged messages, so keep its \
+                     data directory, and save them with `quorate backup --data` (docs/guide/recovery.md)"
                 ),
             ),
             Event::PeerProgramTooOld { peer, level, newest } => (
@@ -187,7 +196,7 @@ impl HealthLog {
             node,
             kind: kind.to_owned(),
             text: match kind {
-                "data_lost" | "replica_diverged" => format!("{text}; {}", replacement_advice(node)),
+                "data_lost" => format!("{text}; {}", replacement_advice(node)),
                 _ => text.clone(),
             },
         })

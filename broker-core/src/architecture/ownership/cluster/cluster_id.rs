@@ -152,7 +152,8 @@ impl Ownership {
         // lost its data, because their handshake fails earlier, at the feature level check.
         let may_be_upgrade =
             self.directory.version() == 1 && self.peers.has_outdated_peer() && self.is_empty();
-        is_in_grace || may_be_upgrade || self.fenced_by.is_some()
+        // A fenced node with data needs its timers, to step down and to close the clients that it has.
+        is_in_grace || may_be_upgrade || (self.fenced_by.is_some() && self.is_empty())
     }
 
     /// Whether no replica on this node has an entry beyond its initial state.

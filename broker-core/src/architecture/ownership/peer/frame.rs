@@ -265,6 +265,11 @@ pub(crate) enum Frame {
     FeedFlushed { shard: ShardId, session: Attachment },
     /// A chunk of a large frame, or the link's flow control.
     Link(LinkFrame),
+    /// Asks a restarted member whether its data directory has had this start, the last one that the sender
+    /// has accepted. Part of the handshake if both binaries support it, even at a lower cluster level.
+    StartQuery(Introduction),
+    /// The answer to `StartQuery`.
+    StartResponse { is_in_history: bool },
 }
 
 /// A message in a `UnloggedPush` frame, which is delivered without being written to the Raft log.
@@ -419,6 +424,7 @@ impl Frame {
             Frame::Answer { verdict: Verdict::HubBusy { .. }, .. } => FeatureLevel::LOSSLESS_HUB_QUEUES,
             Frame::FlushFeed { .. } | Frame::FeedFlushed { .. } => FeatureLevel::FEED_FLUSH,
             Frame::Link(_) => FeatureLevel::LINK_LANES,
+            Frame::StartQuery(_) | Frame::StartResponse { .. } => FeatureLevel::START_HISTORY,
             _ => FeatureLevel::FIRST,
         }
     }

@@ -24,6 +24,8 @@ pub(crate) struct PeerHandshake {
     is_sent: bool,
     /// When the introduction was sent. The peer responds with its identity.
     sent_at: Option<Instant>,
+    /// The peer's introduction, while the response to a [`Frame::StartQuery`] is awaited.
+    unverified: Option<Introduction>,
     /// Whether the peer's introduction has been received and accepted.
     is_accepted: bool,
     /// Whether the other side has sent a cluster identity that is compatible with this node's.
@@ -77,8 +79,35 @@ impl Ownership {
             return;
         }
         self.founding.on_introduction(peer);
-        let has_restarted = self.log.introduction_of(peer).is_some_and(|known| known != introduction);
-        match self.log.record_introduction(peer, introduction) {
+        // Restarts raise the boot epoch of an old copy too, so a higher epoch proves nothing. The peer must
+        // have had the start that this node remembers, which stays on record until the peer confirms it.
+        match self.start_to_verify(peer, introduction) {
+            Some(known) => {
+                self.peers.handshakes.entry(peer).or_default().unverified = Some(introduction);
+                turn.output(Output::SendPeer { peer, frame: Frame::StartQuery(known).encode() });
+            }
+            None => self.answer_introduction(peer, Ok(introduction), turn),
+        }
+    }
+
+    /// Handles the response to this node's [`Frame::StartQuery`].
+    pub(crate) fn on_start_response(&mut self, peer: NodeId, is_in_history: bool, turn: &mut Turn) {
+        match self.peers.handshakes.get_mut(&peer).and_then(|handshake| handshake.unverified.take()) {
+            Some(introduction) if is_in_history => self.answer_introduction(peer, Ok(introduction), turn),
+            Some(_) => self.answer_introduction(peer, Err(IdentityMismatch::OlderFolder), turn),
+            None => turn.event(Event::PeerFrameRefused { peer }),
+        }
+    }
+
+    /// Records and accepts a peer's introduction, or rejects it.
+    fn answer_introduction(
+        &mut self,
+        peer: NodeId,
+        introduction: Result<Introduction, IdentityMismatch>,
+        turn: &mut Turn,
+    ) {
+        let has_restarted = self.log.introduction_of(peer).is_some_and(|known| Ok(known) != introduction);
+        match introduction.and_then(|introduction| self.log.record_introduction(peer, introduction)) {
             Ok(()) => self.peers.handshakes.entry(peer).or_default().is_accepted = true,
             Err(why) => {
                 turn.event(Event::StrangerRefused { peer, why });
@@ -111,11 +140,15 @@ impl Ownership {
     }
 
     /// Handles the rejection of this node's handshake by `peer`: stops using the link, and fences
-    /// this node if it has no replicated data.
+    /// this node if its data is missing or outdated.
     pub(crate) fn on_refused(&mut self, peer: NodeId, why: IdentityMismatch, turn: &mut Turn) {
         turn.event(Event::TakenForStranger { peer, why });
         self.exclude(peer);
         self.fence_if_empty(peer, turn);
+        // Another directory with data may belong to another cluster, which must keep serving.
+        if why == IdentityMismatch::OlderFolder {
+            self.fence_as_outdated(peer, turn);
+        }
     }
 
     /// Treats `peer` as unreachable for as long as its current link lasts.
@@ -206,6 +239,14 @@ impl Peers {
         }
         self.levels.insert(peer, theirs.newest);
         true
+    }
+
+    /// Measures the round trip of the handshake from `now`, when this node has sent another frame that
+    /// `peer` awaits.
+    pub(super) fn restart_round_trip(&mut self, peer: NodeId, now: Instant) {
+        if let Some(handshake) = self.handshakes.get_mut(&peer) {
+            handshake.sent_at = Some(now);
+        }
     }
 
     pub(crate) fn has_outdated_peer(&self) -> bool {

@@ -10,6 +10,7 @@ pub(super) mod link;
 pub(crate) mod link_frame;
 mod pacing;
 mod piggyback;
+mod rollback;
 mod validate_frame;
 
 use crate::base::feature_level::FeatureLevel;

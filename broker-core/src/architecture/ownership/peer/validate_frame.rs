@@ -101,6 +101,8 @@ impl Frame {
             | Frame::Change { .. }
             | Frame::Changed { .. }
             | Frame::Introduction(..)
+            | Frame::StartQuery(_)
+            | Frame::StartResponse { .. }
             | Frame::HandshakeRejected(_) => true,
             // Batches are split before validation, and each frame in them is validated separately.
             Frame::PushBatch(_) | Frame::Batch(_) => false,

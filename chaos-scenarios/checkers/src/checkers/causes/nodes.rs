@@ -76,7 +76,7 @@ fn unexplained_event(cx: &Conditions<'_, '_>, node: NodeId, event: &Event, at: I
         Event::DiskStalled if !has_slow_disk(cx, node, at) => {
             format!("node {node} reported a stalled disk, but no fault explains that")
         }
-        Event::EmptyMemberFenced { by } if !has_lost_data(node) => {
+        Event::EmptyMemberFenced { by } | Event::OutdatedMemberFenced { by } if !has_lost_data(node) => {
             format!(
                 "node {node} fenced itself after a report of node {by}, but no fault had destroyed its data"
             )

@@ -68,10 +68,11 @@ impl<S: Stream> Node<S> {
         let mut addresses: BTreeMap<NodeId, Address> =
             addresses.into_iter().map(|(node, address)| (node, address.into())).collect_btree();
         addresses.append(&mut shared.borrow_mut().peers.configured);
+        let links = Links::new(identity, seed).with_expiring_boot_epochs(shards > 0);
         shared.borrow_mut().peers = Peers {
             queue_bytes_max: usize::try_from(queue_bytes_max).unwrap_or(usize::MAX),
             readiness_waker,
-            ..Peers::configured(Links::new(identity, seed), addresses, shards)
+            ..Peers::configured(links, addresses, shards)
         };
         spawn_local(accept_peers(listener, shared.clone()));
         spawn_local(start_dials(net.clone(), shared.clone()));

@@ -327,10 +327,11 @@ impl EventLog {
             }
             Event::StrangerRefused { peer, why } => recovery::stranger_refused(*peer, why),
             Event::TakenForStranger { peer, why } => recovery::taken_for_stranger(self.own, *peer, why),
+            Event::OutdatedMemberFenced { by } => recovery::outdated_member_fenced(self.own, *by),
             Event::EmptyMemberFenced { by } => recovery::empty_member_fenced(self.own, *by),
             Event::ForeignCluster { peer, own, theirs } => recovery::foreign_cluster(*peer, *own, *theirs),
             Event::ReplicaDiverged { shard, leader, index } => {
-                recovery::replica_diverged(self.own, *shard, *leader, *index);
+                recovery::replica_diverged(*shard, *leader, *index);
             }
             Event::LevelRisen { level } => {
                 info!(

@@ -37,6 +37,17 @@ pub(super) fn empty_member_fenced(own: Option<NodeId>, by: NodeId) {
     );
 }
 
+pub(super) fn outdated_member_fenced(own: Option<NodeId>, by: NodeId) {
+    error!(
+        name: "outdated_member_fenced", target: "peers",
+        peer = by.0,
+        "this node's data directory is an outdated copy: node {by} has seen it with newer data, so it \
+         neither votes nor serves, even after a restart. Put back the latest data directory if it still \
+         exists. If a majority of the members is outdated, keep the data directory of node {by}. \
+         Otherwise, {}", own_replacement(own)
+    );
+}
+
 pub(super) fn foreign_cluster(peer: NodeId, own: u64, theirs: u64) {
     error!(
         name: "foreign_cluster", target: "peers",
@@ -47,12 +58,12 @@ pub(super) fn foreign_cluster(peer: NodeId, own: u64, theirs: u64) {
     );
 }
 
-pub(super) fn replica_diverged(own: Option<NodeId>, shard: ShardId, leader: NodeId, index: u64) {
+pub(super) fn replica_diverged(shard: ShardId, leader: NodeId, index: u64) {
     error!(
         name: "replica_diverged", target: "shards",
         shard = shard.0, leader = leader.0,
         "this replica is quarantined: it has committed entries up to {index} that its leader, node {leader}, lacks. Were data \
-         directories restored from copies? This one may hold the only copy of acknowledged messages. Keep it; {}",
-        own_replacement(own)
+         directories restored from copies? This one may hold the only copy of acknowledged messages. \
+         Keep it, and save them with `quorate backup --data` (docs/guide/recovery.md)"
     );
 }

@@ -2,6 +2,7 @@
 
 use super::api::ConnectionId;
 use super::backoff::Backoff;
+use crate::peer::handshake::HANDSHAKE_TIMEOUT;
 use broker_core::internal::base::rng::Rng;
 use broker_core::time::{Duration, Instant};
 
@@ -24,6 +25,8 @@ pub(super) struct Member {
     /// When to drop this entry. `Some` for a removed member, which is neither dialled nor accepted.
     pub(super) forget_at: Option<Instant>,
     pub(super) backoff: Backoff,
+    /// When the established connections were last closed.
+    disconnected_at: Instant,
     rng: Rng,
 }
 
@@ -54,6 +57,7 @@ impl Member {
             up: None,
             forget_at: None,
             backoff: Backoff::default(),
+            disconnected_at: Instant::ZERO,
             rng,
         }
     }
@@ -76,6 +80,15 @@ impl Member {
         }
     }
 
+    /// Forgets the boot epoch once the member has been gone for so long that every handshake with one of its
+    /// earlier processes has timed out.
+    pub(super) fn expire_boot_epoch(&mut self, now: Instant) {
+        let is_connected = self.inbound.is_some() || matches!(self.outbound, Outbound::Established(_));
+        if !is_connected && now >= self.disconnected_at + HANDSHAKE_TIMEOUT {
+            self.boot_epoch = 0;
+        }
+    }
+
     pub(super) fn begin_dial(&mut self, now: Instant, id: ConnectionId) {
         if matches!(self.outbound, Outbound::Waiting { until } if now < until) {
             self.backoff.may_skip = false;
@@ -90,6 +103,7 @@ impl Member {
 
     /// Marks the link as down, and returns the established connections. A dial in progress goes on.
     pub(super) fn disconnect(&mut self, now: Instant) -> impl Iterator<Item = ConnectionId> + use<> {
+        self.disconnected_at = now;
         if self.up.take().is_some_and(|up| now.saturating_since(up.since) >= STABLE_LINK_DURATION) {
             self.backoff = Backoff::default();
         }

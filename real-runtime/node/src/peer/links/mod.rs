@@ -58,6 +58,8 @@ pub(crate) struct Links {
     connections: BTreeMap<ConnectionId, Connection>,
     last_id: ConnectionId,
     actions: VecDeque<Action>,
+    /// See [`Links::with_expiring_boot_epochs`].
+    expires_boot_epochs: bool,
 }
 
 #[derive(Debug)]
@@ -95,7 +97,15 @@ impl Links {
             connections: BTreeMap::new(),
             last_id: ConnectionId::default(),
             actions: VecDeque::new(),
+            expires_boot_epochs: false,
         }
+    }
+
+    /// Whether a lower boot epoch is admitted after a member has been gone for a while, because the core
+    /// checks the member's data itself. Only the core's refusal is durable, and only the core can tell the
+    /// original data directory from a copy that was restarted more often.
+    pub(crate) fn with_expiring_boot_epochs(self, expires_boot_epochs: bool) -> Self {
+        Links { expires_boot_epochs, ..self }
     }
 
     /// This node's ID.
@@ -162,6 +172,9 @@ impl Links {
                 self.members.remove(&peer);
             } else {
                 let id = self.insert(Connection::Resolving(Dial { peer, begun: now }));
+                if self.expires_boot_epochs {
+                    self.member(peer).expire_boot_epoch(now);
+                }
                 self.member(peer).begin_dial(now, id);
                 self.actions.push_back(Action::Dial { id, peer });
             }

@@ -167,3 +167,13 @@ fn frames_of_level_4_are_stable_and_refused_at_level_3() {
     check_golden_bytes("Frame", |bytes| Frame::decode(FeatureLevel::NEWEST, bytes).ok(), Frame::encode, &new);
     assert!(new.iter().all(|(_, frame)| Frame::decode(FeatureLevel::THIRD, &frame.encode()).is_err()));
 }
+
+#[test]
+fn frames_of_the_start_history_are_stable_and_refused_at_level_4() {
+    let new = [
+        ("StartQuery", Frame::StartQuery(Introduction { folder: 77, life: 3, start: 5 })),
+        ("StartResponse", Frame::StartResponse { is_in_history: true }),
+    ];
+    check_golden_bytes("Frame", |bytes| Frame::decode(FeatureLevel::NEWEST, bytes).ok(), Frame::encode, &new);
+    assert!(new.iter().all(|(_, frame)| Frame::decode(FeatureLevel::FOURTH, &frame.encode()).is_err()));
+}

@@ -73,6 +73,8 @@ impl Frame {
             | Frame::Disk(_)
             | Frame::DiskLatency(_)
             | Frame::Introduction(..)
+            | Frame::StartQuery(_)
+            | Frame::StartResponse { .. }
             | Frame::HandshakeRejected(_)
             | Frame::UnsupportedLevel(_)
             | Frame::Identity(_)

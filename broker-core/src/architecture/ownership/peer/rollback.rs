@@ -1,0 +1,51 @@
+//! Keeps a member with rolled-back data out of the cluster, whoever restarts afterwards.
+//!
+//! Two durable records ensure that. A peer that remembers a start which the member's directory lacks
+//! refuses the member, and keeps that start. The member records its first refusal, so it also stays away
+//! from peers that have missed the start.
+
+use super::frame::Frame;
+use crate::api::Output;
+use crate::architecture::ownership::Ownership;
+use crate::base::feature_level::FeatureLevel;
+use crate::base::ids::NodeId;
+use crate::event::Event;
+use crate::gateway::Turn;
+use crate::membership::Introduction;
+use crate::membership::rollback::Fence;
+
+impl Ownership {
+    /// The start of `peer` that must be in its history before `introduction` is accepted. `None` if the
+    /// introduction alone decides, or if either binary keeps no history.
+    pub(super) fn start_to_verify(&self, peer: NodeId, introduction: Introduction) -> Option<Introduction> {
+        let level = self.peers.level_of(peer)?.min(self.max_level);
+        let known = self.log.introduction_of(peer).filter(|_| level >= FeatureLevel::START_HISTORY)?;
+        (known != introduction && introduction.follows(&known).is_ok()).then_some(known)
+    }
+
+    /// Tells `peer` whether this node's data directory has had the start `known`.
+    pub(crate) fn on_start_query(&mut self, peer: NodeId, known: Introduction, turn: &mut Turn) {
+        // An outdated copy confirms no start. Otherwise the peer would remember this process, and then
+        // refuse the original directory if the operator puts it back.
+        let is_outdated = matches!(self.log.fence(), Some(Fence::Outdated { .. }));
+        let frame = Frame::StartResponse { is_in_history: !is_outdated && self.log.has_started_as(known) };
+        turn.output(Output::SendPeer { peer, frame: frame.encode() });
+        self.peers.restart_round_trip(peer, turn.now());
+    }
+
+    /// Permanently fences this node, because `by` has seen a start that its data directory lacks.
+    ///
+    /// The node has forgotten votes and acknowledged entries. With a peer that was down during that start,
+    /// it could elect a leader that lacks committed entries, as soon as `by` is down. So it leaves all peers.
+    pub(super) fn fence_as_outdated(&mut self, by: NodeId, turn: &mut Turn) {
+        if self.max_level < FeatureLevel::START_HISTORY || self.fenced_by.is_some() {
+            return;
+        }
+        self.fenced_by = Some(by);
+        self.log.set_fence(Fence::Outdated { by });
+        turn.event(Event::OutdatedMemberFenced { by });
+        for peer in self.peers.up().clone() {
+            self.exclude(peer);
+        }
+    }
+}
