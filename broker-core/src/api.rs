@@ -322,6 +322,8 @@ pub enum TimerKind {
     Report,
     /// A timer of a bridge: reconnect, keep alive or takeover.
     Bridge,
+    /// A client that was sent one message at a time, to find the one that it rejects, gets its window back.
+    Isolation(ConnId),
 }
 
 /// Per-client rate limits; 0 means unlimited. A client that exceeds them is throttled by pausing

@@ -262,6 +262,13 @@ impl Node {
         self.gateway.accept_wide_subscriptions(accepted);
     }
 
+    /// Sets whether a publish or a will is refused if its topic or a property contains a control character or
+    /// a Unicode noncharacter (off by default).
+    #[doc(hidden)]
+    pub fn refuse_control_characters(&mut self, is_enabled: bool) {
+        self.gateway.refuse_control_characters(is_enabled);
+    }
+
     /// Records the arrival times of messages, and applies `options`. Call this before the first input.
     #[doc(hidden)]
     pub fn annotate_messages(&mut self, options: MessageOptions) {

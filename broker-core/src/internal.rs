@@ -15,6 +15,7 @@ pub mod activity {
 pub mod admin {
     pub use crate::admin::*;
     pub use crate::broker::admin::{of, of_mut};
+    pub use crate::message::dead_letters::store_of_session;
 
     /// Read-only access to a node's clients, sessions and messages.
     pub mod browse {

@@ -9,12 +9,15 @@ pub(crate) mod marks;
 use crate::base::ids::NodeId;
 use crate::base::time::{Duration, WallTime};
 use crate::base::{interner, text};
+use crate::codec::ReasonCode;
 use crate::codec::packet::{PublishExtras, PublishProperties, QoS};
 use crate::topic::TopicName;
+use crate::topic::characters::find_disallowed;
 use annotation::ARRIVAL_PROPERTY;
 use bytes::Bytes;
 use bytestring::ByteString;
 use serde::{Deserialize, Deserializer, Serialize};
+use std::fmt;
 use std::rc::Rc;
 
 /// The prefix of the client identifiers of peer nodes. Real clients cannot use it, because MQTT
@@ -138,6 +141,44 @@ impl Message {
     pub(crate) fn new(topic: TopicName, payload: Bytes, qos: QoS) -> Self {
         let (properties, publisher) = Default::default();
         Message { topic, payload, qos, retain: false, properties, publisher, expires_at: None }
+    }
+}
+
+/// A [disallowed](crate::topic::characters) character in a string that subscribers would receive.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum DisallowedCharacter {
+    InTopic(char),
+    InProperty(char),
+}
+
+impl DisallowedCharacter {
+    /// Searches the topic and the forwarded properties of a message.
+    #[inline(never)]
+    pub(crate) fn find(topic: &TopicName, properties: &PublishProperties) -> Option<Self> {
+        let user = properties.user.iter().flat_map(|(name, value)| [name, value]);
+        let extras =
+            properties.extras.iter().flat_map(|extras| [&extras.response_topic, &extras.content_type]);
+        let mut texts = user.chain(extras.flatten());
+        let in_topic = find_disallowed(topic.as_str()).map(Self::InTopic);
+        in_topic.or_else(|| texts.find_map(|text| find_disallowed(text)).map(Self::InProperty))
+    }
+
+    /// The reason code of the refusal, which is valid in CONNACK, PUBACK, PUBREC and DISCONNECT.
+    pub(crate) fn reason(self) -> ReasonCode {
+        match self {
+            Self::InTopic(_) => ReasonCode::TopicNameInvalid,
+            Self::InProperty(_) => ReasonCode::ImplementationSpecificError,
+        }
+    }
+}
+
+impl fmt::Display for DisallowedCharacter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (place, character) = match *self {
+            Self::InTopic(character) => ("the topic", character),
+            Self::InProperty(character) => ("a property", character),
+        };
+        write!(f, "{place} contains U+{:04X}, which many subscribers reject; remove it", u32::from(character))
     }
 }
 

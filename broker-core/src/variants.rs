@@ -15,6 +15,7 @@ use crate::replication::node_log::record::Body;
 use crate::shard::admin::AdminOp;
 use crate::shard::admin::restore::RestoreOp;
 use crate::shard::backlog::BacklogOp;
+use crate::shard::connection_op::ConnectionOp;
 use crate::shard::late_wills::WillOp;
 use crate::shard::{Op, PeerOp};
 
@@ -71,7 +72,7 @@ variants! {
         Adopt = "only federated nodes migrate sessions",
         Tick, Attach, Detach, Publish, Release, Subscribe, Unsubscribe, Progress, Lead, GatewayLost, Touch,
         Hear, Unhear, Heard, StreamConfirmed, Peer(op), Report, Level, AttachAs, Own, PublishAgain, AskTaken,
-        SetReadRules, Admin(op), Backlog(op), ProgressBatch, Will(op), Suspension,
+        SetReadRules, Admin(op), Connection(op), Backlog(op), ProgressBatch, Will(op), Suspension,
     }
     PeerOp { Bind, Unbind, Route, Unroute, Retire, Publish, ReadRules, PublishDue, }
     AdminOp {
@@ -84,6 +85,10 @@ variants! {
         SetPolicy, Compact, SetFullSessions, DropExpired,
     }
     WillOp { Closed, GatewaysAlive, }
+    ConnectionOp {
+        Skip = "the simulated operator skips no message",
+        Connected, Closed, Stuck,
+    }
     MetaOp { Change(change), Move, Settled, Gone, Lead, Raise, Settings, }
     Change { Join, Drain, Serve, Leave, Replace, Replicas, Address, }
 
@@ -112,6 +117,8 @@ variants! {
 
     // Counted when the command is submitted.
     Command {
+        StoreDeadLetter = "the simulated operator skips no message",
+        SkipMessage = "the simulated operator skips no message",
         ChangeSettings, Publish, DeleteSession, DeleteSessionsOf, Backup(request), ResendDeadLetter,
         DiscardDeadLetter,
     }

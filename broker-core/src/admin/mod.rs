@@ -15,6 +15,7 @@ pub use error::AdminError;
 use crate::base::ids::ConnId;
 use crate::base::time::Instant;
 use crate::message::dead_letters::DeadLetter;
+use crate::shard::stuck::QueuedId;
 use bytestring::ByteString;
 
 /// Correlates a [`Command`] with its outcome. Unique since the process started.
@@ -57,6 +58,17 @@ pub enum Command {
         /// The message's ID.
         id: u64,
     },
+    /// Stores a copy of a queued message as a dead letter of its session, without expiry. Results in
+    /// [`Outcome::Published`].
+    StoreDeadLetter {
+        /// The client identifier.
+        client_id: ByteString,
+        /// The message.
+        message: Box<DeadLetter>,
+    },
+    /// Removes a message from a session's queue, as soon as the client is disconnected. Results in
+    /// [`Outcome::Skipped`].
+    SkipMessage(QueuedId),
 }
 
 /// The result of a [`Command`] that took effect.
@@ -80,6 +92,8 @@ pub enum Outcome {
     },
     /// The step of a backup or a restore is complete.
     Backup(backup::BackupResponse),
+    /// The message will not be sent again.
+    Skipped,
 }
 
 /// Administration of a node and of its cluster.

@@ -116,6 +116,8 @@ impl FeatureLevel {
     pub(crate) const MESSAGE_MARKS: FeatureLevel = FeatureLevel::FIFTH;
     /// QoS 0 is also queued for bridges, and for groups whose members all subscribe with QoS 0.
     pub(crate) const QOS0_FOR_ALL_QUEUES: FeatureLevel = FeatureLevel::FIFTH;
+    /// Shards publish the presence events, and record the messages on which sessions are stuck.
+    pub(crate) const CONNECTION_REPORTS: FeatureLevel = FeatureLevel::FIFTH;
 
     /// The highest feature level that this build supports.
     pub const NEWEST: FeatureLevel = FeatureLevel::FIFTH;

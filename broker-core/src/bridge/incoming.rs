@@ -1,7 +1,6 @@
 //! The incoming direction of one connection: translates the remote broker's messages, and returns the local
 //! session's acknowledgements.
 
-use super::config::BridgeConfig;
 use super::relay::{Endpoints, Sites, Skip, acknowledgement, map, success};
 use super::subscriptions::Subscriptions;
 use crate::auth::Permissions;
@@ -9,8 +8,7 @@ use crate::codec::packet::Publish;
 use crate::codec::{Packet, PublishHead, ReasonCode, Version};
 use crate::gateway::inbound::publish::validate_message;
 use crate::ids::PacketId;
-use crate::limits::Limits;
-use crate::message::BRIDGE_ID_PREFIX;
+use crate::message::{BRIDGE_ID_PREFIX, DisallowedCharacter};
 use crate::message::copy_detector::Arrival;
 use crate::message::marks::Resent;
 use bytes::Bytes;
@@ -92,7 +90,7 @@ impl Incoming {
             self.releasing.insert(id);
             ends.local.send(&Packet::PubRel(success(id)));
         }
-        match self.translate(&mut publish, ends.config, ends.limits) {
+        match self.translate(&mut publish, ends) {
             Ok(()) => {
                 if let Some(arrival) = copy {
                     self.mark_copy(&mut publish, arrival, ends);
@@ -122,7 +120,8 @@ impl Incoming {
         resent.mark(&mut publish.properties);
     }
 
-    fn translate(&self, publish: &mut Publish, config: &BridgeConfig, limits: &Limits) -> Result<(), Skip> {
+    fn translate(&self, publish: &mut Publish, ends: &Endpoints<'_>) -> Result<(), Skip> {
+        let (config, limits) = (ends.config, ends.limits);
         self.sites.on_incoming(&mut publish.properties.user)?;
         let (topic, _) = map(&config.incoming, publish).ok_or(Skip::Undeliverable(
             "no `in` rule maps its topic; to remove an old subscription, connect once with `clean_start`",
@@ -136,6 +135,12 @@ impl Incoming {
                     _ => "its topic exceeds `limits.topic_bytes_max` or `limits.topic_levels_max`",
                 })
             })?;
+        if ends.refuses_control_characters && DisallowedCharacter::find(&topic, &publish.properties).is_some()
+        {
+            return Err(Skip::Undeliverable(
+                "`validation.refuse_control_characters` refuses one of its strings",
+            ));
+        }
         publish.topic = topic.into_text();
         publish.properties.subscription_ids.clear();
         if !PublishHead::of(publish).fits(Version::V5, limits.peer_packet_bytes_max()) {

@@ -190,7 +190,10 @@ impl Bridges {
             }
             for stored in dead_letters::filter("+").iter().flat_map(|all| shard.retained_matching(Some(all)))
             {
-                let Some(name) = stored.topic.levels().nth(1) else { continue };
+                let name = stored.topic.levels().nth(1);
+                let Some(name) = name.filter(|name| !name.starts_with(dead_letters::SESSION_PREFIX)) else {
+                    continue;
+                };
                 all.entry(name).or_insert_with_key(unconfigured).dead_letters += 1;
             }
         }

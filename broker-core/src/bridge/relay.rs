@@ -26,6 +26,7 @@ pub(super) struct Endpoints<'a> {
     pub(super) confirmed_at: Option<Instant>,
     pub(super) config: &'a BridgeConfig,
     pub(super) limits: &'a Limits,
+    pub(super) refuses_control_characters: bool,
     pub(super) local: &'a mut LocalConnection,
     pub(super) remote: &'a mut RemoteConnection,
     pub(super) counters: &'a mut BridgeCounters,

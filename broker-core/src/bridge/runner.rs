@@ -439,6 +439,7 @@ impl Runner {
             confirmed_at: self.confirmed_at,
             config: &self.config,
             limits: cx.gateway.limits(),
+            refuses_control_characters: cx.gateway.refuses_control_characters(),
             local,
             remote,
             counters: &mut self.counters,

@@ -10,9 +10,11 @@ use crate::base::ids::ConnId;
 use crate::base::limits::Limits;
 use crate::base::time::Instant;
 use crate::bridge::Bridges;
-use crate::codec::ReasonCode;
-use crate::message::{Message, dead_letters, is_node};
+use crate::codec::{QoS, ReasonCode};
+use crate::message::{DisallowedCharacter, Message, dead_letters, is_node};
 use crate::shard::admin::{AdminOp, AdminVerdict};
+use crate::shard::connection_op::ConnectionOp;
+use crate::shard::stuck::QueuedId;
 use crate::shard::{Op, Verdict};
 use bytestring::ByteString;
 use std::collections::BTreeMap;
@@ -137,6 +139,7 @@ impl Node {
                     | Command::Backup(_)
                     | Command::ResendDeadLetter { .. }
                     | Command::DiscardDeadLetter { .. }
+                    | Command::StoreDeadLetter { .. }
             )
         {
             return Err(AdminError::Unavailable);
@@ -155,7 +158,12 @@ impl Node {
             Command::Publish(mut message) => {
                 check_admin_publish(&message, self.gateway.limits()).map_err(AdminError::Invalid)?;
                 let turn = self.gateway.turn();
-                turn.annotator.on_arrival(&mut message, turn.wall());
+                match DisallowedCharacter::find(&message.topic, &message.properties) {
+                    None => turn.annotator.on_arrival(&mut message, turn.wall()),
+                    // Such a retained message must be deletable. Without an annotation, QoS 0 is not queued.
+                    Some(_) if message.retain && message.payload.is_empty() => message.qos = QoS::AtMostOnce,
+                    Some(character) => return Err(AdminError::Invalid(character.to_string())),
+                }
                 publish(Message { expires_at: None, ..message })
             }
             Command::ResendDeadLetter { bridge, .. } | Command::DiscardDeadLetter { bridge, .. }
@@ -165,6 +173,16 @@ impl Node {
             }
             Command::ResendDeadLetter { bridge, message } => publish(message.to_resent(&bridge)),
             Command::DiscardDeadLetter { bridge, id } => publish(dead_letters::deletion(&bridge, id)),
+            Command::StoreDeadLetter { client_id, message } => {
+                let stored = message.to_stored(&dead_letters::store_of_session(&client_id));
+                publish(Message { expires_at: None, ..stored })
+            }
+            Command::SkipMessage(QueuedId { shard, session, position }) => {
+                vec![Request::Shard(
+                    shard,
+                    Op::Connection(Box::new(ConnectionOp::Skip { session, position })),
+                )]
+            }
             Command::DeleteSession { client_id } if is_node(&client_id) => {
                 return Err(AdminError::Invalid("a client identifier cannot contain U+0000".to_owned()));
             }
@@ -226,6 +244,7 @@ impl Commands {
         let outcome = response.and_then(|response| match response {
             Response::Settings(revision) => Ok(Outcome::Settings { revision }),
             Response::Shard(Verdict::Accepted { matched }) => Ok(Outcome::Published { matched }),
+            Response::Shard(Verdict::Applied) => Ok(Outcome::Skipped),
             Response::Shard(Verdict::RetainedFull) => Err(AdminError::RetainedFull),
             Response::Shard(Verdict::Admin(AdminVerdict::Deleted(sessions))) => {
                 pending.deleted = pending.deleted.saturating_add(sessions);

@@ -12,9 +12,10 @@ use crate::gateway::Gateway;
 use crate::message::Message;
 use crate::message::dead_letters::{self, DeadLetter};
 use crate::shard::ShardState;
+pub use crate::shard::stuck::{QueuedId, StuckMessage};
 use crate::topic::TopicFilter;
 pub use crate::view::entries::{
-    ClientEntry, QueueEntry, RECONNECT_TIME_S, ReconnectRisk, RedirectEntry, SessionEntry,
+    ClientEntry, GroupEntry, QueueEntry, RECONNECT_TIME_S, ReconnectRisk, RedirectEntry, SessionEntry,
 };
 use crate::view::{ClientView, NodeView};
 
@@ -78,6 +79,16 @@ impl<'n> Browser<'n> {
     /// The queues that are not empty. A session has up to one in each shard.
     pub fn queues(&self) -> impl Iterator<Item = QueueEntry<'n>> {
         self.shards.iter().flat_map(|&(state, _)| state.queue_entries())
+    }
+
+    /// The shared subscriptions. Each is listed by the leader of only one shard.
+    pub fn groups(&self) -> impl Iterator<Item = GroupEntry<'n>> {
+        self.shards.iter().flat_map(|&(state, _)| state.group_entries())
+    }
+
+    /// The queued messages at which connections have ended. A session has up to one in each shard.
+    pub fn stuck_messages(&self) -> impl Iterator<Item = StuckMessage<'n>> {
+        self.shards.iter().flat_map(|&(state, _)| state.stuck_messages())
     }
 
     /// The messages queued for `client` with the QoS of their delivery: shard by shard, and oldest

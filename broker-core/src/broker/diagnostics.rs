@@ -3,6 +3,7 @@
 use super::Node;
 use crate::activity::Activity;
 use crate::api::Broker;
+use crate::base::ids::ConnId;
 use crate::event::ClientIdentity;
 use crate::view::trace::TraceEntries;
 
@@ -25,9 +26,14 @@ impl<'n> Diagnostics<'n> {
         self.0.gateway.turn().activity.as_deref_mut()
     }
 
-    /// Sets whether a node that records activity publishes connects and disconnects.
+    /// Sets whether the node publishes connects and disconnects.
     pub fn publish_presence(&mut self, is_enabled: bool) {
         self.0.gateway.presence().node = is_enabled.then_some(self.0.id);
+    }
+
+    /// Records the port of the listener that has just accepted `conn`, for its presence events.
+    pub fn set_local_port(self, conn: ConnId, port: u16) {
+        self.0.gateway.report_accepted(conn, port);
     }
 
     /// Replaces the text `why` of an incident of this turn with `explained`, which adds the driver's cause.

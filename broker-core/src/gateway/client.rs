@@ -9,6 +9,7 @@ use super::flow_control::memory_pressure::LoadShedder;
 use super::inbound::order::{CloseCause, HELD_MAX};
 use super::intent::{Intent, IntentQueue};
 use super::outbound::delivery_cursor::PacketIdRanges;
+use super::outbound::isolation::Suspects;
 use super::outbound::progress_schedule::ProgressSchedule;
 use super::stats::counters::TrafficCounters;
 use super::stats::packet_trace::PacketTracer;
@@ -216,6 +217,8 @@ pub(super) struct Shared {
     pub(super) id_ranges: PacketIdRanges,
     /// Whether clients may subscribe to filters that are wider than their read permissions.
     pub(super) wide_subscriptions: bool,
+    /// Whether publishes and wills with [disallowed characters](crate::topic::characters) are refused.
+    pub(super) refuses_control_characters: bool,
     /// The per-client rate limits.
     pub(super) rates: RateLimits,
     pub(super) load_shedder: LoadShedder,
@@ -239,6 +242,7 @@ pub(super) struct Shared {
     pub(super) presence: Presence,
     /// When other brokers' bridges were last known to work, by the hashes of their client identifiers.
     pub(super) bridges_active_at: BTreeMap<u64, Instant>,
+    pub(super) suspects: Suspects,
 }
 
 impl Shared {
@@ -246,6 +250,7 @@ impl Shared {
         Shared {
             id_ranges,
             wide_subscriptions: false,
+            refuses_control_characters: false,
             rates: RateLimits::default(),
             load_shedder: LoadShedder::default(),
             turn: Turn::new(),
@@ -260,6 +265,7 @@ impl Shared {
             auth_requests: Vec::new(),
             tracer: PacketTracer::default(),
             presence: Presence::default(),
+            suspects: Suspects::default(),
         }
     }
 }

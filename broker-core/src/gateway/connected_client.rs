@@ -184,6 +184,16 @@ impl ConnectedClient {
         self.cursors.iter().map(|cursor| (cursor.shard, cursor.window.next())).collect()
     }
 
+    /// The first retransmitted message that the client has not acknowledged. A client handles packets in
+    /// order, so if a retransmission has made it close the connection, it is this one.
+    pub(crate) fn first_unacknowledged_resend(&self) -> Option<(ShardId, Position)> {
+        self.cold.resent.iter().copied().find(|(shard, position)| {
+            self.cursors
+                .iter()
+                .any(|cursor| cursor.shard == *shard && cursor.window.awaits_receipt(*position))
+        })
+    }
+
     /// Returns the number of acknowledged deliveries that may accumulate before they are proposed
     /// to the log as delivery progress.
     pub(crate) fn progress_max(&self) -> usize {
@@ -226,6 +236,10 @@ pub(crate) struct ColdState {
     pub(crate) restored: Option<Box<Exchanges>>,
     /// Set if the client is another broker's bridge, which sends its retained messages again.
     pub(crate) bridge_copies: Option<Box<BridgeCopies>>,
+    /// The queue positions of the retransmitted messages, in the order in which they were sent.
+    pub(crate) resent: LazyBox<Vec<(ShardId, Position)>>,
+    /// The negotiated `receive_max`, while the client is sent one message at a time.
+    pub(crate) full_window: Option<u16>,
 }
 
 impl Empty for ColdState {
@@ -246,6 +260,8 @@ impl Empty for ColdState {
         retransmits_first: false,
         restored: None,
         bridge_copies: None,
+        resent: LazyBox::empty(),
+        full_window: None,
     };
 }
 

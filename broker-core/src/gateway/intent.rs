@@ -6,6 +6,7 @@ use crate::codec::ReasonCode;
 use crate::codec::packet::SubscriptionOptions;
 use crate::message::Message;
 use crate::replication::Receipt;
+use crate::shard::connection_op::ConnectionOp;
 use crate::shard::{Attach, Attachment, Claim, DeliveryStep, Detach};
 use crate::topic::TopicFilter;
 use std::collections::VecDeque;
@@ -126,6 +127,14 @@ pub enum Intent {
         /// Whether to remove the outbound exchanges as well as the inbound ones, because the client has
         /// answered all PUBRELs.
         releases_too: bool,
+    },
+    /// Reports the start or the end of a connection to a shard. Nothing waits for the entry.
+    #[non_exhaustive]
+    Report {
+        /// The shard.
+        shard: ShardId,
+        /// The report.
+        op: Box<ConnectionOp>,
     },
 }
 

@@ -15,7 +15,7 @@
 //! | connections | `ConnectionTable` | `Conn`, `ConnectedClient`, `KeepAlive` |
 //! | `connect/` | `Admission`, `Successors` | `AuthState` |
 //! | `inbound/` | `IntentQueue` | `InboundOrder`, `UnconfirmedRefusals` |
-//! | `outbound/` | `FanOut` | `DeliveryCursors`, `Qos0Backlog`, the three barriers, `SendBuffer` |
+//! | `outbound/` | `FanOut`, `Suspects` | `DeliveryCursors`, `Qos0Backlog`, three barriers, `SendBuffer` |
 //! | `flow_control/` | `LoadShedder` | `Pauses`, `RateLimiter` |
 //! | `stats/` | `Stats`, `SysPublisher`, `PacketTracer`, `Presence` | `ConnCounters` |
 
@@ -102,6 +102,7 @@ impl Gateway {
                 TimerKind::ConnectTimeout(id) => self.on_connect_timeout(id),
                 TimerKind::KeepAlive(id) => self.check_keep_alive(id),
                 TimerKind::Rate(id) => self.resume_reading(id),
+                TimerKind::Isolation(id) => self.client(id).iter_mut().for_each(Client::end_isolation),
                 TimerKind::Progress => self.on_progress_timer(),
                 TimerKind::Expiry => expiry = true,
                 // The bridges check their deadlines in every turn.
@@ -123,6 +124,15 @@ impl Gateway {
                 self.shared.turn.timers.set(TimerKind::ConnectTimeout(id), end + time);
             }
         }
+    }
+
+    /// Sets whether publishes and wills with [disallowed characters](crate::topic::characters) are refused.
+    pub(crate) fn refuse_control_characters(&mut self, is_enabled: bool) {
+        self.shared.refuses_control_characters = is_enabled;
+    }
+
+    pub(crate) fn refuses_control_characters(&self) -> bool {
+        self.shared.refuses_control_characters
     }
 
     /// Records that a client has reached a limit.

@@ -3,12 +3,16 @@
 //! Each is wrapped in a retained message on `$dead-letter/BRIDGE/ID`, so it is replicated and backed up like
 //! any other. To resend it, an administrator publishes the wrapper on `$dead-letter/BRIDGE`, to which only
 //! the bridge's session subscribes. Clients can neither publish nor subscribe below `$dead-letter`.
+//!
+//! The messages that an administrator has skipped in a client's queue are stored in the same way, with the
+//! name from [`store_of_session`] in place of `BRIDGE`.
 
 use super::{Message, expires_at};
 use crate::base::format;
 use crate::base::time::WallTime;
 use crate::codec::QoS;
 use crate::codec::packet::Publish;
+use crate::topic::characters::encode_level;
 use crate::topic::name::DEAD_LETTER_LEVEL;
 use crate::topic::{TopicFilter, TopicName};
 use bytes::Bytes;
@@ -16,6 +20,11 @@ use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
 
 const VERSION: u8 = 1;
+
+/// Begins the name of a session's dead letters. No bridge has such a name.
+pub(crate) const SESSION_PREFIX: &str = "$session:";
+/// A longer client identifier is shortened in the name of its dead letters.
+const SESSION_NAME_BYTES_MAX: usize = 900;
 
 /// The payload of the retained message that wraps a dead letter. The original QoS, properties and expiry are
 /// those of the wrapping message.
@@ -89,6 +98,16 @@ impl Contents {
         let (version, value) = format::split_marked(bytes).ok()?;
         format::exactly(value).filter(|_| version == VERSION)
     }
+}
+
+/// The name under which the dead letters of the session of `client_id` are stored.
+pub fn store_of_session(client_id: &str) -> String {
+    let name = encode_level(client_id);
+    if name.len() <= SESSION_NAME_BYTES_MAX {
+        return format!("{SESSION_PREFIX}{name}");
+    }
+    let start = &name[..name.floor_char_boundary(SESSION_NAME_BYTES_MAX)];
+    format!("{SESSION_PREFIX}{start}%%{:08x}", crc32c::crc32c(name.as_bytes()))
 }
 
 /// If `publish` wraps a resent dead letter, replaces it by the original message. Otherwise returns false.

@@ -2,6 +2,7 @@
 
 use super::admin::AdminOp;
 use super::backlog::BacklogOp;
+use super::connection_op::ConnectionOp;
 use super::late_wills::WillOp;
 use super::participant::suspension::SuspensionOp;
 use super::peer::PeerOp;
@@ -207,6 +208,8 @@ pub enum Op {
     ProgressBatch(Vec<(Attachment, Vec<(Position, DeliveryStep)>)>),
     /// Records when connections with a retained will message ended, to detect late will messages.
     Will(WillOp),
+    /// Publishes a presence event, or records or skips the message on which a session is stuck.
+    Connection(Box<ConnectionOp>),
     /// Suspends or resumes the delivery to the connections of gateways that may have failed.
     Suspension(Box<SuspensionOp>),
 }
@@ -247,6 +250,7 @@ impl Op {
             Op::Backlog(_) => FeatureLevel::MESSAGE_SEGMENTS,
             Op::SetReadRules { .. } => FeatureLevel::READ_RULES,
             Op::Admin(_) => FeatureLevel::ADMINISTRATION,
+            Op::Connection(_) => FeatureLevel::CONNECTION_REPORTS,
             Op::ProgressBatch(_) => FeatureLevel::PROGRESS_BATCHES,
             Op::AttachAs { .. } | Op::Own { .. } | Op::Adopt { .. } => FeatureLevel::OWNED_SESSIONS,
             Op::Clock(_) => FeatureLevel::CLOCK_OFFSETS,

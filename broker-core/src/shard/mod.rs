@@ -11,6 +11,7 @@
 pub mod admin;
 pub mod backlog;
 mod by_session;
+pub(crate) mod connection_op;
 pub(crate) mod deadlines;
 mod deduplication;
 pub mod entry;
@@ -20,6 +21,7 @@ mod message_store;
 mod outbox;
 pub mod participant;
 pub mod peer;
+pub(crate) mod presence;
 mod publisher_fencing;
 pub mod queue;
 mod request_id;
@@ -29,6 +31,7 @@ mod shard_set;
 mod shared_subscriptions;
 mod snapshot;
 pub mod state;
+pub(crate) mod stuck;
 #[cfg(test)]
 pub(crate) mod tests;
 mod verdict;

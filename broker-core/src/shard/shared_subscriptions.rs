@@ -260,6 +260,11 @@ impl GroupMember {
 }
 
 impl Group {
+    /// The sessions of the members that are clients.
+    pub(super) fn sessions(&self) -> impl Iterator<Item = Incarnation> {
+        self.clients().iter().map(|member| member.session)
+    }
+
     fn clients(&self) -> &[GroupMember] {
         &self.members[self.peers..]
     }

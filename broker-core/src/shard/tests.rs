@@ -1,14 +1,17 @@
 use super::admin::AdminOp;
 use super::admin::tests::settings_change;
+use super::connection_op::ConnectionOp;
 use super::late_wills::{RetainedWrites, WillOp, WillTimes};
 use super::participant::suspension::{SuspensionOp, Suspensions, UNREACHABLE};
 use super::peer::PeerOp;
+use super::presence::ConnectionInfo;
 use super::queue::{Queued, Slot};
 use super::session::Subscription;
 use super::session::migration::MigrationChunk;
 use super::snapshot::{
     self, BaseSnapshot, SnapshotExtension, WITH_ADMIN, WITH_READ_RULES, WITH_UNLOGGED_IDS,
 };
+use super::stuck::StuckRecord;
 use super::{
     Attach, Attachment, CachedResponse, Claim, DeliveryStep, Entry, Expected, GatewayId, OldConnection, Op,
     Owner, Producer, Publish, QueueLimits, ReadRules, ShardState, Stamp, UnloggedPublishId, Verdict,
@@ -266,6 +269,34 @@ fn snapshot_round_trips_at_every_feature_level() {
     state.apply(&Entry { at, stamp: None, op }, &mut Vec::new());
     let new = [("read_rules", with_rules), ("admin", decode(&state))];
     hold("ShardState", read, |SnapshotState(state, ..)| state.snapshot(), &new);
+}
+
+#[test]
+fn connection_reports_keep_their_encoding_and_survive_a_snapshot() {
+    let mut state = ShardState::standalone();
+    let at = WallTime::from_millis(300);
+    let mut apply = |op| state.apply(&Entry { at, stamp: None, op }, &mut Vec::new());
+    apply(adopt(migration_chunk()));
+    let Verdict::Attached { session, .. } = apply(attach_as("alice")) else {
+        panic!("alice owns the session")
+    };
+    let info = ConnectionInfo { topic: "$SYS/a".into(), fields: r#""b":1"#.into() };
+    let position = Position(300);
+    let ops = [
+        ("Connected", ConnectionOp::Connected { session, info, details: r#""c":2"#.into() }),
+        ("Stuck", ConnectionOp::Stuck { session: session.incarnation, position }),
+        ("Closed", ConnectionOp::Closed { session, reason: "normal".into() }),
+        ("Skip", ConnectionOp::Skip { session: session.incarnation, position }),
+    ];
+    for (_, op) in &ops {
+        state.apply(&Entry { at, stamp: None, op: Op::Connection(Box::new(op.clone())) }, &mut Vec::new());
+        let restored = ShardState::restore_standalone(&state.snapshot()).expect("a fresh snapshot decodes");
+        assert_eq!(restored.first_difference(&state).map(|(part, ..)| part), None);
+    }
+    check_golden_nested("ConnectionOp", &ops);
+    let info = ConnectionInfo { topic: "a".into(), fields: "b".into() };
+    let record = StuckRecord { position, closes: 2, is_skipped: true };
+    check_golden_nested("ConnectionReports", &[("state", ((info, 300_u64), record))]);
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Topic names, topic filters, and the indexes that match them against each other.
 
+#[doc(hidden)]
+pub mod characters;
 pub mod filter;
 pub(crate) mod level_tree;
 pub mod name;

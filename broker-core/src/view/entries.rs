@@ -50,6 +50,17 @@ pub struct QueueEntry<'n> {
     pub bytes: u64,
 }
 
+/// A shared subscription that has a queue of its own.
+#[derive(Clone, Debug)]
+pub struct GroupEntry<'n> {
+    /// The filter, with `$share/NAME/`. It is also the `client` of the group's [`QueueEntry`]s.
+    pub name: String,
+    /// The first shard in which the filter can match.
+    pub shard: ShardId,
+    /// The client identifiers of the members, each with whether it is connected.
+    pub members: Vec<(&'n str, bool)>,
+}
+
 /// The time that a redirected client has to reconnect, in seconds.
 pub const RECONNECT_TIME_S: u32 = 30;
 

@@ -54,6 +54,8 @@ fn two_takeovers_in_flight_leave_the_last_one() {
     harness.send("pub", publish("t", "after", QOS1, 2));
     harness.drop_connection("third");
     harness.connect("fourth", durable_for("c", 600));
+    // "third" has acknowledged no retransmission, so "fourth" starts with one message at a time.
+    harness.advance(Duration::from_secs(1));
     assert_snapshot!(harness.timeline());
 }
 

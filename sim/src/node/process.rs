@@ -108,7 +108,8 @@ impl Process {
         });
         let mut broker = broker?.map_err(Exit::Refused)?;
         broker.set_auth_methods(&[AUTH_METHOD]);
-        if let Some(diagnostics) = Diagnostics::of(&mut *broker) {
+        if let Some(mut diagnostics) = Diagnostics::of(&mut *broker) {
+            diagnostics.publish_presence(cx.scenario.annotates_messages());
             diagnostics.record_activity(monitored_setup.seed, ACTIVITY_BYTES_MAX);
         }
         if let Some(options) = cx.scenario.message_options()

@@ -224,6 +224,7 @@ impl Centralized {
             Intent::Detach { receipt, detach } => {
                 self.end_connection(receipt, detach, gateway);
             }
+            Intent::Report { op, .. } => self.propose(gateway, Op::Connection(op), Ticket::Silent, false),
             Intent::ForgetExchanges { session, releases_too } => {
                 let op = AdminOp::ForgetExchanges { session: session.incarnation, releases_too };
                 self.propose(gateway, Op::Admin(Box::new(op)), Ticket::Silent, true);

@@ -256,8 +256,9 @@ impl Gateway {
         audit!(
             self.shared.turn.activity.as_ref().map_or(Ok(()), |activity| activity.devices.check_closed(id))
         );
-        for timer in [TimerKind::ConnectTimeout(id), TimerKind::KeepAlive(id), TimerKind::Rate(id)] {
-            self.shared.turn.timers.clear(timer);
+        for timer in [TimerKind::ConnectTimeout, TimerKind::KeepAlive, TimerKind::Rate, TimerKind::Isolation]
+        {
+            self.shared.turn.timers.clear(timer(id));
         }
         Some(conn)
     }

@@ -32,7 +32,7 @@ use crate::gateway::client::Client;
 use crate::gateway::connection::{BridgeRole, Conn, ConnState};
 use crate::gateway::flow_control::backpressure::Pause;
 use crate::gateway::intent::Intent;
-use crate::message::{SITE_PROPERTY, sites};
+use crate::message::{DisallowedCharacter, SITE_PROPERTY, sites};
 use crate::probe::Probe;
 use crate::replication::{Committed, Receipt, ResponseKind};
 use crate::shard::entry::Expected;
@@ -285,6 +285,12 @@ impl Gateway {
         } else {
             self.admission.admit(connect, permissions, self.conns.is_peer(id), &self.limits)?
         };
+        if self.shared.refuses_control_characters
+            && let Some(will) = &will
+            && let Some(character) = DisallowedCharacter::find(&will.message.topic, &will.message.properties)
+        {
+            return Err(ConnRefusal::new(character.reason(), &format!("the will is refused: {character}")));
+        }
         will.iter_mut().for_each(|will| self.shared.turn.annotator.on_will(&mut will.message));
         let connect = &attaching.connect;
         let claim = self.admission.claim(connect);
@@ -360,6 +366,7 @@ impl Gateway {
             client.schedule_delivery();
             client.report_read_rules();
             client.report_connected(attaching.connect.clean_start, present);
+            client.isolate_if_suspect();
         }
         self.resume_exchanges(id, attached.session);
         self.successors.on_changed(id);

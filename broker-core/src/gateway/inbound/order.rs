@@ -142,6 +142,7 @@ pub(crate) fn ordered_conn(intent: &Intent) -> Option<ConnId> {
         | Intent::Progress { .. }
         | Intent::Detach { .. }
         | Intent::ForgetExchanges { .. }
+        | Intent::Report { .. }
         | Intent::ReadRules { .. } => None,
     }
 }

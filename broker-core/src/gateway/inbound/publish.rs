@@ -13,7 +13,7 @@ use crate::gateway::connect::refusal::ConnRefusal;
 use crate::gateway::flow_control::memory_pressure::MEMORY_LIMIT;
 use crate::gateway::intent::Intent;
 use crate::message::marks::Resent;
-use crate::message::{self, Message};
+use crate::message::{self, DisallowedCharacter, Message};
 use crate::probe::Probe;
 use crate::replication::{Receipt, ResponseKind};
 use crate::topic::TopicName;
@@ -118,6 +118,14 @@ impl Client<'_> {
         ) {
             return self.refuse_publish(&publish, &topic, reason);
         }
+        // A federated peer has already acknowledged its messages.
+        if self.shared.refuses_control_characters
+            && !self.conn.is_peer
+            && let Some(character) = DisallowedCharacter::find(&topic, &publish.properties)
+        {
+            return self.refuse_character(&publish, &topic, character);
+        }
+        let connected = self.connected();
         // At feature level 1, refusing a QoS 2 retransmission releases its packet identifier. If the client
         // missed that refusal, its next retransmission would be delivered a second time.
         if must_shed && (can_query_ids || !publish.dup || publish.qos != QoS::ExactlyOnce) {
@@ -234,6 +242,27 @@ impl Client<'_> {
             let (topic, payload) = (topic.text().clone(), publish.payload.clone());
             self.event(Event::Dropped { client_id: None, topic, payload, reason: DropReason::NotAuthorized });
         }
+        Ok(())
+    }
+
+    /// Refuses a publish with a disallowed character. Without a negative acknowledgement, closing the
+    /// connection is the only way to tell the publisher.
+    #[cold]
+    fn refuse_character(
+        &mut self,
+        publish: &Publish,
+        topic: &TopicName,
+        character: DisallowedCharacter,
+    ) -> Result<(), ConnRefusal> {
+        probe!(Probe::stopped(&publish.payload, "refused", "it contained a disallowed character"));
+        let (reason, why) = (character.reason(), format!("PUBLISH is refused: {character}"));
+        let detail = format!("PUBLISH to {:?} is refused: {character}", topic.as_str());
+        let version = self.connected().version;
+        let Some(packet) = publish.id.filter(|_| version == Version::V5) else {
+            return Err(ConnRefusal::new(reason, &why).with_detail(detail));
+        };
+        self.log_refused_request(reason, &detail);
+        self.acknowledge_refused(packet, publish.qos, reason);
         Ok(())
     }
 

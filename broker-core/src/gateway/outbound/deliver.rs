@@ -275,6 +275,9 @@ impl Client<'_> {
                     }
                     let cursor = self.connected().cursors.get_mut(shard).expect("the cursor was just read");
                     cursor.window.send_publish(queued.qos);
+                    if maybe_sent {
+                        self.connected().cold.resent.push((shard, position));
+                    }
                 }
             }
         }
@@ -389,6 +392,10 @@ impl Client<'_> {
             self.limit_reached(limit);
         }
         let client_id = self.conn.client_id().cloned();
+        // The event does not tell whether the publisher was sent an acknowledgement.
+        if reason == DropReason::PacketTooLarge && message.is_queueable() {
+            self.traffic().health.note_too_large(client_id.clone(), message.topic.as_str());
+        }
         self.event(drop_event(client_id, message, reason));
     }
 

@@ -152,6 +152,13 @@ impl Window {
         })
     }
 
+    /// Whether the message at `position` was sent, and awaits PUBACK or PUBREC.
+    pub(crate) fn awaits_receipt(&self, position: Position) -> bool {
+        let index = position.0.checked_sub(self.base.0).and_then(|index| usize::try_from(index).ok());
+        let slot = index.and_then(|index| self.slots.get(index));
+        matches!(slot, Some(InFlight::AwaitingPubAck | InFlight::AwaitingPubRec))
+    }
+
     /// Whether `id` is in this window's packet identifier range.
     pub fn owns(&self, id: PacketId) -> bool {
         self.range.has(id)

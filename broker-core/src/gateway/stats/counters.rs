@@ -86,7 +86,7 @@ impl Stats {
     /// this node.
     pub(super) fn health(&self, observed: Health) -> Health {
         let mut health = observed.with_log(&self.clients.health);
-        health.queue_drops.add(self.peers.health.queue_drops());
+        health.add_drops(&self.peers.health);
         health
     }
 

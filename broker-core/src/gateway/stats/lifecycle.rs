@@ -1,11 +1,22 @@
-//! Reports logins, closes and refusals to the trace, the device records and the presence topics.
+//! Reports logins, closes and refusals to the trace, the device records and the shards.
 
 use super::presence::Presence;
-use crate::base::ids::ConnId;
+use crate::base::feature_level::FeatureLevel;
+use crate::base::ids::{ConnId, ShardId};
 use crate::codec::ReasonCode;
 use crate::event::ClientIdentity;
 use crate::gateway::Gateway;
 use crate::gateway::client::{Client, Shared};
+use crate::gateway::intent::{Intent, IntentQueue};
+use crate::shard::connection_op::ConnectionOp;
+
+/// The reasons for a close that a message to the client cannot have caused.
+const CLOSED_BY_BROKER: [ReasonCode; 4] = [
+    ReasonCode::ServerBusy,
+    ReasonCode::ServerShuttingDown,
+    ReasonCode::UseAnotherServer,
+    ReasonCode::AdministrativeAction,
+];
 
 impl Client<'_> {
     /// Records a refusal that the log reports only as a reached limit, or not at all.
@@ -24,29 +35,47 @@ impl Client<'_> {
 
     /// Called once the connection is open.
     pub(in crate::gateway) fn report_connected(&mut self, clean_start: bool, is_resumed: bool) {
-        let Shared { turn, tracer, presence, .. } = self.shared;
+        let Shared { turn, tracer, presence, intents, .. } = self.shared;
         let session = if is_resumed { "resumed the session" } else { "began a new session" };
         tracer.on_lifecycle(self.conn, "CONNACK", ReasonCode::Success, session);
-        if self.conn.is_client()
-            && let Some((activity, now_ms)) = turn.recorder()
-        {
+        let Some(connected) = self.conn.established().filter(|_| self.conn.is_client()) else { return };
+        if let Some((activity, now_ms)) = turn.recorder() {
             activity.devices.on_connected(self.id, &self.conn.identity(), now_ms);
-            presence.on_connected(self.conn, clean_start, now_ms, turn);
+        }
+        if let Some(op) = presence.on_connected(self.id, self.conn, clean_start, turn) {
+            report(intents, connected.session.incarnation.shard(), op);
         }
     }
 }
 
 impl Gateway {
+    /// Records the port of the listener that has accepted a connection.
+    pub(crate) fn report_accepted(&mut self, id: ConnId, port: u16) {
+        if self.conns.get(id).is_some() {
+            self.shared.presence.on_accepted(id, port);
+        }
+    }
+
     /// Called while the connection still has its last state.
     pub(in crate::gateway) fn report_closed(&mut self, id: ConnId, reason: ReasonCode, why: &str) {
         let Some(conn) = self.conns.get(id) else { return };
-        let Shared { turn, tracer, presence, .. } = &mut self.shared;
+        let Shared { turn, tracer, presence, intents, suspects, .. } = &mut self.shared;
         tracer.on_lifecycle(conn, "CLOSE", reason, why);
-        if let Some(connected) = conn.established().filter(|_| conn.is_client())
-            && let Some((activity, now_ms)) = turn.recorder()
-        {
+        let closed = presence.on_closed(id, conn, reason, turn);
+        let Some(connected) = conn.established().filter(|_| conn.is_client()) else { return };
+        if let Some((activity, now_ms)) = turn.recorder() {
             activity.devices.on_closed(id, &connected.client_id, reason, why, now_ms);
-            presence.on_closed(conn, reason, now_ms, turn);
+        }
+        let session = connected.session.incarnation;
+        closed.into_iter().for_each(|op| report(intents, session.shard(), op));
+        if let Some((shard, position)) = connected.first_unacknowledged_resend()
+            && !CLOSED_BY_BROKER.contains(&reason)
+            && turn.annotator.level >= FeatureLevel::CONNECTION_REPORTS
+        {
+            report(intents, shard, ConnectionOp::Stuck { session, position });
+            if connected.cold.resent.first() == Some(&(shard, position)) {
+                suspects.insert(session);
+            }
         }
     }
 
@@ -61,4 +90,8 @@ impl Gateway {
     pub(crate) fn presence(&mut self) -> &mut Presence {
         &mut self.shared.presence
     }
+}
+
+fn report(intents: &mut IntentQueue, shard: ShardId, op: ConnectionOp) {
+    intents.push(Intent::Report { shard, op: Box::new(op) });
 }

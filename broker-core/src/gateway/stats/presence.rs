@@ -1,27 +1,44 @@
-//! Announces connects and disconnects on `$SYS/brokers/NODE/clients/ID/...`, with EMQX's topics and field
-//! names.
+//! Reports connects and disconnects for the [presence events](crate::shard::presence), with EMQX's topics and
+//! field names.
+//!
+//! Below feature level 5 the gateway publishes the events itself, so they end with its node.
 
-use crate::base::ids::NodeId;
+use crate::base::feature_level::FeatureLevel;
+use crate::base::ids::{ConnId, NodeId};
 use crate::codec::ReasonCode;
-use crate::codec::packet::QoS;
 use crate::event::{DropReason, Event};
+use crate::gateway::connected_client::ConnectedClient;
 use crate::gateway::connection::Conn;
 use crate::gateway::turn::Turn;
 use crate::message::Message;
-use crate::topic::TopicName;
+use crate::shard::connection_op::ConnectionOp;
+use crate::shard::presence::{ConnectionInfo, KICKED, SOCKET_CLOSED, TAKEN_OVER};
+use crate::topic::characters::encode_level;
+use std::collections::BTreeMap;
 
 /// The maximum size of the messages that wait for the routing layer, as without a quorum.
 const PENDING_BYTES_MAX: u64 = 8 << 20;
 
-/// Builds and buffers the presence messages.
+/// Tracks the announced connections, and buffers the events that the gateway publishes itself.
 #[derive(Debug, Default)]
 pub(crate) struct Presence {
     /// Set while the messages are enabled.
     pub(crate) node: Option<NodeId>,
+    connections: BTreeMap<ConnId, Stage>,
     pending: Vec<Message>,
     pending_bytes: u64,
     /// The `$SYS` statistics that wait for the next batch. Steady reconnects would otherwise starve them.
     pub(crate) statistics: Vec<Message>,
+}
+
+/// How far a connection has been announced.
+#[derive(Debug)]
+enum Stage {
+    /// The client has dialled this port, and has no CONNACK yet.
+    Accepted(u16),
+    AnnouncedByShard,
+    /// With the value of `connected_at`.
+    AnnouncedByGateway(Box<ConnectionInfo>, u64),
 }
 
 impl Presence {
@@ -35,50 +52,71 @@ impl Presence {
         std::mem::take(&mut self.pending)
     }
 
-    pub(super) fn on_connected(&mut self, conn: &Conn, clean_start: bool, now_ms: u64, turn: &mut Turn) {
-        let Some(connected) = conn.established() else { return };
-        let (keep_alive_s, expiry_s) = (connected.keep_alive.interval_s(), connected.expiry_s);
-        let fields = format_args!(
-            r#""keepalive":{keep_alive_s},"clean_start":{clean_start},"expiry_interval":{expiry_s}"#
-        );
-        self.push(conn, "connected", fields, now_ms, turn);
-    }
-
-    pub(super) fn on_closed(&mut self, conn: &Conn, reason: ReasonCode, now_ms: u64, turn: &mut Turn) {
-        if self.node.is_none() {
-            return;
+    pub(super) fn on_accepted(&mut self, id: ConnId, port: u16) {
+        if self.node.is_some() {
+            self.connections.insert(id, Stage::Accepted(port));
         }
-        let reason = match reason {
-            ReasonCode::NORMAL_DISCONNECTION => "normal".to_owned(),
-            ReasonCode::UnspecifiedError => "tcp_closed".to_owned(),
-            ReasonCode::KeepAliveTimeout => "keepalive_timeout".to_owned(),
-            ReasonCode::SessionTakenOver => "takenover".to_owned(),
-            ReasonCode::AdministrativeAction => "kicked".to_owned(),
-            other => other.name().to_ascii_lowercase().replace(' ', "_"),
-        };
-        self.push(conn, "disconnected", format_args!(r#""reason":"{reason}""#), now_ms, turn);
     }
 
-    fn push(
+    /// Announces an open connection. Returns the report for its session's home shard, if there is one.
+    pub(super) fn on_connected(
         &mut self,
+        id: ConnId,
         conn: &Conn,
-        event: &str,
-        fields: std::fmt::Arguments<'_>,
-        now_ms: u64,
+        clean_start: bool,
         turn: &mut Turn,
-    ) {
-        let Some((node, connected)) = self.node.zip(conn.established()) else { return };
-        let host = conn.peer.rsplit_once(':').map_or(&*conn.peer, |(host, _)| host).trim_matches(['[', ']']);
-        let user = connected.user_name().map_or("undefined", |user| &**user);
-        let [client, user, host] = [&*connected.client_id, user, host].map(json_string);
-        let identity = format!(r#""clientid":{client},"username":{user},"ipaddress":{host}"#);
-        let version = conn.dialect.level;
-        let payload =
-            format!(r#"{{{identity},"proto_ver":{version},{fields},"{event}_at":{now_ms},"ts":{now_ms}}}"#);
-        let topic = format!("$SYS/brokers/{node}/clients/{}/{event}", topic_level(&connected.client_id));
-        let is_too_long = topic.len() > usize::from(u16::MAX);
-        let message = Message::new(TopicName::of_parsed(topic.into()), payload.into(), QoS::AtLeastOnce);
-        if is_too_long || self.pending_bytes >= PENDING_BYTES_MAX {
+    ) -> Option<ConnectionOp> {
+        let (node, connected) = self.node.zip(conn.established())?;
+        let port = if let Some(Stage::Accepted(port)) = self.connections.get(&id) { *port } else { 0 };
+        let info = describe(node, conn, connected, port);
+        let (keep_alive_s, expiry_s) = (connected.keep_alive.interval_s(), connected.expiry_s);
+        let session = format!(r#""clean_start":{clean_start},"expiry_interval":{expiry_s}"#);
+        let details = format!(r#""connack":0,"keepalive":{keep_alive_s},{session}"#);
+        if turn.annotator.level >= FeatureLevel::CONNECTION_REPORTS {
+            self.connections.insert(id, Stage::AnnouncedByShard);
+            return Some(ConnectionOp::Connected {
+                session: connected.session,
+                info,
+                details: details.into(),
+            });
+        }
+        let now_ms = unix_ms(turn);
+        self.push(info.connected(&details, now_ms, now_ms), turn);
+        self.connections.insert(id, Stage::AnnouncedByGateway(Box::new(info), now_ms));
+        None
+    }
+
+    /// Like [`Presence::on_connected`], for the end of any connection. The end of an announced connection is
+    /// announced even if the events have been turned off since, or the client would seem to stay online.
+    pub(super) fn on_closed(
+        &mut self,
+        id: ConnId,
+        conn: &Conn,
+        reason: ReasonCode,
+        turn: &mut Turn,
+    ) -> Option<ConnectionOp> {
+        let stage = self.connections.remove(&id);
+        let connected = conn.established().filter(|_| conn.is_client())?;
+        let (info, connected_at) = match stage {
+            Some(Stage::AnnouncedByShard) => {
+                let (session, reason) = (connected.session, reason_name(reason).into());
+                return Some(ConnectionOp::Closed { session, reason });
+            }
+            Some(Stage::AnnouncedByGateway(info, connected_at)) => (*info, connected_at),
+            // The client has connected before the events were turned on.
+            Some(Stage::Accepted(_)) | None => {
+                let info = describe(self.node?, conn, connected, 0);
+                let age = turn.now().saturating_since(conn.counters.since);
+                (info, turn.annotator.system_time(turn.wall()).saturating_sub(age).as_millis())
+            }
+        };
+        self.push(info.disconnected(&reason_name(reason), connected_at, unix_ms(turn)), turn);
+        None
+    }
+
+    fn push(&mut self, event: Option<Message>, turn: &mut Turn) {
+        let Some(message) = event else { return };
+        if self.pending_bytes >= PENDING_BYTES_MAX {
             let (topic, payload) = (message.topic.into_text(), message.payload);
             return turn.event(Event::Dropped {
                 client_id: None,
@@ -92,9 +130,31 @@ impl Presence {
     }
 }
 
-/// Percent-encodes the characters with which an identifier could reach the topics of another client.
-fn topic_level(client_id: &str) -> String {
-    client_id.replace('%', "%25").replace('/', "%2F").replace('+', "%2B").replace('#', "%23")
+fn describe(node: NodeId, conn: &Conn, connected: &ConnectedClient, port: u16) -> ConnectionInfo {
+    let host = conn.peer.rsplit_once(':').map_or(&*conn.peer, |(host, _)| host).trim_matches(['[', ']']);
+    let user = connected.user_name().map_or("undefined", |user| &**user);
+    let [client, user, host] = [&*connected.client_id, user, host].map(json_string);
+    let version = conn.dialect.level;
+    let name = if version == 3 { "MQIsdp" } else { "MQTT" };
+    let identity = format!(r#""clientid":{client},"username":{user},"ipaddress":{host},"sockport":{port}"#);
+    let fields = format!(r#"{identity},"protocol":"mqtt","proto_name":"{name}","proto_ver":{version}"#);
+    let topic = format!("$SYS/brokers/{node}/clients/{}", encode_level(&connected.client_id));
+    ConnectionInfo { topic: topic.into(), fields: fields.into() }
+}
+
+fn reason_name(reason: ReasonCode) -> String {
+    match reason {
+        ReasonCode::NORMAL_DISCONNECTION => "normal".to_owned(),
+        ReasonCode::UnspecifiedError => SOCKET_CLOSED.to_owned(),
+        ReasonCode::KeepAliveTimeout => "keepalive_timeout".to_owned(),
+        ReasonCode::SessionTakenOver => TAKEN_OVER.to_owned(),
+        ReasonCode::AdministrativeAction => KICKED.to_owned(),
+        other => other.name().to_ascii_lowercase().replace(' ', "_"),
+    }
+}
+
+fn unix_ms(turn: &Turn) -> u64 {
+    turn.annotator.system_time(turn.wall()).as_millis()
 }
 
 fn json_string(text: &str) -> String {

@@ -18,6 +18,7 @@ use super::message_store::MessageStore;
 use super::outbox::Outboxes;
 use super::participant::Participant;
 use super::participant::suspension::Suspensions;
+use super::presence::Announcements;
 use super::publisher_fencing::PublisherFencing;
 use super::queue::Queue;
 use super::queue::slots::{Element, Slots};
@@ -27,6 +28,7 @@ use super::session::owner::Owner;
 use super::session::read_rules::ReadRules;
 use super::shared_subscriptions::Groups;
 use super::shared_subscriptions::queues::GroupQueues;
+use super::stuck::StuckRecord;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::format::Versions;
 use crate::base::ids::{Incarnation, Offset, ShardId};
@@ -66,11 +68,12 @@ pub(super) const WITH_ADMIN: u8 = 20;
 /// The format version of a snapshot that ends with message segments, and whose queues are packed.
 pub(super) const WITH_BACKLOG: u8 = 21;
 
-/// The format version of a snapshot with the fields up to [`SnapshotExtension::full_sessions`]. The message
-/// segments follow as an option, each with the expiry times of its messages.
+/// The format version of a snapshot with the state of feature level 4. The message segments follow as an
+/// option, each with the expiry times of its messages.
 pub(super) const WITH_RETIRED: u8 = 23;
 
-/// The format version of a snapshot that also has [`SnapshotExtension::suspensions`] before the segments.
+/// The format version of a snapshot that also has [`SnapshotExtension::suspensions`],
+/// [`SnapshotExtension::announcements`] and [`SnapshotExtension::stuck`] before the segments.
 pub(super) const WITH_SUSPENSIONS: u8 = 26;
 
 /// The part of a snapshot that is present at every feature level.
@@ -128,6 +131,12 @@ pub(super) struct SnapshotExtension {
     /// The suspected gateways and the suspended connections.
     #[serde(skip)]
     pub(super) suspensions: Suspensions,
+    /// The connections whose presence event `disconnected` is still to be published.
+    #[serde(skip)]
+    pub(super) announcements: Announcements,
+    /// The messages at which connections have ended.
+    #[serde(skip)]
+    pub(super) stuck: SharedMap<Incarnation, StuckRecord>,
 }
 
 /// An error restoring a shard snapshot.
@@ -205,6 +214,9 @@ async fn read(reader: &mut SnapshotReader) -> Option<(BaseSnapshot, SnapshotExte
     if version >= WITH_SUSPENSIONS {
         extension.suspensions =
             Suspensions { alive_from: reader.value().await?, pushed_end: reader.map().await? };
+        extension.announcements =
+            Announcements { open: reader.map().await?, connected_at_min: reader.value().await? };
+        extension.stuck = reader.map().await?;
     }
     if has_backlog {
         base.log.read_backlog(base.shard, extension.level, reader).await?;

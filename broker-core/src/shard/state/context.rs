@@ -32,6 +32,11 @@ impl ShardContext {
         (self.level < FeatureLevel::LOSSLESS_HUB_QUEUES).then_some(&self.limits)
     }
 
+    /// The Unix time of the last entry, in milliseconds.
+    pub(super) fn unix_ms(&self) -> u64 {
+        self.clock.wall(self.time).as_millis()
+    }
+
     /// Whether this is the home shard of `session`.
     pub(super) fn is_home_of(&self, session: Incarnation) -> bool {
         session.shard() == self.shard

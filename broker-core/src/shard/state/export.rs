@@ -94,7 +94,8 @@ impl ShardState {
     /// The wills in the outboxes, which the shards of their topics may not have applied yet.
     fn unconfirmed_wills(&self) -> Vec<WillBackup> {
         let ops = self.outboxes.waiting().flat_map(|to| self.outboxes.from(to, 0));
-        let wills = ops.filter_map(|(_, op)| op.will());
+        // Presence events also pass through the outboxes, and describe the cluster being backed up.
+        let wills = ops.filter_map(|(_, op)| op.will()).filter(|(message, _)| !describes_source(message));
         wills.map(|(message, expiry_s)| WillBackup { message: message.clone(), expiry_s }).collect()
     }
 }

@@ -33,6 +33,7 @@ impl ShardState {
             hubs,
             retained,
             retired,
+            stuck,
             recipient_buffer: _,
         } = topics;
         differ("shard", shard, &other.context.shard)
@@ -45,6 +46,7 @@ impl ShardState {
             .or_else(|| differ("retained", retained, &other.topics.retained))
             .or_else(|| differ("participants", participants, &other.topics.participants))
             .or_else(|| differ("retired", retired, &other.topics.retired))
+            .or_else(|| differ("stuck", stuck, &other.topics.stuck))
             .or_else(|| differ("shared", shared, &other.topics.shared))
             .or_else(|| differ("hubs", hubs, &other.topics.hubs))
             .or_else(|| differ("messages", messages, &other.topics.messages))

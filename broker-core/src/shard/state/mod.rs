@@ -23,11 +23,13 @@ mod restore;
 pub(crate) mod salvage;
 mod session_lifecycle;
 mod session_table;
+mod stuck;
 mod topics;
 mod view;
 
 use super::admin::{AdminState, AdminVerdict};
 use super::backlog::BacklogOp;
+use super::connection_op::ConnectionOp;
 use super::deadlines::{Deadlines, Timeout};
 use super::deduplication::{SequenceCheck, Streams};
 use super::entry::{Attachment, Entry, Op, Publish, QueueLimits};
@@ -288,9 +290,30 @@ impl ShardState {
                 }
                 Verdict::Applied
             }
+            Op::Connection(op) => {
+                self.apply_connection_op(op, effects);
+                Verdict::Applied
+            }
             Op::Clock(offset) => {
                 self.context.clock = *offset;
                 Verdict::Applied
+            }
+        }
+    }
+
+    fn apply_connection_op(&mut self, op: &ConnectionOp, effects: &mut Vec<Effect>) {
+        match op {
+            ConnectionOp::Connected { session, info, details } => {
+                self.lifecycle(effects).announce_connect(*session, info, details);
+            }
+            ConnectionOp::Closed { session, reason } => {
+                if self.sessions.is_current(*session) {
+                    self.lifecycle(effects).announce_close(session.incarnation, reason);
+                }
+            }
+            ConnectionOp::Stuck { session, position } => self.topics.on_stuck(*session, *position),
+            ConnectionOp::Skip { session, position } => {
+                self.topics.skip(*session, *position, &self.context.limits, effects);
             }
         }
     }
@@ -499,6 +522,7 @@ fn may_request(producer: Option<Producer>, op: &Op) -> bool {
         | Op::Progress { .. }
         | Op::SetReadRules { .. }
         | Op::Admin(_)
+        | Op::Connection(_)
         | Op::ProgressBatch(_)
         | Op::Touch { .. } => !matches!(producer, Some(Producer::Shard(_))),
     }

@@ -57,6 +57,7 @@ impl ShardState {
             hubs,
             retained,
             retired,
+            stuck,
             recipient_buffer: _,
         } = &self.topics;
         let has_unlogged_ids = !hubs.unlogged_ids().is_empty();
@@ -127,6 +128,9 @@ impl ShardState {
         if version >= WITH_SUSPENSIONS {
             encoder.value(participants.suspensions.alive_from.clone());
             encoder.map(&participants.suspensions.pushed_end);
+            encoder.map(&sessions.announcements.open);
+            encoder.value(sessions.announcements.connected_at_min);
+            encoder.map(stuck);
         }
         encoder.backlog(messages, level, includes_unwritten);
         encoder
@@ -180,6 +184,7 @@ impl ShardState {
         let (will_times, writes) = extension.late_wills;
         let mut sessions = SessionTable::restore(next, base.sessions, owners, &mut deadlines, &budget).await;
         sessions.will_times = will_times;
+        sessions.announcements = extension.announcements;
         let retained =
             RetainedMessages::restore(base.retained, writes, &base.log, &mut deadlines, &budget).await;
         let mut participants =
@@ -197,6 +202,7 @@ impl ShardState {
             participants,
             hubs: HubQueues::new(base.hubs, extension.unlogged_ids),
             retired: RetiredQueues(extension.retired),
+            stuck: extension.stuck,
         };
         if extension.level >= FeatureLevel::MEMBER_WINDOWS {
             topics.shared.divide_windows(placement);

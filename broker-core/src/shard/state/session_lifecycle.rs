@@ -11,12 +11,13 @@ use crate::base::time::{Duration, WallTime};
 use crate::codec::ReasonCode;
 use crate::codec::packet::SubscriptionOptions;
 use crate::event::SessionEnd;
-use crate::message::is_node;
+use crate::message::{Message, is_node};
 use crate::shard::admin::AdminState;
 use crate::shard::deadlines::ALIVE_INTERVAL;
 use crate::shard::entry::{Attach, Attachment, Detach, Expected, OldConnection};
 use crate::shard::outbox::Outboxes;
 use crate::shard::peer::{PeerOp, Sent};
+use crate::shard::presence::{self, ConnectionInfo};
 use crate::shard::request_id::GatewayId;
 use crate::shard::session::migration::MigrationChunk;
 use crate::shard::session::owner::{Claim, Owner};
@@ -114,10 +115,28 @@ impl SessionLifecycle<'_> {
             record.will = None;
             self.sessions.will_times.ends.remove(&detach.session.incarnation);
         }
+        self.announce_close(detach.session.incarnation, presence::SOCKET_CLOSED);
         let connection = OldConnection::Sent(detach.session, detach.sent.clone());
         let closed_at = self.router.context.time + Duration::from_millis(detach.grace_ms.into());
         self.close(detach.session.incarnation, closed_at, &connection);
         Verdict::Applied
+    }
+
+    /// Publishes the presence event of a connection, unless it has already ended.
+    pub(super) fn announce_connect(&mut self, session: Attachment, info: &ConnectionInfo, details: &str) {
+        if self.sessions.current(session).is_some_and(|record| record.gateway.is_some()) {
+            let now_ms = self.router.context.unix_ms();
+            let event = self.sessions.announcements.on_connected(session.incarnation, info, details, now_ms);
+            event.into_iter().for_each(|event| self.router.publish(event));
+        }
+    }
+
+    /// Publishes the presence event for the end of a connection, if that is still due.
+    pub(super) fn announce_close(&mut self, session: Incarnation, reason: &str) {
+        if !self.sessions.announcements.open.is_empty() {
+            let event = self.sessions.announcements.on_closed(session, reason, self.router.context.unix_ms());
+            event.into_iter().for_each(|event| self.router.publish(event));
+        }
     }
 
     /// Disconnects the sessions of the gateways that satisfy `is_lost`, as of the latest time at
@@ -130,6 +149,7 @@ impl SessionLifecycle<'_> {
             .collect();
         for (session, will_gateway) in lost {
             marker!(SessionOrphaned);
+            self.announce_close(session, presence::NODE_DOWN);
             if let Some(gateway) = will_gateway {
                 self.sessions.will_times.on_orphaned(session, gateway);
             }
@@ -161,6 +181,7 @@ impl SessionLifecycle<'_> {
         let Some(record) = self.sessions.get_mut(session) else { return };
         if let Some(gateway) = record.gateway.take() {
             let attachment = record.attachment();
+            self.announce_close(session, presence::KICKED);
             self.unbind_all(attachment, &OldConnection::Unknown);
             self.router.effects.push(Effect::Evicted { session: attachment, gateway });
         }
@@ -305,6 +326,7 @@ impl SessionLifecycle<'_> {
             let attachment = record.attachment();
             let is_delayed = record.will.as_ref().is_some_and(|will| will.delay_s > 0);
             marker!(SessionTakenOver);
+            self.announce_close(session, presence::TAKEN_OVER);
             self.unbind_all(attachment, &attach.old);
             self.router.effects.push(Effect::Evicted { session: attachment, gateway });
             if !(is_resumed && is_delayed) {
@@ -404,6 +426,12 @@ pub(super) struct PeerRouter<'a> {
 }
 
 impl PeerRouter<'_> {
+    /// Publishes a message of the broker exactly once, like a will.
+    fn publish(&mut self, message: Message) {
+        let shard = self.context.placement.topic_shard(&message.topic);
+        self.send(shard, PeerOp::Publish { message: Rc::new(message), expiry_s: None });
+    }
+
     /// Sends an operation to shard `to` through the outbox, or applies it immediately if `to` is
     /// this shard.
     fn send(&mut self, to: ShardId, op: PeerOp) {

@@ -9,6 +9,7 @@ use crate::base::time::WallTime;
 use crate::shard::by_session::BySession;
 use crate::shard::deadlines::Deadlines;
 use crate::shard::late_wills::WillTimes;
+use crate::shard::presence::Announcements;
 use crate::shard::request_id::Attachment;
 use crate::shard::session::SessionRecord;
 use crate::shard::session::owner::{Claim, Owner};
@@ -29,6 +30,7 @@ pub(super) struct SessionTable {
     /// Connected sessions with a retained will message.
     retained_wills: BTreeSet<Incarnation>,
     pub(super) will_times: WillTimes,
+    pub(super) announcements: Announcements,
     close_times: CloseTimes,
 }
 
@@ -53,6 +55,7 @@ impl SessionTable {
             timed: BTreeSet::new(),
             retained_wills: BTreeSet::new(),
             will_times: WillTimes::default(),
+            announcements: Announcements::default(),
             close_times: CloseTimes(SharedMap::new()),
         }
     }
@@ -233,6 +236,9 @@ impl SessionTable {
         let wills =
             self.records.values().filter(|record| record.gateway.is_some() && record.has_retained_will());
         assert!(wills.map(|record| &record.incarnation).eq(&self.retained_wills), "index of retained wills");
+        let mut announced = self.announcements.open.iter().map(|(session, _)| self.get(*session));
+        let are_connected = announced.all(|record| record.is_some_and(|record| record.gateway.is_some()));
+        assert!(are_connected, "a connection has ended without its presence event");
         let mut ended = self.will_times.ends.iter().map(|(session, _)| self.get(*session));
         let has_wills = ended.all(|record| record.is_some_and(SessionRecord::has_retained_will));
         assert!(has_wills, "the end of a connection is recorded for a session without a retained will");

@@ -26,6 +26,7 @@ use crate::shard::session::Subscription;
 use crate::shard::shared_subscriptions::dispatch::Dispatcher;
 use crate::shard::shared_subscriptions::peers::Target;
 use crate::shard::shared_subscriptions::{GroupMember, Groups, SharedSubscriptions, may_reassign};
+use crate::shard::stuck::StuckRecord;
 use crate::shard::verdict::{Effect, Verdict};
 use crate::topic::{TopicFilter, TopicName};
 use std::collections::BTreeMap;
@@ -43,6 +44,7 @@ pub(super) struct Topics {
     pub(super) hubs: HubQueues,
     pub(super) retained: RetainedMessages,
     pub(super) retired: RetiredQueues,
+    pub(super) stuck: SharedMap<Incarnation, StuckRecord>,
     /// Empty between entries.
     pub(super) recipient_buffer: Vec<Recipient>,
 }
@@ -57,6 +59,7 @@ impl Topics {
             hubs: HubQueues::new(BTreeMap::new(), SharedMap::new()),
             retained: RetainedMessages::new(),
             retired: RetiredQueues::default(),
+            stuck: SharedMap::new(),
             recipient_buffer: Vec::new(),
         }
     }
@@ -238,6 +241,7 @@ impl Topics {
             }
             PeerOp::Unbind { attachment, sent } => {
                 self.participants.unbind(*attachment, *sent, effects);
+                self.settle_stuck(attachment.incarnation, &context.limits, effects);
                 self.dispatcher(&context.limits, effects).take_back_unsent(attachment.incarnation);
             }
             PeerOp::Route { attachment, filter, subscription, existed } => {
@@ -354,6 +358,7 @@ impl Topics {
         }
         self.shared.set_read_rules(session, None);
         let Some(mut participant) = self.participants.remove(session) else { return };
+        self.stuck.remove(&session);
         for filter in participant.routes.keys() {
             self.remove_route(filter, session);
         }

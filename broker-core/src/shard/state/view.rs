@@ -9,7 +9,7 @@ use crate::shard::participant::overflow;
 use crate::shard::queue::Slot;
 use crate::shard::session::{NEVER_S, SessionRecord};
 use crate::topic::TopicFilter;
-use crate::view::entries::{QueueEntry, SessionEntry};
+use crate::view::entries::{GroupEntry, QueueEntry, SessionEntry};
 use crate::view::{
     FullestQueue, ListQuery, RetainedView, SessionHome, SessionView, ShardStats, payload_preview,
 };
@@ -171,6 +171,19 @@ impl ShardState {
             let (messages, bytes) = participant.queue.backlog();
             let entry = QueueEntry { client: &participant.client_id, messages: messages.into(), bytes };
             (messages > 0 && !is_node(entry.client)).then_some(entry)
+        })
+    }
+
+    /// The shared subscriptions with queues. Of the shards in which a filter can match, the first lists it.
+    pub(crate) fn group_entries(&self) -> impl Iterator<Item = GroupEntry<'_>> {
+        let (shared, shard) = (&self.topics.shared, self.context.shard);
+        let is_listed = move |filter: &TopicFilter| {
+            shared.has_queues() && self.context.shards_of(filter).iter().next() == Some(shard)
+        };
+        shared.groups().iter().filter(move |(filter, _)| is_listed(filter)).map(move |(filter, group)| {
+            let members = group.sessions().filter_map(|session| self.participant(session));
+            let members = members.map(|member| (&*member.client_id, member.bound.is_some())).collect();
+            GroupEntry { name: filter.to_string(), shard, members }
         })
     }
 

@@ -13,6 +13,7 @@
 //! A [`Health`] holds observations. All derived results (readiness, quorums, failure tolerance) are
 //! its methods, so consumers only need to format them.
 
+mod drops;
 mod group;
 mod problem;
 #[cfg(test)]
@@ -22,9 +23,11 @@ use crate::base::collect::CollectBTree as _;
 use crate::base::ids::NodeId;
 use crate::membership::{Directory, META};
 use bytestring::ByteString;
+use drops::Drops;
+pub use drops::{DropCause, QueueDrops};
 pub use group::{GroupHealth, GroupState};
 pub(crate) use problem::HealthLog;
-pub use problem::{Problem, QueueDrops, replacement_advice};
+pub use problem::{Problem, replacement_advice};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fmt;
@@ -56,6 +59,9 @@ pub struct Health {
     pub closed: Option<String>,
     /// The messages that the reporting node has dropped because a queue was full.
     pub queue_drops: QueueDrops,
+    /// The same for all causes. Only the reporting node itself has them.
+    #[serde(skip)]
+    pub(crate) drops: Drops,
     /// The use of the reporting node's disk budget. `None` if the queue limits always apply instead.
     pub backlog: Option<BacklogUsage>,
 }
@@ -103,13 +109,25 @@ impl Health {
     /// Adds the problems and dropped-message counts that the reporting node has recorded in `log`.
     pub(crate) fn with_log(mut self, log: &HealthLog) -> Self {
         self.problems.extend(log.problems(self.node));
-        self.queue_drops = log.queue_drops().clone();
+        self.add_drops(log);
         // A peer that refuses this node keeps the connection open, but ignores its frames.
         for peer in log.refusing_peers() {
             self.reachable.remove(&peer);
             self.groups.iter_mut().for_each(|group| group.mark_unreachable(peer));
         }
         self
+    }
+
+    /// Adds the dropped messages of `log`.
+    pub(crate) fn add_drops(&mut self, log: &HealthLog) {
+        self.drops.merge(&log.drops);
+        self.queue_drops = self.drops.of(DropCause::QueueFull);
+    }
+
+    /// The acknowledged messages that the reporting node has dropped, by cause.
+    #[doc(hidden)]
+    pub fn drops(&self) -> impl Iterator<Item = (DropCause, &QueueDrops)> {
+        self.drops.0.iter().map(|(cause, drops)| (*cause, drops))
     }
 
     /// Whether the reporting node is a member of its cluster. Always true for a standalone node.

@@ -3,9 +3,10 @@
 //! To add a kind of problem, add an arm to [`HealthLog::note`]. Every consumer of the health model
 //! handles all kinds alike.
 
+use super::drops::Drops;
 use crate::base::collect::CollectBTree as _;
 use crate::base::ids::NodeId;
-use crate::event::{DropReason, Event};
+use crate::event::Event;
 use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -53,26 +54,6 @@ pub fn replacement_advice(node: NodeId) -> String {
     )
 }
 
-/// Client messages that a node has dropped because a queue was full, since its process started.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-#[non_exhaustive]
-pub struct QueueDrops {
-    /// The number of dropped messages.
-    pub count: u64,
-    /// The client whose queue overflowed most recently. `None` for the queue shared by a node's
-    /// clean sessions.
-    pub last_client: Option<ByteString>,
-}
-
-impl QueueDrops {
-    /// Adds the drop count of `other`, and takes its last affected client if `self` has none.
-    pub(crate) fn add(&mut self, other: &QueueDrops) {
-        self.count += other.count;
-        self.last_client = self.last_client.take().or_else(|| other.last_client.clone());
-    }
-}
-
 /// The node that has a problem. The variant also determines how long the [`HealthLog`] keeps the
 /// problem.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -93,7 +74,7 @@ enum Subject {
 pub(crate) struct HealthLog {
     /// The text of each current problem, by subject and kind.
     problems: BTreeMap<(Subject, &'static str), String>,
-    queue_drops: QueueDrops,
+    pub(super) drops: Drops,
 }
 
 impl HealthLog {
@@ -102,22 +83,7 @@ impl HealthLog {
         const RESTORE: &str = "put back the latest data directory of the node if it still exists";
         const UPGRADE: &str = "upgrade the node to the version that the other members run";
         let (subject, kind, text) = match event {
-            // Ignore the node's own `$SYS` reports and alerts, which no client published.
-            // Otherwise, dropping the message that clears an alert would raise that alert again.
-            Event::Dropped { reason: DropReason::QueueFull, client_id, topic, .. }
-                if !topic.starts_with("$SYS/") =>
-            {
-                self.queue_drops =
-                    QueueDrops { count: self.queue_drops.count + 1, last_client: client_id.clone() };
-                return;
-            }
-            Event::BacklogDropped { client_id, count, reason: DropReason::QueueFull } => {
-                self.queue_drops = QueueDrops {
-                    count: self.queue_drops.count + count,
-                    last_client: Some(client_id.clone()),
-                };
-                return;
-            }
+            Event::Dropped { .. } | Event::BacklogDropped { .. } => return self.drops.note(event),
             Event::StrangerRefused { peer, why } => {
                 (Subject::Peer(*peer), "data_lost", format!("{why}; {RESTORE}"))
             }
@@ -210,8 +176,8 @@ impl HealthLog {
         })
     }
 
-    /// The messages dropped because a queue was full.
-    pub(crate) fn queue_drops(&self) -> &QueueDrops {
-        &self.queue_drops
+    /// Records that a message which was acknowledged or queued is too large for `client`.
+    pub(crate) fn note_too_large(&mut self, client: Option<ByteString>, topic: &str) {
+        self.drops.note_too_large(client, topic);
     }
 }

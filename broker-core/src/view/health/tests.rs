@@ -148,5 +148,6 @@ fn only_messages_of_clients_count_as_queue_drops() {
         dropped("a", DropReason::Expired),
         dropped("$SYS/alerts/messages_dropped", DropReason::QueueFull),
     ]);
-    assert_eq!((log.queue_drops().count, log.queue_drops().last_client.as_deref()), (1, Some("logger")));
+    let drops = Health::default().with_log(&log).queue_drops;
+    assert_eq!((drops.count, drops.last_client.as_deref()), (1, Some("logger")));
 }

@@ -241,6 +241,7 @@ pub(super) fn bytes_of(op: &Op) -> u64 {
             attach.will.as_ref().map_or(0, |will| will.message.size())
         }
         Op::Admin(op) => op.bytes(),
+        Op::Connection(op) => op.bytes(),
         Op::ProgressBatch(batch) => batch.iter().map(|(_, steps)| 16 + 8 * steps.len() as u64).sum(),
         _ => 0,
     };

@@ -51,6 +51,7 @@ impl ShardClient {
                 self.on_progress(session, shard, receipt, steps, now);
             }
             Intent::Detach { receipt, detach } => self.on_detach(receipt, detach, gateway),
+            Intent::Report { shard, op } => self.request(shard, Op::Connection(op), OnAnswer::Silent, now),
             Intent::ForgetExchanges { session, releases_too } => {
                 let op = AdminOp::ForgetExchanges { session: session.incarnation, releases_too };
                 self.request(session.incarnation.shard(), Op::Admin(Box::new(op)), OnAnswer::Silent, now);

@@ -1,0 +1,52 @@
+//! Finds the message on which a session is [stuck](crate::shard::stuck), by sending one message at a time.
+//!
+//! A client that closes its socket with unread data resets the connection, which discards the acknowledgements
+//! that it has not transmitted yet. With a full window, it may thus never acknowledge the messages that precede
+//! the one which it rejects.
+
+use crate::api::TimerKind;
+use crate::base::ids::Incarnation;
+use crate::base::time::Duration;
+use crate::gateway::client::Client;
+use std::collections::BTreeSet;
+
+/// How long a connection keeps a window of one message. A client that acknowledges in batches waits this long.
+const ISOLATION_TIME: Duration = Duration::from_secs(1);
+
+/// The maximum number of suspects, which need never connect again.
+const SUSPECTS_MAX: usize = 4_096;
+
+/// The sessions whose last connection to this node has acknowledged none of its retransmissions.
+#[derive(Debug, Default)]
+pub(in crate::gateway) struct Suspects(BTreeSet<Incarnation>);
+
+impl Suspects {
+    pub(in crate::gateway) fn insert(&mut self, session: Incarnation) {
+        if self.0.len() >= SUSPECTS_MAX {
+            self.0.pop_first();
+        }
+        self.0.insert(session);
+    }
+}
+
+impl Client<'_> {
+    /// Lowers the window of a new connection to one message, if its session is a suspect.
+    pub(in crate::gateway) fn isolate_if_suspect(&mut self) {
+        let session = self.connected().session.incarnation;
+        if self.conn.is_client() && self.shared.suspects.0.remove(&session) {
+            let connected = self.connected();
+            connected.cold.full_window = Some(std::mem::replace(&mut connected.limits.receive_max, 1));
+            self.shared.turn.timers.set(TimerKind::Isolation(self.id), self.shared.turn.now + ISOLATION_TIME);
+        }
+    }
+
+    /// Restores the negotiated window.
+    pub(in crate::gateway) fn end_isolation(&mut self) {
+        if let Some(connected) = self.conn.connected_mut()
+            && let Some(window) = connected.cold.full_window.take()
+        {
+            connected.limits.receive_max = window;
+            self.schedule_delivery();
+        }
+    }
+}
