@@ -163,6 +163,23 @@ const TESTS = {
     assert.equal((await cluster.accepted(id, PERSISTENT)).sessionPresent, false);
   },
 
+  async "sessions: a group's queue is listed, and counted when its last member is deleted"() {
+    const [id, group] = [html("worker"), "$share/store/jobs/#"];
+    const worker = await cluster.accepted(id, PERSISTENT);
+    assert.equal(await worker.subscribe(group), GRANTED);
+    await worker.end();
+    const readGroup = async () => (await read("sessions")).items.find(session => session.client === group);
+    await eventually("the worker is offline", async () => (await readGroup())?.group.connected === 0);
+    assert.ok(await (await cluster.accepted("publisher")).publish("jobs/1", PAYLOAD));
+    await page.click("Sessions");
+    await page.click(id, id);
+    await page.shows(id, "Queues of its shared subscriptions", "0 of 1 member");
+    await page.click("Delete");
+    await page.shows(`1 queued message, including 1 of ${group}`);
+    await page.submit("Delete session");
+    await page.doesNotList(group);
+  },
+
   async "publish: text and binary payloads"() {
     const subscriber = await cluster.accepted("subscriber", { node: 3 });
     assert.equal(await subscriber.subscribe("sent/#"), GRANTED);

@@ -216,8 +216,8 @@ tests:
         exp_alerts:
           - exp_labels: { instance: "quorate-1:9883", job: "quorate", alert: "messages_dropped", severity: "critical" }
             exp_annotations:
-              summary: "quorate-1:9883 dropped acknowledged messages at a full queue"
-              description: "`quorate top` names the client. Let it catch up, or raise the queue limits."
+              summary: "quorate-1:9883 dropped acknowledged messages"
+              description: "`quorate top` names the cause, the client and the remedy."
 
   - interval: 1m
     input_series:

@@ -45,8 +45,8 @@ groups:
         expr: quorate_alert_active{alert="messages_dropped"} == 1
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} dropped acknowledged messages at a full queue"
-          description: "`quorate top` names the client. Let it catch up, or raise the queue limits."
+          summary: "{{ $labels.instance }} dropped acknowledged messages"
+          description: "`quorate top` names the cause, the client and the remedy."
 
       - alert: QuorateReplicaBehind
         expr: quorate_replication_lag_entries > 10000

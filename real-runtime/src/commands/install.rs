@@ -173,7 +173,9 @@ fn check_installed(path: &Path, new: &Config) -> Result<bool, Failure> {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(true),
         text => text.map_err(|error| cannot("read", path, &error))?,
     };
-    let is_default = |file: DocumentMut| {
+    let is_default = |mut file: DocumentMut| {
+        // The packages of earlier releases lack this section.
+        file.remove("validation");
         file.len() == 1 && file.get("data").and_then(|data| data.as_str()) == Some(STATE_DIR)
     };
     if text.parse().is_ok_and(is_default) {

@@ -334,6 +334,9 @@ pub(crate) fn monitoring_section(host: &Host, port: u16) -> String {
     format!("[monitoring]\n{listen}\ntoken_file = \"./{MONITORING_TOKEN_FILE}\"\n")
 }
 
+/// The checks that a new configuration turns on. They are off by default only for existing ones.
+pub(super) const VALIDATION_SECTION: &str = "[validation]\nrefuse_control_characters = true\n\n";
+
 /// Renders the `[admin]` section.
 pub(crate) fn admin_section() -> String {
     format!("\n[admin]\ntoken_file = \"./{ADMIN_TOKEN_FILE}\"\n")
@@ -349,7 +352,10 @@ pub(super) fn configuration(
 ) -> String {
     let node_id = u32::try_from(number).expect("the number of nodes fits in u32");
     let host = &addresses[number - 1];
-    let rules = format!("{rules}\n{}{}", monitoring_section(host, DEFAULT_PORTS.monitoring), admin_section());
+    let monitoring = monitoring_section(host, DEFAULT_PORTS.monitoring);
+    let has_validation = rules.parse::<toml::Table>().is_ok_and(|rules| rules.contains_key("validation"));
+    let validation = if has_validation { "" } else { VALIDATION_SECTION };
+    let rules = format!("{rules}\n{validation}{monitoring}{}", admin_section());
     if architecture == ArchitectureOption::Centralized {
         return base_config_text("A standalone node", host, DEFAULT_PORTS, &rules);
     }
@@ -385,7 +391,9 @@ mod tests {
         for number in 1..=3 {
             let text =
                 configuration(&addresses, number as usize, ArchitectureOption::Ownership, 3, super::RULES);
-            let config = Source::from_text(Path::new("q.toml"), text).checked().expect("a configuration");
+            let (config, extra) =
+                Source::from_text(Path::new("q.toml"), text).checked_all().expect("a configuration");
+            assert!(extra.validation.refuse_control_characters);
             assert_eq!(config.cluster.expect("a cluster member").node, number);
             assert_eq!(config.acl.len(), 2);
         }

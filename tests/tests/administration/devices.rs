@@ -126,8 +126,12 @@ fn presence_topics_follow_the_access_rules_and_quote_the_identifier() {
         json!([HOSTILE, "sensor", 4])
     );
     device.disconnect();
-    let (topic, event) = next_json(&mut operator);
-    assert!(topic.ends_with("%23/disconnected") && event["reason"] == "normal", "{topic} {event}");
+    let (topic, end) = next_json(&mut operator);
+    assert!(topic.ends_with("%23/disconnected") && end["reason"] == "normal", "{topic} {end}");
+    assert_eq!(
+        json!([end["connected_at"], end["sockport"], end["protocol"], end["proto_name"]]),
+        json!([event["connected_at"].as_u64().expect("a time"), nodes.address(2).port(), "mqtt", "MQTT"])
+    );
 }
 
 #[test]

@@ -7,6 +7,7 @@ mod dead_letters;
 mod devices;
 mod probes;
 mod routes;
+mod sessions;
 
 use serde_json::Value;
 use std::net::SocketAddr;

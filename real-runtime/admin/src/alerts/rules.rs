@@ -6,7 +6,7 @@ use broker_core::internal::bridge::{BridgeState, BridgeStatus};
 use broker_core::internal::message::node_of;
 use broker_core::time::Duration;
 use broker_core::view::NodeView;
-use broker_core::view::health::{GroupHealth, Health};
+use broker_core::view::health::{DropCause, GroupHealth, Health};
 use quorate_common::config::AlertOptions;
 use quorate_node::observability::alert_routing::TableDifference;
 use quorate_node::observability::alert_tracker::Condition;
@@ -18,8 +18,10 @@ use std::path::PathBuf;
 #[derive(Clone, Debug, Default)]
 pub(super) struct RuleInput {
     pub(super) health: Health,
-    /// Messages dropped at full queues in the last minute.
-    pub(super) queue_drops: u64,
+    /// The acknowledged messages that were dropped in the last minute.
+    pub(super) drops: Vec<RecentDrops>,
+    /// The clients whose connections have ended at a retransmission, each with how many have.
+    pub(super) stuck_sessions: Vec<(String, u32)>,
     pub(super) view: NodeView,
     pub(super) host: HostStats,
     /// The file of the server certificate that expires first, and the time until then.
@@ -38,6 +40,15 @@ pub(super) struct RuleInput {
     pub(super) bridge_drops: u64,
 }
 
+/// The messages that were dropped for one cause.
+#[derive(Clone, Debug)]
+pub(super) struct RecentDrops {
+    pub(super) cause: DropCause,
+    pub(super) count: u64,
+    /// The client or shared subscription that has lost a message most recently.
+    pub(super) last_client: Option<String>,
+}
+
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 /// How long an outage must last before its alert fires. A normal restart is shorter.
 const OUTAGE_ALERT_DELAY: Duration = Duration::from_secs(10);
@@ -48,6 +59,10 @@ const LAG_ALERT_DELAY: Duration = Duration::from_secs(30);
 const DIFFERENCE_ALERT_DELAY: Duration = Duration::from_secs(10);
 /// Maximum number of characters of a client identifier that an alert shows.
 const CLIENT_CHARACTERS_MAX: usize = 64;
+/// How many connections must end at the same retransmission before an alert fires. One can be a coincidence.
+const STUCK_CLOSES_MIN: u32 = 2;
+/// Maximum number of a node's alerts for stuck sessions, since one message can block a whole fleet.
+const STUCK_ALERTS_MAX: usize = 10;
 
 /// Evaluates all rules on node `own`, and returns the conditions that hold. They may concern `own`,
 /// another node or the whole cluster.
@@ -73,18 +88,21 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
             add("no_quorum", String::new(), text, OUTAGE_ALERT_DELAY, true);
         }
     }
-    if input.queue_drops > 0 {
-        let queue = health
-            .queue_drops
-            .last_client
-            .as_deref()
-            .map_or_else(|| "a node's clean sessions".to_owned(), queue_owner);
+    // Each cause has its own alert, so that one cannot hide another.
+    for drops in input.drops.iter().filter(|drops| drops.count > 0) {
+        let (cause, text) = describe_drops(drops);
+        let about = cause.map_or_else(here, |cause| format!("node {own}, {cause}"));
+        add("messages_dropped", about, text, Duration::ZERO, false);
+    }
+    let stuck = input.stuck_sessions.iter().filter(|(_, closes)| *closes >= STUCK_CLOSES_MIN);
+    let stuck: BTreeSet<&str> = stuck.map(|(client, _)| &**client).collect_btree();
+    for client in stuck.into_iter().take(STUCK_ALERTS_MAX) {
+        let about = format!("client {}", quoted(client));
         let text = format!(
-            "acknowledged messages were dropped at full queues, {} in the last minute, most recently for {queue}; let the subscriber \
-             catch up, or raise `limits.queue_messages_max` and `limits.queue_bytes_max`",
-            input.queue_drops
+            "{about} keeps closing its connection on the same message, which blocks its queue; \
+             `quorate sessions show` prints the message, and `quorate sessions skip` moves it aside"
         );
-        add("messages_dropped", here(), text, Duration::ZERO, false);
+        add("session_stuck", about, text, Duration::ZERO, false);
     }
     let shards = &input.view.shards;
     let led = || shards.iter().filter_map(|shard| shard.held.as_ref());
@@ -222,6 +240,47 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
     conditions
 }
 
+/// The name of the cause of `drops`, except for full queues, and the text of their alert.
+fn describe_drops(drops: &RecentDrops) -> (Option<&'static str>, String) {
+    let owner = drops.last_client.as_deref().map(queue_owner);
+    let (cause, reason, remedy) = match drops.cause {
+        DropCause::QueueFull => (
+            None,
+            "at full queues",
+            "let the subscriber catch up, or raise `limits.queue_messages_max` and `limits.queue_bytes_max`",
+        ),
+        DropCause::SessionEnded => (
+            Some("session_ended"),
+            "because their session ended (it expired, was deleted, or was discarded by a clean start)",
+            "unless that was intended, give the client a longer session expiry and no clean start",
+        ),
+        DropCause::GroupEnded => (
+            Some("group_ended"),
+            "because the last member left their shared subscription",
+            "unless that was intended, give one member a durable session",
+        ),
+        DropCause::PacketTooLarge => (
+            Some("packet_too_large"),
+            "because they exceed their subscriber's Maximum Packet Size",
+            "raise that size, or publish smaller messages",
+        ),
+        DropCause::RetainedFull => {
+            let text = format!(
+                "retained messages were not stored because the limits are reached, {} in the last minute; \
+                 delete some, or raise `limits.retained_messages_max` and `limits.retained_bytes_max`",
+                drops.count
+            );
+            return (Some("retained_full"), text);
+        }
+    };
+    let (count, owner) = (drops.count, owner.as_deref().unwrap_or("a node's clean sessions"));
+    let text = format!(
+        "acknowledged messages were dropped {reason}, {count} in the last minute, most recently for \
+         {owner}; {remedy}"
+    );
+    (cause, text)
+}
+
 /// If queued messages nearly fill the node's disk budget, returns an alert text that names the largest queue.
 fn nearly_spent_budget(health: &Health, options: &AlertOptions) -> Option<String> {
     let usage = health.backlog.as_ref().filter(|usage| usage.percent > options.queue_percent_max)?;
@@ -282,7 +341,8 @@ fn quoted(client: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::{
-        AlertOptions, DAY, Duration, Health, HostStats, NodeId, NodeView, RuleInput, evaluate, quoted,
+        AlertOptions, DAY, DropCause, Duration, Health, HostStats, NodeId, NodeView, RecentDrops, RuleInput,
+        evaluate, quoted,
     };
     use broker_core::ids::ShardId;
     use broker_core::view::{FullestQueue, ShardStats, ShardView};
@@ -296,6 +356,10 @@ mod tests {
             health[name] = value.clone();
         }
         serde_json::from_value(health).expect("a valid health report")
+    }
+
+    fn drops(cause: DropCause, count: u64) -> RecentDrops {
+        RecentDrops { cause, count, last_client: Some("logger".to_owned()) }
     }
 
     fn alerts(input: &RuleInput) -> Vec<&'static str> {
@@ -324,6 +388,8 @@ mod tests {
             },
             certificate: Some(("a.crt".into(), DAY * 14)),
             failed_logins: 30,
+            drops: vec![drops(DropCause::SessionEnded, 0)],
+            stuck_sessions: vec![("a".to_owned(), 1)],
             ..RuleInput::default()
         };
         assert_eq!(alerts(&healthy()), [""; 0]);
@@ -338,7 +404,8 @@ mod tests {
             ("no_quorum", observing(json!({ "groups": [{ "group": u16::MAX, "state": "no_quorum" }] }))),
             ("node_problem", observing(json!({ "reachable": [1], "problems": [{ "node": 2 }] }))),
             ("node_problem", observing(json!({ "reachable": [1], "problems": [{ "node": 1 }] }))),
-            ("messages_dropped", RuleInput { queue_drops: 1, ..healthy() }),
+            ("messages_dropped", RuleInput { drops: vec![drops(DropCause::QueueFull, 1)], ..healthy() }),
+            ("session_stuck", RuleInput { stuck_sessions: vec![("a".to_owned(), 2); 2], ..healthy() }),
             ("replica_behind", RuleInput { view: with(shard(Some(1), Some(behind))), ..healthy() }),
             ("queue_nearly_full", RuleInput { view: with(shard(Some(1), Some(full))), ..healthy() }),
             (

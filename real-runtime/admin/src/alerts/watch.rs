@@ -3,7 +3,7 @@
 use super::destination::{DestinationError, check_destinations};
 use super::notification::Origin;
 use super::notifiers::Notifiers;
-use super::rules::{RuleInput, evaluate};
+use super::rules::{RecentDrops, RuleInput, evaluate};
 use super::silence;
 use broker_core::codec::ReasonCode;
 use broker_core::ids::NodeId;
@@ -18,7 +18,7 @@ use quorate_node::os::host_stats::HostStats;
 use quorate_node::transport::tls::Keys;
 use quorate_node::util::clock;
 use std::cell::RefCell;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use tokio::time::sleep;
 
@@ -48,7 +48,7 @@ pub fn watch<H: AlertHost>(
         let started = node.borrow().now();
         let mut refreshed = started;
         let (mut refusals, mut drops, mut bridge_drops) =
-            (RecentCount::new(), RecentCount::new(), RecentCount::new());
+            (RecentCount::new(), BTreeMap::new(), RecentCount::new());
         loop {
             sleep(EVALUATION_INTERVAL).await;
             let active: Vec<Alert> = node.borrow_mut().alert_tracker().reported_by(own).collect();
@@ -66,6 +66,12 @@ pub fn watch<H: AlertHost>(
                 damaged_snapshots.clear();
             }
             let bridges = node.bridges();
+            let recent_drops = health.drops().map(|(cause, total)| RecentDrops {
+                cause,
+                count: drops.entry(cause).or_insert_with(RecentCount::new).in_last_minute(total.count, now),
+                last_client: total.last_client.as_deref().map(str::to_owned),
+            });
+            let recent_drops = recent_drops.collect();
             let input = RuleInput {
                 bridge_drops: bridge_drops
                     .in_last_minute(bridges.iter().map(|bridge| bridge.counters.dropped).sum(), now),
@@ -74,7 +80,8 @@ pub fn watch<H: AlertHost>(
                 damaged_segments: node.damaged_segments(),
                 member_differences: node.member_differences(),
                 table_differences: node.alert_routing().differences.clone(),
-                queue_drops: drops.in_last_minute(health.queue_drops.count, now),
+                drops: recent_drops,
+                stuck_sessions: node.stuck_sessions(),
                 host: HostStats::sample_disk(&data),
                 certificate: keys.next_expiry(),
                 failed_logins: refusals.in_last_minute(refused.sum(), now),

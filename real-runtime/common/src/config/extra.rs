@@ -14,6 +14,7 @@ use super::sections::listener::ListenerOptions;
 use super::sections::messages::MessagesSection;
 use super::sections::notifications::{EmailOptions, WebhookOptions};
 use super::sections::sharding::ShardingOptions;
+use super::sections::validation::ValidationSection;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 use toml::de::DeTable;
@@ -30,6 +31,7 @@ pub struct ExtraOptions {
     pub admin: AdminOptions,
     pub backlog: BacklogSection,
     pub messages: MessagesSection,
+    pub validation: ValidationSection,
     pub sharding: ShardingOptions,
     pub balancing: BalancingOptions,
     pub webhooks: WebhookOptions,
@@ -46,6 +48,7 @@ impl ExtraOptions {
         "admin",
         "backlog",
         "messages",
+        "validation",
         "balancing",
         "sharding",
         "webhooks",

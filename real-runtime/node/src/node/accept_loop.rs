@@ -34,15 +34,19 @@ pub(super) async fn accept_with_policy<L>(
     if node.borrow().directory().is_none() {
         Node::await_bridge_subscriptions(&node).await;
     }
+    // The presence events report 0 for a listener without a port.
+    let port = listener.local_addr().map_or(0, |address| address.port());
     loop {
         match listener.accept().await {
             Ok((stream, peer)) => {
                 let (stream, user) = L::take_user(stream);
                 listener.on_revocation(&stream, node.borrow().next_client_disconnector());
-                if Node::open_as(&node, stream, peer, user.as_deref())
-                    && let Some(login) = login
-                {
-                    node.borrow_mut().set_policy_of_last_client(login);
+                if Node::open_as(&node, stream, peer, user.as_deref()) {
+                    let mut node = node.borrow_mut();
+                    node.set_port_of_last_client(port);
+                    if let Some(login) = login {
+                        node.set_policy_of_last_client(login);
+                    }
                 }
             }
             // The peer closed the connection before this node accepted it.

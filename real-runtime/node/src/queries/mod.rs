@@ -8,6 +8,7 @@ pub mod page;
 pub mod payload;
 pub mod search;
 pub mod sessions;
+pub mod stuck;
 pub mod topic_tree;
 pub mod topics;
 

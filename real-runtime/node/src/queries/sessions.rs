@@ -3,6 +3,7 @@
 use super::page::{Pager, PartialPage};
 use super::payload::Reveal;
 use super::search::Search;
+use super::stuck::{self, Stuck};
 use crate::node::Node;
 use crate::node::member_calls::MemberCall;
 use crate::node::member_calls::ShardRead;
@@ -10,13 +11,13 @@ use crate::production::ProductionNode;
 use crate::util::clock;
 use broker_core::TopicFilter;
 use broker_core::codec::packet::SubscriptionOptions;
-use broker_core::internal::admin::browse::{Browser, SessionEntry};
+use broker_core::internal::admin::browse::{Browser, GroupEntry, SessionEntry};
 use broker_core::internal::admin::{Command, Outcome};
 use broker_core::internal::base::collect::CollectBTree as _;
 use broker_core::view::ListPage;
 use quorate_common::admin_types::v1::clients::{Connection, ConnectionDetails};
 use quorate_common::admin_types::v1::messages::MessageDetails;
-use quorate_common::admin_types::v1::sessions::{SessionSummary, SubscriptionDetails};
+use quorate_common::admin_types::v1::sessions::{Group, SessionSummary, SubscriptionDetails};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,6 +25,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub const QUEUED_MAX: usize = 20;
 /// Maximum number of queues that a member reports, longest first, for sorting sessions by queue length.
 const RANKED_MAX: usize = 5_000;
+/// The maximum number of members that the summary of a shared subscription names.
+const MEMBERS_MAX: usize = 20;
 
 /// A session's sort key: queue length (inverted, for descending order), client identifier and node ID.
 pub type SessionKey = (u64, String, u32);
@@ -84,10 +87,44 @@ impl ListSessions {
             search.includes([session.client])
                 && self.user.as_deref().is_none_or(|user| session.user == Some(user))
         });
-        let key = |session: &SessionEntry<'_>| {
-            (!self.lengths.get(session.client).copied().unwrap_or(0), session.client.to_owned(), node)
+        let groups = browser.groups().filter(|group| self.user.is_none() && search.includes([&*group.name]));
+        let key = |row: &Row<'_>| {
+            let name = match row {
+                Row::Session(session) => session.client,
+                Row::Group(group) => &*group.name,
+            };
+            (!self.lengths.get(name).copied().unwrap_or(0), name.to_owned(), node)
         };
-        self.pager.partial(found, key).map(|session| (key(&session), summary(session)))
+        let rows = found.map(Row::Session).chain(groups.map(Row::Group));
+        self.pager.partial(rows, key).map(|row| match &row {
+            Row::Session(session) => (key(&row), summary(*session)),
+            Row::Group(group) => (key(&row), group_summary(group)),
+        })
+    }
+}
+
+/// An item of the session list.
+enum Row<'n> {
+    Session(SessionEntry<'n>),
+    Group(GroupEntry<'n>),
+}
+
+/// Finds the shared subscriptions with these filters, without queue sizes.
+#[derive(Serialize, Deserialize)]
+pub struct FindGroups(pub BTreeSet<String>);
+
+impl ShardRead for FindGroups {
+    const NAME: &'static str = "sessions.groups";
+    type Output = Vec<SessionSummary>;
+}
+
+impl FindGroups {
+    pub fn run(self, browser: &Browser<'_>) -> Vec<SessionSummary> {
+        browser
+            .groups()
+            .filter(|group| self.0.contains(&group.name))
+            .map(|group| group_summary(&group))
+            .collect()
     }
 }
 
@@ -109,6 +146,7 @@ pub struct Found {
     /// The subscriptions that the session's shard stores.
     pub filters: Vec<SubscriptionDetails>,
     pub queued: Vec<MessageDetails>,
+    pub stuck: Option<Stuck>,
     pub messages: u64,
     pub bytes: u64,
 }
@@ -131,8 +169,12 @@ impl Lookup {
         let mut found = Found { connection, ..Found::default() };
         if let Some((session, filters)) = browser.session(&self.client) {
             (found.session, found.filters) = (Some(summary(session)), subscriptions(&filters));
+        } else if self.client.starts_with("$share/") {
+            found.session =
+                browser.groups().find(|group| group.name == self.client).as_ref().map(group_summary);
         }
         if let Some(reveal) = self.queued {
+            found.stuck = stuck::find(browser, &self.client, reveal);
             for queue in browser.queues().filter(|queue| queue.client == self.client) {
                 found.messages += queue.messages;
                 found.bytes += queue.bytes;
@@ -184,6 +226,29 @@ fn summary(session: SessionEntry<'_>) -> SessionSummary {
         subscriptions: session.subscriptions,
         messages: 0,
         bytes: 0,
+        group: None,
+    }
+}
+
+fn group_summary(group: &GroupEntry<'_>) -> SessionSummary {
+    let members = &group.members;
+    SessionSummary {
+        client: group.name.clone(),
+        user: None,
+        shard: group.shard.0,
+        connected_to: None,
+        clean: false,
+        offline_since_ms: None,
+        expiry_s: None,
+        expires_in_s: None,
+        subscriptions: 1,
+        messages: 0,
+        bytes: 0,
+        group: Some(Group {
+            members: members.len() as u64,
+            connected: members.iter().filter(|(_, is_connected)| *is_connected).count() as u64,
+            clients: members.iter().take(MEMBERS_MAX).map(|(client, _)| (*client).to_owned()).collect(),
+        }),
     }
 }
 

@@ -107,6 +107,8 @@ impl Plan {
             imported["limits"] = Item::Table(limits.clone());
             let mut own =
                 replicas.map(|replicas| cluster_sections(nodes, index + 1, replicas)).unwrap_or_default();
+            // mosquitto always refuses these characters.
+            own["validation"].or_insert(table())["refuse_control_characters"] = value(true);
             if database.is_some() {
                 own["admin"].or_insert(table())["await_restore"] = value(true);
             }

@@ -125,6 +125,10 @@ impl Settings {
             let section = Value::try_from(&extra.messages).map_err(BundleError::EncodeToml)?;
             options.insert("messages".to_owned(), section);
         }
+        if extra.validation != ExtraOptions::default().validation {
+            let section = Value::try_from(&extra.validation).map_err(BundleError::EncodeToml)?;
+            options.insert("validation".to_owned(), section);
+        }
         // A joining node of an older version cannot inherit `[tls]`. It writes a default section,
         // which trusts the cluster's CA for clients, so it may join only if this member's section
         // is equivalent. The comparison ignores `tls.connections_max`, which does not affect who
@@ -287,11 +291,13 @@ mod tests {
     fn message_options_are_inherited() {
         let mut extra = super::ExtraOptions::default();
         extra.messages.arrival_property = true;
+        extra.validation.refuse_control_characters = true;
         let config = parse(&text("")).expect("a configuration");
         let sent = Settings::encode(&config, &extra, None, |_| Ok(CA_PEM.to_owned())).expect("encoded");
         let mut table: Table = text("").parse().expect("TOML");
         Settings::decode(&sent, CA_PEM).expect("valid settings").apply(&mut table);
         assert_eq!(table["messages"]["arrival_property"].as_bool(), Some(true));
+        assert_eq!(table["validation"]["refuse_control_characters"].as_bool(), Some(true));
     }
 
     #[test]

@@ -115,6 +115,7 @@ pub(super) fn load(config: &Config, extra: &ExtraOptions, identified: Identified
     };
     let mut broker = broker.map_err(|error| cannot_use(&error, error.is_damage()))?;
     broker.annotate_messages(extra.messages.options());
+    broker.refuse_control_characters(extra.validation.refuse_control_characters);
     if let (Some(cluster), Some(directory)) = (&config.cluster, broker_core::Broker::directory(&broker)) {
         quorate_common::config::replica_count::warn_if_ignored(cluster.replicas, directory);
         extra.sharding.warn_if_ignored(directory);

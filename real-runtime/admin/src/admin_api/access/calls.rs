@@ -118,6 +118,7 @@ fn security_digests(server: &Server) -> BTreeMap<String, String> {
         ("`client_id_prefixes`", to_json(&prefixes)),
         ("`wide_subscriptions`", config.wide_subscriptions.into()),
         ("[messages]", to_json(&server.extra.messages)),
+        ("[validation]", to_json(&server.extra.validation)),
     ];
     digests
         .into_iter()

@@ -37,7 +37,7 @@ pub struct Bridge {
     pub warnings: Vec<String>,
 }
 
-/// An outgoing message that a bridge could not forward.
+/// An outgoing message that a bridge could not forward, or a message that was skipped in a session's queue.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct DeadLetter {
     /// The time at which the message was dead-lettered, in microseconds since 1970.

@@ -30,10 +30,10 @@ pub enum SessionSort {
     Messages,
 }
 
-/// A session, with its queues summed over all shards.
+/// A session or a shared subscription, with its queues summed over all shards.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct SessionSummary {
-    /// The client identifier.
+    /// The client identifier, or the filter of a shared subscription with its `$share/NAME/`.
     pub client: String,
     /// The owner; null for an anonymous client.
     pub user: Option<String>,
@@ -57,6 +57,20 @@ pub struct SessionSummary {
     pub messages: u64,
     /// The total size of the queued messages.
     pub bytes: u64,
+    /// Present only for a shared subscription. Its queue holds the messages that no member has taken yet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub group: Option<Group>,
+}
+
+/// The members of a shared subscription.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Group {
+    /// The number of members.
+    pub members: u64,
+    /// The number of members that are connected.
+    pub connected: u64,
+    /// The client identifiers of up to 20 members.
+    pub clients: Vec<String>,
 }
 
 /// A session with its subscriptions and the first of its queued messages.
@@ -69,8 +83,56 @@ pub struct SessionDetails {
     /// Up to 20 queued messages: shard by shard, and oldest first within a shard. Only the admin
     /// role gets payloads, up to 4 KiB of each.
     pub queued: Vec<MessageDetails>,
+    /// The shared subscriptions of which the session is a member, with their queues.
+    #[serde(default)]
+    pub groups: Vec<SessionSummary>,
+    /// The message at which the client's connections end, if there is one.
+    pub stuck_on: Option<StuckMessage>,
     /// False if a node did not respond, so that messages may be missing.
     pub is_complete: bool,
+}
+
+/// A queued message that the client has left unacknowledged on its first delivery and on later ones.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct StuckMessage {
+    /// The number of connections that have ended at a retransmission of the message.
+    pub closes: u32,
+    /// Null while the message is being read from disk.
+    pub message: Option<MessageDetails>,
+}
+
+/// Removes the message on which a session is stuck.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SkipRequest {
+    /// The client identifier.
+    pub id: String,
+    /// Keep no dead letter, for example because the disk is full.
+    #[serde(default)]
+    pub discard: bool,
+}
+
+/// The result of skipping a message.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Skipped {
+    /// The topic of the message.
+    pub topic: String,
+    /// The ID of the dead letter; null if the message was discarded.
+    pub dead_letter: Option<u64>,
+    /// Whether the client was connected. The message then leaves the queue when that connection ends.
+    pub was_connected: bool,
+}
+
+/// Selects a page of the dead letters of a session.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SessionDeadLetterQuery {
+    /// The client identifier.
+    pub id: String,
+    /// The maximum number of items: 1 to 1000, by default 100.
+    pub limit: Option<usize>,
+    /// The `next_cursor` of the previous page.
+    pub cursor: Option<String>,
 }
 
 /// A subscription of one session.

@@ -8,7 +8,7 @@ use super::extra::parse_examples;
 use super::schema::{OptionDoc, Section, ShownValue, description};
 use super::sections::{
     admin, alerts, auth, backlog, balancing, bridge, cluster, limits, listener, log, messages, monitoring,
-    net, notifications, protection, proxy, sharding, storage, tls, websocket,
+    net, notifications, protection, proxy, sharding, storage, tls, validation, websocket,
 };
 use serde::Serialize;
 use toml::Table;
@@ -26,6 +26,7 @@ const SECTIONS: &[Section] = &[
     monitoring::MonitoringOptions::SECTION,
     backlog::BacklogSection::SECTION,
     messages::MessagesSection::SECTION,
+    validation::ValidationSection::SECTION,
     sharding::ShardingOptions::SECTION,
     admin::AdminOptions::SECTION,
     alerts::AlertOptions::SECTION,

@@ -7,6 +7,7 @@ use crate::config::schema::section;
 use broker_core::TopicName;
 use broker_core::codec::{PACKET_BYTES_MAX, QoS};
 use broker_core::internal::bridge::{BridgeConfig, Protocol, RULES_MAX, Rule};
+use broker_core::internal::topic::characters::find_disallowed;
 use broker_core::limits::Limits;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -172,7 +173,16 @@ pub fn bridge_configs(tables: &[BridgeOptions], limits: &Limits) -> Result<Vec<B
 
 /// The default local status topic for `id`, if it is valid and within the `limits`.
 fn default_status_topic(id: &str, limits: &Limits) -> Option<TopicName> {
-    BridgeConfig::parse_local_status_topic(&format!("$SYS/broker/connection/{id}/state"), limits).ok()
+    let topic = BridgeConfig::parse_local_status_topic(&format!("$SYS/broker/connection/{id}/state"), limits);
+    topic.ok().filter(|_| find_disallowed(id).is_none())
+}
+
+/// Refuses `text` as a part of the topics that a bridge generates, if subscribers may reject it.
+fn check_characters(key: &'static str, text: &str) -> Result<(), Problem> {
+    find_disallowed(text).map_or(Ok(()), |character| {
+        let code = u32::from(character);
+        Err((key, format!("puts U+{code:04X} into topics, which many subscribers reject; remove it")))
+    })
 }
 
 impl BridgeOptions {
@@ -284,6 +294,8 @@ impl BridgeOptions {
     }
 
     fn to_config(&self, limits: &Limits) -> Result<BridgeConfig, Problem> {
+        check_characters("status_topic", self.status_topic.as_deref().unwrap_or_default())?;
+        check_characters("local_status_topic", self.local_status_topic.as_deref().unwrap_or_default())?;
         let status_topic =
             self.status_topic.as_deref().map(|topic| TopicName::parse(topic.into())).transpose();
         let outgoing = self.rules("out", &self.out)?;
@@ -351,6 +363,7 @@ impl BridgeOptions {
             let (local, remote) =
                 (local.unwrap_or(&self.local_prefix), remote.unwrap_or(&self.remote_prefix));
             let (source, target) = if key == "out" { (local, remote) } else { (remote, local) };
+            check_characters(key, target)?;
             let rule = Rule::new(filter, qos, source, target).map_err(|error| {
                 (
                     key,

@@ -19,4 +19,5 @@ pub(super) mod proxy;
 pub(super) mod sharding;
 pub(super) mod storage;
 pub(super) mod tls;
+pub(super) mod validation;
 pub(super) mod websocket;

@@ -109,6 +109,13 @@ impl<S: Stream> Node<S> {
         }
     }
 
+    /// Tells the core at which port the last connection was accepted.
+    pub(super) fn set_port_of_last_client(&mut self, port: u16) {
+        if let Some(diagnostics) = Diagnostics::of(&mut *self.broker) {
+            diagnostics.set_local_port(self.last_conn, port);
+        }
+    }
+
     /// The health of the cluster as this node observes it.
     #[doc(hidden)]
     pub fn health(&self) -> Health {
@@ -229,6 +236,11 @@ impl<S: Stream> AlertHost for Node<S> {
 
     fn bridges(&self) -> Vec<broker_core::internal::bridge::BridgeStatus> {
         self.bridge_statuses()
+    }
+
+    fn stuck_sessions(&self) -> Vec<(String, u32)> {
+        let Ok(browser) = self.browse() else { return Vec::new() };
+        browser.stuck_messages().map(|stuck| (stuck.client.to_owned(), stuck.closes)).collect()
     }
 
     fn damaged_segments(&mut self) -> usize {

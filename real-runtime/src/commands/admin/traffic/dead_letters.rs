@@ -29,8 +29,13 @@ pub(super) fn commands() -> [Command; 3] {
 }
 
 pub(super) fn list(matches: &ArgMatches) -> Result<(), Failure> {
+    print(matches, PATH, "bridge")
+}
+
+/// Prints the dead letters at `path`. The argument named `owner` selects the bridge or the session.
+pub(super) fn print(matches: &ArgMatches, path: &str, owner: &str) -> Result<(), Failure> {
     let header = ["id", "age", "topic", "qos", "bytes", "reason", "payload"];
-    print_list(matches, PATH, &["bridge"], header, |stored: &DeadLetter| {
+    print_list(matches, path, &[owner], header, |stored: &DeadLetter| {
         let [topic, qos, _, bytes, payload, _] = message_row(&stored.message);
         let age_s = (clock::wall().as_millis() / 1_000).saturating_sub(stored.id / 1_000_000);
         [stored.id.to_string(), duration(age_s), topic, qos, bytes, stored.reason.clone(), payload]

@@ -1,11 +1,14 @@
-//! The routes for the messages that bridges have dead-lettered.
+//! The routes for the dead letters of bridges and sessions.
 
 use crate::admin_api::v1::body::Json;
 use crate::admin_api::v1::call::Call;
 use crate::admin_api::v1::error::ApiError;
+use broker_core::internal::admin::store_of_session;
 use quorate_common::admin_types::v1::bridges::{
     DeadLetter, DeadLetterQuery, DeadLetterSelection, DeadLettersRemoved,
 };
+use quorate_common::admin_types::v1::clients::IdQuery;
+use quorate_common::admin_types::v1::sessions::SessionDeadLetterQuery;
 use quorate_common::admin_types::v1::{List, Role};
 use quorate_node::queries::dead_letters::{ListDeadLetters, RemoveDeadLetters};
 use quorate_node::queries::page::Pager;
@@ -14,6 +17,8 @@ use serde_json::json;
 
 /// The maximum number of bytes of each payload that a response shows to the admin role.
 const PAYLOAD_BYTES_MAX: usize = 100;
+/// The same for a session's dead letters, which cannot be resent and so must be readable.
+const SESSION_PAYLOAD_BYTES_MAX: usize = 64 << 10;
 const NO_SUCH_MESSAGE: &str = "dead letter of this bridge has this ID";
 
 pub(in crate::admin_api::v1) async fn list(
@@ -21,8 +26,33 @@ pub(in crate::admin_api::v1) async fn list(
     query: DeadLetterQuery,
     (): (),
 ) -> Result<Json<List<DeadLetter>>, ApiError> {
+    read(&call, query, PAYLOAD_BYTES_MAX).await
+}
+
+pub(in crate::admin_api::v1) async fn list_of_session(
+    call: Call,
+    SessionDeadLetterQuery { id, limit, cursor }: SessionDeadLetterQuery,
+    (): (),
+) -> Result<Json<List<DeadLetter>>, ApiError> {
+    read(&call, DeadLetterQuery { bridge: store_of_session(&id), limit, cursor }, SESSION_PAYLOAD_BYTES_MAX)
+        .await
+}
+
+pub(in crate::admin_api::v1) async fn discard_of_session(
+    call: Call,
+    IdQuery { id }: IdQuery,
+    (): (),
+) -> Result<Json<DeadLettersRemoved>, ApiError> {
+    remove(&call, DeadLetterSelection { bridge: store_of_session(&id), id: None, id_max: None }, false).await
+}
+
+async fn read(
+    call: &Call,
+    query: DeadLetterQuery,
+    bytes_max: usize,
+) -> Result<Json<List<DeadLetter>>, ApiError> {
     let reveal = match call.role {
-        Role::Admin => Reveal::Bytes(PAYLOAD_BYTES_MAX),
+        Role::Admin => Reveal::Bytes(bytes_max),
         Role::Monitor => Reveal::Nothing,
     };
     let pager = Pager::new(query.limit, query.cursor.as_deref())?;

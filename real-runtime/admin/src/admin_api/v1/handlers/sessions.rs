@@ -7,7 +7,7 @@ use broker_core::internal::admin::Command;
 use broker_core::internal::base::collect::CollectBTree as _;
 use quorate_common::admin_types::v1::clients::IdQuery;
 use quorate_common::admin_types::v1::sessions::{
-    SessionDeleted, SessionDetails, SessionSort, SessionSummary, SessionsQuery,
+    SessionDeleted, SessionDetails, SessionSort, SessionSummary, SessionsQuery, SkipRequest, Skipped,
 };
 use quorate_common::admin_types::v1::{List, Role};
 use quorate_node::node::Node;
@@ -15,14 +15,16 @@ use quorate_node::queries::page::Pager;
 use quorate_node::queries::payload::Reveal;
 use quorate_node::queries::search::Search;
 use quorate_node::queries::sessions::{
-    DeleteSession, ListSessions, Lookup, QUEUED_MAX, QueueSizes, deleted_sessions,
+    DeleteSession, FindGroups, Found, ListSessions, Lookup, QUEUED_MAX, QueueSizes, deleted_sessions,
 };
+use quorate_node::queries::stuck::{SkipMessage, Stuck};
 use serde_json::json;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The maximum number of bytes of each queued payload that a response shows to the admin role.
 const QUEUED_PAYLOAD_BYTES_MAX: usize = 4 << 10;
 const NO_SESSION: &str = "session has this client identifier";
+const NOT_STUCK: &str = "connection of this client has ended at a retransmitted message that is still queued";
 
 /// Lists one page of sessions. A session's queue is spread over several shards, so this takes up to three
 /// queries of all shards: for the longest queues (if sorting by length), for the sessions, and for their
@@ -44,16 +46,21 @@ pub(in crate::admin_api::v1) async fn list(
     let members = call.cluster().read_shards(&request).await;
     let page = request.pager.merge(members.responses.into_values(), |(key, _)| key.clone());
     let mut items: Vec<SessionSummary> = page.items.into_iter().map(|(_, session)| session).collect();
+    let is_complete = add_queue_sizes(&call, &mut items).await && members.has_all_shards;
+    Ok(Json(List { items, total: page.total, next_cursor: page.next_cursor, is_complete }))
+}
+
+/// Sums the queues of `items` over all shards. Returns whether all shards were read.
+async fn add_queue_sizes(call: &Call, items: &mut [SessionSummary]) -> bool {
     let clients = items.iter().map(|session| session.client.clone()).collect_btree();
     let queues = call.cluster().read_shards(&QueueSizes::Of(clients)).await;
-    for session in &mut items {
+    for session in items {
         for (messages, bytes) in queues.responses.values().filter_map(|sizes| sizes.get(&session.client)) {
             session.messages += messages;
             session.bytes += bytes;
         }
     }
-    let is_complete = members.has_all_shards && queues.has_all_shards;
-    Ok(Json(List { items, total: page.total, next_cursor: page.next_cursor, is_complete }))
+    queues.has_all_shards
 }
 
 pub(in crate::admin_api::v1) async fn show(
@@ -69,7 +76,9 @@ pub(in crate::admin_api::v1) async fn show(
     let is_complete = members.has_all_shards;
     let session = members.responses.values().find_map(|found| found.session.clone());
     let session = session.ok_or_else(|| ApiError::missing(NO_SESSION, is_complete))?;
-    let mut details = SessionDetails { session, filters: Vec::new(), queued: Vec::new(), is_complete };
+    let stuck_on = most_stuck(members.responses.values()).map(|stuck| stuck.details.clone());
+    let (filters, queued, groups) = Default::default();
+    let mut details = SessionDetails { session, filters, queued, groups, stuck_on, is_complete };
     for found in members.responses.into_values() {
         details.filters.extend(found.connection.into_iter().flat_map(|connection| connection.filters));
         details.filters.extend(found.filters);
@@ -78,8 +87,52 @@ pub(in crate::admin_api::v1) async fn show(
         details.session.bytes += found.bytes;
     }
     details.queued.truncate(QUEUED_MAX);
-    details.session.subscriptions = details.filters.len() as u64;
+    if details.session.group.is_none() {
+        details.session.subscriptions = details.filters.len() as u64;
+    }
+    let shared = details.filters.iter().filter(|one| one.filter.starts_with("$share/"));
+    let shared: BTreeSet<String> = shared.map(|one| one.filter.clone()).collect_btree();
+    if !shared.is_empty() {
+        let members = call.cluster().read_shards(&FindGroups(shared)).await;
+        details.groups = members.responses.into_values().flatten().collect();
+        details.is_complete &= add_queue_sizes(&call, &mut details.groups).await && members.has_all_shards;
+    }
     Ok(Json(details))
+}
+
+pub(in crate::admin_api::v1) async fn skip(
+    call: Call,
+    (): (),
+    Json(SkipRequest { id, discard }): Json<SkipRequest>,
+) -> Result<Json<Skipped>, ApiError> {
+    call.audit(json!({ "client": id, "discard": discard }));
+    let members =
+        call.cluster().read_shards(&Lookup { client: id.clone(), queued: Some(Reveal::Nothing) }).await;
+    let session = members.responses.values().find_map(|found| found.session.as_ref());
+    let session = session.ok_or_else(|| ApiError::missing(NO_SESSION, members.has_all_shards))?;
+    let stuck = most_stuck(members.responses.values());
+    let stuck = stuck.ok_or_else(|| ApiError::missing(NOT_STUCK, members.has_all_shards))?;
+    let request = SkipMessage::new(id, stuck.id, discard);
+    let mut failure = ApiError::unavailable("the message was delivered, or its shard has moved; try again");
+    for (node, response) in call.cluster().call_all(&request).await {
+        match response {
+            Ok(Some(topic)) => {
+                call.audit(json!({ "topic": topic, "dead_letter": request.dead_letter }));
+                let was_connected = session.connected_to.is_some();
+                return Ok(Json(Skipped { topic, dead_letter: request.dead_letter, was_connected }));
+            }
+            Err(error) if members.responses.get(&node).is_some_and(|found| found.stuck.is_some()) => {
+                failure = ApiError::unavailable(format!("node {node}: {error}"));
+            }
+            Ok(None) | Err(_) => {}
+        }
+    }
+    Err(failure)
+}
+
+/// The message at which the most connections have ended.
+fn most_stuck<'f>(found: impl Iterator<Item = &'f Found>) -> Option<&'f Stuck> {
+    found.filter_map(|found| found.stuck.as_ref()).max_by_key(|stuck| stuck.details.closes)
 }
 
 pub(in crate::admin_api::v1) async fn delete(

@@ -7,7 +7,7 @@ pub(super) mod history;
 use crate::admin_api::activity::records;
 use crate::admin_api::member_handlers::{register, register_read, register_shard_read};
 use quorate_node::production::ProductionNode;
-use quorate_node::queries::{clients, dead_letters, sessions, topic_tree, topics};
+use quorate_node::queries::{clients, dead_letters, sessions, stuck, topic_tree, topics};
 use quorate_node::util::clock;
 
 /// Registers the RPC handlers on `node`, whose ID is `own`, and starts to record the node's statistics
@@ -17,10 +17,12 @@ pub(in crate::admin_api) fn start(node: &ProductionNode, own: u32) {
     register_shard_read(node, move |call: sessions::Lookup, browser| Ok(call.run(browser, own)));
     register_shard_read(node, move |call: sessions::ListSessions, browser| Ok(call.run(browser, own)));
     register_shard_read(node, |call: sessions::QueueSizes, browser| Ok(call.run(browser)));
+    register_shard_read(node, |call: sessions::FindGroups, browser| Ok(call.run(browser)));
     register_shard_read(node, |call: topics::ListRetained, browser| call.run(browser));
     register_shard_read(node, |call: topics::CountFilters, browser| Ok(call.run(browser)));
     register(node, async |call: clients::Kick, node| call.run(&node));
     register(node, sessions::DeleteSession::run);
+    register(node, stuck::SkipMessage::run);
     register(node, bridges::ListBridges::run);
     register_shard_read(node, |call: dead_letters::ListDeadLetters, browser| Ok(call.run(browser)));
     register(node, dead_letters::RemoveDeadLetters::run);

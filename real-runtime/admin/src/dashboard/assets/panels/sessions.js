@@ -1,4 +1,4 @@
-// The sessions and their queues.
+// The sessions and the shared subscriptions, with their queues.
 
 import { fetchJson, send } from "../api.js";
 import { openDetails, openForm } from "../dialog.js";
@@ -25,11 +25,12 @@ export const sessionsPanel = (panel, trace) =>
       { name: "Size", priority: 2, attributes: NUMBER, cell: session => bytes(session.bytes) },
       { name: "Filters", priority: 3, title: "subscriptions", attributes: NUMBER, cell: session => count(session.subscriptions) },
       { name: "Expires", priority: 2, attributes: NUMBER, cell: expiry },
-      { ...actionColumn(session => [adminButton("Delete", () => deleteSession(session))]), priority: 2 },
+      { ...actionColumn(session => (session.group ? [] : [adminButton("Delete", () => deleteSession(session.client))])), priority: 2 },
     ],
   });
 
-function connection({ connected_to, offline_since_ms }) {
+function connection({ connected_to, offline_since_ms, group }) {
+  if (group) return `${count(group.connected)} of ${plural(group.members, "member")}`;
   if (connected_to !== null) return `node ${connected_to}`;
   return offline_since_ms === null ? "offline" : `offline since ${since(offline_since_ms)}`;
 }
@@ -49,34 +50,69 @@ const QUEUE_COLUMNS = [
   { name: "Size", attributes: NUMBER, cell: message => bytes(message.bytes) },
 ];
 
+const GROUP_COLUMNS = [
+  { name: "Group", cell: group => untrusted(group.client) },
+  { name: "Connected", cell: connection },
+  { name: "Queued", attributes: NUMBER, cell: group => count(group.messages) },
+  { name: "Size", attributes: NUMBER, cell: group => bytes(group.bytes) },
+];
+
+const groupProperties = session => ({
+  Connected: connection(session),
+  Members: untrusted(session.group.clients.join(", ")),
+  Expires: "with its last member",
+});
+
+function sessionProperties(session) {
+  const { connected_to, offline_since_ms } = session;
+  return {
+    Owner: optional(session.user) ?? "anonymous",
+    "Connected to": connected_to === null ? null : connection(session),
+    "Offline since": offline_since_ms === null ? (connected_to === null ? "unknown" : null) : since(offline_since_ms),
+    Expires: expiry(session) ?? lifetime(session),
+  };
+}
+
 const showSession = (id, trace) =>
-  openDetails("Session", async () => {
+  openDetails(id.startsWith("$share/") ? "Shared subscription" : "Session", async () => {
     const session = await fetchJson("session", { id });
-    const { queued, messages, offline_since_ms } = session;
+    const { queued, messages, group, groups, stuck_on } = session;
     const queueTitle = queued.length < messages ? `The first ${plural(queued.length, "queued message")}` : "Queued messages";
+    const stuckTitle = stuck_on && `${plural(stuck_on.closes, "connection")} ended when this message was sent again`;
     return {
       content: [
         untrustedBlock(id),
         properties({
-          Owner: optional(session.user) ?? "anonymous",
-          "Connected to": session.connected_to === null ? null : connection(session),
-          "Offline since": offline_since_ms === null ? (session.connected_to === null ? "unknown" : null) : since(offline_since_ms),
-          Expires: expiry(session) ?? lifetime(session),
+          ...(group ? groupProperties(session) : sessionProperties(session)),
           Queued: `${plural(messages, "message")}, ${bytes(session.bytes)}`,
-          Shard: count(session.shard),
+          Shard: group ? null : count(session.shard),
         }),
         !session.is_complete && make("p", { class: "caution" }, "A node did not respond, so messages may be missing."),
-        subscriptionTable(session.filters),
+        !group && subscriptionTable(session.filters),
+        groups.length > 0 && titledTable("Queues of its shared subscriptions", GROUP_COLUMNS, groups),
+        Boolean(stuck_on?.message) && titledTable(stuckTitle, QUEUE_COLUMNS, [stuck_on.message]),
         titledTable(queued.length ? queueTitle : "No queued messages", QUEUE_COLUMNS, queued),
       ],
-      actions: [button("Trace", () => trace({ client: id })), adminButton("Delete", () => deleteSession(session))],
+      actions: group ? [] : [button("Trace", () => trace({ client: id })), adminButton("Delete", () => deleteSession(id))],
     };
   });
 
-const deleteSession = ({ client, messages }) =>
+/** The messages that end with a session: its own, and those of the groups that have no other member. */
+function losses({ messages, groups, is_complete }) {
+  const ending = groups.filter(({ group, messages }) => group.members === 1 && messages > 0);
+  const total = ending.reduce((sum, group) => sum + group.messages, messages);
+  return [
+    `${is_complete ? "" : "at least "}${plural(total, "queued message")}`,
+    ...ending.flatMap(group => [`, including ${count(group.messages)} of `, untrusted(group.client), ", whose last member it is"]),
+  ];
+}
+
+async function deleteSession(client) {
+  // A session can be deleted although a node does not answer. The deletion reports a missing session.
+  const dropped = await fetchJson("session", { id: client }).then(losses, () => ["an unknown number of queued messages"]);
   openForm({
     title: "Delete the session?",
-    text: ["This disconnects ", untrusted(client), `, and deletes its subscriptions and ${plural(messages, "queued message")}.`],
+    text: ["This disconnects ", untrusted(client), ", and deletes its subscriptions and ", ...dropped, "."],
     submit: "Delete session",
     isDestructive: true,
     run: async () => {
@@ -84,3 +120,4 @@ const deleteSession = ({ client, messages }) =>
       return ["Deleted the session of ", untrusted(client), "."];
     },
   });
+}

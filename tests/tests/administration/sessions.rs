@@ -1,0 +1,89 @@
+//! Finds blocked and shared queues with `quorate sessions`, and hears of the messages that are dropped.
+
+use serde_json::{Value, json};
+use tests::{Client, Cluster, ConnectExt as _, eventually, poll_until, v3};
+
+const GROUP: &str = "$share/store/+/heat";
+
+fn ask(nodes: &Cluster, line: &str) -> Value {
+    serde_json::from_str(&nodes.succeed(&format!("sessions {line} --json --config 1.toml"))).expect("JSON")
+}
+
+/// Creates a durable session with a subscription, and waits until it is offline.
+fn subscribe_and_leave(nodes: &Cluster, client_id: &str, filter: &str) {
+    let mut client = Client::when_available(nodes.address(1), &v3(client_id).durable());
+    client.subscribe(filter);
+    client.disconnect();
+    eventually(|| ask(nodes, &format!("show {client_id}"))["connected_to"].is_null());
+}
+
+fn next_alert(operator: &mut Client) -> String {
+    let alert: Value = serde_json::from_slice(&operator.take_message().payload).expect("JSON");
+    alert["text"].as_str().expect("a text").to_owned()
+}
+
+#[test]
+fn a_group_is_listed_with_its_queue_whose_drop_is_announced_and_raises_an_alert() {
+    let nodes = Cluster::builder(3).shards(3).start();
+    ["first", "last"].into_iter().for_each(|worker| subscribe_and_leave(&nodes, worker, GROUP));
+    let mut operator = Client::when_available(nodes.address(2), &v3("operator"));
+    operator.subscribe("$SYS/alerts/messages_dropped");
+    (0..12).for_each(|room| operator.publish(&format!("room-{room}/heat"), "21"));
+
+    let list = poll_until(|| ask(&nodes, "list --sort messages"), |list| list["is_complete"] == true);
+    let group = &list["items"][0];
+    assert_eq!(json!([list["total"], group["client"], group["messages"]]), json!([4, GROUP, 12]));
+    assert_eq!(ask(&nodes, &format!("show {GROUP}"))["group"]["clients"], json!(["first", "last"]));
+    assert_eq!(ask(&nodes, "show last")["groups"][0]["messages"], 12);
+    assert!(nodes.succeed("sessions list --config 2.toml").contains("0 of 2 members connected"));
+
+    let delete = |arguments: &str| nodes.run(&format!("sessions delete {arguments} --config 3.toml"));
+    delete(GROUP).assert_error(1, "ends with its last member");
+    delete("first").assert_error(2, " 0 queued messages;");
+    delete("first --yes").assert_success();
+    eventually(|| ask(&nodes, "show last")["groups"][0]["group"]["members"] == 1);
+    delete("last").assert_error(2, &format!(" 12 queued messages, including 12 of \"{GROUP}\""));
+    delete("last --yes").assert_success();
+    let alert = next_alert(&mut operator);
+    assert!(
+        alert.contains("the last member left") && alert.contains("shared subscription \"store"),
+        "{alert}"
+    );
+}
+
+#[test]
+fn a_blocked_logger_is_reported_and_its_message_is_moved_aside() {
+    const TOPIC: &str = "lab/pump\n";
+    let nodes = Cluster::builder(3).shards(3).start();
+    subscribe_and_leave(&nodes, "logger", "lab/#");
+    let mut operator = Client::when_available(nodes.address(2), &v3("operator"));
+    operator.subscribe("$SYS/alerts/session_stuck");
+    operator.publish(TOPIC, "on");
+    nodes.run("sessions skip logger --config 2.toml").assert_error(1, "retransmitted message");
+    for node in nodes.nodes() {
+        let mut logger = Client::when_available(nodes.address(node), &v3("logger").durable());
+        assert_eq!(logger.next_message().topic, TOPIC);
+        logger.disconnect();
+    }
+    operator.publish("lab/freezer", "-80");
+    assert!(next_alert(&mut operator).starts_with("client \"logger\" keeps closing"));
+    assert_eq!(ask(&nodes, "show logger")["stuck_on"]["message"]["topic"], TOPIC);
+
+    assert_eq!(ask(&nodes, "skip logger")["topic"], TOPIC);
+    let mut logger = Client::when_available(nodes.address(3), &v3("logger").durable());
+    assert_eq!(logger.take_message().topic, "lab/freezer");
+    let kept = &ask(&nodes, "dead-letters logger")["items"][0]["message"];
+    assert_eq!(json!([kept["topic"], kept["text"]]), json!([TOPIC, "on"]));
+    assert!(!nodes.succeed("bridges --config 1.toml").contains("logger"));
+    assert_eq!(ask(&nodes, "discard logger --yes")["messages"], 1);
+    assert_eq!(ask(&nodes, "dead-letters logger")["total"], 0);
+}
+
+#[test]
+fn the_option_refuses_a_topic_with_a_line_feed() {
+    let config = "[validation]\nrefuse_control_characters = true";
+    let nodes = Cluster::builder(1).standalone_if_single().config(config).start();
+    let mut pump = Client::when_available(nodes.address(1), &v3("pump"));
+    assert!(pump.try_publish(tests::qos1("lab/pump\n", "on")).is_err());
+    assert!(nodes.succeed("devices problems --config 1.toml").contains("U+000A"));
+}
