@@ -30,7 +30,8 @@ fn cluster() {
     // Four scenario families use seeds that would otherwise go to the randomized (swarm) families. Run those
     // seeds with a swarm family too, so that its coverage is not reduced.
     let taken = tasks.iter().filter(|task| {
-        ["backup-and-restore", "bridged-sites", "recorded-readings", "lost-gateway"].contains(&task.story.name)
+        ["backup-and-restore", "bridged-sites", "recorded-readings", "lost-gateway"]
+            .contains(&task.story.name)
             && !task.regression
     });
     let swarms: Vec<Task> =

@@ -60,10 +60,6 @@ pub(super) struct Announcements {
 }
 
 impl Announcements {
-    pub(super) fn is_empty(&self) -> bool {
-        self.open.is_empty() && self.connected_at_min == 0
-    }
-
     /// Records the connection of `session`, and returns its event.
     pub(super) fn on_connected(
         &mut self,

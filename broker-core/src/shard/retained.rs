@@ -10,11 +10,13 @@ use super::entry::QueueLimits;
 use super::late_wills::RetainedWrites;
 use super::message_store::MessageStore;
 use crate::base::ids::Offset;
+use crate::base::shared_map::SharedMap;
 use crate::base::stepwise::{Budget, ITEM_WORK};
 use crate::base::time::{Duration, WallTime};
 use crate::message::Message;
 use crate::message::marks::Resent;
 use crate::topic::{RetainedTopics, TopicFilter, TopicName};
+use crc32c::crc32c;
 use std::rc::Rc;
 
 /// The retained message of each topic, as a reference into the shard's [`MessageStore`].
@@ -24,11 +26,14 @@ pub(super) struct RetainedMessages {
     /// The total size of the retained messages.
     bytes: u64,
     writes: RetainedWrites,
+    /// The checksum of the different payload that each retained message has replaced, from feature level 5 on.
+    pub(super) replaced: SharedMap<Offset, u32>,
 }
 
 impl RetainedMessages {
     pub(super) fn new() -> Self {
-        RetainedMessages { by_topic: RetainedTopics::new(), bytes: 0, writes: RetainedWrites::default() }
+        let (writes, replaced) = Default::default();
+        RetainedMessages { by_topic: RetainedTopics::new(), bytes: 0, writes, replaced }
     }
 
     /// Rebuilds the retained messages from a snapshot, and schedules their expiry. `None` if one of
@@ -82,24 +87,53 @@ impl RetainedMessages {
         }
     }
 
-    /// Records that `will`, which has no payload, has deleted its topic's retained message.
-    pub(super) fn date_deletion_by_will(&mut self, will: &Message, at: WallTime) {
-        self.writes.on_deleted_by_will(will, at);
+    /// Records that `will`, which has no payload, is about to delete its topic's retained message.
+    pub(super) fn date_deletion_by_will(&mut self, will: &Message, at: WallTime, messages: &MessageStore) {
+        if let Some(replaced) = self.replaced_by(will, messages) {
+            self.writes.on_deleted_by_will(will, replaced, at);
+        }
     }
 
-    /// Whether `copy` is a bridge's echo of a message of this site, or would undo a write of this site that
-    /// the other broker may not have had when it made the copy.
+    /// Whether `copy` would undo the last write of this site: it has the payload that this write replaced, and
+    /// the other broker may not have had the write when it made the copy.
+    ///
+    /// MQTT does not mark copies, so `copy` may be a new message. Any other payload is therefore accepted.
     pub(super) fn is_outdated_echo(&self, copy: &Message, now: WallTime, messages: &MessageStore) -> bool {
         let Some(Resent::Echo { unconfirmed_s }) = Resent::of(&copy.properties) else { return false };
         let is_unconfirmed =
             |age: Duration| unconfirmed_s.is_none_or(|seconds| age <= Duration::from_secs(seconds.into()));
-        let Some(current) = self.by_topic.get(&copy.topic).map(|offset| messages.get(*offset)) else {
-            let deleted_at = self.writes.deleted_by_will_at(copy);
+        let checksum = crc32c(&copy.payload);
+        let Some(offset) = self.by_topic.get(&copy.topic) else {
+            let deleted_at = self.writes.deleted_by_will_at(copy, checksum);
             return deleted_at.is_some_and(|at| is_unconfirmed(now.saturating_since(at)));
         };
+        let current = messages.get(*offset);
         let age = copy.arrived_at().zip(current.arrived_at()).map(|(now, at)| now.saturating_since(at));
         current.publisher != copy.publisher
-            && (current.payload == copy.payload || age.is_none_or(is_unconfirmed))
+            && self.replaced.get(offset) == Some(&checksum)
+            && age.is_none_or(is_unconfirmed)
+    }
+
+    /// Like [`RetainedMessages::set`], and remembers the replaced payload for
+    /// [`RetainedMessages::is_outdated_echo`].
+    pub(super) fn replace(
+        &mut self,
+        message: &Rc<Message>,
+        messages: &mut MessageStore,
+        deadlines: &mut Deadlines,
+    ) {
+        let replaced = self.replaced_by(message, messages);
+        self.set(message, messages, deadlines);
+        if let Some((offset, replaced)) = self.by_topic.get(&message.topic).zip(replaced) {
+            self.replaced.insert(*offset, replaced);
+        }
+    }
+
+    /// The checksum of the topic's last payload that differs from that of `message`.
+    fn replaced_by(&self, message: &Message, messages: &MessageStore) -> Option<u32> {
+        let offset = self.by_topic.get(&message.topic)?;
+        let current = &messages.get(*offset).payload;
+        if *current == message.payload { self.replaced.get(offset).copied() } else { Some(crc32c(current)) }
     }
 
     /// Like [`RetainedMessages::set`] for a copy of an old message, which does not count as a write. An equal
@@ -114,16 +148,16 @@ impl RetainedMessages {
         if let Some(offset) = self.by_topic.get(&copy.topic) {
             let current = messages.get(*offset);
             let (old, new) = (&current.properties, &copy.properties);
-            if (&current.payload, current.qos, current.expires_at)
-                == (&copy.payload, copy.qos, copy.expires_at)
+            // A bridge may have lowered the QoS of this site's own message, and removed its properties.
+            let is_own = current.publisher != copy.publisher;
+            let is_equal = (current.qos, current.expires_at) == (copy.qos, copy.expires_at)
                 && (&old.user, &old.extras, old.payload_format)
-                    == (&new.user, &new.extras, new.payload_format)
-            {
+                    == (&new.user, &new.extras, new.payload_format);
+            if current.payload == copy.payload && (is_own || is_equal) {
                 return;
             }
             // The bridge's earlier write still supersedes a late will message.
-            stored_at =
-                self.writes.stored_at.get(offset).copied().filter(|_| current.publisher == copy.publisher);
+            stored_at = self.writes.stored_at.get(offset).copied().filter(|_| !is_own);
         }
         self.set(copy, messages, deadlines);
         if let Some(at) = stored_at {
@@ -194,15 +228,17 @@ impl RetainedMessages {
 
     /// Asserts that each message is stored under its topic and that the total size is correct.
     pub(super) fn check(&self, messages: &MessageStore) {
-        let (mut bytes, mut dated) = (0, 0);
+        let (mut bytes, mut dated, mut replacing) = (0, 0, 0);
         for (topic, offset) in self.by_topic.iter() {
             dated += usize::from(self.writes.stored_at.contains_key(offset));
+            replacing += usize::from(self.replaced.contains_key(offset));
             let message = messages.get(*offset);
             assert_eq!(*topic, message.topic, "a retained message must be stored under its topic");
             bytes += message.size();
         }
         assert_eq!(self.bytes, bytes, "total size of retained messages");
         assert_eq!(self.writes.stored_at.len(), dated, "a write time outlived its retained message");
+        assert_eq!(self.replaced.len(), replacing, "a checksum outlived its retained message");
     }
 
     fn insert(
@@ -224,6 +260,7 @@ impl RetainedMessages {
         self.bytes -= message.size();
         deadlines.cancel(message.expires_at, || Timeout::Retained(topic.clone(), offset));
         self.writes.stored_at.remove(&offset);
+        self.replaced.remove(&offset);
         messages.release(offset);
     }
 }

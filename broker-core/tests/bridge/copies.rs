@@ -104,7 +104,7 @@ fn a_fetched_copy_does_not_supersede_a_late_will() {
         bed.kill(mosquitto.remote.node);
         mosquitto.serve(&mut bed, 20);
         assert_eq!(mosquitto.value, "offline");
-        assert_outcome(&mut bed, &["online", "offline"]);
+        assert_outcome(&mut bed, &["online", "online", "offline"]);
     }
 }
 
@@ -205,6 +205,20 @@ fn another_brokers_bridge_delivers_a_value_from_an_outage() {
     bed.advance(Duration::from_secs(15));
     connect_edge(&mut bed, false, &["there"]);
     assert_outcome(&mut bed, &["here", "there"]);
+}
+
+#[test]
+fn a_new_message_is_not_lost_when_it_is_the_first_of_a_connection() {
+    for shape in [SINGLE, THREE] {
+        for new in ["offline", "online"] {
+            let mut bed = Testbed::new(shape);
+            bed.add_absent_subscriber("listener", "lab/#");
+            let writer = bed.connect_with(clean("writer"));
+            bed.publish(writer, retained(STATE, "online"));
+            connect_edge(&mut bed, false, &[new]);
+            assert_outcome(&mut bed, &["online", new]);
+        }
+    }
 }
 
 #[test]

@@ -33,7 +33,7 @@ const CRATES: [(&str, &[&str]); 14] = [
         ],
     ),
     ("chaos-scenarios/ledger", &[]),
-    ("chaos-scenarios/checkers", &["broker-core", "sim"]),
+    ("chaos-scenarios/checkers", &["broker-core", "quorate-ledger", "sim"]),
     (
         "chaos-scenarios",
         &[

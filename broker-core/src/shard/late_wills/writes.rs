@@ -11,9 +11,6 @@ use xxhash_rust::xxh64::xxh64;
 /// How many deletions of retained messages a shard remembers. No other limit bounds them.
 const DELETIONS_MAX: usize = 4_096;
 
-/// Replaces the publisher's hash in a deletion by a will message.
-const BY_WILL: u64 = 0;
-
 /// When clients last set or deleted retained messages. Will messages do not count, so one never
 /// supersedes another.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -27,6 +24,7 @@ pub(in crate::shard) struct RetainedWrites {
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub(in crate::shard) struct Deletion {
     topic: u64,
+    /// For a will message, the 32-bit checksum of the deleted payload instead.
     publisher: u64,
     at: WallTime,
 }
@@ -37,22 +35,23 @@ impl RetainedWrites {
         self.push(Deletion { topic, publisher, at });
     }
 
-    pub(in crate::shard) fn on_deleted_by_will(&mut self, will: &Message, at: WallTime) {
-        self.push(Deletion { topic: hashed_names(will).0, publisher: BY_WILL, at });
+    pub(in crate::shard) fn on_deleted_by_will(&mut self, will: &Message, checksum: u32, at: WallTime) {
+        self.push(Deletion { topic: hashed_names(will).0, publisher: checksum.into(), at });
     }
 
-    /// The time of the last deletion of the topic of `message`, if a will message made it.
-    pub(in crate::shard) fn deleted_by_will_at(&self, message: &Message) -> Option<WallTime> {
+    /// The time of the last deletion of the topic of `message`, if a will message has deleted a payload with
+    /// this `checksum`.
+    pub(in crate::shard) fn deleted_by_will_at(&self, message: &Message, checksum: u32) -> Option<WallTime> {
         let (topic, _) = hashed_names(message);
         let last = self.deletions.iter().rfind(|deletion| deletion.topic == topic)?;
-        (last.publisher == BY_WILL).then_some(last.at)
+        (last.publisher == u64::from(checksum)).then_some(last.at)
     }
 
     /// Whether the last deletion of the topic of `will` came from another client, and after `due_at`.
     pub(in crate::shard) fn is_deleted_after(&self, will: &Message, due_at: WallTime) -> bool {
         let (topic, publisher) = hashed_names(will);
         let mut recent = self.deletions.iter().rev().take_while(|deletion| deletion.at > due_at);
-        let last = recent.find(|deletion| deletion.topic == topic && deletion.publisher != BY_WILL);
+        let last = recent.find(|deletion| deletion.topic == topic && deletion.publisher > u32::MAX.into());
         last.is_some_and(|last| last.publisher != publisher)
     }
 

@@ -72,8 +72,7 @@ pub(super) const WITH_BACKLOG: u8 = 21;
 /// option, each with the expiry times of its messages.
 pub(super) const WITH_RETIRED: u8 = 23;
 
-/// The format version of a snapshot that also has [`SnapshotExtension::suspensions`],
-/// [`SnapshotExtension::announcements`] and [`SnapshotExtension::stuck`] before the segments.
+/// The format version of a snapshot that also has the fields from [`SnapshotExtension::suspensions`] on.
 pub(super) const WITH_SUSPENSIONS: u8 = 26;
 
 /// The part of a snapshot that is present at every feature level.
@@ -131,6 +130,9 @@ pub(super) struct SnapshotExtension {
     /// The suspected gateways and the suspended connections.
     #[serde(skip)]
     pub(super) suspensions: Suspensions,
+    /// The checksums of the payloads that the retained messages have replaced.
+    #[serde(skip)]
+    pub(super) replaced: SharedMap<Offset, u32>,
     /// The connections whose presence event `disconnected` is still to be published.
     #[serde(skip)]
     pub(super) announcements: Announcements,
@@ -214,6 +216,7 @@ async fn read(reader: &mut SnapshotReader) -> Option<(BaseSnapshot, SnapshotExte
     if version >= WITH_SUSPENSIONS {
         extension.suspensions =
             Suspensions { alive_from: reader.value().await?, pushed_end: reader.map().await? };
+        extension.replaced = reader.map().await?;
         extension.announcements =
             Announcements { open: reader.map().await?, connected_at_min: reader.value().await? };
         extension.stuck = reader.map().await?;

@@ -98,7 +98,7 @@ impl ShardState {
             encoder.value(*gateway);
             encoder.hub(hub);
         }
-        let (writes, retained) = (retained.writes(), retained.by_topic());
+        let (writes, replaced, retained) = (retained.writes(), &retained.replaced, retained.by_topic());
         encoder.each(retained.len(), retained.walk(), |topic, offset, out| {
             format::append(&(topic, offset), out);
         });
@@ -128,6 +128,7 @@ impl ShardState {
         if version >= WITH_SUSPENSIONS {
             encoder.value(participants.suspensions.alive_from.clone());
             encoder.map(&participants.suspensions.pushed_end);
+            encoder.map(replaced);
             encoder.map(&sessions.announcements.open);
             encoder.value(sessions.announcements.connected_at_min);
             encoder.map(stuck);
@@ -204,6 +205,7 @@ impl ShardState {
             retired: RetiredQueues(extension.retired),
             stuck: extension.stuck,
         };
+        topics.retained.replaced = extension.replaced;
         if extension.level >= FeatureLevel::MEMBER_WINDOWS {
             topics.shared.divide_windows(placement);
         }

@@ -415,7 +415,7 @@ impl Topics {
             effects.push(Effect::Dropped { client_id: None, message: message.clone(), reason });
         }
         if message.retain && message.payload.is_empty() && context.level >= FeatureLevel::MESSAGE_MARKS {
-            self.retained.date_deletion_by_will(&message, context.time);
+            self.retained.date_deletion_by_will(&message, context.time, &self.messages);
         }
         self.fan_out(&message, None, context, effects);
     }
@@ -448,6 +448,9 @@ impl Topics {
         if is_to_be_retained(message) {
             match context.is_copy(message) {
                 true => self.retained.set_copy(message, &mut self.messages, &mut context.deadlines),
+                false if context.level >= FeatureLevel::MESSAGE_MARKS => {
+                    self.retained.replace(message, &mut self.messages, &mut context.deadlines);
+                }
                 false => self.retained.set(message, &mut self.messages, &mut context.deadlines),
             }
         }
