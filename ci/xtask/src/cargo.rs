@@ -185,7 +185,7 @@ pub(crate) fn check(package: &str) -> Command {
 /// Without hidden items, rustdoc would omit the items that are re-exported from a hidden module.
 pub(crate) fn rustdoc_json(crates: &[&str]) -> Command {
     let flags = "-Z unstable-options --output-format json --cap-lints allow --document-hidden-items";
-    let mut command = cargo("doc --quiet --locked --no-deps --lib");
+    let mut command = cargo("doc --quiet --locked --no-deps --lib --all-features");
     command.args(crates.iter().map(|name| format!("--package={}", name.replace('_', "-"))));
     command.env("RUSTC_BOOTSTRAP", "1").env("RUSTDOCFLAGS", flags);
     command

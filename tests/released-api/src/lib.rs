@@ -11,3 +11,5 @@
 mod release_0726505;
 #[rustfmt::skip]
 mod release_8076adcb;
+#[rustfmt::skip]
+mod release_f3eb56d0;
