@@ -294,7 +294,7 @@ pub fn violations(qos: QoS, sent: u64, acknowledged: &BTreeSet<u64>, received: &
         }
         match sequence.receive(number) {
             Arrival::Duplicate if qos == QoS::ExactlyOnce => {
-                found.push(format!("{number} was received twice"))
+                found.push(format!("{number} was received twice"));
             }
             Arrival::Late => found.push(format!("{number} was first received after {}", sequence.end() - 1)),
             Arrival::Newest | Arrival::Duplicate => {}

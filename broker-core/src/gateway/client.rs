@@ -9,7 +9,6 @@ use super::flow_control::memory_pressure::LoadShedder;
 use super::inbound::order::{CloseCause, HELD_MAX};
 use super::intent::{Intent, IntentQueue};
 use super::outbound::delivery_cursor::PacketIdRanges;
-use super::outbound::isolation::Suspects;
 use super::outbound::progress_schedule::ProgressSchedule;
 use super::stats::counters::TrafficCounters;
 use super::stats::packet_trace::PacketTracer;
@@ -17,7 +16,7 @@ use super::stats::presence::Presence;
 use super::turn::Turn;
 use crate::api::{Output, RateLimits, TimerKind};
 use crate::auth::AuthRequest;
-use crate::base::ids::ConnId;
+use crate::base::ids::{ConnId, Incarnation};
 use crate::base::limits::Limits;
 use crate::base::time::Instant;
 use crate::codec::ReasonCode;
@@ -27,7 +26,7 @@ use crate::shard::ReadRules;
 use crate::view::Direction;
 use bytestring::ByteString;
 use std::cell::Cell;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 
 /// One connection, borrowed together with the gateway's limits and shared state.
@@ -242,7 +241,8 @@ pub(super) struct Shared {
     pub(super) presence: Presence,
     /// When other brokers' bridges were last known to work, by the hashes of their client identifiers.
     pub(super) bridges_active_at: BTreeMap<u64, Instant>,
-    pub(super) suspects: Suspects,
+    /// The sessions whose next connection starts with one message at a time.
+    pub(super) suspects: BTreeSet<Incarnation>,
 }
 
 impl Shared {
@@ -265,7 +265,7 @@ impl Shared {
             auth_requests: Vec::new(),
             tracer: PacketTracer::default(),
             presence: Presence::default(),
-            suspects: Suspects::default(),
+            suspects: BTreeSet::new(),
         }
     }
 }

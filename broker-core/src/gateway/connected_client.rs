@@ -18,7 +18,7 @@ use crate::base::ids::{PacketId, Position, ShardId};
 use crate::base::lazy_box::{Empty, LazyBox};
 use crate::base::limits::Limits;
 use crate::codec::packet::Version;
-use crate::gateway::inbound::bridge_copies::BridgeCopies;
+use crate::gateway::inbound::bridge_state::BridgeCopies;
 use crate::message::Message;
 use crate::shard::admin::record::Exchanges;
 use crate::shard::{Attachment, Owner, SentUpto};

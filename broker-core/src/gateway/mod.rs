@@ -15,7 +15,7 @@
 //! | connections | `ConnectionTable` | `Conn`, `ConnectedClient`, `KeepAlive` |
 //! | `connect/` | `Admission`, `Successors` | `AuthState` |
 //! | `inbound/` | `IntentQueue` | `InboundOrder`, `UnconfirmedRefusals` |
-//! | `outbound/` | `FanOut`, `Suspects` | `DeliveryCursors`, `Qos0Backlog`, three barriers, `SendBuffer` |
+//! | `outbound/` | `FanOut` | `DeliveryCursors`, `Qos0Backlog`, the three barriers, `SendBuffer` |
 //! | `flow_control/` | `LoadShedder` | `Pauses`, `RateLimiter` |
 //! | `stats/` | `Stats`, `SysPublisher`, `PacketTracer`, `Presence` | `ConnCounters` |
 

@@ -3,8 +3,9 @@
 //! mosquitto sends a SUBSCRIBE or UNSUBSCRIBE for each of its bridge's topics, and then a copy of every
 //! retained message that it forwards, including those that came from this site.
 
+use super::bridge_state::BridgeCopies;
 use crate::auth::is_bridge_state_of;
-use crate::base::time::{Duration, Instant};
+use crate::base::time::Duration;
 use crate::codec::packet::Publish;
 use crate::gateway::client::Client;
 use crate::message::copy_detector::{Arrival, CopyDetector};
@@ -20,16 +21,6 @@ const STABLE_AFTER: Duration = Duration::from_secs(10);
 
 /// The number of bridges whose last activity a gateway remembers.
 const BRIDGES_MAX: usize = 1_000;
-
-/// The state of a connection from another broker's bridge.
-#[derive(Debug)]
-pub(crate) struct BridgeCopies {
-    detector: CopyDetector,
-    /// The filters through which the other broker gets this site's messages.
-    subscribed: Vec<TopicFilter>,
-    /// When an earlier connection of the bridge to this node was last known to work.
-    confirmed_at: Option<Instant>,
-}
 
 impl Client<'_> {
     /// Handles a SUBSCRIBE with these `filters`, or an UNSUBSCRIBE, if the client is such a bridge.

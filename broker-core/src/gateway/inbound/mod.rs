@@ -4,7 +4,8 @@
 //!   bytes ──publish, dispatch──► Intent ──order──► routing layer ──confirm──► response
 //! ```
 
-pub(super) mod bridge_copies;
+mod bridge_copies;
+pub(super) mod bridge_state;
 mod dispatch;
 pub(super) mod order;
 pub(crate) mod publish;

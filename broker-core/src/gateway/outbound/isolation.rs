@@ -16,24 +16,19 @@ const ISOLATION_TIME: Duration = Duration::from_secs(1);
 /// The maximum number of suspects, which need never connect again.
 const SUSPECTS_MAX: usize = 4_096;
 
-/// The sessions whose last connection to this node has acknowledged none of its retransmissions.
-#[derive(Debug, Default)]
-pub(in crate::gateway) struct Suspects(BTreeSet<Incarnation>);
-
-impl Suspects {
-    pub(in crate::gateway) fn insert(&mut self, session: Incarnation) {
-        if self.0.len() >= SUSPECTS_MAX {
-            self.0.pop_first();
-        }
-        self.0.insert(session);
+/// Adds a session whose connection has acknowledged none of its retransmissions to the node's `suspects`.
+pub(in crate::gateway) fn add_suspect(suspects: &mut BTreeSet<Incarnation>, session: Incarnation) {
+    if suspects.len() >= SUSPECTS_MAX {
+        suspects.pop_first();
     }
+    suspects.insert(session);
 }
 
 impl Client<'_> {
     /// Lowers the window of a new connection to one message, if its session is a suspect.
     pub(in crate::gateway) fn isolate_if_suspect(&mut self) {
         let session = self.connected().session.incarnation;
-        if self.conn.is_client() && self.shared.suspects.0.remove(&session) {
+        if self.conn.is_client() && self.shared.suspects.remove(&session) {
             let connected = self.connected();
             connected.cold.full_window = Some(std::mem::replace(&mut connected.limits.receive_max, 1));
             self.shared.turn.timers.set(TimerKind::Isolation(self.id), self.shared.turn.now + ISOLATION_TIME);

@@ -8,6 +8,7 @@ use crate::event::ClientIdentity;
 use crate::gateway::Gateway;
 use crate::gateway::client::{Client, Shared};
 use crate::gateway::intent::{Intent, IntentQueue};
+use crate::gateway::outbound::isolation::add_suspect;
 use crate::shard::connection_op::ConnectionOp;
 
 /// The reasons for a close that a message to the client cannot have caused.
@@ -74,7 +75,7 @@ impl Gateway {
         {
             report(intents, shard, ConnectionOp::Stuck { session, position });
             if connected.cold.resent.first() == Some(&(shard, position)) {
-                suspects.insert(session);
+                add_suspect(suspects, session);
             }
         }
     }
