@@ -161,6 +161,15 @@ impl<'a> Model<'a> {
         Some(records.find(|record| matches!(record.what, What::Cluster { level, .. } if level >= wanted))?.at)
     }
 
+    /// The time from which all gateways and shards are certainly at this feature level.
+    pub(crate) fn supported_from(&self, level: FeatureLevel) -> Option<Instant> {
+        if self.ground.is_cluster() {
+            return self.ground.caught_up_at(self.level_reached_at(level)?);
+        }
+        let mut starts = self.ground.ups.iter().map(|(place, node)| (self.at(*place), *node));
+        starts.find(|(at, node)| self.ground.program(*node, *at) >= level).map(|(at, _)| at)
+    }
+
     /// The feature level that `node` last reported before the record `place`. A cluster starts at level 1,
     /// and stays there until its leader reaches all members.
     pub(crate) fn reported_level(&self, node: NodeId, place: RecordIndex) -> Option<FeatureLevel> {

@@ -11,7 +11,7 @@ use crate::checkers::messages::{have_equal_properties, without_timestamp};
 use crate::model::bridges::{Bridges, Connection};
 use crate::model::{Delivery, Model, Published, Sub};
 use broker_core::TopicName;
-use sim::history::{Packet, What};
+use sim::history::{Packet, Qos, What};
 
 /// Exemptions:
 /// - Will messages, of which only the topic is compared. `$SYS` messages.
@@ -102,6 +102,11 @@ fn alteration(
     };
     let original = bridges.original(message)?;
     let qos = if is_remote { message.qos.min(bridges.qos) } else { message.qos };
+    // A bridge forwards queued QoS 0 with QoS 1.
+    let may_be_raised = is_remote && message.qos == Qos::AtMostOnce && model.scenario.annotates_messages();
+    let highest = if may_be_raised { bridges.qos.min(Qos::AtLeastOnce) } else { qos };
+    let has_qos =
+        |sub: &Sub<'_>| (qos.min(sub.options.qos)..=highest.min(sub.options.qos)).contains(&copy.qos);
     let has_properties = model.conns[&delivery.conn].is_v5() && (bridges.is_v5 || !is_remote);
     let keeps_properties = || match model.scenario.annotates_messages() {
         true => have_equal_properties(&without_timestamp(original), &without_timestamp(copy)),
@@ -115,7 +120,7 @@ fn alteration(
     };
     match () {
         () if copy.payload != original.payload => Some("an altered payload"),
-        () if !subs.iter().any(|sub| sub.matches(&topic) && copy.qos == qos.min(sub.options.qos)) => {
+        () if !subs.iter().any(|sub| sub.matches(&topic) && has_qos(sub)) => {
             Some("another QoS than the lowest of the publish, the bridge and the subscription")
         }
         () if has_properties && !keeps_properties() => Some("altered properties"),

@@ -57,15 +57,6 @@ fn if_annotated(model: &Model<'_>, check: fn(&Model<'_>) -> Option<Violation>) -
     Verdict::Holds
 }
 
-/// The time from which all gateways and shards are certainly at [`LEVEL`].
-fn supported_from(model: &Model<'_>) -> Option<Instant> {
-    if model.ground.is_cluster() {
-        return model.ground.caught_up_at(model.level_reached_at(LEVEL)?);
-    }
-    let mut starts = model.ground.ups.iter().map(|(place, node)| (model.at(*place), *node));
-    starts.find(|(at, node)| model.ground.program(*node, *at) >= LEVEL).map(|(at, _)| at)
-}
-
 /// For each message, the first record that proves that the broker has accepted it.
 fn acceptances(model: &Model<'_>) -> BTreeMap<Tag, RecordIndex> {
     let acknowledged = model.published.values().filter_map(|it| Some((it.tag, it.acknowledged?)));
@@ -79,7 +70,7 @@ fn acceptances(model: &Model<'_>) -> BTreeMap<Tag, RecordIndex> {
 }
 
 fn first_wrong_time(model: &Model<'_>) -> Option<Violation> {
-    let (supported_from, acceptances) = (supported_from(model), acceptances(model));
+    let (supported_from, acceptances) = (model.supported_from(LEVEL), acceptances(model));
     let mut faults = model.scenario.faults_that_happen();
     let has_clock_faults =
         faults.any(|it| matches!(it.kind, FaultKind::WallJump { .. } | FaultKind::ClockRate { .. }));
@@ -129,7 +120,7 @@ fn possible_times(model: &Model<'_>, message: &Published<'_>, accepted_at: Insta
 }
 
 fn first_unqueued(model: &Model<'_>) -> Option<Violation> {
-    let (supported_from, acceptances) = (supported_from(model), acceptances(model));
+    let (supported_from, acceptances) = (model.supported_from(LEVEL), acceptances(model));
     model.sessions().find_map(|(session, subs, deliveries)| {
         let received: BTreeSet<Tag> = deliveries.iter().filter_map(|delivery| delivery.tag).collect();
         let (resumed, left_at) = (model.conns[session.conns.last()?].accepted()?, left_at(model, session));

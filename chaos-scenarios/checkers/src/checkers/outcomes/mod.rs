@@ -16,7 +16,7 @@ use crate::model::bridges::Bridges;
 /// Exemptions:
 /// - Runs that may lose acknowledged data, federated architectures, other brokers, and aborted runs.
 /// - A message for which no subscribed session is connected and idle at the end.
-/// - A QoS 0 delivery, unless QoS 0 is queued for a durable session at the publisher's site.
+/// - A QoS 0 delivery, unless QoS 0 is queued for a durable session, and for any bridge on its way.
 /// - A message that may have been in flight on a connection that broke, if MQTT forbids another delivery or
 ///   lets the message wait for an absent member. After a crash, that covers 1.2 s and a healthy delay.
 /// - A message that may have expired, be forbidden or too large, or meet a full queue or the retained limits.

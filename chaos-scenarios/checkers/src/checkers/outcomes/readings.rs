@@ -33,7 +33,7 @@ pub(super) fn first_loss(
     bridges: Option<&Bridges<'_, '_>>,
     end: RecordIndex,
 ) -> Option<Violation> {
-    let translator = Translator { model, bridges, supported_from: supported_from(model) };
+    let translator = Translator { model, bridges, supported_from: model.supported_from(LEVEL) };
     let messages: Vec<&Published<'_>> = model.published.values().collect();
     let indexes: BTreeMap<Tag, usize> = model.published.keys().copied().zip(0..).collect();
     let mut published: Vec<Reading> = messages.iter().map(|message| translator.reading(message)).collect();
@@ -88,15 +88,6 @@ pub(super) fn may_exceed_retained_limits(model: &Model<'_>) -> bool {
     })
 }
 
-/// The time from which all shards are certainly at [`LEVEL`].
-fn supported_from(model: &Model<'_>) -> Option<Instant> {
-    if model.ground.is_cluster() {
-        return model.ground.caught_up_at(model.level_reached_at(LEVEL)?);
-    }
-    let mut starts = model.ground.ups.iter().map(|(place, node)| (model.at(*place), *node));
-    starts.find(|(at, node)| model.ground.program(*node, *at) >= LEVEL).map(|(at, _)| at)
-}
-
 fn since_start(at: Instant) -> Duration {
     at.saturating_since(Instant::ZERO)
 }
@@ -126,13 +117,14 @@ impl Translator<'_, '_> {
             What::Sent { packet: Packet::Publish(publish), .. } => size(publish),
             _ => (message.topic.as_str().len() + MESSAGE_OVERHEAD_BYTES) as u64,
         };
+        let queues_qos0 =
+            model.scenario.annotates_messages() && self.supported_from.is_some_and(|from| from <= sent_at);
         Reading {
             publisher: message.client_id.unwrap_or_default().to_owned(),
-            topics: self.topics(message),
+            topics: self.topics(message, queues_qos0),
             // A will message only takes room here, so its delivery must not count as an acknowledgement.
             qos: if message.will_of.is_some() { 1 } else { message.qos as u8 },
-            queues_qos0: model.scenario.annotates_messages()
-                && self.supported_from.is_some_and(|from| from <= sent_at),
+            queues_qos0,
             bytes,
             sent_at: since_start(sent_at),
             is_acknowledged: message.acknowledged.is_some() && message.refused.is_none(),
@@ -141,13 +133,13 @@ impl Translator<'_, '_> {
     }
 
     /// The sites at which `message` is due. A bridge need not forward a message that the remote broker
-    /// rejects, or one for which its queue may be full. The history does not show which QoS 0 messages were
-    /// in flight on the bridge's connection.
-    fn topics(&self, message: &Published<'_>) -> Vec<(usize, String)> {
+    /// rejects, or one for which its queue may be full. It forwards the queued QoS 0 of its own site with
+    /// QoS 1, but the remote broker's arrives at most once.
+    fn topics(&self, message: &Published<'_>, queues_qos0: bool) -> Vec<(usize, String)> {
         let home = self.site(message.tag.publisher);
         let mut topics = vec![(home, message.topic.to_string())];
         if let Some(bridges) = self.bridges
-            && message.qos != Qos::AtMostOnce
+            && (message.qos != Qos::AtMostOnce || (queues_qos0 && home == 0))
             && bridges.must_queue(message)
             && !bridges.may_be_rejected(message)
             && queue_limits(self.model).is_none()
