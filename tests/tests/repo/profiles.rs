@@ -1,5 +1,4 @@
-//! Checks the build profile settings that `ci/count` and `ci/size` rely on, since they measure the test
-//! build.
+//! Checks the build profile settings that `ci/count` relies on, since it measures the test build.
 
 use tests::sources::{read, root, rust_files};
 
