@@ -2,7 +2,7 @@
 //! of a cluster, and in every other architecture.
 //!
 //! By default the campaigns run 3,100 seeds in all. With `QUORATE_CAMPAIGN=full`, which CI sets, they run
-//! 13,400, and also check that every fault has occurred, and that enough runs reach every coverage point,
+//! 13,700, and also check that every fault has occurred, and that enough runs reach every coverage point,
 //! marker and buggify point.
 //! Each checker must also have judged enough cases of each kind.
 
