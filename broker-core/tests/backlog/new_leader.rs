@@ -40,8 +40,9 @@ fn files_deleted_ahead_of_the_durable_commit_index_do_not_block_the_shard() {
         files(&mut bed, 2).is_empty()
     });
     assert!(is_deleted);
+    bed.kill(2);
     bed.kill(3);
-    bed.restart_node(2);
+    bed.start(2);
     bed.advance(WAIT);
     let queued = bed.health(2).backlog.expect("the health report includes the backlog").bytes;
     let stored = files(&mut bed, 2).values().map(Vec::len).sum::<usize>() as u64;

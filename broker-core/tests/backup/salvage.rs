@@ -45,7 +45,9 @@ fn member_whose_last_wal_file_is_unreadable_is_not_intact() {
     let sensor = source.connect("sensor", false);
     (0..50).for_each(|n| source.publish(sensor, message("a", &n.to_string())));
     source.advance(Duration::from_secs(5));
-    let mut disks = [1, 2].map(|node| source.take_files(node));
+    // Node 2 fails first. Otherwise it would log the other failure, and compact its log to a single file.
+    let mut disks = [2, 1].map(|node| source.take_files(node));
+    disks.reverse();
     assert_eq!(rescue(&disks).expect("salvaged").1, "");
     let (_, last) = disks[1].0.iter_mut().rfind(|(name, _)| name.starts_with("wal-")).expect("a WAL file");
     last[..64].fill(0xee);

@@ -121,7 +121,8 @@ fn a_device_that_returns_behind_the_bridge_supersedes_its_late_will() {
     mosquitto.send(&mut bed, "online");
     mosquitto.serve(&mut bed, 15);
     assert_eq!(mosquitto.value, "online");
-    assert_outcome(&mut bed, &["online", "online"]);
+    // The second value is the fetched copy, and the third is the device's return.
+    assert_outcome(&mut bed, &["online"; 3]);
 }
 
 #[test]

@@ -16,6 +16,9 @@ use broker_core::ids::PacketId;
 use bytestring::ByteString;
 use std::rc::Rc;
 
+/// How long a node sends one message at a time to a session that may be stuck.
+const ISOLATION_MS: u64 = 1_000;
+
 /// The lateness allowed for a timer, and so the tolerance of all times.
 pub(super) const TOLERANCE_MS: u64 = 250;
 
@@ -164,6 +167,13 @@ impl Delivery {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Queue {
     pub(super) deliveries: Vec<Delivery>,
+    /// The identifier of the first message that the current connection has been sent again.
+    first_resent: Option<PacketId>,
+    /// Whether a connection has ended without acknowledging its first retransmission. The node then looks for
+    /// the message on which the session is stuck, when the client next connects to it.
+    may_be_stuck: bool,
+    /// The time until which the node may send one message at a time for that reason.
+    isolated_until_ms: u64,
 }
 
 impl Queue {
@@ -210,6 +220,9 @@ impl Queue {
 
     /// Rewinds unacknowledged deliveries, which the next connection gets again. [MQTT-4.4.0-1]
     pub(super) fn rewind(&mut self) {
+        let first_resent = self.first_resent.take();
+        self.may_be_stuck |=
+            self.deliveries.iter().any(|it| it.stage == Stage::Sent && it.id == first_resent);
         for delivery in &mut self.deliveries {
             delivery.optional |= delivery.qos == QoS::AtMostOnce;
             delivery.stage = match delivery.stage {
@@ -217,6 +230,10 @@ impl Queue {
                 Stage::Received | Stage::Released => Stage::Received,
             };
         }
+    }
+
+    pub(super) fn on_connected(&mut self, now_ms: u64) {
+        self.isolated_until_ms = if self.may_be_stuck { now_ms + ISOLATION_MS + TOLERANCE_MS } else { 0 };
     }
 
     /// Matches a PUBLISH from the broker with a queued delivery.
@@ -248,6 +265,7 @@ impl Queue {
             self.deliveries.remove(index);
             return Ok(());
         }
+        self.first_resent = self.first_resent.or(observed.id.filter(|_| observed.dup));
         let delivery = &mut self.deliveries[index];
         (delivery.stage, delivery.id, delivery.optional) = (Stage::Sent, observed.id, false);
         // [MQTT-3.3.4-9]
@@ -302,7 +320,8 @@ impl Queue {
     pub(super) fn check_drained(&mut self, receiver: Receiver, now_ms: u64) -> Result<(), String> {
         let qos2_in_flight =
             self.deliveries.iter().filter(|it| it.qos == QoS::ExactlyOnce && it.stage != Stage::Queued);
-        let is_full = self.count(&[Stage::Sent, Stage::Released]) >= receiver.window
+        let window = if now_ms < self.isolated_until_ms { 1 } else { receiver.window };
+        let is_full = self.count(&[Stage::Sent, Stage::Released]) >= window
             || (receiver.version == Version::V3 && qos2_in_flight.count() >= QOS2_WINDOW_V3);
         let end = if is_full { Some(0) } else { self.span_end(receiver) };
         let mut blocked = self.deliveries.split_off(end.unwrap_or(self.deliveries.len()));
@@ -362,7 +381,7 @@ mod tests {
     fn a_message_is_owed_only_within_the_span_of_the_oldest_unacknowledged_delivery() {
         let receiver = Receiver { window: 2, ..UNLIMITED };
         let is_owed = |dropped: usize| {
-            let mut queue = Queue { deliveries: vec![delivery(1, Stage::Sent)] };
+            let mut queue = Queue { deliveries: vec![delivery(1, Stage::Sent)], ..Queue::default() };
             queue.deliveries.resize(1 + dropped, Delivery { optional: true, ..delivery(0, Stage::Queued) });
             queue.check_drained(receiver, 0).unwrap();
             queue.deliveries.push(delivery(0, Stage::Queued));
@@ -374,7 +393,10 @@ mod tests {
     #[test]
     fn an_oversized_resend_behind_a_full_window_may_be_released_on_a_later_connection() {
         let pubrel = Ack::new(PacketId::new(2).unwrap(), ReasonCode::Success);
-        let mut queue = Queue { deliveries: vec![delivery(1, Stage::Sent), delivery(2, Stage::Queued)] };
+        let mut queue = Queue {
+            deliveries: vec![delivery(1, Stage::Sent), delivery(2, Stage::Queued)],
+            ..Queue::default()
+        };
         queue.check_drained(UNLIMITED, 0).unwrap();
         assert!(queue.on_release(&pubrel, UNLIMITED).is_err());
 

@@ -1,6 +1,6 @@
 //! The model of shared subscriptions: the choice of a member, and the queue of each group.
 
-use super::{Session, Sessions, copy_for};
+use super::{Session, Sessions, copy_for, shared_filter};
 use crate::check::fault_free::reference::choices::Choices;
 use crate::check::fault_free::reference::journal::Note;
 use crate::check::fault_free::reference::queue::{Delivery, Message};
@@ -43,6 +43,11 @@ impl Session {
         self.subscriptions.get(group).is_some_and(|it| it.options.qos != QoS::AtMostOnce)
     }
 
+    /// The number of the session's shared subscriptions.
+    fn groups(&self) -> usize {
+        self.subscriptions.keys().filter(|filter| shared_filter(filter).is_some()).count()
+    }
+
     /// Whether the broker may consider this member too busy for another shared message. Acknowledgements free
     /// room only once they are committed, which clients cannot observe.
     fn may_be_busy(&self) -> bool {
@@ -71,9 +76,10 @@ impl Sessions {
         let mut online = members.clone().map(|(_, session)| session).filter(|session| session.is_online());
         let has_queue = !self.differences.separate_nodes && message.packet.qos != QoS::AtMostOnce;
         let takes_absent = !has_queue && online.clone().next().is_none();
+        // Another group's copy of this message may reach a member first. If not, `refill` assigns this one.
         let may_wait = has_queue
             && members.clone().any(|(_, session)| session.queues(group))
-            && online.all(|session| session.queues(group) && session.may_be_busy());
+            && online.all(|session| session.queues(group) && (session.may_be_busy() || session.groups() > 1));
         let candidates = members.filter(|(client_id, session)| {
             let may_get_own_will = owed.ordered && **client_id == message.publisher;
             session.is_online() || (takes_absent && session.queues(group)) || may_get_own_will
@@ -98,7 +104,12 @@ impl Sessions {
                 self.note(|| Note::message(&owed.message.packet, format!("'{}' ended with it", owed.group)));
                 continue;
             }
-            let takers = self.by_client.iter().filter(|(_, it)| it.is_online() && it.queues(&owed.group));
+            // Members with QoS 0 take the backlog only if the group has no others.
+            let has_only_qos0 = !self.by_client.values().any(|session| session.queues(&owed.group));
+            let takes = |it: &Session| {
+                it.queues(&owed.group) || (has_only_qos0 && it.subscriptions.contains_key(&owed.group))
+            };
+            let takers = self.by_client.iter().filter(|(_, it)| it.is_online() && takes(it));
             let may_wait = takers.clone().all(|(_, session)| session.may_be_busy());
             let takers = takers.filter(|_| !blocked.contains(&owed.group)).map(|(id, _)| Some(id.clone()));
             let candidates: Vec<Option<ByteString>> = takers.chain(may_wait.then_some(None)).collect();
