@@ -103,6 +103,25 @@ fn devices_that_have_left_a_frozen_node_stay_online_when_it_wakes() {
 }
 
 #[test]
+fn devices_that_connect_during_an_upgrade_go_offline_with_their_node() {
+    let mut bed = watched(THREE, |config| config.max_level = FeatureLevel::new(4));
+    bed.config.max_level = FeatureLevel::NEWEST;
+    for node in 1..=3 {
+        bed.restart_node(node);
+        bed.advance(Duration::from_secs(5));
+        enable(&mut bed, true);
+        if node < 3 {
+            let devices = [DEVICES / 2..DEVICES, 0..DEVICES / 2];
+            connect(&mut bed, node, devices[node as usize - 1].clone());
+        }
+    }
+    bed.advance(Duration::from_secs(20));
+    bed.kill(1);
+    bed.advance(Duration::from_secs(20));
+    assert_eq!(states(&mut bed), half_online());
+}
+
+#[test]
 fn a_later_connection_wins_within_one_millisecond_and_after_the_clock_is_set_back() {
     for shape in [SINGLE, THREE] {
         let mut bed = watched(shape, |config| config.messages = Some(Default::default()));

@@ -49,13 +49,13 @@ impl<'n> Diagnostics<'n> {
 
 impl Node {
     /// Publishes the pending presence messages once the previous batch is committed, which bounds the
-    /// requests in flight. Returns whether there were any.
+    /// requests in flight. Returns whether there were any, or reports for the shards.
     pub(super) fn report_presence(&mut self) -> bool {
         let is_due = self.gateway.presence().has_pending() && !self.routing.is_reporting();
         if is_due {
             let messages = self.gateway.presence().take();
             self.routing.report(messages, &self.gateway);
         }
-        is_due
+        is_due || self.gateway.hand_over_presence()
     }
 }

@@ -156,7 +156,12 @@ impl ConnectedClient {
         if self.version == Version::V3 && in_flight_qos2() >= INFLIGHT_QOS2_MAX_V3 {
             return 0;
         }
-        self.limits.receive_max.saturating_sub(local.map_or(0, Window::in_flight) + self.cursors.in_flight())
+        self.limits.receive_max.saturating_sub(self.in_flight())
+    }
+
+    /// The number of QoS 1 and 2 messages that the client has not acknowledged.
+    pub(crate) fn in_flight(&self) -> u16 {
+        self.local.as_deref().map_or(0, Window::in_flight) + self.cursors.in_flight()
     }
 
     /// Whether the queue in `shard` must wait for the retransmissions of another shard.

@@ -18,6 +18,8 @@ pub enum ConnectionOp {
         info: ConnectionInfo,
         /// The JSON members that only this event has.
         details: ByteString,
+        /// The event's `connected_at` if the gateway has already published it, at a lower feature level.
+        announced_at: Option<u64>,
     },
     /// Publishes the presence event `disconnected` with the gateway's reason. Precedes the `Detach`.
     Closed {

@@ -32,6 +32,7 @@ mod shared_subscriptions;
 mod snapshot;
 pub mod state;
 pub(crate) mod stuck;
+pub(crate) mod suspension_op;
 #[cfg(test)]
 pub(crate) mod tests;
 mod verdict;

@@ -2,7 +2,7 @@ use super::admin::AdminOp;
 use super::admin::tests::settings_change;
 use super::connection_op::ConnectionOp;
 use super::late_wills::{RetainedWrites, WillOp, WillTimes};
-use super::participant::suspension::{SuspensionOp, Suspensions, UNREACHABLE};
+use super::participant::suspension::Suspensions;
 use super::peer::PeerOp;
 use super::presence::ConnectionInfo;
 use super::queue::{Queued, Slot};
@@ -12,6 +12,7 @@ use super::snapshot::{
     self, BaseSnapshot, SnapshotExtension, WITH_ADMIN, WITH_READ_RULES, WITH_UNLOGGED_IDS,
 };
 use super::stuck::StuckRecord;
+use super::suspension_op::{SuspensionOp, UNREACHABLE};
 use super::{
     Attach, Attachment, CachedResponse, Claim, DeliveryStep, Entry, Expected, GatewayId, OldConnection, Op,
     Owner, Producer, Publish, QueueLimits, ReadRules, ShardState, Stamp, UnloggedPublishId, Verdict,
@@ -283,7 +284,10 @@ fn connection_reports_keep_their_encoding_and_survive_a_snapshot() {
     let info = ConnectionInfo { topic: "$SYS/a".into(), fields: r#""b":1"#.into() };
     let position = Position(300);
     let ops = [
-        ("Connected", ConnectionOp::Connected { session, info, details: r#""c":2"#.into() }),
+        (
+            "Connected",
+            ConnectionOp::Connected { session, info, details: r#""c":2"#.into(), announced_at: None },
+        ),
         ("Stuck", ConnectionOp::Stuck { session: session.incarnation, position }),
         ("Closed", ConnectionOp::Closed { session, reason: "normal".into() }),
         ("Skip", ConnectionOp::Skip { session: session.incarnation, position }),

@@ -209,6 +209,26 @@ fn another_brokers_bridge_delivers_a_value_from_an_outage() {
 }
 
 #[test]
+fn a_return_to_the_replaced_value_is_new_if_the_bridge_has_acknowledged_the_write() {
+    for (shape, acknowledges) in [(SINGLE, true), (THREE, true), (THREE, false)] {
+        let mut bed = Testbed::with(shape, |config| config.messages = Some(MessageOptions::default()));
+        bed.add_absent_subscriber("listener", "lab/#");
+        let writer = bed.connect_with(clean("writer"));
+        bed.publish(writer, retained(STATE, "shut"));
+        let bridge = connect_edge(&mut bed, false, &[]);
+        bed.send(bridge, subscribe("lab/#", QOS1));
+        bed.publish(writer, retained(STATE, "open"));
+        if acknowledges {
+            bed.drain_payloads(bridge);
+        }
+        bed.advance(Duration::from_secs(5));
+        bed.drop_connection(bridge);
+        connect_edge(&mut bed, false, &["shut"]);
+        assert_outcome(&mut bed, &["shut", "open", "shut"][..2 + usize::from(acknowledges)]);
+    }
+}
+
+#[test]
 fn a_new_message_is_not_lost_when_it_is_the_first_of_a_connection() {
     for shape in [SINGLE, THREE] {
         for new in ["offline", "online"] {

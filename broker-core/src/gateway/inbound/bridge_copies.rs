@@ -5,12 +5,16 @@
 
 use super::bridge_state::BridgeCopies;
 use crate::auth::is_bridge_state_of;
-use crate::base::time::Duration;
+use crate::base::ids::ConnId;
+use crate::base::time::{Duration, Instant};
+use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
+use crate::gateway::Gateway;
 use crate::gateway::client::Client;
 use crate::message::copy_detector::{Arrival, CopyDetector};
 use crate::message::marks::Resent;
 use crate::topic::{TopicFilter, TopicName};
+use std::collections::BTreeMap;
 use xxhash_rust::xxh64::xxh64;
 
 /// Further subscriptions of a connection do not count as two-way.
@@ -18,6 +22,13 @@ const FILTERS_MAX: usize = 1_000;
 
 /// The age from which a connection is assumed to have exchanged the retained messages of both sites.
 const STABLE_AFTER: Duration = Duration::from_secs(10);
+
+/// The time that a committed message is assumed to need from its shard to a connection.
+const TRANSIT: Duration = Duration::from_secs(2);
+
+/// The reasons for a close after which messages may have been waiting in their shards for longer.
+const NODE_UNAVAILABLE: [ReasonCode; 3] =
+    [ReasonCode::ServerBusy, ReasonCode::ServerShuttingDown, ReasonCode::UseAnotherServer];
 
 /// The number of bridges whose last activity a gateway remembers.
 const BRIDGES_MAX: usize = 1_000;
@@ -40,7 +51,7 @@ impl Client<'_> {
         let copies = connected.cold.bridge_copies.get_or_insert_with(|| {
             let mut detector = CopyDetector::with_repetitions();
             detector.expect(&TopicFilter::parse(&"#".into()).expect("the filter is valid"), now);
-            Box::new(BridgeCopies { detector, subscribed: Vec::new(), confirmed_at })
+            Box::new(BridgeCopies { detector, subscribed: Vec::new(), confirmed_at, received: 0 })
         });
         copies.subscribed.extend(filters.take(FILTERS_MAX - copies.subscribed.len()).cloned());
     }
@@ -51,10 +62,20 @@ impl Client<'_> {
         if let Some(connected) = self.conn.connected().filter(|it| it.cold.bridge_copies.is_some())
             && now >= self.conn.counters.since + STABLE_AFTER
         {
-            known.insert(hash(&connected.client_id), now);
-            if known.len() > BRIDGES_MAX {
-                known.pop_first();
-            }
+            confirm(known, &connected.client_id, now);
+        }
+    }
+
+    /// Called after a PUBACK or PUBCOMP.
+    #[inline]
+    pub(super) fn note_bridge_receipt(&mut self) {
+        let sent = self.conn.counters.messages_sent;
+        if let Some(connected) = self.conn.connected_mut()
+            && connected.cold.bridge_copies.is_some()
+            && connected.in_flight() == 0
+            && let Some(copies) = &mut connected.cold.bridge_copies
+        {
+            copies.received = sent;
         }
     }
 
@@ -77,6 +98,29 @@ impl Client<'_> {
             Some(Arrival::InBurst) => Resent::Copy,
         };
         resent.mark(&mut publish.properties);
+    }
+}
+
+impl Gateway {
+    /// Records that a bridge has missed no write before its close, if it has acknowledged every message.
+    pub(in crate::gateway) fn note_bridge_close(&mut self, id: ConnId, reason: ReasonCode) {
+        let Some(conn) = self.conns.get(id) else { return };
+        let at = self.shared.turn.now.saturating_sub(TRANSIT);
+        if let Some(connected) = conn.established()
+            && let Some(copies) = &connected.cold.bridge_copies
+            && copies.received == conn.counters.messages_sent
+            && !NODE_UNAVAILABLE.contains(&reason)
+            && at > conn.counters.since
+        {
+            confirm(&mut self.shared.bridges_active_at, &connected.client_id, at);
+        }
+    }
+}
+
+fn confirm(known: &mut BTreeMap<u64, Instant>, client_id: &str, at: Instant) {
+    known.entry(hash(client_id)).and_modify(|earlier| *earlier = at.max(*earlier)).or_insert(at);
+    if known.len() > BRIDGES_MAX {
+        known.pop_first();
     }
 }
 

@@ -12,4 +12,6 @@ pub(crate) struct BridgeCopies {
     pub(super) subscribed: Vec<TopicFilter>,
     /// When an earlier connection of the bridge to this node was last known to work.
     pub(super) confirmed_at: Option<Instant>,
+    /// The number of messages that the bridge is known to have received on this connection.
+    pub(super) received: u64,
 }

@@ -358,6 +358,7 @@ impl Client<'_> {
             Packet::PubAck(ack) => {
                 self.check_ack_qos(ack.id, QoS::AtLeastOnce)?;
                 self.on_puback(&ack);
+                self.note_bridge_receipt();
             }
             Packet::PubRec(ack) => {
                 self.check_ack_qos(ack.id, QoS::ExactlyOnce)?;
@@ -370,6 +371,7 @@ impl Client<'_> {
             Packet::PubComp(ack) => {
                 self.check_ack_qos(ack.id, QoS::ExactlyOnce)?;
                 self.on_pubcomp(ack.id);
+                self.note_bridge_receipt();
             }
             Packet::Subscribe(subscribe) => self.on_subscribe(subscribe)?,
             Packet::Unsubscribe(unsubscribe) => self.on_unsubscribe(&unsubscribe)?,

@@ -59,6 +59,7 @@ impl Gateway {
 
     /// Called while the connection still has its last state.
     pub(in crate::gateway) fn report_closed(&mut self, id: ConnId, reason: ReasonCode, why: &str) {
+        self.note_bridge_close(id, reason);
         let Some(conn) = self.conns.get(id) else { return };
         let Shared { turn, tracer, presence, intents, suspects, .. } = &mut self.shared;
         tracer.on_lifecycle(conn, "CLOSE", reason, why);
@@ -86,6 +87,23 @@ impl Gateway {
         if let Some(activity) = &mut self.shared.turn.activity {
             activity.devices.explain(identity, why, explained);
         }
+    }
+
+    /// Once the feature level allows it, hands the connections that this gateway has announced to their home
+    /// shards, which outlive this node. Returns whether there were any.
+    pub(crate) fn hand_over_presence(&mut self) -> bool {
+        let Shared { turn, presence, intents, .. } = &mut self.shared;
+        if !presence.has_own_announcements || turn.annotator.level < FeatureLevel::CONNECTION_REPORTS {
+            return false;
+        }
+        for (id, info, connected_at) in presence.hand_over() {
+            if let Some(connected) = self.conns.get(id).and_then(|conn| conn.established()) {
+                let (session, announced_at) = (connected.session, Some(connected_at));
+                let op = ConnectionOp::Connected { session, info, details: "".into(), announced_at };
+                report(intents, session.incarnation.shard(), op);
+            }
+        }
+        true
     }
 
     pub(crate) fn presence(&mut self) -> &mut Presence {

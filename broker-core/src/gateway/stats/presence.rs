@@ -1,7 +1,8 @@
 //! Reports connects and disconnects for the [presence events](crate::shard::presence), with EMQX's topics and
 //! field names.
 //!
-//! Below feature level 5 the gateway publishes the events itself, so they end with its node.
+//! Below feature level 5 the gateway publishes the events itself, so they end with its node. When the level
+//! rises, it hands the open connections to the shards.
 
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{ConnId, NodeId};
@@ -25,6 +26,8 @@ pub(crate) struct Presence {
     /// Set while the messages are enabled.
     pub(crate) node: Option<NodeId>,
     connections: BTreeMap<ConnId, Stage>,
+    /// Whether a connection may be in [`Stage::AnnouncedByGateway`].
+    pub(super) has_own_announcements: bool,
     pending: Vec<Message>,
     pending_bytes: u64,
     /// The `$SYS` statistics that wait for the next batch. Steady reconnects would otherwise starve them.
@@ -78,12 +81,28 @@ impl Presence {
                 session: connected.session,
                 info,
                 details: details.into(),
+                announced_at: None,
             });
         }
         let now_ms = unix_ms(turn);
         self.push(info.connected(&details, now_ms, now_ms), turn);
         self.connections.insert(id, Stage::AnnouncedByGateway(Box::new(info), now_ms));
+        self.has_own_announcements = true;
         None
+    }
+
+    /// Returns the connections that the gateway has announced, each with its `connected_at`, and leaves their
+    /// `disconnected` events to the shards.
+    pub(super) fn hand_over(&mut self) -> Vec<(ConnId, ConnectionInfo, u64)> {
+        self.has_own_announcements = false;
+        let mut own = Vec::new();
+        for (id, stage) in &mut self.connections {
+            if let Stage::AnnouncedByGateway(info, connected_at) = stage {
+                own.push((*id, (**info).clone(), *connected_at));
+                *stage = Stage::AnnouncedByShard;
+            }
+        }
+        own
     }
 
     /// Like [`Presence::on_connected`], for the end of any connection. The end of an announced connection is

@@ -17,23 +17,12 @@ use super::{Participant, Participants};
 use crate::base::ids::{Incarnation, NodeId, Position};
 use crate::base::shared_map::SharedMap;
 use crate::shard::request_id::{Attachment, GatewayId};
+use crate::shard::suspension_op::SuspensionOp;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// The boot epoch of a node's first process.
 const FIRST_BOOT_EPOCH: u64 = 1;
-
-/// The value of [`SuspensionOp::alive_from`] that suspects every gateway of a node.
-pub(crate) const UNREACHABLE: u64 = u64::MAX;
-
-/// A leader's change of the suspected gateways and the suspended connections.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct SuspensionOp {
-    /// Nodes, each with the lowest boot epoch whose gateways are not suspected from now on.
-    pub(crate) alive_from: Vec<(NodeId, u64)>,
-    /// The suspended connections whose gateway still reads their queue.
-    pub(crate) resumed: Vec<Attachment>,
-}
 
 /// The suspected gateways of a shard, and its suspended connections. Every connection of a suspected gateway
 /// is suspended.

@@ -303,8 +303,8 @@ impl ShardState {
 
     fn apply_connection_op(&mut self, op: &ConnectionOp, effects: &mut Vec<Effect>) {
         match op {
-            ConnectionOp::Connected { session, info, details } => {
-                self.lifecycle(effects).announce_connect(*session, info, details);
+            ConnectionOp::Connected { session, info, details, announced_at } => {
+                self.lifecycle(effects).announce_connect(*session, info, details, *announced_at);
             }
             ConnectionOp::Closed { session, reason } => {
                 if self.sessions.is_current(*session) {

@@ -122,13 +122,27 @@ impl SessionLifecycle<'_> {
         Verdict::Applied
     }
 
-    /// Publishes the presence event of a connection, unless it has already ended.
-    pub(super) fn announce_connect(&mut self, session: Attachment, info: &ConnectionInfo, details: &str) {
-        if self.sessions.current(session).is_some_and(|record| record.gateway.is_some()) {
-            let now_ms = self.router.context.unix_ms();
-            let event = self.sessions.announcements.on_connected(session.incarnation, info, details, now_ms);
-            event.into_iter().for_each(|event| self.router.publish(event));
-        }
+    /// Publishes the presence event of a connection, unless it has already ended. If the gateway has
+    /// published that event with the time `announced_at`, only the event for the end is owed.
+    pub(super) fn announce_connect(
+        &mut self,
+        session: Attachment,
+        info: &ConnectionInfo,
+        details: &str,
+        announced_at: Option<u64>,
+    ) {
+        let is_open = self.sessions.current(session).is_some_and(|record| record.gateway.is_some());
+        let (announcements, now_ms) = (&mut self.sessions.announcements, self.router.context.unix_ms());
+        let event = match (announced_at, is_open) {
+            (None, true) => announcements.on_connected(session.incarnation, info, details, now_ms),
+            (None, false) => None,
+            (Some(at), true) => {
+                announcements.open.insert(session.incarnation, (info.clone(), at));
+                None
+            }
+            (Some(at), false) => info.disconnected(presence::TAKEN_OVER, at, now_ms),
+        };
+        event.into_iter().for_each(|event| self.router.publish(event));
     }
 
     /// Publishes the presence event for the end of a connection, if that is still due.

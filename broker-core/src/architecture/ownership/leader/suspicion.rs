@@ -8,7 +8,7 @@ use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::NodeId;
 use crate::raft::RaftGroup;
 use crate::replication::node_log::NodeLog;
-use crate::shard::participant::suspension::{SuspensionOp, UNREACHABLE};
+use crate::shard::suspension_op::{SuspensionOp, UNREACHABLE};
 use crate::shard::{Entry, Op, ShardState};
 use std::collections::BTreeMap;
 
