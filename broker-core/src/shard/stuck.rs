@@ -47,3 +47,10 @@ pub struct StuckMessage<'s> {
     /// The message; `None` while it is being read from disk.
     pub message: Option<&'s Message>,
 }
+
+impl StuckMessage<'_> {
+    /// Whether the message is taken to block its session. One close can be a coincidence.
+    pub fn is_blocking(&self) -> bool {
+        self.closes >= 2 && !self.is_skipped
+    }
+}

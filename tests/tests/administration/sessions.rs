@@ -59,8 +59,8 @@ fn a_blocked_logger_is_reported_and_its_message_is_moved_aside() {
     let mut operator = Client::when_available(nodes.address(2), &v3("operator"));
     operator.subscribe("$SYS/alerts/session_stuck");
     operator.publish(TOPIC, "on");
-    nodes.run("sessions skip logger --config 2.toml").assert_error(1, "retransmitted message");
     for node in nodes.nodes() {
+        nodes.run("sessions skip logger --config 2.toml").assert_error(1, "retransmitted message");
         let mut logger = Client::when_available(nodes.address(node), &v3("logger").durable());
         assert_eq!(logger.next_message().topic, TOPIC);
         logger.disconnect();

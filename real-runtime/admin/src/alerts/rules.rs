@@ -20,8 +20,8 @@ pub(super) struct RuleInput {
     pub(super) health: Health,
     /// The acknowledged messages that were dropped in the last minute.
     pub(super) drops: Vec<RecentDrops>,
-    /// The clients whose connections have ended at a retransmission, each with how many have.
-    pub(super) stuck_sessions: Vec<(String, u32)>,
+    /// The clients that are stuck on a message.
+    pub(super) stuck_sessions: Vec<String>,
     pub(super) view: NodeView,
     pub(super) host: HostStats,
     /// The file of the server certificate that expires first, and the time until then.
@@ -59,8 +59,6 @@ const LAG_ALERT_DELAY: Duration = Duration::from_secs(30);
 const DIFFERENCE_ALERT_DELAY: Duration = Duration::from_secs(10);
 /// Maximum number of characters of a client identifier that an alert shows.
 const CLIENT_CHARACTERS_MAX: usize = 64;
-/// How many connections must end at the same retransmission before an alert fires. One can be a coincidence.
-const STUCK_CLOSES_MIN: u32 = 2;
 /// Maximum number of a node's alerts for stuck sessions, since one message can block a whole fleet.
 const STUCK_ALERTS_MAX: usize = 10;
 
@@ -94,8 +92,7 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
         let about = cause.map_or_else(here, |cause| format!("node {own}, {cause}"));
         add("messages_dropped", about, text, Duration::ZERO, false);
     }
-    let stuck = input.stuck_sessions.iter().filter(|(_, closes)| *closes >= STUCK_CLOSES_MIN);
-    let stuck: BTreeSet<&str> = stuck.map(|(client, _)| &**client).collect_btree();
+    let stuck: BTreeSet<&str> = input.stuck_sessions.iter().map(String::as_str).collect_btree();
     for client in stuck.into_iter().take(STUCK_ALERTS_MAX) {
         let about = format!("client {}", quoted(client));
         let text = format!(
@@ -389,7 +386,7 @@ mod tests {
             certificate: Some(("a.crt".into(), DAY * 14)),
             failed_logins: 30,
             drops: vec![drops(DropCause::SessionEnded, 0)],
-            stuck_sessions: vec![("a".to_owned(), 1)],
+            stuck_sessions: Vec::new(),
             ..RuleInput::default()
         };
         assert_eq!(alerts(&healthy()), [""; 0]);
@@ -405,7 +402,7 @@ mod tests {
             ("node_problem", observing(json!({ "reachable": [1], "problems": [{ "node": 2 }] }))),
             ("node_problem", observing(json!({ "reachable": [1], "problems": [{ "node": 1 }] }))),
             ("messages_dropped", RuleInput { drops: vec![drops(DropCause::QueueFull, 1)], ..healthy() }),
-            ("session_stuck", RuleInput { stuck_sessions: vec![("a".to_owned(), 2); 2], ..healthy() }),
+            ("session_stuck", RuleInput { stuck_sessions: vec!["a".to_owned(); 2], ..healthy() }),
             ("replica_behind", RuleInput { view: with(shard(Some(1), Some(behind))), ..healthy() }),
             ("queue_nearly_full", RuleInput { view: with(shard(Some(1), Some(full))), ..healthy() }),
             (

@@ -27,9 +27,8 @@ pub trait AlertHost {
     /// The number of files with queued messages that cannot be read.
     fn damaged_segments(&mut self) -> usize;
 
-    /// The clients whose connections have ended at a queued message in a shard that this node leads, each
-    /// with the number of those connections.
-    fn stuck_sessions(&self) -> Vec<(String, u32)>;
+    /// The clients that are stuck on a message in a shard that this node leads.
+    fn stuck_sessions(&self) -> Vec<String>;
 
     /// The bridges as this node sees them.
     fn bridges(&self) -> Vec<BridgeStatus>;

@@ -26,7 +26,7 @@ pub struct Stuck {
 
 /// The message at which the most connections of `client` have ended.
 pub(super) fn find(browser: &Browser<'_>, client: &str, reveal: Reveal) -> Option<Stuck> {
-    let candidates = browser.stuck_messages().filter(|stuck| stuck.client == client && !stuck.is_skipped);
+    let candidates = browser.stuck_messages().filter(|stuck| stuck.client == client && stuck.is_blocking());
     let stuck = candidates.max_by_key(|stuck| stuck.closes)?;
     let message = stuck.message.map(|message| reveal.apply(message));
     Some(Stuck { id: stuck.id, details: StuckMessage { closes: stuck.closes, message } })

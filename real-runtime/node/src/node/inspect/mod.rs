@@ -238,9 +238,13 @@ impl<S: Stream> AlertHost for Node<S> {
         self.bridge_statuses()
     }
 
-    fn stuck_sessions(&self) -> Vec<(String, u32)> {
+    fn stuck_sessions(&self) -> Vec<String> {
         let Ok(browser) = self.browse() else { return Vec::new() };
-        browser.stuck_messages().map(|stuck| (stuck.client.to_owned(), stuck.closes)).collect()
+        browser
+            .stuck_messages()
+            .filter(|stuck| stuck.is_blocking())
+            .map(|stuck| stuck.client.to_owned())
+            .collect()
     }
 
     fn damaged_segments(&mut self) -> usize {

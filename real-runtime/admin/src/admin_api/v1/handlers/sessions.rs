@@ -24,7 +24,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The maximum number of bytes of each queued payload that a response shows to the admin role.
 const QUEUED_PAYLOAD_BYTES_MAX: usize = 4 << 10;
 const NO_SESSION: &str = "session has this client identifier";
-const NOT_STUCK: &str = "connection of this client has ended at a retransmitted message that is still queued";
+const NOT_STUCK: &str = "retransmitted message that is still queued has ended two connections of this client";
 
 /// Lists one page of sessions. A session's queue is spread over several shards, so this takes up to three
 /// queries of all shards: for the longest queues (if sorting by length), for the sessions, and for their
