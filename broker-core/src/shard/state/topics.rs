@@ -244,12 +244,16 @@ impl Topics {
                 self.settle_stuck(attachment.incarnation, &context.limits, effects);
                 self.dispatcher(&context.limits, effects).take_back_unsent(attachment.incarnation);
             }
+            // A member's share of its window depends on all of its subscriptions.
             PeerOp::Route { attachment, filter, subscription, existed } => {
                 self.route(attachment.incarnation, filter, *subscription, *existed, context, effects);
+                self.dispatcher(&context.limits, effects).refill(attachment.incarnation);
             }
             PeerOp::Unroute { attachment, filter } => {
                 self.unroute(attachment.incarnation, filter);
-                self.dispatcher(&context.limits, effects).on_member_change(filter);
+                let mut dispatcher = self.dispatcher(&context.limits, effects);
+                dispatcher.on_member_change(filter);
+                dispatcher.refill(attachment.incarnation);
             }
             PeerOp::Retire { incarnation } => self.retire(*incarnation, context, effects),
             PeerOp::Publish { message, expiry_s } => self.publish_will(message, *expiry_s, context, effects),
@@ -289,9 +293,7 @@ impl Topics {
         if filter.share().is_some() {
             let is_peer = message::is_node(&participant.client_id);
             self.shared.subscribe(filter, GroupMember { session, subscription }, is_replaced, is_peer);
-            let mut dispatcher = self.dispatcher(&context.limits, effects);
-            dispatcher.on_member_change(filter);
-            return dispatcher.refill(session);
+            return self.dispatcher(&context.limits, effects).on_member_change(filter);
         }
         self.participants.add_route(filter, session, subscription);
         if !subscription.options.retain_handling.sends_retained(!existed) {

@@ -20,7 +20,9 @@ use sim::history::{Packet, Qos, What};
 ///   fill a queue.
 /// - A response may precede a message if its request was sent before the CONNACK or SUBACK, or if flow
 ///   control may have delayed the message: the connection has received enough messages to fill its in-flight
-///   window or a quarter of `outbox_bytes_max`, or a message for the session was dropped.
+///   window or a quarter of `outbox_bytes_max`, or a message for the session was dropped. The window is 1
+///   if the session's last two connections to the node have both begun with a retransmission, as
+///   `docs/guide/administration.md` describes for stuck sessions.
 /// - A response may also precede a message of a shared subscription, a retained message that several
 ///   subscriptions match, a QoS 0 message for a resumed session, and queued messages that a single node may
 ///   have to read from disk.
@@ -123,6 +125,7 @@ fn flow_limited_from(model: &Model<'_>, life: &SessionLifetime<'_>, conn: &Conn<
     let node = model.scenario.topology.nodes.iter().find(|spec| spec.node == conn.node);
     let limits = &node.expect("a node of the topology").limits;
     let window = if conn.is_v5() { conn.receive_max() } else { WINDOW_V3 }.min(limits.inflight_max);
+    let window = if may_be_isolated(model, life, conn) { 1 } else { window };
     let (mut messages, mut bytes) = (0, 0);
     let full = conn.places.iter().copied().find(|place| {
         match &model.record(*place).what {
@@ -136,6 +139,23 @@ fn flow_limited_from(model: &Model<'_>, life: &SessionLifetime<'_>, conn: &Conn<
         messages >= window || bytes >= u64::from(limits.outbox_bytes_max / 4)
     });
     full.unwrap_or(RecordIndex::MAX)
+}
+
+/// Whether the node may suspect that the session is stuck on a message.
+fn may_be_isolated(model: &Model<'_>, life: &SessionLifetime<'_>, conn: &Conn<'_>) -> bool {
+    let begins_with_retransmission = |conn: &Conn<'_>| {
+        let first = conn.places.iter().find_map(|place| match &model.record(*place).what {
+            What::Received { packet: Packet::Publish(publish), .. } if publish.qos != Qos::AtMostOnce => {
+                Some(publish.dup)
+            }
+            _ => None,
+        });
+        // A connection may have broken before the node's retransmission arrived.
+        first.unwrap_or_else(|| conn.resumed())
+    };
+    let earlier = life.conns.iter().take_while(|id| **id != conn.id).map(|id| &model.conns[id]);
+    let previous = earlier.filter(|other| other.node == conn.node).last();
+    begins_with_retransmission(conn) && previous.is_some_and(begins_with_retransmission)
 }
 
 fn may_fill_queue(model: &Model<'_>) -> bool {
