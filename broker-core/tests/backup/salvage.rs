@@ -45,7 +45,13 @@ fn member_whose_last_wal_file_is_unreadable_is_not_intact() {
     let sensor = source.connect("sensor", false);
     (0..50).for_each(|n| source.publish(sensor, message("a", &n.to_string())));
     source.advance(Duration::from_secs(5));
-    // Node 2 fails first. Otherwise it would log the other failure, and compact its log to a single file.
+    // A directory without any readable WAL file cannot be salvaged, so node 2 needs two.
+    let has_two_files = (0..1_000).any(|_| {
+        source.publish(sensor, message("a", &"more".repeat(250)));
+        source.files(2).0.keys().filter(|name| name.starts_with("wal-")).count() > 1
+    });
+    assert!(has_two_files);
+    // Node 2 fails first. Otherwise it would log the other failure, and compact its log.
     let mut disks = [2, 1].map(|node| source.take_files(node));
     disks.reverse();
     assert_eq!(rescue(&disks).expect("salvaged").1, "");
