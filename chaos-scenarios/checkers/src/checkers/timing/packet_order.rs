@@ -150,11 +150,12 @@ fn may_be_isolated(model: &Model<'_>, life: &SessionLifetime<'_>, conn: &Conn<'_
             }
             _ => None,
         });
-        // A connection may have broken before the node's retransmission arrived.
-        first.unwrap_or_else(|| conn.resumed())
+        // A connection may have ended before the node's CONNACK or retransmission arrived.
+        first.unwrap_or_else(|| conn.resumed() || conn.connack.is_none())
     };
-    let earlier = life.conns.iter().take_while(|id| **id != conn.id).map(|id| &model.conns[id]);
-    let previous = earlier.filter(|other| other.node == conn.node).last();
+    let earlier = model.conns.values().filter(|other| other.node == conn.node && other.opened < conn.opened);
+    let previous =
+        earlier.filter(|other| other.client_id() == Some(life.client_id)).max_by_key(|it| it.opened);
     begins_with_retransmission(conn) && previous.is_some_and(begins_with_retransmission)
 }
 
