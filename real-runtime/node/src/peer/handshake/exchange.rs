@@ -2,7 +2,8 @@
 //! no timeout; the caller owns the time.
 
 use super::{
-    ANY_NODE, DUPLEX_MARKER, HandshakeError, HandshakeOutcome, INVITED, Identity, Nonce, OPERATOR, Peer,
+    ANY_NODE, DUPLEX_KEEP_ALIVE_MARKER, DUPLEX_MARKER, HandshakeError, HandshakeOutcome, INVITED, Identity,
+    Nonce, OPERATOR, Peer,
 };
 use crate::peer::hello::{BODY_BYTES_MAX, Challenge, HEADER_BYTES, Header, Hello, Message};
 use crate::peer::refusal::Refusal;
@@ -127,8 +128,7 @@ impl Exchange {
                     return refuse(Some(*target), Refusal::OlderLife);
                 }
                 let peer = Peer { node: *target, life: challenge.boot_epoch };
-                let outcome =
-                    HandshakeOutcome { peer, is_duplex: both_support_duplex(&self.nonce, &challenge.nonce) };
+                let outcome = negotiate(peer, [&self.nonce, &challenge.nonce]);
                 let proof = identity.secret.prove(&[DIALLER, hello, &Message::Challenge(challenge).encode()]);
                 self.state = State::Welcome { outcome };
                 Step::Reply(Message::Proof(proof).encode())
@@ -160,7 +160,7 @@ impl Exchange {
             return refuse(Some(peer.node), Refusal::Expired);
         }
         let secret = if is_invited { identity.secret.invitation(peer.life) } else { identity.secret.clone() };
-        let outcome = HandshakeOutcome { peer, is_duplex: both_support_duplex(&self.nonce, &hello.nonce) };
+        let outcome = negotiate(peer, [&self.nonce, &hello.nonce]);
         // The encoding is canonical, so re-encoding reproduces the received bytes.
         let hello = Message::Hello(hello).encode();
         let mut challenge =
@@ -206,9 +206,14 @@ fn validate_hello(identity: &Identity, hello: &Hello, is_member: bool) -> Option
     }
 }
 
-/// Whether both nonces advertise support for sending frames on an accepted connection.
-fn both_support_duplex(one: &Nonce, other: &Nonce) -> bool {
-    one.ends_with(&DUPLEX_MARKER) && other.ends_with(&DUPLEX_MARKER)
+/// Selects the capabilities that both nonces advertise.
+fn negotiate(peer: Peer, nonces: [&Nonce; 2]) -> HandshakeOutcome {
+    let both_end_in = |marker: &[u8]| nonces.iter().all(|nonce| nonce.ends_with(marker));
+    HandshakeOutcome {
+        peer,
+        is_duplex: both_end_in(&DUPLEX_MARKER),
+        has_duplex_keep_alives: both_end_in(&DUPLEX_KEEP_ALIVE_MARKER),
+    }
 }
 
 /// Encodes `challenge` with its `proof` field zeroed, as input to the HMAC for that field.

@@ -39,6 +39,10 @@ use tokio::time::timeout;
 /// accepted. Older versions treat the suffix as random bytes.
 pub(super) const DUPLEX_MARKER: [u8; 8] = *b"talkback";
 
+/// The longer nonce suffix by which a member advertises that it also sends keep-alives wherever it sends
+/// frames. It ends in [`DUPLEX_MARKER`], and leaves 128 random bits.
+pub(super) const DUPLEX_KEEP_ALIVE_MARKER: [u8; 16] = *b"livenesstalkback";
+
 /// Timeout for connecting and completing the handshake.
 pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -83,6 +87,8 @@ pub(crate) struct HandshakeOutcome {
     pub(crate) peer: Peer,
     /// Whether both sides can send frames on a connection that they accepted.
     pub(crate) is_duplex: bool,
+    /// Whether a side that sends frames on a connection that it accepted also sends keep-alives there.
+    pub(crate) has_duplex_keep_alives: bool,
 }
 
 /// Why a handshake failed.
@@ -195,13 +201,13 @@ pub fn nonce() -> io::Result<Nonce> {
     Ok(nonce)
 }
 
-/// Generates a member's nonce, which ends in `DUPLEX_MARKER` to advertise that capability.
+/// Generates a member's nonce, whose suffix advertises its capabilities.
 ///
 /// # Errors
 /// If the operating system's random number generator fails.
 pub(crate) fn member_nonce() -> io::Result<Nonce> {
     let mut nonce = nonce()?;
-    *nonce.last_chunk_mut().expect("a nonce is longer than the marker") = DUPLEX_MARKER;
+    *nonce.last_chunk_mut().expect("a nonce is longer than the marker") = DUPLEX_KEEP_ALIVE_MARKER;
     Ok(nonce)
 }
 

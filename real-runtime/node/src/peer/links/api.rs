@@ -8,7 +8,7 @@ use std::fmt;
 use std::io;
 use std::time::Duration;
 
-/// An inbound connection on which nothing arrives for this long is closed.
+/// A connection on which the member sends keep-alives is closed if nothing arrives for this long.
 pub(crate) const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Identifies a connection within one process. A later connection has a higher number.

@@ -3,6 +3,9 @@
 //! A connection is *unpaired* until the connection in the other direction is established too. It is
 //! read in that time as well, so that its end is noticed and a dead connection is not paired later.
 //! Frames that arrive early are held until the link is up.
+//!
+//! Each direction that carries frames also carries keep-alives, because one direction of a connection can
+//! fail while the other direction and the other connection work.
 
 use super::api::{CloseReason, Interest, KEEP_ALIVE_TIMEOUT};
 use crate::peer::frames::Splitter;
@@ -11,7 +14,7 @@ use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
 use bytes::Bytes;
 
-/// How often a keep-alive is sent on an outbound connection.
+/// How often a keep-alive is sent on a connection.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long an outbound connection may stay unpaired, that is, without an inbound connection from
@@ -34,20 +37,16 @@ pub(super) struct Established {
     pub(super) is_duplex: bool,
     /// Whether the member sends its frames on this connection.
     receives_frames: bool,
-    direction: Direction,
+    /// When to send the next keep-alive. `None` if this node sends nothing on this connection.
+    keep_alive_at: Option<Instant>,
+    /// When the keep-alive timeout last restarted. `None` if the member sends no keep-alives here.
+    last_received_at: Option<Instant>,
+    /// When an outbound connection is closed if it is still unpaired.
+    pair_by: Option<Instant>,
     splitter: Splitter,
     /// Frames received before the link is up. `None` once this connection is paired with the
     /// connection in the opposite direction.
     early: Option<EarlyFrames>,
-}
-
-#[derive(Debug)]
-enum Direction {
-    /// Dialled by this node. Closed at `pair_by` unless the member has also connected to this node
-    /// by then.
-    Outbound { keep_alive_at: Instant, pair_by: Instant },
-    /// Dialled by the member. `last_received_at` is when the keep-alive timeout last restarted.
-    Inbound { last_received_at: Instant },
 }
 
 #[derive(Debug, Default)]
@@ -66,26 +65,33 @@ impl Established {
         outcome: HandshakeOutcome,
         dialled_at: Instant,
     ) -> Self {
-        let pair_by = now + PAIRING_TIMEOUT + now.saturating_since(dialled_at);
-        let direction = Direction::Outbound { keep_alive_at: now + KEEP_ALIVE_INTERVAL, pair_by };
-        Self::new(outcome, outcome.is_duplex && own < outcome.peer.node, direction)
+        let receives_frames = outcome.is_duplex && own < outcome.peer.node;
+        Established {
+            keep_alive_at: Some(now + KEEP_ALIVE_INTERVAL),
+            last_received_at: (receives_frames && outcome.has_duplex_keep_alives).then_some(now),
+            pair_by: Some(now + PAIRING_TIMEOUT + now.saturating_since(dialled_at)),
+            ..Self::new(outcome, receives_frames)
+        }
     }
 
     /// Creates the state of an inbound connection. `own` is this node's ID.
     pub(super) fn inbound(now: Instant, own: NodeId, outcome: HandshakeOutcome) -> Self {
-        Self::new(
-            outcome,
-            !outcome.is_duplex || own > outcome.peer.node,
-            Direction::Inbound { last_received_at: now },
-        )
+        let is_higher = own > outcome.peer.node;
+        Established {
+            keep_alive_at: (is_higher && outcome.has_duplex_keep_alives).then(|| now + KEEP_ALIVE_INTERVAL),
+            last_received_at: Some(now),
+            ..Self::new(outcome, !outcome.is_duplex || is_higher)
+        }
     }
 
-    fn new(outcome: HandshakeOutcome, receives_frames: bool, direction: Direction) -> Self {
+    fn new(outcome: HandshakeOutcome, receives_frames: bool) -> Self {
         Established {
             peer: outcome.peer.node,
             is_duplex: outcome.is_duplex,
             receives_frames,
-            direction,
+            keep_alive_at: None,
+            last_received_at: None,
+            pair_by: None,
             splitter: Splitter::default(),
             early: Some(EarlyFrames::default()),
         }
@@ -105,6 +111,7 @@ impl Established {
         if self.interest() == Interest::Paused {
             self.restart_keep_alive_timer(now);
         }
+        self.pair_by = None;
         self.early.take().map(|early| early.frames).unwrap_or_default()
     }
 
@@ -116,7 +123,7 @@ impl Established {
         bytes: Bytes,
         deliver: impl FnMut(Bytes),
     ) -> Result<(), CloseReason> {
-        if matches!(self.direction, Direction::Outbound { .. }) && !self.receives_frames {
+        if !self.receives_frames && self.last_received_at.is_none() {
             return Err(CloseReason::UnexpectedData);
         }
         self.restart_keep_alive_timer(now);
@@ -134,34 +141,32 @@ impl Established {
     }
 
     pub(super) fn restart_keep_alive_timer(&mut self, now: Instant) {
-        if let Direction::Inbound { last_received_at } = &mut self.direction {
+        if let Some(last_received_at) = &mut self.last_received_at {
             *last_received_at = now;
         }
     }
 
     /// When [`Established::on_timer`] is due.
     pub(super) fn deadline(&self) -> Instant {
-        match self.direction {
-            Direction::Inbound { last_received_at } => last_received_at + KEEP_ALIVE_TIMEOUT,
-            Direction::Outbound { keep_alive_at, pair_by } if self.early.is_some() => {
-                keep_alive_at.min(pair_by)
-            }
-            Direction::Outbound { keep_alive_at, .. } => keep_alive_at,
-        }
+        let deadlines = [self.keep_alive_at, self.silent_at(), self.pair_by];
+        deadlines.into_iter().flatten().min().expect("a connection sends or receives keep-alives")
     }
 
     /// Handles this connection's expired timer. Returns `Ok` if the caller must send a keep-alive,
     /// or the reason to close the connection.
     pub(super) fn on_timer(&mut self, now: Instant) -> Result<(), CloseReason> {
-        match &mut self.direction {
-            Direction::Inbound { .. } => Err(CloseReason::KeepAliveTimeout),
-            Direction::Outbound { pair_by, .. } if self.early.is_some() && *pair_by <= now => {
-                Err(CloseReason::Unpaired)
-            }
-            Direction::Outbound { keep_alive_at, .. } => {
-                *keep_alive_at = now + KEEP_ALIVE_INTERVAL;
-                Ok(())
-            }
+        if self.pair_by.is_some_and(|at| at <= now) {
+            return Err(CloseReason::Unpaired);
         }
+        if self.silent_at().is_some_and(|at| at <= now) {
+            return Err(CloseReason::KeepAliveTimeout);
+        }
+        self.keep_alive_at = Some(now + KEEP_ALIVE_INTERVAL);
+        Ok(())
+    }
+
+    /// When the keep-alive timeout expires.
+    fn silent_at(&self) -> Option<Instant> {
+        self.last_received_at.map(|at| at + KEEP_ALIVE_TIMEOUT)
     }
 }

@@ -235,9 +235,10 @@ impl System for Cluster<'_> {
             (Fault::BlackHole, _, Some(stream)) => {
                 self.sockets.inject(world, stream, ClientFault::HalfOpen, Duration::ZERO);
             }
+            (Fault::OneWayBlackHole, _, Some(stream)) => self.sockets.mute(stream),
             (Fault::Duplicate, _, Some(stream)) => self.sockets.duplicate(world, stream),
             (Fault::Removal | Fault::AddressChange, None, _)
-            | (Fault::Reset | Fault::BlackHole | Fault::Duplicate, _, None) => {}
+            | (Fault::Reset | Fault::BlackHole | Fault::OneWayBlackHole | Fault::Duplicate, _, None) => {}
         }
         self.run_actions(world, node);
     }

@@ -45,11 +45,12 @@ impl Program {
 
     /// A nonce that is unique for `number`.
     pub(super) fn nonce(self, number: u64) -> Nonce {
-        let mut nonce = *b"........................talkback";
+        let mut nonce = match self {
+            Program::Current => *b"................livenesstalkback",
+            Program::TalkBack => *b"........................talkback",
+            Program::TwoWay => [b'.'; 32],
+        };
         nonce[..8].copy_from_slice(&number.to_le_bytes());
-        if self == Program::TwoWay {
-            nonce[24..].fill(0);
-        }
         nonce
     }
 }

@@ -25,6 +25,8 @@ pub(super) enum Fault {
     Reset,
     /// A connection silently drops all packets from now on.
     BlackHole,
+    /// One direction of a connection delivers nothing from now on, as on a path that drops large packets.
+    OneWayBlackHole,
     /// All packets from one node to another are delayed until the stall ends.
     Stall,
     /// The handshake of an earlier connection is replayed on a new one.
@@ -69,7 +71,9 @@ pub(super) struct FaultPlan {
 
 impl FaultPlan {
     pub(super) fn draw(seed: u64, nodes: usize, set: FaultSet) -> Self {
-        use Fault::{AddressChange, BlackHole, Duplicate, Kill, PowerLoss, Removal, Reset, Stall};
+        use Fault::{
+            AddressChange, BlackHole, Duplicate, Kill, OneWayBlackHole, PowerLoss, Removal, Reset, Stall,
+        };
         let rng = &mut Rng::from_seed(seed).fork("faults");
         let end = Instant::from_millis(rng.between(100, 10_000));
         let mut percent =
@@ -82,7 +86,17 @@ impl FaultPlan {
             lose_close: percent(100),
         };
         let kinds: &[Fault] = match set {
-            FaultSet::All => &[Kill, PowerLoss, Reset, BlackHole, Stall, Duplicate, AddressChange, Removal],
+            FaultSet::All => &[
+                Kill,
+                PowerLoss,
+                Reset,
+                BlackHole,
+                OneWayBlackHole,
+                Stall,
+                Duplicate,
+                AddressChange,
+                Removal,
+            ],
             FaultSet::Restarts => &[Kill, PowerLoss],
         };
         let mut plan =

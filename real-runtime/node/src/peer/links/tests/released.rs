@@ -211,7 +211,7 @@ impl Endpoint for Released {
             }
             return;
         }
-        let HandshakeOutcome { peer, is_duplex } = connection.outcome.expect("the handshake is done");
+        let HandshakeOutcome { peer, is_duplex, .. } = connection.outcome.expect("the handshake is done");
         if connection.dialled.is_none() {
             connection.deadline = Some(now + TIMEOUT);
         } else {

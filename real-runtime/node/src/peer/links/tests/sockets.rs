@@ -40,6 +40,8 @@ pub(super) struct Socket {
     misses_close: bool,
     /// The remote end's FIN or reset has arrived, or would have arrived by now if it had not been lost.
     is_remote_closed: bool,
+    /// Nothing that this socket sends arrives.
+    is_muted: bool,
 }
 
 #[derive(Default)]
@@ -94,7 +96,7 @@ impl<'a> Sockets<'a> {
             handshake.push(bytes.clone());
         }
         // A write to a half-open socket provokes a reset only if the packet reaches a host with power.
-        let Socket { misses_close, is_remote_closed, .. } = sockets[usize::from(id.is_dialler)];
+        let Socket { misses_close, is_remote_closed, is_muted, .. } = sockets[usize::from(id.is_dialler)];
         let stays_half_open = misses_close && (*is_black_hole || world.host(remote_node).is_powered_off());
         if (is_remote_closed && !stays_half_open)
             || (*is_black_hole && self.times_out && now >= self.plan.end)
@@ -102,6 +104,9 @@ impl<'a> Sockets<'a> {
             let round_trip =
                 Duration::from_micros(self.rng.below(2 * self.plan.config.client_latency_us.max));
             return world.context.schedule(now + round_trip + self.delay(now, 5_000), Event::WriteFailed(id));
+        }
+        if is_muted {
+            return;
         }
         if id.is_dialler {
             world.client_write(id.stream, bytes);
@@ -114,7 +119,8 @@ impl<'a> Sockets<'a> {
     /// Closes a socket. If its host has lost power, the other end is not notified.
     pub(super) fn close(&mut self, world: &mut World<Cluster>, id: SocketId) {
         self.get(id).owner = None;
-        let is_lost = world.host(self.get(id).node).is_powered_off()
+        let is_lost = self.get(id).is_muted
+            || world.host(self.get(id).node).is_powered_off()
             || self.draw(world.now(), self.plan.packets.lose_close);
         self.get(id.remote()).misses_close |= is_lost;
         if id.is_dialler {
@@ -147,6 +153,13 @@ impl<'a> Sockets<'a> {
             self.get(SocketId { stream, is_dialler }).misses_close |= is_lost;
         }
         self.inject(world, stream, ClientFault::Reset, Duration::ZERO);
+    }
+
+    /// Drops everything that one end of a connection sends from now on. Does nothing in a run with an older
+    /// release, which notices this fault only when TCP gives up.
+    pub(super) fn mute(&mut self, stream: StreamId) {
+        let is_dialler = self.rng.chance(1, 2);
+        self.get(SocketId { stream, is_dialler }).is_muted |= !self.times_out;
     }
 
     /// Replays a part of the dialler's handshake on a new connection, which then stays silent.
