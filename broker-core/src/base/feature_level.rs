@@ -31,6 +31,8 @@ impl FeatureLevel {
     pub(crate) const START_HISTORY: FeatureLevel = FeatureLevel::FIFTH;
     /// A new leader tells a lost message segment from an obsolete one. Depends only on its own binary.
     pub(crate) const LOST_SEGMENTS: FeatureLevel = FeatureLevel::FIFTH;
+    /// A new federated peer gets no copy of a retained message that is still in its queue.
+    pub(crate) const RETAINED_ONCE_PER_PEER: FeatureLevel = FeatureLevel::FIFTH;
 
     /// The WAL records the offset between the wall clock and shard time.
     pub(crate) const CLOCK_OFFSETS: FeatureLevel = FeatureLevel::SECOND;

@@ -9,14 +9,18 @@ use super::deadlines::{Deadlines, Timeout};
 use super::entry::QueueLimits;
 use super::late_wills::RetainedWrites;
 use super::message_store::MessageStore;
+use super::queue::{Queue, Queued, Slot};
+use crate::base::collect::CollectBTree as _;
 use crate::base::ids::Offset;
 use crate::base::shared_map::SharedMap;
 use crate::base::stepwise::{Budget, ITEM_WORK};
 use crate::base::time::{Duration, WallTime};
+use crate::codec::packet::QoS;
 use crate::message::Message;
 use crate::message::marks::Resent;
 use crate::topic::{RetainedTopics, TopicFilter, TopicName};
 use crc32c::crc32c;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 /// The retained message of each topic, as a reference into the shard's [`MessageStore`].
@@ -170,6 +174,27 @@ impl RetainedMessages {
         let mut offsets = Vec::new();
         self.by_topic.for_each_match(filter, |_, offset| offsets.push(*offset));
         offsets
+    }
+
+    /// Removes the retained messages that already wait in `queue` from `offsets`.
+    ///
+    /// An earlier subscription has queued the retained message's own offset. Its publish has queued the next
+    /// offset, because a publish stores the message for the sessions right after retaining it. Offsets are
+    /// compared because the queued message may be on disk.
+    pub(super) fn exclude_queued(offsets: &mut Vec<Offset>, queue: &Queue, messages: &MessageStore) {
+        let mut missing: BTreeSet<Offset> = offsets.iter().copied().collect_btree();
+        for (_, slot) in queue.scan(queue.base()) {
+            let Slot::Waiting(Queued { offset, retain: true, .. }) = slot else { continue };
+            let previous = Offset(offset.0.saturating_sub(1));
+            if !missing.remove(&offset)
+                && missing.contains(&previous)
+                && messages.get(previous).qos > QoS::AtMostOnce
+                && messages.size_of(previous) == messages.size_of(offset)
+            {
+                missing.remove(&previous);
+            }
+        }
+        offsets.retain(|offset| missing.contains(offset));
     }
 
     /// `limits`, raised so that a queue can also hold every retained message once.

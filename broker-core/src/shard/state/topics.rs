@@ -304,7 +304,13 @@ impl Topics {
         let is_paced = context.level >= FeatureLevel::PACED_RETAINED;
         let limits = if is_paced { self.retained.with_room_for_all(&context.limits) } else { context.limits };
         let mut has_qos0_backlog = None;
-        for offset in self.retained.matching(filter) {
+        let mut offsets = self.retained.matching(filter);
+        let participant = &self.participants.by_session()[&session];
+        // A federated peer publishes each message that it gets, so its clients would get both copies.
+        if context.level >= FeatureLevel::RETAINED_ONCE_PER_PEER && message::is_node(&participant.client_id) {
+            RetainedMessages::exclude_queued(&mut offsets, &participant.queue, &self.messages);
+        }
+        for offset in offsets {
             let message = self.messages.get(offset).clone();
             if message::is_second_hop(&self.participants.by_session()[&session].client_id, &message.publisher)
             {
