@@ -108,6 +108,10 @@ fn security_digests(server: &Server) -> BTreeMap<String, String> {
         .map(|kind| server.keys.trust_digest(kind));
     let config = &server.config;
     let prefixes: BTreeSet<_> = config.client_id_prefixes.iter().collect_btree();
+    // Members compare whole digests, so a new option needs a digest of its own. Otherwise members of an earlier
+    // release would differ during a rolling upgrade.
+    let mut messages = to_json(&server.extra.messages);
+    let upgrade_qos0 = messages.as_object_mut().and_then(|options| options.remove("upgrade_qos0"));
     let digests = [
         ("the password file", to_json(&passwords)),
         ("the [[acl]] rules", to_json(&acl)),
@@ -117,7 +121,8 @@ fn security_digests(server: &Server) -> BTreeMap<String, String> {
         ("`user_name_as_client_id`", config.user_name_as_client_id.into()),
         ("`client_id_prefixes`", to_json(&prefixes)),
         ("`wide_subscriptions`", config.wide_subscriptions.into()),
-        ("[messages]", to_json(&server.extra.messages)),
+        ("[messages]", messages),
+        ("`messages.upgrade_qos0`", upgrade_qos0.unwrap_or_default()),
         ("[validation]", to_json(&server.extra.validation)),
     ];
     digests
