@@ -16,6 +16,7 @@ mod upgrades;
 mod wal_crash;
 mod wal_damage;
 mod wal_disk_full;
+mod wal_scrub;
 
 /// A scenario makes millions of small allocations, which mimalloc serves faster than the system allocator.
 #[global_allocator]

@@ -85,6 +85,13 @@ pub(super) fn scan(bytes: &Bytes, start: usize, salt: u32, first: Lsn, stop: Opt
     scan
 }
 
+/// The size of the frame at the start of `bytes`, if its header is intact. The frame may end after `bytes`.
+pub(super) fn first_frame_bytes(bytes: &[u8], salt: u32) -> Option<usize> {
+    let header = bytes.get(..HEADER_BYTES)?;
+    let is_intact = u32_at(header, 0) == crc32c::crc32c_append(salt, &header[4..]);
+    is_intact.then(|| frame_bytes(u32_at(header, 8) as usize))
+}
+
 /// The result of searching for intact frame headers after an invalid frame.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct TailScan {

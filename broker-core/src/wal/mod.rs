@@ -32,6 +32,8 @@ mod space;
 pub use backlog::Backlog;
 pub use capacity::DiskSpace;
 pub use data::{DataId, Record, Recovered, RecoveryReport, Snapshot, TornTail, UnreadableSnapshot};
+#[doc(hidden)]
+pub use engine::Scrub;
 pub use engine::{ScannedWal, Wal, WalOptions};
 pub use error::WalError;
 pub use snapshot::SnapshotJob;

@@ -139,6 +139,32 @@ pub(super) fn decode(node: NodeId, file: &str, bytes: &Bytes) -> Result<(Snapsho
     Ok((Snapshot { upto: Lsn(upto), chunks }, header.identity))
 }
 
+/// Whether `stored` is the header of the snapshot up to `upto`, in a file of length `file_bytes`.
+pub(super) fn has_header(stored: &[u8], identity: Identity, upto: Lsn, file_bytes: u64) -> bool {
+    Header::decode(Kind::Snapshot, identity.node, &name(upto), stored).is_ok_and(|header| {
+        let [stored_upto, count, total] = header.numbers;
+        let expected_bytes = (HEADER_BYTES as u64) + count * CHUNK_HEADER_BYTES as u64 + total;
+        (header.identity, stored_upto, expected_bytes) == (identity, upto.0, file_bytes)
+    })
+}
+
+/// The size that the chunk at the start of `bytes` claims, with its header.
+pub(super) fn first_chunk_bytes(bytes: &[u8]) -> Option<usize> {
+    Some(CHUNK_HEADER_BYTES.saturating_add(u32_at(bytes.get(..CHUNK_HEADER_BYTES)?, 0) as usize))
+}
+
+/// The number and the total size of the intact chunks at the start of `bytes`, which begins with the chunk
+/// at index `first`.
+pub(super) fn intact_chunks(bytes: &[u8], first: u64) -> (u64, usize) {
+    let (mut count, mut rest) = (0, bytes);
+    while let Some((chunk, after)) = first_chunk_bytes(rest).and_then(|len| rest.split_at_checked(len))
+        && u32_at(chunk, 4) == chunk_crc((first + count) as usize, &chunk[CHUNK_HEADER_BYTES..])
+    {
+        (count, rest) = (count + 1, after);
+    }
+    (count, bytes.len() - rest.len())
+}
+
 /// Corrects single damaged bytes in the chunks of the snapshot file `bytes`, and returns the number
 /// of corrected chunks.
 pub(super) fn repair_chunks(bytes: &mut [u8]) -> usize {

@@ -29,8 +29,12 @@ pub fn read_wal(disk: FileDisk, options: WalOptions) -> Result<(ScannedWal<FileD
 
 /// [`DiskThread::start`] on a data directory.
 #[inline(never)]
-pub fn start_disk_thread(wal: Wal<FileDisk>, limits: DiskQueueLimits) -> io::Result<(DiskQueue, DiskThread)> {
-    DiskThread::start(wal, limits)
+pub fn start_disk_thread(
+    mut wal: Wal<FileDisk>,
+    limits: DiskQueueLimits,
+) -> io::Result<(DiskQueue, DiskThread)> {
+    let dir = wal.disk_mut().dir().to_owned();
+    DiskThread::start_in(wal, limits, Some(dir))
 }
 
 /// Offloads busy sockets to I/O threads if the host has spare cores, and parks idle sockets.

@@ -2,8 +2,10 @@
 
 mod compaction;
 mod opening;
+mod scrub;
 
 pub use opening::ScannedWal;
+pub use scrub::Scrub;
 
 use super::capacity::DiskSpace;
 use super::data::{DataId, Record, Recovered, RecoveryReport, Snapshot};

@@ -5,6 +5,7 @@ pub mod dir_lock;
 pub mod file_disk;
 #[cfg(test)]
 pub(crate) mod memory;
+mod scrubber;
 mod thread;
 mod timed;
 
@@ -15,6 +16,7 @@ use broker_core::ids::{Lsn, WriteId};
 use broker_core::internal::backlog::SegmentPort;
 use broker_core::view::Latency;
 use broker_core::wal::{DiskSpace, Record, Snapshot, WalError};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::task::Context;
 
@@ -63,6 +65,12 @@ pub trait Storage {
     #[doc(hidden)]
     fn exchange_segments(&mut self, port: &mut SegmentPort) {
         let _ = port;
+    }
+
+    /// The files of the log that scrubbing has found damaged, each with its damage.
+    #[doc(hidden)]
+    fn damaged_files(&self) -> BTreeMap<String, String> {
+        BTreeMap::new()
     }
 
     /// Sets whether a completed write must wake the task that has called [`Storage::poll`]. On by default.

@@ -10,16 +10,18 @@
 //! ```
 //! Idle maintenance marks the log as fully durable and preallocates its next segment. Writes that
 //! do not fit on the disk stay queued in order, and the thread checks for free space every second.
-//! The rest of the node keeps running.
+//! The rest of the node keeps running. Between its other tasks, the thread [scrubs](super::scrubber) the log.
 
+use super::scrubber::Scrubber;
 use super::{Completions, Storage, StorageError};
 use broker_core::ids::{Lsn, WriteId};
 use broker_core::internal::backlog::{SegmentCompletion, SegmentPort, SegmentRequest};
 use broker_core::view::Latency;
 use broker_core::wal::disk::Disk;
 use broker_core::wal::{Backlog, DiskSpace, Record, Snapshot, SnapshotJob, Wal};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::io;
+use std::path::PathBuf;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Waker};
 use std::thread::{self, JoinHandle};
@@ -29,6 +31,8 @@ use std::time::{Duration, Instant};
 pub(super) const IDLE_AFTER: Duration = Duration::from_millis(500);
 /// Interval between checks of the free disk space.
 pub(super) const DISK_SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// How long writes may postpone a scrub step.
+const SCRUB_DELAY_MAX: Duration = Duration::from_secs(1);
 /// Non-urgent writes are flushed early once they fill `1 / LAZY_SHARE` of the queue.
 pub(super) const LAZY_SHARE: u64 = 4;
 
@@ -85,6 +89,8 @@ struct ThreadState {
     is_waiting: bool,
     completions: Completions,
     synced: Latency,
+    /// See [`Storage::damaged_files`].
+    damaged_files: BTreeMap<String, String>,
     failed: Option<StorageError>,
     waker: Waker,
     /// See [`Storage::wake_on_sync`].
@@ -100,6 +106,7 @@ enum Work {
     Snapshot(Snapshot),
     ContinueSnapshot,
     IdleMaintenance,
+    Scrub,
     End,
 }
 
@@ -111,6 +118,15 @@ impl DiskThread {
     pub fn start<D: Disk + Send + 'static>(
         wal: Wal<D>,
         limits: DiskQueueLimits,
+    ) -> io::Result<(DiskQueue, DiskThread)> {
+        Self::start_in(wal, limits, None)
+    }
+
+    /// Like [`DiskThread::start`]. If `dir` is the directory of the log, scrubbing bypasses the page cache.
+    pub(crate) fn start_in<D: Disk + Send + 'static>(
+        wal: Wal<D>,
+        limits: DiskQueueLimits,
+        dir: Option<PathBuf>,
     ) -> io::Result<(DiskQueue, DiskThread)> {
         let state = ThreadState {
             writes: Backlog::default(),
@@ -128,6 +144,7 @@ impl DiskThread {
             is_waiting: false,
             completions: Completions::default(),
             synced: Latency::default(),
+            damaged_files: BTreeMap::new(),
             failed: None,
             waker: Waker::noop().clone(),
             wakes_on_sync: true,
@@ -143,6 +160,7 @@ impl DiskThread {
                 is_maintained: false,
                 space_check_at: None,
                 space_checked_at: Instant::now(),
+                scrubber: Scrubber::new(dir),
             };
             let result = writer.run();
             if let Err(error) = result {
@@ -237,6 +255,10 @@ impl Storage for DiskQueue {
         self.shared.lock().synced.clone()
     }
 
+    fn damaged_files(&self) -> BTreeMap<String, String> {
+        self.shared.lock().damaged_files.clone()
+    }
+
     fn take_given_up(&mut self) -> Option<Lsn> {
         self.shared.lock().abandoned_snapshot.take()
     }
@@ -258,8 +280,14 @@ impl Shared {
 
     /// Blocks until there is work, and returns it. `is_maintained` is true if idle maintenance has
     /// run since the last write, and `writing` is true while a snapshot is partly written.
-    /// `space_check_at` is the time of the next check for free disk space.
-    fn next(&self, is_maintained: bool, writing: bool, space_check_at: Option<Instant>) -> Work {
+    /// `space_check_at` is the time of the next check for free disk space, and `scrub_at` that of the next scrub step.
+    fn next(
+        &self,
+        is_maintained: bool,
+        writing: bool,
+        space_check_at: Option<Instant>,
+        scrub_at: Instant,
+    ) -> Work {
         let idle_from = Instant::now();
         let mut state = self.lock();
         loop {
@@ -267,6 +295,10 @@ impl Shared {
             if !std::mem::take(&mut state.has_served_segments) && !state.segment_requests.is_empty() {
                 state.has_served_segments = true;
                 return Work::Segments(std::mem::take(&mut state.segment_requests));
+            }
+            // A busy log must be scrubbed too, so a step that is overdue precedes the writes.
+            if scrub_at + SCRUB_DELAY_MAX <= now && !state.closing {
+                return Work::Scrub;
             }
             if state.urgent
                 || state.due.is_some_and(|due| due <= now)
@@ -301,14 +333,15 @@ impl Shared {
             if maintenance_at.is_some_and(|at| at <= now) {
                 return Work::IdleMaintenance;
             }
+            // A step would restart the idle time, so maintenance comes first.
+            let scrub_at = maintenance_at.map_or(scrub_at, |at| at.max(scrub_at));
+            if scrub_at <= now {
+                return Work::Scrub;
+            }
             state.is_waiting = true;
-            state = match [state.due.or(maintenance_at), space_check_at].into_iter().flatten().min() {
-                None => self.work.wait(state).unwrap_or_else(PoisonError::into_inner),
-                Some(until) => {
-                    let timeout = until.saturating_duration_since(now);
-                    self.work.wait_timeout(state, timeout).unwrap_or_else(PoisonError::into_inner).0
-                }
-            };
+            let deadlines = [state.due.or(maintenance_at), space_check_at].into_iter().flatten();
+            let timeout = deadlines.fold(scrub_at, Instant::min).saturating_duration_since(now);
+            state = self.work.wait_timeout(state, timeout).unwrap_or_else(PoisonError::into_inner).0;
             state.is_waiting = false;
         }
     }
@@ -367,12 +400,18 @@ struct Writer<'a, D> {
     space_check_at: Option<Instant>,
     /// When the free disk space was last checked after a write.
     space_checked_at: Instant,
+    scrubber: Scrubber,
 }
 
 impl<D: Disk> Writer<'_, D> {
     fn run(mut self) -> Result<(), StorageError> {
         loop {
-            match self.shared.next(self.is_maintained, self.job.is_some(), self.space_check_at) {
+            match self.shared.next(
+                self.is_maintained,
+                self.job.is_some(),
+                self.space_check_at,
+                self.scrubber.due_at(),
+            ) {
                 Work::Write(writes) => {
                     self.is_maintained = false;
                     self.waiting.extend(writes);
@@ -394,6 +433,10 @@ impl<D: Disk> Writer<'_, D> {
                     self.wal.prepare()?;
                     self.write()?;
                     self.is_maintained = true;
+                }
+                Work::Scrub => {
+                    let damaged = self.scrubber.step(&mut self.wal);
+                    self.shared.lock().damaged_files.clone_from(damaged);
                 }
                 Work::End => {
                     if !self.waiting.is_empty() {

@@ -49,6 +49,10 @@ impl FileDisk {
         Ok(disk)
     }
 
+    pub(crate) fn dir(&self) -> &Path {
+        &self.folder
+    }
+
     /// Like [`FileDisk::open`], but does not modify the directory. It is only created or modified
     /// by [`FileDisk::prepare_for_writes`] or by the first mutating call.
     ///

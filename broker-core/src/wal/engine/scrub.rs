@@ -1,0 +1,192 @@
+//! Scrubbing: verifies the files that the next start would read, while the log is in use.
+//!
+//! A running node never reads its log, so bit rot or a deleted file would otherwise show only at a restart.
+//! The scrub compares the files with the engine's own metadata. Unlike recovery, it therefore also finds a
+//! missing last segment, and damage that looks like a torn tail.
+
+use super::Wal;
+use crate::base::ids::Lsn;
+use crate::wal::disk::{Disk, DiskError};
+use crate::wal::header::HEADER_BYTES;
+use crate::wal::segment::{DATA_START, Segment};
+use crate::wal::{frame, snapshot};
+use bytes::Bytes;
+use std::collections::BTreeMap;
+
+/// The bytes that one step reads, unless a single record or snapshot chunk is larger. Bounds the time for
+/// which a step blocks appends.
+const STEP_BYTES: usize = 256 << 10;
+
+/// The progress and the findings of scrubbing one [`Wal`].
+#[derive(Debug, Default)]
+#[doc(hidden)]
+pub struct Scrub {
+    /// The file of the current pass that is being verified, or that was verified last.
+    file: String,
+    /// The next frame or chunk in `file`. `None` once that file is finished.
+    position: Option<Position>,
+    /// The damage by file name.
+    damaged: BTreeMap<String, String>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Position {
+    offset: usize,
+    /// The LSN of the next record, or the index of the next chunk.
+    number: u64,
+}
+
+/// A file that recovery needs.
+enum NeededFile {
+    Snapshot(Lsn),
+    /// The records before `end` must be intact.
+    Segment {
+        segment: Segment,
+        end: Lsn,
+    },
+}
+
+/// The position after a step, `None` at the end of the file, or the damage.
+type Verified = Result<Option<Position>, String>;
+
+impl Scrub {
+    /// The damaged files, each with a description of its damage.
+    pub fn damaged(&self) -> &BTreeMap<String, String> {
+        &self.damaged
+    }
+}
+
+impl<D: Disk> Wal<D> {
+    /// Verifies the next part of the log. Returns about how many bytes it has read, or `None` at the end of a
+    /// pass; the next call begins another.
+    ///
+    /// Writes nothing, and a failed read counts as damage instead of failing the log. `before_read` gets the
+    /// name of the file, so that the caller can evict it from caches.
+    #[doc(hidden)]
+    pub fn scrub(&mut self, scrub: &mut Scrub, before_read: &mut dyn FnMut(&str)) -> Option<usize> {
+        let files = self.needed_files();
+        // Compaction may have made a file obsolete since the last step.
+        scrub.damaged.retain(|name, _| files.contains_key(name));
+        let position = scrub.position.take().filter(|_| files.contains_key(&scrub.file));
+        let is_next =
+            |name: &String| if position.is_some() { *name == scrub.file } else { *name > scrub.file };
+        let Some((name, file)) = files.into_iter().find(|(name, _)| is_next(name)) else {
+            scrub.file.clear();
+            return None;
+        };
+        before_read(&name);
+        let bytes = match (&file, position) {
+            (NeededFile::Segment { segment, end }, Some(position)) if Lsn(position.number) < *end => {
+                usize::try_from(segment.bytes).map_or(STEP_BYTES, |bytes| bytes.min(STEP_BYTES))
+            }
+            (NeededFile::Snapshot(_), Some(_)) => STEP_BYTES,
+            _ => DATA_START,
+        };
+        let verified = match (file, position) {
+            (file, None) => self.verify_header(&name, &file),
+            (NeededFile::Snapshot(_), Some(position)) => self.verify_chunks(&name, position),
+            (NeededFile::Segment { segment, end }, Some(position)) => {
+                self.verify_frames(&segment, end, position)
+            }
+        };
+        match verified {
+            Ok(Some(position)) => scrub.position = Some(position),
+            Ok(None) => drop(scrub.damaged.remove(&name)),
+            Err(damage) => drop(scrub.damaged.insert(name.clone(), damage)),
+        }
+        scrub.file = name;
+        Some(bytes)
+    }
+
+    /// The newest snapshot and all segments. Recovery reads only the header of a segment that the snapshot
+    /// covers.
+    fn needed_files(&self) -> BTreeMap<String, NeededFile> {
+        let (mut files, covered) = (BTreeMap::new(), self.snapshots.last().copied());
+        files.extend(covered.map(|upto| (snapshot::name(upto), NeededFile::Snapshot(upto))));
+        let segments = &self.space.segments;
+        for (index, segment) in segments.iter().enumerate() {
+            let end = match segments.get(index + 1) {
+                Some(next) if covered.is_some_and(|upto| next.first <= upto.next()) => segment.first,
+                Some(next) => next.first,
+                None => self.durable.next(),
+            };
+            files.insert(segment.name.clone(), NeededFile::Segment { segment: segment.clone(), end });
+        }
+        files
+    }
+
+    fn verify_header(&mut self, name: &str, file: &NeededFile) -> Verified {
+        // An open handle still reads a deleted file, so look for its name.
+        if !self.disk.list().map_err(unreadable)?.iter().any(|listed| listed == name) {
+            return Err("the file is missing".to_owned());
+        }
+        let (stored, identity) =
+            (self.disk.read_at(name, 0, DATA_START).map_err(unreadable)?, self.space.identity);
+        let (is_intact, first) = match file {
+            NeededFile::Snapshot(upto) => {
+                let bytes = self.disk.len(name).map_err(unreadable)?;
+                (
+                    snapshot::has_header(&stored, identity, *upto, bytes),
+                    Position { offset: HEADER_BYTES, number: 0 },
+                )
+            }
+            NeededFile::Segment { segment, .. } => (
+                stored.len() == DATA_START && stored.starts_with(&segment.header(identity).encode()),
+                Position { offset: DATA_START, number: segment.first.0 },
+            ),
+        };
+        if is_intact {
+            Ok(Some(first))
+        } else {
+            Err("the header is damaged, or the length is wrong".to_owned())
+        }
+    }
+
+    fn verify_frames(
+        &mut self,
+        segment: &Segment,
+        end: Lsn,
+        Position { offset, number }: Position,
+    ) -> Verified {
+        if Lsn(number) >= end {
+            return Ok(None);
+        }
+        let bytes =
+            self.read_step(&segment.name, offset, |start| frame::first_frame_bytes(start, segment.salt))?;
+        let scan = frame::scan(&bytes, 0, segment.salt, Lsn(number), Some(end));
+        match scan.end {
+            0 => Err(format!("record {number} at byte {offset} is damaged")),
+            verified => {
+                Ok(Some(Position { offset: offset + verified, number: scan.next.0 })
+                    .filter(|_| scan.next < end))
+            }
+        }
+    }
+
+    fn verify_chunks(&mut self, name: &str, Position { offset, number }: Position) -> Verified {
+        let bytes = self.read_step(name, offset, snapshot::first_chunk_bytes)?;
+        match snapshot::intact_chunks(&bytes, number) {
+            _ if bytes.is_empty() => Ok(None),
+            (0, _) => Err(format!("chunk {number} at byte {offset} is damaged")),
+            (chunks, verified) => Ok(Some(Position { offset: offset + verified, number: number + chunks })),
+        }
+    }
+
+    /// Reads one step at `offset`, or the whole first frame or chunk if `first_bytes` finds it larger.
+    fn read_step(
+        &mut self,
+        name: &str,
+        offset: usize,
+        first_bytes: impl Fn(&[u8]) -> Option<usize>,
+    ) -> Result<Bytes, String> {
+        let mut bytes = self.disk.read_at(name, offset as u64, STEP_BYTES).map_err(unreadable)?;
+        if let Some(whole) = first_bytes(&bytes).filter(|whole| *whole > STEP_BYTES) {
+            bytes = self.disk.read_at(name, offset as u64, whole).map_err(unreadable)?;
+        }
+        Ok(bytes.into())
+    }
+}
+
+fn unreadable(DiskError { reason, .. }: DiskError) -> String {
+    format!("the file cannot be read ({reason})")
+}
