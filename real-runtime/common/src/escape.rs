@@ -2,8 +2,11 @@
 
 use std::borrow::Cow;
 
+/// The most combining marks that one letter may carry. Longer runs spill into the neighbouring lines.
+const MARKS_MAX: usize = 3;
+
 /// Replaces control characters, bidirectional and combining marks, and invisible characters in
-/// `text` with escapes such as `\u{1b}`.
+/// `text` with escapes such as `\u{1b}`. The vowel signs of scripts such as Thai and Devanagari stay.
 pub fn plain(text: &str) -> Cow<'_, str> {
     escape(text, |escaped, character| escaped.extend(character.escape_unicode()))
 }
@@ -17,16 +20,30 @@ pub fn escape_json(json: &str) -> Cow<'_, str> {
 }
 
 fn escape(text: &str, write_escape: impl Fn(&mut String, char)) -> Cow<'_, str> {
-    match text.chars().all(is_printable) {
-        true => Cow::Borrowed(text),
-        false => Cow::Owned(text.chars().fold(String::new(), |mut escaped, character| {
-            match is_printable(character) {
-                true => escaped.push(character),
-                false => write_escape(&mut escaped, character),
-            }
-            escaped
-        })),
+    if text.chars().all(is_printable) {
+        return Cow::Borrowed(text);
     }
+    let (mut escaped, mut marks_left) = (String::new(), 0);
+    for character in text.chars() {
+        if is_printable(character) {
+            marks_left = if character.is_alphabetic() && !character.is_ascii() { MARKS_MAX } else { 0 };
+            escaped.push(character);
+        } else if marks_left > 0 && is_script_mark(character) {
+            marks_left -= 1;
+            escaped.push(character);
+        } else {
+            marks_left = 0;
+            write_escape(&mut escaped, character);
+        }
+    }
+    Cow::Owned(escaped)
+}
+
+/// Whether `character` is a visible combining mark of one of the scripts from Hebrew to Khmer.
+fn is_script_mark(character: char) -> bool {
+    // After a letter, the standard library escapes only the characters that are not printable.
+    matches!(character, '\u{591}'..='\u{17b3}' | '\u{17b6}'..='\u{17ff}')
+        && String::from_iter(['a', character]).escape_debug().count() == 2
 }
 
 /// Whether `character` is printable according to the standard library's Unicode tables.
@@ -40,7 +57,8 @@ mod tests {
 
     #[test]
     fn unprintable_characters_are_escaped() {
-        for harmless in ["", "sensor-1", "\"a\" 'b' \\c", "Füllstand", "温度", "🌡", "חום"] {
+        for harmless in ["", "sensor-1", "\"a\" 'b' \\c", "Füllstand", "温度", "🌡", "חום", "ตู้เย็น", "फ़्रीज़र"]
+        {
             assert_eq!(plain(harmless), harmless);
         }
         for (text, escaped) in [
@@ -51,6 +69,9 @@ mod tests {
             ("\u{200f}\u{2066}", "\\u{200f}\\u{2066}"),
             ("e\u{301}", "e\\u{301}"),
             ("\u{200b}\u{feff}\u{2028}\u{ad}", "\\u{200b}\\u{feff}\\u{2028}\\u{ad}"),
+            ("a\u{e49}", "a\\u{e49}"),
+            ("ต\u{e49}\u{e49}\u{e49}\u{e49}", "ต\u{e49}\u{e49}\u{e49}\\u{e49}"),
+            ("ب\u{61c}", "ب\\u{61c}"),
             ("\0", "\\u{0}"),
         ] {
             assert_eq!(plain(text), escaped, "{text:?}");

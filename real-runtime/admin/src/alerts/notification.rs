@@ -2,6 +2,7 @@
 
 use quorate_common::admin_types::node::{Alert, AlertState};
 use quorate_common::config::{Config, host_name};
+use quorate_common::escape::plain;
 use std::fmt;
 use std::time::Duration;
 
@@ -20,16 +21,15 @@ impl Origin {
         Origin { member, host: host_name().ok() }
     }
 
-    /// A one-line summary of `alert`. It can name a client's topic, but is short and printable ASCII, so it
-    /// is safe in HTTP and mail headers.
+    /// A one-line summary of `alert`. It can name a client's topic, but is short and has no control
+    /// characters. A header must encode its non-ASCII characters.
     pub(super) fn title(&self, alert: &Alert) -> String {
         let state = match alert.state {
             AlertState::Active => "FIRING",
             AlertState::Resolved => "RESOLVED",
         };
         let about = if alert.about.is_empty() { String::new() } else { format!(" ({:.100})", alert.about) };
-        let title = format!("[{state}] {self}: {}{about}", alert.alert);
-        title.chars().map(|character| if matches!(character, ' '..='~') { character } else { '?' }).collect()
+        plain(&format!("[{state}] {self}: {}{about}", alert.alert)).into_owned()
     }
 }
 

@@ -139,11 +139,22 @@ fn ntfy(title: String, text: &str, state: AlertState) -> Request {
     };
     let headers = vec![
         ("content-type", "text/plain; charset=utf-8".to_owned()),
-        ("x-title", title),
+        ("x-title", encode_header(title)),
         ("x-priority", priority.to_owned()),
         ("x-tags", tag.to_owned()),
     ];
     Request { headers, body: fit(text, NTFY_BYTES_MAX, String::from) }
+}
+
+/// Encodes non-ASCII `text` as an RFC 2047 word, which ntfy decodes.
+fn encode_header(text: String) -> String {
+    if text.is_ascii() {
+        return text;
+    }
+    let encode = |byte: u8| {
+        if byte.is_ascii_alphanumeric() { char::from(byte).into() } else { format!("={byte:02X}") }
+    };
+    format!("=?UTF-8?Q?{}?=", text.bytes().map(encode).collect::<String>())
 }
 
 /// The request body for Alertmanager, which identifies an alert by its labels. The labels omit the reporting
@@ -196,6 +207,16 @@ mod tests {
 
     fn body(format: Format, text: &str, state: AlertState) -> Value {
         serde_json::from_str(&request(format, text, state).body).expect("JSON")
+    }
+
+    #[test]
+    fn a_title_keeps_the_letters_of_its_subject() {
+        let alert = Alert { alert: "a".to_owned(), about: "冷\r\n".to_owned(), ..Alert::default() };
+        let origin = Origin { member: None, host: None };
+        assert!(origin.title(&alert).ends_with("a (冷\\u{d}\\u{a})"));
+        let headers = Format::Ntfy.request(&alert, &origin, SystemTime::UNIX_EPOCH).headers;
+        let (_, title) = headers.iter().find(|(name, _)| *name == "x-title").expect("a title");
+        assert!(title.starts_with("=?UTF-8?Q?") && title.contains("=E5=86=B7"), "{title}");
     }
 
     #[test]
