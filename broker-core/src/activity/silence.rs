@@ -12,6 +12,8 @@ use std::rc::Rc;
 pub const RULES_MAX: usize = u64::BITS as usize;
 /// The maximum number of active alerts. Further silent topics are only counted.
 pub const SILENCE_ALERTS_MAX: usize = 100;
+/// The number of topics beyond that limit that an evaluation names.
+const UNREPORTED_NAMED_MAX: usize = 5;
 /// The maximum number of changes in one evaluation, which paces the notifications.
 const CHANGES_MAX: usize = 20;
 /// The longest time after a node's start in which it fires no alert, so that the devices can reconnect.
@@ -52,6 +54,8 @@ pub struct SilenceChanges {
     pub resolved: Vec<SilentTopic>,
     /// The number of silent topics beyond the limit of active alerts.
     pub unreported: usize,
+    /// Those of them that have exceeded their rule last, the latest first, each with that time as `fired_ms`.
+    pub latest_unreported: Vec<SilentTopic>,
 }
 
 /// The rules, and the topics that match them.
@@ -163,8 +167,14 @@ impl Silence {
             // An old rule can lack topics because of a restore, so it waits for its whole pause.
             let grace_max_ms = if state.last_ms.is_some() { STARTUP_GRACE_MAX_MS } else { u64::MAX };
             let list = match (exceeded.map(|(_, rule)| rule.after_ms).min(), state.is_active()) {
-                (Some(_), false) if active >= SILENCE_ALERTS_MAX => {
-                    changes.unreported += 1;
+                (Some(after_ms), false) if active >= SILENCE_ALERTS_MAX => {
+                    let (last_ms, fired_ms) = (state.last_ms, state.last_ms.unwrap_or(0) + after_ms);
+                    changes.add_unreported(SilentTopic {
+                        topic: entry.name.clone(),
+                        last_ms,
+                        fired_ms,
+                        after_ms,
+                    });
                     continue;
                 }
                 (Some(after_ms), false) if has_capacity && uptime_ms >= after_ms.min(grace_max_ms) => {
@@ -221,8 +231,13 @@ impl Silence {
         self.merge(topic, WatchState { last_ms: Some(now_ms), ..WatchState::default() });
     }
 
-    /// Starts to watch the topic of an old message, unless it is known.
-    pub(super) fn on_copy(&mut self, topic: &str, now_ms: u64) {
+    /// The filter of each rule.
+    pub fn filters(&self) -> impl Iterator<Item = &TopicFilter> {
+        self.rules.iter().map(|rule| &rule.filter)
+    }
+
+    /// Starts to watch the topic of an old message, such as a retained one, unless it is known.
+    pub fn on_copy(&mut self, topic: &str, now_ms: u64) {
         if self.table.get(topic).is_none_or(|watched| watched.state.last_ms.is_none()) {
             self.on_message(topic, now_ms);
         }
@@ -252,6 +267,15 @@ impl Silence {
 
     fn entries(&self) -> impl Iterator<Item = &Entry<WatchedTopic>> {
         self.table.entries_from(0).map(|(_, entry)| entry)
+    }
+}
+
+impl SilenceChanges {
+    fn add_unreported(&mut self, topic: SilentTopic) {
+        self.unreported += 1;
+        let index = self.latest_unreported.partition_point(|other| other.fired_ms >= topic.fired_ms);
+        self.latest_unreported.insert(index, topic);
+        self.latest_unreported.truncate(UNREPORTED_NAMED_MAX);
     }
 }
 

@@ -275,6 +275,9 @@ fn alerts_are_paced_and_limited() {
     let rounds =
         [(); 6].map(|()| node.silence.evaluate(5_000, u64::MAX)).map(|one| (one.fired.len(), one.unreported));
     assert_eq!(rounds, [(20, 0), (20, 0), (20, 0), (20, 0), (20, 30), (0, 30)]);
+    node.on_publish(None, "freezer", b"", 6_000);
+    let changes = node.silence.evaluate(20_000, u64::MAX);
+    assert_eq!((changes.unreported, &*changes.latest_unreported[0].topic), (31, "freezer"));
 }
 
 #[test]

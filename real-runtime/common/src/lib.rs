@@ -8,6 +8,7 @@
 
 pub mod address;
 pub mod admin_types;
+pub mod backup_directory;
 pub mod chart;
 pub mod config;
 pub mod duration;

@@ -200,6 +200,11 @@ impl Client {
         self
     }
 
+    /// The data directory whose admin socket this client uses.
+    pub fn socket_dir(&self) -> Option<&Path> {
+        if let Transport::Socket(data) = &self.transport { Some(data) } else { None }
+    }
+
     /// The node's address, as `HOST:PORT` or as the path of its socket.
     pub fn address(&self) -> String {
         match &self.transport {

@@ -16,6 +16,7 @@ use hyper::http::{HeaderValue, Method, Response, StatusCode};
 use quorate_common::admin_types::to_json;
 use quorate_node::node::inspect::request::Query;
 use quorate_node::observability::alert_tracker::AlertHost as _;
+use quorate_node::transport::tls::{Expiry, ExpiryKind};
 use std::rc::Rc;
 use std::time::SystemTime;
 
@@ -98,7 +99,11 @@ impl Server {
     fn certificates(&self) -> Vec<(String, u64)> {
         let seconds =
             |time: SystemTime| time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
-        let files = self.keys.valid_until().into_iter();
-        files.map(|(file, until)| (file.display().to_string(), seconds(until))).collect()
+        let expiries = self.keys.expiries();
+        let servers = expiries.iter().filter(|expiry| expiry.kind == ExpiryKind::Server);
+        // A certificate that is not valid yet fails like an expired one.
+        let now = SystemTime::now();
+        let until = |expiry: &Expiry| if now < expiry.not_before { now } else { expiry.not_after };
+        servers.map(|expiry| (expiry.file.display().to_string(), seconds(until(expiry)))).collect()
     }
 }

@@ -1,8 +1,8 @@
-//! Alerts for the administrator. Each alert is reported once when it fires and once when it is
+//! Alerts for the administrator. Each alert is reported when it fires, when it becomes worse, and when it is
 //! resolved.
 //!
 //! ```text
-//!   node, disk, certificate ─► rules: conditions ─► tracker: state changes ─► log, MQTT, delivery
+//!   core and host ─► rules: conditions ─► tracker: state changes ─► log, MQTT, delivery
 //! ```
 //! Each node evaluates the rules independently. A condition that all members observe, such as a
 //! node being down, is reported by the reachable node with the lowest ID. If the reporter's file
@@ -11,6 +11,7 @@
 mod delivery;
 mod destination;
 mod email;
+mod host;
 mod notification;
 mod notifiers;
 mod relay;
@@ -21,6 +22,7 @@ mod watch;
 mod webhook;
 
 pub use destination::check_destinations;
+pub(crate) use host::clock_offsets;
 pub(crate) use test_alert::test_destinations;
 pub use test_alert::{AlertTestReport, send_test_alert};
 pub use watch::watch;

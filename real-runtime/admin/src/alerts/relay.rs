@@ -69,7 +69,11 @@ mod tests {
                 let reported = |reports: bool| reports.then(Alert::default).into_iter().collect();
                 (
                     NodeId(node),
-                    reports.map(|reports| MemberAlerts { destinations, reported: reported(reports) }),
+                    reports.map(|reports| MemberAlerts {
+                        destinations,
+                        reported: reported(reports),
+                        ..MemberAlerts::default()
+                    }),
                 )
             };
             let members: Vec<_> = (1..).zip(reports).map(member).collect();

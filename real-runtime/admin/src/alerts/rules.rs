@@ -8,11 +8,11 @@ use broker_core::time::Duration;
 use broker_core::view::NodeView;
 use broker_core::view::health::{DropCause, GroupHealth, Health};
 use quorate_common::config::AlertOptions;
+use quorate_common::escape::plain;
 use quorate_node::observability::alert_routing::TableDifference;
-use quorate_node::observability::alert_tracker::Condition;
+use quorate_node::observability::alert_tracker::{Condition, Scope};
 use quorate_node::os::host_stats::HostStats;
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
 
 /// The node state from which the alert rules derive their conditions.
 #[derive(Clone, Debug, Default)]
@@ -24,8 +24,6 @@ pub(super) struct RuleInput {
     pub(super) stuck_sessions: Vec<String>,
     pub(super) view: NodeView,
     pub(super) host: HostStats,
-    /// The file of the server certificate that expires first, and the time until then.
-    pub(super) certificate: Option<(PathBuf, Duration)>,
     /// Connections refused for bad credentials or missing authorization in the last minute.
     pub(super) failed_logins: u64,
     /// The damaged snapshots that a recent startup has skipped.
@@ -49,9 +47,8 @@ pub(super) struct RecentDrops {
     pub(super) last_client: Option<String>,
 }
 
-const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 /// How long an outage must last before its alert fires. A normal restart is shorter.
-const OUTAGE_ALERT_DELAY: Duration = Duration::from_secs(10);
+pub(super) const OUTAGE_ALERT_DELAY: Duration = Duration::from_secs(10);
 /// How long replica lag must last before its alert fires, so that message bursts are ignored.
 const LAG_ALERT_DELAY: Duration = Duration::from_secs(30);
 /// How long the members' settings must differ before an alert fires, so that a script can update them in
@@ -67,30 +64,30 @@ const STUCK_ALERTS_MAX: usize = 10;
 pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -> Vec<Condition> {
     let mut conditions = Vec::new();
     let here = || format!("node {own}");
-    let mut add = |alert, about: String, text: String, delay, is_shared| {
-        conditions.push(Condition { alert, about, text, delay, is_shared });
+    let mut add = |alert, about: String, text: String, delay, scope| {
+        conditions.push(Condition { delay, scope, ..Condition::new(alert, about, text) });
     };
     let health = &input.health;
     let broken: BTreeSet<NodeId> = health.problems.iter().map(|problem| problem.node).collect_btree();
     for node in &broken {
         let problems: Vec<String> = health.problems_of(*node).map(ToString::to_string).collect();
-        add("node_problem", format!("node {node}"), problems.join(". "), Duration::ZERO, false);
+        add("node_problem", format!("node {node}"), problems.join(". "), Duration::ZERO, Scope::Node);
     }
     // A node that has not joined yet, or has left, does not report outages.
     if health.is_member() {
         for node in health.unreachable().filter(|node| !broken.contains(node) && !broken.contains(&own)) {
             let text = format!("node {node} is unreachable; check its host and its network");
-            add("node_down", format!("node {node}"), text, OUTAGE_ALERT_DELAY, true);
+            add("node_down", format!("node {node}"), text, OUTAGE_ALERT_DELAY, Scope::Cluster);
         }
         if let Some(text) = leaderless_groups(health) {
-            add("no_quorum", String::new(), text, OUTAGE_ALERT_DELAY, true);
+            add("no_quorum", String::new(), text, OUTAGE_ALERT_DELAY, Scope::Cluster);
         }
     }
     // Each cause has its own alert, so that one cannot hide another.
     for drops in input.drops.iter().filter(|drops| drops.count > 0) {
         let (cause, text) = describe_drops(drops);
         let about = cause.map_or_else(here, |cause| format!("node {own}, {cause}"));
-        add("messages_dropped", about, text, Duration::ZERO, false);
+        add("messages_dropped", about, text, Duration::ZERO, Scope::Node);
     }
     let stuck: BTreeSet<&str> = input.stuck_sessions.iter().map(String::as_str).collect_btree();
     for client in stuck.into_iter().take(STUCK_ALERTS_MAX) {
@@ -99,7 +96,7 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
             "{about} keeps closing its connection on the same message, which blocks its queue; \
              `quorate sessions show` prints the message, and `quorate sessions skip` moves it aside"
         );
-        add("session_stuck", about, text, Duration::ZERO, false);
+        add("session_stuck", about, text, Duration::ZERO, Scope::Movable);
     }
     let shards = &input.view.shards;
     let led = || shards.iter().filter_map(|shard| shard.held.as_ref());
@@ -116,10 +113,10 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
         let text = format!(
             "node {node} is {entries} log entries behind the leader; check the speed of its disk and its network"
         );
-        add("replica_behind", format!("node {node}"), text, LAG_ALERT_DELAY, false);
+        add("replica_behind", format!("node {node}"), text, LAG_ALERT_DELAY, Scope::Movable);
     }
     if let Some(text) = nearly_spent_budget(health, options) {
-        add("queue_nearly_full", here(), text, Duration::ZERO, false);
+        add("queue_nearly_full", here(), text, Duration::ZERO, Scope::Node);
     } else if let Some(queue) =
         led().filter_map(|stats| stats.fullest.as_ref()).max_by_key(|queue| queue.percent)
         && queue.percent > options.queue_percent_max
@@ -134,27 +131,15 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
                 quoted(&queue.client)
             ),
         };
-        add("queue_nearly_full", here(), text, Duration::ZERO, false);
+        add("queue_nearly_full", here(), text, Duration::ZERO, Scope::Node);
     }
     if let (Some(free), Some(total @ 1..)) = (input.host.disk_free_bytes, input.host.disk_total_bytes) {
         let percent = free.saturating_mul(100) / total;
         if percent < u64::from(options.disk_free_percent_min) {
             let text =
                 format!("only {percent} % of the data disk is free ({} MiB); free some space", free >> 20);
-            add("disk_nearly_full", here(), text, Duration::ZERO, false);
+            add("disk_nearly_full", here(), text, Duration::ZERO, Scope::Node);
         }
-    }
-    if let Some((file, left)) = &input.certificate
-        && *left < DAY * u32::from(options.certificate_days_min)
-    {
-        let state = match left.is_zero() {
-            true => "is expired or not yet valid".to_owned(),
-            false => format!("expires in {} days", left.as_secs() / DAY.as_secs()),
-        };
-        let file = file.display();
-        let text =
-            format!("the node's certificate {state} ({file}); issue a new certificate and send SIGHUP");
-        add("certificate_expires", here(), text, Duration::ZERO, false);
     }
     if !input.damaged_snapshots.is_empty() {
         let text = format!(
@@ -162,7 +147,7 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
              check the disk and take a backup with `quorate backup`",
             input.damaged_snapshots.join(", ")
         );
-        add("snapshot_damaged", here(), text, Duration::ZERO, false);
+        add("snapshot_damaged", here(), text, Duration::ZERO, Scope::Node);
     }
     if input.damaged_segments > 0 {
         let text = format!(
@@ -170,7 +155,7 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
              names the files; check the disk, and see docs/guide/backlog.md",
             input.damaged_segments
         );
-        add("segment_damaged", here(), text, Duration::ZERO, false);
+        add("segment_damaged", here(), text, Duration::ZERO, Scope::Node);
     }
     for BridgeStatus { name, state, address, .. } in &input.bridges {
         // The error itself may quote the remote broker, whose text must not reach a chat service.
@@ -192,7 +177,7 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
             format!("bridge {name}"),
             format!("the bridge {name} {problem}"),
             OUTAGE_ALERT_DELAY,
-            false,
+            Scope::Movable,
         );
     }
     for BridgeStatus { name, dead_letters, warnings, .. } in &input.bridges {
@@ -201,12 +186,12 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
                 "the bridge {name} has dead letters, which are messages that it could not forward; see \
                  `quorate bridges dead-letters {name}`, and resend or discard them"
             );
-            add("bridge_dead_letters", format!("bridge {name}"), text, Duration::ZERO, false);
+            add("bridge_dead_letters", format!("bridge {name}"), text, Duration::ZERO, Scope::Movable);
         }
         if !warnings.is_empty() {
             let text =
                 format!("the bridge {name} forwards with weaker guarantees: {}", warnings.join(". Also, "));
-            add("bridge_guarantees_weakened", format!("bridge {name}"), text, Duration::ZERO, false);
+            add("bridge_guarantees_weakened", format!("bridge {name}"), text, Duration::ZERO, Scope::Movable);
         }
     }
     if input.bridge_drops > 0 {
@@ -214,7 +199,7 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
             "bridges could not forward {} messages in the last minute; see `bridge_dropped` in the log",
             input.bridge_drops
         );
-        add("bridge_messages_dropped", here(), text, Duration::ZERO, false);
+        add("bridge_messages_dropped", here(), text, Duration::ZERO, Scope::Node);
     }
     if !input.member_differences.is_empty() {
         let text = format!(
@@ -222,17 +207,17 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
              `quorate config reload`",
             input.member_differences.join(" and in ")
         );
-        add("settings_differ", String::new(), text, DIFFERENCE_ALERT_DELAY, true);
+        add("settings_differ", String::new(), text, DIFFERENCE_ALERT_DELAY, Scope::Cluster);
     }
     for TableDifference { about, text } in &input.table_differences {
-        add("settings_differ", about.clone(), text.clone(), DIFFERENCE_ALERT_DELAY, true);
+        add("settings_differ", about.clone(), text.clone(), DIFFERENCE_ALERT_DELAY, Scope::Cluster);
     }
     if input.failed_logins > u64::from(options.failed_logins_a_minute_max) {
         let text = format!(
             "{} connections were refused for bad credentials or missing authorization in the last minute; see the log for their addresses",
             input.failed_logins
         );
-        add("failed_logins", here(), text, Duration::ZERO, false);
+        add("failed_logins", here(), text, Duration::ZERO, Scope::Node);
     }
     conditions
 }
@@ -321,16 +306,22 @@ fn queue_owner(client: &str) -> String {
 
 /// Quotes, escapes and truncates a client identifier. Chat services turn special characters into
 /// links and mentions and reject long messages, so only harmless characters stay unescaped.
-fn quoted(client: &str) -> String {
-    let is_plain =
-        |character: &char| character.is_alphanumeric() || matches!(character, ' ' | '-' | '_' | '.' | ':');
-    let mut shown = String::new();
+pub(super) fn quoted(client: &str) -> String {
+    let (mut shown, mut previous) = (String::new(), ' ');
     for character in client.chars().take(CLIENT_CHARACTERS_MAX) {
-        match is_plain(&character) {
+        let is_harmless = match character {
+            // The levels of a topic filter are readable, but `://` would start a link.
+            '/' => !matches!(previous, ':' | '/'),
+            '+' | '#' => previous == '/',
+            _ => !character.is_ascii() || character.is_alphanumeric() || " -_.:".contains(character),
+        };
+        match is_harmless {
             true => shown.push(character),
             false => shown.extend(character.escape_unicode()),
         }
+        previous = character;
     }
+    let shown = plain(&shown);
     let rest = if client.chars().nth(CLIENT_CHARACTERS_MAX).is_some() { "..." } else { "" };
     format!("\"{shown}\"{rest}")
 }
@@ -338,8 +329,8 @@ fn quoted(client: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::{
-        AlertOptions, DAY, DropCause, Duration, Health, HostStats, NodeId, NodeView, RecentDrops, RuleInput,
-        evaluate, quoted,
+        AlertOptions, DropCause, Health, HostStats, NodeId, NodeView, RecentDrops, RuleInput, evaluate,
+        quoted,
     };
     use broker_core::ids::ShardId;
     use broker_core::view::{FullestQueue, ShardStats, ShardView};
@@ -383,7 +374,6 @@ mod tests {
                 disk_total_bytes: Some(100),
                 ..HostStats::default()
             },
-            certificate: Some(("a.crt".into(), DAY * 14)),
             failed_logins: 30,
             drops: vec![drops(DropCause::SessionEnded, 0)],
             stuck_sessions: Vec::new(),
@@ -408,13 +398,6 @@ mod tests {
             (
                 "disk_nearly_full",
                 RuleInput { host: HostStats { disk_free_bytes: Some(9), ..healthy().host }, ..healthy() },
-            ),
-            (
-                "certificate_expires",
-                RuleInput {
-                    certificate: Some(("a.crt".into(), DAY * 14 - Duration::from_secs(1))),
-                    ..healthy()
-                },
             ),
             ("snapshot_damaged", RuleInput { damaged_snapshots: vec!["snapshot-1".into()], ..healthy() }),
             ("segment_damaged", RuleInput { damaged_segments: 1, ..healthy() }),
@@ -457,6 +440,8 @@ mod tests {
     fn client_ids_are_escaped_and_truncated_in_alerts() {
         assert_eq!(quoted("pump-1.a_b 00:1f"), "\"pump-1.a_b 00:1f\"");
         assert_eq!(quoted("<!all>"), "\"\\u{3c}\\u{21}all\\u{3e}\"");
+        assert_eq!(quoted("g/lab/+/ตู้เย็น/#"), "\"g/lab/+/ตู้เย็น/#\"");
+        assert_eq!(quoted("ftp://a\u{202e}"), "\"ftp:\\u{2f}\\u{2f}a\\u{202e}\"");
         assert_eq!(quoted(&"é".repeat(65)), format!("\"{}\"...", "é".repeat(64)));
     }
 }

@@ -1,11 +1,53 @@
 //! Turns silent topics into alerts. The core tracks and replicates their state.
 
 use super::notifiers::Notifiers;
+use super::rules::quoted;
+use broker_core::ids::ShardId;
 use broker_core::internal::activity::{SilenceChanges, SilentTopic};
-use broker_core::time::{Duration, WallTime};
+use broker_core::time::{Duration, Instant, WallTime};
+use broker_core::view::health::Health;
+use broker_core::{TopicFilter, TopicName};
 use quorate_common::admin_types::node::{Alert, AlertState};
 use quorate_common::duration;
+use quorate_common::escape::plain;
 use quorate_node::observability::alert_tracker::{AlertHost, Condition};
+
+/// The interval between two scans of the retained messages, unless the rules or the led shards change.
+const SCAN_INTERVAL: Duration = Duration::from_secs(600);
+/// The time in which the members exchange the records of recent messages.
+const EXCHANGE_TIME: Duration = Duration::from_secs(10);
+/// Stands for the time of a retained message that no member has a record of. Any recorded time replaces it.
+const UNKNOWN_MS: u64 = 0;
+
+/// Makes the rules watch the topics that are known only from their retained messages, as after a restore or for
+/// a rule that is added after a restart.
+#[derive(Default)]
+pub(super) struct RetainedScan {
+    /// The rules and the led shards at the last scan.
+    scanned: (Vec<TopicFilter>, Vec<ShardId>),
+    scanned_at: Instant,
+    /// The topics of the last scan. They wait, because another member may be about to report their messages.
+    found: Vec<TopicName>,
+}
+
+impl RetainedScan {
+    pub(super) fn advance(&mut self, node: &mut dyn AlertHost, health: &Health) {
+        let (now, Some(silence)) = (node.now(), node.silence()) else { return };
+        let age = now.saturating_since(self.scanned_at);
+        let filters = Vec::from_iter(silence.filters().cloned());
+        if age >= EXCHANGE_TIME {
+            std::mem::take(&mut self.found)
+                .iter()
+                .for_each(|topic| silence.on_copy(topic.as_str(), UNKNOWN_MS));
+        }
+        let led = health.shards().filter(|shard| shard.leader == Some(health.node)).map(|shard| shard.group);
+        let current = (filters, led.collect());
+        if self.found.is_empty() && (current != self.scanned || age >= SCAN_INTERVAL) {
+            self.found = current.0.iter().flat_map(|filter| node.retained_topics(filter)).collect();
+            (self.scanned, self.scanned_at) = (current, now);
+        }
+    }
+}
 
 /// Updates the node's list of silence alerts. Returns the notifications that this node must send, and the
 /// condition for the topics beyond the limit of alerts.
@@ -17,7 +59,7 @@ pub(super) fn update(
     let known_ms = node.alert_routing().silence_known_ms;
     let Some(silence) = node.silence() else { return (Vec::new(), None) };
     silence.confirm_sent(&|topic| !notifiers.is_queued(&alert(topic)));
-    let SilenceChanges { fired, resent, resolved, unreported } =
+    let SilenceChanges { fired, resent, resolved, unreported, latest_unreported } =
         known_ms.map(|now_ms| silence.evaluate(now_ms, uptime.as_secs() * 1_000)).unwrap_or_default();
     resent.into_iter().for_each(|topic| notifiers.notify(&alert(topic)));
     let active = silence.active().map(alert).collect();
@@ -27,27 +69,37 @@ pub(super) fn update(
         text: format!("resolved: {}", alert.text),
         ..alert
     });
-    let overflow = (unreported > 0).then(|| Condition {
-        alert: "many_topics_silent",
-        about: String::new(),
-        text: format!(
-            "{unreported} more topics are silent than can have an alert; see `quorate devices problems`, and \
-             retire old topics with `quorate topics forget`"
-        ),
-        delay: Duration::ZERO,
-        is_shared: false,
+    let overflow = latest_unreported.first().map(|latest| {
+        let names = Vec::from_iter(latest_unreported.iter().map(|silent| quoted(&silent.topic))).join(", ");
+        let text = format!(
+            "{unreported} more topics are silent, beyond the limit on alerts; the latest are {names}. See \
+             `quorate devices problems`, and retire old topics with `quorate topics forget`"
+        );
+        // Each newly silent topic raises the stage, so that retired sensors cannot hide it.
+        Condition { stage: latest.fired_ms, ..Condition::new("many_topics_silent", String::new(), text) }
     });
     (fired.into_iter().map(alert).chain(resolved).collect(), overflow)
 }
 
 fn alert(SilentTopic { topic, last_ms, fired_ms, after_ms }: SilentTopic) -> Alert {
     let last = match last_ms {
+        Some(UNKNOWN_MS) => "the last one is the topic's retained message".to_owned(),
         Some(last_ms) => format!("the last one came at {}", WallTime::from_millis(last_ms).to_utc_string()),
         None => "none was ever recorded, so check the filter".to_owned(),
     };
+    // `{:?}` would also escape the vowel signs of many scripts.
+    let escape = |character: char| match character {
+        '\0'..=' ' | '"' | '\\' => character.escape_debug().to_string(),
+        _ => character.to_string(),
+    };
+    let shown = String::from_iter(topic.chars().map(escape));
     Alert {
         alert: "topic_silent".to_owned(),
-        text: format!("no message on {topic:?} for {}; {last}", duration::format(after_ms / 1_000)),
+        text: format!(
+            "no message on \"{}\" for {}; {last}",
+            plain(&shown),
+            duration::format(after_ms / 1_000)
+        ),
         about: topic.to_string(),
         state: AlertState::Active,
         since_ms: fired_ms,

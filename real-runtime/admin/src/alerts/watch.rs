@@ -1,25 +1,28 @@
 //! Evaluates the alert rules periodically and sends the notifications.
 
 use super::destination::{DestinationError, check_destinations};
+use super::host::{self, BackupWatch, HostInput};
 use super::notification::Origin;
 use super::notifiers::Notifiers;
 use super::rules::{RecentDrops, RuleInput, evaluate};
-use super::silence;
+use super::silence::{self, RetainedScan};
 use broker_core::codec::ReasonCode;
 use broker_core::ids::NodeId;
 use broker_core::internal::base::collect::CollectBTree as _;
 use broker_core::time::{Duration, Instant};
+use broker_core::view::health::Health;
 use quorate_common::admin_types::node::{Alert, AlertState};
 use quorate_common::admin_types::to_json;
 use quorate_common::config::definitions::DestinationOptions;
 use quorate_common::config::{Config, ExtraOptions};
-use quorate_node::observability::alert_tracker::AlertHost;
+use quorate_node::observability::alert_tracker::{AlertHost, Condition};
 use quorate_node::os::host_stats::HostStats;
 use quorate_node::transport::tls::Keys;
 use quorate_node::util::clock;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
+use std::time::SystemTime;
 use tokio::time::sleep;
 
 /// The evaluation interval. An evaluation visits every queue, so it is not free.
@@ -44,11 +47,13 @@ pub fn watch<H: AlertHost>(
     let (options, data) = (config.alerts.clone(), config.data.clone());
     check_destinations(config, &DestinationOptions::in_file(config, extra))?;
     let mut notifiers = Notifiers::new(Origin::new(config));
+    let mut backups = BackupWatch::new(extra.backup.clone());
     Ok(async move |node: Rc<RefCell<H>>, mut damaged_snapshots: Vec<String>| {
         let started = node.borrow().now();
         let mut refreshed = started;
         let (mut refusals, mut drops, mut bridge_drops) =
             (RecentCount::new(), BTreeMap::new(), RecentCount::new());
+        let (mut slow_syncs, mut retained_scan) = (RecentCount::new(), RetainedScan::default());
         loop {
             sleep(EVALUATION_INTERVAL).await;
             let active: Vec<Alert> = node.borrow_mut().alert_tracker().reported_by(own).collect();
@@ -58,8 +63,10 @@ pub fn watch<H: AlertHost>(
             let routing = node.alert_routing();
             routing.in_use = notifiers.names().collect_btree();
             notifiers.relay(own, &routing.members);
-            let (view, health) = node.alert_metrics();
             let now = node.now();
+            // Observe the host first, because its problems are part of the node's health.
+            let host = observe_host(&mut *node, own, &keys, &mut slow_syncs);
+            let (view, health) = node.alert_metrics();
             let codes = [ReasonCode::BadUserNameOrPassword, ReasonCode::NotAuthorized];
             let refused = codes.iter().filter_map(|code| view.counters.refused.get(&code.code()));
             if now.saturating_since(started) >= SNAPSHOT_ALERT_DURATION {
@@ -83,17 +90,19 @@ pub fn watch<H: AlertHost>(
                 drops: recent_drops,
                 stuck_sessions: node.stuck_sessions(),
                 host: HostStats::sample_disk(&data),
-                certificate: keys.next_expiry(),
                 failed_logins: refusals.in_last_minute(refused.sum(), now),
                 view,
                 health,
             };
             let up = &input.health.reachable;
             let times = (now, clock::wall().as_millis());
+            retained_scan.advance(&mut *node, &input.health);
             let (mut changes, overflow) =
                 silence::update(&mut *node, &notifiers, now.saturating_since(started));
             let mut conditions = evaluate(own, &input, &options);
-            conditions.extend(overflow);
+            conditions
+                .extend(host.conditions(own, &options).into_iter().chain(backups.poll(own)).chain(overflow));
+            keep_moved_alerts(&mut *node, &input.health);
             changes.extend(node.alert_tracker().update(conditions, own, up, times));
             for alert in &changes {
                 log_alert(alert);
@@ -106,6 +115,43 @@ pub fn watch<H: AlertHost>(
             }
         }
     })
+}
+
+/// Samples the host, and records the consequences for the node's health.
+fn observe_host(
+    node: &mut dyn AlertHost,
+    own: NodeId,
+    keys: &Keys,
+    slow_syncs: &mut RecentCount,
+) -> HostInput {
+    let ((syncs, damaged_log), state) = (node.storage_state(), node.host_state().clone());
+    let input = HostInput {
+        now: SystemTime::now(),
+        expiries: keys.expiries(),
+        lost_addresses: host::lost_addresses(&state),
+        damaged_log,
+        slow_sync_time: Duration::from_micros(
+            slow_syncs.in_last_minute(host::slow_sync_us(&syncs), node.now()),
+        ),
+        clock_offsets: node.alert_routing().clock_offsets.clone(),
+        state,
+    };
+    let state = node.host_state();
+    (state.problems, state.restart_obstacle) = (input.problems(own), input.restart_obstacle());
+    input
+}
+
+/// Keeps an alert active while another member has its condition, or while a shard has no leader to tell.
+fn keep_moved_alerts(node: &mut dyn AlertHost, health: &Health) {
+    let others = node.alert_routing().members.iter().filter(|(member, _)| *member != health.node);
+    let holding: Vec<_> =
+        others.filter_map(|(_, alerts)| alerts.as_ref()).flat_map(|alerts| alerts.holding.clone()).collect();
+    let may_hold = |Condition { alert, about, .. }: &Condition| {
+        health.shards_without_leader() > 0
+            || holding.iter().any(|other| other.0 == *alert && other.1 == *about)
+    };
+    let now = node.now();
+    node.alert_tracker().keep_moved(&may_hold, now);
 }
 
 fn log_alert(alert: &Alert) {

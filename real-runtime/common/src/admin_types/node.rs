@@ -45,6 +45,9 @@ pub struct Report {
     pub disk_used_bytes: Option<u64>,
     /// The URLs of the node's monitoring listeners. A host may be a wildcard address, such as `0.0.0.0`.
     pub dashboards: Vec<String>,
+    /// Why the node could not return after a restart, although it runs. Absent if it could.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restart_obstacle: Option<String>,
 }
 
 /// A node's cumulative counters, such as the messages received and sent.

@@ -8,6 +8,7 @@ use super::environment::EnvironmentOptions;
 use super::invalid_option::InvalidOption;
 use super::sections::admin::AdminOptions;
 use super::sections::backlog::BacklogSection;
+use super::sections::backup::BackupSection;
 use super::sections::balancing::BalancingOptions;
 use super::sections::bridge::BridgeOptions;
 use super::sections::listener::ListenerOptions;
@@ -34,6 +35,7 @@ pub struct ExtraOptions {
     pub validation: ValidationSection,
     pub sharding: ShardingOptions,
     pub balancing: BalancingOptions,
+    pub backup: BackupSection,
     pub webhooks: WebhookOptions,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub email: Option<EmailOptions>,
@@ -51,6 +53,7 @@ impl ExtraOptions {
         "validation",
         "balancing",
         "sharding",
+        "backup",
         "webhooks",
         "email",
     ];

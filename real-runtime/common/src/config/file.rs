@@ -25,8 +25,8 @@ pub struct Source {
     text: String,
     /// Whether [`Source::parse`] consults the file system to resolve relative paths.
     resolves_paths: bool,
-    /// The sections that are omitted if their environment variables cannot be expanded.
-    optional_sections: &'static [&'static str],
+    /// Whether a section or top-level option is omitted if its environment variables cannot be expanded.
+    is_optional: fn(&str) -> bool,
     variables: Variables,
 }
 
@@ -53,7 +53,7 @@ impl Source {
     #[doc(hidden)]
     pub fn from_text(path: &Path, text: String) -> Self {
         let variables: Variables = |name| std::env::var(name);
-        Source { path: path.to_owned(), text, resolves_paths: false, optional_sections: &[], variables }
+        Source { path: path.to_owned(), text, resolves_paths: false, is_optional: |_| false, variables }
     }
 
     /// Disables path resolution, so that parsing leaves relative paths as they are written.
@@ -66,7 +66,13 @@ impl Source {
     /// environment variables of the node's bridges and alert destinations.
     #[doc(hidden)]
     pub fn for_admin_command(self) -> Self {
-        Source { optional_sections: &["alerts", "bridge", "email", "webhooks"], ..self }
+        Source { is_optional: |name| ["alerts", "bridge", "email", "webhooks"].contains(&name), ..self }
+    }
+
+    /// Prepares the file for a command that needs only the admin socket, which is in the data directory.
+    #[doc(hidden)]
+    pub fn for_admin_socket(self) -> Self {
+        Source { is_optional: |name| name != "data", ..self }
     }
 
     /// Parses the file without validating it. Relative paths are resolved against the working
@@ -177,7 +183,7 @@ impl Source {
             let name: &str = name.get_ref();
             match expansions.add(name, &value, self.variables, &examples) {
                 Ok(()) => {}
-                Err(_) if self.optional_sections.contains(&name) => drop(file.remove(name)),
+                Err(_) if (self.is_optional)(name) => drop(file.remove(name)),
                 Err(ExpansionError { offset, reason }) => {
                     let key = key_at(file, offset).unwrap_or_else(|| name.to_owned());
                     return Err(Failure::usage(format!("{}: `{key}`: {reason}", self.location(offset))));
@@ -471,5 +477,7 @@ mod tests {
         assert!(expanding(text).parse().is_err());
         assert_eq!(expanding(text).for_admin_command().checked().map(|config| config.data), Ok("1".into()));
         assert!(expanding("data = '${UNSET}'").for_admin_command().parse().is_err());
+        assert!(expanding("data = '${UNSET}'").for_admin_socket().parse().is_err());
+        assert!(expanding("limits.connections_max = '${UNSET}'").for_admin_socket().parse().is_ok());
     }
 }

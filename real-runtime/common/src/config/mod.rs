@@ -53,6 +53,8 @@ pub use options::{markdown, template};
 pub use sections::alerts::AlertOptions;
 pub use sections::auth::AuthOptions;
 #[doc(hidden)]
+pub use sections::backup::BackupSection;
+#[doc(hidden)]
 pub use sections::bridge::{BridgeOptions, bridge_configs, is_valid_name};
 pub use sections::cluster::{ClusterOptions, MemberOption};
 #[doc(hidden)]

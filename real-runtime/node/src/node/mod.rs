@@ -208,6 +208,7 @@ impl<S: Stream> Node<S> {
     pub(crate) fn set_memory(&mut self, memory: MemoryPressure) {
         let now = self.clock.now();
         self.broker.set_memory(now, memory);
+        self.host_state().memory = memory;
         self.schedule_turn();
     }
 

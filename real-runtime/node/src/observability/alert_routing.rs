@@ -16,6 +16,8 @@ pub struct AlertRouting {
     pub members: Vec<(NodeId, Option<MemberAlerts>)>,
     /// The bridges and alert destinations in which the members' configuration files differ.
     pub differences: Vec<TableDifference>,
+    /// The members whose clocks differ from the others', each with its lead in seconds.
+    pub clock_offsets: Vec<(NodeId, i64)>,
     /// Set if this node reports silent topics: the Unix time up to which it knows the other members'
     /// messages.
     pub silence_known_ms: Option<u64>,
@@ -27,6 +29,10 @@ pub struct AlertRouting {
 pub struct MemberAlerts {
     pub destinations: BTreeSet<String>,
     pub reported: Vec<Alert>,
+    /// The name and the subject of each [movable](super::alert_tracker::Scope::Movable) condition that holds.
+    pub holding: BTreeSet<(String, String)>,
+    /// The member's Unix time in milliseconds.
+    pub wall_ms: Option<u64>,
 }
 
 /// A bridge or a destination that some members' files lack, or define differently.

@@ -1,13 +1,16 @@
 //! Tracks active alerts, and decides which state changes this node reports.
 
 use super::alert_routing::AlertRouting;
+use super::host_state::HostState;
 use crate::access::definitions::Effective;
 use broker_core::ids::NodeId;
 use broker_core::internal::activity::Silence;
+use broker_core::internal::base::collect::CollectBTree as _;
 use broker_core::internal::bridge::BridgeStatus;
 use broker_core::time::{Duration, Instant};
-use broker_core::view::NodeView;
 use broker_core::view::health::Health;
+use broker_core::view::{Latency, NodeView};
+use broker_core::{TopicFilter, TopicName};
 use quorate_common::admin_types::node::{Alert, AlertState};
 use quorate_common::config::definitions::DestinationOptions;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,6 +18,11 @@ use std::collections::{BTreeMap, BTreeSet};
 /// How long a condition must be absent before its alert is resolved. This prevents repeated
 /// notifications for a flapping condition.
 const RESOLVE_DELAY: Duration = Duration::from_secs(10);
+/// The same for a [movable](Scope::Movable) condition in a cluster. It covers an evaluation at the member that
+/// has taken the condition over, and this node's next poll of that member.
+const MOVABLE_RESOLVE_DELAY: Duration = Duration::from_secs(15);
+/// The shortest time between two reminders of one alert.
+const REMINDER_INTERVAL_MIN: Duration = Duration::from_secs(60);
 
 /// The node on which the alert rules are evaluated.
 pub trait AlertHost {
@@ -29,6 +37,12 @@ pub trait AlertHost {
 
     /// The clients that are stuck on a message in a shard that this node leads.
     fn stuck_sessions(&self) -> Vec<String>;
+
+    /// The durations of the log's syncs, and its damaged files with their damage.
+    fn storage_state(&self) -> (Latency, BTreeMap<String, String>);
+    fn host_state(&mut self) -> &mut HostState;
+    /// The topics that match `filter` and have a retained message in a shard that this node leads.
+    fn retained_topics(&self, filter: &TopicFilter) -> Vec<TopicName>;
 
     /// The bridges as this node sees them.
     fn bridges(&self) -> Vec<BridgeStatus>;
@@ -56,8 +70,27 @@ pub struct Condition {
     pub text: String,
     /// How long the condition must hold before the alert fires.
     pub delay: Duration,
-    /// Whether all members observe the condition, so that only one of them should report it.
-    pub is_shared: bool,
+    pub scope: Scope,
+    /// An active alert is notified again when this number rises, because the condition has become worse.
+    pub stage: u64,
+}
+
+/// The members that observe a condition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scope {
+    /// Only this node.
+    Node,
+    /// All members, so only one of them reports it.
+    Cluster,
+    /// The member that leads a shard or runs a bridge. The condition outlasts a change of that member.
+    Movable,
+}
+
+impl Condition {
+    /// A condition of this node, whose alert fires at once.
+    pub fn new(alert: &'static str, about: String, text: String) -> Self {
+        Condition { alert, about, text, delay: Duration::ZERO, scope: Scope::Node, stage: 0 }
+    }
 }
 
 /// The alerts of a node.
@@ -79,6 +112,10 @@ struct Entry {
     reporter: Option<NodeId>,
     /// When the alert's condition stopped holding. `None` while it holds.
     cleared_at: Option<Instant>,
+    /// The stage of the last notification, or a lower one that the condition has fallen to since.
+    notified_stage: u64,
+    /// The earliest time of the next reminder.
+    remind_from: Instant,
 }
 
 impl AlertTracker {
@@ -98,6 +135,25 @@ impl AlertTracker {
             .filter(move |entry| entry.reporter == Some(own))
             .map(|entry| entry.alert(AlertState::Active))
             .chain(self.replicated.iter().filter(|_| self.reports_replicated).cloned())
+    }
+
+    /// The name and the subject of each movable condition that held at this node's last evaluation.
+    pub fn holding(&self) -> BTreeSet<(String, String)> {
+        let holding = self
+            .entries
+            .iter()
+            .filter(|(_, entry)| entry.condition.scope == Scope::Movable && entry.cleared_at.is_none());
+        holding.map(|((alert, about), _)| ((*alert).to_owned(), about.clone())).collect_btree()
+    }
+
+    /// Postpones the resolution of each movable condition that has cleared here, but `may_hold_elsewhere`.
+    /// Call this before [`AlertTracker::update`].
+    pub fn keep_moved(&mut self, may_hold_elsewhere: &dyn Fn(&Condition) -> bool, now: Instant) {
+        for Entry { condition, cleared_at, .. } in self.entries.values_mut() {
+            if cleared_at.is_some() && condition.scope == Scope::Movable && may_hold_elsewhere(condition) {
+                *cleared_at = Some(now);
+            }
+        }
     }
 
     /// Replaces the alerts that fire and resolve outside this tracker.
@@ -128,19 +184,30 @@ impl AlertTracker {
                 since_ms: now_ms,
                 reporter: None,
                 cleared_at: None,
+                notified_stage: 0,
+                remind_from: now,
             });
             (entry.condition, entry.cleared_at) = (condition, None);
-            if entry.reporter.is_none() && now.saturating_since(entry.since) >= entry.condition.delay {
-                entry.reporter = Some(if entry.condition.is_shared { lowest } else { own });
-                changes.push((entry.alert(AlertState::Active), entry.reporter));
+            let Condition { delay, scope, stage, .. } = entry.condition;
+            entry.notified_stage = entry.notified_stage.min(stage);
+            if entry.reporter.is_none() && now.saturating_since(entry.since) >= delay {
+                entry.reporter = Some(if scope == Scope::Cluster { lowest } else { own });
+            } else if entry.reporter.is_some() && stage > entry.notified_stage && now >= entry.remind_from {
+                entry.remind_from = now + REMINDER_INTERVAL_MIN;
+            } else {
+                continue;
             }
+            entry.notified_stage = stage;
+            changes.push((entry.alert(AlertState::Active), entry.reporter));
         }
         self.entries.retain(|_, entry| {
             let surviving_reporter =
                 |reporter| if up.contains(&reporter) || reporter == own { reporter } else { lowest };
             entry.reporter = entry.reporter.map(surviving_reporter);
             let Some(cleared_at) = entry.cleared_at else { return true };
-            if entry.reporter.is_some() && now.saturating_since(cleared_at) < RESOLVE_DELAY {
+            let may_move = entry.condition.scope == Scope::Movable && up.len() > 1;
+            let delay = if may_move { MOVABLE_RESOLVE_DELAY } else { RESOLVE_DELAY };
+            if entry.reporter.is_some() && now.saturating_since(cleared_at) < delay {
                 return true;
             }
             if entry.reporter.is_some() {
@@ -165,17 +232,46 @@ impl Entry {
 
 #[cfg(test)]
 mod tests {
-    use super::{Alert, AlertState, AlertTracker, Condition, Duration, Instant, NodeId};
+    use super::{Alert, AlertState, AlertTracker, Condition, Duration, Instant, NodeId, Scope};
 
     fn down(node: u32) -> Condition {
         let about = format!("node {node}");
-        Condition {
-            alert: "node_down",
-            text: about.clone(),
-            about,
-            delay: Duration::from_secs(10),
-            is_shared: true,
+        let condition = Condition::new("node_down", about.clone(), about);
+        Condition { delay: Duration::from_secs(10), scope: Scope::Cluster, ..condition }
+    }
+
+    /// Evaluates on node 1 of two, and returns the states that it notifies.
+    fn evaluate(tracker: &mut AlertTracker, seconds: u64, condition: Option<Condition>) -> Vec<AlertState> {
+        let now = (Instant::from_millis(seconds * 1_000), seconds);
+        let alerts = tracker.update(Vec::from_iter(condition), NodeId(1), &[1, 2].map(NodeId).into(), now);
+        alerts.iter().map(|alert| alert.state).collect()
+    }
+
+    #[test]
+    fn a_worse_stage_is_notified_again_at_most_once_a_minute() {
+        let mut tracker = AlertTracker::default();
+        let stages = [(0, 1), (5, 1), (10, 2), (15, 3), (70, 3), (200, 3), (205, 0), (210, 1)];
+        let notified = stages.map(|(seconds, stage)| {
+            let condition = Condition { stage, ..Condition::new("a", String::new(), String::new()) };
+            evaluate(&mut tracker, seconds, Some(condition)).len()
+        });
+        assert_eq!(notified, [1, 0, 1, 0, 1, 0, 0, 1]);
+    }
+
+    #[test]
+    fn a_condition_that_has_moved_to_another_member_is_not_resolved() {
+        let mut tracker = AlertTracker::default();
+        let condition =
+            Condition { scope: Scope::Movable, ..Condition::new("a", String::new(), String::new()) };
+        assert_eq!(evaluate(&mut tracker, 0, Some(condition)), [AlertState::Active]);
+        assert_eq!(tracker.holding().len(), 1);
+        // This node learns only after 10 s that the other member has the condition.
+        for seconds in (5..=100).step_by(5) {
+            tracker.keep_moved(&|_| seconds > 15, Instant::from_millis(seconds * 1_000));
+            assert_eq!(evaluate(&mut tracker, seconds, None), []);
+            assert!(tracker.holding().is_empty(), "two members must not keep each other's alerts active");
         }
+        assert_eq!(evaluate(&mut tracker, 115, None), [AlertState::Resolved]);
     }
 
     fn summarize(alerts: &[Alert]) -> Vec<(&str, AlertState)> {

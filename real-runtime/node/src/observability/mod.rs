@@ -5,5 +5,6 @@ pub mod alert_routing;
 #[cfg(not(madsim))]
 pub mod alert_tracker;
 pub mod audit;
+pub mod host_state;
 pub mod log;
 pub mod node_metrics;

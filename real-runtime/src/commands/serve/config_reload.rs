@@ -1,9 +1,10 @@
 //! Reloads all of a node's files, on SIGHUP or for `quorate config reload`, and reports the effect
-//! of each changed option.
+//! of each changed option. Certificates are also reloaded when their files change.
 
 use super::reload::{
     AccessFiles, apply_access_files, apply_certificates, apply_log_options, log_nothing_to_reload,
 };
+use super::renewal::{self, Renewals};
 use super::table_reload::{self, AppliedTables};
 use super::{ServeArgs, load_config};
 use broker_core::internal::base::collect::CollectBTree as _;
@@ -11,6 +12,7 @@ use quorate_admin::admin_api::{ReloadFiles, SharedGuard};
 use quorate_common::admin_types::to_json;
 use quorate_common::admin_types::v1::access::{NodeReload, OptionChange, ReloadEffect};
 use quorate_common::config::{Config, ExtraOptions, Listeners, LogOptions};
+use quorate_common::error::Failure;
 use quorate_node::access::limits::Limit;
 use quorate_node::node::SharedNode;
 use quorate_node::os::signals::ReloadSignal;
@@ -22,6 +24,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use tokio::sync::Mutex;
 use tokio::task::{spawn_blocking, spawn_local};
+use tokio::time::sleep;
 
 /// The value of every option, by its name.
 pub(super) struct OptionValues(BTreeMap<String, Value>);
@@ -65,6 +68,8 @@ struct Reloader<S> {
     guard: SharedGuard,
     /// The options in effect. The lock serializes reloads.
     loaded: Mutex<(OptionValues, LogOptions)>,
+    /// The lock serializes the reloads of certificates.
+    renewals: Mutex<Renewals>,
 }
 
 /// Reloads on every `signal` and on every [`ReloadFiles`] call. `values` are the options at startup.
@@ -84,7 +89,11 @@ pub(super) fn start<S: Stream>(
         keys: keys.clone(),
         guard,
         loaded: Mutex::new((values, config.log.clone())),
+        renewals: Mutex::new(Renewals::new(config, listeners)),
     });
+    if listeners.with_tls().next().is_some() {
+        spawn_local(reloader.clone().reload_renewed_certificates());
+    }
     let (calls, shared) = (node.borrow().member_calls(), reloader.clone());
     calls.register(async move |ReloadFiles| Ok(shared.reload().await));
     // Only one task may listen for the signal, because each listener reports a reload to systemd.
@@ -112,7 +121,7 @@ impl<S: Stream> Reloader<S> {
         report.errors.extend(access.errors);
         report.warnings.extend(access.warning);
         if self.listeners.with_tls().next().is_some() {
-            match apply_certificates(self.config.clone(), self.listeners.clone(), &self.keys).await {
+            match self.reload_certificates(&mut *self.renewals.lock().await).await {
                 Ok(()) => report.reloaded.push("certificates".to_owned()),
                 Err(error) => report.errors.push(error.to_string()),
             }
@@ -138,6 +147,26 @@ impl<S: Stream> Reloader<S> {
         }
         report.errors.dedup();
         report
+    }
+
+    /// Reloads the certificates whenever their files have changed. Never returns.
+    async fn reload_renewed_certificates(self: Rc<Self>) {
+        loop {
+            sleep(renewal::POLL_INTERVAL).await;
+            let mut renewals = self.renewals.lock().await;
+            if on_blocking_pool(&mut renewals, Renewals::has_changed).await {
+                // The failure is logged, and there is no caller to report it to.
+                self.reload_certificates(&mut renewals).await.ok();
+            }
+        }
+    }
+
+    async fn reload_certificates(&self, renewals: &mut Renewals) -> Result<(), Failure> {
+        on_blocking_pool(renewals, Renewals::before_load).await;
+        let result = apply_certificates(self.config.clone(), self.listeners.clone(), &self.keys).await;
+        self.node.borrow_mut().host_state().certificate_error =
+            result.as_ref().err().map(ToString::to_string);
+        result
     }
 
     /// Replaces the monitoring and admin tokens if their files have changed.
@@ -201,6 +230,15 @@ impl<S: Stream> Reloader<S> {
         }
         changes
     }
+}
+
+/// Runs `look`, which reads the metadata of files, on the blocking pool.
+async fn on_blocking_pool<T: Send + 'static>(renewals: &mut Renewals, look: fn(&mut Renewals) -> T) -> T {
+    let mut copy = renewals.clone();
+    let looked = spawn_blocking(move || (look(&mut copy), copy)).await;
+    let (result, updated) = looked.expect("reading metadata does not panic");
+    *renewals = updated;
+    result
 }
 
 /// Runs `read` on the blocking pool, because the disk may be slow.

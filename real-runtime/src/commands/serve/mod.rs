@@ -11,6 +11,7 @@ mod member_certificate;
 mod open;
 mod probe_net;
 pub mod reload;
+mod renewal;
 mod startup;
 mod table_reload;
 mod writable;
@@ -289,6 +290,7 @@ async fn serve(
     for (protocol, _, listener) in &clients {
         let address = listen::local_address(listener)?;
         lines.push(format!("listening {protocol} {address}"));
+        node.borrow_mut().host_state().client_addresses.push(address);
         if extra.balancing.announce {
             spawn_local(announce_listener(node.clone(), config.cluster.clone(), protocol, address));
         }
@@ -299,6 +301,7 @@ async fn serve(
     if let Some((cluster, listener)) = config.cluster.as_ref().zip(members) {
         let address = listen::local_address(&listener)?;
         lines.push(format!("listening peers {address}"));
+        node.borrow_mut().host_state().member_address = Some(address);
         announcement = announce(cluster, address);
         if let Some(bundle_source) = bundle_source {
             node.borrow_mut().set_join_bundle_source(bundle_source);

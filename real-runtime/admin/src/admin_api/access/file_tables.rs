@@ -1,8 +1,9 @@
 //! Compares the bridges and alert destinations in the members' configuration files, for the alert
-//! `settings_differ`. Also collects the alerts to relay for members whose file lacks a destination.
+//! `settings_differ`. Also collects each member's alerts and clock.
 
 use super::drift::node_list;
 use crate::admin_api::state::Server;
+use crate::alerts::clock_offsets;
 use broker_core::ids::NodeId;
 use broker_core::internal::base::collect::CollectBTree as _;
 use quorate_common::admin_types::to_json;
@@ -11,12 +12,13 @@ use quorate_node::access::definitions::{BRIDGE_PREFIX, DESTINATION_PREFIX, is_re
 use quorate_node::node::member_calls::MemberCall;
 use quorate_node::observability::alert_routing::{MemberAlerts, TableDifference};
 use quorate_node::observability::alert_tracker::AlertHost as _;
+use quorate_node::util::clock;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
 const COMPARISON_INTERVAL: Duration = Duration::from_secs(5);
@@ -59,6 +61,7 @@ fn list(server: &Server) -> FileTables {
     });
     let bridges = bridges.collect_btree();
     let reported = node.alert_tracker().reported_by(server.cluster.own_id()).collect();
+    let holding = node.alert_tracker().holding();
     let routing = node.alert_routing();
     let destinations = routing.file.iter().map(|options| {
         let value = match options {
@@ -67,7 +70,12 @@ fn list(server: &Server) -> FileTables {
         };
         (options.kind().option().to_owned(), digest(value))
     });
-    let alerts = MemberAlerts { destinations: routing.in_use.clone(), reported };
+    let alerts = MemberAlerts {
+        destinations: routing.in_use.clone(),
+        reported,
+        holding,
+        wall_ms: Some(clock::wall().as_millis()),
+    };
     FileTables { bridges, destinations: destinations.collect_btree(), alerts }
 }
 
@@ -76,11 +84,17 @@ fn list(server: &Server) -> FileTables {
 pub(super) async fn watch(server: Rc<Server>) {
     loop {
         sleep(COMPARISON_INTERVAL).await;
+        let asked_at = Instant::now();
         let responses = server.cluster.call_all(&ListFileTables).await;
+        let clocks = responses
+            .iter()
+            .filter_map(|(node, tables)| Some((*node, tables.as_ref().ok()?.alerts.wall_ms?)));
+        let offsets = clock_offsets(&Vec::from_iter(clocks), asked_at.elapsed());
         // Federated nodes do not replicate settings, so their alert must not advise using a replicated
         // setting.
         let is_federated = server.cluster.is_federated();
         let mut node = server.cluster.node().borrow_mut();
+        node.alert_routing().clock_offsets = offsets;
         let settings = node.settings();
         let mut found = Vec::new();
         let mut compare = |kind, command, prefix, digests: fn(&FileTables) -> &Digests| {

@@ -7,8 +7,8 @@ use super::environment::EnvironmentOptions;
 use super::extra::parse_examples;
 use super::schema::{OptionDoc, Section, ShownValue, description};
 use super::sections::{
-    admin, alerts, auth, backlog, balancing, bridge, cluster, limits, listener, log, messages, monitoring,
-    net, notifications, protection, proxy, sharding, storage, tls, validation, websocket,
+    admin, alerts, auth, backlog, backup, balancing, bridge, cluster, limits, listener, log, messages,
+    monitoring, net, notifications, protection, proxy, sharding, storage, tls, validation, websocket,
 };
 use serde::Serialize;
 use toml::Table;
@@ -30,6 +30,7 @@ const SECTIONS: &[Section] = &[
     sharding::ShardingOptions::SECTION,
     admin::AdminOptions::SECTION,
     alerts::AlertOptions::SECTION,
+    backup::BackupSection::SECTION,
     notifications::WebhookOptions::SECTION,
     notifications::EmailOptions::SECTION,
     log::LogOptions::SECTION,

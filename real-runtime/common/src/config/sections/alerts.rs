@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 section! {
     name = "alerts";
 
-    /// Alert thresholds and delivery. An alert is reported once when its condition begins and once
-    /// when it ends. Alerts are logged, shown in the dashboard, and published under `$SYS/alerts/`.
+    /// Alert thresholds and delivery. An alert is reported when its condition begins, when it becomes
+    /// worse, and when it ends. Alerts are logged, shown in the dashboard, and published under `$SYS/alerts/`.
     #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
     #[serde(default, deny_unknown_fields)]
     pub struct AlertOptions {
@@ -25,7 +25,8 @@ section! {
         pub queue_percent_max: u8 = 80,
         /// Alert when a replica lags by more than this many entries for 30 s.
         pub replica_behind_max: u32 = 10_000,
-        /// Alert when a server certificate of the node expires in fewer than this many days.
+        /// Alert when a server certificate of the node, a CA or a required CRL expires in fewer than this many
+        /// days.
         pub certificate_days_min: u16 = 14,
         /// Alert when failed logins (wrong user name or password) per minute exceed this number.
         pub failed_logins_a_minute_max: u32 = 30,

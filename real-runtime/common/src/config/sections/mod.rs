@@ -4,6 +4,7 @@ pub(super) mod admin;
 pub(super) mod alerts;
 pub(super) mod auth;
 pub(super) mod backlog;
+pub(super) mod backup;
 pub(super) mod balancing;
 pub(super) mod bridge;
 pub(super) mod cluster;

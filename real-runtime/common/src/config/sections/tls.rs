@@ -25,7 +25,7 @@ section! {
         #[serde(default = "default_listen")]
         pub listen: Vec<Address>,
         /// This node's certificate in PEM format, followed by any intermediate certificates.
-        /// `quorate certs` creates one. Quorate reads the file at startup and on SIGHUP; existing
+        /// `quorate certs` creates one. Quorate reads it again when it changes, and on SIGHUP; existing
         /// connections are unaffected.
         #[example = "\"./certs/broker.crt\""]
         pub certificate: PathBuf,

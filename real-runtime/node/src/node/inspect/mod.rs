@@ -12,6 +12,7 @@ use crate::access::monitoring;
 use crate::observability::alert_routing::AlertRouting;
 #[cfg(not(madsim))]
 use crate::observability::alert_tracker::{AlertHost, AlertTracker};
+use crate::observability::host_state::HostState;
 use crate::observability::log::{Line, recent};
 use crate::observability::node_metrics::NodeMetrics;
 use crate::os::host_stats::HostStats;
@@ -41,6 +42,7 @@ pub(super) struct InspectState {
     data: PathBuf,
     dashboards: Vec<String>,
     traces: Traces,
+    host: HostState,
     #[cfg(not(madsim))]
     alerts: AlertTracker,
     #[cfg(not(madsim))]
@@ -58,6 +60,12 @@ impl<S: Stream> Node<S> {
     #[doc(hidden)]
     pub fn set_dashboards(&mut self, urls: Vec<String>) {
         self.inspect_state.dashboards = urls;
+    }
+
+    /// The facts about the host that the core does not know.
+    #[doc(hidden)]
+    pub fn host_state(&mut self) -> &mut HostState {
+        &mut self.inspect_state.host
     }
 
     /// Collects the current metrics.
@@ -119,7 +127,9 @@ impl<S: Stream> Node<S> {
     /// The health of the cluster as this node observes it.
     #[doc(hidden)]
     pub fn health(&self) -> Health {
-        self.broker.view().and_then(View::health).unwrap_or_default()
+        let mut health = self.broker.view().and_then(View::health).unwrap_or_default();
+        health.problems.extend_from_slice(&self.inspect_state.host.problems);
+        health
     }
 
     /// Answers an admin API request.
@@ -173,6 +183,7 @@ impl<S: Stream> Node<S> {
             disk_total_bytes: host.disk_total_bytes,
             disk_used_bytes: host.disk_used_bytes,
             dashboards: self.inspect_state.dashboards.clone(),
+            restart_obstacle: self.inspect_state.host.restart_obstacle.clone(),
         };
         NodeStatus {
             report: Some(report.into()),
@@ -249,6 +260,19 @@ impl<S: Stream> AlertHost for Node<S> {
 
     fn damaged_segments(&mut self) -> usize {
         self.broker.segment_port().map_or(0, |port| port.damaged_files)
+    }
+
+    fn storage_state(&self) -> (broker_core::view::Latency, std::collections::BTreeMap<String, String>) {
+        (self.storage.synced(), self.storage.damaged_files())
+    }
+
+    fn host_state(&mut self) -> &mut HostState {
+        Node::host_state(self)
+    }
+
+    fn retained_topics(&self, filter: &broker_core::TopicFilter) -> Vec<broker_core::TopicName> {
+        let Ok(browser) = self.browse() else { return Vec::new() };
+        browser.retained(Some(filter)).map(|message| message.topic.clone()).collect()
     }
 
     fn silence(&mut self) -> Option<&mut Silence> {

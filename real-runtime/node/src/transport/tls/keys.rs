@@ -3,6 +3,7 @@
 use super::anchors::TrustAnchors;
 use super::crl::{Crl, Revocations};
 use super::error::{InvalidCertificate, TlsConfigError};
+use super::expiry::{Expiries, Requirements};
 use super::peer_certificates::{PeerCertificate, Registry};
 use super::pem::{certificates, certified_key, pem, private_key};
 use super::server_verifier::ServerVerifier;
@@ -20,7 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -45,8 +46,7 @@ pub struct KeyFiles {
     clients: BTreeMap<ListenerSource, Server>,
     /// The server and client configurations for links between members.
     members: Option<(Server, Arc<ClientConfig>)>,
-    /// When each server certificate expires, by its file.
-    valid_until: BTreeMap<PathBuf, SystemTime>,
+    expiries: Expiries,
     /// The fingerprint of the node's own key.
     fingerprint: Option<String>,
 }
@@ -137,17 +137,10 @@ impl Keys {
         }
     }
 
-    /// The file of the server certificate that expires first, and the time until then.
+    /// The times at which the loaded certificates and CRLs expire.
     #[doc(hidden)]
-    pub fn next_expiry(&self) -> Option<(PathBuf, Duration)> {
-        let (file, until) = self.valid_until().into_iter().min_by_key(|(_, until)| *until)?;
-        Some((file, until.duration_since(SystemTime::now()).unwrap_or_default()))
-    }
-
-    /// When each server certificate expires, by its file.
-    #[doc(hidden)]
-    pub fn valid_until(&self) -> BTreeMap<PathBuf, SystemTime> {
-        self.files.borrow().valid_until.clone()
+    pub fn expiries(&self) -> Expiries {
+        self.files.borrow().expiries.clone()
     }
 
     /// Ends the accepted connections whose certificates the current files do not accept.
@@ -265,7 +258,6 @@ impl KeyFiles {
         let mut files = KeyFiles { fingerprint, ..KeyFiles::default() };
         for pair in &pairs {
             pair.warn_if_revoked(&revocations);
-            files.valid_until.insert(pair.paths.0.to_owned(), pair.valid_until()?);
         }
         for (source, (listener, tls)) in &servers {
             let login = listener.login;
@@ -284,6 +276,7 @@ impl KeyFiles {
             let dialling = verifier.for_dialling();
             files.members = Some((own.server_config(Some(verifier))?, own.client_config(dialling)?));
         }
+        files.expiries = expiries(&pairs, listeners, own.zip(member_ca))?;
         Ok(files)
     }
 
@@ -314,14 +307,6 @@ impl<'a> CertifiedKeyFiles<'a> {
         let chain = certificates(certificate)?;
         check(&chain[0], certificate)?;
         Ok(CertifiedKeyFiles { chain, key: private_key(key)?, paths: (certificate, key) })
-    }
-
-    /// The expiry time, or the current time if the certificate is not valid now.
-    fn valid_until(&self) -> Result<SystemTime, TlsConfigError> {
-        let now = SystemTime::now();
-        let left = certificate::time_left(&self.chain[0], now)
-            .map_err(|error| TlsConfigError::Certificate(self.paths.0.to_owned(), error))?;
-        Ok(now + left.unwrap_or_default())
     }
 
     fn warn_if_revoked(&self, revocations: &Revocations) {
@@ -382,6 +367,43 @@ impl<'a> CertifiedKeyFiles<'a> {
     }
 }
 
+/// Collects the expiry times of `pairs`, and of the CAs and CRLs of the listeners. `members` are the
+/// certificate and the CA file of the links between members.
+fn expiries(
+    pairs: &[CertifiedKeyFiles<'_>],
+    listeners: &Listeners,
+    members: Option<(&CertifiedKeyFiles<'_>, &Path)>,
+) -> Result<Expiries, TlsConfigError> {
+    let (mut expiries, mut servers) = (Expiries::default(), BTreeMap::new());
+    for CertifiedKeyFiles { chain, paths: (file, _), .. } in pairs {
+        servers.insert(*file, expiries.add_chain(file, chain)?);
+    }
+    for (listener, tls) in listeners.with_tls().filter(|(listener, _)| !listener.addresses.is_empty()) {
+        let (mut cas, mut crls) = (Vec::new(), Vec::new());
+        if let Some(file) = &tls.client_ca {
+            cas = expiries.add_cas(file)?;
+            if listener.requires_crl {
+                crls = expiries.add_crls(file)?;
+            }
+        }
+        if !listener.login.requires_certificate {
+            (cas, crls) = (Vec::new(), Vec::new());
+        }
+        expiries.listeners.push(Some(Requirements { server: servers[&*tls.certificate].clone(), cas, crls }));
+    }
+    expiries
+        .listeners
+        .extend(listeners.iter().filter(|listener| !listener.protocol.is_encrypted()).map(|_| None));
+    if let Some((own, file)) = members {
+        expiries.members = Some(Requirements {
+            server: servers[own.paths.0].clone(),
+            cas: expiries.add_cas(file)?,
+            crls: Vec::new(),
+        });
+    }
+    Ok(expiries)
+}
+
 /// Reads the CRLs in all configured PEM files and in the `.crl` files next to the CA files.
 fn revocations(
     pairs: &[CertifiedKeyFiles<'_>],
@@ -414,7 +436,7 @@ fn check(certificate: &CertificateDer<'_>, path: &Path) -> Result<(), TlsConfigE
             let days = left.as_secs() / (24 * 60 * 60);
             tracing::warn!(
                 name: "certificate_expires_soon", target: "tls",
-                %file, days, "the certificate expires soon; issue a new certificate, and send SIGHUP"
+                %file, days, "the certificate expires soon; issue a new certificate"
             );
         }
         Some(_) => {}

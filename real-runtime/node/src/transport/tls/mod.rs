@@ -12,6 +12,7 @@ pub(crate) mod crl;
 mod crl_scope;
 mod ecdsa;
 mod error;
+mod expiry;
 mod handshake_errors;
 mod issuer;
 mod keys;
@@ -29,6 +30,8 @@ pub use accept::Accepted;
 pub(super) use accept::{AcceptError, accept};
 pub(super) use connect::connect;
 pub use error::{InvalidCertificate, TlsConfigError};
+#[doc(hidden)]
+pub use expiry::{Expiries, Expiry, ExpiryKind};
 pub use keys::{KeyFiles, Keys};
 pub(super) use peer_certificates::PeerCertificate;
 
