@@ -1,5 +1,6 @@
 //! `quorate health`: a readiness probe for service managers and container runtimes.
 
+use crate::commands::admin::render::{json_arg, print_verdict};
 use crate::commands::node_selector::{self, connection_args};
 use clap::{ArgMatches, Command};
 use hyper::StatusCode;
@@ -8,7 +9,6 @@ use quorate_admin::admin_api::failover::Nodes;
 use quorate_common::admin_types::v1::Role;
 use quorate_common::error::Failure;
 use quorate_common::escape::plain;
-use std::io::{self, Write as _};
 use std::time::{Duration, Instant};
 use tokio::runtime::Builder;
 
@@ -23,6 +23,7 @@ pub(super) fn command() -> Command {
     Command::new("health")
         .about("Check whether a node can serve clients: exit status 0 if it can, 1 if not")
         .args(connection_args())
+        .arg(json_arg())
         .after_help(
             "Takes at most 3 seconds, so a container or supervisor can use it as a health check.\n\
              With a saved connection, one ready node suffices; add --url to check a particular node.",
@@ -31,10 +32,11 @@ pub(super) fn command() -> Command {
 
 /// Runs the subcommand with its parsed arguments.
 pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
-    run(&node_selector::find(matches, Role::Monitor).map_err(|error| Failure::run(error.to_string()))?)
+    let nodes = node_selector::find(matches, Role::Monitor).map_err(|error| Failure::run(error.to_string()));
+    print_verdict(matches, "is_ready", "ready", nodes.and_then(|nodes| run(&nodes)))
 }
 
-/// Requests `/ready` from `nodes`, and prints `ready` if one of them can serve clients.
+/// Requests `/ready` from `nodes`, and succeeds if one of them can serve clients.
 ///
 /// # Errors
 /// If the node is not ready or does not respond. The exit status is then 1, the only failure status
@@ -53,11 +55,7 @@ fn run(nodes: &Nodes) -> Result<(), Failure> {
     });
     // Do not wait for a DNS lookup that may still be running.
     runtime.shutdown_background();
-    match result {
-        Ok(()) => writeln!(io::stdout(), "ready")
-            .map_err(|error| Failure::run(format!("cannot write to standard output: {error}"))),
-        Err(error) => Err(Failure::run(format!("not ready: {error}"))),
-    }
+    result.map_err(|error| Failure::run(format!("not ready: {error}")))
 }
 
 /// The reason why a node counts as not ready.

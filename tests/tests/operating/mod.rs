@@ -3,3 +3,4 @@
 mod backups;
 mod node_files;
 mod rolling_restart;
+mod unattended;

@@ -124,7 +124,11 @@ fn evidence(bug: &Value) -> Vec<String> {
 fn footer(topic: &str) -> &'static str {
     match topic {
         "exemptions" => "\nSee docs/reference/invariants.md for the terms and the common exemptions.\n",
-        "seeded-bugs" => "\nThese are patches for `ci/mistakes NAME`, not values of `--seeded-bug`.\n",
+        "seeded-bugs" => {
+            "\nThese are patches for `ci/mistakes NAME`. The values of `--seeded-bug` need no build:\n\
+             early-acknowledgement\n    The core is told that a write is durable as soon as it issues the write.\n\
+             passed-on\n    Flooding nodes also forward the messages that they receive from peers.\n"
+        }
         _ => "",
     }
 }

@@ -13,6 +13,15 @@ pub(crate) fn yes_arg() -> Arg {
     flag("yes", "Do not ask for confirmation").short('y')
 }
 
+/// Like [`confirm`], for a command that scripts have always run without `--yes`. Asks only if both standard
+/// input and standard output are a terminal.
+///
+/// # Errors
+/// If the answer is not yes.
+pub(crate) fn confirm_in_terminal(matches: &ArgMatches, action: &str) -> Result<(), Failure> {
+    if io::stdin().is_terminal() && io::stdout().is_terminal() { confirm(matches, action) } else { Ok(()) }
+}
+
 /// Asks whether to carry out `action`, a phrase such as `delete 3 retained messages`, unless
 /// [`yes_arg`] is given.
 ///

@@ -20,9 +20,33 @@ pub(crate) fn print_result<T: Serialize>(
     result: &T,
     text: impl FnOnce(&T) -> String,
 ) -> Result<(), Failure> {
+    print_line(&render_result(matches, result, text))
+}
+
+/// Prints `text` if a check has passed, and returns the check's failure otherwise. With [`json_arg`], prints
+/// the outcome under `key` in both cases, and the `reason` of a failure.
+pub(crate) fn print_verdict(
+    matches: &ArgMatches,
+    key: &str,
+    text: &str,
+    check: Result<(), Failure>,
+) -> Result<(), Failure> {
+    if check.is_ok() || matches.get_flag("json") {
+        let verdict = serde_json::json!({ key: check.is_ok(), "reason": check.as_ref().err().map(ToString::to_string) });
+        print_result(matches, &verdict, |_| text.to_owned())?;
+    }
+    check
+}
+
+/// The output of [`print_result`].
+pub(crate) fn render_result<T: Serialize>(
+    matches: &ArgMatches,
+    result: &T,
+    text: impl FnOnce(&T) -> String,
+) -> String {
     match matches.get_flag("json") {
-        true => print_line(&escape_json(&to_json(result).to_string())),
-        false => print_line(text(result).trim_end_matches('\n')),
+        true => escape_json(&to_json(result).to_string()).into_owned(),
+        false => text(result).trim_end_matches('\n').to_owned(),
     }
 }
 

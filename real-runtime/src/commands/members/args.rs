@@ -1,5 +1,7 @@
 //! The command line of `quorate members`.
 
+use crate::commands::admin::confirm::yes_arg;
+use crate::commands::admin::render::json_arg;
 use crate::commands::args::{flag, replicas_argument, value};
 use crate::commands::node_selector::connection_args;
 use broker_core::ids::NodeId;
@@ -49,6 +51,7 @@ pub(crate) fn command() -> Command {
     Command::new("members")
         .about("List the members; admit, drain, move, remove or replace one")
         .args(connection_args())
+        .arg(json_arg())
         .arg(
             flag("wait", "Wait until rebalancing has finished, or until the node is safe to stop")
                 .global(true),
@@ -78,7 +81,7 @@ pub(crate) fn command() -> Command {
         .subcommand(change("serve", "Return a drained member to service").arg(node("NODE", "The member")))
         .subcommand(
             change("leave", "Remove a member after moving its data and clients away; its ID is never reused")
-                .arg(node("NODE", "The member")),
+                .args([node("NODE", "The member"), yes_arg()]),
         )
         .subcommand(
             change("replace", "Replace a member with a new node, for example after a disk failure")
@@ -93,7 +96,7 @@ pub(crate) fn command() -> Command {
         )
         .subcommand(
             change("replicas", "Change the number of replicas per shard; 5 tolerate two node failures")
-                .arg(replicas_argument().required(true).help("The new replica count")),
+                .args([replicas_argument().required(true).help("The new replica count"), yes_arg()]),
         )
 }
 

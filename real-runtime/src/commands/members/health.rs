@@ -22,7 +22,7 @@ const TRANSITION_GRACE: Duration = Duration::from_secs(1);
 /// The health of the cluster, and the details that only `quorate members` shows.
 #[derive(Debug, Default)]
 pub(super) struct HealthReport {
-    health: Health,
+    pub(super) health: Health,
     /// For each unreachable member, the seconds since any member last had a link to it, if known.
     unreachable_s: BTreeMap<NodeId, u64>,
     /// The member addresses in the configuration file. They override the addresses that the cluster

@@ -9,6 +9,8 @@ mod table;
 pub use args::MembersArgs;
 pub(super) use args::command;
 
+use crate::commands::admin::confirm::confirm_in_terminal;
+use crate::commands::admin::render::print_result;
 use crate::commands::node_selector;
 pub(crate) use crate::commands::operator_client::{client_from_config, client_from_file};
 use crate::commands::output::print_line;
@@ -28,7 +30,7 @@ use quorate_node::transport::SecureNet;
 use quorate_node::transport::{Net, TokioNet};
 use std::collections::BTreeMap;
 use std::rc::Rc;
-use table::table;
+use table::{Listing, table};
 use tokio::task::LocalSet;
 
 /// Runs the subcommand with its parsed arguments.
@@ -37,7 +39,8 @@ pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
         return safe_to_stop::execute(matches);
     }
     let args = MembersArgs::from_matches(matches);
-    block_on(async { operate(connect(matches, args.change.is_some()).await?, &args).await })
+    let options = matches.subcommand().map_or(matches, |(_, options)| options);
+    block_on(async { operate(connect(matches, args.change.is_some()).await?, &args, Some(options)).await })
 }
 
 /// Creates the client that the connection options select. With only `--config`, it dials the cluster port,
@@ -88,7 +91,7 @@ pub(super) fn current_addresses(matches: &ArgMatches) -> Result<Vec<(u32, Addres
 /// If the configuration is unusable, no member responds, or the cluster rejects the change.
 pub fn run(args: &MembersArgs) -> Result<(), Failure> {
     let client = client_from_file(args.config.as_ref().ok_or_else(no_cluster)?)?;
-    block_on(operate(client, args))
+    block_on(operate(client, args, None))
 }
 
 fn block_on<T>(future: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
@@ -99,10 +102,14 @@ fn block_on<T>(future: impl Future<Output = Result<T, Failure>>) -> Result<T, Fa
     result
 }
 
+/// `options` are those of the command line. A program that calls [`run`] has none, and is never asked to confirm.
 async fn operate<N: Net + Clone + 'static>(
     mut client: OperatorClient<N>,
     args: &MembersArgs,
+    options: Option<&ArgMatches>,
 ) -> Result<(), Failure> {
+    let json_options = options.filter(|options| options.get_flag("json"));
+    let print_text = |line: &str| if json_options.is_some() { Ok(()) } else { print_line(line) };
     if args.change.is_some() {
         client.wait_for_restarts();
     }
@@ -111,12 +118,23 @@ async fn operate<N: Net + Clone + 'static>(
     if let Some(change) = &args.change {
         check_address_is_free(change, &before, &client.configured(&before))?;
         check_new_address(change, &before, &client.configured(&before))?;
+        if let Some((options, action)) = options.zip(destruction(change, &before)) {
+            confirm_in_terminal(options, &action)?;
+        }
         if let Change::Leave(old) | Change::Replace { old, .. } | Change::Address { node: old, .. } = change {
             // Send no requests to the affected node, which may be the last to learn of the change.
             client.avoid(*old);
         }
-        version = client.decide(change, print_line).await?;
-        print_line(&describe_change(change))?;
+        version = client.decide(change, print_text).await?;
+        print_text(&describe_change(change))?;
+    }
+    if let Some(options) = json_options {
+        let current = match args.wait {
+            true => client.settled(version, print_text).await?,
+            false => client.directory_since(version).await?,
+        };
+        let report = HealthReport::collect(&client, &current).await;
+        return print_result(options, &Listing::new(&current, &report), |_| String::new());
     }
     if args.wait {
         let after = client.settled(version, print_line).await?;
@@ -135,6 +153,21 @@ async fn operate<N: Net + Clone + 'static>(
     let faults = report.faults();
     faults.iter().try_for_each(|line| print_line(line))?;
     if faults.is_empty() || !current.is_at_rest() { print_line(&progress(&current)) } else { Ok(()) }
+}
+
+/// The copies of data that `change` destroys, as a phrase for the confirmation. `None` if it destroys none.
+fn destruction(change: &Change, directory: &Directory) -> Option<String> {
+    let current = directory.assignments().values().map(|assignment| assignment.replicas.len()).max()?;
+    match change {
+        Change::Leave(node) if directory.members().contains_key(node) => {
+            Some(format!("remove node {node} and its replicas for good"))
+        }
+        Change::Replicas(count) if usize::from(*count) < current => Some(format!(
+            "keep only {count} of the {current} copies of every message; then {}",
+            replica_count::fault_tolerance(usize::from(*count))
+        )),
+        _ => None,
+    }
 }
 
 /// The members whose peer address is `address`, except those that are leaving. An address in

@@ -4,6 +4,7 @@
 //! halts at the first host that does not return. The result is an observation, not a lock.
 
 use crate::commands::admin::api::Api;
+use crate::commands::admin::render::print_verdict;
 use crate::commands::args::value;
 use crate::commands::output::print_line;
 use broker_core::view::health::GroupState;
@@ -39,19 +40,23 @@ pub(super) fn command() -> Command {
 /// Runs the subcommand with its parsed arguments.
 pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
     let node: u32 = value(matches, "NODE");
+    print_verdict(matches, "is_safe", &format!("node {node} is safe to stop"), await_safety(matches, node))
+}
+
+fn await_safety(matches: &ArgMatches, node: u32) -> Result<(), Failure> {
     let timeout = Duration::from_secs(if matches.get_flag("wait") { value(matches, "timeout") } else { 0 });
     let (started, mut reported) = (Instant::now(), String::new());
     while let Some(reason) = observe(matches, node)? {
         if started.elapsed() >= timeout {
             return Err(Failure::run(format!("do not stop node {node} now: {reason}")));
         }
-        if reason != reported {
+        if reason != reported && !matches.get_flag("json") {
             print_line(&format!("waiting: {reason}"))?;
             reported = reason;
         }
         thread::sleep(POLL_INTERVAL);
     }
-    print_line(&format!("node {node} is safe to stop"))
+    Ok(())
 }
 
 /// Queries the cluster, and returns the reason why `node` must keep running. Fails if waiting cannot help.
@@ -92,12 +97,15 @@ fn member_obstacle(cluster: &Cluster, node: u32) -> Option<String> {
             continue;
         }
         // Require a response, because the links to a failed host stay up until they time out.
+        let obstacle = other.report.as_ref().and_then(|report| report.restart_obstacle.as_deref());
         let fault = if other.report.is_none() || other.state != "up" {
             "cannot be reached"
         } else if other.is_broken {
             "cannot serve; `quorate members` gives the cause"
         } else if cluster.health.full_disks.contains(&other.node) {
             "has a full disk"
+        } else if let Some(obstacle) = obstacle {
+            &format!("would not return from a restart: {}", plain(obstacle))
         } else {
             continue;
         };
@@ -167,12 +175,18 @@ mod tests {
         assert_eq!(obstacle("/shards/0/replicas/0/behind", json!(9_000)), None);
         assert_eq!(obstacle("/health/missing_links", json!([[1, 2]])), None);
         assert_eq!(obstacle("/health/full_disks", json!([1])), None);
+        assert_eq!(obstacle("/nodes/0/report", json!({ "restart_obstacle": "rot" })), None);
     }
 
     #[test]
     fn every_other_fault_is_named() {
         for (pointer, value, expected) in [
             ("/nodes/1/report", Value::Null, "node 2 cannot be reached"),
+            (
+                "/nodes/1/report",
+                json!({ "restart_obstacle": "rot" }),
+                "node 2 would not return from a restart: rot",
+            ),
             ("/nodes/1/is_broken", json!(true), "node 2 cannot serve"),
             ("/shards/0/replicas/2/node", json!(4), "node 4 cannot be reached"),
             ("/shards/0/replicas/2/behind", json!(9_000), "node 3 has not caught up"),

@@ -1,10 +1,51 @@
-//! Formats the member list as a human-readable table.
+//! Formats the member list as a human-readable table, or as JSON.
 
 use super::health::HealthReport;
 use broker_core::ids::NodeId;
 use broker_core::membership::{Directory, Member, MemberState};
+use broker_core::view::health::Tolerance;
+use serde::Serialize;
 
 const HEADERS: [&str; 7] = ["node", "address", "standing", "weight", "domain", "replicas", "share"];
+
+/// The output of `--json`.
+#[derive(Serialize)]
+pub(super) struct Listing {
+    members: Vec<ListedMember>,
+    tolerated_failures: Option<Tolerance>,
+    faults: Vec<String>,
+    /// Whether no replica is being moved.
+    is_settled: bool,
+}
+
+#[derive(Serialize)]
+struct ListedMember {
+    node: NodeId,
+    address: String,
+    standing: &'static str,
+    weight: u8,
+    domain: String,
+    replicas: usize,
+}
+
+impl Listing {
+    pub(super) fn new(directory: &Directory, report: &HealthReport) -> Self {
+        let members = directory.members().iter().map(|(&node, member)| ListedMember {
+            node,
+            address: report.address(node, member),
+            standing: report.status(node, member.standing),
+            weight: member.weight.0,
+            domain: member.domain.clone(),
+            replicas: directory.replicas_on(node),
+        });
+        Listing {
+            members: members.collect(),
+            tolerated_failures: report.health.tolerance(),
+            faults: report.faults(),
+            is_settled: directory.is_at_rest(),
+        }
+    }
+}
 
 /// Renders a header and one row per member. The share column is the member's ideal, fractional
 /// number of replicas.
