@@ -125,8 +125,17 @@ fn first_listening(addresses: impl IntoIterator<Item = SocketAddr>) -> Option<So
 
 /// The node that the file at `path` configures.
 fn from_config(options: &ArgMatches, path: &Path, role: Role) -> Result<Nodes, Failure> {
-    let parsed = Source::read(path).and_then(|source| source.for_admin_command().parse_all());
-    let (config, extra) = parsed.map_err(|error| Failure::usage(error.to_string()))?;
+    let source = Source::read(path)?.for_admin_command();
+    let (config, extra) = match source.parse_all() {
+        Ok(parsed) => parsed,
+        // A timer or a shell often lacks the environment variables of the node's service.
+        Err(error) => {
+            let data = source.for_admin_socket().parse().ok().map(|config| config.data);
+            let data = data.filter(|data| !has_http_options(options) && socket::probe(data).is_ok());
+            let nodes = data.map(|data| Nodes::new(vec![Client::for_socket(&data)]));
+            return nodes.ok_or_else(|| Failure::usage(error.to_string()));
+        }
+    };
     let monitoring =
         config.monitoring.as_ref().filter(|it| !it.listen.is_empty() || !it.listen_tls.is_empty());
     // If this node has no listener, the default address can only belong to another node.

@@ -1,8 +1,9 @@
-//! Tests the rotation of backups.
+//! Tests scheduled backups: their rotation, their alerts, their disk space, and pipes.
 
 use std::collections::BTreeSet;
 use std::fs;
-use tests::Workdir;
+use tests::small_disk::SmallDisk;
+use tests::{Client, Process, Workdir, quorate_binary, run, succeed, v3};
 
 #[test]
 fn only_a_successful_backup_deletes_older_backups() {
@@ -29,5 +30,67 @@ fn only_a_successful_backup_deletes_older_backups() {
 
     node.kill();
     assert_eq!(dir.run("backup --config q.toml saved/ --keep 1").status.code(), Some(1));
-    assert_eq!(files(), kept);
+    assert_eq!(files(), &kept | &["saved/.quorate-failed".to_owned()].into());
+}
+
+#[test]
+fn a_failed_backup_has_an_alert_until_the_next_one_succeeds() {
+    let dir = Workdir::new();
+    fs::create_dir(dir.path("saved")).expect("the directory is writable");
+    let (mut node, _) =
+        dir.serve(&format!("data = 'data'\nbackup.directory = '{}'", dir.path("saved").display()));
+    dir.write("other.toml", "data = 'no-node'");
+    dir.run("backup --config other.toml --keep 2 saved/").error(1);
+    node.expect_log("the latest backup into");
+    dir.succeed("backup --config q.toml --keep 2 saved/");
+    node.expect_log("resolved: the latest backup into");
+}
+
+#[test]
+fn a_backup_needs_no_variable_of_the_node() {
+    let dir = Workdir::new();
+    dir.write("q.toml", "data = 'data'\nlisten = ['127.0.0.1:0']\nenvironment.expand = true\nlimits.connections_max = '${CLIENTS}'");
+    dir.run("backup --config q.toml lab.backup").assert_error(2, "CLIENTS is not set");
+    let mut node = Process::start(dir.command("serve --config q.toml").env("CLIENTS", "500"));
+    node.address();
+    dir.succeed("backup --config q.toml lab.backup");
+}
+
+#[test]
+fn a_backup_passes_through_a_pipe() {
+    let (source, target) = (Workdir::new(), Workdir::new());
+    let ((_source_node, address), (_target_node, _)) =
+        (source.serve("data = 'data'"), target.serve("data = 'data'"));
+    Client::connect(address, v3("sensor")).publish_retained("lab/1", "21.5");
+    let script = r#"(cd "$1" && "$0" backup --config q.toml -) | tee copy | "$0" restore --config q.toml - && "$0" backup --verify - <copy"#;
+    let piped = succeed(target.program("sh", "-c").arg(script).arg(quorate_binary()).arg(source.root()));
+    assert!(piped.stderr.contains("wrote -") && piped.stdout.contains("verified -"), "{piped:?}");
+    assert_eq!(target.json("retained show lab/1 --config q.toml")["text"], "21.5");
+    assert!(!source.path("-").exists());
+}
+
+#[test]
+fn backups_leave_the_node_its_disk_space() {
+    let Some(disk) = SmallDisk::mount(64) else { return };
+    let (dir, folder) = (Workdir::new(), disk.folder().display());
+    dir.write(
+        "q.toml",
+        format!("data = '{folder}/data'\nlisten = ['127.0.0.1:0']\nstorage.segment_bytes = 1048576"),
+    );
+    let quorate = |line: &str| {
+        let mut command = disk.command(quorate_binary());
+        command.args(line.split(' ')).arg("--config").arg(dir.path("q.toml"));
+        command
+    };
+    let mut node = Process::start(&mut quorate("serve"));
+    let mut camera = Client::connect(node.address(), v3("camera"));
+    let picture = "x".repeat(1 << 20);
+    (0..4).for_each(|number| camera.publish_retained(&format!("lab/{number}"), &picture));
+    let attempts = (0..16).map(|_| run(&mut quorate(&format!("backup --keep 20 {folder}/saved/"))));
+    let (succeeded, refused) =
+        attempts.enumerate().find(|(_, attempt)| !attempt.status.success()).expect("16 do not fit");
+    assert!(succeeded > 0);
+    refused.assert_error(1, "the node might drop messages");
+    camera.publish_retained("lab/4", &picture);
+    succeed(&mut quorate(&format!("backup {}", dir.path("elsewhere.backup").display())));
 }

@@ -50,6 +50,11 @@ impl Api {
         Ok(Api { client: chosen.map_err(|error| no_response(&error))?, connection: None, runtime })
     }
 
+    /// The node's data directory, if the requests go to its admin socket.
+    pub(crate) fn local_data_dir(&self) -> Option<&std::path::Path> {
+        self.client.socket_dir()
+    }
+
     pub(crate) fn get<R: DeserializeOwned>(&mut self, path: &str) -> Result<R, Failure> {
         self.json(Method::GET, path, None)
     }

@@ -16,6 +16,8 @@ use std::time::{Duration, Instant};
 
 /// The time for which a failing step is retried. It covers a failover or the restart of a node.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
+/// The same for a scheduled backup. After a power cut it can start while the other hosts are still booting.
+pub(super) const SCHEDULED_RETRY_TIMEOUT: Duration = Duration::from_secs(600);
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// Implements the core's [`Cluster`] trait for backups with blocking HTTP requests to one node.
@@ -23,6 +25,7 @@ pub(super) struct Connection {
     api: Api,
     /// The warnings that the restored cluster returned about the imported users and rules.
     pub(super) notes: Vec<String>,
+    pub(super) retry_timeout: Duration,
     has_responded: bool,
     failing_since: Instant,
     progress: ProgressLine,
@@ -33,6 +36,7 @@ impl Connection {
         Connection {
             api,
             notes: Vec::new(),
+            retry_timeout: RETRY_TIMEOUT,
             has_responded: false,
             failing_since: Instant::now(),
             progress: ProgressLine::new(),
@@ -86,7 +90,7 @@ impl Cluster for Connection {
             self.failing_since = Instant::now();
         }
         // Do not retry if the node has never responded: it is probably down, or the address is wrong.
-        let retries = self.has_responded && self.failing_since.elapsed() < RETRY_TIMEOUT;
+        let retries = self.has_responded && self.failing_since.elapsed() < self.retry_timeout;
         if retries {
             self.progress.show("waiting for the cluster", 0, None);
             thread::sleep(RETRY_DELAY);

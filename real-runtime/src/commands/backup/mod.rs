@@ -2,19 +2,23 @@
 
 mod access_files;
 mod connection;
+mod disk_reserve;
 mod partial_file;
 mod progress;
 mod report;
 pub(super) mod restore;
 mod rotation;
+mod stream;
 
 use super::admin::api::{Api, connection_args};
 use super::admin::render::json_arg;
 use super::args::{flag, value};
+use super::output::print_line;
 use super::runtime;
 use broker_core::internal::backup::{self, BackupError, Salvage, Summary};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
-use connection::Connection;
+use connection::{Connection, SCHEDULED_RETRY_TIMEOUT};
+use disk_reserve::ReservingFile;
 use progress::ProgressLine;
 use quorate_common::error::Failure;
 use quorate_common::{mosquitto_conf, text_file};
@@ -22,8 +26,18 @@ use quorate_node::access::{FileAccess, transfer};
 use quorate_node::storage::file_disk::FileDisk;
 use quorate_node::util::clock;
 use std::fs::File;
-use std::io::{self, BufReader, BufWriter};
+use std::io::{self, BufReader, BufWriter, IsTerminal as _, Seek, Write};
+use std::os::fd::AsFd as _;
 use std::path::{Path, PathBuf};
+use stream::Stream;
+
+/// The file name that stands for standard output or standard input.
+const STANDARD_STREAM: &str = "-";
+
+/// The target of a backup, which discards a part by seeking back.
+trait Output: Write + Seek {}
+
+impl<T: Write + Seek> Output for T {}
 
 /// Defines the subcommand.
 pub(super) fn command() -> Command {
@@ -35,7 +49,7 @@ pub(super) fn command() -> Command {
             path("file")
                 .value_name("FILE")
                 .required(true)
-                .help("The backup file, or DIR/ for a new file that is named after the time"),
+                .help("The backup file, DIR/ for a new file that is named after the time, or - for a pipe"),
             Arg::new("keep")
                 .long("keep")
                 .value_name("N")
@@ -68,16 +82,19 @@ pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
             access_files::extract(&summary.settings, dir)?;
         }
         summary
-    } else if rotation::is_directory(&path) {
+    } else if !is_standard_stream(&path) && rotation::is_directory(&path) {
         let dir = path;
         path = rotation::next_path(&dir, clock::wall()).map_err(|error| failure(&dir, &error.into()))?;
-        let summary = take(matches, &path)?;
-        if let Some(keep) = keep {
-            // Older backups are deleted only once the new backup is durable and readable.
-            verify(&path)?;
-            notes = rotation::prune(&dir, &path, *keep)?;
-        }
-        summary
+        let rotated = take(matches, &path).and_then(|summary| {
+            if let Some(keep) = keep {
+                // Older backups are deleted only once the new backup is durable and readable.
+                verify(&path)?;
+                notes = rotation::prune(&dir, &path, *keep)?;
+            }
+            Ok(summary)
+        });
+        rotation::mark_outcome(&dir, rotated.is_err());
+        rotated?
     } else if keep.is_some() {
         return Err(Failure::usage("--keep needs a directory; end the path with a slash, as in backups/"));
     } else {
@@ -87,7 +104,18 @@ pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
     let lacks_files = matches.contains_id("data") && !matches.contains_id("config");
     let note = "Without --config, the backup lacks the node's password file and [[acl]] rules.";
     notes.extend(lacks_files.then(|| note.to_owned()));
-    report::print(matches, &format!("{verb} {}", path.display()), &summary, notes)
+    let report = report::render(matches, &format!("{verb} {}", path.display()), &summary, notes);
+    if is_standard_stream(&path) && !matches.get_flag("verify") {
+        // Standard output has the backup.
+        return writeln!(io::stderr(), "{report}").map_err(|error| {
+            Failure::run(format!("wrote the backup, but cannot print its summary: {error}"))
+        });
+    }
+    print_line(&report)
+}
+
+fn is_standard_stream(path: &Path) -> bool {
+    path.as_os_str() == STANDARD_STREAM
 }
 
 fn verify(path: &Path) -> Result<Summary, Failure> {
@@ -103,8 +131,12 @@ fn take(matches: &ArgMatches, path: &Path) -> Result<Summary, Failure> {
         let files = access_files::read(matches.get_one::<PathBuf>("config").map(PathBuf::as_path))?;
         return salvage(&dirs.collect::<Vec<_>>(), path, id, &files);
     }
-    let mut connection = Connection::new(Api::connect(matches)?);
-    write_atomically(path, |out| {
+    let api = Api::connect(matches)?;
+    let (data, mut connection) = (api.local_data_dir().map(Path::to_owned), Connection::new(api));
+    if matches.contains_id("keep") {
+        connection.retry_timeout = SCHEDULED_RETRY_TIMEOUT;
+    }
+    write_to(path, data.as_deref(), |out| {
         runtime::complete(backup::take(&mut connection, out, id, "a running node or cluster".to_owned()))
     })
 }
@@ -117,7 +149,7 @@ fn salvage(dirs: &[&PathBuf], path: &Path, id: u64, files: &FileAccess) -> Resul
         let name = dir.display().to_string();
         let absolute =
             dir.canonicalize().map_err(|error| Failure::run(format!("cannot open {name}: {error}")))?;
-        if target.starts_with(absolute) {
+        if target.starts_with(absolute) && !is_standard_stream(path) {
             return Err(Failure::usage(format!("{name} must stay unchanged; write the backup elsewhere")));
         }
         progress.show("reading the log", 0, None);
@@ -129,15 +161,42 @@ fn salvage(dirs: &[&PathBuf], path: &Path, id: u64, files: &FileAccess) -> Resul
     let names: Vec<String> = dirs.iter().map(|dir| dir.display().to_string()).collect();
     let origin = (id, clock::wall(), format!("the stopped node in {}", names.join(", ")));
     let settings = transfer::export(files, &salvage.settings());
-    write_atomically(path, |out| {
+    write_to(path, None, |out| {
         salvage.write(&mut disks, out, origin, settings, |bytes| progress.show("writing", bytes, None))
+    })
+}
+
+/// Writes a backup to the file or pipe that `path` names. `data` is the directory of a running local node.
+fn write_to(
+    path: &Path,
+    data: Option<&Path>,
+    write: impl FnOnce(&mut dyn Output) -> Result<Summary, BackupError>,
+) -> Result<Summary, Failure> {
+    if !is_standard_stream(path) {
+        return write_atomically(path, data, write);
+    }
+    if io::stdout().is_terminal() {
+        return Err(Failure::usage("a backup is binary; redirect standard output to a file or a pipe"));
+    }
+    let streaming = || -> Result<Summary, BackupError> {
+        // `Stdout` would look for line ends in the backup.
+        let mut stream = Stream::new(File::from(io::stdout().as_fd().try_clone_to_owned()?));
+        let summary = write(&mut stream)?;
+        stream.finish()?;
+        Ok(summary)
+    };
+    streaming().map_err(|error| {
+        Failure::run(format!(
+            "the backup on standard output is incomplete: {error}; discard it, and repeat the command"
+        ))
     })
 }
 
 /// Writes a backup with mode 0600 under a temporary name, and renames it once it is durable.
 fn write_atomically(
     path: &Path,
-    write: impl FnOnce(BufWriter<&File>) -> Result<Summary, BackupError>,
+    data: Option<&Path>,
+    write: impl FnOnce(&mut dyn Output) -> Result<Summary, BackupError>,
 ) -> Result<Summary, Failure> {
     // Replace only an earlier backup, so that a mistyped command cannot destroy another file.
     if let Ok(existing) = path.metadata() {
@@ -152,7 +211,9 @@ fn write_atomically(
     }
     let writing = || -> Result<Summary, BackupError> {
         let temporary = partial_file::create(parent(path))?;
-        let summary = write(BufWriter::new(temporary.as_file()))?;
+        let mut out = BufWriter::new(ReservingFile::new(temporary.as_file(), data)?);
+        let summary = write(&mut out)?;
+        out.into_inner().map_err(io::IntoInnerError::into_error)?;
         temporary.as_file().set_len(summary.bytes)?;
         temporary.as_file().sync_all()?;
         temporary.persist(path).map_err(io::Error::from)?;
@@ -167,7 +228,16 @@ fn parent(path: &Path) -> &Path {
 }
 
 fn open(path: &Path) -> Result<BufReader<File>, Failure> {
-    File::open(path).map(BufReader::new).map_err(|error| failure(path, &error.into()))
+    let file = match is_standard_stream(path) {
+        true if io::stdin().is_terminal() => {
+            return Err(Failure::usage(
+                "- reads the backup from standard input; redirect that from a file or a pipe",
+            ));
+        }
+        true => io::stdin().as_fd().try_clone_to_owned().map(File::from),
+        false => File::open(path),
+    };
+    file.map(BufReader::new).map_err(|error| failure(path, &error.into()))
 }
 
 /// Advice for a file that is not a backup, if it is one of mosquitto's.
@@ -187,6 +257,9 @@ fn failure(path: &Path, error: &BackupError) -> Failure {
         return Failure::run(format!("{}: {advice}", path.display()));
     }
     Failure::run(match error {
+        BackupError::Io(error) if error.kind() == io::ErrorKind::QuotaExceeded => {
+            format!("{}: {error}", path.display())
+        }
         BackupError::Io(error) => {
             format!("{}: {error}; check the path, its permissions and the free space", path.display())
         }

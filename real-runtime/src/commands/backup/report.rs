@@ -1,9 +1,8 @@
-//! Prints the contents of a backup.
+//! Describes the contents of a backup.
 
-use crate::commands::admin::render::{fields, print_result};
+use crate::commands::admin::render::{fields, render_result};
 use broker_core::internal::backup::{Counts, Summary};
 use clap::ArgMatches;
-use quorate_common::error::Failure;
 use quorate_common::escape::plain;
 use quorate_node::access::transfer::{self, AccessCounts};
 use serde::Serialize;
@@ -21,13 +20,8 @@ struct Report<'a> {
     warnings: Vec<String>,
 }
 
-/// Prints `headline`, the totals of `summary`, its warnings and `notes`.
-pub(super) fn print(
-    matches: &ArgMatches,
-    headline: &str,
-    summary: &Summary,
-    notes: Vec<String>,
-) -> Result<(), Failure> {
+/// Formats `headline`, the totals of `summary`, its warnings and `notes`.
+pub(super) fn render(matches: &ArgMatches, headline: &str, summary: &Summary, notes: Vec<String>) -> String {
     let report = Report {
         created_at: summary.header.created_at.to_utc_string(),
         source: &summary.header.source,
@@ -37,7 +31,7 @@ pub(super) fn print(
         access: transfer::count(&summary.settings),
         warnings: summary.warnings.iter().cloned().chain(notes).collect(),
     };
-    print_result(matches, &report, |report| {
+    render_result(matches, &report, |report| {
         let Report { counts, access, .. } = report;
         let totals = fields([
             ("taken", format!("{}, from {}", report.created_at, report.source)),

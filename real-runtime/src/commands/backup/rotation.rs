@@ -1,14 +1,12 @@
 //! A directory of backups that are named after their times, of which the oldest can be deleted.
 
 use broker_core::time::WallTime;
+use quorate_common::backup_directory::{self, FAILURE_MARKER};
 use quorate_common::error::Failure;
-use std::fs::{self, DirBuilder};
+use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
-
-/// The form of a backup's name, where `0` stands for any digit. Such names sort by time.
-const NAME_PATTERN: &str = "quorate-00000000T000000.000Z.backup";
 
 /// Whether `path` is a directory, or ends with a slash.
 pub(super) fn is_directory(path: &Path) -> bool {
@@ -19,7 +17,7 @@ pub(super) fn is_directory(path: &Path) -> bool {
 pub(super) fn next_path(dir: &Path, now: WallTime) -> io::Result<PathBuf> {
     match DirBuilder::new().mode(0o700).create(dir) {
         Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),
-        _ => Ok(dir.join(format!("quorate-{}.backup", now.to_utc_string().replace(['-', ':'], "")))),
+        _ => Ok(backup_directory::path_at(dir, now)),
     }
 }
 
@@ -35,7 +33,7 @@ pub(super) fn prune(dir: &Path, new: &Path, keep: u16) -> Result<Vec<String>, Fa
             path.display()
         ))
     };
-    let backups = list(dir).map_err(|error| failure("list", dir, error))?;
+    let backups = backup_directory::list(dir).map_err(|error| failure("list", dir, error))?;
     for old in backups.iter().rev().filter(|path| *path < new).skip(usize::from(keep) - 1) {
         match fs::remove_file(old) {
             Err(error) if error.kind() != ErrorKind::NotFound => return Err(failure("delete", old, error)),
@@ -48,16 +46,15 @@ pub(super) fn prune(dir: &Path, new: &Path, keep: u16) -> Result<Vec<String>, Fa
         .collect())
 }
 
-/// The regular files whose names match [`NAME_PATTERN`], oldest first.
-fn list(dir: &Path) -> io::Result<Vec<PathBuf>> {
-    let mut backups = Vec::new();
-    for entry in fs::read_dir(dir)? {
-        let entry = entry?;
-        let form = entry.file_name().to_string_lossy().replace(|char: char| char.is_ascii_digit(), "0");
-        if form == NAME_PATTERN && entry.file_type()?.is_file() {
-            backups.push(entry.path());
-        }
+/// Records in `dir` whether the latest backup has failed, for the node's alert.
+pub(super) fn mark_outcome(dir: &Path, has_failed: bool) {
+    let marker = dir.join(FAILURE_MARKER);
+    let marked = if has_failed { File::create(&marker).map(drop) } else { fs::remove_file(&marker) };
+    // The outcome of the backup itself matters more, so this is only a warning.
+    if let Some(error) = marked.err().filter(|error| error.kind() != ErrorKind::NotFound) {
+        eprintln!(
+            "warning: cannot update {}: {error}; the alert `backup_failed` may be wrong",
+            marker.display()
+        );
     }
-    backups.sort();
-    Ok(backups)
 }
