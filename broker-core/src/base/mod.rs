@@ -4,6 +4,7 @@
 pub mod backlog_policy;
 pub mod boxed_map;
 pub mod collect;
+pub(crate) mod column;
 pub mod feature_level;
 pub mod format;
 pub mod ids;

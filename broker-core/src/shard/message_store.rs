@@ -182,11 +182,15 @@ impl MessageStore {
     }
 
     /// The approximate size of the messages in a snapshot, with one queue slot each.
-    pub(super) fn snapshot_bytes(&self) -> u64 {
+    pub(super) fn snapshot_bytes(&self, level: FeatureLevel) -> u64 {
         const SEALED_MESSAGE_BYTES: u64 = 8;
         let unwritten: u64 = self.segments.unwritten().map(|(id, _)| u64::from(id.len)).sum();
         let resident = (self.by_offset.len() + self.unsealed.len()) as u64;
-        self.bytes + weight(0) * resident + SEALED_MESSAGE_BYTES * self.segments.messages() as u64 + unwritten
+        let mut sealed = SEALED_MESSAGE_BYTES * self.segments.messages() as u64;
+        if level >= FeatureLevel::COMPRESSED_INDEXES {
+            sealed = sealed.min(self.segments.index_bytes());
+        }
+        self.bytes + weight(0) * resident + sealed + unwritten
     }
 
     /// Whether segments are enabled.

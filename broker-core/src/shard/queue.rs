@@ -8,6 +8,8 @@
 //!       │ may have been sent (DUP=1)  │ never sent (DUP=0)
 //! ```
 
+mod block;
+pub(super) mod encoding;
 pub(super) mod slots;
 
 use crate::base::ids::{Offset, Position};
@@ -76,6 +78,11 @@ impl Queue {
         (self.waiting, self.bytes)
     }
 
+    /// The approximate memory of the queue, without its messages.
+    pub(crate) fn memory_bytes(&self) -> u64 {
+        self.slots.memory_bytes() as u64
+    }
+
     /// The slot at `position`; `None` outside `base..tail`.
     pub fn get(&self, position: Position) -> Option<&Slot> {
         let index = position.0.checked_sub(self.base.0)?;
@@ -116,7 +123,7 @@ impl Queue {
     pub(super) fn push(&mut self, queued: Queued, bytes: u64) {
         self.waiting += 1;
         self.bytes += bytes;
-        self.slots.push_back(Slot::Waiting(queued));
+        self.slots.push_back(self.base, Slot::Waiting(queued));
     }
 
     /// Returns whether the next appended slot will get `position`. If the queue is empty and starts
@@ -132,11 +139,11 @@ impl Queue {
     /// PUBCOMP if `is_received`, and otherwise a completed delivery.
     pub(super) fn push_without_message(&mut self, is_received: bool) {
         if is_received {
-            self.slots.push_back(Slot::Received);
+            self.slots.push_back(self.base, Slot::Received);
         } else if self.slots.is_empty() {
             self.base = self.base.next();
         } else {
-            self.slots.push_back(Slot::Done);
+            self.slots.push_back(self.base, Slot::Done);
         }
     }
 

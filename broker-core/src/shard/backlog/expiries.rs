@@ -1,19 +1,24 @@
 //! The expiry times of a segment's messages. They stay in memory, because applying an entry cannot read a file.
 
 use super::StoredMessage;
+use crate::base::column::{Column, DeltaColumn};
 use crate::base::ids::Offset;
 use crate::base::time::WallTime;
 use serde::{Deserialize, Serialize};
 use std::num::NonZeroU32;
-use std::rc::Rc;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(in crate::shard) struct Expiries {
     pub(super) earliest: WallTime,
-    /// Each message's expiry in seconds after `earliest`, rounded up, plus 1 to be nonzero. `None` if it
-    /// never expires.
-    seconds: Rc<[Option<NonZeroU32>]>,
+    /// 1 for each message that expires, and 0 for the others.
+    expires: Column,
+    /// The seconds as in [`ExpiryList`]. A message that never expires repeats its predecessor's value.
+    seconds: DeltaColumn,
 }
+
+/// The uncompressed form, which snapshots of feature level 4 have: the earliest expiry, and each message's
+/// expiry in seconds after it, rounded up, plus 1 to be nonzero.
+pub(super) type ExpiryList = (WallTime, Vec<Option<NonZeroU32>>);
 
 impl Expiries {
     /// Collects the expiry times of `messages`. `None` if no message expires.
@@ -24,12 +29,35 @@ impl Expiries {
             let seconds = (at?.as_millis() - earliest.as_millis()).div_ceil(1_000);
             NonZeroU32::new(u32::try_from(seconds + 1).ok()?)
         });
-        Some(Expiries { earliest, seconds: seconds.collect() })
+        Some(Expiries::from_list((earliest, seconds.collect())))
+    }
+
+    pub(super) fn from_list((earliest, list): ExpiryList) -> Self {
+        let (mut expires, mut seconds, mut previous) = (Vec::new(), Vec::new(), 0);
+        for expiry in list {
+            previous = expiry.map_or(previous, |expiry| expiry.get().into());
+            expires.push(expiry.is_some().into());
+            seconds.push(previous);
+        }
+        Expiries { earliest, expires: Column::new(&expires), seconds: DeltaColumn::new(&seconds) }
+    }
+
+    /// The expiry times of a segment with `len` messages.
+    pub(super) fn to_list(&self, len: usize) -> ExpiryList {
+        (self.earliest, self.seconds.range(0, len).map(|(nth, seconds)| self.item(nth, seconds)).collect())
     }
 
     /// A time by which the segment's `nth` message has expired.
     pub(super) fn get(&self, nth: usize) -> Option<WallTime> {
-        let seconds = self.seconds.get(nth).copied()??.get() - 1;
+        let seconds = self.item(nth, self.seconds.get(nth))?.get() - 1;
         Some(WallTime::from_millis(self.earliest.as_millis().saturating_add(1_000 * u64::from(seconds))))
+    }
+
+    pub(super) fn heap_bytes(&self) -> usize {
+        self.expires.heap_bytes() + self.seconds.heap_bytes()
+    }
+
+    fn item(&self, nth: usize, seconds: u64) -> Option<NonZeroU32> {
+        NonZeroU32::new(seconds as u32).filter(|_| self.expires.get(nth) == 1)
     }
 }

@@ -4,6 +4,7 @@
 //! of a sealed message. So replicas agree, whichever segments they have written or cached.
 
 mod expiries;
+mod index;
 mod page_cache;
 pub(crate) mod segment;
 pub(crate) mod segments;

@@ -1,12 +1,16 @@
-//! One message segment: its file format, and the index that stays in memory.
+//! One message segment: its file format, and the description that stays in memory.
 //!
 //! A file is [`HEADER`], followed by pages. A page is a sequence of postcard-encoded pairs of an
 //! offset and a message. It is the unit of reading and of checksums.
 
-use super::expiries::Expiries;
+use super::expiries::{Expiries, ExpiryList};
+use super::index::{IndexEntry, SegmentIndex};
 use super::{Messages, StoredMessage, weight};
+use crate::base::feature_level::FeatureLevel;
 use crate::base::format;
 use crate::base::ids::{COUNTER_MAX, Offset, ShardId};
+use crate::base::snapshot_reader::SnapshotReader;
+use crate::base::stepwise::SLOT_WORK;
 use crate::base::time::WallTime;
 use crate::message::Message;
 use crate::wal::message_files::{Extent, SegmentId};
@@ -23,17 +27,19 @@ const PAGES: u32 = 32;
 /// A segment is compacted when its live messages have shrunk by this factor.
 const SPARSE_FACTOR: u64 = 4;
 
+/// The memory of a segment beside its columns and pages: its entries in the maps of segments and of files.
+const OVERHEAD_BYTES: usize = 512;
+
 /// The replicated description of a segment.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Segment {
     pub(crate) id: SegmentId,
     pages: Rc<[PageEntry]>,
-    index: Rc<[IndexEntry]>,
+    index: SegmentIndex,
     /// The size, with overhead, of all messages in the file. `live_weight` counts only referenced messages.
     weight: u64,
     pub(crate) live_weight: u64,
-    /// The messages' expiry times. Snapshots encode them separately, from feature level 4 on.
-    #[serde(skip)]
+    /// The messages' expiry times. They are recorded from feature level 4 on.
     pub(in crate::shard) expiries: Option<Expiries>,
 }
 
@@ -43,14 +49,6 @@ struct PageEntry {
     start: u32,
     len: u32,
     checksum: u32,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) struct IndexEntry {
-    /// The distance from the segment's first offset.
-    distance: u32,
-    pub(super) size: u32,
-    pub(super) references: u32,
 }
 
 /// The location of a page.
@@ -85,13 +83,46 @@ impl Segment {
             size: narrow(stored.message.size()),
             references: stored.references,
         });
-        let index: Rc<[IndexEntry]> = index.collect();
+        let index: Vec<IndexEntry> = index.collect();
         let weight = index.iter().map(|entry| weight(entry.size.into())).sum();
+        let index = SegmentIndex::new(&index);
         let id = SegmentId { shard, first, len: narrow(file.len() as u64), checksum: crc32c::crc32c(&file) };
         (
             Segment { id, pages: pages.into(), index, weight, live_weight: weight, expiries: None },
             file.into_boxed_slice().into(),
         )
+    }
+
+    /// Appends the description to a snapshot of feature level `level`.
+    pub(in crate::shard) fn describe(&self, level: FeatureLevel, out: &mut Vec<u8>) {
+        if level >= FeatureLevel::COMPRESSED_INDEXES {
+            return format::append(self, out);
+        }
+        let entries: Vec<_> = self.index.iter().collect();
+        format::append(&(self.id, &self.pages, entries, self.weight, self.live_weight), out);
+        if level >= FeatureLevel::EAGER_EXPIRY {
+            format::append(&self.expiries.as_ref().map(|expiries| expiries.to_list(self.index.len())), out);
+        }
+    }
+
+    /// Reverses [`Segment::describe`]. `None` if the description is malformed or inconsistent.
+    pub(super) async fn read(level: FeatureLevel, reader: &mut SnapshotReader) -> Option<Self> {
+        if level >= FeatureLevel::COMPRESSED_INDEXES {
+            let segment = reader.value().await.filter(Segment::is_valid)?;
+            reader.budget.spend(segment.index.len() * SLOT_WORK).await;
+            return Some(segment);
+        }
+        let (id, pages, entries, weight, live_weight): (_, _, Vec<_>, _, _) = reader.value().await?;
+        let expiries: Option<ExpiryList> =
+            if level >= FeatureLevel::EAGER_EXPIRY { reader.value().await? } else { None };
+        let (index, expiries) = (SegmentIndex::new(&entries), expiries.map(Expiries::from_list));
+        Some(Segment { id, pages, index, weight, live_weight, expiries }).filter(Segment::is_valid)
+    }
+
+    /// The approximate memory of the description.
+    pub(super) fn memory_bytes(&self) -> u64 {
+        let columns = self.index.heap_bytes() + self.expiries.as_ref().map_or(0, Expiries::heap_bytes);
+        (OVERHEAD_BYTES + size_of_val(&*self.pages) + columns) as u64
     }
 
     /// The offset of the last message in the file.
@@ -105,12 +136,12 @@ impl Segment {
 
     /// The entry of the message at `offset`, if it is still referenced.
     pub(super) fn entry(&self, offset: Offset) -> Option<IndexEntry> {
-        Some(self.index[self.position(offset)?]).filter(|entry| entry.references > 0)
+        Some(self.find(offset)?.1).filter(|entry| entry.references > 0)
     }
 
     /// A time by which the message at `offset` has expired.
     pub(super) fn expires_at(&self, offset: Offset) -> Option<WallTime> {
-        self.expiries.as_ref()?.get(self.position(offset)?)
+        self.expiries.as_ref()?.get(self.find(offset)?.0)
     }
 
     /// The earliest expiry of any message in the file, with the segment's key.
@@ -121,18 +152,18 @@ impl Segment {
     /// The messages that are still referenced.
     pub(super) fn live(&self) -> impl Iterator<Item = (Offset, IndexEntry)> {
         let live = self.index.iter().filter(|entry| entry.references > 0);
-        live.map(|entry| (Offset(self.id.first.0 + u64::from(entry.distance)), *entry))
+        live.map(|entry| (Offset(self.id.first.0 + u64::from(entry.distance)), entry))
     }
 
     /// Releases a reference, and returns whether it was the last.
     pub(super) fn release(&mut self, offset: Offset) -> bool {
-        let position = self.position(offset).expect("a referenced message is in the store");
-        let entry = &mut Rc::make_mut(&mut self.index)[position];
-        entry.references -= 1;
-        if entry.references == 0 {
+        let live = self.find(offset).filter(|(_, entry)| entry.references > 0);
+        let (position, entry) = live.expect("a referenced message is in the store");
+        self.index.release(position);
+        if entry.references == 1 {
             self.live_weight -= weight(entry.size.into());
         }
-        entry.references == 0
+        entry.references == 1
     }
 
     /// The first page that does not end before `offset`.
@@ -143,20 +174,20 @@ impl Segment {
     }
 
     /// Whether a decoded description is consistent.
-    pub(super) fn is_valid(&self) -> bool {
+    fn is_valid(&self) -> bool {
         let fits = |page: &PageEntry| page.start.checked_add(page.len).is_some_and(|end| end <= self.id.len);
         self.id.first.0 <= COUNTER_MAX
             && !self.pages.is_empty()
             && self.pages.iter().all(fits)
             && self.pages.is_sorted_by(|one, next| one.last < next.last)
-            && self.index.is_sorted_by(|one, next| one.distance < next.distance)
+            && self.index.len() <= self.id.len as usize
+            && self.index.is_valid()
             && self.live().last().is_some_and(|(offset, _)| offset <= self.last())
             && self.live().map(|(_, entry)| weight(entry.size.into())).sum::<u64>() == self.live_weight
     }
 
-    fn position(&self, offset: Offset) -> Option<usize> {
-        let distance = u32::try_from(offset.0.checked_sub(self.id.first.0)?).ok()?;
-        self.index.binary_search_by_key(&distance, |entry| entry.distance).ok()
+    fn find(&self, offset: Offset) -> Option<(usize, IndexEntry)> {
+        self.index.find(offset.0.checked_sub(self.id.first.0)?)
     }
 }
 

@@ -25,7 +25,7 @@ pub(in crate::shard) const READ_AHEAD: usize = 1_024;
 const READ_AHEAD_SHARE: u64 = 4;
 
 /// The smallest cache. It holds a useful read-ahead.
-const CACHE_BYTES_MIN: u32 = 1 << 20;
+const CACHE_BYTES_MIN: u32 = 256 << 10;
 
 /// The segments of a shard. Comparisons ignore the node-local fields.
 #[derive(Clone, Default)]
@@ -38,6 +38,8 @@ pub(crate) struct Segments {
     messages: usize,
     /// The total length of the files.
     file_bytes: u64,
+    /// Node-local: the memory of the descriptions in `by_last`.
+    index_bytes: u64,
     /// The segments with messages that expire. See [`Segment::expiry_key`].
     expiring: BTreeSet<(WallTime, Offset)>,
     /// Node-local: the files that are not on disk yet. The node's own snapshots include them.
@@ -61,11 +63,8 @@ impl Segments {
         let mut segments = Segments { policy: Some(policy), is_unchecked: true, ..Segments::default() };
         let mut previous = None;
         for _ in 0..reader.value::<usize>().await? {
-            let mut segment: Segment = reader.value().await?;
-            if level >= FeatureLevel::EAGER_EXPIRY {
-                segment.expiries = reader.value().await?;
-            }
-            if segment.id.shard != shard || !segment.is_valid() || previous >= Some(segment.id.first) {
+            let segment = Segment::read(level, reader).await?;
+            if segment.id.shard != shard || previous >= Some(segment.id.first) {
                 return None;
             }
             previous = Some(segment.last());
@@ -103,6 +102,11 @@ impl Segments {
 
     pub(crate) fn file_bytes(&self) -> u64 {
         self.file_bytes
+    }
+
+    /// The approximate memory of the segments' indexes.
+    pub(crate) fn index_bytes(&self) -> u64 {
+        self.index_bytes
     }
 
     /// The number of referenced messages.
@@ -151,7 +155,9 @@ impl Segments {
     pub(in crate::shard) fn release(&mut self, offset: Offset) {
         let last = self.starting_at(offset).next().expect("a referenced message is in the store").last();
         let segment = self.by_last.get_mut(&last).expect("a segment's key is its last offset");
+        self.index_bytes -= segment.memory_bytes();
         self.messages -= usize::from(segment.release(offset));
+        self.index_bytes += segment.memory_bytes();
         if segment.live_weight == 0 {
             self.remove(last);
         }
@@ -173,6 +179,7 @@ impl Segments {
 
     fn insert(&mut self, segment: Segment) {
         self.messages += segment.live().count();
+        self.index_bytes += segment.memory_bytes();
         self.file_bytes += u64::from(segment.id.len);
         self.expiring.extend(segment.expiry_key());
         self.by_last.insert(segment.last(), segment);
@@ -181,6 +188,7 @@ impl Segments {
     fn remove(&mut self, last: Offset) {
         let segment = self.by_last.remove(&last).expect("a segment's key is its last offset");
         self.messages -= segment.live().count();
+        self.index_bytes -= segment.memory_bytes();
         self.file_bytes -= u64::from(segment.id.len);
         if let Some(key) = segment.expiry_key() {
             self.expiring.remove(&key);

@@ -1,16 +1,18 @@
 //! Tests of packed queues, and of the formats of message segments.
 
 use super::{BacklogOp, QueueRange};
-use crate::base::backlog_policy::{BacklogPolicy, Overflow};
+use crate::base::backlog_policy::{BacklogOptions, BacklogPolicy, Overflow};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::format;
 use crate::base::format::tests::check_golden_nested;
 use crate::base::ids::{Incarnation, Offset, Position};
+use crate::base::rng::mix;
 use crate::base::time::WallTime;
 use crate::codec::packet::{QoS, SubscriptionOptions};
 use crate::message::Message;
 use crate::shard::entry::{Detach, Expected};
 use crate::shard::participant::retired::RELEASE_STEP;
+use crate::shard::queue::encoding::{Packing, elements};
 use crate::shard::queue::slots::Slots;
 use crate::shard::queue::{Queued, Slot};
 use crate::shard::session::SessionRecord;
@@ -35,7 +37,9 @@ fn slot(number: u64) -> Slot {
             qos: QoS::AtLeastOnce,
             retain: false,
             subscription_ids,
-            group: None,
+            group: number
+                .is_multiple_of(701)
+                .then(|| Rc::new(TopicFilter::parse(&"$share/g/t".into()).expect("valid"))),
         }),
     }
 }
@@ -220,29 +224,72 @@ fn encodings_of_expiry_are_stable() {
     check_golden_nested("Expiry", &[("op_and_snapshot", value)]);
 }
 
+#[test]
+fn encodings_of_compressed_indexes_are_stable() {
+    let mut state = with_expiring(70, 6);
+    apply(&mut state, Op::Level(FeatureLevel::COMPRESSED_INDEXES));
+    let restored = ShardState::restore_standalone(&state.snapshot()).expect("a fresh snapshot decodes");
+    assert!(state.first_difference(&restored).is_none());
+    let (queue, mut bytes) = (&state.participants().next().expect("a queue").1.queue, Vec::new());
+    let last = state.segments().by_last.values().last().expect("a segment");
+    last.describe(FeatureLevel::COMPRESSED_INDEXES, &mut bytes);
+    bytes.extend(encode(queue.slots(), queue.base(), Packing::Columns));
+    check_golden_nested("CompressedIndexes", &[("segment_and_slots", bytes)]);
+}
+
+#[test]
+fn reading_on_disk_takes_less_than_a_byte_of_memory() {
+    let mut state = with_expiring(0, 0);
+    apply(&mut state, Op::Backlog(Box::new(BacklogOp::SetPolicy(BacklogOptions::new(16 << 20, 16).policy))));
+    let mut memory_after = |count: u64| {
+        for number in 0..count {
+            let payload = vec![0; 20 + mix(number) as usize % 16].into();
+            apply(&mut state, Op::Report(Rc::new(Message { payload, ..message() })));
+        }
+        state.segments().index_bytes() + state.participants().next().expect("a queue").1.queue.memory_bytes()
+    };
+    let (before, after) = (memory_after(16_384), memory_after(65_536));
+    assert!((16_384..65_536).contains(&(after - before)), "{before} bytes grew to {after}");
+}
+
+fn encode(slots: &Slots, base: Position, packing: Packing) -> Vec<u8> {
+    let ((count, elements), mut bytes) = (elements(slots, base, packing), Vec::new());
+    format::append(&count, &mut bytes);
+    elements.for_each(|(element, _)| format::append(&element, &mut bytes));
+    bytes
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(16))]
 
     #[test]
     fn packed_slots_behave_like_a_plain_queue(
-        rounds in prop::collection::vec((any::<u64>(), 0..1_500_u64, 0..900_usize, 0..2_000_usize), 1..6),
+        rounds in prop::collection::vec((any::<u64>(), 0..6_000_u64, 0..3_000_usize, 0..2_000_usize), 1..6),
     ) {
-        let (mut slots, mut model) = (Slots::default(), VecDeque::new());
+        let (mut slots, mut model, mut base) = (Slots::default(), VecDeque::new(), Position(0));
         for (first, pushes, pops, index) in rounds {
             for number in (0..pushes).map(|nth| first.wrapping_add(nth)) {
-                slots.push_back(slot(number));
+                slots.push_back(base, slot(number));
                 model.push_back(slot(number));
             }
+            base.0 += pops.min(model.len()) as u64;
             for _ in 0..pops {
                 prop_assert_eq!(slots.pop_front(), model.pop_front());
             }
+            let dropped: Vec<_> = (0..model.len()).step_by(1 + index).collect();
+            slots.update(&dropped, |slot| *slot = Slot::Done);
+            dropped.iter().for_each(|index| model[*index] = Slot::Done);
             prop_assert!(slots.iter().eq(&model));
             prop_assert!(slots.scan(index).eq(model.iter().skip(index).cloned()));
-            for is_packed in [false, true] {
-                let ((count, elements), mut bytes) = (slots.elements(is_packed), Vec::new());
-                format::append(&count, &mut bytes);
-                elements.for_each(|element| format::append(&element, &mut bytes));
-                prop_assert!(format::exactly::<Slots>(&bytes).as_ref() == Some(&slots));
+            let is_shared = |at: &usize| matches!(&model[*at], Slot::Waiting(it) if it.group.is_some());
+            prop_assert!(slots.shared().map(|(at, _)| at).eq((0..model.len()).filter(is_shared)));
+            let canonical = encode(&slots, base, Packing::Columns);
+            for packing in [Packing::None, Packing::Varints, Packing::Columns] {
+                let decoded = format::exactly::<Slots>(&encode(&slots, base, packing)).expect("valid");
+                prop_assert!(decoded == slots && encode(&decoded, base, Packing::Columns) == canonical);
+                if first.is_multiple_of(3) {
+                    slots = decoded;
+                }
             }
             prop_assert_eq!(slots.get_mut(index), model.get_mut(index));
         }

@@ -1,27 +1,16 @@
-//! The slots of a session's queue. The middle of a long queue is packed into about two bytes a slot.
+//! The slots of a session's queue. The middle of a long queue is packed into [blocks](super::block).
 
-use crate::base::format;
-use crate::base::ids::Offset;
+use super::block::{Block, chunk_len, merged_lens};
+use crate::base::ids::Position;
+use crate::base::shared_map::SharedMap;
 use crate::base::shared_queue::SharedQueue;
 use crate::shard::queue::{Queued, Slot};
-use serde::de::{Error as _, SeqAccess, Visitor};
-use serde::ser::SerializeSeq as _;
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use std::cell::OnceCell;
 use std::fmt;
-use std::rc::Rc;
 
-/// The number of slots in a block.
-const BLOCK: usize = 256;
+/// The length up to which a queue is not packed.
+const HEAD: usize = 256;
 
-/// The length up to which a queue is not packed. It covers the default window of a connected client.
-const HEAD: usize = 1_024;
-
-fn block_len() -> usize {
-    threshold!(QueueBlockSlots, BLOCK)
-}
-
-/// A copy-on-write queue of slots.
+/// A copy-on-write queue of slots. Its layout in memory differs between replicas.
 #[derive(Clone, Default)]
 pub(in crate::shard) struct Slots {
     /// The oldest slots. Only these can be borrowed mutably.
@@ -29,91 +18,34 @@ pub(in crate::shard) struct Slots {
     rest: Option<Box<Rest>>,
 }
 
+/// The slots after the head. Blocks end at round queue positions, so that a snapshot can reuse them.
 #[derive(Clone, Default)]
 struct Rest {
-    blocks: SharedQueue<Rc<Block>>,
-    /// The newest slots, fewer than a block.
+    /// The blocks hold the positions `start..end`. The first block may begin before `start`.
+    start: u64,
+    end: u64,
+    /// The blocks, by the position of their last slot.
+    blocks: SharedMap<u64, Block>,
+    block_bytes: usize,
+    /// The newest slots, fewer than a chunk.
     tail: Vec<Slot>,
-}
-
-#[derive(Serialize, Deserialize)]
-pub(in crate::shard) struct Block {
-    /// The distinct slots, with their offsets set to 0.
-    templates: Box<[Slot]>,
-    /// For each slot, the index of its template and the distance from the previous offset.
-    codes: Box<[u8]>,
-    /// Filled when a slot is borrowed, which happens near the front of the queue.
-    #[serde(skip)]
-    unpacked: OnceCell<Box<[Slot]>>,
-}
-
-/// An element of a serialized queue. The first three variants are encoded like those of [`Slot`].
-#[derive(Serialize, Deserialize)]
-pub(in crate::shard) enum Element {
-    Waiting(Queued),
-    Received,
-    Done,
-    Block(Rc<Block>),
-}
-
-impl From<Slot> for Element {
-    fn from(slot: Slot) -> Self {
-        match slot {
-            Slot::Waiting(queued) => Element::Waiting(queued),
-            Slot::Received => Element::Received,
-            Slot::Done => Element::Done,
-        }
-    }
-}
-
-impl Element {
-    /// The number of slots that the element stands for.
-    pub(in crate::shard) fn slots(&self) -> usize {
-        if matches!(self, Element::Block(_)) { block_len() } else { 1 }
-    }
-}
-
-impl Block {
-    fn pack(slots: Vec<Slot>) -> Self {
-        let (mut templates, mut codes, mut previous) = (Vec::new(), Vec::new(), 0_u64);
-        for mut slot in slots {
-            let offset = match &mut slot {
-                Slot::Waiting(queued) => std::mem::take(&mut queued.offset).0,
-                Slot::Received | Slot::Done => previous,
-            };
-            let template = templates.iter().position(|known| *known == slot).unwrap_or_else(|| {
-                templates.push(slot);
-                templates.len() - 1
-            });
-            format::append(&(template, offset.wrapping_sub(previous).cast_signed()), &mut codes);
-            previous = offset;
-        }
-        Block { templates: templates.into(), codes: codes.as_slice().into(), unpacked: OnceCell::new() }
-    }
-
-    /// Decodes the slots, and stops early if the block is malformed.
-    fn unpack(&self) -> impl Iterator<Item = Slot> {
-        let (mut codes, mut offset) = (&self.codes[..], 0_u64);
-        std::iter::from_fn(move || {
-            let ((template, distance), rest): ((usize, i64), _) = postcard::take_from_bytes(codes).ok()?;
-            (codes, offset) = (rest, offset.wrapping_add_signed(distance));
-            let mut slot = self.templates.get(template)?.clone();
-            if let Slot::Waiting(queued) = &mut slot {
-                queued.offset = Offset(offset);
-            }
-            Some(slot)
-        })
-    }
 }
 
 impl Slots {
     pub(in crate::shard) fn len(&self) -> usize {
         self.head.len()
-            + self.rest.as_ref().map_or(0, |rest| rest.blocks.len() * block_len() + rest.tail.len())
+            + self.rest.as_ref().map_or(0, |rest| (rest.end - rest.start) as usize + rest.tail.len())
     }
 
     pub(in crate::shard) fn is_empty(&self) -> bool {
         self.len() == 0
+    }
+
+    /// The approximate memory of the slots.
+    pub(in crate::shard) fn memory_bytes(&self) -> usize {
+        let (tail, blocks) =
+            self.rest.as_ref().map_or((0, 0), |rest| (rest.tail.capacity(), rest.block_bytes));
+        (self.head.len() + tail) * size_of::<Slot>() + blocks
     }
 
     #[inline]
@@ -134,23 +66,26 @@ impl Slots {
         }
         let head = self.head.iter().enumerate().filter_map(|(index, slot)| shared(index, slot));
         head.chain(self.rest.iter().flat_map(|rest| {
-            let blocks = (self.head.len()..).step_by(block_len()).zip(rest.blocks.iter());
-            let packed = blocks
-                .filter(|(_, block)| block.templates.iter().any(|slot| shared(0, slot).is_some()))
-                .flat_map(|(first, block)| (first..).zip(block.unpack()))
-                .filter_map(|(index, slot)| shared(index, &slot));
+            let blocks = rest.blocks_from(rest.start).filter(|(_, block)| block.has_shared());
+            let packed = blocks.flat_map(|(first, block)| {
+                let from = first.max(rest.start);
+                (self.head.len() + (from - rest.start) as usize..).zip(block.scan((from - first) as usize))
+            });
             let tail = (self.len() - rest.tail.len()..).zip(&rest.tail);
-            packed.chain(tail.filter_map(|(index, slot)| shared(index, slot)))
+            packed
+                .filter_map(|(index, slot)| shared(index, &slot))
+                .chain(tail.filter_map(|(index, slot)| shared(index, slot)))
         }))
     }
 
-    /// Borrows a slot, which keeps its block unpacked. Use [`Slots::scan`] to read far ahead.
+    /// Borrows a slot, which keeps its chunk unpacked. Use [`Slots::scan`] to read far ahead.
     pub(in crate::shard) fn get(&self, index: usize) -> Option<&Slot> {
         let Some(index) = index.checked_sub(self.head.len()) else { return self.head.get(index) };
-        let Rest { blocks, tail } = self.rest.as_deref()?;
-        match blocks.get(index / block_len()) {
-            Some(block) => block.unpacked.get_or_init(|| block.unpack().collect()).get(index % block_len()),
-            None => tail.get(index - blocks.len() * block_len()),
+        let rest = self.rest.as_deref()?;
+        let position = rest.start.checked_add(index as u64)?;
+        match rest.block_at(position) {
+            Some((first, block)) => Some(block.get((position - first) as usize)),
+            None => rest.tail.get((position - rest.end) as usize),
         }
     }
 
@@ -162,12 +97,15 @@ impl Slots {
     /// Copies the slots from `from` on, in constant memory.
     pub(in crate::shard) fn scan(&self, from: usize) -> impl Iterator<Item = Slot> {
         let head = (from..).map_while(|index| self.head.get(index).cloned());
-        let from = from.saturating_sub(self.head.len());
-        head.chain(self.rest.iter().flat_map(move |rest| {
-            let first = (from / block_len()).min(rest.blocks.len());
-            let packed = (first..).map_while(|index| rest.blocks.get(index)).flat_map(|block| block.unpack());
-            packed.chain(rest.tail.iter().cloned()).skip(from - first * block_len())
-        }))
+        let from = from.saturating_sub(self.head.len()) as u64;
+        head.chain(self.rest.iter().flat_map(move |rest| rest.scan(rest.start + from)))
+    }
+
+    /// The block that holds exactly the `len` slots from `index` on, if there is one.
+    pub(super) fn block(&self, index: usize, len: usize) -> Option<&Block> {
+        let rest = self.rest.as_deref()?;
+        let end = rest.start + (index.checked_sub(self.head.len())? + len) as u64;
+        rest.blocks.get(&(end - 1)).filter(|block| block.len() == len)
     }
 
     pub(in crate::shard) fn get_mut(&mut self, index: usize) -> Option<&mut Slot> {
@@ -184,46 +122,31 @@ impl Slots {
         for index in in_head {
             change(self.head.get_mut(*index).expect("the index is within the head"));
         }
-        for run in in_rest.chunk_by(|one, next| (one - head) / block_len() == (next - head) / block_len()) {
-            let Rest { blocks, tail } = self.rest.as_deref_mut().expect("the slots exist");
-            let mut change_run = |slots: &mut [Slot]| {
-                run.iter().for_each(|index| change(&mut slots[(index - head) % block_len()]));
-            };
-            if let Some(block) = blocks.get_mut((run[0] - head) / block_len()) {
-                let mut slots: Vec<Slot> = block.unpack().collect();
-                change_run(&mut slots);
-                *block = Rc::new(Block::pack(slots));
-            } else {
-                change_run(tail);
-            }
+        if !in_rest.is_empty() {
+            let rest = self.rest.as_deref_mut().expect("the slots exist");
+            let positions: Vec<_> = in_rest.iter().map(|index| rest.start + (index - head) as u64).collect();
+            rest.update(&positions, &mut change);
         }
     }
 
-    pub(in crate::shard) fn push_back(&mut self, slot: Slot) {
+    /// Appends a slot to a queue that starts at `base`.
+    pub(in crate::shard) fn push_back(&mut self, base: Position, slot: Slot) {
         if self.rest.is_none() && self.head.len() < threshold!(QueueHeadSlots, HEAD) {
             return self.head.push_back(slot);
         }
-        let rest = self.rest.get_or_insert_default();
+        let rest = self.rest_mut(base);
         rest.tail.push(slot);
-        if rest.tail.len() == block_len() {
+        if (rest.end + rest.tail.len() as u64).is_multiple_of(chunk_len() as u64) {
             marker!(QueueBlockPacked);
-            rest.blocks.push_back(Rc::new(Block::pack(std::mem::take(&mut rest.tail))));
+            rest.pack_tail();
         }
     }
 
-    /// Appends the slots of a decoded element. `None` if it is malformed.
-    pub(in crate::shard) fn push_element(&mut self, element: Element) -> Option<()> {
-        match element {
-            Element::Waiting(queued) => self.push_back(Slot::Waiting(queued)),
-            Element::Received => self.push_back(Slot::Received),
-            Element::Done => self.push_back(Slot::Done),
-            Element::Block(block) if block.unpack().count() != block_len() => return None,
-            Element::Block(block) => match self.rest.as_mut().filter(|rest| rest.tail.is_empty()) {
-                Some(rest) => rest.blocks.push_back(block),
-                None => block.unpack().for_each(|slot| self.push_back(slot)),
-            },
-        }
-        Some(())
+    /// Appends the slots of `block` to a queue that starts at `base`.
+    pub(super) fn push_block(&mut self, base: Position, block: Block) {
+        let rest = self.rest_mut(base);
+        rest.pack_tail();
+        rest.append(block);
     }
 
     pub(in crate::shard) fn pop_front(&mut self) -> Option<Slot> {
@@ -231,23 +154,10 @@ impl Slots {
         self.head.pop_front()
     }
 
-    /// The number of elements that encode the queue, and the elements. If `is_packed`, each full run of
-    /// slots is a block. The result does not depend on the layout in memory, which differs between replicas.
-    pub(in crate::shard) fn elements(
-        &self,
-        is_packed: bool,
-    ) -> (usize, impl Iterator<Item = Element> + use<>) {
-        let blocks = if is_packed { self.len() / block_len() } else { 0 };
-        let (count, slots) = (self.len() - blocks * (block_len() - 1), self.clone());
-        let elements = (0..self.len().div_ceil(block_len())).flat_map(move |nth| {
-            let run = slots.scan(nth * block_len()).take(block_len());
-            if nth < blocks {
-                vec![Element::Block(Rc::new(Block::pack(run.collect())))]
-            } else {
-                run.map(Element::from).collect()
-            }
-        });
-        (count, elements)
+    fn rest_mut(&mut self, base: Position) -> &mut Rest {
+        // Only the alignment of the positions matters. The remainder keeps a decoded base from overflowing.
+        let start = || base.0 % merged_lens()[0] as u64 + self.head.len() as u64;
+        self.rest.get_or_insert_with(|| Box::new(Rest { start: start(), end: start(), ..Rest::default() }))
     }
 
     /// Moves slots to the head until it includes `index`.
@@ -255,14 +165,97 @@ impl Slots {
         while self.head.len() <= index
             && let Some(mut rest) = self.rest.take()
         {
-            if let Some(block) = rest.blocks.pop_front() {
-                block.unpack().for_each(|slot| self.head.push_back(slot));
+            if rest.start < rest.end {
+                rest.move_chunk(&mut self.head);
                 self.rest = Some(rest);
             } else {
                 rest.tail.into_iter().for_each(|slot| self.head.push_back(slot));
             }
         }
     }
+}
+
+impl Rest {
+    /// The blocks that do not end before `position`, each with the position of its first slot.
+    fn blocks_from(&self, position: u64) -> impl Iterator<Item = (u64, &Block)> {
+        self.blocks.iter_from(|last| last.cmp(&position)).map(with_first_position)
+    }
+
+    fn block_at(&self, position: u64) -> Option<(u64, &Block)> {
+        // Deliveries read the first block, which needs no search.
+        let front = self.blocks.first().filter(|(last, _)| position <= **last);
+        front.map(with_first_position).or_else(|| self.blocks_from(position).next())
+    }
+
+    fn scan(&self, from: u64) -> impl Iterator<Item = Slot> {
+        let packed = self
+            .blocks_from(from)
+            .flat_map(move |(first, block)| block.scan(from.saturating_sub(first) as usize));
+        packed.chain(self.tail.iter().skip(from.saturating_sub(self.end) as usize).cloned())
+    }
+
+    fn update(&mut self, mut positions: &[u64], change: &mut dyn FnMut(&mut Slot)) {
+        while let Some((first, block)) = positions.first().and_then(|position| self.block_at(*position)) {
+            let (last, mut slots) = (first + block.len() as u64 - 1, block.scan(0).collect::<Vec<_>>());
+            let (within, later) = positions.split_at(positions.partition_point(|position| *position <= last));
+            within.iter().for_each(|position| change(&mut slots[(position - first) as usize]));
+            self.remove(last);
+            self.insert(last, Block::pack(&mut slots.into_iter()));
+            positions = later;
+        }
+        positions.iter().for_each(|position| change(&mut self.tail[(position - self.end) as usize]));
+    }
+
+    /// Packs the tail into a block. At a round position, the block replaces the shorter ones before it.
+    fn pack_tail(&mut self) {
+        if self.tail.is_empty() {
+            return;
+        }
+        let end = self.end + self.tail.len() as u64;
+        let merged = merged_lens().into_iter().find(|len| end.is_multiple_of(*len as u64));
+        let limit = merged.map_or(self.end, |len| self.start.max(end - len as u64));
+        let from = self.blocks_from(limit).map(|(first, _)| first).find(|first| *first >= limit);
+        let from = from.unwrap_or(self.end);
+        let block = Block::pack(&mut self.scan(from));
+        while self.end > from {
+            self.end -= self.remove(self.end - 1).len() as u64;
+        }
+        self.tail = Vec::new();
+        self.append(block);
+    }
+
+    /// Moves the first packed slots to `head`.
+    fn move_chunk(&mut self, head: &mut SharedQueue<Slot>) {
+        let (first, block) = self.block_at(self.start).expect("a slot is packed");
+        let (index, last) = ((self.start - first) as usize, first + block.len() as u64 - 1);
+        block.scan(index).take(chunk_len()).for_each(|slot| head.push_back(slot));
+        self.start = (self.start + chunk_len() as u64).min(last + 1);
+        if self.start > last {
+            self.remove(last);
+        } else {
+            self.blocks.get_mut(&last).expect("a block's key is its last position").evict(index);
+        }
+    }
+
+    fn append(&mut self, block: Block) {
+        self.end += block.len() as u64;
+        self.insert(self.end - 1, block);
+    }
+
+    fn insert(&mut self, last: u64, block: Block) {
+        self.block_bytes += block.memory_bytes();
+        self.blocks.insert(last, block);
+    }
+
+    fn remove(&mut self, last: u64) -> Block {
+        let block = self.blocks.remove(&last).expect("a block's key is its last position");
+        self.block_bytes -= block.memory_bytes();
+        block
+    }
+}
+
+fn with_first_position<'a>((last, block): (&u64, &'a Block)) -> (u64, &'a Block) {
+    (last + 1 - block.len() as u64, block)
 }
 
 impl fmt::Debug for Slots {
@@ -274,39 +267,5 @@ impl fmt::Debug for Slots {
 impl PartialEq for Slots {
     fn eq(&self, other: &Self) -> bool {
         self.scan(0).eq(other.scan(0))
-    }
-}
-
-impl Serialize for Slots {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut list = serializer.serialize_seq(Some(self.len()))?;
-        self.scan(0).try_for_each(|slot| list.serialize_element(&slot))?;
-        list.end()
-    }
-}
-
-impl<'de> Deserialize<'de> for Slots {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Read;
-
-        impl<'de> Visitor<'de> for Read {
-            type Value = Slots;
-
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a list of slots")
-            }
-
-            fn visit_seq<A: SeqAccess<'de>>(self, mut elements: A) -> Result<Slots, A::Error> {
-                let mut slots = Slots::default();
-                while let Some(element) = elements.next_element()? {
-                    slots
-                        .push_element(element)
-                        .ok_or_else(|| A::Error::custom("a block of slots is malformed"))?;
-                }
-                Ok(slots)
-            }
-        }
-
-        deserializer.deserialize_seq(Read)
     }
 }

@@ -16,6 +16,7 @@ use crate::shard::backlog::segments::Segments;
 use crate::shard::hub::HubQueue;
 use crate::shard::message_store::MessageStore;
 use crate::shard::participant::Participant;
+use crate::shard::queue::encoding::{Packing, elements};
 use bytes::Bytes;
 use serde::Serialize;
 use std::collections::VecDeque;
@@ -167,14 +168,15 @@ impl ShardSnapshotEncoder {
         &mut self,
         len: usize,
         mut all: Walk<Incarnation, Rc<Participant>>,
-        is_packed: bool,
+        packing: Packing,
     ) {
         self.value(len);
         let mut current = None;
         self.sections.push_back(Box::new(move |out| {
             let Some((participant, elements)) = &mut current else {
                 current = all.next(|session, participant| {
-                    let (count, elements) = participant.queue.slots().elements(is_packed);
+                    let (count, elements) =
+                        elements(participant.queue.slots(), participant.queue.base(), packing);
                     format::append(&(session, participant.before_slots(), count), out);
                     (participant.clone(), elements)
                 });
@@ -182,10 +184,10 @@ impl ShardSnapshotEncoder {
             };
             let mut slots = 0;
             while slots < threshold!(SnapshotItemSlots, SLOTS_PER_ITEM)
-                && let Some(element) = elements.next()
+                && let Some((element, copied)) = elements.next()
             {
                 format::append(&element, out);
-                slots += element.slots();
+                slots += copied;
             }
             if slots == 0 {
                 format::append(&participant.queue.after_slots(), out);
@@ -205,12 +207,7 @@ impl ShardSnapshotEncoder {
         let Segments { policy: Some(policy), by_last, unwritten, .. } = &messages.segments else { return };
         self.value(*policy);
         self.map(messages.unsealed());
-        self.each(by_last.len(), by_last.walk(), move |_, segment, out| {
-            format::append(segment, out);
-            if level >= FeatureLevel::EAGER_EXPIRY {
-                format::append(&segment.expiries, out);
-            }
-        });
+        self.each(by_last.len(), by_last.walk(), move |_, segment, out| segment.describe(level, out));
         if includes_unwritten { self.map(unwritten) } else { self.value(0_usize) }
     }
 }

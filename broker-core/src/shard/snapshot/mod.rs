@@ -21,7 +21,8 @@ use super::participant::suspension::Suspensions;
 use super::presence::Announcements;
 use super::publisher_fencing::PublisherFencing;
 use super::queue::Queue;
-use super::queue::slots::{Element, Slots};
+use super::queue::encoding::push_element;
+use super::queue::slots::Slots;
 use super::request_id::GatewayId;
 use super::session::SessionRecord;
 use super::session::owner::Owner;
@@ -276,9 +277,9 @@ impl SnapshotReader {
         let (base, count): (_, usize) = self.value().await?;
         let mut slots = Slots::default();
         for _ in 0..count {
-            let (element, len): (Element, _) = self.take()?;
-            self.budget.spend(len.max(element.slots() * SLOT_WORK)).await;
-            slots.push_element(element)?;
+            let (element, len) = self.take()?;
+            let added = push_element(&mut slots, base, element)?;
+            self.budget.spend(len.max(added * SLOT_WORK)).await;
         }
         let (sent, waiting, bytes) = self.value().await?;
         Some(Queue::from_parts(base, slots, sent, waiting, bytes))

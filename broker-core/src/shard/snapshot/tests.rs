@@ -31,8 +31,12 @@ fn attach(state: &mut ShardState, number: usize) -> Attachment {
 
 /// A state in which each of `sessions` has the same `messages` in its queue.
 fn with_queues(sessions: usize, messages: usize) -> ShardState {
+    with_queues_at(FeatureLevel::NEWEST, sessions, messages)
+}
+
+fn with_queues_at(level: FeatureLevel, sessions: usize, messages: usize) -> ShardState {
     let mut state = ShardState::standalone();
-    apply(&mut state, Op::Level(FeatureLevel::NEWEST));
+    apply(&mut state, Op::Level(level));
     apply(&mut state, Op::Backlog(Box::new(BacklogOp::SetPolicy(BacklogOptions::new(0, 16).policy))));
     for number in 0..sessions {
         let session = attach(&mut state, number);
@@ -60,10 +64,17 @@ fn steps(state: &ShardState) -> (usize, usize) {
 #[test]
 fn step_covers_a_bounded_number_of_packed_slots() {
     let (sessions, messages) = (8, 16 * STEP_SLOTS);
-    let (encoding, restoring) = steps(&with_queues(sessions, messages));
+    let (encoding, restoring) = steps(&with_queues_at(FeatureLevel::FOURTH, sessions, messages));
     let pass = sessions * messages / STEP_SLOTS;
     // Restoring decodes the slots, and then checks their references.
     assert!(encoding >= pass && restoring >= 2 * pass, "{encoding} and {restoring} steps");
+}
+
+#[test]
+fn snapshot_reuses_the_blocks_of_a_long_queue() {
+    let (encoding, restoring) = steps(&with_queues(2, 64 * STEP_SLOTS));
+    // Only the first block of each queue is packed again. Restoring checks every reference.
+    assert!((2..16).contains(&encoding) && restoring >= 2 * 64, "{encoding} and {restoring} steps");
 }
 
 #[test]

@@ -17,6 +17,7 @@ use crate::shard::message_store::MessageStore;
 use crate::shard::participant::retired::RetiredQueues;
 use crate::shard::participant::{Participant, Participants};
 use crate::shard::queue::Slot;
+use crate::shard::queue::encoding::Packing;
 use crate::shard::request_id::GatewayId;
 use crate::shard::retained::RetainedMessages;
 use crate::shard::shard_set::ShardSet;
@@ -86,7 +87,7 @@ impl ShardState {
         encoder.participants(
             participants.by_session().len(),
             participants.by_session().walk(),
-            messages.seals(),
+            if messages.seals() { Packing::at(level) } else { Packing::None },
         );
         encoder.map(participants.tombstones());
         let (latest, expiry_queue) = publishers.parts();
@@ -117,7 +118,7 @@ impl ShardState {
             encoder.value(self.admin.clone());
         }
         if version >= WITH_RETIRED {
-            encoder.participants(retired.0.len(), retired.0.walk(), true);
+            encoder.participants(retired.0.len(), retired.0.walk(), Packing::at(level));
             encoder.value(sessions.will_times.alive_at.clone());
             encoder.map(&sessions.will_times.ends);
             encoder.map(&writes.stored_at);
@@ -242,7 +243,7 @@ impl ShardState {
         const SESSION_BYTES: u64 = 256;
         let Topics { messages, participants, .. } = &self.topics;
         let sessions = (self.sessions.records().len() + participants.by_session().len()) as u64;
-        messages.snapshot_bytes() + SESSION_BYTES * sessions
+        messages.snapshot_bytes(self.context.level) + SESSION_BYTES * sessions
     }
 }
 
