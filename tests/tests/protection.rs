@@ -19,7 +19,7 @@ fn connections_per_address_are_limited() {
 }
 
 #[test]
-fn memory_limit_rejects_publishes_and_new_clients() {
+fn memory_limit_rejects_publishes_and_new_clients_until_memory_is_freed() {
     let dir = Workdir::new();
     let (mut node, address) = dir.serve(
         "[limits]\nretained_bytes_max = 4000000000\n[protection]\nmemory_max_mib = 100\n\
@@ -36,7 +36,12 @@ fn memory_limit_rejects_publishes_and_new_clients() {
     assert!((40..400).contains(&kept), "{kept} messages of half a MiB were kept");
     node.expect_log("memory usage has reached the limit");
     assert!(!is_admitted(address, "new"));
-    bystander.ping();
+    // The newest message stays, so the heap cannot shrink from its top.
+    for number in 0..kept - 1 {
+        let deletion = Publish { retain: true, ..qos1(&format!("large/{number}"), "") };
+        bystander.try_publish(deletion).expect("a deletion is accepted");
+    }
+    eventually(|| is_admitted(address, "new"));
     drop((bystander, greedy));
     node.stop();
 }

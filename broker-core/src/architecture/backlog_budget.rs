@@ -1,9 +1,9 @@
-//! One disk budget for the queues of all shards on a node. See `docs/internals/backlog.md`.
+//! The disk and memory budgets for the queues of all shards on a node. See `docs/internals/backlog.md`.
 //!
 //! A shard knows only its own part of a session's queue. So the node adds up the parts, and the leader of a
 //! shard logs the sessions whose queues count as full.
 
-use crate::base::backlog_policy::BacklogOptions;
+use crate::base::backlog_policy::{BacklogOptions, Headroom};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::Incarnation;
 use crate::base::time::{Duration, Instant};
@@ -14,8 +14,8 @@ use bytestring::ByteString;
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
 
-/// A queue below `queue_bytes_max` divided by this number is small. It is never full for lack of disk space,
-/// so a client that keeps up misses nothing before publishes are refused.
+/// A queue below a queue limit divided by this number is small. It is never full for lack of disk space or
+/// memory, so a client that keeps up misses nothing before publishes are refused.
 const SMALL_SHARE: u64 = 256;
 
 /// The interval between measurements of the backlog. Each visits every queue, so it is less frequent than the
@@ -42,9 +42,8 @@ impl QueueTotal<'_> {
 pub(super) struct NodeBacklog<'a> {
     states: Vec<&'a ShardState>,
     limits: QueueLimits,
-    /// The free disk space below which the budget limits queues. `None` if the configured queue limits always
-    /// apply, so that there is no budget.
-    margin_bytes: Option<u64>,
+    /// `None` if the configured queue limits always apply, so that there are no budgets.
+    budgets: Option<BacklogOptions>,
     /// The disk space of the queued messages. The next field is an upper bound on their number.
     bytes: u64,
     messages: u64,
@@ -59,9 +58,7 @@ impl<'a> NodeBacklog<'a> {
     ) -> Self {
         NodeBacklog {
             limits,
-            margin_bytes: options
-                .filter(|options| options.policy.is_unlimited)
-                .map(|options| options.margin_bytes),
+            budgets: options.filter(|options| options.policy.is_unlimited),
             bytes: states.iter().map(|state| state.backlog_bytes()).sum(),
             messages: states.iter().map(|state| state.counts().1 as u64).sum(),
             totals: OnceCell::new(),
@@ -70,32 +67,39 @@ impl<'a> NodeBacklog<'a> {
     }
 
     /// The log entry that updates which sessions of `state` count as having a full queue, if that has
-    /// changed. The shard's replicas have `free_bytes` for new messages.
-    pub(super) fn update(&self, state: &ShardState, free_bytes: u64) -> Option<BacklogOp> {
+    /// changed.
+    pub(super) fn update(&self, state: &ShardState, headroom: Headroom) -> Option<BacklogOp> {
         let applies = is_limited(state) && state.level() >= FeatureLevel::DISK_BUDGET;
-        let margin_bytes = self.margin_bytes.filter(|_| applies);
-        let full = margin_bytes.map_or_else(Vec::new, |margin| self.full_sessions(state, free_bytes, margin));
+        let budgets = self.budgets.filter(|_| applies);
+        let full = budgets.map_or_else(Vec::new, |budgets| self.full_sessions(state, headroom, budgets));
         marker!(DiskBudgetProposed, if full != state.full_sessions());
         (full != state.full_sessions()).then_some(BacklogOp::SetFullSessions(full))
     }
 
-    fn full_sessions(&self, state: &ShardState, free_bytes: u64, margin_bytes: u64) -> Vec<Incarnation> {
+    fn full_sessions(
+        &self,
+        state: &ShardState,
+        headroom: Headroom,
+        budgets: BacklogOptions,
+    ) -> Vec<Incarnation> {
         let (messages_max, bytes_max) =
             (u64::from(self.limits.queue_messages_max), self.limits.queue_bytes_max);
         // A node's only shard sees whole queues, so it enforces the queue limits itself, without delay.
         let has_reached =
             |messages, bytes| self.states.len() > 1 && (messages >= messages_max || bytes >= bytes_max);
         // The disk budget drops no message while all queues together are below the limit for one queue.
-        let is_over_budget = self.bytes >= bytes_max && free_bytes < margin_bytes;
-        if !is_over_budget && !has_reached(self.messages, self.bytes) {
+        let weight_max = threshold(bytes_max, headroom.disk_bytes, budgets.margin_bytes)
+            .filter(|_| self.bytes >= bytes_max);
+        // The memory of a queue depends on the number of its messages, and hardly on their size.
+        let count_max = threshold(messages_max, headroom.memory_bytes, budgets.memory_margin_bytes());
+        if weight_max.is_none() && count_max.is_none() && !has_reached(self.messages, self.bytes) {
             return Vec::new();
         }
-        let weight_max =
-            if is_over_budget { threshold(bytes_max, free_bytes, margin_bytes) } else { u64::MAX };
-        let full = self
-            .totals()
-            .iter()
-            .filter(|total| has_reached(total.messages, total.bytes) || total.weight() >= weight_max);
+        let full = self.totals().iter().filter(|total| {
+            has_reached(total.messages, total.bytes)
+                || weight_max.is_some_and(|max| total.weight() >= max)
+                || count_max.is_some_and(|max| total.messages >= max)
+        });
         let (mut sessions, mut groups) = (Vec::new(), BTreeSet::new());
         for total in full {
             match total.session {
@@ -120,27 +124,49 @@ impl<'a> NodeBacklog<'a> {
         sessions
     }
 
-    /// How much of the disk budget for queues is used, given `free_bytes` for new messages on this node.
+    /// The memory that counts against the budget.
+    fn memory_bytes(&self) -> u64 {
+        let indexes: u64 = self.states.iter().map(|state| state.segments().index_bytes()).sum();
+        // Visit the sessions only if a queue can be long enough for the budget to stop it.
+        if self.bytes < u64::from(self.limits.queue_messages_max) / SMALL_SHARE * weight(0) {
+            return indexes;
+        }
+        let participants = self.states.iter().copied().flat_map(ShardState::participants);
+        indexes + participants.map(|(_, participant)| participant.queue.memory_bytes()).sum::<u64>()
+    }
+
+    /// How much of the budgets is used, given `free_bytes` of disk space for new messages on this node.
     fn usage(&self, free_bytes: u64) -> Option<BacklogUsage> {
         let (messages_max, bytes_max) =
             (u64::from(self.limits.queue_messages_max), self.limits.queue_bytes_max);
-        let room = free_bytes.saturating_sub(self.margin_bytes?);
+        let (budgets, memory_bytes) = (self.budgets?, self.memory_bytes());
+        let memory_budget_bytes = budgets.memory_budget_bytes - budgets.memory_margin_bytes();
+        let of_memory = percent(memory_bytes, memory_budget_bytes);
+        let room = free_bytes.saturating_sub(budgets.margin_bytes);
         let room = if self.states.iter().any(|state| is_limited(state)) { 0 } else { room };
         // Queue limits apply from a backlog of `limited_at` on. Under them, it may grow to `budget_bytes`.
         let limited_at = self.bytes.saturating_add(room);
         let budget_bytes = limited_at.max(bytes_max.min(self.bytes.saturating_add(free_bytes)));
-        let is_small = self.bytes < bytes_max / SMALL_SHARE && self.messages < messages_max / 2;
+        let is_small =
+            self.bytes < bytes_max / SMALL_SHARE && self.messages < messages_max / 2 && of_memory < 50;
         let largest = if is_small { None } else { self.totals().iter().max_by_key(|total| total.weight()) };
         let percent = largest.map_or(0, |largest| {
             let of_count = percent(largest.messages, messages_max).min(percent(self.bytes, limited_at));
-            percent(self.bytes, budget_bytes).max(of_count)
+            percent(self.bytes, budget_bytes).max(of_count).max(of_memory)
         });
         let largest_queue = largest.map(|&QueueTotal { client, messages, bytes, .. }| QueueSize {
             client: client.clone(),
             messages,
             bytes,
         });
-        Some(BacklogUsage { bytes: self.bytes, budget_bytes, percent, largest_queue })
+        Some(BacklogUsage {
+            bytes: self.bytes,
+            budget_bytes,
+            percent,
+            largest_queue,
+            memory_bytes,
+            memory_budget_bytes,
+        })
     }
 
     /// The shared subscriptions with queued messages, and then such sessions in ascending order.
@@ -173,6 +199,8 @@ impl<'a> NodeBacklog<'a> {
 #[derive(Debug, Default)]
 pub(super) struct BacklogGauge {
     pub(super) usage: Option<BacklogUsage>,
+    /// The unused part of the memory budget, if there is one.
+    free_memory_bytes: Option<u64>,
     due_at: Instant,
 }
 
@@ -181,7 +209,15 @@ impl BacklogGauge {
     pub(super) fn refresh(&mut self, backlog: &NodeBacklog<'_>, free_bytes: u64, now: Instant) {
         if now >= self.due_at {
             (self.usage, self.due_at) = (backlog.usage(free_bytes), now + MEASURE_INTERVAL);
+            let measured = backlog.budgets.zip(self.usage.as_ref());
+            self.free_memory_bytes = measured
+                .map(|(budgets, usage)| budgets.memory_budget_bytes.saturating_sub(usage.memory_bytes));
         }
+    }
+
+    /// The headroom of a shard whose replicas have `disk_bytes` for new messages.
+    pub(super) fn headroom(&self, disk_bytes: u64) -> Headroom {
+        Headroom { disk_bytes, memory_bytes: self.free_memory_bytes.unwrap_or(u64::MAX) }
     }
 }
 
@@ -189,12 +225,12 @@ fn is_limited(state: &ShardState) -> bool {
     state.segments().policy().is_some_and(|policy| !policy.is_unlimited)
 }
 
-/// The size, including per-message overhead, from which a queue counts as full. It falls from `bytes_max`
-/// with the square of the free space, so queues stop growing in the order of their size, and thousands of
-/// them still leave space for the log.
-fn threshold(bytes_max: u64, free_bytes: u64, margin_bytes: u64) -> u64 {
-    let scale = |bytes: u64| (u128::from(bytes) * u128::from(free_bytes) / u128::from(margin_bytes)) as u64;
-    scale(scale(bytes_max)).max(bytes_max / SMALL_SHARE)
+/// The size from which a queue counts as full, if less than the margin is free. It falls from `limit` with
+/// the square of the free space, so queues stop growing in the order of their size, and thousands of them
+/// still leave some space.
+fn threshold(limit: u64, free_bytes: u64, margin_bytes: u64) -> Option<u64> {
+    let scale = |size: u64| (u128::from(size) * u128::from(free_bytes) / u128::from(margin_bytes)) as u64;
+    (free_bytes < margin_bytes).then(|| scale(scale(limit)).max(limit / SMALL_SHARE))
 }
 
 fn percent(part: u64, whole: u64) -> u8 {

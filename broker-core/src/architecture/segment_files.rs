@@ -1,7 +1,7 @@
 //! Keeps a node's segment files in step with its shards: writes, reads, scrubs and deletes them.
 //! See `docs/internals/backlog.md`.
 
-use crate::base::backlog_policy::BacklogPolicy;
+use crate::base::backlog_policy::{BacklogPolicy, Headroom};
 use crate::base::ids::{Incarnation, Lsn, Offset, ShardId, Term};
 use crate::base::time::{Duration, Instant};
 use crate::event::Event;
@@ -282,11 +282,11 @@ impl SegmentFiles {
         shard: ShardId,
         term: Term,
         segments: &Segments,
-        free_bytes: u64,
+        headroom: Headroom,
     ) -> Option<BacklogPolicy> {
         let proposed = self.proposed.get(&shard).filter(|(proposed_in, _)| *proposed_in == term);
         let current = proposed.map(|(_, policy)| *policy).or(segments.policy());
-        Some(self.port.options?.policy_for(free_bytes, current)).filter(|policy| Some(*policy) != current)
+        Some(self.port.options?.policy_for(headroom, current)).filter(|policy| Some(*policy) != current)
     }
 
     pub(super) fn on_policy_proposed(&mut self, shard: ShardId, term: Term, policy: BacklogPolicy) {

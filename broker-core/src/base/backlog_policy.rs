@@ -37,6 +37,9 @@ pub struct BacklogOptions {
     /// When the free disk space for new messages falls below this, the per-session queue limits are enforced,
     /// so that one abandoned session cannot fill the disk.
     pub margin_bytes: u64,
+    /// The memory for the slots of all queues and the indexes of their segments. Its last quarter is the
+    /// margin in which the queue limits are enforced.
+    pub memory_budget_bytes: u64,
 }
 
 impl BacklogOptions {
@@ -53,14 +56,30 @@ impl BacklogOptions {
                 overflow: Overflow::default(),
             },
             margin_bytes: 16 * u64::from(unit),
+            memory_budget_bytes: u64::MAX,
         }
     }
 
-    /// The policy to use after `current`, given `free_bytes` of disk space for new messages. Once enforced,
-    /// the queue limits are lifted only at twice `margin_bytes` (hysteresis).
-    pub(crate) fn policy_for(&self, free_bytes: u64, current: Option<BacklogPolicy>) -> BacklogPolicy {
-        let is_limited = current.is_some_and(|current| !current.is_unlimited);
-        let margin = if is_limited { 2 * self.margin_bytes } else { self.margin_bytes };
-        BacklogPolicy { is_unlimited: self.policy.is_unlimited && free_bytes >= margin, ..self.policy }
+    /// The part of the memory budget in which the queue limits are enforced.
+    pub(crate) fn memory_margin_bytes(&self) -> u64 {
+        self.memory_budget_bytes / 4
     }
+
+    /// The policy to use after `current`. Once enforced, the queue limits are lifted only at twice the margins
+    /// (hysteresis).
+    pub(crate) fn policy_for(&self, headroom: Headroom, current: Option<BacklogPolicy>) -> BacklogPolicy {
+        let factor = if current.is_some_and(|current| !current.is_unlimited) { 2 } else { 1 };
+        let is_ample = headroom.disk_bytes >= factor * self.margin_bytes
+            && headroom.memory_bytes >= factor * self.memory_margin_bytes();
+        BacklogPolicy { is_unlimited: self.policy.is_unlimited && is_ample, ..self.policy }
+    }
+}
+
+/// The resources that are left for queues to grow.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Headroom {
+    /// The disk space for new messages.
+    pub(crate) disk_bytes: u64,
+    /// The unused part of the memory budget.
+    pub(crate) memory_bytes: u64,
 }

@@ -42,6 +42,11 @@ impl KeepAlive {
         (self.interval_s > 0).then(|| interval * 3 / 2)
     }
 
+    /// The time since the client's last packet.
+    pub(crate) fn idle_time(self, now: Instant) -> Duration {
+        now.saturating_since(self.last_activity)
+    }
+
     /// Restarts the timeout, because a packet has arrived or reading has resumed.
     pub(crate) fn restart(&mut self, now: Instant) {
         self.last_activity = now;

@@ -86,6 +86,8 @@ named_enum! {
         EarlyBytes = "early-bytes",
         /// The size from which a payload is shared with a send buffer instead of being copied.
         SharedPayloadBytes = "shared-payload-bytes",
+        /// The memory budget of the queues. The driver applies it to the backlog options.
+        BacklogMemoryBytes = "backlog-memory-bytes",
     }
 }
 

@@ -95,6 +95,8 @@ pub struct Config {
     pub max_level: FeatureLevel,
     /// By default, a few messages fill a segment.
     pub backlog: BacklogPolicy,
+    /// The memory budget of the queues on each node.
+    pub memory_budget_bytes: u64,
     /// The bridges of each node.
     pub bridges: Vec<BridgeConfig>,
     /// Enables arrival times, with these options.
@@ -120,6 +122,7 @@ impl Config {
             key: FoundingKey::DEFAULT,
             max_level: FeatureLevel::NEWEST,
             backlog: BacklogPolicy { segment_bytes: 600, memory_bytes: 1_200, is_unlimited: true, overflow },
+            memory_budget_bytes: u64::MAX,
             bridges: Vec::new(),
             messages: None,
         }

@@ -43,7 +43,11 @@ impl Testbed {
         }?;
         config.messages.iter().for_each(|options| opened.annotate_messages(options.clone()));
         if let Some(wal) = &mut self.hosts[node as usize - 1].disk.wal {
-            let options = BacklogOptions { policy: config.backlog, margin_bytes: 1 << 30 };
+            let options = BacklogOptions {
+                policy: config.backlog,
+                margin_bytes: 1 << 30,
+                memory_budget_bytes: config.memory_budget_bytes,
+            };
             let segments = wal.recover_message_segments().expect("the disk works");
             opened.segment_port().expect("a node has a port").connect(options, segments);
             let bridges = BridgePort::of(&mut opened).expect("a node has a port");

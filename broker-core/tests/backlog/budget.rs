@@ -1,4 +1,4 @@
-//! The queues of a node share one disk budget.
+//! The queues of a node share one disk budget and one memory budget.
 
 use super::{LIMIT, WAIT, logged, spread, with_logger};
 use crate::testbed::prelude::*;
@@ -87,5 +87,31 @@ fn every_node_names_the_largest_queue_before_any_message_is_dropped() {
         }
         send_images(&mut bed, camera, "archive", 1);
         assert_eq!(bed.payloads_of("archive").len(), 71);
+    }
+}
+
+#[test]
+fn memory_budget_warns_then_stops_the_longest_queue_until_it_is_drained() {
+    for shape in [SINGLE, THREE] {
+        let mut bed = Testbed::with(shape, |config| {
+            (config.limits.queue_messages_max, config.memory_budget_bytes) = (20, 100_000);
+        });
+        bed.add_absent_subscriber("forgotten", "forgotten/#");
+        bed.add_absent_subscriber("viewer", "viewer/#");
+        let (camera, mut warned_at) = (bed.connect("camera", false), None);
+        for round in 1..=20 {
+            send_images(&mut bed, camera, "forgotten", 10);
+            bed.advance(WAIT);
+            let usage = bed.health(1).backlog.expect("the health report includes the backlog");
+            assert!(usage.memory_bytes < 100_000, "{usage:?}");
+            warned_at = warned_at.or((usage.percent > 80).then_some(10 * round));
+        }
+        send_images(&mut bed, camera, "viewer", 5);
+        assert_eq!(bed.payloads_of("viewer").len(), 5, "{shape:?}");
+        let kept = bed.payloads_of("forgotten").len();
+        assert!((100..200).contains(&kept) && warned_at.is_some_and(|at| at < kept), "{kept}, {warned_at:?}");
+        bed.advance(WAIT);
+        send_images(&mut bed, camera, "forgotten", 50);
+        assert_eq!(bed.payloads_of("forgotten").len(), 50, "{shape:?}");
     }
 }

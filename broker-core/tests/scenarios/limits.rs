@@ -219,6 +219,23 @@ fn client_with_largest_backlog_is_closed_when_memory_is_full() {
 }
 
 #[test]
+fn draining_session_stays_connected_when_memory_is_full_unless_it_hangs() {
+    let mut harness = Harness::new();
+    harness.connect_subscriber("logger", durable("l"), "t", QOS1);
+    harness.drop_connection("logger");
+    harness.connect("pub", clean("p"));
+    harness.send("pub", publish("t", &"x".repeat(70_000), QOS1, 1));
+    harness.bed.stall_sockets();
+    harness.set_memory(MemoryPressure::Full);
+    harness.connect("logger", durable("l"));
+    harness.set_memory(MemoryPressure::Full);
+    harness.advance(Duration::from_secs(11));
+    assert!(harness.is_open("logger"));
+    harness.set_memory(MemoryPressure::Full);
+    assert!(!harness.is_open("logger"));
+}
+
+#[test]
 fn rate_limited_packets_are_processed_after_close() {
     let mut harness = Harness::new();
     harness.node().limit_rates(RateLimits { publishes_per_s: 2, bytes_per_s: 0 });

@@ -246,6 +246,16 @@ fn encode_health(out: &mut MetricWriter<'_, '_>, health: &Health) -> fmt::Result
             "Disk budget for the queued messages on this node",
             usage.budget_bytes,
         )?;
+        out.gauge(
+            "quorate_backlog_memory_bytes",
+            "Memory of the queues' indexes on this node",
+            usage.memory_bytes,
+        )?;
+        out.gauge(
+            "quorate_backlog_memory_budget_bytes",
+            "Memory budget for the queues' indexes on this node",
+            usage.memory_budget_bytes,
+        )?;
         let largest = usage.largest_queue.as_ref().map_or(0, |queue| queue.bytes);
         out.gauge(
             "quorate_largest_queue_bytes",

@@ -77,6 +77,8 @@ impl Scenario {
             (options.policy.is_unlimited, options.margin_bytes) =
                 (true, options.margin_bytes.min(bytes.into()));
         }
+        options.memory_budget_bytes =
+            self.threshold(Threshold::BacklogMemoryBytes).map_or(u64::MAX, u64::from);
         options
     }
 

@@ -11,14 +11,15 @@ use tests::sources::{
 };
 
 /// Which crates of the workspace a crate may depend on.
-const CRATES: [(&str, &[&str]); 14] = [
+const CRATES: [(&str, &[&str]); 15] = [
     ("broker-core", &["sans-io-sim"]),
     ("broker-core/testbed", &["broker-core"]),
     ("sim/sans-io-sim", &[]),
     ("sim", &["broker-core", "sans-io-sim"]),
+    ("real-runtime/heap", &[]),
     ("real-runtime/version", &[]),
     ("real-runtime/common", &["broker-core"]),
-    ("real-runtime/node", &["broker-core", "quorate-common", "sans-io-sim"]),
+    ("real-runtime/node", &["broker-core", "quorate-common", "quorate-heap", "sans-io-sim"]),
     ("real-runtime/admin", &["broker-core", "quorate-common", "quorate-node"]),
     ("real-runtime/loadgen", &["broker-core", "quorate-common", "quorate-ledger", "quorate-node"]),
     (

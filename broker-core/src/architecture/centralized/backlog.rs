@@ -56,8 +56,9 @@ impl Centralized {
         }
         files.report_missing();
 
+        let headroom = self.backlog_gauge.headroom(free_bytes);
         if self.max_level >= FeatureLevel::MESSAGE_SEGMENTS
-            && let Some(policy) = files.next_policy(SHARD, Term::default(), segments, free_bytes)
+            && let Some(policy) = files.next_policy(SHARD, Term::default(), segments, headroom)
         {
             files.on_policy_proposed(SHARD, Term::default(), policy);
             self.propose_backlog_op(BacklogOp::SetPolicy(policy), gateway);
@@ -65,7 +66,7 @@ impl Centralized {
         let backlog =
             NodeBacklog::new(vec![&self.state], self.state.queue_limits(), self.segment_files.port.options);
         self.backlog_gauge.refresh(&backlog, free_bytes, gateway.now());
-        if let Some(op) = backlog.update(&self.state, free_bytes) {
+        if let Some(op) = backlog.update(&self.state, self.backlog_gauge.headroom(free_bytes)) {
             self.propose_backlog_op(op, gateway);
         }
         for (_, op) in self.expiry_search.sweep([(&self.state, gateway.wall())].into_iter()) {

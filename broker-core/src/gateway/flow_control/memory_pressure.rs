@@ -2,14 +2,17 @@
 //!
 //! 1. New sessions (Clean Start) and new subscriptions. Resuming clients are admitted, because
 //!    draining their queues frees memory.
-//! 2. Messages that it would have to store: QoS 1, QoS 2 and retained messages.
-//! 3. The clients with the largest backlogs.
+//! 2. Messages that it would have to store: QoS 1, QoS 2 and retained messages. Deleting a retained
+//!    message frees memory, and is accepted.
+//! 3. The clients with the largest backlogs, except for resumed sessions that drain their queues.
 
 use crate::api::MemoryPressure;
 use crate::base::ids::ConnId;
+use crate::base::time::{Duration, Instant};
 use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
 use crate::gateway::connect::refusal::ConnRefusal;
+use crate::gateway::connection::Conn;
 
 /// The name of the limit, for the log.
 pub(crate) const MEMORY_LIMIT: &str = "memory_max_mib";
@@ -20,6 +23,16 @@ const SHED_BACKLOG_BYTES_MIN: u64 = 64 << 10;
 
 /// The maximum number of clients disconnected for each report that memory is exhausted.
 const SHED_BATCH_MAX: usize = 16;
+
+/// A resumed session counts as draining its queue for this long after each of its packets.
+const DRAINING_IDLE_MAX: Duration = Duration::from_secs(10);
+
+/// The bytes for which a client may be disconnected. The send buffer of a draining session does not count.
+pub(super) fn sheddable_bytes(conn: &Conn, now: Instant) -> u64 {
+    let is_draining =
+        conn.connected().is_some_and(|it| it.is_resumed && it.keep_alive.idle_time(now) < DRAINING_IDLE_MAX);
+    conn.buffered_bytes() - if is_draining { conn.send_buffer.bytes() as u64 } else { 0 }
+}
 
 /// Decides which load to shed at the memory pressure that the driver last reported.
 #[derive(Debug, Default)]
@@ -56,7 +69,8 @@ impl LoadShedder {
         // A retransmission (DUP) is not refused, because the original may already have been
         // accepted.
         let is_stored = (publish.id.is_some() && !publish.dup) || publish.retain;
-        self.pressure == MemoryPressure::Full && is_stored
+        let is_deletion = publish.retain && publish.payload.is_empty();
+        self.pressure == MemoryPressure::Full && is_stored && !is_deletion
     }
 
     /// Selects the clients to disconnect, largest backlog first. `backlogs` yields the bytes buffered

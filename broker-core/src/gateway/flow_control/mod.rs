@@ -76,9 +76,12 @@ impl Gateway {
     /// largest backlogs.
     pub fn set_memory(&mut self, memory: MemoryPressure) {
         self.shared.load_shedder.set_pressure(memory);
+        let now = self.shared.turn.now;
         let clients = self.conns.iter().filter(|(_, conn)| !conn.is_peer);
-        let selected =
-            self.shared.load_shedder.select_clients(clients.map(|(id, conn)| (conn.buffered_bytes(), id)));
+        let selected = self
+            .shared
+            .load_shedder
+            .select_clients(clients.map(|(id, conn)| (memory_pressure::sheddable_bytes(conn, now), id)));
         for id in selected {
             self.limit_reached(MEMORY_LIMIT, id);
             let why = "the memory limit is reached, and this client has a large backlog";

@@ -260,6 +260,10 @@ pub struct BacklogUsage {
     pub percent: u8,
     /// The queue that will reach its limit first. `None` while few messages are queued.
     pub largest_queue: Option<QueueSize>,
+    /// The memory of the queues and of the indexes of their files, without the messages.
+    pub memory_bytes: u64,
+    /// The value of `memory_bytes` from which the queue limits apply.
+    pub memory_budget_bytes: u64,
 }
 
 /// The queues of one session in all replicas of a node.

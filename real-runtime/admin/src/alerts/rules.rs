@@ -263,14 +263,19 @@ fn describe_drops(drops: &RecentDrops) -> (Option<&'static str>, String) {
     (cause, text)
 }
 
-/// If queued messages nearly fill the node's disk budget, returns an alert text that names the largest queue.
+/// If queued messages nearly fill a budget of the node, returns an alert text that names the largest queue.
 fn nearly_spent_budget(health: &Health, options: &AlertOptions) -> Option<String> {
     let usage = health.backlog.as_ref().filter(|usage| usage.percent > options.queue_percent_max)?;
     let queue = usage.largest_queue.as_ref()?;
+    // Once the memory budget has been reached, the queue limits apply down to two thirds of it.
+    let (resource, remedy) = match usage.memory_bytes > usage.memory_budget_bytes / 3 * 2 {
+        true => ("memory", "raise `protection.memory_max_mib`"),
+        false => ("disk", "free disk space"),
+    };
     Some(format!(
-        "queued messages use {} % of the node's disk budget, beyond which messages are dropped or refused; the \
-         largest queue is that of {}, with {} messages and {} MiB; let it catch up, delete its session, or free \
-         disk space",
+        "queued messages use {} % of the node's {resource} budget, beyond which messages are dropped or \
+         refused; the largest queue is that of {}, with {} messages and {} MiB; let it catch up, delete its \
+         session, or {remedy}",
         usage.percent,
         queue_owner(&queue.client),
         queue.messages,

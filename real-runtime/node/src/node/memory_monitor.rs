@@ -2,14 +2,14 @@
 //! and sheds load in a [documented order](broker_core::MemoryPressure).
 
 use crate::node::SharedNode;
-use crate::os::host_stats::memory_bytes;
+use crate::os::host_stats::anonymous_memory_bytes;
 use crate::transport::Stream;
 use broker_core::MemoryPressure;
 use quorate_common::text_file;
 use std::fs;
 use std::path::Path;
 use std::time::Duration;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 /// Shortest polling interval, used near the memory limit.
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(100);
@@ -18,6 +18,11 @@ const POLL_INTERVAL_MIN: Duration = Duration::from_millis(100);
 const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// Assumed upper bound on memory growth, in bytes per second.
 const GROWTH_PER_SECOND_MAX: u64 = 4 << 30;
+
+/// The interval at which freed memory is returned to the system while memory is ample.
+const TRIM_INTERVAL: Duration = Duration::from_secs(60);
+/// Near the limit, returning freed memory takes at most one part in this many of the event loop's time.
+const TRIM_TIME_SHARE: u32 = 50;
 
 /// The memory limit in bytes: `configured_mib`, or if that is 0, three quarters of the host's
 /// memory or the cgroup limit, whichever is lower. `None` if neither can be determined.
@@ -72,8 +77,17 @@ fn poll_interval(used: u64, limit: u64) -> Duration {
 /// read.
 pub async fn watch<S: Stream>(node: SharedNode<S>, limit: u64) {
     let mut memory = MemoryPressure::Ample;
+    let (mut trimmed_at, mut trim_time) = (Instant::now(), Duration::ZERO);
     loop {
-        let Some(used) = memory_bytes() else { return };
+        let Some(mut used) = anonymous_memory_bytes() else { return };
+        // Freed memory must neither start nor prolong load shedding.
+        let is_ample = classify(used, limit, memory) == MemoryPressure::Ample;
+        if trimmed_at.elapsed() >= if is_ample { TRIM_INTERVAL } else { trim_time * TRIM_TIME_SHARE } {
+            trimmed_at = Instant::now();
+            quorate_heap::trim();
+            trim_time = trimmed_at.elapsed();
+            used = anonymous_memory_bytes().unwrap_or(used);
+        }
         let previous = memory;
         memory = classify(used, limit, previous);
         if previous != memory || memory == MemoryPressure::Full {
@@ -111,7 +125,9 @@ fn log_pressure(memory: MemoryPressure, used_mib: u64, max_mib: u64) {
 
 #[cfg(test)]
 mod tests {
-    use super::{Duration, MemoryPressure, cgroup_limit_bytes, classify, memory_bytes, poll_interval};
+    use super::{
+        Duration, MemoryPressure, anonymous_memory_bytes, cgroup_limit_bytes, classify, poll_interval,
+    };
     use std::fs;
 
     #[test]
@@ -147,6 +163,6 @@ mod tests {
         });
         let (ample, short, full) = (MemoryPressure::Ample, MemoryPressure::Short, MemoryPressure::Full);
         assert_eq!(levels, [ample, ample, short, short, full, full, short, ample]);
-        assert!(memory_bytes().is_none_or(|used| used > 1_000_000));
+        assert!(anonymous_memory_bytes().is_none_or(|used| used > 100_000));
     }
 }

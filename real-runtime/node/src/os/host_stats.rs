@@ -57,9 +57,19 @@ pub(crate) fn memory_bytes() -> Option<u64> {
 /// The resident memory of this process, in bytes. `None` on a system without Linux's `/proc`.
 #[cfg(not(target_os = "macos"))]
 pub(crate) fn memory_bytes() -> Option<u64> {
+    resident_and_file_bytes().map(|(resident, _)| resident)
+}
+
+/// The resident memory without the pages of the program's files, which the kernel can reclaim.
+pub(crate) fn anonymous_memory_bytes() -> Option<u64> {
+    resident_and_file_bytes().map(|(resident, file)| resident.saturating_sub(file)).or_else(memory_bytes)
+}
+
+fn resident_and_file_bytes() -> Option<(u64, u64)> {
     let text = fs::read_to_string("/proc/self/statm").ok()?;
-    let pages: u64 = text.split(' ').nth(1)?.parse().ok()?;
-    Some(pages * rustix::param::page_size() as u64)
+    let bytes =
+        |nth| Some(text.split(' ').nth(nth)?.parse::<u64>().ok()? * rustix::param::page_size() as u64);
+    bytes(1).zip(bytes(2))
 }
 
 /// The size of the data directory. A large backlog has too many files to visit on the event loop, so a

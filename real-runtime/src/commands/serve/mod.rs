@@ -8,6 +8,7 @@ mod dry_run;
 mod join_bundle;
 mod listen;
 mod member_certificate;
+mod memory_shares;
 mod open;
 mod probe_net;
 pub mod reload;

@@ -93,7 +93,7 @@ pub(super) fn load(config: &Config, extra: &ExtraOptions, identified: Identified
         );
     }
     let clock = Clock::start_with_system();
-    let setup = Setup {
+    let mut setup = Setup {
         node,
         seed: random_u64()?,
         limits: config.limits.clone(),
@@ -103,6 +103,10 @@ pub(super) fn load(config: &Config, extra: &ExtraOptions, identified: Identified
         wall: clock::wall(),
         cluster: config.cluster.as_ref().map(ClusterOptions::setup),
     };
+    let mut backlog = extra.backlog.options(config);
+    if let Some(limit_bytes) = memory_monitor::limit_bytes(config.protection.memory_max_mib) {
+        super::memory_shares::apply(limit_bytes, config, &mut setup, &mut backlog);
+    }
     let broker = match config.cluster.as_ref().and_then(ClusterOptions::federation) {
         Some(federation) => broker::open_federated(federation, setup, recovered, clock.now()),
         None => broker::open_with_key(
@@ -120,7 +124,7 @@ pub(super) fn load(config: &Config, extra: &ExtraOptions, identified: Identified
         quorate_common::config::replica_count::warn_if_ignored(cluster.replicas, directory);
         extra.sharding.warn_if_ignored(directory);
     }
-    Ok(Loaded { broker, scanned, identity, clock, backlog: extra.backlog.options(config) })
+    Ok(Loaded { broker, scanned, identity, clock, backlog })
 }
 
 /// Takes ownership of the data directory, starts the disk thread, and builds the node.

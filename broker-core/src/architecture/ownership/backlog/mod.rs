@@ -7,6 +7,7 @@ use super::replica::ShardReplica;
 use crate::architecture::backlog_budget::{BacklogGauge, NodeBacklog};
 use crate::architecture::expiry_search::ExpirySearch;
 use crate::architecture::segment_files::{SegmentFiles, Usage};
+use crate::base::backlog_policy::Headroom;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::ShardId;
 use crate::gateway::Turn;
@@ -96,15 +97,15 @@ impl Ownership {
     }
 
     /// Proposes each led shard's backlog policy, which suspends the queue limits while a majority of its
-    /// replicas has disk space. The leader's disk counts like any other: if it fills up, another member
-    /// leads.
+    /// replicas has disk space, and this node has memory. The leader's disk counts like any other: if it
+    /// fills up, another member leads.
     fn propose_policies(&mut self, turn: &Turn) -> bool {
         if self.directory.level() < FeatureLevel::MESSAGE_SEGMENTS {
             return false;
         }
         let changes = self.replicas.iter().filter_map(|(shard, replica)| {
-            let (term, free_bytes) = (replica.serving_since()?, self.majority_free_bytes(shard));
-            let policy = self.backlog.files.next_policy(shard, term, replica.state.segments(), free_bytes)?;
+            let (term, headroom) = (replica.serving_since()?, self.headroom(shard));
+            let policy = self.backlog.files.next_policy(shard, term, replica.state.segments(), headroom)?;
             Some((shard, term, policy))
         });
         let mut has_proposed = false;
@@ -138,11 +139,15 @@ impl Ownership {
         });
         let current =
             NodeBacklog::new(current.map(|(_, replica)| &replica.state).collect(), self.limits, options);
-        let ops = self.led_shard_states().filter_map(|state| {
-            Some((state.shard(), current.update(state, self.majority_free_bytes(state.shard()))?))
-        });
+        let ops = self
+            .led_shard_states()
+            .filter_map(|state| Some((state.shard(), current.update(state, self.headroom(state.shard()))?)));
         let ops = ops.collect();
         self.propose_backlog_ops(ops, turn)
+    }
+
+    fn headroom(&self, shard: ShardId) -> Headroom {
+        self.backlog.gauge.headroom(self.majority_free_bytes(shard))
     }
 
     /// The space for new messages that a majority of the shard's replicas has.

@@ -54,7 +54,7 @@ fn fill_hub_queue(builder: &mut Builder<'_>) {
 fn range(threshold: Threshold) -> Option<(u64, u64)> {
     use Threshold as T;
     Some(match threshold {
-        T::MessageSegmentBytes | T::BacklogMarginBytes => return None,
+        T::MessageSegmentBytes | T::BacklogMarginBytes | T::BacklogMemoryBytes => return None,
         T::SealsPerEntry | T::SegmentWrites | T::SnapshotWindow | T::ProgressBatchSessions => (1, 2),
         T::SegmentPages | T::SegmentReads | T::VerifyFiles | T::FetchFiles | T::SharedSkips => (1, 4),
         T::AppendsInFlight | T::PendingRequests | T::HubRetainedMessages | T::HeldPackets => (1, 4),
@@ -179,6 +179,7 @@ fn may_lose_copies(builder: &Builder<'_>) -> bool {
 }
 
 /// Gives all nodes disks whose free space is near the margin, and a low queue limit that applies below it.
+/// In a quarter of the runs, the indexes of a few segments exhaust the memory budget instead.
 pub(super) fn disk_budget(builder: &mut Builder<'_>) {
     if builder.scenario.threshold(Threshold::MessageSegmentBytes).is_none() {
         return;
@@ -188,6 +189,10 @@ pub(super) fn disk_budget(builder: &mut Builder<'_>) {
         (builder.pick(&[4 << 20, 6 << 20]), builder.pick(&[1 << 10, 2 << 10]));
     lower(builder, Threshold::BacklogMarginBytes, margin_bytes);
     builder.scenario.topology.nodes.iter_mut().for_each(|node| node.limits.queue_bytes_max = queue_bytes_max);
+    let mut rng = builder.rng.fork(Threshold::BacklogMemoryBytes.name());
+    if rng.chance(1, 4) {
+        return lower(builder, Threshold::BacklogMemoryBytes, rng.between(1_000, 6_000));
+    }
     for node in builder.nodes.clone() {
         builder.fault(0, 10, FaultKind::SmallDisk { node, bytes: 8 << 20 });
     }

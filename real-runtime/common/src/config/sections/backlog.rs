@@ -15,7 +15,8 @@ section! {
     #[serde(default, deny_unknown_fields)]
     pub struct BacklogSection {
         /// Whether `limits.queue_messages_max` and `limits.queue_bytes_max` apply to durable sessions only
-        /// while the disk is nearly full. By default true, unless one of them has been changed.
+        /// while the disk or the memory budget is nearly full. By default true, unless one of them has been
+        /// changed.
         #[serde(skip_serializing_if = "Option::is_none")]
         #[example = "true"]
         pub bounded_by_disk: Option<bool> = None,

@@ -15,7 +15,7 @@ section! {
         /// container's memory. From 90 % of the limit, new clients (0x89, v3.1.1: 0x03) and
         /// subscriptions (0x97) are refused. Above the limit, QoS 1, QoS 2 and retained messages
         /// are also refused (0x97; a v3.1.1 client is disconnected), and the clients with the
-        /// largest backlogs are disconnected.
+        /// largest backlogs are disconnected. Caches and the memory budget of the queues are shares of it.
         pub memory_max_mib: u32,
         /// Maximum connections from one IP address; further connections are closed immediately.
         /// Devices behind one NAT router share its address. IPv6 addresses are counted per /64

@@ -15,7 +15,7 @@ section! {
         pub segment_bytes: u64 = 16 << 20,
         /// Maximum bytes logged before the next snapshot, or twice the size of the last snapshot if
         /// that is larger. A small state is snapshotted sooner: after four times the state size,
-        /// but not before 16 MiB.
+        /// but not before 16 MiB. The default is lowered to an eighth of the memory limit.
         pub snapshot_log_bytes: u64 = 256 << 20,
         /// Maximum time that a write may stay unsynced if no acknowledgement depends on it, in
         /// milliseconds.
