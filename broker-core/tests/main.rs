@@ -19,6 +19,7 @@ mod packet_order;
 mod presence;
 mod presence_events;
 mod raft_groups;
+mod readiness;
 mod recovery;
 mod scenarios;
 mod settings;

@@ -51,6 +51,8 @@ pub struct RaftGroup {
     /// entries.
     appended: Vec<(Index, Index)>,
     applied: Index,
+    /// The highest commit index that a leader has sent since this replica was opened, or 0.
+    leader_commit: Index,
     pub(super) sending: SnapshotSender,
     pub(super) receiving: IncomingSnapshot,
     /// A fully received snapshot, to be installed with the next `Ready`.
@@ -139,6 +141,7 @@ impl RaftGroup {
             commits,
             appended: Vec::new(),
             applied,
+            leader_commit: Index(0),
             sending: SnapshotSender::default(),
             receiving: IncomingSnapshot::default(),
             received: None,
@@ -195,6 +198,13 @@ impl RaftGroup {
     /// initially the snapshot index.
     pub fn applied(&self) -> Index {
         self.applied
+    }
+
+    /// The leader's commit index, as far as this replica knows it. `None` until a leader has sent one.
+    pub(crate) fn leader_commit(&self) -> Option<Index> {
+        let commit =
+            if self.is_leader() { Index(self.raw.raft.raft_log.committed) } else { self.leader_commit };
+        (commit > Index(0)).then_some(commit)
     }
 
     /// The last index in this replica's log.
@@ -264,6 +274,14 @@ impl RaftGroup {
             for (entry, index) in entries.iter().zip(previous.index.0 + 1..) {
                 check(reader, Index(index), entry)?;
             }
+        }
+        // A heartbeat's commit index is capped at the match index, which a leader resets to 0 when this node
+        // restarts. So the first value comes from an append or a snapshot.
+        if let Wire::Append { commit, .. }
+        | Wire::Heartbeat { commit, .. }
+        | Wire::Piece { base: SnapshotMeta { index: commit, .. }, .. } = &wire
+        {
+            self.leader_commit = self.leader_commit.max(*commit);
         }
         match wire {
             Wire::Piece { term, base, number, count, piece } => {

@@ -124,6 +124,7 @@ impl Ownership {
             problems,
             full_disks: self.disks.full_members(self.node).into_iter().filter(is_reachable).collect_btree(),
             closed: closed.map(str::to_owned),
+            is_catching_up: self.is_catching_up(),
             backlog: self.backlog.usage(),
             ..Health::default()
         }

@@ -13,6 +13,7 @@ mod architecture_impl;
 mod arrivals;
 mod backlog;
 mod broken_links;
+mod catch_up;
 mod clock;
 mod cluster;
 mod dirty;
@@ -98,6 +99,7 @@ pub struct Ownership {
     /// peers.
     statuses: Statuses,
     broken_links: broken_links::BrokenLinks,
+    catch_up: catch_up::CatchUp,
     /// The random cluster ID that this node proposes as leader of the meta group.
     identity_candidate: u64,
     founding: FoundingGrace,
@@ -194,6 +196,7 @@ impl Ownership {
             self.reconfigure_groups(out);
         }
         self.report_founding_level(turn);
+        self.poll_catch_up(now);
         self.help_stalled_followers();
         self.check_link_lag(elapsed.ticks, now, out);
         self.check_disk_latency(elapsed.ticks, now, turn, out);

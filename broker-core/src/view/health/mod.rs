@@ -57,6 +57,9 @@ pub struct Health {
     pub full_disks: BTreeSet<NodeId>,
     /// Why the reporting node deliberately refuses new clients, for example because it is drained.
     pub closed: Option<String>,
+    /// Whether the reporting node has yet to catch up with the leaders after its start. It accepts clients,
+    /// but is not ready.
+    pub is_catching_up: bool,
     /// The messages that the reporting node has dropped because a queue was full.
     pub queue_drops: QueueDrops,
     /// The same for all causes. Only the reporting node itself has them.
@@ -190,7 +193,7 @@ impl Health {
         })
     }
 
-    /// Why the reporting node cannot serve clients; `None` if it can.
+    /// Why the reporting node is not ready; `None` if it can serve clients and has caught up.
     pub fn why_unready(&self) -> Option<String> {
         if let Some(problem) = self.problems_of(self.node).next() {
             return Some(problem.to_string());
@@ -199,6 +202,7 @@ impl Health {
             return Some(format!("node {} is not a member of the cluster", self.node));
         }
         self.closed.clone().or_else(|| match self.shards_without_leader() {
+            0 if self.is_catching_up => Some("the node is catching up with the other members".to_owned()),
             0 => None,
             count => Some(format!("{count} of {} shards have no leader", self.shards().count())),
         })

@@ -43,6 +43,9 @@ pub struct Report {
     pub disk_free_bytes: Option<u64>,
     pub disk_total_bytes: Option<u64>,
     pub disk_used_bytes: Option<u64>,
+    /// Whether the node has yet to catch up with the leaders after its start. Absent if false.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_catching_up: bool,
     /// The URLs of the node's monitoring listeners. A host may be a wildcard address, such as `0.0.0.0`.
     pub dashboards: Vec<String>,
     /// Why the node could not return after a restart, although it runs. Absent if it could.

@@ -104,6 +104,8 @@ fn member_obstacle(cluster: &Cluster, node: u32) -> Option<String> {
             "cannot serve; `quorate members` gives the cause"
         } else if cluster.health.full_disks.contains(&other.node) {
             "has a full disk"
+        } else if other.report.as_ref().is_some_and(|report| report.is_catching_up) {
+            "has not caught up"
         } else if let Some(obstacle) = obstacle {
             &format!("would not return from a restart: {}", plain(obstacle))
         } else {
@@ -187,6 +189,7 @@ mod tests {
                 json!({ "restart_obstacle": "rot" }),
                 "node 2 would not return from a restart: rot",
             ),
+            ("/nodes/1/report", json!({ "is_catching_up": true }), "node 2 has not caught up"),
             ("/nodes/1/is_broken", json!(true), "node 2 cannot serve"),
             ("/shards/0/replicas/2/node", json!(4), "node 4 cannot be reached"),
             ("/shards/0/replicas/2/behind", json!(9_000), "node 3 has not caught up"),

@@ -67,6 +67,8 @@ const SERVING: &str = "serving clients";
 /// member needs at most one lookup at a time.
 const LOOKUPS_MAX: usize = 64;
 
+const CATCH_UP_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
 /// Runs the subcommand with its parsed arguments.
 pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
     run(&ServeArgs::from_matches(matches))
@@ -364,11 +366,13 @@ fn membership(cluster: &ClusterOptions, secret: Secret, boot_epoch: u64) -> Resu
 }
 
 /// Prints "cluster ready" once this member knows a leader for every shard or, without shards, has
-/// linked with every other member. A pending raise of the feature level completes first.
+/// linked with every other member. A pending raise of the feature level completes first, and the
+/// replicas catch up.
 async fn announce_ready<S: Stream>(node: SharedNode<S>, password_tags: Rc<admin_api::PasswordTagSync>) {
     Node::leaders_known(&node).await;
     Node::await_level_raise(&node).await;
     Node::await_bridge_subscriptions(&node).await;
+    await_catch_up(&node).await;
     // Copy the password caches before reporting ready: a rolling restart then stops the next member, whose
     // devices reconnect here.
     password_tags.catch_up().await;
@@ -378,6 +382,17 @@ async fn announce_ready<S: Stream>(node: SharedNode<S>, password_tags: Rc<admin_
             name: "ready_not_printed", target: "node",
             %error, "cannot write \"cluster ready\" to standard output"
         );
+    }
+}
+
+/// Waits until this member has caught up, unless a full disk keeps it from doing so.
+async fn await_catch_up<S: Stream>(node: &SharedNode<S>) {
+    loop {
+        let health = node.borrow().health();
+        if !health.is_catching_up || health.full_disks.contains(&health.node) {
+            return;
+        }
+        tokio::time::sleep(CATCH_UP_POLL_INTERVAL).await;
     }
 }
 

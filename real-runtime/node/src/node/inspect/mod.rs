@@ -182,6 +182,7 @@ impl<S: Stream> Node<S> {
             disk_free_bytes: host.disk_free_bytes,
             disk_total_bytes: host.disk_total_bytes,
             disk_used_bytes: host.disk_used_bytes,
+            is_catching_up: self.health().is_catching_up,
             dashboards: self.inspect_state.dashboards.clone(),
             restart_obstacle: self.inspect_state.host.restart_obstacle.clone(),
         };

@@ -1,0 +1,92 @@
+//! Decides when a member has caught up after its start. Until then it is not ready, because the next step of
+//! a rolling restart would make commits wait for it.
+//!
+//! A lag in entries says little, because entries differ in size and some are always in flight. So the member
+//! catches up in *rounds*, as a new server does in Raft. A round ends when all replicas have applied the
+//! entries that were committed at its start. After a short round, little can have been added.
+//!
+//! The result holds until the process exits, so load cannot make readiness flap. It affects only the health
+//! report, so no election or commit waits for it.
+
+use super::Ownership;
+use crate::base::ids::{Index, ShardId};
+use crate::base::time::{Duration, Instant};
+use crate::membership::{META, MemberState};
+use crate::raft::RaftGroup;
+
+/// The longest round after which the member counts as caught up.
+const LAST_ROUND_MAX: Duration = Duration::from_secs(2);
+/// The pause after a longer round. A replica that has just installed a snapshot learns the current commit
+/// index only from the next append.
+const ROUND_PAUSE: Duration = Duration::from_millis(500);
+
+/// The progress of this process towards readiness.
+#[derive(Debug)]
+pub(super) enum CatchUp {
+    /// The next round starts at `until`, or later when the leaders' commit indexes are known.
+    Waiting {
+        until: Instant,
+    },
+    Round {
+        since: Instant,
+        targets: Vec<(ShardId, Index)>,
+    },
+    Done,
+}
+
+impl Ownership {
+    pub(super) fn is_catching_up(&self) -> bool {
+        !matches!(self.catch_up, CatchUp::Done)
+    }
+
+    /// Starts and ends rounds. Called each tick.
+    pub(super) fn poll_catch_up(&mut self, now: Instant) {
+        if matches!(self.catch_up, CatchUp::Waiting { until } if until <= now)
+            && let Some(targets) = self.catch_up_targets()
+        {
+            self.catch_up = CatchUp::Round { since: now, targets };
+        }
+        let CatchUp::Round { since, targets } = &self.catch_up else { return };
+        let is_reached = |&(group, target): &(ShardId, Index)| {
+            self.voting_replica(group).is_none_or(|replica| replica.applied() >= target)
+        };
+        if targets.iter().all(is_reached) {
+            self.catch_up = match now.saturating_since(*since) <= LAST_ROUND_MAX {
+                true => CatchUp::Done,
+                false => CatchUp::Waiting { until: now + ROUND_PAUSE },
+            };
+        }
+    }
+
+    /// The commit index of each group whose quorum can need this node. `None` if a round cannot start yet.
+    fn catch_up_targets(&self) -> Option<Vec<(ShardId, Index)>> {
+        let knows_leaders = self.placement.all().all(|shard| self.leaders.leader(shard).is_some());
+        let is_member = self.directory.members().contains_key(&self.node);
+        if !knows_leaders || !is_member || self.is_replacing_lost_member() {
+            return None;
+        }
+        // Clients do not need the meta group, so readiness does not wait for its election.
+        let groups = self.placement.all().chain(self.leaders.leader(META).map(|_| META));
+        let replicas = groups.filter_map(|group| Some((group, self.voting_replica(group)?)));
+        replicas.map(|(group, replica)| Some((group, replica.leader_commit()?))).collect()
+    }
+
+    /// This node's replica of `group`, unless it is a learner or is being removed.
+    fn voting_replica(&self, group: ShardId) -> Option<&RaftGroup> {
+        let (assignment, replica) = (self.directory.assignments().get(&group)?, self.replicas.group(group)?);
+        // A lagging replica may not have applied its own promotion.
+        let votes = assignment.settled || replica.members().voting().any(|voter| voter == self.node);
+        (votes && assignment.replicas.contains(&self.node)).then_some(replica)
+    }
+
+    /// Whether this node replaces an unreachable member. Until that member is removed, its groups lack a voter.
+    fn is_replacing_lost_member(&self) -> bool {
+        let members = self.directory.members();
+        let seat = members.get(&self.node).map(|own| own.seat);
+        members.iter().any(|(node, member)| {
+            Some(member.seat) == seat
+                && member.standing == MemberState::Leaving
+                && !self.peers.linked().contains(node)
+        })
+    }
+}
