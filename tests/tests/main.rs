@@ -38,6 +38,7 @@ mod real_scenarios;
 mod record;
 mod recovery;
 mod refusals;
+mod rejoin;
 mod released_program;
 mod replicas;
 mod repo;

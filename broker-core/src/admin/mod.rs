@@ -12,7 +12,7 @@ pub use crate::membership::settings::{
 pub use crate::message::Message;
 pub use error::AdminError;
 
-use crate::base::ids::ConnId;
+use crate::base::ids::{ConnId, NodeId};
 use crate::base::time::Instant;
 use crate::message::dead_letters::DeadLetter;
 use crate::shard::stuck::QueuedId;
@@ -103,6 +103,8 @@ pub trait Admin {
     /// Whether this node is linked with all members, and they all support a higher feature level
     /// than the cluster uses. The cluster is then about to raise its level.
     fn is_level_raise_pending(&self) -> bool;
+    /// The nodes whose introduction this node has stored. Its state depends on the messages of no other node.
+    fn introduced_members(&self) -> Vec<NodeId>;
     /// Starts a command. The driver must run an event-loop turn afterwards.
     fn submit(&mut self, now: Instant, command: Command) -> RequestId;
     /// Takes the outcomes of the commands that have finished since the last call.

@@ -2,7 +2,7 @@
 
 use crate::admin::backup::{Chunk, ExportRequest};
 use crate::admin::{AdminError, Settings, SettingsChange};
-use crate::base::ids::ShardId;
+use crate::base::ids::{NodeId, ShardId};
 use crate::base::time::WallTime;
 use crate::gateway::Gateway;
 use crate::membership::Placement;
@@ -47,6 +47,10 @@ pub trait AdminBackend {
     /// Whether the node forwards messages to peers that hold sessions of their own.
     fn is_federated(&self) -> bool {
         false
+    }
+    /// See [`Admin::introduced_members`](crate::admin::Admin::introduced_members).
+    fn introduced_members(&self) -> Vec<NodeId> {
+        Vec::new()
     }
     /// See [`Admin::is_level_raise_pending`](crate::admin::Admin::is_level_raise_pending).
     fn is_level_raise_pending(&self) -> bool {

@@ -6,7 +6,7 @@ use crate::admin::backup::{BackupRequest, BackupResponse, Topology};
 use crate::admin::{Admin, AdminError, Command, Outcome, RequestId, SETTINGS_BYTES_MAX, Settings};
 use crate::api::Broker;
 use crate::architecture::admin::{AdminBackend, Request, Response};
-use crate::base::ids::ConnId;
+use crate::base::ids::{ConnId, NodeId};
 use crate::base::limits::Limits;
 use crate::base::time::Instant;
 use crate::bridge::Bridges;
@@ -50,6 +50,10 @@ struct Pending {
 impl Admin for Node {
     fn settings(&self) -> &Settings {
         self.routing.admin().expect(HAS_BACKEND).settings()
+    }
+
+    fn introduced_members(&self) -> Vec<NodeId> {
+        self.routing.admin().expect(HAS_BACKEND).introduced_members()
     }
 
     fn is_level_raise_pending(&self) -> bool {

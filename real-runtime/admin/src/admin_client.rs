@@ -56,6 +56,8 @@ pub struct OperatorClient<N: Net> {
     configured: BTreeMap<NodeId, Address>,
     /// How long to retry a request while no member can be reached.
     grace: Duration,
+    /// Whether any node may respond at a member's address.
+    accepts_successors: bool,
 }
 
 #[derive(Clone)]
@@ -142,12 +144,25 @@ impl<N: Net> OperatorClient<N> {
         members: Vec<(NodeId, Address)>,
         configured: BTreeMap<NodeId, Address>,
     ) -> Self {
-        OperatorClient { transport, members, current: 0, connection: None, configured, grace: Duration::ZERO }
+        OperatorClient {
+            transport,
+            members,
+            current: 0,
+            connection: None,
+            configured,
+            grace: Duration::ZERO,
+            accepts_successors: false,
+        }
     }
 
     /// Makes all further requests retry for [`RESTART_GRACE`] while no member can be reached.
     pub fn wait_for_restarts(&mut self) {
         self.grace = RESTART_GRACE;
+    }
+
+    /// Accepts any node at a member's address, because a member that rejoins gets a new node ID.
+    pub fn accept_successors(&mut self) {
+        self.accepts_successors = true;
     }
 
     /// The member addresses from the configuration file that override those in the replicated cluster
@@ -406,6 +421,7 @@ impl<N: Net> OperatorClient<N> {
             Transport::Direct(net, identity) => (net, identity),
             Transport::Relayed(relay) => return decode_response(&relay.request(node, request).await?, node),
         };
+        let node = if self.accepts_successors { ANY_NODE } else { node };
         if let Some(mut stream) = self.connection.take()
             && let Ok(response) = round_trip(&mut stream, node, request).await
         {

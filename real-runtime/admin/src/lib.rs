@@ -10,3 +10,4 @@ pub mod alerts;
 mod dashboard;
 pub mod discovery;
 mod metrics;
+pub mod rejoin;

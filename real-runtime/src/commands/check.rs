@@ -13,6 +13,7 @@ use quorate_common::config::{
     Authentication, ClusterOptions, Config, ListenerConfig, ListenerSource, Listeners, Source, shadowed_rules,
 };
 use quorate_common::error::Failure;
+use quorate_node::storage::data_dir_identity::adopt_rejoined_id;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
@@ -41,7 +42,8 @@ pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
 /// With the same error that a real start would report. Also if the node would start with a
 /// certificate that its peers reject.
 pub fn run(path: &Path) -> Result<(), Failure> {
-    let (config, extra) = Source::read(path)?.checked_all()?;
+    let (mut config, extra) = Source::read(path)?.checked_all()?;
+    adopt_rejoined_id(&mut config);
     let report = dry_run(&config, &extra)?;
     print(&summary(&config, &Listeners::new(&config, &extra.listener), &report))
 }

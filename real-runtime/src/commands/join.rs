@@ -20,7 +20,7 @@ use broker_core::internal::base::collect::CollectBTree as _;
 use broker_core::membership::{Change, Directory, Member};
 use clap::{Arg, ArgMatches, Command, value_parser};
 use quorate_common::address::{Address, Host};
-use quorate_common::config::{Config, Source};
+use quorate_common::config::{Config, Source, configured_id};
 use quorate_common::error::Failure;
 use quorate_common::secret::Secret;
 use quorate_common::text_file;
@@ -386,8 +386,15 @@ async fn fetch_bundle(
 
 /// A node ID that no current or former member has used.
 fn next_node_id(directory: &Directory) -> NodeId {
-    let highest = directory.members().keys().next_back().map_or(0, |node| node.0);
-    let free = (highest.saturating_add(1)..).map(NodeId).find(|node| !directory.is_former(*node));
+    // The ID after that of a rejoined member is reserved for the next member's rejoin.
+    let first_id = |(node, member): (&NodeId, &Member)| {
+        let configured = configured_id(*node);
+        let has_rejoined = member.seat == configured || directory.is_former(configured);
+        if has_rejoined { configured.0 } else { node.0 }
+    };
+    let highest = directory.members().iter().map(first_id).max().unwrap_or(0);
+    let is_free = |node: &NodeId| !directory.is_former(*node) && !directory.members().contains_key(node);
+    let free = (highest.saturating_add(1)..).map(NodeId).find(is_free);
     free.expect("an unused node ID exists")
 }
 

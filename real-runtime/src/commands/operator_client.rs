@@ -12,7 +12,12 @@ use std::path::Path;
 /// # Errors
 /// If it is not a member's configuration, or its secret cannot be read.
 pub(crate) fn client_from_file(path: &Path) -> Result<OperatorClient<SecureNet<TokioNet>>, Failure> {
-    client_from_config(&Source::read(path)?.for_admin_command().checked()?, path)
+    let (config, extra) = Source::read(path)?.for_admin_command().checked_all()?;
+    let mut client = client_from_config(&config, path)?;
+    if extra.recovery.rejoin {
+        client.accept_successors();
+    }
+    Ok(client)
 }
 
 /// Creates an admin client from `config`. `path` is only used in error messages.

@@ -5,7 +5,7 @@ use quorate_node::node::member_calls::{MemberCall, ShardRead};
 use quorate_node::production::ProductionNode;
 use std::rc::Rc;
 
-pub(super) fn register<C: MemberCall>(
+pub(crate) fn register<C: MemberCall>(
     node: &ProductionNode,
     handler: impl AsyncFn(C, ProductionNode) -> Result<C::Response, String> + 'static,
 ) {

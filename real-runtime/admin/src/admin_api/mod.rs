@@ -15,7 +15,7 @@ mod balancing;
 pub mod client;
 mod cluster;
 pub mod failover;
-mod member_handlers;
+pub(crate) mod member_handlers;
 pub mod member_relay;
 mod member_responses;
 mod merge;

@@ -14,6 +14,7 @@ use super::sections::bridge::BridgeOptions;
 use super::sections::listener::ListenerOptions;
 use super::sections::messages::MessagesSection;
 use super::sections::notifications::{EmailOptions, WebhookOptions};
+use super::sections::recovery::RecoverySection;
 use super::sections::sharding::ShardingOptions;
 use super::sections::validation::ValidationSection;
 use serde::{Deserialize, Serialize};
@@ -36,6 +37,7 @@ pub struct ExtraOptions {
     pub sharding: ShardingOptions,
     pub balancing: BalancingOptions,
     pub backup: BackupSection,
+    pub recovery: RecoverySection,
     pub webhooks: WebhookOptions,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub email: Option<EmailOptions>,
@@ -54,6 +56,7 @@ impl ExtraOptions {
         "balancing",
         "sharding",
         "backup",
+        "recovery",
         "webhooks",
         "email",
     ];

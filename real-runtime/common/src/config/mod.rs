@@ -66,6 +66,8 @@ pub use sections::net::NetOptions;
 pub use sections::notifications::{EmailOptions, Encryption};
 pub use sections::protection::{AdmissionLimits, ProtectionOptions};
 pub use sections::proxy::{Network, ParseNetworkError, ProxyOptions};
+#[doc(hidden)]
+pub use sections::recovery::{REJOIN_ID_STEP, configured_id};
 pub use sections::storage::StorageOptions;
 pub use sections::tls::TlsOptions;
 pub use sections::websocket::WebSocketOptions;
@@ -221,6 +223,7 @@ impl Config {
     #[doc(hidden)]
     pub fn check_with(&self, extra: &ExtraOptions) -> Result<(), InvalidOption> {
         check::check(self, &extra.listener).and_then(|()| extra.check())?;
+        extra.recovery.check(self)?;
         if !extra.bridge.is_empty()
             && self.cluster.as_ref().is_some_and(|cluster| cluster.federation().is_some())
         {

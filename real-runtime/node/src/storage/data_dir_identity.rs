@@ -6,7 +6,7 @@ use crate::storage::file_disk::FileDisk;
 use broker_core::ids::NodeId;
 use broker_core::view::health::replacement_advice;
 use broker_core::wal::disk::Disk as _;
-use quorate_common::config::{ArchitectureOption, ClusterOptions};
+use quorate_common::config::{ArchitectureOption, ClusterOptions, Config, configured_id};
 use quorate_common::error::Failure;
 use quorate_common::text_file;
 use serde::{Deserialize, Serialize};
@@ -117,7 +117,27 @@ pub fn check(disk: &mut FileDisk, cluster: Option<&ClusterOptions>) -> Result<()
     verify(disk, cluster)?.write(disk)
 }
 
+/// Gives `config` the node ID in its data directory, if the configured member has rejoined under that ID.
+/// [`verify`] reports an unreadable file, and every other difference.
+#[doc(hidden)]
+pub fn adopt_rejoined_id(config: &mut Config) {
+    if let Some(cluster) = &mut config.cluster
+        && let Ok(Some(found)) = read(&config.data)
+        && found.members.is_empty()
+        && found.node != cluster.node
+        && configured_id(NodeId(found.node)).0 == cluster.node
+    {
+        cluster.rejoin_as(NodeId(found.node));
+    }
+}
+
 impl PendingIdentity {
+    /// Whether the data directory is new to the cluster.
+    #[doc(hidden)]
+    pub fn is_new(&self) -> bool {
+        self.0.is_some()
+    }
+
     /// Writes the identity file, if one is needed.
     ///
     /// # Errors

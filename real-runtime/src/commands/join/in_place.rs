@@ -49,6 +49,11 @@ fn replace_on(runtime: &Runtime, old: NodeId, path: &Path) -> Result<(), Failure
     let (config, extra) = Source::read(path)?.checked_all()?;
     let mut client = client_from_config(&config, path)?;
     let shown = path.display();
+    if extra.recovery.rejoin {
+        return Err(Failure::usage(format!(
+            "{shown} sets `recovery.rejoin`, so the member replaces itself; start it with an empty data directory"
+        )));
+    }
     if let Some(other) = config.cluster.as_ref().map(|cluster| cluster.node).filter(|node| *node != old.0) {
         return Err(Failure::usage(format!(
             "{shown} configures node {other}, not node {old}; pass the configuration of node {old}, or, if node \

@@ -49,16 +49,32 @@ pub(super) async fn bind_all<N: Net + Clone>(
     listeners: &Listeners,
     stop: &mut impl ShutdownSignal,
 ) -> Result<Option<BoundListeners<N::Listener>>, Failure> {
-    let mut binding = pin!(bind_with_retry(net, config, listeners));
+    unless_stopped(bind_with_retry(async || try_bind_all(net, config, listeners).await), stop).await
+}
+
+/// Binds only `cluster.listen`, and waits for that address as [`bind_all`] does.
+pub(super) async fn bind_cluster_port<N: Net + Clone>(
+    net: &SecureNet<N>,
+    config: &Config,
+) -> Result<Option<SecureListener<N::Listener>>, Failure> {
+    bind_with_retry(async || try_bind_cluster_port(net, config).await).await
+}
+
+/// Runs a `step` of the startup. Returns `None` if `stop` fires first.
+pub(super) async fn unless_stopped<T>(
+    step: impl Future<Output = Result<T, Failure>>,
+    stop: &mut impl ShutdownSignal,
+) -> Result<Option<T>, Failure> {
+    let mut step = pin!(step);
     // Poll `stop` throughout, so that a slow DNS lookup can be interrupted too.
-    let bound = poll_fn(|context| match binding.as_mut().poll(context) {
-        Poll::Ready(bound) => Poll::Ready(bound.map(Some)),
+    let outcome = poll_fn(|context| match step.as_mut().poll(context) {
+        Poll::Ready(result) => Poll::Ready(result.map(Some)),
         Poll::Pending => stop.poll_next(context).map(|signal| {
             tracing::info!(name: "stopping", target: "node", signal, "stopping");
             Ok(None)
         }),
     });
-    bound.await
+    outcome.await
 }
 
 /// Like [`bind_all`], but returns `None` instead of waiting for an unavailable address.
@@ -77,16 +93,12 @@ pub(super) async fn bind_once<N: Net + Clone>(
     }
 }
 
-async fn bind_with_retry<N: Net + Clone>(
-    net: &SecureNet<N>,
-    config: &Config,
-    listeners: &Listeners,
-) -> Result<BoundListeners<N::Listener>, Failure> {
+async fn bind_with_retry<T>(try_bind: impl AsyncFn() -> Result<T, BindError>) -> Result<T, Failure> {
     let mut reported = Vec::new();
     loop {
         // Bind all addresses or none. A listener kept open during the wait would leave clients
         // hanging in its listen backlog instead of refusing them.
-        match try_bind_all(net, config, listeners).await {
+        match try_bind().await {
             Ok(bound) => return Ok(bound),
             Err(BindError::Failed(failure)) => return Err(failure),
             Err(BindError::Unavailable(message)) if reported.contains(&message) => {}
@@ -121,12 +133,17 @@ async fn try_bind_all<N: Net + Clone>(
         let encrypted = bind(net, listen_tls, "`monitoring.listen_tls`", bind_one).await?;
         monitoring.extend(encrypted.into_iter().map(|listener| ("https", listener)));
     }
-    let mut members = None;
-    if let Some(cluster) = &config.cluster {
-        let bind_one = async |addr| net.bind_for_members(addr, handshake_timeout).await;
-        members = bind(net, &[cluster.listen_address()], "`cluster.listen`", bind_one).await?.pop();
-    }
-    Ok(BoundListeners { clients, monitoring, members })
+    Ok(BoundListeners { clients, monitoring, members: try_bind_cluster_port(net, config).await? })
+}
+
+async fn try_bind_cluster_port<N: Net + Clone>(
+    net: &SecureNet<N>,
+    config: &Config,
+) -> Result<Option<SecureListener<N::Listener>>, BindError> {
+    let Some(cluster) = &config.cluster else { return Ok(None) };
+    let handshake_timeout = Duration::from_millis(u64::from(config.limits.connect_timeout_ms));
+    let bind_one = async |addr| net.bind_for_members(addr, handshake_timeout).await;
+    Ok(bind(net, &[cluster.listen_address()], "`cluster.listen`", bind_one).await?.pop())
 }
 
 /// The URL of the monitoring listener at `bound`. An HTTPS listener keeps its configured host name, because

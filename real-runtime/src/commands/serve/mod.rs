@@ -10,6 +10,7 @@ mod listen;
 mod member_certificate;
 mod open;
 mod probe_net;
+mod rejoin;
 pub mod reload;
 mod renewal;
 mod startup;
@@ -29,6 +30,7 @@ use listen::BoundListeners;
 use open::{Opened, open, random_u64};
 use quorate_admin::admin_api;
 use quorate_admin::discovery::{Announcement, announce_listener, discover};
+use quorate_admin::rejoin::{answer_surveys, find_members};
 use quorate_common::address::Address;
 use quorate_common::config::definitions::DestinationOptions;
 use quorate_common::config::{
@@ -49,6 +51,7 @@ use quorate_node::os::systemd;
 use quorate_node::peer::handshake::Identity;
 use quorate_node::production;
 use quorate_node::storage::StorageError;
+use quorate_node::storage::data_dir_identity::adopt_rejoined_id;
 use quorate_node::transport::tls::Keys;
 use quorate_node::transport::{HANDSHAKES_MAX, client_handshakes_max};
 use quorate_node::transport::{Stream, TokioNet};
@@ -86,7 +89,7 @@ pub fn run(args: &ServeArgs) -> Result<(), Failure> {
     // Joining nodes must inherit the configured limits, so copy the configuration before the limits
     // are lowered to fit this process's file descriptor limit.
     let bundle_source = join_bundle::source(&config, &extra, args.config.as_deref());
-    let options = OptionValues::of(&config, &extra);
+    let mut in_file = config.clone();
     let ReservedDescriptors { refused, handshakes } = reserve_file_descriptors(&mut config, &extra);
     let runtime = runtime(&config)?;
     let serving = async {
@@ -98,6 +101,14 @@ pub fn run(args: &ServeArgs) -> Result<(), Failure> {
                 ))
             })?;
         }
+        if extra.recovery.rejoin {
+            if listen::unless_stopped(rejoin::run(&config), &mut signals).await?.is_none() {
+                return Ok(());
+            }
+            adopt_rejoined_id(&mut config);
+            in_file.cluster.clone_from(&config.cluster);
+        }
+        let options = OptionValues::of(&in_file, &extra);
         let prepared =
             startup::prepare(TokioNet, &config, &extra, handshakes, Mode::Serve(&mut signals)).await?;
         serve(prepared, &config, &extra, (args, options), bundle_source, refused, signals).await
@@ -195,6 +206,7 @@ fn load_config(args: &ServeArgs) -> Result<(Config, ExtraOptions), Failure> {
         Some(source) => source.failure(&error),
         None => Failure::usage(error.sentence),
     })?;
+    adopt_rejoined_id(&mut config);
     Ok((config, extra))
 }
 
@@ -309,6 +321,10 @@ async fn serve(
             node.borrow_mut().set_join_bundle_source(bundle_source);
         }
         spawn_local(discover(net.clone(), cluster.clone(), secret.clone(), node.clone()));
+        answer_surveys(&node);
+        if extra.recovery.rejoin {
+            spawn_local(find_members(net.clone(), cluster.clone(), secret.clone(), node.clone()));
+        }
         peers = Some((listener, membership(cluster, secret, boot_epoch)?));
         node.borrow_mut().set_member_addresses(cluster.member_addresses());
         spawn_local(announce_ready(node.clone(), password_tags));

@@ -49,6 +49,10 @@ impl AdminBackend for Ownership {
         Some(self.cluster_id()?.number())
     }
 
+    fn introduced_members(&self) -> Vec<NodeId> {
+        self.log.introduced().collect()
+    }
+
     fn is_level_raise_pending(&self) -> bool {
         self.peers.common_level(&self.directory).is_some_and(|common| common > self.directory.level())
     }

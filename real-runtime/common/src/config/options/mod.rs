@@ -8,7 +8,8 @@ use super::extra::parse_examples;
 use super::schema::{OptionDoc, Section, ShownValue, description};
 use super::sections::{
     admin, alerts, auth, backlog, backup, balancing, bridge, cluster, limits, listener, log, messages,
-    monitoring, net, notifications, protection, proxy, sharding, storage, tls, validation, websocket,
+    monitoring, net, notifications, protection, proxy, recovery, sharding, storage, tls, validation,
+    websocket,
 };
 use serde::Serialize;
 use toml::Table;
@@ -41,6 +42,7 @@ const SECTIONS: &[Section] = &[
     protection::ProtectionOptions::SECTION,
     proxy::ProxyOptions::SECTION,
     balancing::BalancingOptions::SECTION,
+    recovery::RecoverySection::SECTION,
     cluster::ClusterOptions::SECTION,
     bridge::BridgeOptions::SECTION,
     AclTable::SECTION,

@@ -17,6 +17,7 @@ pub(super) mod net;
 pub(super) mod notifications;
 pub(super) mod protection;
 pub(super) mod proxy;
+pub(super) mod recovery;
 pub(super) mod sharding;
 pub(super) mod storage;
 pub(super) mod tls;

@@ -10,6 +10,7 @@ use crate::peer::address_overrides;
 use crate::peer::links::Links;
 use crate::transport::Stream;
 use broker_core::ids::{NodeId, ShardId};
+use broker_core::internal::admin::{self, Admin};
 use broker_core::internal::base::collect::CollectBTree as _;
 use broker_core::membership::Directory;
 use broker_core::time::Instant;
@@ -102,6 +103,12 @@ impl<S: Stream> Node<S> {
     #[doc(hidden)]
     pub fn knows_members(&self) -> bool {
         self.broker.directory().is_some_and(|directory| directory.version() > 0)
+    }
+
+    /// The nodes that have ever introduced themselves to this node's data directory.
+    #[doc(hidden)]
+    pub fn introduced_members(&self) -> Vec<NodeId> {
+        admin::of(&*self.broker).map(Admin::introduced_members).unwrap_or_default()
     }
 
     /// Dials the discovered members in `found`, unless the core already knows the membership.

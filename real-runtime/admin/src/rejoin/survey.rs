@@ -1,0 +1,105 @@
+//! The requests of an empty node. They go to addresses, because the node IDs behind them may have changed.
+
+use super::plan::{Answer, Obstacle, Survey};
+use crate::admin_client::{AdminError, OperatorClient};
+use broker_core::ids::NodeId;
+use broker_core::membership::Change;
+use futures_util::future::join_all;
+use quorate_common::address::Address;
+use quorate_common::config::ClusterOptions;
+use quorate_common::secret::Secret;
+use quorate_node::node::member_calls::MemberCall;
+use quorate_node::peer::admin_protocol::{AdminRequest, AdminResponse};
+use quorate_node::peer::handshake::ANY_NODE;
+use quorate_node::production::ProductionNet;
+use serde::{Deserialize, Serialize};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+/// Asks a node whether it has a data directory.
+#[derive(Serialize, Deserialize)]
+pub(super) struct GetDataStatus;
+
+impl MemberCall for GetDataStatus {
+    const NAME: &'static str = "data_status";
+    type Response = DataStatus;
+}
+
+/// See [`Answer`].
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum DataStatus {
+    Empty { node: NodeId },
+    Started { introduced: Vec<NodeId> },
+}
+
+pub(super) struct Surveyor {
+    client: OperatorClient<ProductionNet>,
+    own: NodeId,
+    listed: BTreeMap<NodeId, Address>,
+}
+
+impl Surveyor {
+    pub(super) fn new(net: ProductionNet, cluster: &ClusterOptions, secret: Secret) -> Self {
+        let client = OperatorClient::new(net, cluster, secret);
+        Surveyor { client, own: NodeId(cluster.node), listed: cluster.member_addresses() }
+    }
+
+    /// Asks the configured addresses, and then those of all members that the answers name.
+    pub(super) async fn survey(&self) -> Survey {
+        let mut survey = Survey { own: self.own, listed: self.listed.clone(), answers: BTreeMap::new() };
+        let mut unasked: Vec<Address> = self.listed.values().cloned().collect();
+        while !unasked.is_empty() {
+            let answers = join_all(unasked.iter().map(|address| self.ask(address))).await;
+            for (address, answer) in unasked.into_iter().zip(answers) {
+                let answer = answer.unwrap_or_else(|error| match error {
+                    AdminError::NotMember => Answer::Missing("it has not joined yet".to_owned()),
+                    error => Answer::Missing(error.to_string()),
+                });
+                survey.answers.insert(address, answer);
+            }
+            unasked = survey.member_addresses().into_values().collect();
+            unasked.retain(|address| !survey.answers.contains_key(address));
+        }
+        survey
+    }
+
+    /// Submits `change` to the running nodes of `survey` in turn. Returns the version of the directory that
+    /// contains the change.
+    pub(super) async fn commit(&self, survey: &Survey, change: Change) -> Result<u64, Obstacle> {
+        let (request, mut obstacle) = (AdminRequest::Change(change), Obstacle::NoMajority);
+        let mut started: Vec<_> = survey.started().collect();
+        started.sort_by_key(|(_, directory)| Reverse(directory.version()));
+        for (address, _) in started {
+            let mut client = self.client.for_one(ANY_NODE, address.clone());
+            obstacle = match client.request_from(ANY_NODE, address, &request).await {
+                Ok(AdminResponse::Changed(result)) => {
+                    return result.map_err(|refusal| Obstacle::NotCommitted(refusal.to_string()));
+                }
+                Ok(_) => Obstacle::NotCommitted("the meta group did not decide in time".to_owned()),
+                Err(error) => Obstacle::NotCommitted(format!("{address}: {error}")),
+            };
+        }
+        Err(obstacle)
+    }
+
+    async fn ask(&self, address: &Address) -> Result<Answer, AdminError> {
+        let mut client = self.client.for_one(ANY_NODE, address.clone());
+        let json = serde_json::to_string(&GetDataStatus).expect("the request is representable as JSON");
+        let call = AdminRequest::Call { name: GetDataStatus::NAME.to_owned(), json };
+        let introduced = match client.request_from(ANY_NODE, address, &call).await {
+            Ok(AdminResponse::Seen(Ok(json))) => match serde_json::from_slice(json.as_bytes()) {
+                Ok(DataStatus::Empty { node }) => return Ok(Answer::Empty(node)),
+                Ok(DataStatus::Started { introduced }) => Some(introduced),
+                Err(_) => return Err(AdminError::NotUnderstood),
+            },
+            Ok(_) | Err(AdminError::NotUnderstood) => None,
+            Err(error) => return Err(error),
+        };
+        let response = client.request_from(ANY_NODE, address, &AdminRequest::Members).await?;
+        let AdminResponse::Members(directory) = response else { return Err(AdminError::NotUnderstood) };
+        // An older version does not know the call, and may have met every member.
+        let introduced = introduced.unwrap_or_else(|| directory.members().keys().copied().collect());
+        Ok(Answer::Started { directory, introduced })
+    }
+}
