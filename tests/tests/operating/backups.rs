@@ -70,6 +70,18 @@ fn a_backup_passes_through_a_pipe() {
 }
 
 #[test]
+fn empty_input_and_closed_output_are_named() {
+    let dir = Workdir::new();
+    let _node = dir.serve("data = 'data'");
+    let shell = |line: &str| run(dir.program("sh", "-c").arg(line).arg(quorate_binary()));
+    shell(r#"true | "$0" restore --config q.toml -"#).assert_error(1, "standard input is empty");
+    shell(r#""$0" backup --verify - <&-"#).assert_error(1, "standard input is empty");
+    shell(r#": >none && "$0" restore --config q.toml none"#).assert_error(1, "none is empty");
+    shell(r#""$0" backup --config q.toml - >&-"#).assert_error(2, "standard output is closed");
+    shell(r#""$0" backup --config q.toml - >/dev/null"#).assert_success();
+}
+
+#[test]
 fn backups_leave_the_node_its_disk_space() {
     let Some(disk) = SmallDisk::mount(64) else { return };
     let (dir, folder) = (Workdir::new(), disk.folder().display());

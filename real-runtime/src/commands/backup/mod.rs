@@ -25,8 +25,9 @@ use quorate_common::{mosquitto_conf, text_file};
 use quorate_node::access::{FileAccess, transfer};
 use quorate_node::storage::file_disk::FileDisk;
 use quorate_node::util::clock;
+use rustix::fs::{OFlags, fcntl_getfl, fstat, stat};
 use std::fs::File;
-use std::io::{self, BufReader, BufWriter, IsTerminal as _, Seek, Write};
+use std::io::{self, BufRead as _, BufReader, BufWriter, IsTerminal as _, Seek, Write};
 use std::os::fd::AsFd as _;
 use std::path::{Path, PathBuf};
 use stream::Stream;
@@ -178,6 +179,11 @@ fn write_to(
     if io::stdout().is_terminal() {
         return Err(Failure::usage("a backup is binary; redirect standard output to a file or a pipe"));
     }
+    if is_stdout_closed() {
+        return Err(Failure::usage(
+            "standard output is closed or discarded, so the backup would be lost; redirect it to a file or a pipe",
+        ));
+    }
     let streaming = || -> Result<Summary, BackupError> {
         // `Stdout` would look for line ends in the backup.
         let mut stream = Stream::new(File::from(io::stdout().as_fd().try_clone_to_owned()?));
@@ -190,6 +196,14 @@ fn write_to(
             "the backup on standard output is incomplete: {error}; discard it, and repeat the command"
         ))
     })
+}
+
+/// Whether the process was started without standard output. Rust's runtime then opens `/dev/null` for reading
+/// and writing in its place, whereas a deliberate `> /dev/null` opens it only for writing.
+fn is_stdout_closed() -> bool {
+    let (Ok(out), Ok(null)) = (fstat(io::stdout()), stat("/dev/null")) else { return false };
+    (out.st_dev, out.st_ino) == (null.st_dev, null.st_ino)
+        && fcntl_getfl(io::stdout()).is_ok_and(|flags| flags.contains(OFlags::RDWR))
 }
 
 /// Writes a backup with mode 0600 under a temporary name, and renames it once it is durable.
@@ -237,7 +251,19 @@ fn open(path: &Path) -> Result<BufReader<File>, Failure> {
         true => io::stdin().as_fd().try_clone_to_owned().map(File::from),
         false => File::open(path),
     };
-    file.map(BufReader::new).map_err(|error| failure(path, &error.into()))
+    let unreadable = |error: io::Error| failure(path, &error.into());
+    let mut input = BufReader::new(file.map_err(unreadable)?);
+    if input.fill_buf().map_err(unreadable)?.is_empty() {
+        return Err(Failure::run(match is_standard_stream(path) {
+            true => "standard input is empty; check the command that supplies the backup, and pass -i to \
+                     `kubectl exec` or `docker exec`"
+                .to_owned(),
+            false => {
+                format!("{} is empty; check the command that wrote it, or use another backup", path.display())
+            }
+        }));
+    }
+    Ok(input)
 }
 
 /// Advice for a file that is not a backup, if it is one of mosquitto's.
