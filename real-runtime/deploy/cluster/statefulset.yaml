@@ -9,7 +9,8 @@ spec:
   replicas: 3
   # Pod quorate-1 is node 1. Needs Kubernetes 1.27.
   ordinals: { start: 1 }
-  # A node is not ready without a quorum, so the pods must start in parallel. Updates are still rolling.
+  # A node is not ready without a quorum, so the pods must start in parallel. Updates are still rolling, but
+  # they begin even if a pod is not ready. So run `kubectl rollout status` before a change.
   podManagementPolicy: Parallel
   minReadySeconds: 5
   selector:
@@ -69,11 +70,15 @@ spec:
             - { name: data, mountPath: /data }
             - { name: config, mountPath: /etc/quorate, readOnly: true }
             - { name: secrets, mountPath: /secrets, readOnly: true }
+            # `quorate restore -` keeps a copy of its input here.
+            - { name: tmp, mountPath: /tmp }
       volumes:
         - name: config
           configMap: { name: quorate }
         - name: secrets
           secret: { secretName: quorate, defaultMode: 0440 }
+        - name: tmp
+          emptyDir: {}
   volumeClaimTemplates:
     - metadata: { name: data }
       spec:

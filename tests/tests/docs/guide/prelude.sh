@@ -117,8 +117,8 @@ docker() {
 }
 
 # There is no Kubernetes. `apply` checks that the kustomization's files exist, `rollout` that the
-# StatefulSet has that name, and `exec` that `quorate` parses the arguments. ci/deploy validates the
-# manifests against their schemas.
+# StatefulSet has that name, and `exec` that `quorate` parses the arguments. ci/kubernetes applies the
+# manifests to a real API server.
 kubectl() {
     case "$*" in
     'apply -k .')
@@ -126,6 +126,7 @@ kubectl() {
             grep --only-matching -E '[a-z]+\.(yaml|toml)|secrets/[a-z.-]+' | xargs ls ;;
     'rollout status statefulset/'*) grep --line-regexp "  name: ${3#*/}" statefulset.yaml ;;
     'exec quorate-1 -- quorate '*) "${@:4}" --help ;;
+    'exec -i quorate-1 -- quorate '*) "${@:5}" --help ;;
     *) return 127 ;;
     esac
 }
