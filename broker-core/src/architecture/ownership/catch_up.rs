@@ -12,7 +12,7 @@ use super::Ownership;
 use crate::base::ids::{Index, ShardId};
 use crate::base::time::{Duration, Instant};
 use crate::membership::{META, MemberState};
-use crate::raft::RaftGroup;
+use crate::raft::{RaftGroup, Role};
 
 /// The longest round after which the member counts as caught up.
 const LAST_ROUND_MAX: Duration = Duration::from_secs(2);
@@ -56,6 +56,18 @@ impl Ownership {
                 false => CatchUp::Waiting { until: now + ROUND_PAUSE },
             };
         }
+    }
+
+    /// Describes, for the simulator, each group whose leader has yet to send the commit index for a round.
+    pub(super) fn outstanding_catch_up(&self) -> impl Iterator<Item = String> {
+        let is_awaited = |group: &ShardId| {
+            self.voting_replica(*group).is_some_and(|replica| {
+                matches!(replica.role(), Role::Follower { leader: Some(_), .. })
+                    && replica.leader_commit().is_none()
+            })
+        };
+        let groups = self.placement.all().chain([META]).filter(|_| self.is_catching_up()).filter(is_awaited);
+        groups.map(|group| format!("its readiness, which needs the commit index of group {group}"))
     }
 
     /// The commit index of each group whose quorum can need this node. `None` if a round cannot start yet.

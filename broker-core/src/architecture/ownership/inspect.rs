@@ -36,6 +36,7 @@ impl Inspect for Ownership {
 
     fn outstanding_work(&self, gateway: &Gateway) -> Vec<String> {
         let mut work = self.shard_client.outstanding_work(gateway);
+        work.extend(self.outstanding_catch_up());
         let states: Vec<_> = self.replicas.iter().map(|(_, replica)| &replica.state).collect();
         for (shard, replica) in self.replicas.iter().filter(|(_, replica)| replica.serving_since().is_some())
         {
