@@ -11,6 +11,7 @@ mod member_certificate;
 mod memory_shares;
 mod open;
 mod probe_net;
+mod rejoin;
 pub mod reload;
 mod renewal;
 mod startup;
@@ -30,6 +31,7 @@ use listen::BoundListeners;
 use open::{Opened, open, random_u64};
 use quorate_admin::admin_api;
 use quorate_admin::discovery::{Announcement, announce_listener, discover};
+use quorate_admin::rejoin::{answer_surveys, find_members};
 use quorate_common::address::Address;
 use quorate_common::config::definitions::DestinationOptions;
 use quorate_common::config::{
@@ -50,6 +52,7 @@ use quorate_node::os::systemd;
 use quorate_node::peer::handshake::Identity;
 use quorate_node::production;
 use quorate_node::storage::StorageError;
+use quorate_node::storage::data_dir_identity::adopt_rejoined_id;
 use quorate_node::transport::tls::Keys;
 use quorate_node::transport::{HANDSHAKES_MAX, client_handshakes_max};
 use quorate_node::transport::{Stream, TokioNet};
@@ -68,6 +71,8 @@ const SERVING: &str = "serving clients";
 /// member needs at most one lookup at a time.
 const LOOKUPS_MAX: usize = 64;
 
+const CATCH_UP_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
 /// Runs the subcommand with its parsed arguments.
 pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
     run(&ServeArgs::from_matches(matches))
@@ -85,7 +90,7 @@ pub fn run(args: &ServeArgs) -> Result<(), Failure> {
     // Joining nodes must inherit the configured limits, so copy the configuration before the limits
     // are lowered to fit this process's file descriptor limit.
     let bundle_source = join_bundle::source(&config, &extra, args.config.as_deref());
-    let options = OptionValues::of(&config, &extra);
+    let mut in_file = config.clone();
     let ReservedDescriptors { refused, handshakes } = reserve_file_descriptors(&mut config, &extra);
     let runtime = runtime(&config)?;
     let serving = async {
@@ -97,6 +102,14 @@ pub fn run(args: &ServeArgs) -> Result<(), Failure> {
                 ))
             })?;
         }
+        if extra.recovery.rejoin {
+            if listen::unless_stopped(rejoin::run(&config), &mut signals).await?.is_none() {
+                return Ok(());
+            }
+            adopt_rejoined_id(&mut config);
+            in_file.cluster.clone_from(&config.cluster);
+        }
+        let options = OptionValues::of(&in_file, &extra);
         let prepared =
             startup::prepare(TokioNet, &config, &extra, handshakes, Mode::Serve(&mut signals)).await?;
         serve(prepared, &config, &extra, (args, options), bundle_source, refused, signals).await
@@ -194,6 +207,7 @@ fn load_config(args: &ServeArgs) -> Result<(Config, ExtraOptions), Failure> {
         Some(source) => source.failure(&error),
         None => Failure::usage(error.sentence),
     })?;
+    adopt_rejoined_id(&mut config);
     Ok((config, extra))
 }
 
@@ -308,6 +322,10 @@ async fn serve(
             node.borrow_mut().set_join_bundle_source(bundle_source);
         }
         spawn_local(discover(net.clone(), cluster.clone(), secret.clone(), node.clone()));
+        answer_surveys(&node);
+        if extra.recovery.rejoin {
+            spawn_local(find_members(net.clone(), cluster.clone(), secret.clone(), node.clone()));
+        }
         peers = Some((listener, membership(cluster, secret, boot_epoch)?));
         node.borrow_mut().set_member_addresses(cluster.member_addresses());
         spawn_local(announce_ready(node.clone(), password_tags));
@@ -365,11 +383,13 @@ fn membership(cluster: &ClusterOptions, secret: Secret, boot_epoch: u64) -> Resu
 }
 
 /// Prints "cluster ready" once this member knows a leader for every shard or, without shards, has
-/// linked with every other member. A pending raise of the feature level completes first.
+/// linked with every other member. A pending raise of the feature level completes first, and the
+/// replicas catch up.
 async fn announce_ready<S: Stream>(node: SharedNode<S>, password_tags: Rc<admin_api::PasswordTagSync>) {
     Node::leaders_known(&node).await;
     Node::await_level_raise(&node).await;
     Node::await_bridge_subscriptions(&node).await;
+    await_catch_up(&node).await;
     // Copy the password caches before reporting ready: a rolling restart then stops the next member, whose
     // devices reconnect here.
     password_tags.catch_up().await;
@@ -379,6 +399,17 @@ async fn announce_ready<S: Stream>(node: SharedNode<S>, password_tags: Rc<admin_
             name: "ready_not_printed", target: "node",
             %error, "cannot write \"cluster ready\" to standard output"
         );
+    }
+}
+
+/// Waits until this member has caught up, unless a full disk keeps it from doing so.
+async fn await_catch_up<S: Stream>(node: &SharedNode<S>) {
+    loop {
+        let health = node.borrow().health();
+        if !health.is_catching_up || health.full_disks.contains(&health.node) {
+            return;
+        }
+        tokio::time::sleep(CATCH_UP_POLL_INTERVAL).await;
     }
 }
 
