@@ -481,6 +481,10 @@ pub trait Broker {
         true
     }
 
+    /// Asks for a snapshot of the current state, with which the driver replaces damaged files of the log.
+    #[doc(hidden)]
+    fn request_snapshot(&mut self) {}
+
     /// The request and completion queues through which the driver reads and writes message segments, the
     /// files that hold long session queues.
     #[doc(hidden)]

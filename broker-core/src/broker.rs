@@ -461,6 +461,10 @@ impl Broker for Node {
         self.offer_auth_methods(methods);
     }
 
+    fn request_snapshot(&mut self) {
+        self.routing.request_snapshot();
+    }
+
     fn snapshot_given_up(&mut self, _: Instant, _: Lsn) {
         self.routing.on_snapshot(false);
     }

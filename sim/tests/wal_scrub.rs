@@ -1,5 +1,5 @@
 //! Scrubbing of an open WAL. Recovery is the oracle: the scrub must report all damage that would fail the next
-//! start or lose a durable record.
+//! start or lose a durable record, and a rewrite must repair it.
 
 use crate::support::wal::{Model, OPTIONS, append, image, open, put, sync};
 use broker_core::internal::base::rng::Rng;
@@ -51,12 +51,38 @@ fn recovers_fully(disk: &SimDisk, model: &Model) -> bool {
         .is_ok_and(|(wal, _)| wal.last_lsn().0 == model.last() && wal.report().unreadable.is_empty())
 }
 
+/// Rewrites the log while appends continue. A snapshot from before the rewrite may be stored first.
+fn rewrite(wal: &mut Wal<SimDisk>, model: &mut Model, scrub: &Scrub, rng: &mut Rng) {
+    wal.begin_rewrite(scrub).unwrap();
+    if model.last() > 1 && rng.chance(1, 3) {
+        wal.store_snapshot(&model.snapshot(model.last() - 1)).unwrap();
+    }
+    append(wal, model, 1 + index(rng, 8), 700);
+    let snapshot = model.snapshot(model.last());
+    append(wal, model, index(rng, 8), 700);
+    wal.store_snapshot(&snapshot).unwrap();
+    sync(wal, model);
+}
+
 #[test]
-fn all_damage_that_harms_the_next_start_is_reported() {
+fn a_rewrite_replaces_all_files_durably() {
+    for seed in 0..100 {
+        let (rng, scrub) = (&mut Rng::from_seed(seed), &mut Scrub::default());
+        let (mut disk, mut wal, mut model) = used_wal(rng, scrub);
+        image(&disk).keys().for_each(|name| disk.remove(name).unwrap());
+        assert!(!finish_pass(&mut wal, scrub).is_empty());
+        rewrite(&mut wal, &mut model, scrub, rng);
+        disk.power_loss(rng);
+        open(&disk, &mut model).unwrap();
+    }
+}
+
+#[test]
+fn all_damage_that_harms_the_next_start_is_reported_and_repaired() {
     let (mut harmful, mut harmless) = (0, 0);
     for seed in 0..600 {
         let (rng, scrub) = (&mut Rng::from_seed(seed), &mut Scrub::default());
-        let (mut disk, mut wal, model) = used_wal(rng, scrub);
+        let (mut disk, mut wal, mut model) = used_wal(rng, scrub);
         let files = Vec::from_iter(image(&disk));
         let (name, mut content) = files[index(rng, files.len())].clone();
         // Half of the damage is near the start of a file, where the header and the first frames are.
@@ -79,6 +105,10 @@ fn all_damage_that_harms_the_next_start_is_reported() {
             assert_eq!(damaged, [name], "seed {seed}: {:?}", scrub.damaged());
         }
         assert_eq!(image(&disk), before, "a scrub writes nothing");
+        if !damaged.is_empty() {
+            rewrite(&mut wal, &mut model, scrub, rng);
+            assert!(finish_pass(&mut wal, scrub).is_empty() && recovers_fully(&disk, &model), "seed {seed}");
+        }
     }
     assert!(harmful > 100 && harmless > 100, "{harmful} harmful and {harmless} harmless cases");
 }

@@ -93,6 +93,10 @@ pub trait Architecture {
     /// Handles the completion of a WAL write, which makes it and all earlier writes durable.
     fn on_persisted(&mut self, write: WriteId, gateway: &mut Gateway);
 
+    /// See [`Broker::request_snapshot`](crate::Broker::request_snapshot).
+    #[doc(hidden)]
+    fn request_snapshot(&mut self) {}
+
     /// Handles the outcome of a snapshot: stored, or discarded for lack of disk space.
     fn on_snapshot(&mut self, is_stored: bool);
 

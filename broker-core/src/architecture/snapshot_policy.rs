@@ -13,7 +13,8 @@
 //!
 //! Records are deleted in whole segments once two later snapshots are stored. The log on disk is
 //! therefore at most two snapshot intervals long, plus the records written during a snapshot, plus
-//! two segments. When the disk is nearly full, snapshots are taken sooner.
+//! two segments. When the disk is nearly full, snapshots are taken sooner. The driver can also request one, to
+//! replace damaged files.
 
 use super::disk_quota::DiskQuota;
 use crate::base::time::{Duration, Instant};
@@ -52,11 +53,13 @@ pub(super) struct SnapshotPolicy {
     last_state_bytes: u64,
     is_pending: bool,
     was_discarded: bool,
+    /// Whether the driver has requested a snapshot that has not begun yet.
+    is_requested: bool,
     /// Whether a second snapshot is needed to free disk space. WAL records are deleted only up to
     /// the older of the last two snapshots, so one snapshot does not free the records that it
     /// covers.
     wants_another: bool,
-    /// Whether a no-op WAL record was written so that the snapshot in `wants_another` can be taken.
+    /// Whether a no-op WAL record was written so that the next snapshot can be taken.
     for_another: bool,
     /// When the last snapshot finished. `None` from its completion until the next call of `is_due`,
     /// which supplies the time.
@@ -73,6 +76,7 @@ impl SnapshotPolicy {
             last_state_bytes: last_bytes,
             is_pending: false,
             was_discarded: false,
+            is_requested: false,
             wants_another: false,
             for_another: false,
             ended_at: None,
@@ -92,7 +96,7 @@ impl SnapshotPolicy {
         if self.is_pending || log_bytes == 0 {
             return false;
         }
-        if log_bytes >= self.log_bytes_max.max(2 * self.last_bytes) {
+        if self.is_requested || log_bytes >= self.log_bytes_max.max(2 * self.last_bytes) {
             return true;
         }
         if log_bytes >= LOG_BYTES_MIN && log_bytes / LOG_PER_STATE >= self.cost(state_bytes()) {
@@ -109,6 +113,11 @@ impl SnapshotPolicy {
             return is_urgent || has_halved || now.saturating_since(ended_at) >= self.pause();
         }
         log_bytes >= space.unreserved().max(space.reserve / WORTHWHILE_SHARE) || buggify!(EarlySnapshot)
+    }
+
+    /// Makes a snapshot due regardless of the log's size. It follows a snapshot that is in progress.
+    pub(super) fn request(&mut self) {
+        self.is_requested = true;
     }
 
     /// Whether a snapshot could start now, although none is due.
@@ -135,12 +144,12 @@ impl SnapshotPolicy {
 
     /// Whether to append a no-op WAL record, because a snapshot needs at least one new record. A
     /// full disk accepts no client data, so the second snapshot, which allows old records to be
-    /// deleted, would otherwise never be taken.
+    /// deleted, would otherwise never be taken. Nor would a requested snapshot of an idle node.
     pub(super) fn needs_record(&mut self, log_bytes: u64, disk_quota: &DiskQuota, now: Instant) -> bool {
-        let is_over = !self.is_pending
-            && !self.for_another
+        let frees_space = disk_quota.is_short()
+            && self.wants_another
             && self.ended_at.is_some_and(|ended_at| now.saturating_since(ended_at) >= self.pause());
-        if !(disk_quota.is_short() && self.wants_another && log_bytes == 0 && is_over) {
+        if !(frees_space || self.is_requested) || log_bytes > 0 || self.is_pending || self.for_another {
             return false;
         }
         self.for_another = true;
@@ -150,7 +159,7 @@ impl SnapshotPolicy {
     /// Records the start of a snapshot of a state whose estimated size is `state_bytes`.
     pub(super) fn begin(&mut self, state_bytes: u64) {
         self.last_state_bytes = state_bytes;
-        self.is_pending = true;
+        (self.is_pending, self.is_requested) = (true, false);
         marker!(SnapshotStarted);
         self.wants_another = !std::mem::take(&mut self.for_another);
     }
@@ -260,6 +269,17 @@ mod tests {
                 && !snapshots.needs_record(0, &disk_quota, at(60_000)),
             "two snapshots are enough"
         );
+    }
+
+    #[test]
+    fn a_request_causes_one_snapshot_even_of_an_idle_log() {
+        let (mut snapshots, disk_quota) = (SnapshotPolicy::new(1_000, 0), DiskQuota::default());
+        snapshots.request();
+        assert_eq!([(); 2].map(|()| snapshots.needs_record(0, &disk_quota, Instant::ZERO)), [true, false]);
+        assert!(snapshots.is_due(1, || 0, &disk_quota, Instant::ZERO));
+        take(&mut snapshots, 1, 0);
+        snapshots.end(true);
+        assert!(!snapshots.is_due(1, || 0, &disk_quota, Instant::ZERO));
     }
 
     #[test]

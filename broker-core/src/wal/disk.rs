@@ -74,6 +74,14 @@ pub(super) fn remove_durably<D: Disk>(disk: &mut D, name: &str) -> Result<(), Di
     disk.sync_dir()
 }
 
+/// The result of an operation on an obsolete file, or `None` if another program has deleted that file.
+pub(super) fn if_present<T>(result: Result<T, DiskError>) -> Result<Option<T>, DiskError> {
+    match result {
+        Err(error) if error.kind == DiskErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
+}
+
 /// A failed disk operation. It is fatal to the node unless it is a
 /// [refusal](DiskError::is_refusal), because the on-disk state is unknown after a failed write or
 /// fsync.

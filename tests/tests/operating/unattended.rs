@@ -52,7 +52,7 @@ fn a_listener_without_its_required_crl_is_not_ready() {
 }
 
 #[test]
-fn a_rotten_log_of_a_running_member_stops_a_rolling_restart() {
+fn a_rotten_log_of_a_running_member_stops_a_rolling_restart_until_it_is_rewritten() {
     let mut nodes = Cluster::builder(3).shards(2).start();
     Client::when_available(nodes.address(1), &v3("sensor")).publish_retained("lab/1", "a reading");
     let path = nodes.path("3/wal-0000000000000001");
@@ -60,12 +60,38 @@ fn a_rotten_log_of_a_running_member_stops_a_rolling_restart() {
     let at = poll_until(find, Option::is_some).expect("the poll has found the reading");
     let file = fs::OpenOptions::new().write(true).open(&path).expect("the log exists");
     file.write_all_at(b"A", at as u64).expect("the log is writable");
+    fs::remove_file(nodes.path("3/member.toml")).expect("a member has an identity file");
 
-    nodes.process(3).expect_log("the write-ahead log is damaged (wal-0000000000000001: record");
+    nodes.process(3).expect_log("the write-ahead log is damaged (");
     // Other reasons, such as a leader transfer, are transient.
     let ask = |node| nodes.run(&format!("members safe-to-stop {node} --json --config 1.toml"));
     poll_until(|| ask(1).stdout, |verdict| verdict.contains("node 3 would not return from a restart"));
-    eventually(|| ask(3).status.success());
+
+    nodes.process(3).expect_log("the write-ahead log is intact again");
+    eventually(|| ask(1).status.success());
+    nodes.kill(3);
+    nodes.start_nodes(&[3]);
+}
+
+#[test]
+fn a_single_node_rewrites_a_deleted_log_and_does_not_start_without_it() {
+    let dir = Workdir::new();
+    let (mut node, address) = dir.serve("data = 'data'");
+    Client::connect(address, v3("sensor")).publish_retained("lab/1", "21.5");
+    fs::remove_file(dir.path("data/wal-0000000000000001")).expect("the log exists");
+    node.expect_log("the file is missing");
+    node.expect_log("resolved: the write-ahead log is damaged");
+    node.stop();
+    let (node, _) = dir.serve("data = 'data'");
+    assert_eq!(dir.json("retained show lab/1 --config q.toml")["text"], "21.5");
+    node.stop();
+
+    let dir = Workdir::new();
+    dir.serve("").0.stop();
+    fs::remove_file(dir.path("data/wal-0000000000000001")).expect("the log exists");
+    dir.run(tests::SERVE).assert_error(1, "the newest file of the log, is missing");
+    fs::remove_file(dir.path("data/last-segment-0000000000000001")).expect("the marker exists");
+    dir.serve("").0.stop();
 }
 
 #[test]

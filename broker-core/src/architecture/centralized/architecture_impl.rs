@@ -52,6 +52,10 @@ impl Architecture for Centralized {
         Centralized::on_persisted(self, write, gateway);
     }
 
+    fn request_snapshot(&mut self) {
+        self.snapshots.request();
+    }
+
     fn on_snapshot(&mut self, is_stored: bool) {
         self.snapshots.end(is_stored);
     }

@@ -64,6 +64,10 @@ impl Architecture for Federated {
         self.local.on_persisted(write, gateway);
     }
 
+    fn request_snapshot(&mut self) {
+        self.local.request_snapshot();
+    }
+
     fn on_snapshot(&mut self, is_stored: bool) {
         self.local.on_snapshot(is_stored);
     }

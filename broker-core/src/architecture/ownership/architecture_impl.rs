@@ -236,6 +236,10 @@ impl Architecture for Ownership {
         Ownership::on_persisted(self, write);
     }
 
+    fn request_snapshot(&mut self) {
+        self.snapshots.request();
+    }
+
     fn on_snapshot(&mut self, is_stored: bool) {
         self.snapshots.end(is_stored);
     }

@@ -5,7 +5,7 @@
 
 use super::Wal;
 use crate::base::ids::Lsn;
-use crate::wal::disk::{Disk, DiskError, remove_durably};
+use crate::wal::disk::{Disk, DiskError, if_present, remove_durably};
 use crate::wal::segment::DATA_START;
 use crate::wal::snapshot;
 use crate::wal::snapshot::SnapshotJob;
@@ -59,6 +59,7 @@ impl<D: Disk> Wal<D> {
         if self.snapshots.len() > 2 {
             self.snapshots.remove(0);
         }
+        self.finish_rewrite(upto)?;
         for name in self.disk.list()? {
             if snapshot::upto(&name).is_some_and(|upto| !self.snapshots.contains(&upto)) {
                 self.disk.remove(&name)?;
@@ -105,7 +106,7 @@ impl<D: Disk> Wal<D> {
     fn obsoleted_bytes(&mut self, upto: Lsn) -> Result<u64, DiskError> {
         let mut bytes = self.space.covered_bytes(upto);
         for older in &self.snapshots {
-            bytes += self.disk.len(&snapshot::name(*older))?;
+            bytes += if_present(self.disk.len(&snapshot::name(*older)))?.unwrap_or(0);
         }
         Ok(bytes)
     }
@@ -114,7 +115,7 @@ impl<D: Disk> Wal<D> {
         let Some((newest, older)) = self.snapshots.split_last() else { return Ok(0) };
         let mut bytes = self.space.covered_bytes(*newest);
         for upto in older {
-            bytes += self.disk.len(&snapshot::name(*upto))?;
+            bytes += if_present(self.disk.len(&snapshot::name(*upto)))?.unwrap_or(0);
         }
         Ok(bytes)
     }
@@ -127,7 +128,7 @@ impl<D: Disk> Wal<D> {
         }
         marker!(WalFallbackReleased);
         for older in self.snapshots.drain(..self.snapshots.len() - 1) {
-            self.disk.remove(&snapshot::name(older))?;
+            if_present(self.disk.remove(&snapshot::name(older)))?;
         }
         self.space.recycle(&mut self.disk, newest)?;
         self.disk.sync_dir()?;

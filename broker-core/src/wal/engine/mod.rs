@@ -2,6 +2,7 @@
 
 mod compaction;
 mod opening;
+mod rewrite;
 mod scrub;
 
 pub use opening::ScannedWal;
@@ -66,6 +67,8 @@ pub struct Wal<D> {
     snapshots: Vec<Lsn>,
     /// The number of the current snapshot job. Jobs with a lower number are abandoned.
     snapshot_job: u64,
+    /// Set while the files that hold the records before this one are damaged.
+    rewrite_before: Option<Lsn>,
     failed: Option<DiskError>,
     frames: Vec<u8>,
     report: RecoveryReport,
@@ -264,6 +267,12 @@ impl<D: Disk> Wal<D> {
     /// The LSN of the last durable record.
     pub fn durable_lsn(&self) -> Lsn {
         self.durable
+    }
+
+    /// The number of the segment that receives appends.
+    #[doc(hidden)]
+    pub fn active_segment(&self) -> u64 {
+        self.space.active().seq
     }
 
     /// The ID of the data directory.

@@ -10,7 +10,7 @@
 
 mod budget;
 
-use super::disk::{Disk, DiskError, DiskErrorKind, remove_durably};
+use super::disk::{Disk, DiskError, DiskErrorKind, if_present, remove_durably};
 use super::estimate::SnapshotEstimate;
 use super::header::Identity;
 use super::segment::{DATA_START, SECTOR, Segment, parse_hex};
@@ -207,17 +207,35 @@ impl Space {
     /// Recycles or deletes the sealed segments that hold no record above `upto`. The caller must
     /// sync the directory.
     pub(super) fn recycle<D: Disk>(&mut self, disk: &mut D, upto: Lsn) -> Result<(), DiskError> {
-        while self.segments.get(1).is_some_and(|second| second.first <= upto.next()) {
-            let Some(old) = self.segments.pop_front() else { break };
+        while let Some(old) = self.pop_covered(upto) {
             if old.bytes == self.segment_bytes && self.spares.len() < SPARES_MAX {
                 let name = self.spare_name();
-                disk.rename(&old.name, &name)?;
-                self.spares.push(Spare { name, bytes: old.bytes });
+                if if_present(disk.rename(&old.name, &name))?.is_some() {
+                    self.spares.push(Spare { name, bytes: old.bytes });
+                }
             } else {
-                disk.remove(&old.name)?;
+                if_present(disk.remove(&old.name))?;
             }
-            self.last_refusal = None;
         }
+        Ok(())
+    }
+
+    /// Takes the oldest segment if it is sealed and holds no record above `upto`. The caller releases its file.
+    pub(super) fn pop_covered(&mut self, upto: Lsn) -> Option<Segment> {
+        self.segments.get(1).filter(|second| second.first <= upto.next())?;
+        self.last_refusal = None;
+        self.segments.pop_front()
+    }
+
+    /// Stops tracking the spares that another program has deleted.
+    pub(super) fn forget_missing_spares<D: Disk>(&mut self, disk: &mut D) -> Result<(), DiskError> {
+        let names = disk.list()?;
+        let is_missing = |spare: &mut Spare| !names.contains(&spare.name);
+        for spare in self.spares.extract_if(.., is_missing).chain(self.reserve.take_if(is_missing)) {
+            // This closes the file, whose blocks stay allocated while it is open.
+            if_present(disk.remove(&spare.name))?;
+        }
+        self.refresh_free_space(disk);
         Ok(())
     }
 

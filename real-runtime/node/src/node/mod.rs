@@ -340,6 +340,10 @@ impl<S: Stream> Node<S> {
             self.resume_bridges();
         }
         let now = self.clock.now();
+        if self.storage.take_snapshot_request() {
+            self.broker.request_snapshot();
+            self.is_turn_scheduled = true;
+        }
         let has_reported = self.exchange_segments() | self.report_disk_space(now);
         let due = self.deadline().is_some_and(|deadline| deadline <= now);
         if !self.is_turn_scheduled && !due && !has_reported && completions.is_empty() {

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use std::fs::{File, OpenOptions};
 use std::io::{self, ErrorKind, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// Name of the identity file. The data directory of a standalone node has none.
 const NAME: &str = "member.toml";
@@ -173,6 +173,33 @@ pub fn verify(disk: &mut FileDisk, cluster: Option<&ClusterOptions>) -> Result<P
             )))
         }
         (Some(configured), None) => Ok(PendingIdentity(Some(configured))),
+    }
+}
+
+/// The identity of a running member, without whose file the log cannot be opened again.
+#[derive(Debug)]
+pub(super) struct IdentityCopy {
+    dir: PathBuf,
+    identity: DataDirIdentity,
+}
+
+impl IdentityCopy {
+    /// Reads the file that startup has verified. `None` for a standalone node.
+    pub(super) fn read(dir: &Path) -> Option<Self> {
+        Some(IdentityCopy { dir: dir.to_owned(), identity: read(dir).ok()?? })
+    }
+
+    /// Writes the file again if it is missing or has changed, and then returns its name and its damage.
+    pub(super) fn restore_if_damaged(&self) -> Option<(&'static str, String)> {
+        let damage = match read(&self.dir) {
+            Ok(Some(found)) if found == self.identity => return None,
+            Ok(None) => "the file is missing",
+            Ok(Some(_)) | Err(_) => "the file has changed or is unreadable",
+        };
+        Some(match write_file(&self.dir, &self.identity) {
+            Ok(()) => (NAME, damage.to_owned()),
+            Err(error) => (NAME, format!("{damage}, and cannot be written: {error}")),
+        })
     }
 }
 

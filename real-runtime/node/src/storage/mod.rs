@@ -3,6 +3,8 @@
 pub mod data_dir_identity;
 pub mod dir_lock;
 pub mod file_disk;
+#[doc(hidden)]
+pub mod last_segment;
 #[cfg(test)]
 pub(crate) mod memory;
 mod scrubber;
@@ -71,6 +73,12 @@ pub trait Storage {
     #[doc(hidden)]
     fn damaged_files(&self) -> BTreeMap<String, String> {
         BTreeMap::new()
+    }
+
+    /// Whether the storage has asked for a snapshot since the last call, to replace damaged files.
+    #[doc(hidden)]
+    fn take_snapshot_request(&mut self) -> bool {
+        false
     }
 
     /// Sets whether a completed write must wake the task that has called [`Storage::poll`]. On by default.

@@ -1,7 +1,8 @@
-//! Paces the scrubbing of the log on the disk thread, and logs its findings.
+//! Paces the scrubbing of the log on the disk thread, logs its findings, and starts their repair.
 
+use super::data_dir_identity::IdentityCopy;
 use broker_core::wal::disk::Disk;
-use broker_core::wal::{Scrub, Wal};
+use broker_core::wal::{Scrub, Wal, WalError};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -16,13 +17,19 @@ const STEP_INTERVAL: Duration = Duration::from_millis(250);
 const PASS_INTERVAL_MIN: Duration = Duration::from_secs(30);
 /// The pause after a pass is at least this multiple of the pass's duration.
 const PAUSE_PER_PASS: u32 = 9;
+/// The pause before the pass that verifies a rewrite. The alert rules run at least once in this time.
+const VERIFICATION_DELAY: Duration = Duration::from_secs(10);
 
 /// The schedule and the findings of the scrub.
 #[derive(Debug)]
 pub(super) struct Scrubber {
     /// The data directory, if its files can be evicted from the page cache.
     dir: Option<PathBuf>,
+    identity: Option<IdentityCopy>,
     scrub: Scrub,
+    /// The latest damage by file name. It is reported until a whole pass has found the log intact.
+    findings: BTreeMap<String, String>,
+    is_pass_clean: bool,
     /// The number of steps in the current pass.
     steps: u32,
     due_at: Instant,
@@ -31,15 +38,27 @@ pub(super) struct Scrubber {
 impl Scrubber {
     /// Waits before the first pass, because recovery has just read the log.
     pub(super) fn new(dir: Option<PathBuf>) -> Self {
-        Scrubber { dir, scrub: Scrub::default(), steps: 0, due_at: Instant::now() + PASS_INTERVAL_MIN }
+        Scrubber {
+            identity: dir.as_deref().and_then(IdentityCopy::read),
+            dir,
+            scrub: Scrub::default(),
+            findings: BTreeMap::new(),
+            is_pass_clean: true,
+            steps: 0,
+            due_at: Instant::now() + PASS_INTERVAL_MIN,
+        }
     }
 
     pub(super) fn due_at(&self) -> Instant {
         self.due_at
     }
 
-    /// Verifies the next part of the log, and returns all damaged files with their damage.
-    pub(super) fn step<D: Disk>(&mut self, wal: &mut Wal<D>) -> &BTreeMap<String, String> {
+    pub(super) fn findings(&self) -> &BTreeMap<String, String> {
+        &self.findings
+    }
+
+    /// Verifies the next part of the log. Returns true if it has begun a rewrite, which needs a snapshot.
+    pub(super) fn step<D: Disk>(&mut self, wal: &mut Wal<D>) -> Result<bool, WalError> {
         let (known, dir) = (self.scrub.damaged().clone(), self.dir.as_deref());
         let mut before_read = |name: &str| dir.into_iter().for_each(|dir| evict(&dir.join(name)));
         let (mut read, mut has_more) = (0, true);
@@ -48,22 +67,44 @@ impl Scrubber {
             (read, has_more) = (read + bytes.unwrap_or(0).max(READ_BYTES_MIN), bytes.is_some());
         }
         self.steps = self.steps.saturating_add(1);
-        let pause = match has_more {
-            true => STEP_INTERVAL,
-            false => {
-                (STEP_INTERVAL * PAUSE_PER_PASS * std::mem::take(&mut self.steps)).max(PASS_INTERVAL_MIN)
-            }
-        };
-        self.due_at = Instant::now() + pause;
-        for (file, damage) in self.scrub.damaged().iter().filter(|(file, _)| !known.contains_key(*file)) {
+        let damaged = self.scrub.damaged();
+        // Each pass retries a rewrite that has not removed the damage.
+        let mut must_rewrite = !has_more && !damaged.is_empty();
+        for (file, damage) in damaged.iter().filter(|(file, _)| !known.contains_key(*file)) {
+            must_rewrite = true;
             tracing::error!(
                 name: "log_damaged", target: "storage",
                 %file, %damage,
-                "a file of the write-ahead log is damaged, so this node may not start again; keep it running, \
-                 and see docs/guide/recovery.md"
+                "a file of the write-ahead log is damaged, so this node rewrites the log from its state; keep it \
+                 running, and see docs/guide/recovery.md"
             );
         }
-        self.scrub.damaged()
+        if !damaged.is_empty() {
+            (self.findings, self.is_pass_clean) = (damaged.clone(), false);
+        }
+        // Without its directory, a rewrite would stop the node, which may hold the only copy of its state.
+        must_rewrite = must_rewrite && wal.disk_mut().list().is_ok();
+        if must_rewrite {
+            wal.begin_rewrite(&self.scrub)?;
+        }
+        self.due_at = Instant::now() + if has_more { STEP_INTERVAL } else { self.finish_pass() };
+        Ok(must_rewrite)
+    }
+
+    /// Returns the pause before the next pass.
+    fn finish_pass(&mut self) -> Duration {
+        if let Some((file, damage)) = self.identity.as_ref().and_then(IdentityCopy::restore_if_damaged) {
+            self.findings.insert(file.to_owned(), damage);
+            self.is_pass_clean = false;
+        }
+        let steps = std::mem::take(&mut self.steps);
+        if !std::mem::replace(&mut self.is_pass_clean, true) {
+            return VERIFICATION_DELAY;
+        }
+        if !std::mem::take(&mut self.findings).is_empty() {
+            tracing::info!(name: "log_repaired", target: "storage", "the write-ahead log is intact again");
+        }
+        (STEP_INTERVAL * PAUSE_PER_PASS * steps).max(PASS_INTERVAL_MIN)
     }
 }
 

@@ -13,7 +13,7 @@
 //! The rest of the node keeps running. Between its other tasks, the thread [scrubs](super::scrubber) the log.
 
 use super::scrubber::Scrubber;
-use super::{Completions, Storage, StorageError};
+use super::{Completions, Storage, StorageError, last_segment};
 use broker_core::ids::{Lsn, WriteId};
 use broker_core::internal::backlog::{SegmentCompletion, SegmentPort, SegmentRequest};
 use broker_core::view::Latency;
@@ -21,7 +21,8 @@ use broker_core::wal::disk::Disk;
 use broker_core::wal::{Backlog, DiskSpace, Record, Snapshot, SnapshotJob, Wal};
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Waker};
 use std::thread::{self, JoinHandle};
@@ -63,6 +64,8 @@ struct Shared {
     limits: DiskQueueLimits,
     state: Mutex<ThreadState>,
     work: Condvar,
+    /// See [`Storage::take_snapshot_request`]. Every turn reads it, so it is outside the lock.
+    needs_snapshot: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -122,7 +125,8 @@ impl DiskThread {
         Self::start_in(wal, limits, None)
     }
 
-    /// Like [`DiskThread::start`]. If `dir` is the directory of the log, scrubbing bypasses the page cache.
+    /// Like [`DiskThread::start`]. If `dir` is the directory of the log, scrubbing bypasses the page cache,
+    /// and the newest segment is [marked](last_segment).
     pub(crate) fn start_in<D: Disk + Send + 'static>(
         wal: Wal<D>,
         limits: DiskQueueLimits,
@@ -149,7 +153,12 @@ impl DiskThread {
             waker: Waker::noop().clone(),
             wakes_on_sync: true,
         };
-        let shared = Arc::new(Shared { limits, state: Mutex::new(state), work: Condvar::new() });
+        let shared = Arc::new(Shared {
+            limits,
+            state: Mutex::new(state),
+            work: Condvar::new(),
+            needs_snapshot: AtomicBool::new(false),
+        });
         let exit_guard = ExitGuard(shared.clone());
         let handle = thread::Builder::new().name("disk".to_owned()).spawn(move || {
             let writer = Writer {
@@ -160,9 +169,9 @@ impl DiskThread {
                 is_maintained: false,
                 space_check_at: None,
                 space_checked_at: Instant::now(),
-                scrubber: Scrubber::new(dir),
+                scrubber: Scrubber::new(dir.clone()),
             };
-            let result = writer.run();
+            let result = writer.run(dir.as_deref());
             if let Err(error) = result {
                 exit_guard.0.lock().failed = Some(error);
             }
@@ -257,6 +266,11 @@ impl Storage for DiskQueue {
 
     fn damaged_files(&self) -> BTreeMap<String, String> {
         self.shared.lock().damaged_files.clone()
+    }
+
+    fn take_snapshot_request(&mut self) -> bool {
+        let flag = &self.shared.needs_snapshot;
+        flag.load(Ordering::Relaxed) && flag.swap(false, Ordering::Relaxed)
     }
 
     fn take_given_up(&mut self) -> Option<Lsn> {
@@ -404,8 +418,15 @@ struct Writer<'a, D> {
 }
 
 impl<D: Disk> Writer<'_, D> {
-    fn run(mut self) -> Result<(), StorageError> {
+    fn run(mut self, dir: Option<&Path>) -> Result<(), StorageError> {
+        let mut marked = None;
         loop {
+            let active = self.wal.active_segment();
+            if let Some(dir) = dir
+                && marked.replace(active) != Some(active)
+            {
+                last_segment::mark(dir, active);
+            }
             match self.shared.next(
                 self.is_maintained,
                 self.job.is_some(),
@@ -434,10 +455,7 @@ impl<D: Disk> Writer<'_, D> {
                     self.write()?;
                     self.is_maintained = true;
                 }
-                Work::Scrub => {
-                    let damaged = self.scrubber.step(&mut self.wal);
-                    self.shared.lock().damaged_files.clone_from(damaged);
-                }
+                Work::Scrub => self.scrub()?,
                 Work::End => {
                     if !self.waiting.is_empty() {
                         let bytes = self.waiting.bytes();
@@ -451,6 +469,17 @@ impl<D: Disk> Writer<'_, D> {
                 }
             }
         }
+    }
+
+    fn scrub(&mut self) -> Result<(), StorageError> {
+        let needs_snapshot = self.scrubber.step(&mut self.wal)?;
+        let mut state = self.shared.lock();
+        state.damaged_files.clone_from(self.scrubber.findings());
+        if needs_snapshot {
+            self.shared.needs_snapshot.store(true, Ordering::Relaxed);
+            wake(state);
+        }
+        Ok(())
     }
 
     /// Appends and syncs the waiting writes that fit on the disk.

@@ -7,6 +7,7 @@ use broker_core::internal::backlog::BacklogOptions;
 use broker_core::internal::bridge::BridgePort;
 use broker_core::membership::Directory;
 use broker_core::view::health::replacement_advice;
+use broker_core::wal::disk::Disk as _;
 use broker_core::wal::{DataId, ScannedWal, UnreadableSnapshot, WalOptions};
 use broker_core::{Broker as _, Setup, broker};
 use quorate_common::config::ExtraOptions;
@@ -19,7 +20,7 @@ use quorate_node::production;
 use quorate_node::storage::data_dir_identity;
 use quorate_node::storage::data_dir_identity::PendingIdentity;
 use quorate_node::storage::file_disk::FileDisk;
-use quorate_node::storage::{DiskQueueLimits, DiskThread};
+use quorate_node::storage::{DiskQueueLimits, DiskThread, last_segment};
 use quorate_node::transport::Stream;
 use quorate_node::util::clock;
 use quorate_node::util::clock::Clock;
@@ -83,8 +84,13 @@ pub(super) fn load(config: &Config, extra: &ExtraOptions, identified: Identified
     };
     let options =
         WalOptions { node, data_id: DataId(random_u64()?), segment_bytes: config.storage.segment_bytes };
-    let (scanned, recovered) =
+    let (mut scanned, recovered) =
         production::read_wal(disk, options).map_err(|error| cannot_use(&error, error.is_damage()))?;
+    // A member with replicas is checked by its peers, like one that starts from an older copy.
+    if config.cluster.as_ref().is_none_or(|cluster| cluster.federation().is_some()) {
+        let names = scanned.disk_mut().list().map_err(|error| data_failure(config, &error))?;
+        last_segment::verify(&names).map_err(|missing| data_failure(config, &missing))?;
+    }
     for UnreadableSnapshot { file, reason } in scanned.unreadable_snapshots() {
         tracing::warn!(
             name: "snapshot_damaged", target: "storage",

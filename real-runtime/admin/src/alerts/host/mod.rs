@@ -65,8 +65,8 @@ impl HostInput {
         }
         if let Some(damage) = self.describe_damage() {
             let text = format!(
-                "{damage}, so the node may not start again; keep it running, take a backup, and see \
-                 docs/guide/recovery.md"
+                "{damage}, so the node rewrites it; keep the node running until this alert is resolved, check \
+                 the disk, and see docs/guide/recovery.md"
             );
             conditions.push(here("log_damaged", text));
         }

@@ -63,7 +63,9 @@ impl Handles {
 
     fn insert(&mut self, name: &str, file: File, is_dirty: bool) {
         while self.files.len() >= CACHED_MAX {
-            let clean = self.files.iter().filter(|(_, handle)| !handle.is_dirty);
+            // The active segment stays open. If it is deleted, the node then runs on and can rewrite its log.
+            let active = self.files.keys().rfind(|name| name.starts_with("wal-"));
+            let clean = self.files.iter().filter(|(name, handle)| !handle.is_dirty && Some(*name) != active);
             let Some((oldest, _)) = clean.min_by_key(|(_, handle)| handle.last_use) else { break };
             let oldest = oldest.clone();
             self.files.remove(&oldest);

@@ -220,8 +220,9 @@ impl Disk for FileDisk {
     fn remove(&mut self, name: &str) -> Result<(), DiskError> {
         self.prepare_for("remove", name)?;
         let file = self.open_for_deferred_close(name);
-        std::fs::remove_file(self.folder.join(name)).map_err(|error| failed("remove", name, &error))?;
+        // Close the file even if another program has deleted it, or its blocks would stay allocated.
         self.open.remove(name);
+        std::fs::remove_file(self.folder.join(name)).map_err(|error| failed("remove", name, &error))?;
         file.into_iter().for_each(|file| self.close_later(file));
         Ok(())
     }
