@@ -126,6 +126,21 @@ pub fn replace(path: &Path, text: &str, mode: u32) -> io::Result<()> {
     File::open(dir).and_then(|dir| dir.sync_all())
 }
 
+/// Removes the temporary files that an interrupted [`replace`] of the file `name` has left in `dir`.
+///
+/// # Errors
+/// If the directory cannot be read or changed.
+pub fn remove_temporaries(dir: &Path, name: &str) -> io::Result<()> {
+    let prefix = format!(".{name}.");
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
+        if entry.file_name().to_string_lossy().starts_with(&prefix) {
+            fs::remove_file(entry.path())?;
+        }
+    }
+    Ok(())
+}
+
 fn write_new(path: &Path, text: &str, mode: u32, old: Option<&Metadata>) -> io::Result<()> {
     let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(path)?;
     if let Some(old) = old {

@@ -71,6 +71,7 @@ fn a_rotten_log_of_a_running_member_stops_a_rolling_restart_until_it_is_rewritte
     eventually(|| ask(1).status.success());
     nodes.kill(3);
     nodes.start_nodes(&[3]);
+    poll_until(|| nodes.succeed("alerts history --config 1.toml"), |history| history.contains("log_damaged"));
 }
 
 #[test]
@@ -84,6 +85,11 @@ fn a_single_node_rewrites_a_deleted_log_and_does_not_start_without_it() {
     node.stop();
     let (node, _) = dir.serve("data = 'data'");
     assert_eq!(dir.json("retained show lab/1 --config q.toml")["text"], "21.5");
+    let history = dir.json("alerts history --search log_damaged --config q.toml");
+    assert_eq!(
+        json!([history["items"][0]["state"], history["items"][1]["state"]]),
+        json!(["over", "active"])
+    );
     node.stop();
 
     let dir = Workdir::new();

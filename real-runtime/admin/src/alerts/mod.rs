@@ -2,7 +2,7 @@
 //! resolved.
 //!
 //! ```text
-//!   core and host ─► rules: conditions ─► tracker: state changes ─► log, MQTT, delivery
+//!   core and host ─► rules: conditions ─► tracker: state changes ─► log, MQTT, delivery, history
 //! ```
 //! Each node evaluates the rules independently. A condition that all members observe, such as a
 //! node being down, is reported by the reachable node with the lowest ID. If the reporter's file
@@ -11,7 +11,9 @@
 mod delivery;
 mod destination;
 mod email;
+mod history_file;
 mod host;
+mod inherited;
 mod notification;
 mod notifiers;
 mod relay;

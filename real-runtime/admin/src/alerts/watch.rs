@@ -1,7 +1,9 @@
 //! Evaluates the alert rules periodically and sends the notifications.
 
 use super::destination::{DestinationError, check_destinations};
+use super::history_file::HistoryFile;
 use super::host::{self, BackupWatch, HostInput};
+use super::inherited::InheritedAlerts;
 use super::notification::Origin;
 use super::notifiers::Notifiers;
 use super::rules::{RecentDrops, RuleInput, evaluate};
@@ -51,6 +53,9 @@ pub fn watch<H: AlertHost>(
     Ok(async move |node: Rc<RefCell<H>>, mut damaged_snapshots: Vec<String>| {
         let started = node.borrow().now();
         let mut refreshed = started;
+        let (mut history_file, history) = HistoryFile::load(&data);
+        let mut inherited = InheritedAlerts::new(history.unresolved(), started);
+        *node.borrow_mut().alert_history() = history;
         let (mut refusals, mut drops, mut bridge_drops) =
             (RecentCount::new(), BTreeMap::new(), RecentCount::new());
         let (mut slow_syncs, mut retained_scan) = (RecentCount::new(), RetainedScan::default());
@@ -104,6 +109,13 @@ pub fn watch<H: AlertHost>(
                 .extend(host.conditions(own, &options).into_iter().chain(backups.poll(own)).chain(overflow));
             keep_moved_alerts(&mut *node, &input.health);
             changes.extend(node.alert_tracker().update(conditions, own, up, times));
+            changes.extend(inherited.update(
+                &changes,
+                &mut |alert| may_hold(&mut *node, &input.health, alert),
+                now,
+            ));
+            changes.iter().for_each(|alert| node.alert_history().record(own, times.1, alert));
+            history_file.save(node.alert_history());
             for alert in &changes {
                 log_alert(alert);
                 node.announce(&format!("$SYS/alerts/{}", alert.alert), to_json(alert).to_string());
@@ -152,6 +164,17 @@ fn keep_moved_alerts(node: &mut dyn AlertHost, health: &Health) {
     };
     let now = node.now();
     node.alert_tracker().keep_moved(&may_hold, now);
+}
+
+/// Whether this node or another member has the condition of `alert`, or a shard has no leader to tell.
+fn may_hold(node: &mut dyn AlertHost, health: &Health, alert: &Alert) -> bool {
+    let (is_tracked, key) = (node.alert_tracker().tracks(alert), (alert.alert.clone(), alert.about.clone()));
+    let mut members = node.alert_routing().members.iter().filter_map(|(_, alerts)| alerts.as_ref());
+    is_tracked
+        || health.shards_without_leader() > 0
+        || members.any(|member| {
+            member.holding.contains(&key) || member.reported.iter().any(|other| other.is_same(alert))
+        })
 }
 
 fn log_alert(alert: &Alert) {

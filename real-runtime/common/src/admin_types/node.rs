@@ -149,6 +149,18 @@ pub struct Alert {
     pub since_ms: u64,
 }
 
+impl Alert {
+    /// Whether both have the same name and subject, and so describe one condition.
+    pub fn is_same(&self, other: &Alert) -> bool {
+        (&self.alert, &self.about) == (&other.alert, &other.about)
+    }
+
+    /// The notification that ends this active alert.
+    pub fn resolved(self) -> Alert {
+        Alert { state: AlertState::Resolved, text: format!("resolved: {}", self.text), ..self }
+    }
+}
+
 /// Whether an alert is firing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum AlertState {

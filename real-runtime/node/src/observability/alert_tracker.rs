@@ -1,5 +1,6 @@
 //! Tracks active alerts, and decides which state changes this node reports.
 
+use super::alert_history::AlertHistory;
 use super::alert_routing::AlertRouting;
 use super::host_state::HostState;
 use crate::access::definitions::Effective;
@@ -52,6 +53,7 @@ pub trait AlertHost {
     fn silence(&mut self) -> Option<&mut Silence>;
     /// The alerts raised on this node.
     fn alert_tracker(&mut self) -> &mut AlertTracker;
+    fn alert_history(&mut self) -> &mut AlertHistory;
     fn alert_routing(&mut self) -> &mut AlertRouting;
     /// The replicated destinations, and those of the node's file that they do not override.
     fn alert_destinations(&self) -> Vec<Effective<DestinationOptions>>;
@@ -135,6 +137,11 @@ impl AlertTracker {
             .filter(move |entry| entry.reporter == Some(own))
             .map(|entry| entry.alert(AlertState::Active))
             .chain(self.replicated.iter().filter(|_| self.reports_replicated).cloned())
+    }
+
+    /// Whether the condition of `alert` holds or has recently cleared, even if its alert has not fired.
+    pub fn tracks(&self, alert: &Alert) -> bool {
+        self.entries.keys().any(|(name, about)| *name == alert.alert && *about == alert.about)
     }
 
     /// The name and the subject of each movable condition that held at this node's last evaluation.

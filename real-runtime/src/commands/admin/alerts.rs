@@ -1,13 +1,18 @@
-//! `quorate alerts`: manages and tests the destinations of alerts.
+//! `quorate alerts`: lists past alerts, and manages and tests their destinations.
 //!
 //! `quorate alerts test --config` sends the alert itself, so a file can be tested before a node uses it.
 
 use super::definitions::destinations;
+use super::render::json_arg;
+use super::traffic::listing::{limit_arg, option, or_dash, print_list};
 use crate::commands::args::flag;
 use crate::commands::node_selector::{config_alone, connection_args};
 use crate::commands::runtime;
+use broker_core::time::WallTime;
 use clap::{ArgMatches, Command};
 use quorate_admin::alerts::send_test_alert;
+use quorate_common::admin_types::node::AlertState;
+use quorate_common::admin_types::v1::monitoring::AlertRecord;
 use quorate_common::config::Source;
 use quorate_common::error::Failure;
 
@@ -17,11 +22,17 @@ pub(in crate::commands) fn command() -> Command {
         .about("Send a test alert to each destination, and report each result")
         .after_help("With only --config, tests the destinations in that file; the node need not be running.")
         .arg(flag("json", "Print the results as JSON"));
+    let history =
+        Command::new("history").about("List when alerts have fired and were resolved, newest first").args([
+            option("search", "TEXT", "List only the alerts that contain this text"),
+            limit_arg(),
+            json_arg(),
+        ]);
     Command::new("alerts")
-        .about("Manage and test the destinations of alerts")
+        .about("List past alerts, and manage and test their destinations")
         .subcommand_required(true)
         .args(connection_args())
-        .subcommands([destinations::command(), test])
+        .subcommands([destinations::command(), history, test])
 }
 
 /// Runs the subcommand with its parsed arguments.
@@ -29,6 +40,10 @@ pub(in crate::commands) fn execute(matches: &ArgMatches) -> Result<(), Failure> 
     let (action, matches) = matches.subcommand().expect("a subcommand is required");
     if action == "destinations" {
         return destinations::execute(matches);
+    }
+    if action == "history" {
+        let header = ["time", "reporter", "state", "alert", "about", "text"];
+        return print_list(matches, "/alerts/history", &["search"], header, history_row);
     }
     let Some(path) = config_alone(matches) else { return destinations::test(matches) };
     let (config, extra) = Source::read(path)?.checked_all()?;
@@ -43,4 +58,19 @@ pub(in crate::commands) fn execute(matches: &ArgMatches) -> Result<(), Failure> 
         )));
     }
     destinations::print_test_report(matches, &report)
+}
+
+fn history_row(AlertRecord { node, time_ms, alert, .. }: &AlertRecord) -> [String; 6] {
+    let state = match alert.state {
+        AlertState::Active => "firing",
+        AlertState::Resolved => "resolved",
+    };
+    [
+        WallTime::from_millis(*time_ms).to_utc_string(),
+        node.to_string(),
+        state.to_owned(),
+        alert.alert.clone(),
+        or_dash(Some(&alert.about).filter(|about| !about.is_empty())),
+        alert.text.clone(),
+    ]
 }

@@ -6,10 +6,10 @@ use quorate_common::text_file;
 use quorate_node::os::host_stats::HostStats;
 use quorate_node::production::ProductionNode;
 use quorate_node::util::clock;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
-use std::{fs, io};
 use tokio::sync::Mutex;
 use tokio::task::{spawn_blocking, spawn_local, yield_now};
 use tokio::time::{sleep, timeout};
@@ -92,12 +92,7 @@ impl ActivityFile {
 
 /// Merges the intact pages, and removes the temporary file of an interrupted save.
 fn load(node: &ProductionNode, data: &Path) -> io::Result<()> {
-    for entry in fs::read_dir(data)? {
-        let entry = entry?;
-        if entry.file_name().to_string_lossy().starts_with(&format!(".{NAME}.")) {
-            fs::remove_file(entry.path())?;
-        }
-    }
+    text_file::remove_temporaries(data, NAME)?;
     let bytes = match text_file::read_bytes(&data.join(NAME), 4 * TABLE_BYTES_MAX as u64) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         result => result?,

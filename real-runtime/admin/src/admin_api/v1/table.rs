@@ -49,6 +49,7 @@ pub(super) fn routes() -> Vec<Route> {
         Route::new(Method::DELETE, "/retained", "Delete up to 10,000 retained messages", handlers::messages::delete_retained),
         Route::new(Method::POST, "/publish", "Publish a message", handlers::messages::publish)
             .with_body_limit(handlers::messages::publish_bytes_max),
+        Route::new(Method::GET, "/alerts/history", "List the past notifications of alerts, newest first", handlers::alerts::history),
         Route::new(Method::POST, "/alerts/test", "Send a test alert to this node's destinations", handlers::alerts::test),
         Route::new(Method::GET, "/members", "List the members' cluster addresses", handlers::members::list),
         Route::new(Method::GET, "/members/view", "Relay a query of `quorate members`", handlers::members::view),

@@ -1,5 +1,6 @@
-//! The types of the routes for log events, packet traces and the last hour's statistics.
+//! The types of the routes for log events, past alerts, packet traces and the last hour's statistics.
 
+use crate::admin_types::node::Alert;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -9,6 +10,19 @@ use serde::{Deserialize, Serialize};
 pub struct EventsQuery {
     /// The last sequence number read from each node, as in `1:881,3:200`.
     pub after: Option<String>,
+}
+
+/// A notification in the alert history: an alert has fired, has become worse, or is resolved.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct AlertRecord {
+    /// The node that has reported the change.
+    pub node: u32,
+    /// Numbers the records of that node, in order.
+    pub sequence: u64,
+    /// The time on that node's clock, in milliseconds since the Unix epoch.
+    pub time_ms: u64,
+    #[serde(flatten)]
+    pub alert: Alert,
 }
 
 /// Selects the packets to trace. Give exactly one parameter.

@@ -9,6 +9,8 @@ use super::Node;
 use crate::access::definitions::{self, Effective};
 use crate::access::monitoring;
 #[cfg(not(madsim))]
+use crate::observability::alert_history::AlertHistory;
+#[cfg(not(madsim))]
 use crate::observability::alert_routing::AlertRouting;
 #[cfg(not(madsim))]
 use crate::observability::alert_tracker::{AlertHost, AlertTracker};
@@ -45,6 +47,8 @@ pub(super) struct InspectState {
     host: HostState,
     #[cfg(not(madsim))]
     alerts: AlertTracker,
+    #[cfg(not(madsim))]
+    alert_history: AlertHistory,
     #[cfg(not(madsim))]
     alert_routing: AlertRouting,
 }
@@ -281,6 +285,10 @@ impl<S: Stream> AlertHost for Node<S> {
 
     fn alert_tracker(&mut self) -> &mut AlertTracker {
         &mut self.inspect_state.alerts
+    }
+
+    fn alert_history(&mut self) -> &mut AlertHistory {
+        &mut self.inspect_state.alert_history
     }
 
     fn alert_routing(&mut self) -> &mut AlertRouting {

@@ -19,7 +19,11 @@ pub(super) fn parent(name: &'static str, about: &'static str) -> Command {
 }
 
 /// An option `--name VALUE`.
-pub(super) fn option(name: &'static str, value_name: &'static str, help: &'static str) -> Arg {
+pub(in crate::commands::admin) fn option(
+    name: &'static str,
+    value_name: &'static str,
+    help: &'static str,
+) -> Arg {
     Arg::new(name).long(name).value_name(value_name).help(help)
 }
 
@@ -27,12 +31,12 @@ pub(super) fn id_arg() -> Arg {
     Arg::new("id").value_name("CLIENT").required(true).help("The client identifier")
 }
 
-pub(super) fn limit_arg() -> Arg {
+pub(in crate::commands::admin) fn limit_arg() -> Arg {
     option("limit", "N", "List at most this many [default: all]").value_parser(value_parser!(u32).range(1..))
 }
 
 /// Prints the list at `path` as a table. The arguments named `parameters` form the query.
-pub(super) fn print_list<T: Serialize + DeserializeOwned, const N: usize>(
+pub(in crate::commands::admin) fn print_list<T: Serialize + DeserializeOwned, const N: usize>(
     matches: &ArgMatches,
     path: &str,
     parameters: &[&str],
@@ -53,7 +57,7 @@ pub(super) fn print_list<T: Serialize + DeserializeOwned, const N: usize>(
     })
 }
 
-pub(super) fn or_dash(value: Option<impl ToString>) -> String {
+pub(in crate::commands::admin) fn or_dash(value: Option<impl ToString>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }
 

@@ -5,7 +5,7 @@ pub(in crate::commands) mod bridges;
 pub(in crate::commands) mod clients;
 mod dead_letters;
 pub(in crate::commands) mod devices;
-mod listing;
+pub(super) mod listing;
 pub(in crate::commands) mod publish;
 pub(in crate::commands) mod retained;
 pub(in crate::commands) mod sessions;

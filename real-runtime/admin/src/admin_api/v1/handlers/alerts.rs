@@ -1,10 +1,15 @@
-//! The route that tests the delivery of alerts.
+//! The routes that test the delivery of alerts, and list their history.
 
 use crate::admin_api::v1::body::Json;
 use crate::admin_api::v1::call::Call;
 use crate::admin_api::v1::error::ApiError;
+use crate::admin_api::v1::member::alert_history::{ListAlertRecords, newest_first};
 use crate::alerts::{AlertTestReport, test_destinations};
+use quorate_common::admin_types::v1::monitoring::AlertRecord;
+use quorate_common::admin_types::v1::{List, PageQuery};
 use quorate_node::observability::alert_tracker::AlertHost as _;
+use quorate_node::queries::page::Pager;
+use quorate_node::queries::search::Search;
 
 pub(in crate::admin_api::v1) async fn test(
     call: Call,
@@ -13,4 +18,16 @@ pub(in crate::admin_api::v1) async fn test(
 ) -> Result<Json<AlertTestReport>, ApiError> {
     let destinations = call.node().borrow().alert_destinations();
     Ok(Json(test_destinations(call.config(), destinations).await))
+}
+
+pub(in crate::admin_api::v1) async fn history(
+    call: Call,
+    query: PageQuery,
+    (): (),
+) -> Result<Json<List<AlertRecord>>, ApiError> {
+    let pager = Pager::new(query.limit, query.cursor.as_deref())?;
+    let request = ListAlertRecords { pager, search: Search::parse(query.search)? };
+    let members = call.cluster().read_all(&request).await;
+    let page = request.pager.merge(members.responses.into_values(), newest_first);
+    Ok(Json(List { is_complete: members.has_all_members, ..page }))
 }

@@ -1,6 +1,7 @@
 //! The RPCs through which an API route collects data from every member. Each member reports its own
 //! connections and the shards that it leads, and the route's handler merges the responses.
 
+pub(super) mod alert_history;
 pub(super) mod bridges;
 pub(super) mod history;
 
@@ -32,5 +33,6 @@ pub(in crate::admin_api) fn start(node: &ProductionNode, own: u32) {
     register(node, async |call: topic_tree::ReadTopicValue, node| {
         Ok(call.run(&records(&node).topics, clock::wall().as_millis()))
     });
+    register(node, async |call: alert_history::ListAlertRecords, node| Ok(call.run(&node)));
     history::start(node);
 }

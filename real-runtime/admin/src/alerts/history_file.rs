@@ -1,0 +1,64 @@
+//! The file `alert-history` in the data directory. A node works without it.
+
+use futures_util::FutureExt as _;
+use quorate_common::text_file;
+use quorate_node::observability::alert_history::{AlertHistory, HISTORY_BYTES_MAX};
+use std::io;
+use std::path::{Path, PathBuf};
+use tokio::task::{JoinHandle, spawn_blocking};
+
+const NAME: &str = "alert-history";
+
+/// Saves the history on the blocking pool, so that a hung disk cannot delay its own alert.
+pub(super) struct HistoryFile {
+    path: PathBuf,
+    /// The number of the newest record in the file.
+    saved: u64,
+    saving: Option<JoinHandle<io::Result<u64>>>,
+    is_failing: bool,
+}
+
+impl HistoryFile {
+    /// Loads the intact records. The caller must hold the lock on the directory `data`.
+    pub(super) fn load(data: &Path) -> (Self, AlertHistory) {
+        let path = data.join(NAME);
+        let bytes = text_file::remove_temporaries(data, NAME)
+            .and_then(|()| text_file::read_bytes(&path, HISTORY_BYTES_MAX as u64));
+        let (history, error) = match bytes.map(|bytes| AlertHistory::decode(&bytes)) {
+            Ok((history, damaged)) => (history, (damaged > 0).then(|| format!("damaged lines: {damaged}"))),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => (AlertHistory::default(), None),
+            Err(error) => (AlertHistory::default(), Some(error.to_string())),
+        };
+        if let Some(error) = error {
+            tracing::warn!(
+                name: "alert_history_not_loaded", target: "alerts",
+                path = %path.display(), %error, "cannot load some past alerts; check the disk"
+            );
+        }
+        (HistoryFile { path, saved: history.last_sequence(), saving: None, is_failing: false }, history)
+    }
+
+    /// Starts to replace the file if it lacks records of `history`. The next call retries a failed save.
+    pub(super) fn save(&mut self, history: &AlertHistory) {
+        if let Some(result) = self.saving.as_mut().and_then(|saving| saving.now_or_never()) {
+            self.saving = None;
+            match result.expect("saving the history does not panic") {
+                Ok(saved) => (self.saved, self.is_failing) = (saved, false),
+                Err(_) if self.is_failing => {}
+                Err(error) => {
+                    self.is_failing = true;
+                    tracing::warn!(
+                        name: "alert_history_not_saved", target: "alerts",
+                        %error, "cannot save the alert history, so a restart may lose its newest records"
+                    );
+                }
+            }
+        }
+        let newest = history.last_sequence();
+        if self.saving.is_none() && newest != self.saved {
+            let (path, text) = (self.path.clone(), history.encode());
+            self.saving =
+                Some(spawn_blocking(move || text_file::replace(&path, &text, 0o600).map(|()| newest)));
+        }
+    }
+}
