@@ -1,4 +1,4 @@
-//! Members whose disks hang or are very slow.
+//! Members whose disks hang or are slow.
 
 use crate::support::is_leadership_change;
 use crate::testbed::prelude::*;
@@ -66,6 +66,49 @@ fn equally_slow_disks_and_short_stalls_move_no_leadership() {
     write_for(&mut bed, sensor, 30);
     let is_reaction = |event: &Event| *event == Event::DiskStalled || is_leadership_change(event);
     assert!(!bed.has_event(is_reaction), "{:?}", bed.events);
+}
+
+/// Writes for `seconds`. `latency_ms` maps a node and a second to the latency of its disk.
+fn write_with(bed: &mut Testbed, sensor: ConnId, seconds: u32, latency_ms: fn(u32, u32) -> u64) {
+    for second in 0..seconds {
+        bed.write_latency.extend((1..=3).map(|node| (node, Duration::from_millis(latency_ms(node, second)))));
+        write_for(bed, sensor, 1);
+    }
+}
+
+#[test]
+fn member_with_a_slow_disk_serves_without_leading_and_returns() {
+    let steady: fn(u32, u32) -> u64 = |node, _| if node == 3 { 400 } else { 0 };
+    let bursts = |node, second| if node == 3 && second % 4 < 2 { 2_000 } else { 0 };
+    for latency_ms in [steady, bursts] {
+        let (mut bed, sensor) = with_sensor(THREE);
+        let preferred = bed.leaders(1);
+        assert!(preferred.contains(&3));
+        write_with(&mut bed, sensor, 32, latency_ms);
+        assert!(!bed.leaders(1).contains(&3) && bed.health(3).why_unready().is_none());
+        bed.events.clear();
+        write_with(&mut bed, sensor, 40, latency_ms);
+        assert!(!bed.has_event(is_leadership_change), "{:?}", bed.events);
+        bed.write_latency.clear();
+        bed.advance(Duration::from_secs(80));
+        assert_eq!(bed.leaders(1), preferred);
+    }
+}
+
+#[test]
+fn disks_that_are_slow_together_in_turn_or_once_move_no_leadership() {
+    let cases: [(u32, fn(u32, u32) -> u64); 3] = [
+        (40, |_, _| 400),
+        (60, |node, second| if second / 4 % 3 + 1 == node { 400 } else { 0 }),
+        (1, |node, _| if node == 3 { 400 } else { 0 }),
+    ];
+    for (seconds, latency_ms) in cases {
+        let (mut bed, sensor) = with_sensor(THREE);
+        write_with(&mut bed, sensor, seconds, latency_ms);
+        bed.write_latency.clear();
+        bed.advance(Duration::from_secs(60));
+        assert!(!bed.has_event(is_leadership_change), "{seconds} s: {:?}", bed.events);
+    }
 }
 
 #[test]

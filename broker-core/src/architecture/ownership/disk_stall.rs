@@ -13,6 +13,7 @@
 
 use super::Ownership;
 use super::peer::frame::{DiskLatency, Frame, Frames, OutgoingFrame};
+use super::slow_disks::SlowDisks;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::NodeId;
 use crate::base::time::{Duration, Instant};
@@ -45,6 +46,7 @@ pub(super) struct DiskStalls {
     /// The reports of peers. A missing entry stands for a fast disk.
     received: BTreeMap<NodeId, DiskLatency>,
     sent: BTreeMap<NodeId, DiskLatency>,
+    pub(super) slow: SlowDisks,
 }
 
 impl DiskStalls {
@@ -134,11 +136,26 @@ impl Ownership {
             self.log.append_noop();
         }
         let report = self.disk_stalls.report(latency);
+        if self.directory.level() >= FeatureLevel::SLOW_DISK_TRANSFERS {
+            self.update_slow_shares(ticks, report);
+        }
         for &to in self.peers.up().iter().filter(|_| has_reports) {
             if self.disk_stalls.sent.get(&to).copied().unwrap_or_default() != report {
                 self.disk_stalls.sent.insert(to, report);
                 out.push(OutgoingFrame { to, frame: Frame::DiskLatency(report) });
             }
+        }
+    }
+
+    fn update_slow_shares(&mut self, ticks: u32, own: DiskLatency) {
+        let DiskStalls { slow, received, .. } = &mut self.disk_stalls;
+        slow.observe(self.node, ticks, own);
+        for peer in self.peers.up() {
+            slow.observe(*peer, ticks, received.get(peer).copied().unwrap_or_default());
+        }
+        slow.retain_members(|node| self.directory.members().contains_key(&node));
+        if own.millis > 0 && self.log.is_idle() && slow.take_probe(self.node, ticks) {
+            self.log.append_noop();
         }
     }
 }

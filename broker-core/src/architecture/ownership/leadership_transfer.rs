@@ -1,5 +1,5 @@
 //! Planned leadership transfers: to a group's preferred leader, and away from a node that is
-//! stopping, whose disk is full or stalled, or whose links are too slow.
+//! stopping, whose disk is full, slow or stalled, or whose links are too slow.
 //!
 //! ```text
 //!   stable for 10 s ──► transfer to the preferred leader ──► it leads ──► next group
@@ -143,8 +143,7 @@ impl LeadershipTransfers {
 }
 
 impl Ownership {
-    /// Advances the tick counter by `ticks`, and transfers at most one group to its preferred
-    /// leader.
+    /// Advances the tick counter by `ticks`, and transfers at most one group to a better leader.
     pub(super) fn balance(&mut self, ticks: u32) {
         let transfers = &mut self.transfers;
         transfers.update_stable_periods(ticks, &self.replicas, &self.directory);
@@ -260,7 +259,7 @@ impl Ownership {
 
     /// Chooses the group's next leader among the caught-up voters: the preferred leader if
     /// possible, otherwise the member that leads the fewest shards. Members that do not accept
-    /// clients come last.
+    /// clients, or have a slow disk, come last.
     fn choose_successor(&self, group: ShardId, replica: &RaftGroup, stop: &LeadershipHandoff) -> Successor {
         let asked = stop.asked.get(&group).map_or(&[][..], |asked| asked);
         let voters =
@@ -274,7 +273,7 @@ impl Ownership {
             let preferred = self.transfers.preferred.get(&group) == Some(node);
             let member = self.directory.members().get(node);
             let serves = member.is_some_and(|member| member.standing == MemberState::Serving);
-            (!preferred, !serves, self.load(*node, stop), *node)
+            (self.disk_stalls.slow.is_suspect(*node), !preferred, !serves, self.load(*node, stop), *node)
         });
         best.map_or(Successor::Later, Successor::Member)
     }
@@ -288,26 +287,37 @@ impl Ownership {
         self.placement.all().filter(leads).count()
     }
 
-    /// Finds a group that is ready for a transfer. Returns it with its term and its preferred
-    /// leader.
+    /// Finds a group that is ready for a transfer. Returns it with its term and its next leader: the
+    /// preferred one or, if this node's disk is slow, any suitable voter.
     fn due(&self) -> Option<(ShardId, Term, NodeId)> {
         let known = &self.transfers;
         if !known.is_stable(known.directory.1) {
             return None;
         }
+        let is_slow = self.disk_stalls.slow.is_slow(self.node);
         known.leads.iter().find_map(|(group, (term, since))| {
-            let to = *known.preferred.get(group).filter(|to| !self.disk_stalls.is_peer_stalled(**to))?;
-            let linked = known.links.get(&to).is_some_and(|since| known.is_stable(*since))
-                && !self.is_worse_connected(to);
-            // During a reconfiguration, `reconfigure_towards` decides on leadership transfers.
-            let settled =
-                self.directory.assignments().get(group).is_some_and(|assignment| assignment.settled);
-            // Avoid a congested or slow link: the transfer would time out, and block proposals meanwhile.
-            let is_prompt =
-                !self.peers.links().has_backlog(to) && !self.peers.slow_members().is_peer_slow(to);
-            let eligible = linked && settled && is_prompt && self.replicas.group(*group)?.can_transfer_to(to);
-            (eligible && known.is_stable(*since) && !self.awaits_lease(*group)).then_some((*group, *term, to))
+            let is_suitable = |to: &NodeId| self.is_suitable_leader(*group, *to);
+            let to = known.preferred.get(group).copied().filter(is_suitable).or_else(|| {
+                // The order spreads the groups, and changes after a failed transfer.
+                let order = |to: &NodeId| mix(since ^ mix(u64::from(group.0) << 32 | u64::from(to.0)));
+                is_slow.then(|| known.links.keys().copied().filter(is_suitable).min_by_key(order))?
+            })?;
+            (known.is_stable(*since) && !self.awaits_lease(*group)).then_some((*group, *term, to))
         })
+    }
+
+    /// Whether a transfer of `group` to the peer `to` is likely to succeed, and to last.
+    fn is_suitable_leader(&self, group: ShardId, to: NodeId) -> bool {
+        self.transfers.links.get(&to).is_some_and(|since| self.transfers.is_stable(*since))
+            && !self.is_worse_connected(to)
+            && !self.disk_stalls.is_peer_stalled(to)
+            && !self.disk_stalls.slow.is_suspect(to)
+            // During a reconfiguration, `reconfigure_towards` decides on leadership transfers.
+            && self.directory.assignments().get(&group).is_some_and(|assignment| assignment.settled)
+            // Avoid a congested or slow link: the transfer would time out, and block proposals meanwhile.
+            && !self.peers.links().has_backlog(to)
+            && !self.peers.slow_members().is_peer_slow(to)
+            && self.replicas.group(group).is_some_and(|replica| replica.can_transfer_to(to))
     }
 
     /// Whether the shard still holds a lease for the gateway of an unreachable node. A new leader would

@@ -30,6 +30,7 @@ mod open;
 pub(crate) mod peer;
 mod replica;
 mod shard_client;
+mod slow_disks;
 mod snapshot_decoding;
 mod snapshot_encoding;
 mod ticks;

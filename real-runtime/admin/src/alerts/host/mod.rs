@@ -72,7 +72,7 @@ impl HostInput {
         }
         if self.slow_sync_time > SLOW_SYNC_TIME_MAX {
             let text = format!(
-                "syncs of over {} ms took at least {} s of the last minute, which delays acknowledgements; check \
+                "syncs of over {} ms took at least {} s of the last minute, which can delay acknowledgements; check \
                  the disk, or move the node's shards away with `quorate members drain {own}`",
                 SLOW_SYNC_US / 1_000,
                 self.slow_sync_time.as_secs()
