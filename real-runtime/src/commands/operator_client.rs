@@ -6,6 +6,7 @@ use quorate_common::error::Failure;
 use quorate_node::transport::tls::Keys;
 use quorate_node::transport::{SecureNet, TokioNet};
 use std::path::Path;
+use std::time::SystemTime;
 
 /// Creates an admin client from the configuration file at `path`.
 ///
@@ -39,4 +40,16 @@ pub(crate) fn client_from_config(
     }
     let keys = Keys::load(config)?;
     Ok(OperatorClient::new(SecureNet::new(TokioNet, keys), cluster, cluster.secret()?))
+}
+
+/// Adds the cause to the `failure` of a client from [`client_from_file`], if its certificate or CA has expired.
+pub(crate) fn explain_expiry(path: &Path, failure: &Failure) -> Option<Failure> {
+    // If a file is unusable, `failure` says so already.
+    let config = Source::read(path).ok()?.for_admin_command().checked().ok()?;
+    let expiries = Keys::load(&config).ok()?.expiries();
+    Some(Failure::run(format!(
+        "{} has expired, so the members accept no new connection; renew it with `quorate certs` \
+         (docs/guide/security.md), or correct this host's clock ({failure})",
+        expiries.blocking_members(SystemTime::now())?.file.display()
+    )))
 }

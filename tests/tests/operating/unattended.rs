@@ -38,6 +38,19 @@ fn an_expired_certificate_makes_the_node_unready_until_its_file_is_renewed() {
 }
 
 #[test]
+fn members_names_an_expired_certificate_also_in_json() {
+    if !are_installed(&["faketime"]) {
+        return;
+    }
+    let nodes = Cluster::builder(1).shards(2).tls().start();
+    let mut later = nodes.program("faketime", "-f +900d");
+    let failed = tests::run(later.arg(quorate_binary()).args(["members", "--json", "--config", "1.toml"]));
+    let output: serde_json::Value = serde_json::from_str(&failed.stdout).expect("the output is JSON");
+    assert!(output["error"].to_string().contains("node-1.crt has expired"), "{failed:?}");
+    assert_eq!(failed.status.code(), Some(1));
+}
+
+#[test]
 fn a_listener_without_its_required_crl_is_not_ready() {
     let dir = Workdir::new();
     dir.succeed("certs certs broker,127.0.0.1");
@@ -63,6 +76,8 @@ fn a_rotten_log_of_a_running_member_stops_a_rolling_restart_until_it_is_rewritte
     fs::remove_file(nodes.path("3/member.toml")).expect("a member has an identity file");
 
     nodes.process(3).expect_log("the write-ahead log is damaged (");
+    let listing = nodes.members(1, "");
+    assert!(listing.stderr.contains("alert log_damaged (node 3): "), "{listing:?}");
     // Other reasons, such as a leader transfer, are transient.
     let ask = |node| nodes.run(&format!("members safe-to-stop {node} --json --config 1.toml"));
     poll_until(|| ask(1).stdout, |verdict| verdict.contains("node 3 would not return from a restart"));

@@ -6,6 +6,7 @@ use broker_core::membership::{Directory, Member, MemberState};
 use broker_core::view::health::{GroupHealth, GroupState, Health};
 use quorate_admin::admin_client::{Lost, OperatorClient};
 use quorate_common::address::Address;
+use quorate_common::admin_types::node::{Alert, NodeStatus};
 use quorate_common::escape::plain;
 use quorate_node::transport::Net;
 use std::collections::BTreeMap;
@@ -19,10 +20,15 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// fault.
 const TRANSITION_GRACE: Duration = Duration::from_secs(1);
 
+/// The alerts that repeat the lines of [`HealthReport::faults`].
+const FAULT_ALERTS: [&str; 3] = ["node_down", "no_quorum", "node_problem"];
+
 /// The health of the cluster, and the details that only `quorate members` shows.
 #[derive(Debug, Default)]
 pub(super) struct HealthReport {
     pub(super) health: Health,
+    /// The active alerts of the responding members.
+    pub(super) alerts: Vec<Alert>,
     /// For each unreachable member, the seconds since any member last had a link to it, if known.
     unreachable_s: BTreeMap<NodeId, u64>,
     /// The member addresses in the configuration file. They override the addresses that the cluster
@@ -36,6 +42,7 @@ pub(super) struct HealthReport {
 struct Response {
     lost: Option<Lost>,
     health: Option<Health>,
+    alerts: Vec<Alert>,
 }
 
 impl HealthReport {
@@ -78,7 +85,15 @@ impl HealthReport {
                     .or_insert(seconds);
             }
         }
-        HealthReport { health: Health::merge(&observations), unreachable_s, configured: BTreeMap::new() }
+        let mut alerts = Vec::from_iter(responses.values().flat_map(|response| response.alerts.clone()));
+        alerts.sort_by(|one, other| (&one.alert, &one.about).cmp(&(&other.alert, &other.about)));
+        alerts.dedup_by(|one, other| one.is_same(other));
+        HealthReport {
+            health: Health::merge(&observations),
+            alerts,
+            unreachable_s,
+            configured: BTreeMap::new(),
+        }
     }
 
     /// The address used to connect to a member.
@@ -103,6 +118,15 @@ impl HealthReport {
             .tolerance()
             .filter(|_| self.health.members.len() > 1)
             .map(|tolerance| tolerance.to_string())
+    }
+
+    /// One line for each alert that is not among the faults.
+    pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
+        let others = self.alerts.iter().filter(|alert| !FAULT_ALERTS.contains(&alert.alert.as_str()));
+        others.map(|Alert { alert, about, text, .. }| {
+            let about = if about.is_empty() { String::new() } else { format!(" ({about})") };
+            plain(&format!("alert {alert}{about}: {text}")).into_owned()
+        })
     }
 
     /// The faults and their effect on clients, one line each. Empty if the cluster is healthy.
@@ -159,22 +183,23 @@ async fn query_all<N: Net + Clone + 'static>(
         let configured = client.configured(directory).remove(&node);
         let Some(address) = configured.or_else(|| member.address.parse().ok()) else { continue };
         let mut one = client.for_one(node, address);
-        let ask = async move {
-            let lost = one.links().await.ok()?;
-            // Older versions reject the `/health` request, so an error only means that `health` is
-            // missing.
-            let health = one.inspect("/health").await.ok().flatten();
-            Some((
-                node,
-                Response {
-                    lost,
-                    health: health.and_then(|json| serde_json::from_slice(json.as_bytes()).ok()),
-                },
-            ))
-        };
-        queries.spawn_local(timeout(RESPONSE_TIMEOUT, ask));
+        queries.spawn_local(async move { Some((node, query(&mut one).await?)) });
     }
-    queries.join_all().await.into_iter().filter_map(|response| response.ok().flatten()).collect_btree()
+    queries.join_all().await.into_iter().flatten().collect_btree()
+}
+
+/// Queries one member. Older versions reject some requests, so their errors only mean that a part is missing.
+async fn query<N: Net + Clone + 'static>(member: &mut OperatorClient<N>) -> Option<Response> {
+    let ask = async { Some((member.links().await.ok()?, member.inspect("/health").await.ok().flatten())) };
+    let (lost, health) = timeout(RESPONSE_TIMEOUT, ask).await.ok()??;
+    // The status takes longer to collect, and its delay must not make the member look unreachable.
+    let status = timeout(RESPONSE_TIMEOUT, member.inspect("/node")).await.ok().and_then(Result::ok).flatten();
+    let status: Option<NodeStatus> = status.and_then(|json| serde_json::from_slice(json.as_bytes()).ok());
+    Some(Response {
+        lost,
+        health: health.and_then(|json| serde_json::from_slice(json.as_bytes()).ok()),
+        alerts: status.iter().flat_map(|status| &status.alerts).map(|alert| Alert::clone(alert)).collect(),
+    })
 }
 
 #[cfg(test)]
@@ -194,7 +219,7 @@ mod tests {
     fn lost(nodes: &[u32]) -> Option<Response> {
         Some(Response {
             lost: Some(nodes.iter().map(|node| (NodeId(*node), Some(8))).collect()),
-            health: None,
+            ..Response::default()
         })
     }
 
@@ -235,7 +260,7 @@ mod tests {
     fn a_problem_is_shown_as_plain_text() {
         let problem = json!({ "node": 3, "kind": "of_a_later_version", "text": "\u{1b}[2J" });
         let health = json!({ "node": 3, "members": [1, 2, 3], "problems": [problem] });
-        let broken = Response { lost: None, health: serde_json::from_value(health).ok() };
+        let broken = Response { health: serde_json::from_value(health).ok(), ..Response::default() };
         let report = report([lost(&[]), lost(&[]), Some(broken)]);
         assert_eq!(report.status(NodeId(3), MemberState::Serving), "broken");
         assert_eq!(report.faults()[0], "node 3 cannot serve: \\u{1b}[2J");

@@ -12,6 +12,7 @@ pub(super) use args::command;
 use crate::commands::admin::confirm::confirm_in_terminal;
 use crate::commands::admin::render::print_result;
 use crate::commands::node_selector;
+use crate::commands::operator_client::explain_expiry;
 pub(crate) use crate::commands::operator_client::{client_from_config, client_from_file};
 use crate::commands::output::print_line;
 use crate::commands::runtime;
@@ -23,9 +24,10 @@ use quorate_admin::admin_api::member_relay::HttpRelay;
 use quorate_admin::admin_client::progress;
 pub(crate) use quorate_admin::admin_client::{OperatorClient, request_from_any_node};
 use quorate_common::address::Address;
-use quorate_common::admin_types::v1::Role;
+use quorate_common::admin_types::v1::{ErrorBody, Role};
 use quorate_common::config::replica_count;
 use quorate_common::error::Failure;
+use quorate_common::output::write_stderr;
 use quorate_node::transport::SecureNet;
 use quorate_node::transport::{Net, TokioNet};
 use std::collections::BTreeMap;
@@ -40,7 +42,17 @@ pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
     }
     let args = MembersArgs::from_matches(matches);
     let options = matches.subcommand().map_or(matches, |(_, options)| options);
-    block_on(async { operate(connect(matches, args.change.is_some()).await?, &args, Some(options)).await })
+    let outcome = block_on(async {
+        operate(connect(matches, args.change.is_some()).await?, &args, Some(options)).await
+    });
+    let Err(failure) = outcome else { return Ok(()) };
+    // Only the cluster port needs the member's certificate, and no usage error is due to it.
+    let config = node_selector::config_alone(matches).filter(|_| failure.status() == 1);
+    let failure = config.and_then(|path| explain_expiry(path, &failure)).unwrap_or(failure);
+    if options.get_flag("json") {
+        print_result(options, &ErrorBody { error: failure.to_string() }, |_| String::new())?;
+    }
+    Err(failure)
 }
 
 /// Creates the client that the connection options select. With only `--config`, it dials the cluster port,
@@ -152,7 +164,12 @@ async fn operate<N: Net + Clone + 'static>(
     report.tolerance().iter().try_for_each(|line| print_line(line))?;
     let faults = report.faults();
     faults.iter().try_for_each(|line| print_line(line))?;
-    if faults.is_empty() || !current.is_at_rest() { print_line(&progress(&current)) } else { Ok(()) }
+    if faults.is_empty() || !current.is_at_rest() {
+        print_line(&progress(&current))?;
+    }
+    // Scripts rely on the lines of standard output and on their positions.
+    report.warnings().for_each(|line| write_stderr(&format!("{line}\n")));
+    Ok(())
 }
 
 /// The copies of data that `change` destroys, as a phrase for the confirmation. `None` if it destroys none.

@@ -4,6 +4,7 @@ use super::health::HealthReport;
 use broker_core::ids::NodeId;
 use broker_core::membership::{Directory, Member, MemberState};
 use broker_core::view::health::Tolerance;
+use quorate_common::admin_types::node::Alert;
 use serde::Serialize;
 
 const HEADERS: [&str; 7] = ["node", "address", "standing", "weight", "domain", "replicas", "share"];
@@ -14,6 +15,7 @@ pub(super) struct Listing {
     members: Vec<ListedMember>,
     tolerated_failures: Option<Tolerance>,
     faults: Vec<String>,
+    alerts: Vec<Alert>,
     /// Whether no replica is being moved.
     is_settled: bool,
 }
@@ -42,6 +44,7 @@ impl Listing {
             members: members.collect(),
             tolerated_failures: report.health.tolerance(),
             faults: report.faults(),
+            alerts: report.alerts.clone(),
             is_settled: directory.is_at_rest(),
         }
     }

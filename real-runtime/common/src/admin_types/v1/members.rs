@@ -33,6 +33,6 @@ pub struct RelayTarget {
 pub struct MemberViewQuery {
     /// The member's node ID.
     pub node: u32,
-    /// `members`, `links`, `directory` or `health`.
+    /// `members`, `links`, `directory`, `health` or `node`.
     pub part: String,
 }

@@ -30,8 +30,8 @@ pub(in crate::admin_api::v1) async fn view(
     let request = match query.part.as_str() {
         "members" => AdminRequest::Members,
         "links" => AdminRequest::Links,
-        part @ ("directory" | "health") => AdminRequest::Look(format!("/{part}")),
-        _ => return Err(ApiError::bad_request("`part` must be members, links, directory or health")),
+        part @ ("directory" | "health" | "node") => AdminRequest::Look(format!("/{part}")),
+        _ => return Err(ApiError::bad_request("`part` must be members, links, directory, health or node")),
     };
     relay(&call, query.node, &request).await
 }
