@@ -51,6 +51,18 @@ fn members_names_an_expired_certificate_also_in_json() {
 }
 
 #[test]
+fn the_expiry_of_a_bridges_certificate_is_announced() {
+    let dir = Workdir::new();
+    dir.succeed("certs certs --days 5 uplink");
+    let (mut node, _) = dir.serve(&format!(
+        "[[bridge]]\nname = 'up'\naddress = '{}'\nout = ['lab/#']\nca = 'certs/ca.crt'\n\
+         certificate = 'certs/uplink.crt'\nkey = 'certs/uplink.key'",
+        tests::free_address()
+    ));
+    node.await_output("the certificate of the bridge up expires in");
+}
+
+#[test]
 fn a_listener_without_its_required_crl_is_not_ready() {
     let dir = Workdir::new();
     dir.succeed("certs certs broker,127.0.0.1");

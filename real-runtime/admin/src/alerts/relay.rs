@@ -2,12 +2,12 @@
 //! is the responding member with the lowest ID that has the destination.
 
 use broker_core::ids::NodeId;
-use quorate_common::admin_types::node::{Alert, AlertState};
+use quorate_common::admin_types::node::Alert;
 use quorate_node::observability::alert_routing::MemberAlerts;
 
-/// The active alerts that this node has relayed to one destination, each with the member that raised it.
+/// The active alerts that this node has relayed to one destination, each with its reporter and its stage.
 #[derive(Default)]
-pub(super) struct Relay(Vec<(NodeId, Alert)>);
+pub(super) struct Relay(Vec<(NodeId, Alert, u64)>);
 
 impl Relay {
     pub(super) fn is_empty(&self) -> bool {
@@ -15,7 +15,7 @@ impl Relay {
     }
 
     pub(super) fn active(&self) -> impl Iterator<Item = &Alert> {
-        self.0.iter().map(|(_, alert)| alert)
+        self.0.iter().map(|(_, alert, _)| alert)
     }
 
     /// Takes the `members`' latest alerts and destinations, and returns the notifications that this node must
@@ -31,23 +31,24 @@ impl Relay {
         let (mut former, mut changes) = (std::mem::take(&mut self.0), Vec::new());
         for (node, member) in responding() {
             for alert in &member.reported {
-                let is_same = |other: &Alert| (&other.alert, &other.about) == (&alert.alert, &alert.about);
-                let was_relayed = former.extract_if(.., |(_, other)| is_same(other)).count() > 0;
+                let is_same = |other: &Alert| other.is_same(alert);
+                let relayed =
+                    former.extract_if(.., |(_, other, _)| is_same(other)).map(|(.., stage)| stage).max();
                 if member.destinations.contains(destination) || self.active().any(is_same) {
                     continue;
                 }
-                if was_relayed || first.is_some_and(|(first, _)| first == own) {
-                    changes.extend((!was_relayed).then(|| alert.clone()));
-                    self.0.push((node, alert.clone()));
+                if relayed.is_some() || first.is_some_and(|(first, _)| first == own) {
+                    let stage = member.stage(alert);
+                    changes.extend(relayed.is_none_or(|relayed| relayed < stage).then(|| alert.clone()));
+                    self.0.push((node, alert.clone(), stage));
                 }
             }
         }
-        for (reporter, alert) in former {
+        for (reporter, alert, stage) in former {
             if members.iter().any(|(node, member)| *node == reporter && member.is_none()) {
-                self.0.push((reporter, alert));
+                self.0.push((reporter, alert, stage));
             } else {
-                let text = format!("resolved: {}", alert.text);
-                changes.push(Alert { state: AlertState::Resolved, text, ..alert });
+                changes.push(alert.resolved());
             }
         }
         changes
@@ -56,7 +57,21 @@ impl Relay {
 
 #[cfg(test)]
 mod tests {
-    use super::{Alert, AlertState, MemberAlerts, NodeId, Relay};
+    use super::{Alert, MemberAlerts, NodeId, Relay};
+    use quorate_common::admin_types::node::AlertState;
+
+    #[test]
+    fn each_reminder_is_relayed_once() {
+        let mut relay = Relay::default();
+        let relayed = [0, 0, 1, 1, 0, 1].map(|stage| {
+            let stages = vec![(String::new(), String::new(), stage)];
+            let reporter =
+                MemberAlerts { reported: vec![Alert::default()], stages, ..MemberAlerts::default() };
+            let own = MemberAlerts { destinations: ["email".to_owned()].into(), ..MemberAlerts::default() };
+            relay.update(NodeId(2), "email", &[(NodeId(1), Some(reporter)), (NodeId(2), Some(own))]).len()
+        });
+        assert_eq!(relayed, [1, 0, 1, 0, 0, 1]);
+    }
 
     #[test]
     fn one_member_relays_an_alert_until_its_reporter_resolves_it_or_has_the_destination() {

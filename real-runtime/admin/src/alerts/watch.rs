@@ -2,7 +2,7 @@
 
 use super::destination::{DestinationError, check_destinations};
 use super::history_file::HistoryFile;
-use super::host::{self, BackupWatch, HostInput};
+use super::host::{self, BackupWatch, BridgeCertificateWatch, HostInput};
 use super::inherited::InheritedAlerts;
 use super::notification::Origin;
 use super::notifiers::Notifiers;
@@ -50,6 +50,7 @@ pub fn watch<H: AlertHost>(
     check_destinations(config, &DestinationOptions::in_file(config, extra))?;
     let mut notifiers = Notifiers::new(Origin::new(config));
     let mut backups = BackupWatch::new(extra.backup.clone());
+    let mut bridge_certificates = BridgeCertificateWatch::default();
     Ok(async move |node: Rc<RefCell<H>>, mut damaged_snapshots: Vec<String>| {
         let started = node.borrow().now();
         let mut refreshed = started;
@@ -107,6 +108,7 @@ pub fn watch<H: AlertHost>(
             let mut conditions = evaluate(own, &input, &options);
             conditions
                 .extend(host.conditions(own, &options).into_iter().chain(backups.poll(own)).chain(overflow));
+            conditions.extend(bridge_certificates.poll(own, node.bridge_options(), &options));
             keep_moved_alerts(&mut *node, &input.health);
             changes.extend(node.alert_tracker().update(conditions, own, up, times));
             changes.extend(inherited.update(

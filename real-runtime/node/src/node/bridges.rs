@@ -64,6 +64,11 @@ impl<S: Stream> Node<S> {
         &self.bridges.file
     }
 
+    /// The bridges that this node can run.
+    pub(super) fn runnable_bridges(&self) -> Vec<Arc<BridgeOptions>> {
+        self.bridges.options.values().cloned().collect()
+    }
+
     /// The names of the bridges that this node can run.
     #[doc(hidden)]
     pub fn bridge_names(&self) -> Vec<String> {

@@ -29,10 +29,20 @@ pub struct AlertRouting {
 pub struct MemberAlerts {
     pub destinations: BTreeSet<String>,
     pub reported: Vec<Alert>,
+    /// See [`AlertTracker::stages`](super::alert_tracker::AlertTracker::stages).
+    pub stages: Vec<(String, String, u64)>,
     /// The name and the subject of each [movable](super::alert_tracker::Scope::Movable) condition that holds.
     pub holding: BTreeSet<(String, String)>,
     /// The member's Unix time in milliseconds.
     pub wall_ms: Option<u64>,
+}
+
+impl MemberAlerts {
+    /// The stage at which the member has last notified `alert`. It rises with each reminder.
+    pub fn stage(&self, alert: &Alert) -> u64 {
+        let found = self.stages.iter().find(|(name, about, _)| *name == alert.alert && *about == alert.about);
+        found.map_or(0, |(.., stage)| *stage)
+    }
 }
 
 /// A bridge or a destination that some members' files lack, or define differently.

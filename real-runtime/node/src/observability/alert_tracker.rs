@@ -13,8 +13,10 @@ use broker_core::view::health::Health;
 use broker_core::view::{Latency, NodeView};
 use broker_core::{TopicFilter, TopicName};
 use quorate_common::admin_types::node::{Alert, AlertState};
+use quorate_common::config::BridgeOptions;
 use quorate_common::config::definitions::DestinationOptions;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// How long a condition must be absent before its alert is resolved. This prevents repeated
 /// notifications for a flapping condition.
@@ -47,6 +49,8 @@ pub trait AlertHost {
 
     /// The bridges as this node sees them.
     fn bridges(&self) -> Vec<BridgeStatus>;
+    /// The options of the bridges that this node can run.
+    fn bridge_options(&self) -> Vec<Arc<BridgeOptions>>;
     /// The current time on the core's clock.
     fn now(&self) -> Instant;
     /// The watched topics, if the node records activity.
@@ -137,6 +141,14 @@ impl AlertTracker {
             .filter(move |entry| entry.reporter == Some(own))
             .map(|entry| entry.alert(AlertState::Active))
             .chain(self.replicated.iter().filter(|_| self.reports_replicated).cloned())
+    }
+
+    /// The name, the subject and the last notified [stage](Condition::stage) of each alert beyond stage 0.
+    pub fn stages(&self) -> Vec<(String, String, u64)> {
+        let raised = self.entries.iter().filter(|(_, entry)| entry.notified_stage > 0);
+        raised
+            .map(|((alert, about), entry)| ((*alert).to_owned(), about.clone(), entry.notified_stage))
+            .collect()
     }
 
     /// Whether the condition of `alert` holds or has recently cleared, even if its alert has not fired.

@@ -61,6 +61,7 @@ fn list(server: &Server) -> FileTables {
     });
     let bridges = bridges.collect_btree();
     let reported = node.alert_tracker().reported_by(server.cluster.own_id()).collect();
+    let stages = node.alert_tracker().stages();
     let holding = node.alert_tracker().holding();
     let routing = node.alert_routing();
     let destinations = routing.file.iter().map(|options| {
@@ -73,6 +74,7 @@ fn list(server: &Server) -> FileTables {
     let alerts = MemberAlerts {
         destinations: routing.in_use.clone(),
         reported,
+        stages,
         holding,
         wall_ms: Some(clock::wall().as_millis()),
     };

@@ -65,6 +65,13 @@ fn condition(own: NodeId, expiry: &Expiry, now: SystemTime) -> Condition {
             format!("node {own}"),
             format!("the node's certificate {state} ({file}); issue a new certificate"),
         ),
+        ExpiryKind::Bridge => (
+            format!("node {own}, bridge {name}"),
+            format!(
+                "the certificate of the bridge {name} {state} ({file}); renew it, and repeat `quorate bridges \
+                 set` if that command has stored it"
+            ),
+        ),
         ExpiryKind::Ca => (
             format!("node {own}, CA {name} in {file}"),
             format!(

@@ -4,12 +4,14 @@
 //! Besides its alert, it can therefore make the node unready, or make a restart unsafe.
 
 mod backups;
+mod bridge_certificates;
 mod certificates;
 mod clocks;
 #[cfg(test)]
 mod tests;
 
 pub(super) use backups::BackupWatch;
+pub(super) use bridge_certificates::BridgeCertificateWatch;
 pub(crate) use clocks::clock_offsets;
 
 use super::rules::OUTAGE_ALERT_DELAY;
@@ -153,7 +155,7 @@ impl HostInput {
 
 fn describe_expired(Expiry { kind, file, .. }: &Expiry) -> String {
     match kind {
-        ExpiryKind::Server | ExpiryKind::Ca => format!("{} has expired", file.display()),
+        ExpiryKind::Server | ExpiryKind::Ca | ExpiryKind::Bridge => format!("{} has expired", file.display()),
         ExpiryKind::Crl | ExpiryKind::MissingCrl => format!("{} has no current CRL", file.display()),
     }
 }

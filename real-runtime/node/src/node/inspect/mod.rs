@@ -253,6 +253,10 @@ impl<S: Stream> AlertHost for Node<S> {
         self.bridge_statuses()
     }
 
+    fn bridge_options(&self) -> Vec<std::sync::Arc<quorate_common::config::BridgeOptions>> {
+        self.runnable_bridges()
+    }
+
     fn stuck_sessions(&self) -> Vec<String> {
         let Ok(browser) = self.browse() else { return Vec::new() };
         browser

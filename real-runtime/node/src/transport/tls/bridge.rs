@@ -1,6 +1,7 @@
 //! The client side of a bridge's TLS connection.
 
 use super::error::TlsConfigError;
+use super::expiry::{Expiries, Expiry, ExpiryKind};
 use super::handshake_errors::describe_certificate_error;
 use super::pem::{self, certified_key};
 use super::server_verifier::ServerVerifier;
@@ -9,19 +10,21 @@ use crate::transport::Stream;
 use quorate_common::address::Address;
 use quorate_common::config::BridgeOptions;
 use rustls::Error;
+use rustls::pki_types::CertificateDer;
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 use tokio_rustls::{TlsConnector, client};
+
+/// A CA file with more certificates is a bundle of public roots, some of which are always about to expire.
+const WATCHED_CAS_MAX: usize = 10;
 
 /// Reads the TLS files of a bridge.
 ///
 /// # Errors
 /// If a file is unusable.
 pub(crate) fn connector(options: &BridgeOptions) -> Result<TlsConnector, TlsConfigError> {
-    let certificates = |path| match &options.stored {
-        Some(stored) => pem::parse_certificates(stored.file(path), path),
-        None => pem::certificates(path),
-    };
+    let certificates = |path| certificates(options, path);
     let private_key = |path| match &options.stored {
         Some(stored) => pem::parse_private_key(stored.file(path), path),
         None => pem::private_key(path),
@@ -41,6 +44,37 @@ pub(crate) fn connector(options: &BridgeOptions) -> Result<TlsConnector, TlsConf
     };
     config.alpn_protocols.extend(options.alpn.clone().map(String::into_bytes));
     Ok(TlsConnector::from(Arc::new(config)))
+}
+
+/// Reads when the certificates and CAs of a bridge expire.
+///
+/// # Errors
+/// If a file is unusable.
+pub fn bridge_expiries(options: &BridgeOptions) -> Result<Expiries, TlsConfigError> {
+    let mut expiries = Expiries::default();
+    for (path, is_chain) in [(&options.certificate, true), (&options.ca, false)] {
+        let Some(path) = path else { continue };
+        let found = certificates(options, path)?;
+        let mut found = found.iter();
+        if is_chain && let Some(own) = found.next() {
+            expiries.add(Expiry { name: options.name.clone(), ..Expiry::of(ExpiryKind::Bridge, path, own)? });
+        }
+        if found.len() <= WATCHED_CAS_MAX {
+            found
+                .try_for_each(|ca| Expiry::of(ExpiryKind::Ca, path, ca).map(|expiry| expiries.add(expiry)))?;
+        }
+    }
+    Ok(expiries)
+}
+
+fn certificates(
+    options: &BridgeOptions,
+    path: &Path,
+) -> Result<Vec<CertificateDer<'static>>, TlsConfigError> {
+    match &options.stored {
+        Some(stored) => pem::parse_certificates(stored.file(path), path),
+        None => pem::certificates(path),
+    }
 }
 
 /// Performs the handshake, and verifies the certificate for the host of `name`.

@@ -15,7 +15,7 @@ use x509_parser::time::ASN1Time;
 pub struct Expiry {
     pub kind: ExpiryKind,
     pub file: PathBuf,
-    /// The subject of a certificate, or the issuer of a CRL.
+    /// The subject of a certificate, the issuer of a CRL, or the name of a bridge.
     pub name: String,
     pub not_before: SystemTime,
     pub not_after: SystemTime,
@@ -25,12 +25,14 @@ pub struct Expiry {
 pub enum ExpiryKind {
     /// A certificate of this node.
     Server,
-    /// A CA of clients or members, or one in the chain of a server certificate.
+    /// A CA of clients, members or remote brokers, or one in the chain of a certificate of this node.
     Ca,
     /// A CRL that a listener requires.
     Crl,
     /// A listener requires CRLs, and has none. This counts as expired.
     MissingCrl,
+    /// The client certificate of a bridge.
+    Bridge,
 }
 
 /// The certificates of a listener, or of the links between members.
@@ -53,7 +55,11 @@ pub struct Expiries {
 }
 
 impl Expiry {
-    fn of(kind: ExpiryKind, file: &Path, der: &CertificateDer<'_>) -> Result<Self, TlsConfigError> {
+    pub(super) fn of(
+        kind: ExpiryKind,
+        file: &Path,
+        der: &CertificateDer<'_>,
+    ) -> Result<Self, TlsConfigError> {
         let parsed =
             certificate::parse(der).map_err(|error| TlsConfigError::Certificate(file.to_owned(), error))?;
         let [not_before, not_after] =
@@ -128,7 +134,7 @@ impl Expiries {
         Ok(crls.into_iter().collect::<Option<_>>().unwrap_or_default())
     }
 
-    fn add(&mut self, expiry: Expiry) {
+    pub(super) fn add(&mut self, expiry: Expiry) {
         let key = (expiry.kind, expiry.file.clone(), expiry.name.clone());
         if self.by_name.get(&key).is_none_or(|known| known.not_after < expiry.not_after) {
             self.by_name.insert(key, expiry);

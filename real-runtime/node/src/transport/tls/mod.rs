@@ -28,6 +28,7 @@ mod version_1;
 
 pub use accept::Accepted;
 pub(super) use accept::{AcceptError, accept};
+pub use bridge::bridge_expiries;
 pub(super) use connect::connect;
 pub use error::{InvalidCertificate, TlsConfigError};
 #[doc(hidden)]
