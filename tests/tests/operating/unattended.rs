@@ -3,8 +3,8 @@
 use serde_json::json;
 use std::fs;
 use std::os::unix::fs::FileExt as _;
-use tests::installed::are_installed;
-use tests::{Client, Cluster, Workdir, eventually, poll_until, quorate_binary, succeed, v3};
+use tests::installed::{are_installed, report_skipped, runs};
+use tests::{Client, Cluster, Process, Workdir, eventually, poll_until, quorate_binary, succeed, v3};
 
 /// Runs `quorate certs` with a clock that is `days` behind.
 fn issue_in_the_past(dir: &Workdir, days: u32, arguments: &str) {
@@ -160,4 +160,35 @@ fn a_terminal_asks_before_copies_are_destroyed_and_a_script_does_not() {
     assert_eq!(replicas(), before);
     assert_eq!(nodes.json("members replicas 1 --wait --config 1.toml")["is_settled"], true);
     assert!(replicas() < before);
+}
+
+#[test]
+fn a_lost_address_has_an_alert_until_the_listener_follows_its_host_name() {
+    if !are_installed(&["ip"]) {
+        return;
+    }
+    if !runs("unshare", &["-rmn", "mount", "--bind", "/etc/hosts", "/etc/hosts"]) {
+        return report_skipped("this system does not allow a network namespace");
+    }
+    let dir = Workdir::new();
+    dir.write("hosts", "192.0.2.1 pi\n");
+    dir.write("q.toml", "data = 'data'\nlisten = ['pi:1883']\nallow_anonymous = true");
+    let setup = r#"PATH=$PATH:/usr/sbin; mount --bind hosts /etc/hosts && ip link set lo up &&
+        ip address add 192.0.2.1/32 dev lo && exec "$0" serve --config q.toml"#;
+    let mut node = Process::start(dir.program("unshare", "-rmn sh -c").arg(setup).arg(quorate_binary()));
+    node.address();
+    let enter = format!("--preserve-credentials --user --net --target {} bash -c", node.pid());
+    let on_host =
+        |script: &str| succeed(dir.program("nsenter", &enter).arg(format!("PATH=$PATH:/usr/sbin; {script}")));
+    on_host("ip address del 192.0.2.1/32 dev lo && ip address add 192.0.2.9/32 dev lo");
+    node.expect_log("address_lost");
+    dir.run("health --config q.toml").assert_error(1, "192.0.2.1:1883, which its host no longer has");
+
+    dir.write("hosts", "192.0.2.9 pi\n");
+    eventually(|| dir.run("health --config q.toml").status.success());
+    let connect = r"printf '\x10\x0c\0\4MQTT\4\2\0\0\0\0' >&3 && od -An -tx1 -N4 <&3";
+    assert_eq!(
+        on_host(&format!("exec 3<>/dev/tcp/192.0.2.9/1883 && {connect}")).stdout.trim(),
+        "20 02 00 00"
+    );
 }

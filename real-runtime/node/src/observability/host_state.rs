@@ -19,3 +19,11 @@ pub struct HostState {
     /// Why the node, which still runs, could not return after a restart.
     pub restart_obstacle: Option<String>,
 }
+
+impl HostState {
+    /// Records that the listener at `old` has moved to `new`.
+    pub fn move_listener(&mut self, old: SocketAddr, new: SocketAddr) {
+        let addresses = self.client_addresses.iter_mut().chain(&mut self.member_address);
+        addresses.filter(|address| **address == old).for_each(|address| *address = new);
+    }
+}

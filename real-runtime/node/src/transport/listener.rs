@@ -5,6 +5,7 @@
 use super::admission::{Admission, Permit};
 use super::handshake_pool::{HandshakeLimits, HandshakePool, HandshakeResult, HandshakeSlot};
 use super::proxy_protocol::listener::{Forwarded, ProxyListener};
+use super::rebinding::Rebinding;
 use super::stream::SecureStream;
 use super::tls::{self, Accepted, Keys, PeerKind};
 use super::websocket::{ConnectionSecurity, UpgradeError, WebSocketLimits, WebSocketTransport};
@@ -27,6 +28,9 @@ where
     Tls(Handshakes<L>),
     /// WebSocket, over plaintext or TLS.
     Web(Box<WebSockets<L>>),
+    /// Another listener, which follows the address of its host name.
+    #[doc(hidden)]
+    Named(Box<Rebinding<Self>>),
 }
 
 impl<L> Listener for SecureListener<L>
@@ -41,6 +45,7 @@ where
             SecureListener::Plain(listener, _) => listener.local_addr(),
             SecureListener::Tls(handshakes) => handshakes.local_addr(),
             SecureListener::Web(sockets) => sockets.local_addr(),
+            SecureListener::Named(named) => named.current.local_addr(),
         }
     }
 
@@ -57,6 +62,7 @@ where
             SecureListener::Tls(handshakes) => handshakes.next().await,
             // Boxed because the future is recursive: a WebSocket listener wraps another listener.
             SecureListener::Web(sockets) => Box::pin(sockets.next()).await,
+            SecureListener::Named(named) => Box::pin(named.next()).await,
         }
     }
 
@@ -95,12 +101,21 @@ where
         self
     }
 
+    /// Calls `on_move` with the old and the new address whenever this listener follows its host name.
+    #[doc(hidden)]
+    pub fn report_moves(&mut self, on_move: Box<dyn Fn(SocketAddr, SocketAddr)>) {
+        if let SecureListener::Named(named) = self {
+            named.on_move = Some(on_move);
+        }
+    }
+
     /// The certificates, if this listener uses TLS.
     fn keys(&self) -> Option<&Keys> {
         match self {
             SecureListener::Plain(..) => None,
             SecureListener::Tls(handshakes) => Some(handshakes.keys()),
             SecureListener::Web(sockets) => sockets.get_ref().keys(),
+            SecureListener::Named(named) => named.current.keys(),
         }
     }
 }

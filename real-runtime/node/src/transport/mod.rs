@@ -25,6 +25,9 @@ pub mod proxy_protocol;
 #[cfg(not(madsim))]
 mod read_quota;
 #[cfg(not(madsim))]
+#[doc(hidden)]
+pub mod rebinding;
+#[cfg(not(madsim))]
 mod secure_net;
 #[cfg(not(madsim))]
 mod stream;

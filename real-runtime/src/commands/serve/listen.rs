@@ -1,4 +1,5 @@
-//! Binds the configured addresses, waiting for any that the host does not have yet.
+//! Binds the configured addresses, waiting for any that the host does not have yet. A listener for a host name
+//! follows that name to a new address.
 
 use quorate_common::address::Address;
 use quorate_common::config::{
@@ -7,12 +8,14 @@ use quorate_common::config::{
 use quorate_common::error::Failure;
 use quorate_node::node::run::ShutdownSignal;
 use quorate_node::os::systemd;
+use quorate_node::transport::rebinding::{Rebind, Rebinding};
 use quorate_node::transport::{Listener, Net, Stream};
 use quorate_node::transport::{SecureListener, SecureNet, WebSocketLimits};
 use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::pin;
+use std::rc::Rc;
 use std::task::Poll;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -43,7 +46,7 @@ enum BindError {
 ///
 /// # Errors
 /// If binding fails for another reason, such as the address being in use.
-pub(super) async fn bind_all<N: Net + Clone>(
+pub(super) async fn bind_all<N: Net + Clone + 'static>(
     net: &SecureNet<N>,
     config: &Config,
     listeners: &Listeners,
@@ -62,7 +65,7 @@ pub(super) async fn bind_all<N: Net + Clone>(
 }
 
 /// Like [`bind_all`], but returns `None` instead of waiting for an unavailable address.
-pub(super) async fn bind_once<N: Net + Clone>(
+pub(super) async fn bind_once<N: Net + Clone + 'static>(
     net: &SecureNet<N>,
     config: &Config,
     listeners: &Listeners,
@@ -77,7 +80,7 @@ pub(super) async fn bind_once<N: Net + Clone>(
     }
 }
 
-async fn bind_with_retry<N: Net + Clone>(
+async fn bind_with_retry<N: Net + Clone + 'static>(
     net: &SecureNet<N>,
     config: &Config,
     listeners: &Listeners,
@@ -100,7 +103,7 @@ async fn bind_with_retry<N: Net + Clone>(
     }
 }
 
-async fn try_bind_all<N: Net + Clone>(
+async fn try_bind_all<N: Net + Clone + 'static>(
     net: &SecureNet<N>,
     config: &Config,
     listeners: &Listeners,
@@ -115,15 +118,19 @@ async fn try_bind_all<N: Net + Clone>(
     let mut monitoring = Vec::new();
     if let Some(MonitoringOptions { listen, listen_tls, .. }) = &config.monitoring {
         let net = &net.clone().for_monitoring();
-        let plain = bind(net, listen, "`monitoring.listen`", async |addr| net.bind(addr).await).await?;
+        let plain =
+            bind(net, listen, "`monitoring.listen`", async |net: &SecureNet<N>, addr| net.bind(addr).await)
+                .await?;
         monitoring.extend(plain.into_iter().map(|listener| ("http", listener)));
-        let bind_one = async |addr| net.bind_for_clients(addr, handshake_timeout).await;
+        let bind_one =
+            async move |net: &SecureNet<N>, addr| net.bind_for_clients(addr, handshake_timeout).await;
         let encrypted = bind(net, listen_tls, "`monitoring.listen_tls`", bind_one).await?;
         monitoring.extend(encrypted.into_iter().map(|listener| ("https", listener)));
     }
     let mut members = None;
     if let Some(cluster) = &config.cluster {
-        let bind_one = async |addr| net.bind_for_members(addr, handshake_timeout).await;
+        let bind_one =
+            async move |net: &SecureNet<N>, addr| net.bind_for_members(addr, handshake_timeout).await;
         members = bind(net, &[cluster.listen_address()], "`cluster.listen`", bind_one).await?.pop();
     }
     Ok(BoundListeners { clients, monitoring, members })
@@ -145,7 +152,7 @@ pub(super) fn dashboard_url(config: &Config, protocol: &str, bound: SocketAddr) 
 }
 
 /// Binds the addresses of one client listener.
-async fn bind_clients<N: Net + Clone>(
+async fn bind_clients<N: Net + Clone + 'static>(
     net: &SecureNet<N>,
     config: &Config,
     listener: &ListenerConfig,
@@ -159,7 +166,7 @@ async fn bind_clients<N: Net + Clone>(
     // A WebSocket listener that requires a login can allow more origins. A client certificate that names no
     // user is no login, because a browser presents it for any page.
     let requires_login = !listener.login.admits_anonymous(config.password_file.is_some());
-    let bind_one = async |addr| match protocol {
+    let bind_one = async move |net: &SecureNet<N>, addr| match protocol {
         Protocol::Mqtt => net.bind(addr).await,
         Protocol::Mqtts => net.bind_for_clients(addr, handshake_timeout).await,
         Protocol::Ws | Protocol::Wss => {
@@ -173,7 +180,7 @@ async fn bind_clients<N: Net + Clone>(
         _ => listener.option_name(),
     };
     match listener.has_default_addresses {
-        true => bind_default(&listener.addresses, &option, bind_one).await,
+        true => bind_default(&listener.addresses, &option, async |addr| bind_one(net, addr).await).await,
         false => bind(net, &listener.addresses, &option, bind_one).await,
     }
 }
@@ -197,12 +204,13 @@ async fn bind_default<L>(
 
 /// Binds `addresses` by calling `bind_one`. `option` names the configuration option, for error
 /// messages.
-async fn bind<N: Net, L>(
-    net: &N,
+async fn bind<N: Net + Clone + 'static>(
+    net: &SecureNet<N>,
     addresses: &[Address],
     option: &str,
-    bind_one: impl AsyncFn(SocketAddr) -> io::Result<L>,
-) -> Result<Vec<L>, BindError> {
+    bind_one: impl AsyncFn(&SecureNet<N>, SocketAddr) -> io::Result<SecureListener<N::Listener>> + 'static,
+) -> Result<Vec<SecureListener<N::Listener>>, BindError> {
+    let bind_one = Rc::new(bind_one);
     let mut listeners = Vec::with_capacity(addresses.len());
     for address in addresses {
         let unavailable = |reason: &str| {
@@ -212,7 +220,7 @@ async fn bind<N: Net, L>(
             ))
         };
         match address {
-            Address::Number(addr) => match bind_one(*addr).await {
+            Address::Number(addr) => match bind_one(net, *addr).await {
                 Ok(listener) => listeners.push(listener),
                 Err(error) if error.kind() == io::ErrorKind::AddrNotAvailable => {
                     return Err(unavailable("this host does not have the address"));
@@ -221,7 +229,7 @@ async fn bind<N: Net, L>(
             },
             Address::Name(..) => {
                 let addrs = net.look_up(address).await.map_err(|error| unavailable(&error.to_string()))?;
-                let bound = bind_available(&addrs, option, &bind_one).await?;
+                let bound = bind_available(&addrs, option, async |addr| bind_one(net, addr).await).await?;
                 if bound.is_empty() {
                     let addrs: Vec<String> = addrs.iter().map(|addr| addr.ip().to_string()).collect();
                     let reason = format!("this host does not have the address {}", addrs.join(" or "));
@@ -235,11 +243,39 @@ async fn bind<N: Net, L>(
                          check /etc/hosts, or use an IP address in {option}"
                     );
                 }
-                listeners.extend(bound);
+                let rebind = rebind(net, address, &bind_one);
+                listeners.extend(bound.into_iter().map(|listener| match address.is_loopback() {
+                    true => listener,
+                    false => SecureListener::Named(Box::new(Rebinding::new(listener, rebind.clone()))),
+                }));
             }
         }
     }
     Ok(listeners)
+}
+
+/// Replaces a lost listener with one at the same port of a current address of `name`. A failure is retried,
+/// and the alert `address_lost` reports it meanwhile.
+fn rebind<N: Net + Clone + 'static>(
+    net: &N,
+    name: &Address,
+    bind_one: &Rc<impl AsyncFn(&N, SocketAddr) -> io::Result<N::Listener> + 'static>,
+) -> Rebind<N::Listener> {
+    let captured = (net.clone(), name.clone(), bind_one.clone());
+    Rc::new(move |lost| {
+        let (net, name, bind_one) = captured.clone();
+        Box::pin(async move {
+            // A host without a lease may resolve its own name to loopback, where no device could connect.
+            let is_usable = |addr: &SocketAddr| !addr.ip().is_loopback() && addr.is_ipv4() == lost.is_ipv4();
+            for mut addr in net.look_up(&name).await.ok()?.into_iter().filter(is_usable) {
+                addr.set_port(lost.port());
+                if let Ok(listener) = bind_one(&net, addr).await {
+                    return Some(listener);
+                }
+            }
+            None
+        })
+    })
 }
 
 /// Binds the socket addresses in `addrs`, skipping those that the host does not have.

@@ -236,7 +236,7 @@ async fn serve(
     mut signals: StopSignals,
 ) -> Result<(), Failure> {
     let Prepared { net, secret, passwords, monitoring, watch_alerts, listeners, data } = prepared;
-    let (Some(BoundListeners { clients, monitoring: monitoring_listeners, members }), Some(data)) =
+    let (Some(BoundListeners { mut clients, monitoring: monitoring_listeners, mut members }), Some(data)) =
         (listeners, data)
     else {
         return Ok(());
@@ -285,6 +285,11 @@ async fn serve(
             "no password file is configured, so any client can read and publish every message; set \
              `password_file`"
         );
+    }
+    for listener in clients.iter_mut().map(|(.., listener)| listener).chain(&mut members) {
+        let node = node.clone();
+        listener
+            .report_moves(Box::new(move |old, new| node.borrow_mut().host_state().move_listener(old, new)));
     }
     let mut lines = Vec::new();
     for (protocol, _, listener) in &clients {

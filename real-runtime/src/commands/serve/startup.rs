@@ -57,7 +57,7 @@ pub(super) struct Prepared<N: Net> {
 ///
 /// # Errors
 /// If a file, an address or the stored data cannot be used.
-pub(super) async fn prepare<N: Net + Clone>(
+pub(super) async fn prepare<N: Net + Clone + 'static>(
     net: N,
     config: &Config,
     extra: &ExtraOptions,

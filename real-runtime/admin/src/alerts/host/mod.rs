@@ -22,10 +22,10 @@ use broker_core::view::{LATENCY_BOUNDS_US, Latency};
 use quorate_common::config::AlertOptions;
 use quorate_node::observability::alert_tracker::{Condition, Scope};
 use quorate_node::observability::host_state::HostState;
+use quorate_node::transport::rebinding;
 use quorate_node::transport::tls::{Expiries, Expiry, ExpiryKind};
 use std::collections::BTreeMap;
-use std::io::ErrorKind;
-use std::net::{SocketAddr, UdpSocket};
+use std::net::SocketAddr;
 use std::time::{Duration, SystemTime};
 
 /// A sync that takes longer counts as slow. An SD card in good order has such syncs now and then.
@@ -141,8 +141,8 @@ impl HostInput {
         let addresses = Vec::from_iter(self.lost_addresses.iter().map(ToString::to_string)).join(", ");
         (!addresses.is_empty()).then(|| {
             format!(
-                "the node listens on {addresses}, which its host no longer has; restore the address, or restart \
-                 the node to listen on the new one"
+                "the node listens on {addresses}, which its host no longer has; restore the address, update the \
+                 configured host name, or configure the new address and restart the node"
             )
         })
     }
@@ -162,14 +162,13 @@ fn describe_expired(Expiry { kind, file, .. }: &Expiry) -> String {
 
 /// The addresses in `state` that the host no longer has. Sends no packet.
 pub(super) fn lost_addresses(state: &HostState) -> Vec<SocketAddr> {
-    let is_lost = |address: &SocketAddr| {
-        let mut any_port = *address;
-        any_port.set_port(0);
-        !address.ip().is_unspecified()
-            && !address.ip().is_loopback()
-            && UdpSocket::bind(any_port).is_err_and(|error| error.kind() == ErrorKind::AddrNotAvailable)
-    };
-    state.client_addresses.iter().chain(&state.member_address).copied().filter(is_lost).collect()
+    state
+        .client_addresses
+        .iter()
+        .chain(&state.member_address)
+        .copied()
+        .filter(|address| rebinding::is_lost(*address))
+        .collect()
 }
 
 /// A lower bound on the total duration of the slow syncs in `latency`, in microseconds.
