@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use tests::small_disk::SmallDisk;
-use tests::{Client, Process, Workdir, quorate_binary, run, succeed, v3};
+use tests::{Client, Cluster, Process, Workdir, quorate_binary, run, succeed, v3};
 
 #[test]
 fn only_a_successful_backup_deletes_older_backups() {
@@ -44,6 +44,18 @@ fn a_failed_backup_has_an_alert_until_the_next_one_succeeds() {
     node.expect_log("the latest backup into");
     dir.succeed("backup --config q.toml --keep 2 saved/");
     node.expect_log("resolved: the latest backup into");
+}
+
+#[test]
+fn a_scheduled_backup_waits_for_members_that_boot_later() {
+    let mut nodes = Cluster::builder(3).shards(2).start();
+    nodes.kill_all();
+    nodes.start_node(1);
+    let scheduled = Process::start(&mut nodes.command("backup --config 1.toml --keep 2 saved/"));
+    // A manual backup that starts later gives up first.
+    nodes.run("backup --config 1.toml manual.backup").error(1);
+    nodes.start_nodes(&[2, 3]);
+    scheduled.finish().assert_success();
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Tests the commands of routine operation. `ci/hosts` runs them under systemd.
 
+mod alert_state;
 mod backups;
 mod node_files;
 mod rolling_restart;
