@@ -91,11 +91,14 @@ fn a_rotten_log_of_a_running_member_stops_a_rolling_restart_until_it_is_rewritte
     let listing = nodes.members(1, "");
     assert!(listing.stderr.contains("alert log_damaged (node 3): "), "{listing:?}");
     // Other reasons, such as a leader transfer, are transient.
-    let ask = |node| nodes.run(&format!("members safe-to-stop {node} --json --config 1.toml"));
-    poll_until(|| ask(1).stdout, |verdict| verdict.contains("node 3 would not return from a restart"));
+    let ask = "members safe-to-stop 1 --json --config 1.toml";
+    poll_until(
+        || nodes.run(ask).stdout,
+        |verdict| verdict.contains("node 3 would not return from a restart"),
+    );
 
     nodes.process(3).expect_log("the write-ahead log is intact again");
-    eventually(|| ask(1).status.success());
+    eventually(|| nodes.run(ask).status.success());
     nodes.kill(3);
     nodes.start_nodes(&[3]);
     poll_until(|| nodes.succeed("alerts history --config 1.toml"), |history| history.contains("log_damaged"));
