@@ -68,8 +68,10 @@ fn equally_slow_disks_and_short_stalls_move_no_leadership() {
     assert!(!bed.has_event(is_reaction), "{:?}", bed.events);
 }
 
-/// Writes for `seconds`. `latency_ms` maps a node and a second to the latency of its disk.
-fn write_with(bed: &mut Testbed, sensor: ConnId, seconds: u32, latency_ms: fn(u32, u32) -> u64) {
+/// Maps a node and a second to the latency of its disk.
+type LatencyMs = fn(u32, u32) -> u64;
+
+fn write_with(bed: &mut Testbed, sensor: ConnId, seconds: u32, latency_ms: LatencyMs) {
     for second in 0..seconds {
         bed.write_latency.extend((1..=3).map(|node| (node, Duration::from_millis(latency_ms(node, second)))));
         write_for(bed, sensor, 1);
@@ -78,7 +80,7 @@ fn write_with(bed: &mut Testbed, sensor: ConnId, seconds: u32, latency_ms: fn(u3
 
 #[test]
 fn member_with_a_slow_disk_serves_without_leading_and_returns() {
-    let steady: fn(u32, u32) -> u64 = |node, _| if node == 3 { 400 } else { 0 };
+    let steady: LatencyMs = |node, _| if node == 3 { 400 } else { 0 };
     let bursts = |node, second| if node == 3 && second % 4 < 2 { 2_000 } else { 0 };
     for latency_ms in [steady, bursts] {
         let (mut bed, sensor) = with_sensor(THREE);
@@ -97,7 +99,7 @@ fn member_with_a_slow_disk_serves_without_leading_and_returns() {
 
 #[test]
 fn disks_that_are_slow_together_in_turn_or_once_move_no_leadership() {
-    let cases: [(u32, fn(u32, u32) -> u64); 3] = [
+    let cases: [(u32, LatencyMs); 3] = [
         (40, |_, _| 400),
         (60, |node, second| if second / 4 % 3 + 1 == node { 400 } else { 0 }),
         (1, |node, _| if node == 3 { 400 } else { 0 }),

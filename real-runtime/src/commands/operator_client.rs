@@ -42,7 +42,8 @@ pub(crate) fn client_from_config(
     Ok(OperatorClient::new(SecureNet::new(TokioNet, keys), cluster, cluster.secret()?))
 }
 
-/// Adds the cause to the `failure` of a client from [`client_from_file`], if its certificate or CA has expired.
+/// Adds the cause to the `failure` of a client from [`client_from_file`], if its certificate or CA has
+/// expired.
 pub(crate) fn explain_expiry(path: &Path, failure: &Failure) -> Option<Failure> {
     // If a file is unusable, `failure` says so already.
     let config = Source::read(path).ok()?.for_admin_command().checked().ok()?;

@@ -1,8 +1,8 @@
 //! Finds the members whose disks are often slow, although they do not [stall](super::disk_stall).
 //!
-//! A slow follower delays no commit, so such a member still serves and votes, but should not lead. Each member
-//! derives a *slow share* for itself and its peers from their latency reports: a moving average of the time in
-//! which writes were slow.
+//! A slow follower delays no commit, so such a member still serves and votes, but should not lead. Each
+//! member derives a *slow share* for itself and its peers from their latency reports: a moving average of the
+//! time in which writes were slow.
 //!
 //! ```text
 //!   0 ── is given leadership ── 12 % ── keeps its leaderships ── 25 % ── transfers them ── 100 %

@@ -220,7 +220,8 @@ impl Space {
         Ok(())
     }
 
-    /// Takes the oldest segment if it is sealed and holds no record above `upto`. The caller releases its file.
+    /// Takes the oldest segment if it is sealed and holds no record above `upto`. The caller releases its
+    /// file.
     pub(super) fn pop_covered(&mut self, upto: Lsn) -> Option<Segment> {
         self.segments.get(1).filter(|second| second.first <= upto.next())?;
         self.last_refusal = None;

@@ -1,6 +1,7 @@
 //! Resolves the alerts that were active when the node last stopped, and whose cause has ended since.
 //!
-//! The tracker starts empty, so the destinations and the history would otherwise show them as active for good.
+//! The tracker starts empty, so the destinations and the history would otherwise show them as active for
+//! good.
 
 use broker_core::time::{Duration, Instant};
 use quorate_common::admin_types::node::Alert;
@@ -20,7 +21,8 @@ impl InheritedAlerts {
         InheritedAlerts(alerts.map(|alert| (alert, now)).collect())
     }
 
-    /// Returns the resolutions that are due. An alert that this process has `notified` belongs to its tracker.
+    /// Returns the resolutions that are due. An alert that this process has `notified` belongs to its
+    /// tracker.
     pub(super) fn update(
         &mut self,
         notified: &[Alert],

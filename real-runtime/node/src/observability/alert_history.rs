@@ -19,7 +19,8 @@ pub struct AlertHistory {
 }
 
 impl AlertHistory {
-    /// Parses the output of [`AlertHistory::encode`]. Also returns the number of damaged lines that it skipped.
+    /// Parses the output of [`AlertHistory::encode`]. Also returns the number of damaged lines that it
+    /// skipped.
     pub fn decode(bytes: &[u8]) -> (Self, usize) {
         let (mut history, mut damaged) = (AlertHistory::default(), 0);
         for line in bytes.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {

@@ -1,8 +1,8 @@
 //! The empty file `last-segment-<number>`, which names the newest segment of the log.
 //!
-//! A log without its newest segment looks like an intact, shorter log, so recovery cannot notice the loss. The
-//! marker is created after its segment is durable, and is only a lower bound. It therefore needs no sync, and
-//! stays valid while an older program uses the directory.
+//! A log without its newest segment looks like an intact, shorter log, so recovery cannot notice the loss.
+//! The marker is created after its segment is durable, and is only a lower bound. It therefore needs no sync,
+//! and stays valid while an older program uses the directory.
 
 use std::fs::{self, OpenOptions};
 use std::io;
@@ -21,9 +21,9 @@ pub fn verify(names: &[String]) -> Result<(), String> {
     match highest(PREFIX).filter(|marked| Some(*marked) > highest(SEGMENT_PREFIX)) {
         None => Ok(()),
         Some(marked) => Err(format!(
-            "{SEGMENT_PREFIX}{marked:016x}, the newest file of the log, is missing; nothing was changed; put it \
-             back, restore a backup into an empty directory, or delete {PREFIX}{marked:016x} to start without \
-             the messages and sessions in that file"
+            "{SEGMENT_PREFIX}{marked:016x}, the newest file of the log, is missing; nothing was changed; put \
+             it back, restore a backup into an empty directory, or delete {PREFIX}{marked:016x} to start \
+             without the messages and sessions in that file"
         )),
     }
 }
@@ -33,7 +33,8 @@ pub(super) fn mark(dir: &Path, segment: u64) {
     if let Err(error) = replace_marker(dir, segment) {
         tracing::warn!(
             name: "segment_not_marked", target: "storage",
-            %error, "cannot mark the newest file of the log, so a start would not notice its loss; check the disk"
+            %error, "cannot mark the newest file of the log, so a start would not notice its loss; check the \
+             disk"
         );
     }
 }

@@ -75,8 +75,8 @@ impl Scrubber {
             tracing::error!(
                 name: "log_damaged", target: "storage",
                 %file, %damage,
-                "a file of the write-ahead log is damaged, so this node rewrites the log from its state; keep it \
-                 running, and see docs/guide/recovery.md"
+                "a file of the write-ahead log is damaged, so this node rewrites the log from its state; \
+                 keep it running, and see docs/guide/recovery.md"
             );
         }
         if !damaged.is_empty() {

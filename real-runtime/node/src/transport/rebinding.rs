@@ -42,7 +42,8 @@ impl<L: Listener + 'static> Rebinding<L> {
             let new = self.current.local_addr()?;
             tracing::warn!(
                 name: "address_changed", target: "node",
-                %old, %new, "the host has lost an address, so the node listens on the new address of its host name"
+                %old, %new, "the host has lost an address, so the node listens on the new address of its \
+                 host name"
             );
             self.on_move.iter().for_each(|on_move| on_move(old, new));
         }

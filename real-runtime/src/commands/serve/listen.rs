@@ -1,5 +1,5 @@
-//! Binds the configured addresses, waiting for any that the host does not have yet. A listener for a host name
-//! follows that name to a new address.
+//! Binds the configured addresses, waiting for any that the host does not have yet. A listener for a host
+//! name follows that name to a new address.
 
 use quorate_common::address::Address;
 use quorate_common::config::{

@@ -68,8 +68,8 @@ fn condition(own: NodeId, expiry: &Expiry, now: SystemTime) -> Condition {
         ExpiryKind::Bridge => (
             format!("node {own}, bridge {name}"),
             format!(
-                "the certificate of the bridge {name} {state} ({file}); renew it, and repeat `quorate bridges \
-                 set` if that command has stored it"
+                "the certificate of the bridge {name} {state} ({file}); renew it, and repeat `quorate \
+                 bridges set` if that command has stored it"
             ),
         ),
         ExpiryKind::Ca => (

@@ -67,15 +67,16 @@ impl HostInput {
         }
         if let Some(damage) = self.describe_damage() {
             let text = format!(
-                "{damage}, so the node rewrites it; keep the node running until this alert is resolved, check \
-                 the disk, and see docs/guide/recovery.md"
+                "{damage}, so the node rewrites it; keep the node running until this alert is resolved, \
+                 check the disk, and see docs/guide/recovery.md"
             );
             conditions.push(here("log_damaged", text));
         }
         if self.slow_sync_time > SLOW_SYNC_TIME_MAX {
             let text = format!(
-                "syncs of over {} ms took at least {} s of the last minute, which can delay acknowledgements; check \
-                 the disk, or move the node's shards away with `quorate members drain {own}`",
+                "syncs of over {} ms took at least {} s of the last minute, which can delay \
+                 acknowledgements; check the disk, or move the node's shards away with `quorate members \
+                 drain {own}`",
                 SLOW_SYNC_US / 1_000,
                 self.slow_sync_time.as_secs()
             );
@@ -141,8 +142,8 @@ impl HostInput {
         let addresses = Vec::from_iter(self.lost_addresses.iter().map(ToString::to_string)).join(", ");
         (!addresses.is_empty()).then(|| {
             format!(
-                "the node listens on {addresses}, which its host no longer has; restore the address, update the \
-                 configured host name, or configure the new address and restart the node"
+                "the node listens on {addresses}, which its host no longer has; restore the address, update \
+                 the configured host name, or configure the new address and restart the node"
             )
         })
     }
