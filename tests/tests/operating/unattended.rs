@@ -3,8 +3,8 @@
 use serde_json::json;
 use std::fs;
 use std::os::unix::fs::FileExt as _;
-use tests::installed::are_installed;
-use tests::{Client, Cluster, Workdir, eventually, poll_until, quorate_binary, succeed, v3};
+use tests::installed::{are_installed, report_skipped, runs};
+use tests::{Client, Cluster, Process, Workdir, eventually, poll_until, quorate_binary, succeed, v3};
 
 /// Runs `quorate certs` with a clock that is `days` behind.
 fn issue_in_the_past(dir: &Workdir, days: u32, arguments: &str) {
@@ -38,6 +38,31 @@ fn an_expired_certificate_makes_the_node_unready_until_its_file_is_renewed() {
 }
 
 #[test]
+fn members_names_an_expired_certificate_also_in_json() {
+    if !are_installed(&["faketime"]) {
+        return;
+    }
+    let nodes = Cluster::builder(1).shards(2).tls().start();
+    let mut later = nodes.program("faketime", "-f +900d");
+    let failed = tests::run(later.arg(quorate_binary()).args(["members", "--json", "--config", "1.toml"]));
+    let output: serde_json::Value = serde_json::from_str(&failed.stdout).expect("the output is JSON");
+    assert!(output["error"].to_string().contains("node-1.crt has expired"), "{failed:?}");
+    assert_eq!(failed.status.code(), Some(1));
+}
+
+#[test]
+fn the_expiry_of_a_bridges_certificate_is_announced() {
+    let dir = Workdir::new();
+    dir.succeed("certs certs --days 5 uplink");
+    let (mut node, _) = dir.serve(&format!(
+        "[[bridge]]\nname = 'up'\naddress = '{}'\nout = ['lab/#']\nca = 'certs/ca.crt'\n\
+         certificate = 'certs/uplink.crt'\nkey = 'certs/uplink.key'",
+        tests::free_address()
+    ));
+    node.await_output("the certificate of the bridge up expires in");
+}
+
+#[test]
 fn a_listener_without_its_required_crl_is_not_ready() {
     let dir = Workdir::new();
     dir.succeed("certs certs broker,127.0.0.1");
@@ -52,7 +77,7 @@ fn a_listener_without_its_required_crl_is_not_ready() {
 }
 
 #[test]
-fn a_rotten_log_of_a_running_member_stops_a_rolling_restart() {
+fn a_rotten_log_of_a_running_member_stops_a_rolling_restart_until_it_is_rewritten() {
     let mut nodes = Cluster::builder(3).shards(2).start();
     Client::when_available(nodes.address(1), &v3("sensor")).publish_retained("lab/1", "a reading");
     let path = nodes.path("3/wal-0000000000000001");
@@ -60,12 +85,49 @@ fn a_rotten_log_of_a_running_member_stops_a_rolling_restart() {
     let at = poll_until(find, Option::is_some).expect("the poll has found the reading");
     let file = fs::OpenOptions::new().write(true).open(&path).expect("the log exists");
     file.write_all_at(b"A", at as u64).expect("the log is writable");
+    fs::remove_file(nodes.path("3/member.toml")).expect("a member has an identity file");
 
-    nodes.process(3).expect_log("the write-ahead log is damaged (wal-0000000000000001: record");
+    nodes.process(3).expect_log("the write-ahead log is damaged (");
+    let listing = nodes.members(1, "");
+    assert!(listing.stderr.contains("alert log_damaged (node 3): "), "{listing:?}");
     // Other reasons, such as a leader transfer, are transient.
-    let ask = |node| nodes.run(&format!("members safe-to-stop {node} --json --config 1.toml"));
-    poll_until(|| ask(1).stdout, |verdict| verdict.contains("node 3 would not return from a restart"));
-    eventually(|| ask(3).status.success());
+    let ask = "members safe-to-stop 1 --json --config 1.toml";
+    poll_until(
+        || nodes.run(ask).stdout,
+        |verdict| verdict.contains("node 3 would not return from a restart"),
+    );
+
+    nodes.process(3).expect_log("the write-ahead log is intact again");
+    eventually(|| nodes.run(ask).status.success());
+    nodes.kill(3);
+    nodes.start_nodes(&[3]);
+    poll_until(|| nodes.succeed("alerts history --config 1.toml"), |history| history.contains("log_damaged"));
+}
+
+#[test]
+fn a_single_node_rewrites_a_deleted_log_and_does_not_start_without_it() {
+    let dir = Workdir::new();
+    let (mut node, address) = dir.serve("data = 'data'");
+    Client::connect(address, v3("sensor")).publish_retained("lab/1", "21.5");
+    fs::remove_file(dir.path("data/wal-0000000000000001")).expect("the log exists");
+    node.expect_log("the file is missing");
+    node.expect_log("resolved: the write-ahead log is damaged");
+    node.stop();
+    let (node, _) = dir.serve("data = 'data'");
+    assert_eq!(dir.json("retained show lab/1 --config q.toml")["text"], "21.5");
+    let history = dir.json("alerts history --search log_damaged --config q.toml");
+    assert_eq!(
+        json!([history["items"][0]["state"], history["items"][1]["state"]]),
+        json!(["over", "active"])
+    );
+    node.stop();
+
+    let dir = Workdir::new();
+    dir.serve("").0.stop();
+    fs::remove_file(dir.path("data/wal-0000000000000001")).expect("the log exists");
+    dir.run(tests::SERVE).assert_error(1, "the newest file of the log, is missing");
+    fs::remove_file(dir.path("data/last-segment-0000000000000001")).expect("the marker exists");
+    dir.serve("").0.stop();
 }
 
 #[test]
@@ -101,4 +163,35 @@ fn a_terminal_asks_before_copies_are_destroyed_and_a_script_does_not() {
     assert_eq!(replicas(), before);
     assert_eq!(nodes.json("members replicas 1 --wait --config 1.toml")["is_settled"], true);
     assert!(replicas() < before);
+}
+
+#[test]
+fn a_lost_address_has_an_alert_until_the_listener_follows_its_host_name() {
+    if !are_installed(&["ip"]) {
+        return;
+    }
+    if !runs("unshare", &["-rmn", "mount", "--bind", "/etc/hosts", "/etc/hosts"]) {
+        return report_skipped("this system does not allow a network namespace");
+    }
+    let dir = Workdir::new();
+    dir.write("hosts", "192.0.2.1 pi\n");
+    dir.write("q.toml", "data = 'data'\nlisten = ['pi:1883']\nallow_anonymous = true");
+    let setup = r#"PATH=$PATH:/usr/sbin; mount --bind hosts /etc/hosts && ip link set lo up &&
+        ip address add 192.0.2.1/32 dev lo && exec "$0" serve --config q.toml"#;
+    let mut node = Process::start(dir.program("unshare", "-rmn sh -c").arg(setup).arg(quorate_binary()));
+    node.address();
+    let enter = format!("--preserve-credentials --user --net --target {} bash -c", node.pid());
+    let on_host =
+        |script: &str| succeed(dir.program("nsenter", &enter).arg(format!("PATH=$PATH:/usr/sbin; {script}")));
+    on_host("ip address del 192.0.2.1/32 dev lo && ip address add 192.0.2.9/32 dev lo");
+    node.expect_log("address_lost");
+    dir.run("health --config q.toml").assert_error(1, "192.0.2.1:1883, which its host no longer has");
+
+    dir.write("hosts", "192.0.2.9 pi\n");
+    eventually(|| dir.run("health --config q.toml").status.success());
+    let connect = r"printf '\x10\x0c\0\4MQTT\4\2\0\0\0\0' >&3 && od -An -tx1 -N4 <&3";
+    assert_eq!(
+        on_host(&format!("exec 3<>/dev/tcp/192.0.2.9/1883 && {connect}")).stdout.trim(),
+        "20 02 00 00"
+    );
 }

@@ -1,5 +1,6 @@
 //! Tracks active alerts, and decides which state changes this node reports.
 
+use super::alert_history::AlertHistory;
 use super::alert_routing::AlertRouting;
 use super::host_state::HostState;
 use crate::access::definitions::Effective;
@@ -12,8 +13,10 @@ use broker_core::view::health::Health;
 use broker_core::view::{Latency, NodeView};
 use broker_core::{TopicFilter, TopicName};
 use quorate_common::admin_types::node::{Alert, AlertState};
+use quorate_common::config::BridgeOptions;
 use quorate_common::config::definitions::DestinationOptions;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// How long a condition must be absent before its alert is resolved. This prevents repeated
 /// notifications for a flapping condition.
@@ -46,12 +49,15 @@ pub trait AlertHost {
 
     /// The bridges as this node sees them.
     fn bridges(&self) -> Vec<BridgeStatus>;
+    /// The options of the bridges that this node can run.
+    fn bridge_options(&self) -> Vec<Arc<BridgeOptions>>;
     /// The current time on the core's clock.
     fn now(&self) -> Instant;
     /// The watched topics, if the node records activity.
     fn silence(&mut self) -> Option<&mut Silence>;
     /// The alerts raised on this node.
     fn alert_tracker(&mut self) -> &mut AlertTracker;
+    fn alert_history(&mut self) -> &mut AlertHistory;
     fn alert_routing(&mut self) -> &mut AlertRouting;
     /// The replicated destinations, and those of the node's file that they do not override.
     fn alert_destinations(&self) -> Vec<Effective<DestinationOptions>>;
@@ -135,6 +141,19 @@ impl AlertTracker {
             .filter(move |entry| entry.reporter == Some(own))
             .map(|entry| entry.alert(AlertState::Active))
             .chain(self.replicated.iter().filter(|_| self.reports_replicated).cloned())
+    }
+
+    /// The name, the subject and the last notified [stage](Condition::stage) of each alert beyond stage 0.
+    pub fn stages(&self) -> Vec<(String, String, u64)> {
+        let raised = self.entries.iter().filter(|(_, entry)| entry.notified_stage > 0);
+        raised
+            .map(|((alert, about), entry)| ((*alert).to_owned(), about.clone(), entry.notified_stage))
+            .collect()
+    }
+
+    /// Whether the condition of `alert` holds or has recently cleared, even if its alert has not fired.
+    pub fn tracks(&self, alert: &Alert) -> bool {
+        self.entries.keys().any(|(name, about)| *name == alert.alert && *about == alert.about)
     }
 
     /// The name and the subject of each movable condition that held at this node's last evaluation.

@@ -4,12 +4,14 @@
 //! Besides its alert, it can therefore make the node unready, or make a restart unsafe.
 
 mod backups;
+mod bridge_certificates;
 mod certificates;
 mod clocks;
 #[cfg(test)]
 mod tests;
 
 pub(super) use backups::BackupWatch;
+pub(super) use bridge_certificates::BridgeCertificateWatch;
 pub(crate) use clocks::clock_offsets;
 
 use super::rules::OUTAGE_ALERT_DELAY;
@@ -20,10 +22,10 @@ use broker_core::view::{LATENCY_BOUNDS_US, Latency};
 use quorate_common::config::AlertOptions;
 use quorate_node::observability::alert_tracker::{Condition, Scope};
 use quorate_node::observability::host_state::HostState;
+use quorate_node::transport::rebinding;
 use quorate_node::transport::tls::{Expiries, Expiry, ExpiryKind};
 use std::collections::BTreeMap;
-use std::io::ErrorKind;
-use std::net::{SocketAddr, UdpSocket};
+use std::net::SocketAddr;
 use std::time::{Duration, SystemTime};
 
 /// A sync that takes longer counts as slow. An SD card in good order has such syncs now and then.
@@ -65,15 +67,16 @@ impl HostInput {
         }
         if let Some(damage) = self.describe_damage() {
             let text = format!(
-                "{damage}, so the node may not start again; keep it running, take a backup, and see \
-                 docs/guide/recovery.md"
+                "{damage}, so the node rewrites it; keep the node running until this alert is resolved, \
+                 check the disk, and see docs/guide/recovery.md"
             );
             conditions.push(here("log_damaged", text));
         }
         if self.slow_sync_time > SLOW_SYNC_TIME_MAX {
             let text = format!(
-                "syncs of over {} ms took at least {} s of the last minute, which delays acknowledgements; check \
-                 the disk, or move the node's shards away with `quorate members drain {own}`",
+                "syncs of over {} ms took at least {} s of the last minute, which can delay \
+                 acknowledgements; check the disk, or move the node's shards away with `quorate members \
+                 drain {own}`",
                 SLOW_SYNC_US / 1_000,
                 self.slow_sync_time.as_secs()
             );
@@ -139,8 +142,8 @@ impl HostInput {
         let addresses = Vec::from_iter(self.lost_addresses.iter().map(ToString::to_string)).join(", ");
         (!addresses.is_empty()).then(|| {
             format!(
-                "the node listens on {addresses}, which its host no longer has; restore the address, or restart \
-                 the node to listen on the new one"
+                "the node listens on {addresses}, which its host no longer has; restore the address, update \
+                 the configured host name, or configure the new address and restart the node"
             )
         })
     }
@@ -153,21 +156,20 @@ impl HostInput {
 
 fn describe_expired(Expiry { kind, file, .. }: &Expiry) -> String {
     match kind {
-        ExpiryKind::Server | ExpiryKind::Ca => format!("{} has expired", file.display()),
+        ExpiryKind::Server | ExpiryKind::Ca | ExpiryKind::Bridge => format!("{} has expired", file.display()),
         ExpiryKind::Crl | ExpiryKind::MissingCrl => format!("{} has no current CRL", file.display()),
     }
 }
 
 /// The addresses in `state` that the host no longer has. Sends no packet.
 pub(super) fn lost_addresses(state: &HostState) -> Vec<SocketAddr> {
-    let is_lost = |address: &SocketAddr| {
-        let mut any_port = *address;
-        any_port.set_port(0);
-        !address.ip().is_unspecified()
-            && !address.ip().is_loopback()
-            && UdpSocket::bind(any_port).is_err_and(|error| error.kind() == ErrorKind::AddrNotAvailable)
-    };
-    state.client_addresses.iter().chain(&state.member_address).copied().filter(is_lost).collect()
+    state
+        .client_addresses
+        .iter()
+        .chain(&state.member_address)
+        .copied()
+        .filter(|address| rebinding::is_lost(*address))
+        .collect()
 }
 
 /// A lower bound on the total duration of the slow syncs in `latency`, in microseconds.

@@ -9,6 +9,8 @@ use super::Node;
 use crate::access::definitions::{self, Effective};
 use crate::access::monitoring;
 #[cfg(not(madsim))]
+use crate::observability::alert_history::AlertHistory;
+#[cfg(not(madsim))]
 use crate::observability::alert_routing::AlertRouting;
 #[cfg(not(madsim))]
 use crate::observability::alert_tracker::{AlertHost, AlertTracker};
@@ -45,6 +47,8 @@ pub(super) struct InspectState {
     host: HostState,
     #[cfg(not(madsim))]
     alerts: AlertTracker,
+    #[cfg(not(madsim))]
+    alert_history: AlertHistory,
     #[cfg(not(madsim))]
     alert_routing: AlertRouting,
 }
@@ -250,6 +254,10 @@ impl<S: Stream> AlertHost for Node<S> {
         self.bridge_statuses()
     }
 
+    fn bridge_options(&self) -> Vec<std::sync::Arc<quorate_common::config::BridgeOptions>> {
+        self.runnable_bridges()
+    }
+
     fn stuck_sessions(&self) -> Vec<String> {
         let Ok(browser) = self.browse() else { return Vec::new() };
         browser
@@ -282,6 +290,10 @@ impl<S: Stream> AlertHost for Node<S> {
 
     fn alert_tracker(&mut self) -> &mut AlertTracker {
         &mut self.inspect_state.alerts
+    }
+
+    fn alert_history(&mut self) -> &mut AlertHistory {
+        &mut self.inspect_state.alert_history
     }
 
     fn alert_routing(&mut self) -> &mut AlertRouting {
