@@ -3,6 +3,7 @@
 use super::latency_sampler::LatencySampler;
 use crate::base::ids::NodeId;
 use crate::base::time::{Duration, Instant};
+use crate::codec::ReasonCode;
 use crate::event::{DropReason, Event};
 use crate::message::Message;
 use crate::shard::ShardState;
@@ -87,6 +88,8 @@ impl Stats {
     pub(super) fn health(&self, observed: Health) -> Health {
         let mut health = observed.with_log(&self.clients.health);
         health.add_drops(&self.peers.health);
+        health.quota_refusals =
+            self.clients.refused.get(&ReasonCode::QuotaExceeded.code()).copied().unwrap_or(0);
         health
     }
 

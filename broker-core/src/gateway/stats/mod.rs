@@ -37,6 +37,7 @@ impl Gateway {
     /// problems and message drops that the gateway has logged.
     pub(crate) fn health(&self, observed: Health) -> Health {
         let mut health = self.shared.turn.stats.health(observed);
+        health.is_short_of_memory = self.shared.load_shedder.is_under_pressure();
         if self.admission.is_stopping() {
             health.closed = Some("the node is shutting down".to_owned());
         }

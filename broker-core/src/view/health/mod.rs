@@ -62,6 +62,12 @@ pub struct Health {
     /// The same for all causes. Only the reporting node itself has them.
     #[serde(skip)]
     pub(crate) drops: Drops,
+    /// The connections that the reporting node has refused with 0x97. Only that node has the count.
+    #[serde(skip)]
+    pub(crate) quota_refusals: u64,
+    /// Whether the reporting node sheds load for lack of memory. Only that node has the flag.
+    #[serde(skip)]
+    pub(crate) is_short_of_memory: bool,
     /// The use of the reporting node's disk budget. `None` if the queue limits always apply instead.
     pub backlog: Option<BacklogUsage>,
 }
@@ -128,6 +134,32 @@ impl Health {
     #[doc(hidden)]
     pub fn drops(&self) -> impl Iterator<Item = (DropCause, &QueueDrops)> {
         self.drops.0.iter().map(|(cause, drops)| (*cause, drops))
+    }
+
+    /// The number of connections that the reporting node has refused because a limit was reached or a disk
+    /// was full, since its process started.
+    #[doc(hidden)]
+    pub fn quota_refusals(&self) -> u64 {
+        self.quota_refusals
+    }
+
+    /// The number of [dropped messages](Health::drops) and [refused connections](Health::quota_refusals). They
+    /// leave no trace in the current state, so each increase needs an alert.
+    #[doc(hidden)]
+    pub fn incidents(&self) -> u64 {
+        self.quota_refusals + self.drops().map(|(_, drops)| drops.count).sum::<u64>()
+    }
+
+    /// Whether the reporting node is ready, and observes no state that needs an alert if it lasts. See also
+    /// [`Health::incidents`]. The runtime has further alerts, such as those for certificates.
+    #[doc(hidden)]
+    pub fn is_green(&self) -> bool {
+        self.why_unready().is_none()
+            && self.problems.is_empty()
+            && self.unreachable().next().is_none()
+            && !self.meta().is_some_and(GroupHealth::is_leaderless)
+            && self.full_disks.is_empty()
+            && !self.is_short_of_memory
     }
 
     /// Whether the reporting node is a member of its cluster. Always true for a standalone node.

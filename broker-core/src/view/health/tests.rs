@@ -151,3 +151,13 @@ fn only_messages_of_clients_count_as_queue_drops() {
     let drops = Health::default().with_log(&log).queue_drops;
     assert_eq!((drops.count, drops.last_client.as_deref()), (1, Some("logger")));
 }
+
+#[test]
+fn only_a_complete_cluster_with_resources_is_green() {
+    let green = || observed(1, 3, &[1, 2, 3], Some(1));
+    assert!(green().is_green());
+    assert!(!observed(1, 3, &[1, 2], Some(1)).is_green());
+    assert!(!observed(1, 3, &[1, 2, 3], None).is_green());
+    assert!(!Health { full_disks: [NodeId(2)].into(), ..green() }.is_green());
+    assert!(!Health { is_short_of_memory: true, ..green() }.is_green());
+}

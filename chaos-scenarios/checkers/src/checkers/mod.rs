@@ -228,6 +228,7 @@ pub const ALL: &[Checker] = &[
     messages::ARRIVAL_TIME,
     messages::QOS0_QUEUED,
     outcomes::OUTCOMES,
+    timing::status::HARM_REPORTED,
 ];
 
 /// The checkers that also apply to two bridged clusters, viewed as one broker. The checkers of the internal

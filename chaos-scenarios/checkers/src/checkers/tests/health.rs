@@ -1,10 +1,11 @@
 use crate::checkers::history_builder::HistoryBuilder;
 use broker_core::FeatureLevel;
-use broker_core::event::Event;
+use broker_core::event::{DropReason, Event};
 use broker_core::ids::NodeId;
 use broker_core::membership::{Directory, IdentityMismatch, Member};
 use broker_core::view::health::{GroupState, Health, Problem};
-use sim::history::{NodeDown, What};
+use sim::history::{ConnAck, NodeDown, Packet, Qos, What};
+use sim::scenario::FaultKind;
 
 const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 const LEADER: NodeId = NODES[0];
@@ -98,4 +99,71 @@ fn a_stalled_disk_without_a_fault_is_found() {
     reports(&mut builder, health);
     let what = after_ms(builder, 5_000).violation(48).what;
     assert_eq!(what, "node 1 reported `disk_stalled` for node 3 without a cause");
+}
+
+/// A simulated cluster, long after its start. If `is_green` is false, a node then reports a full disk.
+fn settled(is_green: bool) -> HistoryBuilder {
+    let (mut builder, mut health) = (healthy(), report(LEADER, &NODES, Some(LEADER)));
+    builder.push(What::ExactTiming);
+    for node in NODES {
+        builder.push(What::NodeUp { node });
+    }
+    builder.wait_ms(20_000);
+    health.full_disks.extend((!is_green).then_some(LEADER));
+    reports(&mut builder, health);
+    builder
+}
+
+#[test]
+fn a_lasting_stall_under_a_green_status_is_found() {
+    let stalled = |is_green, ms| {
+        let mut builder = settled(is_green);
+        let sensor = builder.durable("sensor");
+        builder.join(sensor);
+        builder.publishes(sensor, "lab/1", Qos::AtLeastOnce, 1);
+        builder.fault(FaultKind::Isolate { node: LEADER }, ms);
+        after_ms(builder, 0)
+    };
+    stalled(true, 9_000).holds(&[96]);
+    stalled(false, 11_000).holds(&[96]);
+    assert!(stalled(true, 11_000).violation(96).what.starts_with("PUBLISH 1 to node 1 was unanswered"));
+}
+
+#[test]
+fn repeated_refusals_under_a_green_status_are_found() {
+    let refused = |is_green, code, attempts| {
+        let mut builder = settled(is_green);
+        let sensor = builder.durable("sensor");
+        for _ in 0..attempts {
+            builder.call(sensor, builder.connect_of(sensor));
+            builder.got(sensor, Packet::ConnAck(ConnAck::bare(code)));
+            builder.wait_ms(1_000);
+        }
+        builder
+    };
+    refused(true, 0x97, 3).holds(&[96]);
+    refused(true, 0x87, 6).holds(&[96]);
+    refused(false, 0x97, 6).holds(&[96]);
+    assert!(refused(true, 0x97, 6).violation(96).what.contains("was refused with 0x97"));
+}
+
+#[test]
+fn a_drop_under_a_green_status_is_found() {
+    let dropped = |reason| {
+        let mut builder = settled(true);
+        let (sensor, logger) = (builder.durable("sensor"), builder.durable("logger"));
+        builder.join(sensor);
+        let tag = builder.says(sensor, "lab/1", Qos::AtLeastOnce);
+        builder.drops(logger, tag, reason);
+        after_ms(builder, 5_000)
+    };
+    dropped(DropReason::Expired).holds(&[96]);
+    assert!(dropped(DropReason::QueueFull).violation(96).what.starts_with("a message was dropped"));
+}
+
+#[test]
+fn a_warning_in_a_quiet_period_is_found() {
+    after_ms(settled(true), 60_000).holds(&[96]);
+    after_ms(settled(false), 9_000).holds(&[96]);
+    assert!(after_ms(settled(false), 11_000).violation(96).what.starts_with("node 1 was not green"));
 }

@@ -13,6 +13,7 @@ pub(super) mod narrow_links;
 pub(super) mod packet_order;
 pub(super) mod presence;
 pub(super) mod requests;
+pub(super) mod status;
 #[cfg(test)]
 mod tests;
 pub(super) mod timers;

@@ -1,0 +1,277 @@
+//! The cluster's status is green only while clients are served, and returns to green without faults.
+//!
+//! The status is the broker's own: [`Health::is_green`] and [`Health::incidents`], on every running node.
+
+use super::{client_delays, garbled_at, if_exact, seconds, served_until, transfer_time};
+use crate::checkers::cases::{self, is_judged};
+use crate::checkers::health::LAG_MAX;
+use crate::checkers::{Checker, Violation};
+use crate::model::availability::{Availability, Effect, Interval};
+use crate::model::requests::{self, RequestKind};
+use crate::model::{Conn, Model, RecordIndex};
+use broker_core::event::{DropReason, Event};
+use broker_core::ids::NodeId;
+use broker_core::time::{Duration, Instant};
+use broker_core::view::health::Health;
+use sim::history::{Packet, What};
+use sim::scenario::FaultKind;
+use std::collections::BTreeMap;
+
+/// Exemptions:
+/// - Runs outside the simulator, single nodes and the federated architectures, whose health is not recorded.
+/// - A stall, or a refusal other than 0x97, while a fault slows down a node, a link or the client. The alerts
+///   for slowness belong to the runtime. A CONNECT that is merely unanswered, which may wait for its rivals.
+/// - A refused PUBLISH that is retained, exceeds 1 KiB, or meets a small disk. Other messages may still fit.
+/// - A drop of a message that was published before an election, because only the proposer counts a drop.
+/// - A status that is not green within 15 s of a fault or an election, or at any time after a loss of data, a
+///   small disk or a change of the membership.
+pub(in crate::checkers) const HARM_REPORTED: Checker = Checker {
+    number: 96,
+    name: "HarmReported",
+    statement: "the status is never green on all nodes throughout a stall of 10 s, repeated refusals for 4 s, or the 4 s after a drop; after 15 s without faults, it is green",
+    clause: "ours",
+    check: |model| {
+        if_exact(model, |availability| {
+            if !model.ground.is_cluster() {
+                cases::exempt_run("a single node");
+                return None;
+            }
+            let judge = Judge { model, availability, status: Status::read(model) };
+            let harm = judge.stall().or_else(|| judge.refusal()).or_else(|| judge.dropped_message());
+            harm.or_else(|| judge.false_warning())
+        })
+    },
+};
+
+/// The length of a lasting stall or warning. An outage raises its alert after the same time.
+const LASTING: Duration = Duration::from_secs(10);
+/// The number of consecutive refusals that cannot all fall between two health samples by chance.
+const REFUSALS_MIN: usize = 3;
+/// An incident keeps its alert active for this long.
+const INCIDENT_ALERT: Duration = Duration::from_secs(60);
+/// A nearly full disk may refuse a larger message, and still accept others.
+const SMALL_PAYLOAD_BYTES: usize = 1 << 10;
+const QUOTA_EXCEEDED: u8 = 0x97;
+/// The reason codes of CONNACK that blame the broker, and not the client.
+const SERVER_REFUSALS: [u8; 5] = [0x88, 0x89, 0x8B, QUOTA_EXCEEDED, 0x9C];
+const HARMS: &str = "stalls, refusals and drops";
+
+/// The times at which the cluster's status was not green.
+#[derive(Default)]
+struct Status<'a> {
+    /// Each health report that is not green, with its record and the time until which it was current.
+    warnings: Vec<(RecordIndex, &'a Health, Instant)>,
+    /// The intervals of those reports, of the alerts for incidents, and of pauses, in which probes time out.
+    not_green: Vec<Interval>,
+}
+
+impl<'a> Status<'a> {
+    fn read(model: &Model<'a>) -> Self {
+        let mut status = Status::default();
+        let mut latest: BTreeMap<NodeId, (RecordIndex, &Health)> = BTreeMap::new();
+        for (place, record) in model.history.records.iter().enumerate() {
+            let replaced = match &record.what {
+                What::Health(health) => {
+                    let previous = latest.insert(health.node, (place, health));
+                    if health.incidents() > previous.map_or(0, |(_, previous)| previous.incidents()) {
+                        status.not_green.push((record.at, record.at + INCIDENT_ALERT));
+                    }
+                    previous
+                }
+                What::NodeDown { node, .. } => {
+                    status.not_green.push((record.at, record.at));
+                    latest.remove(node)
+                }
+                _ => None,
+            };
+            status.warnings.extend(replaced.map(|(place, health)| (place, health, record.at)));
+        }
+        let current = latest.into_values().map(|(place, health)| (place, health, model.ground.last_at));
+        status.warnings.extend(current);
+        status.warnings.retain(|(_, health, _)| !health.is_green());
+        status.not_green.extend(status.warnings.iter().map(|(place, _, until)| (model.at(*place), *until)));
+        let pauses = model.ground.windows.iter().filter(|it| matches!(it.kind, FaultKind::Pause { .. }));
+        status.not_green.extend(pauses.map(|pause| (pause.from, pause.until)));
+        status
+    }
+
+    fn is_green_throughout(&self, interval: Interval) -> bool {
+        !self.not_green.iter().any(|other| overlap(*other, interval))
+    }
+}
+
+/// A request that the broker has refused.
+struct Refusal<'m, 'a> {
+    conn: &'m Conn<'a>,
+    sent: RecordIndex,
+    answered: RecordIndex,
+    code: u8,
+}
+
+struct Judge<'m, 'a> {
+    model: &'m Model<'a>,
+    availability: &'m Availability,
+    status: Status<'a>,
+}
+
+impl<'m, 'a> Judge<'m, 'a> {
+    /// A request that waits for [`LASTING`] under a green status, while its connection gets no response.
+    fn stall(&self) -> Option<Violation> {
+        let model = self.model;
+        for conn in model.conns.values().filter(|conn| conn.accepted().is_some()) {
+            let (end, mut previous_answer) = (served_until(model, conn), Instant::ZERO);
+            for request in requests::of(model, conn) {
+                let until = request.answered.map_or(end, |place| model.at(place).min(end));
+                let from = model.at(request.sent).max(previous_answer);
+                previous_answer = previous_answer.max(until);
+                if request.kind == RequestKind::Connect || until < from + LASTING {
+                    continue;
+                }
+                let from = from + transfer_time(model, self.availability, conn, (from, until));
+                let silent = lasting_parts((from, until)).find(|part| {
+                    let is_green = self.status.is_green_throughout(*part);
+                    is_judged!(HARMS, is_green && self.is_slowed(conn, *part) => "a fault caused delays")
+                        && is_green
+                });
+                if let Some(part) = silent {
+                    let harm = format!("{} to node {} was unanswered", request.kind, conn.node);
+                    return Some(self.unreported(request.sent, &harm, part));
+                }
+            }
+        }
+        None
+    }
+
+    /// Consecutive refusals that last for [`LAG_MAX`] under a green status.
+    fn refusal(&self) -> Option<Violation> {
+        let model = self.model;
+        for series in self.refusal_series() {
+            for (index, first) in series.iter().enumerate() {
+                let due_at = model.at(first.answered) + LAG_MAX;
+                let end = series.partition_point(|later| model.at(later.sent) < due_at);
+                let end = end.max(index + REFUSALS_MIN - 1);
+                let Some(last) = series.get(end) else { break };
+                let interval = (model.at(first.sent), model.at(last.answered));
+                let is_green = self.status.is_green_throughout(interval);
+                let mut exemptions = series[index..=end].iter().filter_map(|it| self.exemption(it, interval));
+                if cases::count_one(HARMS, is_green.then(|| exemptions.next()).flatten()) && is_green {
+                    let harm = format!("{} was refused with 0x{:02X}", first.conn.client, first.code);
+                    return Some(self.unreported(first.answered, &harm, interval).after([last.answered]));
+                }
+            }
+        }
+        None
+    }
+
+    /// The runs of refused CONNECT packets, and of refused PUBLISH packets, of each client.
+    fn refusal_series(&self) -> Vec<Vec<Refusal<'m, 'a>>> {
+        let model = self.model;
+        let (mut open, mut ended) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
+        for conn in model.conns.values().filter(|conn| garbled_at(model, conn).is_none()) {
+            for request in requests::of(model, conn) {
+                let Some(answered) = request.answered else { continue };
+                let What::Received { packet, .. } = &model.record(answered).what else { continue };
+                let (code, is_refusal) = match packet {
+                    Packet::ConnAck(ack) => (ack.reason, SERVER_REFUSALS.contains(&ack.reason)),
+                    Packet::PubAck(ack) | Packet::PubRec(ack) => (ack.reason, ack.reason == QUOTA_EXCEEDED),
+                    _ => continue,
+                };
+                let key = (conn.client, request.kind == RequestKind::Connect);
+                if is_refusal {
+                    open.entry(key).or_default().push(Refusal { conn, sent: request.sent, answered, code });
+                } else {
+                    ended.extend(open.remove(&key));
+                }
+            }
+        }
+        ended.extend(open.into_values());
+        ended.iter_mut().for_each(|series| series.sort_by_key(|refusal| refusal.sent));
+        ended
+    }
+
+    /// Why `refusal` need not show in the health reports of `interval`.
+    fn exemption(&self, refusal: &Refusal<'_, '_>, interval: Interval) -> Option<&'static str> {
+        let mut faults = self.model.ground.windows.iter();
+        if let What::Sent { packet: Packet::Publish(publish), .. } = &self.model.record(refusal.sent).what {
+            let is_particular = publish.retain
+                || publish.payload.len() > SMALL_PAYLOAD_BYTES
+                || faults.any(|fault| matches!(fault.kind, FaultKind::SmallDisk { .. }));
+            return is_particular.then_some("other messages may have fitted");
+        }
+        let lacks_memory = faults.any(|fault| {
+            matches!(fault.kind, FaultKind::MemoryPressure { node, .. } if *node == refusal.conn.node)
+                && fault.from <= interval.0
+                && interval.1 <= fault.until
+        });
+        (refusal.code != QUOTA_EXCEEDED && !lacks_memory && self.is_slowed(refusal.conn, interval))
+            .then_some("a fault caused delays")
+    }
+
+    /// A drop that nobody has asked for, after which the status stays green. `NoSilentDrop` ensures that each
+    /// message which a client misses has such a record.
+    fn dropped_message(&self) -> Option<Violation> {
+        let model = self.model;
+        model.drops.iter().find_map(|((_, tag), drops)| {
+            // The later records are those of followers, and of replays.
+            let (place, reason) = *drops.first()?;
+            let sent_at = model.at(model.published.get(tag)?.first().place);
+            let interval = (model.at(place), model.at(place) + LAG_MAX);
+            let is_harm = matches!(reason, DropReason::QueueFull | DropReason::SessionEnded);
+            if !is_harm || interval.1 > model.ground.last_at {
+                return None;
+            }
+            let is_green = self.status.is_green_throughout(interval);
+            let has_new_leader = || {
+                let mut events =
+                    model.history.events().filter(|(at, ..)| (sent_at..=interval.1).contains(at));
+                events.any(|(.., event)| matches!(event, Event::Leading { .. }))
+            };
+            (is_judged!(HARMS, is_green && has_new_leader() => "the leader may have changed") && is_green)
+                .then(|| {
+                    self.unreported(place, &format!("a message was dropped ({reason:?})"), interval)
+                        .about(*tag)
+                })
+        })
+    }
+
+    /// A member that is not green for [`LASTING`], although nothing disturbs the cluster.
+    fn false_warning(&self) -> Option<Violation> {
+        let ground = &self.model.ground;
+        let mut warnings = self.status.warnings.iter().filter(|(_, health, _)| health.is_member());
+        warnings.find_map(|&(place, health, until)| {
+            let quiet = lasting_parts((self.model.at(place), until)).find(|&(from, until)| {
+                ground.calm(from, until) && self.availability.impaired(from, until).next().is_none()
+            });
+            let may_persist = quiet.is_some_and(|(_, until)| {
+                let mut begun = ground.windows.iter().filter(|fault| fault.from <= until);
+                ground.forgetful().is_some() || begun.any(|fault| fault.changes_membership())
+            });
+            let is_judged = is_judged!("warnings", may_persist => "a fault has lasting effects");
+            let (from, until) = quiet.filter(|_| is_judged)?;
+            let (node, from, until) = (health.node, seconds(from), seconds(until));
+            let what =
+                format!("node {node} was not green from {from} to {until}, although no fault was active");
+            Some(Violation::at(self.model, place, what))
+        })
+    }
+
+    fn is_slowed(&self, conn: &Conn<'_>, interval: Interval) -> bool {
+        self.availability.impaired(interval.0, interval.1).any(|one| one.effect == Effect::Slow)
+            || client_delays(self.model, conn).any(|delay| overlap(delay, interval))
+    }
+
+    fn unreported(&self, place: RecordIndex, harm: &str, (from, until): Interval) -> Violation {
+        let what = format!("{harm}, but all nodes were green from {} to {}", seconds(from), seconds(until));
+        Violation::at(self.model, place, what)
+    }
+}
+
+/// Overlapping parts of an interval, each of the length [`LASTING`].
+fn lasting_parts((from, until): Interval) -> impl Iterator<Item = Interval> {
+    let starts = std::iter::successors(Some(from), |start| Some(*start + LASTING / 4));
+    starts.map(|start| (start, start + LASTING)).take_while(move |(_, end)| *end <= until)
+}
+
+fn overlap(one: Interval, other: Interval) -> bool {
+    one.0 <= other.1 && other.0 <= one.1
+}
