@@ -3,7 +3,7 @@
 #![cfg(target_os = "linux")]
 
 use std::process::Command;
-use tests::installed::has_loopback_network;
+use tests::installed::{are_installed, has_loopback_network};
 use tests::{bench_binary, is_full_campaign};
 
 /// Runs one round, and returns the rows of the table without its header.
@@ -27,10 +27,19 @@ fn a_busy_node_delivers_everything_with_one_thread_and_with_two() {
     }
 }
 
-/// `bench --backlog` fails unless every reading arrives, in order for its topic.
+/// `bench --backlog` fails unless every reading arrives, in order for its topic, within the memory limit.
 #[test]
 fn a_backlog_is_delivered_after_a_restart() {
-    let rows = rows(&["--backlog", "3001", "--only", "one node"]);
+    let rows = rows(&[
+        "--backlog",
+        "3001",
+        "--only",
+        "one node",
+        "--payload-bytes",
+        "20",
+        "--memory-max-mib",
+        "128",
+    ]);
     assert_eq!(rows.iter().map(|row| &row[0]).collect::<Vec<_>>(), ["3001, one node"]);
 }
 
@@ -54,6 +63,19 @@ fn a_lab_with_all_features_survives_each_fault() {
         "these faults must make devices reconnect"
     );
     assert_eq!(hung_disk, "hung disk");
+}
+
+/// `bench --year` fails on a missing message, a missing or false alert, or steady growth. It waits for alerts
+/// for over two minutes, so only the full campaign runs it.
+#[test]
+fn a_cluster_survives_a_compressed_year() {
+    if !is_full_campaign() || !has_loopback_network() || !are_installed(&["faketime"]) {
+        return;
+    }
+    let rows = rows(&["--year", "short"]);
+    let with_drops: Vec<_> = rows.iter().filter(|row| row[4] != "0").map(|row| &row[0]).collect();
+    assert_eq!(with_drops, ["forgotten session"]);
+    assert_eq!(rows.last().map(|row| &*row[1]), Some("365"));
 }
 
 /// `bench --storm` fails unless every device resumes its session and receives a message.

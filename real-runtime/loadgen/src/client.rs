@@ -25,10 +25,11 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long to wait for the broker to close the connection after DISCONNECT.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A connected MQTT 3.1.1 client.
+/// A connected client. It uses MQTT 3.1.1, unless the caller supplies another CONNECT packet.
 #[derive(Debug)]
 pub struct BenchClient {
     stream: SecureStream<TcpStream>,
+    version: Version,
     framer: Framer,
     buffer: BytesMut,
     out: BytesMut,
@@ -69,6 +70,7 @@ impl BenchClient {
     pub(crate) async fn handshake(stream: SecureStream<TcpStream>, connect: Connect) -> io::Result<Self> {
         let mut client = BenchClient {
             stream,
+            version: connect.version,
             framer: Framer::new(PACKET_BYTES_MAX),
             buffer: BytesMut::new(),
             out: BytesMut::new(),
@@ -113,7 +115,7 @@ impl BenchClient {
 
     /// Encodes a packet into the buffer that [`BenchClient::send`] writes.
     pub fn queue(&mut self, packet: &Packet) {
-        encode(Version::V3, packet, &mut self.out);
+        encode(self.version, packet, &mut self.out);
     }
 
     /// How many bytes are queued.
@@ -151,7 +153,7 @@ impl BenchClient {
         }
         self.framer.push(self.buffer.split().freeze());
         while let Some(frame) = self.framer.next_frame().map_err(io::Error::other)? {
-            into.push(decode(Version::V3, frame).map_err(io::Error::other)?);
+            into.push(decode(self.version, frame).map_err(io::Error::other)?);
         }
         Ok(())
     }
@@ -176,7 +178,8 @@ impl BenchClient {
         Ok(())
     }
 
-    async fn next_packet(&mut self) -> io::Result<Packet> {
+    /// Waits for one packet.
+    pub(crate) async fn next_packet(&mut self) -> io::Result<Packet> {
         let mut packets = Vec::new();
         while packets.is_empty() {
             self.receive(&mut packets).await?;

@@ -10,11 +10,13 @@ use quorate_common::error::Failure;
 use quorate_node::transport::SecureStream;
 use quorate_node::transport::tls::trust;
 use rustls::pki_types::ServerName;
+use rustls::time_provider::TimeProvider;
 use std::fmt;
 use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::{sleep, timeout};
@@ -65,6 +67,16 @@ impl Endpoint {
     pub fn encrypted(address: SocketAddr, ca_file: &Path) -> Result<Self, Failure> {
         let tls = trust::with_ca_file(ca_file)?;
         Ok(Endpoint { tls: Some(tls), ..Endpoint::from(address) })
+    }
+
+    /// Checks the validity of the broker's certificate by `clock`, and not by the system's time.
+    pub(crate) fn with_clock(self, clock: Arc<dyn TimeProvider>) -> Self {
+        let tls = self.tls.map(|tls| {
+            let mut config = tls.config().as_ref().clone();
+            config.time_provider = clock;
+            TlsConnector::from(Arc::new(config))
+        });
+        Endpoint { tls, ..self }
     }
 
     /// Creates the endpoint for `address`. A host name is resolved once, and the first IP address

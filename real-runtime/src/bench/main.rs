@@ -102,6 +102,32 @@ fn options() -> Options {
         )
         .arg(messages("backlog", "Instead measure a queue of this many messages for one offline subscriber"))
         .arg(
+            Arg::new("payload-bytes")
+                .long("payload-bytes")
+                .value_name("BYTES")
+                .requires("backlog")
+                .default_value("200")
+                .value_parser(value_parser!(u32).range(20..=65_536))
+                .help("Size of each message of the backlog"),
+        )
+        .arg(
+            Arg::new("memory-max-mib")
+                .long("memory-max-mib")
+                .value_name("MIB")
+                .requires("backlog")
+                .value_parser(value_parser!(u32).range(1..))
+                .help("Memory limit of the nodes that hold the backlog; the run fails above it"),
+        )
+        .arg(
+            Arg::new("year")
+                .long("year")
+                .value_name("LENGTH")
+                .num_args(0..=1)
+                .default_missing_value("full")
+                .value_parser(["full", "short"])
+                .help("Instead run three nodes through the faults of a year (needs libfaketime)"),
+        )
+        .arg(
             Arg::new("storm")
                 .long("storm")
                 .value_name("DEVICES")
@@ -173,7 +199,10 @@ fn options() -> Options {
     } else if matches.get_flag("calibrate") {
         Experiment::Calibration
     } else if let Some(counts) = messages("backlog") {
-        Experiment::Backlog(counts)
+        let memory_max_mib = matches.get_one("memory-max-mib").copied();
+        Experiment::Backlog { counts, payload_bytes: number("payload-bytes") as usize, memory_max_mib }
+    } else if let Some(length) = matches.get_one::<String>("year") {
+        Experiment::Year { is_short: length == "short" }
     } else if let Some(devices) = matches.get_one::<u32>("storm") {
         Experiment::Storm(*devices)
     } else if matches.get_flag("storm-worker") {

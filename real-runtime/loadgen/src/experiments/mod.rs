@@ -14,8 +14,10 @@ mod lab;
 mod large_state;
 mod members;
 mod misuse;
+mod prepared;
 mod strace;
 mod timed;
+mod year;
 
 use super::report::markdown;
 use super::{local_runtime, raise_file_limit};
@@ -55,7 +57,14 @@ pub enum Experiment {
     /// The measurements for the simulator's CPU model, as JSON.
     Calibration,
     /// Measures the queue of an offline subscriber, once for each of the given numbers of messages.
-    Backlog(Vec<u32>),
+    Backlog {
+        /// The numbers of messages.
+        counts: Vec<u32>,
+        /// The size of each payload, in bytes.
+        payload_bytes: usize,
+        /// The nodes' `protection.memory_max_mib`, which their peak memory must not exceed.
+        memory_max_mib: Option<u32>,
+    },
     /// Measures the simultaneous reconnect of this many devices with durable sessions.
     Storm(u32),
     /// Runs the devices of one node for [`Experiment::Storm`], in a child process.
@@ -69,6 +78,12 @@ pub enum Experiment {
         deadline: Duration,
         /// The file for the measurements that validate the simulator's CPU model.
         json: Option<PathBuf>,
+    },
+    /// Runs three nodes with shifted clocks through the faults of a year, and checks the outcome, the alerts
+    /// and the growth of memory and disk.
+    Year {
+        /// Whether the date advances by many days at a time, and two phases are left out.
+        is_short: bool,
     },
 }
 
@@ -117,7 +132,10 @@ pub fn run(options: &Options) -> Result<(), Failure> {
         Experiment::Scaling => runtime.block_on(timed::scaling::run(options)),
         Experiment::SystemCalls => runtime.block_on(timed::system_calls::run(options)),
         Experiment::Calibration => runtime.block_on(timed::calibration::run(options)),
-        Experiment::Backlog(counts) => runtime.block_on(large_state::backlog::run(options, counts)),
+        Experiment::Backlog { counts, payload_bytes, memory_max_mib } => {
+            runtime.block_on(large_state::backlog::run(options, counts, *payload_bytes, *memory_max_mib))
+        }
+        Experiment::Year { is_short } => runtime.block_on(year::run(*is_short)),
         Experiment::Storm(devices) => runtime.block_on(large_state::storm::run(options, *devices)),
         Experiment::Lab { devices, deadline, json } => {
             runtime.block_on(lab::run(options, *devices, *deadline, json.as_deref()))

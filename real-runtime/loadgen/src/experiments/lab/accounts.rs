@@ -2,10 +2,9 @@
 
 use super::roster::Client;
 use crate::experiments::failed;
+use crate::experiments::prepared::new_password;
 use futures_util::future::join_all;
 use quorate_common::error::Failure;
-use quorate_common::secret::new_secret;
-use quorate_node::auth::Passwords;
 use std::collections::BTreeMap;
 use tokio::task::spawn_blocking;
 
@@ -87,12 +86,4 @@ impl Accounts {
         }
         Ok(accounts)
     }
-}
-
-/// A random password and its hash.
-fn new_password() -> Result<(String, String), Failure> {
-    let password = new_secret().map_err(|error| failed("generate a password", error))?;
-    let hash =
-        Passwords::hash(password.as_bytes(), false).map_err(|error| failed("hash a password", error))?;
-    Ok((password, hash))
 }

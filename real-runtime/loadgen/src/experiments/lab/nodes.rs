@@ -7,15 +7,14 @@ use super::roster::{Client, NODES, REMOTE_NODE, Workload};
 use crate::Endpoint;
 use crate::experiments::brokers::{BrokerProcess, quorate, temp_dir};
 use crate::experiments::failed;
-use quorate_common::config::MONITORING_PORT;
+use crate::experiments::prepared::{CLIENT_PORT, configure, free_hosts, prepare, text};
 use quorate_common::error::Failure;
 use rustix::process::Signal;
-use std::io::Write as _;
-use std::net::{Ipv4Addr, TcpListener};
+use std::fs;
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::time::{Duration, Instant};
-use std::{fs, io};
 use tempfile::TempDir;
 use tokio::time::sleep;
 
@@ -25,11 +24,6 @@ const NAMES: [&str; NODES + 1] = ["node 1", "node 2", "node 3", "node 4 (the sec
 /// The directory for the second site's output of `quorate prepare`.
 const REMOTE_DIR: &str = "remote";
 const QUEUE_QOS0: &str = "\n[messages]\nqueue_qos0 = [\"lab/#\"]\n";
-/// The ports that `quorate prepare` configures.
-const CLIENT_PORT: u16 = 8883;
-const PORTS: [u16; 3] = [CLIENT_PORT, 7001, MONITORING_PORT];
-/// The number of loopback networks that are tried.
-const NETWORK_ATTEMPTS: u32 = 16;
 /// Timeout for a node to start, to stop, or to report a change of its disk.
 const TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -48,7 +42,7 @@ pub(super) struct Nodes {
 impl Nodes {
     /// Prepares the sites that `workload` needs, and spawns their nodes.
     pub(super) fn start(workload: Workload, accounts: &Accounts) -> Result<Self, Failure> {
-        let (dir, hosts) = (temp_dir()?, free_hosts()?);
+        let (dir, hosts) = (temp_dir()?, free_hosts::<{ NODES + 1 }>()?);
         let bridge_password = &*accounts.passwords[&Client::Bridge];
         let files =
             [("passwords", &*accounts.file), ("rules.toml", RULES), ("bridge-password", bridge_password)];
@@ -56,14 +50,15 @@ impl Nodes {
             fs::write(dir.path().join(name), text)
                 .map_err(|error| failed(&format!("write {name}"), error))?;
         }
-        prepare(dir.path(), &["."], &hosts[..NODES])?;
+        prepare(dir.path(), &[".", "--acl", "rules.toml"], &hosts[..NODES])?;
         let disk = HungDisk::build(dir.path())?;
         let mut nodes = Nodes { brokers: Vec::new(), earlier_logs: Default::default(), disk, dir };
         if workload == Workload::Full {
-            prepare(nodes.dir.path(), &[REMOTE_DIR, "--architecture", "centralized"], &hosts[NODES..])?;
-            nodes.configure(REMOTE_NODE, QUEUE_QOS0)?;
+            let arguments = [REMOTE_DIR, "--architecture", "centralized", "--acl", "rules.toml"];
+            prepare(nodes.dir.path(), &arguments, &hosts[NODES..])?;
+            configure(&nodes.dir_of(REMOTE_NODE), QUEUE_QOS0)?;
             let options = format!("{QUEUE_QOS0}{}", bridge_table(nodes.dir.path(), hosts[REMOTE_NODE]));
-            (0..NODES).try_for_each(|node| nodes.configure(node, &options))?;
+            (0..NODES).try_for_each(|node| configure(&nodes.dir_of(node), &options))?;
         }
         for (node, host) in
             hosts.into_iter().enumerate().take(NODES + usize::from(workload == Workload::Full))
@@ -199,13 +194,6 @@ impl Nodes {
         self.brokers[node].log().map_err(|error| failed("read a log", error))
     }
 
-    /// Appends the TOML `tables` to the configuration of `node`.
-    fn configure(&self, node: usize, tables: &str) -> Result<(), Failure> {
-        let file = fs::File::options().append(true).open(self.dir_of(node).join("quorate.toml"));
-        let written = file.and_then(|mut file| file.write_all(tables.as_bytes()));
-        written.map_err(|error| failed("write a configuration file", error))
-    }
-
     /// A subcommand of `quorate` with the configuration of `node`.
     fn command(&self, node: usize, arguments: &[&str]) -> Result<Command, Failure> {
         let mut command = Command::new(quorate()?);
@@ -221,21 +209,6 @@ impl Nodes {
     }
 }
 
-/// Runs `quorate prepare` in `dir`.
-fn prepare(dir: &Path, arguments: &[&str], hosts: &[Ipv4Addr]) -> Result<(), Failure> {
-    let mut command = Command::new(quorate()?);
-    command
-        .arg("prepare")
-        .args(arguments)
-        .args(["--acl", "rules.toml"])
-        .args(hosts.iter().map(Ipv4Addr::to_string));
-    let output = command.current_dir(dir).output().map_err(|error| failed("run quorate", error))?;
-    if !output.status.success() {
-        return Err(failed("prepare the nodes", String::from_utf8_lossy(&output.stderr).trim_end()));
-    }
-    Ok(())
-}
-
 /// A bridge that carries all topics in both directions. With MQTT 3.1.1, it cannot decline retained messages.
 fn bridge_table(dir: &Path, remote: Ipv4Addr) -> String {
     let (user, password, ca) =
@@ -246,29 +219,9 @@ fn bridge_table(dir: &Path, remote: Ipv4Addr) -> String {
     )
 }
 
-/// The standard output and standard error of a command.
-fn text(output: &Output) -> String {
-    String::from_utf8_lossy(&[&*output.stdout, &*output.stderr].concat()).trim_end().to_owned()
-}
-
 /// A state that `quorate health` reports.
 #[derive(Clone, Copy)]
 pub(super) enum Health {
     Ready,
     DiskStalled,
-}
-
-/// Finds a loopback address for each node, on which all its ports are free.
-fn free_hosts() -> Result<[Ipv4Addr; NODES + 1], Failure> {
-    let attempt = || -> io::Result<_> {
-        let [high, low, ..] = getrandom::u32().map_err(|it| io::Error::other(it.to_string()))?.to_le_bytes();
-        let hosts = [1, 2, 3, 4].map(|host| Ipv4Addr::new(127, high.clamp(1, 254), low, host));
-        for host in hosts {
-            PORTS.into_iter().try_for_each(|port| TcpListener::bind((host, port)).map(drop))?;
-        }
-        Ok(hosts)
-    };
-    (1..NETWORK_ATTEMPTS).fold(attempt(), |found, _| found.or_else(|_| attempt())).map_err(|error| {
-        failed(&format!("find four addresses in 127.0.0.0/8 with the free ports {PORTS:?}"), error)
-    })
 }

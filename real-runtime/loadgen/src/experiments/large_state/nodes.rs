@@ -44,7 +44,12 @@ impl Nodes {
     /// Starts `count` nodes with default settings, and waits until all accept clients. A cluster first
     /// gets the time `settle` to balance its leaders.
     pub(super) async fn with_defaults(count: usize, settle: Duration) -> Result<Self, Failure> {
-        let brokers = cluster::start_nodes(count, "")?;
+        Nodes::with_options(count, settle, "").await
+    }
+
+    /// Like [`Nodes::with_defaults`], except for the TOML `options`.
+    pub(super) async fn with_options(count: usize, settle: Duration, options: &str) -> Result<Self, Failure> {
+        let brokers = cluster::start_nodes(count, options)?;
         if count > 1 {
             tokio::time::sleep(settle).await;
         }

@@ -18,9 +18,17 @@ const SENSORS: u32 = 1_000;
 const PUBLISHERS: u32 = 4;
 /// Unacknowledged messages per publisher, within the default `limits.receive_max`.
 const WINDOW: u16 = 512;
-const PAYLOAD_BYTES: usize = 200;
+/// The number of readings between two progress lines.
+const PROGRESS_STEP: u32 = 1_000_000;
 const SUBSCRIBER_ID: &str = "logger";
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The number and the size of the readings.
+#[derive(Clone, Copy)]
+pub(super) struct Load {
+    pub(super) messages: u32,
+    pub(super) payload_bytes: usize,
+}
 
 /// Creates the subscriber's durable session, and disconnects.
 pub(super) async fn subscribe(endpoint: &Endpoint) -> io::Result<()> {
@@ -29,20 +37,27 @@ pub(super) async fn subscribe(endpoint: &Endpoint) -> io::Result<()> {
     client.disconnect().await
 }
 
-/// Publishes `messages` readings, and waits for all acknowledgements.
-pub(super) async fn publish(endpoints: &[Endpoint], messages: u32) -> io::Result<()> {
+/// Publishes the readings, and waits for all acknowledgements.
+pub(super) async fn publish(endpoints: &[Endpoint], load: Load) -> io::Result<()> {
     let publishers = (0..PUBLISHERS).zip(endpoints.iter().cycle());
-    try_join_all(publishers.map(|(index, endpoint)| run_publisher(endpoint, index, messages))).await.map(drop)
+    try_join_all(publishers.map(|(index, endpoint)| run_publisher(endpoint, index, load))).await.map(drop)
 }
 
-async fn run_publisher(endpoint: &Endpoint, index: u32, messages: u32) -> io::Result<()> {
+async fn run_publisher(
+    endpoint: &Endpoint,
+    index: u32,
+    Load { messages, payload_bytes }: Load,
+) -> io::Result<()> {
     let mut client = BenchClient::connect(endpoint, format!("sensors-{index}"), true).await?;
     let mut numbers = (index..messages).step_by(PUBLISHERS as usize);
     let mut free_ids: Vec<PacketId> = (1..=WINDOW).filter_map(PacketId::new).collect();
     let (topics, mut packets) = (topics(), Vec::new());
     loop {
         for number in numbers.by_ref().take(free_ids.len()) {
-            let mut publish = reading(&topics, number);
+            if number > 0 && number.is_multiple_of(PROGRESS_STEP) {
+                eprintln!("  {number} of {messages} published");
+            }
+            let mut publish = reading(&topics, number, payload_bytes);
             (publish.qos, publish.id) = (QoS::AtLeastOnce, free_ids.pop());
             client.queue(&Packet::Publish(publish));
         }
@@ -60,12 +75,12 @@ async fn run_publisher(endpoint: &Endpoint, index: u32, messages: u32) -> io::Re
 }
 
 /// Resumes the session. Fails unless all readings arrive intact, and in order for each topic.
-pub(super) async fn drain(endpoint: &Endpoint, messages: u32) -> io::Result<()> {
+pub(super) async fn drain(endpoint: &Endpoint, Load { messages, payload_bytes }: Load) -> io::Result<()> {
     let mut client = BenchClient::connect(endpoint, SUBSCRIBER_ID.to_owned(), false).await?;
     if !client.session_present() {
         return Err(io::Error::other("the subscriber's session was lost"));
     }
-    let (mut verifier, mut packets) = (Verifier::new(), Vec::new());
+    let (mut verifier, mut packets) = (Verifier::new(payload_bytes), Vec::new());
     while verifier.arrived < messages {
         unless_stalled(client.receive(&mut packets)).await.map_err(|error| {
             io::Error::other(format!("only {} of {messages} readings arrived: {error}", verifier.arrived))
@@ -94,12 +109,13 @@ fn topics() -> Vec<ByteString> {
 }
 
 /// The reading with the overall index `number`. The sensors publish round-robin.
-fn reading(topics: &[ByteString], number: u32) -> Publish {
+fn reading(topics: &[ByteString], number: u32, payload_bytes: usize) -> Publish {
     let stamp = Stamp { publisher: number % SENSORS, sequence: (number / SENSORS).into(), due: 0 };
-    Publish::new(topics[stamp.publisher as usize].clone(), stamp.payload(PAYLOAD_BYTES))
+    Publish::new(topics[stamp.publisher as usize].clone(), stamp.payload(payload_bytes))
 }
 
 struct Verifier {
+    payload_bytes: usize,
     topics: Vec<ByteString>,
     /// The received readings of each sensor.
     received: Vec<Sequence>,
@@ -109,15 +125,15 @@ struct Verifier {
 }
 
 impl Verifier {
-    fn new() -> Self {
+    fn new(payload_bytes: usize) -> Self {
         let received = vec![Sequence::default(); SENSORS as usize];
-        Verifier { topics: topics(), received, arrived: 0, duplicates: 0 }
+        Verifier { payload_bytes, topics: topics(), received, arrived: 0, duplicates: 0 }
     }
 
     fn record(&mut self, Publish { topic, payload, .. }: &Publish) -> io::Result<()> {
         let is_intact = |stamp: &Stamp| {
             self.topics.get(stamp.publisher as usize) == Some(topic)
-                && *payload == Stamp { due: 0, ..*stamp }.payload(PAYLOAD_BYTES)
+                && *payload == Stamp { due: 0, ..*stamp }.payload(self.payload_bytes)
         };
         let Some(Stamp { publisher, sequence, .. }) = Stamp::of(payload).filter(is_intact) else {
             return Err(io::Error::other(format!("a reading on {topic} is corrupt")));
@@ -154,17 +170,17 @@ mod tests {
 
     #[test]
     fn duplicates_are_counted_and_gaps_and_corruption_are_errors() {
-        let (topics, mut verifier) = (topics(), Verifier::new());
+        let (topics, mut verifier) = (topics(), Verifier::new(200));
         for number in [1, 0, SENSORS, 0] {
-            verifier.record(&reading(&topics, number)).expect("each topic is in order");
+            verifier.record(&reading(&topics, number, 200)).expect("each topic is in order");
         }
         assert_eq!((verifier.arrived, verifier.duplicates), (3, 1));
         verifier.check_complete(2).expect("the first two readings have arrived");
         let lost = verifier.check_complete(3).expect_err("the third reading is missing");
         assert_eq!(lost.to_string(), "reading 0 on lab/room2/sensor/2 was lost");
-        let gap = verifier.record(&reading(&topics, 3 * SENSORS)).expect_err("a reading is missing");
+        let gap = verifier.record(&reading(&topics, 3 * SENSORS, 200)).expect_err("a reading is missing");
         assert!(gap.to_string().starts_with("reading 2 on lab/room0/sensor/0 was lost"), "{gap}");
-        let mut truncated = reading(&topics, 2);
+        let mut truncated = reading(&topics, 2, 200);
         truncated.payload.truncate(100);
         assert!(verifier.record(&truncated).is_err());
     }
