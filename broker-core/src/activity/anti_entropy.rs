@@ -55,7 +55,7 @@ impl Cursor {
 impl Activity {
     /// A number that grows when a record changes, except for traffic that is not flushed yet.
     pub fn revision(&self) -> u64 {
-        self.devices.changes + self.devices.merges + self.silence.changes
+        self.devices.changes + self.devices.merges + self.silence.changes + self.clock.steps()
     }
 
     /// Encodes the page at `cursor`, and advances the cursor.

@@ -126,6 +126,18 @@ impl DeviceRecord {
         }
     }
 
+    pub(super) fn for_each_time(&mut self, visit: &mut dyn FnMut(&mut u64)) {
+        let incidents = [
+            &mut self.last_disconnect,
+            &mut self.last_refused_login,
+            &mut self.last_denial,
+            &mut self.last_drop,
+        ];
+        let incidents = incidents.into_iter().flatten().map(|incident| &mut incident.time_ms);
+        let publishes = self.last_publish.iter_mut().flat_map(|last| [&mut last.first_ms, &mut last.time_ms]);
+        incidents.chain(publishes).chain([&mut self.login.time_ms, &mut self.last_seen_ms]).for_each(visit);
+    }
+
     pub(super) fn add_takeover(&mut self, time_ms: u64) {
         if !self.takeovers_ms.contains(&time_ms)
             && let Some(index) = self.takeovers_ms.iter().position(|other| *other < time_ms)

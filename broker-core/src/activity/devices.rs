@@ -219,6 +219,13 @@ impl Devices {
         });
     }
 
+    pub(super) fn for_each_time(&mut self, visit: &mut dyn FnMut(&mut u64)) {
+        for entry in self.table.entries_mut() {
+            entry.record.record.for_each_time(visit);
+            entry.record.dirty_since_ms.iter_mut().for_each(&mut *visit);
+        }
+    }
+
     fn on_dropped(&mut self, client_id: &str, count: u64, reason: DropReason, now_ms: u64) {
         let why = match reason {
             // The device was never entitled to the message.

@@ -2,10 +2,11 @@
 //!
 //! The records are soft state: no client-visible decision depends on them, and they bypass the Raft log.
 //! Each node records its own clients. The driver copies the records of devices and of watched topics between
-//! the members ([`anti_entropy`]). All times are Unix milliseconds on the recording node's clock.
+//! the members ([`anti_entropy`]). All times are Unix milliseconds in cluster time ([`ClusterClock`]).
 
 mod anti_entropy;
 mod bounded_table;
+mod cluster_clock;
 mod device_record;
 mod devices;
 mod diagnosis;
@@ -16,6 +17,7 @@ mod topics;
 mod tests;
 
 pub use anti_entropy::{Cursor, InvalidPage};
+pub use cluster_clock::{ClockSample, ClusterClock};
 pub use device_record::{Counts, DeviceRecord, Incident, LastPublish, Login};
 pub use devices::Devices;
 pub use diagnosis::Problem;
@@ -23,6 +25,7 @@ pub use silence::{RULES_MAX, SILENCE_ALERTS_MAX, Silence, SilenceChanges, Silenc
 pub use topics::{Subtree, TopicRecord, Topics, VALUE_BYTES_MAX};
 
 use crate::base::ids::{ConnId, NodeId};
+use crate::base::time::Instant;
 
 /// The default memory budget of the device records, and that of the topic records.
 pub const TABLE_BYTES_MAX: usize = 64 << 20;
@@ -36,6 +39,8 @@ pub struct Activity {
     pub topics: Topics,
     /// The topics of all members that match a silence rule.
     pub silence: Silence,
+    /// The clock of all records.
+    pub clock: ClusterClock,
     /// Distinguishes the runs of this node, whose change numbers are unrelated.
     boot_id: u64,
 }
@@ -47,6 +52,7 @@ impl Activity {
             devices: Devices::new(own, table_bytes_max),
             topics: Topics::new(table_bytes_max),
             silence: Silence::new(table_bytes_max / 2),
+            clock: ClusterClock::new(own, Instant::ZERO, 0),
             boot_id,
         }
     }
@@ -56,6 +62,38 @@ impl Activity {
         if self.silence.set_rules(rules) {
             self.topics.rematch(&mut self.silence);
         }
+    }
+
+    /// Continues cluster time after the records that were just loaded from a file.
+    pub fn on_loaded(&mut self, now: Instant) {
+        let mut newest_ms = 0;
+        self.for_each_time(&mut |time_ms| newest_ms = newest_ms.max(*time_ms));
+        if newest_ms > 0 {
+            self.clock.resume(now, newest_ms);
+        }
+    }
+
+    /// Sets cluster time from the known wall clocks of the `members`. This node's reads `wall_ms`. Returns
+    /// the step in milliseconds, if the records have moved.
+    pub fn synchronize(&mut self, now: Instant, wall_ms: u64, members: usize) -> Option<i64> {
+        let now_ms = self.clock.median_ms(now, wall_ms, members)?;
+        let step = self.clock.set(now, now_ms);
+        for start_ms in &mut self.silence.rule_starts_ms {
+            step.iter().for_each(|step| step.apply(start_ms));
+            // The rule may have been stored while the clocks were ahead.
+            *start_ms = now_ms.min(*start_ms);
+        }
+        let step = step?;
+        self.for_each_time(&mut |time_ms| step.apply(time_ms));
+        // The members' steps differ by milliseconds, so a merge would count each takeover several times.
+        self.devices.table.entries_mut().for_each(|entry| entry.record.record.takeovers_ms.fill(0));
+        Some(step.by_ms)
+    }
+
+    fn for_each_time(&mut self, visit: &mut dyn FnMut(&mut u64)) {
+        self.devices.for_each_time(visit);
+        self.topics.for_each_time(visit);
+        self.silence.for_each_time(visit);
     }
 
     /// Records an accepted PUBLISH. `device` is `None` for a bridge.

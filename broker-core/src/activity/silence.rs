@@ -62,6 +62,8 @@ pub struct SilenceChanges {
 #[derive(Debug)]
 pub struct Silence {
     rules: Vec<SilenceRule>,
+    /// The creation time of each rule, moved by the steps of cluster time since this node learned the rule.
+    pub(super) rule_starts_ms: Vec<u64>,
     pub(super) table: BoundedTable<WatchedTopic>,
     /// The number of the last change.
     pub(super) changes: u64,
@@ -101,12 +103,24 @@ struct AlertState {
 
 impl Silence {
     pub(super) fn new(bytes_max: usize) -> Self {
-        Silence { rules: Vec::new(), table: BoundedTable::new(bytes_max), changes: 0 }
+        Silence {
+            rules: Vec::new(),
+            rule_starts_ms: Vec::new(),
+            table: BoundedTable::new(bytes_max),
+            changes: 0,
+        }
     }
 
     /// The active alerts.
     pub fn active(&self) -> impl Iterator<Item = SilentTopic> {
         self.entries().filter(|entry| entry.record.state.is_active()).map(subject)
+    }
+
+    /// The topics and filters with an active alert, except forgotten topics, whose alerts are about to end.
+    pub fn silent_topics(&self) -> impl Iterator<Item = &str> {
+        let is_silent =
+            |state: &WatchState| state.is_active() && (state.is_expected() || state.last_ms.is_none());
+        self.entries().filter(move |entry| is_silent(&entry.record.state)).map(|entry| &*entry.name)
     }
 
     /// The number of rules.
@@ -160,7 +174,7 @@ impl Silence {
                 None => matched >> index & 1 == 0 && *rule.filter.as_str() == *entry.name,
             };
             let exceeded = self.rules.iter().enumerate().filter(|(index, rule)| {
-                let start_ms = rule.since_ms.max(state.last_ms.unwrap_or(0));
+                let start_ms = self.rule_starts_ms[*index].max(state.last_ms.unwrap_or(0));
                 applies(*index, rule) && now_ms.saturating_sub(start_ms) >= rule.after_ms
             });
             let has_capacity = changes.fired.len() + changes.resolved.len() < CHANGES_MAX;
@@ -218,6 +232,12 @@ impl Silence {
         for entry in self.table.entries_mut() {
             entry.record.rules = matching(&rules, &entry.name);
         }
+        let start_ms = |rule: &SilenceRule| {
+            let known =
+                self.rules.iter().position(|old| old.filter == rule.filter && old.since_ms == rule.since_ms);
+            known.map_or(rule.since_ms, |index| self.rule_starts_ms[index])
+        };
+        self.rule_starts_ms = rules.iter().map(start_ms).collect();
         self.rules = rules;
         true
     }
@@ -262,6 +282,14 @@ impl Silence {
         if watched.state != own {
             self.changes += 1;
             watched.change = self.changes;
+        }
+    }
+
+    pub(super) fn for_each_time(&mut self, visit: &mut dyn FnMut(&mut u64)) {
+        for entry in self.table.entries_mut() {
+            let WatchState { last_ms, forgotten_ms, alert, .. } = &mut entry.record.state;
+            [last_ms, forgotten_ms, &mut alert.last_ms].into_iter().flatten().for_each(&mut *visit);
+            visit(&mut alert.fired_ms);
         }
     }
 

@@ -114,6 +114,13 @@ impl Topics {
         }
     }
 
+    pub(super) fn for_each_time(&mut self, visit: &mut dyn FnMut(&mut u64)) {
+        for Entry { record, .. } in self.0.entries_mut() {
+            visit(&mut record.last_ms);
+            record.windows.iter_mut().for_each(|(start_ms, _)| visit(start_ms));
+        }
+    }
+
     /// The record of `topic`.
     pub fn get(&self, topic: &str) -> Option<&TopicRecord> {
         self.0.get(topic)

@@ -1,7 +1,7 @@
 //! The driver's interface to the activity records, the presence topics and the detailed trace.
 
 use super::Node;
-use crate::activity::Activity;
+use crate::activity::{Activity, ClusterClock};
 use crate::api::Broker;
 use crate::base::ids::ConnId;
 use crate::event::ClientIdentity;
@@ -18,7 +18,11 @@ impl<'n> Diagnostics<'n> {
 
     /// Starts to record activity. Call this before the first client connects. See [`Activity::new`].
     pub fn record_activity(self, boot_id: u64, table_bytes_max: usize) {
-        self.0.gateway.turn().activity = Some(Box::new(Activity::new(self.0.id, boot_id, table_bytes_max)));
+        let (turn, mut activity) =
+            (self.0.gateway.turn(), Activity::new(self.0.id, boot_id, table_bytes_max));
+        activity.clock =
+            ClusterClock::new(self.0.id, turn.now(), turn.annotator.system_time(turn.wall()).as_millis());
+        turn.activity = Some(Box::new(activity));
     }
 
     /// The records, if the node keeps them.

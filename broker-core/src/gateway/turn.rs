@@ -60,11 +60,11 @@ impl Turn {
         (!self.resumed_at.is_some_and(is_buffered)).then_some(now)
     }
 
-    /// The activity records, if the node keeps them, and the Unix time in milliseconds.
+    /// The activity records, if the node keeps them, and the cluster time in milliseconds.
     #[inline]
     pub(super) fn recorder(&mut self) -> Option<(&mut Activity, u64)> {
         let activity = self.activity.as_deref_mut()?;
-        let now_ms = self.annotator.system_time(self.wall).as_millis();
+        let now_ms = activity.clock.now_ms(self.now);
         Some((activity, now_ms))
     }
 

@@ -81,6 +81,24 @@ fn a_rule_watches_a_topic_that_is_known_only_from_its_retained_message() {
 }
 
 #[test]
+fn forgetting_a_topic_shows_at_once_and_survives_a_crash() {
+    let dir = Workdir::new();
+    let (mut node, address) = dir.serve("data = 'data'");
+    Client::connect(address, v3("freezer")).publish("lab/freezer", "-80");
+    dir.succeed("topics watch lab/+ --after 1s --config q.toml");
+    node.await_output("no message on");
+    node.stop();
+    let is_silent = || dir.json("topics watched --config q.toml").to_string().contains("lab/freezer");
+    let (node, _) = dir.serve("data = 'data'");
+    assert!(is_silent());
+    dir.succeed("topics forget lab/freezer --config q.toml");
+    assert!(!is_silent());
+    node.kill();
+    let _node = dir.serve("data = 'data'");
+    assert!(!is_silent());
+}
+
+#[test]
 fn a_terminal_asks_before_copies_are_destroyed_and_a_script_does_not() {
     if !are_installed(&["script"]) {
         return;

@@ -3,6 +3,7 @@
 use super::access::password_tags::PasswordTagSync;
 use super::access_control::{Peer, SharedGuard};
 use super::activity::anti_entropy::AntiEntropy;
+use super::activity::file::ActivityFile;
 use super::cluster::Cluster;
 use super::response::Body;
 use super::socket::{self, SocketFile};
@@ -47,8 +48,8 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 /// Spawns a server task for each listener and for the admin socket. The tasks run until the runtime
 /// shuts down. The caller must hold the lock on the data directory.
 ///
-/// Returns the admin socket's file, if it could be created, and the handle that copies the other members'
-/// password caches.
+/// Returns the admin socket's file, if it could be created, the handle that copies the other members'
+/// password caches, and the file of the activity records.
 pub fn start<L: Listener<Stream: Stream> + 'static>(
     node: &ProductionNode,
     net: &ProductionNet,
@@ -57,12 +58,21 @@ pub fn start<L: Listener<Stream: Stream> + 'static>(
     secret: Secret,
     guard: SharedGuard,
     listeners: Vec<L>,
-) -> (Option<SocketFile>, Rc<PasswordTagSync>) {
+) -> (Option<SocketFile>, Rc<PasswordTagSync>, Rc<ActivityFile>) {
+    let activity_file = ActivityFile::start(node, &config.data);
     node.borrow_mut().set_data_dir(config.data.clone());
     let cluster = Cluster::new(node.clone(), net, config.cluster.as_ref(), secret.clone());
     v1::start_member(node, cluster.own_id().0);
     let (keys, config, extra) = (net.keys().clone(), config.clone(), extra.clone());
-    let server = Rc::new(Server { cluster, activity: AntiEntropy::default(), guard, keys, config, extra });
+    let server = Rc::new(Server {
+        cluster,
+        activity: AntiEntropy::default(),
+        activity_file: activity_file.clone(),
+        guard,
+        keys,
+        config,
+        extra,
+    });
     super::access::start(&server);
     let password_tags = PasswordTagSync::start(&server, secret);
     super::balancing::start(&server);
@@ -79,7 +89,7 @@ pub fn start<L: Listener<Stream: Stream> + 'static>(
             router.clone(),
         ));
     }
-    (serve_socket(server, router), password_tags)
+    (serve_socket(server, router), password_tags, activity_file)
 }
 
 fn serve_socket(server: Rc<Server>, router: Rc<Router>) -> Option<SocketFile> {

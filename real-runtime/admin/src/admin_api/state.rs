@@ -2,15 +2,18 @@
 
 use super::access_control::SharedGuard;
 use super::activity::anti_entropy::AntiEntropy;
+use super::activity::file::ActivityFile;
 use super::cluster::Cluster;
 use quorate_common::config::{Config, ExtraOptions, Listeners};
 use quorate_node::production::ProductionNet;
 use quorate_node::transport::tls::Keys;
+use std::rc::Rc;
 
 /// The state shared by all HTTP connections of a node.
 pub(super) struct Server {
     pub(super) cluster: Cluster<ProductionNet>,
     pub(super) activity: AntiEntropy,
+    pub(super) activity_file: Rc<ActivityFile>,
     pub(super) guard: SharedGuard,
     /// The TLS certificates in use.
     pub(super) keys: Keys,

@@ -5,7 +5,6 @@ use crate::access::bans::{self, BanIndex};
 use crate::access::{Entry, FileAccess, limits, revocations, rules, users};
 use crate::auth::{Passwords, SCRAM};
 use crate::transport::Stream;
-use crate::util::clock;
 use crate::util::tasks::spawn_blocking;
 use broker_core::ids::ConnId;
 use broker_core::internal::admin::SETTINGS_BYTES_MAX;
@@ -404,9 +403,10 @@ impl<S: Stream> Node<S> {
         if self.access.bans.is_empty() {
             return false;
         }
+        let now_ms = self.cluster_time_ms();
         let Some(admin) = admin::of_mut(&mut *self.broker) else { return false };
         let peer = admin.peer_address(conn).unwrap_or_default();
-        let is_banned = self.access.bans.matches(client_id, user, peer, clock::wall().as_millis());
+        let is_banned = self.access.bans.matches(client_id, user, peer, now_ms);
         if is_banned {
             admin.refuse_banned(self.clock.now(), conn);
             self.schedule_turn();

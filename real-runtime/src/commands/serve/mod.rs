@@ -264,9 +264,8 @@ async fn serve(
     }
     node.borrow_mut().set_dashboards(dashboards);
     let monitoring_listeners = monitoring_listeners.into_iter().map(|(_, listener)| listener).collect();
-    let activity_file = admin_api::ActivityFile::start(&node, &config.data);
     let guard = Rc::new(RefCell::new(monitoring));
-    let (admin_socket, password_tags) =
+    let (admin_socket, password_tags, activity_file) =
         admin_api::start(&node, net, config, extra, secret.clone(), guard.clone(), monitoring_listeners);
     watch_alerts(node.clone(), damaged_snapshots);
     if let Some(path) = &config.audit_file {

@@ -1,7 +1,7 @@
 //! Pulls the changed records from the other members.
 
 use super::reporter_election::{Ballot, elect};
-use super::{export, import, records};
+use super::{clock_sync, cluster_time_ms, export, import, records};
 use crate::admin_api::cluster::Cluster;
 use crate::admin_api::member_handlers::register;
 use broker_core::ids::NodeId;
@@ -10,7 +10,6 @@ use futures_util::future::join_all;
 use quorate_node::node::member_calls::{MemberCall, UNKNOWN_CALL};
 use quorate_node::observability::alert_tracker::AlertHost as _;
 use quorate_node::production::ProductionNet;
-use quorate_node::util::clock;
 use serde::{Deserialize, Serialize};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -22,6 +21,8 @@ use tokio::time::sleep;
 const INTERVAL: Duration = Duration::from_secs(2);
 /// After this many consecutive rounds with a failure, silence is evaluated without the failing members.
 const FAILED_ROUNDS_MAX: u32 = 3;
+/// The error of a pull between members of which only one has followed a step of the clocks so far.
+const TIMES_DIFFER: &str = "the members have not agreed on the time yet";
 
 /// The devices whose latest traffic a pull must include.
 #[derive(Clone, Serialize, Deserialize)]
@@ -35,6 +36,9 @@ pub(in crate::admin_api) enum Flush {
 struct PullActivity {
     cursor: Cursor,
     flush: Flush,
+    /// The caller's cluster time. Earlier releases send none.
+    #[serde(default)]
+    time_ms: Option<u64>,
 }
 
 impl MemberCall for PullActivity {
@@ -51,27 +55,36 @@ impl AntiEntropy {
     pub(in crate::admin_api) async fn run(&self, cluster: &Cluster<ProductionNet>) {
         let (node, ballot) = (cluster.node(), Rc::new(Cell::new(Ballot::default())));
         let last_ballot = ballot.clone();
-        register(node, async move |PullActivity { mut cursor, flush }, node| {
+        clock_sync::serve(node);
+        register(node, async move |PullActivity { mut cursor, flush, time_ms }, node| {
+            let now = node.borrow().now();
+            if time_ms.is_some_and(|time_ms| !records(&node).clock.agrees_with(now, time_ms)) {
+                return Err(TIMES_DIFFER.to_owned());
+            }
+            let now_ms = cluster_time_ms(&node);
             match flush {
                 Flush::Nothing => {}
                 Flush::Device(client) => records(&node).devices.flush_device(&client),
-                Flush::All => records(&node).devices.flush(clock::wall().as_millis(), true),
+                Flush::All => records(&node).devices.flush(now_ms, true),
             }
             let page = export(&node, &mut cursor);
             Ok((cursor, page, last_ballot.get()))
         });
         let (mut earlier_peers, mut failed_rounds) = (Vec::new(), 0_u32);
         loop {
-            let (peers, started_ms) = (cluster.connected_peers(), clock::wall().as_millis());
+            let peers = cluster.connected_peers();
+            let responsive = join_all(peers.iter().map(|peer| clock_sync::read(cluster, *peer))).await;
+            let responsive = Vec::from_iter(responsive.into_iter().flatten());
+            let (has_stepped, started_ms) = (clock_sync::synchronize(cluster), cluster_time_ms(node));
             // Members do not relay device records, and a lost member's last changes may have reached only
-            // one.
-            if earlier_peers.iter().any(|peer| !peers.contains(peer)) {
+            // one. A step changes all records.
+            if has_stepped || earlier_peers.iter().any(|peer| !peers.contains(peer)) {
                 self.0.borrow_mut().clear();
             }
             records(node).devices.flush(started_ms, false);
-            let results = self.pull_all(cluster, &peers, &Flush::Nothing).await;
-            let has_failed =
-                results.iter().any(|result| result.as_ref().is_err_and(|why| !why.contains(UNKNOWN_CALL)));
+            let results = self.pull_all(cluster, &responsive, &Flush::Nothing).await;
+            let has_failed = responsive.len() < peers.len()
+                || results.iter().any(|result| result.as_ref().is_err_and(|why| !why.contains(UNKNOWN_CALL)));
             failed_rounds = if has_failed { failed_rounds.saturating_add(1) } else { 0 };
             if !(1..FAILED_ROUNDS_MAX).contains(&failed_rounds) {
                 let (rules, responses) =
@@ -111,7 +124,13 @@ impl AntiEntropy {
         loop {
             has_begun |= !cursor.has_more();
             let flush = if cursor.has_more() { Flush::Nothing } else { flush.clone() };
-            let (next, page, ballot) = cluster.read_one(peer, &PullActivity { cursor, flush }).await?;
+            let time_ms = Some(cluster_time_ms(cluster.node()));
+            let steps = records(cluster.node()).clock.steps();
+            let (next, page, ballot) =
+                cluster.read_one(peer, &PullActivity { cursor, flush, time_ms }).await?;
+            if records(cluster.node()).clock.steps() != steps {
+                return Err(TIMES_DIFFER.to_owned());
+            }
             import(cluster.node(), page.as_bytes()).map_err(|error| error.to_string())?;
             // Keep a concurrent reset, or the progress of a concurrent pull.
             if let Some(stored) = self.0.borrow_mut().get_mut(&peer).filter(|stored| **stored == cursor) {

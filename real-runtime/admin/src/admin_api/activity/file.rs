@@ -1,11 +1,11 @@
 //! The file `activity` in the data directory, with one page of records on each line. A node works without it.
 
-use super::{export, import, records};
+use super::{cluster_time_ms, export, import, records};
 use broker_core::internal::activity::{Cursor, TABLE_BYTES_MAX};
 use quorate_common::text_file;
+use quorate_node::observability::alert_tracker::AlertHost as _;
 use quorate_node::os::host_stats::HostStats;
 use quorate_node::production::ProductionNode;
-use quorate_node::util::clock;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
@@ -17,8 +17,8 @@ use tokio::time::{sleep, timeout};
 const NAME: &str = "activity";
 /// The pause between two saves, and the further pause for each megabyte, which bounds the write rate.
 const INTERVAL: Duration = Duration::from_secs(60);
-/// The time for which a shutdown waits for a stalled disk.
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
+/// The time for which a shutdown or a command waits for a stalled disk.
+const SAVE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The free space that a save must leave for messages.
 const FREE_BYTES_MIN: u64 = 256 << 20;
 
@@ -32,7 +32,7 @@ pub struct ActivityFile {
 
 impl ActivityFile {
     /// Loads the file. The caller must hold the lock on the directory `data`.
-    pub fn start(node: &ProductionNode, data: &Path) -> Rc<Self> {
+    pub(in crate::admin_api) fn start(node: &ProductionNode, data: &Path) -> Rc<Self> {
         if let Err(error) = load(node, data) {
             tracing::warn!(
                 name: "activity_not_loaded", target: "storage",
@@ -40,6 +40,8 @@ impl ActivityFile {
                 "cannot load some records of devices and watched topics; sessions and messages are not affected"
             );
         }
+        let now = node.borrow().now();
+        records(node).on_loaded(now);
         let saved = Mutex::new(records(node).revision());
         let file = Rc::new(ActivityFile { node: node.clone(), data: data.to_owned(), saved });
         let periodic = file.clone();
@@ -55,9 +57,14 @@ impl ActivityFile {
 
     /// Saves the records before the node stops.
     pub async fn close(&self) {
-        records(&self.node).devices.flush(clock::wall().as_millis(), true);
-        if let Err(error) = timeout(CLOSE_TIMEOUT, self.save()).await.unwrap_or_else(|late| Err(late.into()))
-        {
+        let now_ms = cluster_time_ms(&self.node);
+        records(&self.node).devices.flush(now_ms, true);
+        self.save_now().await;
+    }
+
+    /// Saves a change that a crash must not undo. A failure is logged, and the next periodic save retries.
+    pub(in crate::admin_api) async fn save_now(&self) {
+        if let Err(error) = timeout(SAVE_TIMEOUT, self.save()).await.unwrap_or_else(|late| Err(late.into())) {
             warn_not_saved(&error);
         }
     }

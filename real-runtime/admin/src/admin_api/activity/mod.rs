@@ -2,6 +2,7 @@
 //! file.
 
 pub(super) mod anti_entropy;
+mod clock_sync;
 pub(super) mod file;
 mod reporter_election;
 
@@ -14,6 +15,11 @@ use std::cell::RefMut;
 /// Borrows the records of a node that `quorate serve` has opened.
 pub(super) fn records(node: &ProductionNode) -> RefMut<'_, Activity> {
     RefMut::map(node.borrow_mut(), |node| node.activity().expect("a serving node records activity"))
+}
+
+/// The clock of the records and of bans, in Unix milliseconds.
+pub(super) fn cluster_time_ms(node: &ProductionNode) -> u64 {
+    node.borrow_mut().cluster_time_ms()
 }
 
 /// The page at `cursor`, in Base64.

@@ -29,8 +29,8 @@ pub(crate) fn clock_offsets(clocks: &[(NodeId, u64)], spread: Duration) -> Vec<(
 pub(super) fn describe(node: NodeId, offset_s: i64) -> String {
     let direction = if offset_s > 0 { "ahead of" } else { "behind" };
     format!(
-        "the clock of node {node} is {} {direction} the other members' clocks, which distorts expiries, arrival \
-         times and silence alerts; synchronise the clocks with NTP",
+        "the clock of node {node} is {} {direction} the other members' clocks, which distorts arrival \
+         times and certificate checks; synchronise the clocks with NTP",
         duration::format(offset_s.unsigned_abs())
     )
 }

@@ -107,6 +107,13 @@ impl<S: Stream> Node<S> {
         Diagnostics::of(&mut *self.broker)?.activity()
     }
 
+    /// The Unix time in milliseconds on which the members agree, for bans and activity records.
+    #[doc(hidden)]
+    pub fn cluster_time_ms(&mut self) -> u64 {
+        let now = self.clock.now();
+        self.activity().map_or_else(|| clock::wall().as_millis(), |activity| activity.clock.now_ms(now))
+    }
+
     /// Passes the replicated silence rules and the switch for presence topics to the core.
     pub(super) fn apply_monitoring_settings(&mut self) {
         let settings = self.settings();

@@ -1,7 +1,7 @@
 //! The routes for device records and the topic tree.
 
 use crate::admin_api::activity::anti_entropy::Flush;
-use crate::admin_api::activity::records;
+use crate::admin_api::activity::{cluster_time_ms, records};
 use crate::admin_api::v1::body::Json;
 use crate::admin_api::v1::call::Call;
 use crate::admin_api::v1::error::ApiError;
@@ -13,7 +13,6 @@ use quorate_node::queries::devices::DeviceView;
 use quorate_node::queries::page::Pager;
 use quorate_node::queries::search::Search;
 use quorate_node::queries::topic_tree::{ListTopicLevel, ReadTopicValue};
-use quorate_node::util::clock;
 
 pub(in crate::admin_api::v1) async fn list(
     call: Call,
@@ -64,9 +63,6 @@ pub(in crate::admin_api::v1) async fn show_topic(
 pub(super) fn with_view<T>(call: &Call, read: impl FnOnce(&DeviceView<'_>) -> T) -> T {
     let mut reachable = call.cluster().connected_peers();
     reachable.push(call.cluster().own_id());
-    read(&DeviceView {
-        devices: &records(call.node()).devices,
-        reachable: &reachable,
-        now_ms: clock::wall().as_millis(),
-    })
+    let now_ms = cluster_time_ms(call.node());
+    read(&DeviceView { devices: &records(call.node()).devices, reachable: &reachable, now_ms })
 }

@@ -4,11 +4,10 @@
 pub(super) mod bridges;
 pub(super) mod history;
 
-use crate::admin_api::activity::records;
+use crate::admin_api::activity::{cluster_time_ms, records};
 use crate::admin_api::member_handlers::{register, register_read, register_shard_read};
 use quorate_node::production::ProductionNode;
 use quorate_node::queries::{clients, dead_letters, sessions, stuck, topic_tree, topics};
-use quorate_node::util::clock;
 
 /// Registers the RPC handlers on `node`, whose ID is `own`, and starts to record the node's statistics
 /// history.
@@ -27,10 +26,12 @@ pub(in crate::admin_api) fn start(node: &ProductionNode, own: u32) {
     register_shard_read(node, |call: dead_letters::ListDeadLetters, browser| Ok(call.run(browser)));
     register(node, dead_letters::RemoveDeadLetters::run);
     register(node, async |call: topic_tree::ListTopicLevel, node| {
-        Ok(call.run(&records(&node).topics, clock::wall().as_millis()))
+        let now_ms = cluster_time_ms(&node);
+        Ok(call.run(&records(&node).topics, now_ms))
     });
     register(node, async |call: topic_tree::ReadTopicValue, node| {
-        Ok(call.run(&records(&node).topics, clock::wall().as_millis()))
+        let now_ms = cluster_time_ms(&node);
+        Ok(call.run(&records(&node).topics, now_ms))
     });
     history::start(node);
 }

@@ -1,6 +1,7 @@
 //! The routes for access rules.
 
 use super::commit::{check_string, commit};
+use crate::admin_api::activity::cluster_time_ms;
 use crate::admin_api::v1::body::Json;
 use crate::admin_api::v1::call::Call;
 use crate::admin_api::v1::error::ApiError;
@@ -19,7 +20,6 @@ use quorate_node::access::rules::{self, RuleList};
 use quorate_node::access::{FileAccess, users};
 use quorate_node::queries::page::Pager;
 use quorate_node::queries::search::Search;
-use quorate_node::util::clock;
 use serde_json::json;
 
 type Changed = Result<Json<SettingsChanged>, ApiError>;
@@ -93,12 +93,13 @@ pub(in crate::admin_api::v1) async fn test(
 ) -> Result<Json<AclTest>, ApiError> {
     let filter = TopicFilter::parse(&query.topic.as_str().into())
         .map_err(|error| ApiError::bad_request(format!("`topic` is invalid: {error}")))?;
+    let now_ms = cluster_time_ms(call.node());
     let node = call.node().borrow();
     let (files, settings) = (node.file_access(), node.settings());
     let client = query.client.as_deref().unwrap_or_default();
     let mut user = query.user.as_deref().filter(|user| !user.is_empty());
     let mut warnings = Vec::new();
-    if BanIndex::read(&settings).matches(client, user, "", clock::wall().as_millis()) {
+    if BanIndex::read(&settings).matches(client, user, "", now_ms) {
         warnings.push("this client is banned, so it cannot connect");
     }
     if !call.server.listeners().have_certificate_users() {

@@ -1,6 +1,7 @@
 //! The routes for bans.
 
 use super::commit::{check_string, commit};
+use crate::admin_api::activity::cluster_time_ms;
 use crate::admin_api::v1::body::Json;
 use crate::admin_api::v1::call::Call;
 use crate::admin_api::v1::error::ApiError;
@@ -10,7 +11,6 @@ use quorate_common::admin_types::v1::{List, PageQuery};
 use quorate_node::access::bans::{self, Target};
 use quorate_node::queries::page::Pager;
 use quorate_node::queries::search::Search;
-use quorate_node::util::clock;
 use serde_json::json;
 use std::net::IpAddr;
 
@@ -25,7 +25,8 @@ pub(in crate::admin_api::v1) async fn list(
 ) -> Result<Json<List<Ban>>, ApiError> {
     let pager = Pager::new(query.limit, query.cursor.as_deref())?;
     let search = Search::parse(query.search)?.into_matcher();
-    let (settings, now_ms) = (call.node().borrow().settings(), clock::wall().as_millis());
+    let now_ms = cluster_time_ms(call.node());
+    let settings = call.node().borrow().settings();
     let active = bans::all(&settings).filter(|(_, ban)| ban.is_active(now_ms));
     let bans = active.map(|(target, bans::Ban { until_ms, reason })| {
         let ban = Ban { client: None, user: None, address: None, until_ms, reason };
@@ -53,13 +54,13 @@ pub(in crate::admin_api::v1) async fn add(call: Call, (): (), Json(request): Jso
         return Err(ApiError::bad_request(format!("`reason` must have at most {REASON_BYTES_MAX} bytes")));
     }
     call.audit(json!({ "duration_s": duration_s, "reason": reason }));
-    let now_ms = clock::wall().as_millis();
+    let now_ms = cluster_time_ms(call.node());
     let ban = bans::Ban { until_ms: duration_s.map(|seconds| now_ms + u64::from(seconds) * 1_000), reason };
     commit(&call, |_, settings, _| Ok(bans::set(settings, &target, Some(&ban), now_ms))).await.map(Json)
 }
 
 pub(in crate::admin_api::v1) async fn remove(call: Call, query: BanTarget, (): ()) -> Changed {
-    let (target, now_ms) = (parse(&call, &query)?, clock::wall().as_millis());
+    let (target, now_ms) = (parse(&call, &query)?, cluster_time_ms(call.node()));
     let changed = commit(&call, |_, settings, _| {
         match bans::all(settings).any(|(other, ban)| other == target && ban.is_active(now_ms)) {
             true => Ok(bans::set(settings, &target, None, now_ms)),

@@ -2,7 +2,7 @@
 
 use super::commit::{check_string, commit};
 use crate::admin_api::activity::anti_entropy::Flush;
-use crate::admin_api::activity::records;
+use crate::admin_api::activity::{cluster_time_ms, records};
 use crate::admin_api::v1::body::Json;
 use crate::admin_api::v1::call::Call;
 use crate::admin_api::v1::error::ApiError;
@@ -15,7 +15,6 @@ use quorate_common::admin_types::v1::devices::{
     Forgotten, NewSilenceRule, PresenceTopics, SilenceQuery, SilenceRuleStatus,
 };
 use quorate_node::access::monitoring::{self, StoredSilenceRule};
-use quorate_node::util::clock;
 use serde_json::json;
 
 type Changed = Result<Json<SettingsChanged>, ApiError>;
@@ -27,7 +26,7 @@ pub(in crate::admin_api::v1) async fn list_rules(
 ) -> Result<Json<List<SilenceRuleStatus>>, ApiError> {
     let is_complete = call.server.activity.refresh(call.cluster(), Flush::Nothing).await;
     let silence = &records(call.node()).silence;
-    let active: Vec<String> = silence.active().map(|alert| alert.topic.to_string()).collect();
+    let active: Vec<String> = silence.silent_topics().map(str::to_owned).collect();
     let rules = silence.rules().map(|(rule, topics)| {
         let filter = rule.filter.as_str().to_owned();
         let matches = |name: &&String| {
@@ -51,11 +50,12 @@ pub(in crate::admin_api::v1) async fn set_rule(
         return Err(ApiError::bad_request("`after_s` must be at least 1"));
     }
     call.audit(json!({ "after_s": after_s }));
+    let now_ms = cluster_time_ms(call.node());
     let changed = commit(&call, |_, settings, _| {
         let rules = monitoring::silence_rules(settings);
         let since_ms = match rules.iter().find(|rule| rule.filter == filter) {
             Some(rule) => rule.since_ms,
-            None if rules.len() < RULES_MAX => clock::wall().as_millis(),
+            None if rules.len() < RULES_MAX => now_ms,
             None => {
                 let why = format!("there are {RULES_MAX} silence rules already; combine some with wildcards");
                 return Err(ApiError::bad_request(why));
@@ -86,10 +86,12 @@ pub(in crate::admin_api::v1) async fn forget(
 ) -> Result<Json<Forgotten>, ApiError> {
     let filter = parse(&call, &query.filter)?;
     let is_complete = call.server.activity.refresh(call.cluster(), Flush::Nothing).await;
-    match records(call.node()).silence.forget(&filter) {
-        0 => Err(ApiError::missing("watched topic matches this filter", is_complete)),
-        count => Ok(Json(Forgotten { forgotten: count as u64 })),
+    let count = records(call.node()).silence.forget(&filter);
+    if count == 0 {
+        return Err(ApiError::missing("watched topic matches this filter", is_complete));
     }
+    call.server.activity_file.save_now().await;
+    Ok(Json(Forgotten { forgotten: count as u64 }))
 }
 
 pub(in crate::admin_api::v1) async fn show_presence(
