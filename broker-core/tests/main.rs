@@ -4,6 +4,7 @@ mod annotations;
 mod backlog;
 mod backup;
 mod bridge;
+mod cluster_time;
 mod control_characters;
 mod crowds;
 mod disk_stalls;
@@ -28,6 +29,7 @@ mod slow_links;
 mod stuck_sessions;
 mod support;
 mod topic_matching;
+mod wrong_clocks;
 
 // The crate `quorate-testbed` is included as a module. As a dev-dependency, it would make `cargo test --lib`
 // wait for the optimised build of the core.

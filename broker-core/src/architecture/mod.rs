@@ -18,6 +18,7 @@ pub mod ownership;
 mod segment_files;
 mod snapshot_encoder;
 mod snapshot_policy;
+mod startup_clock;
 
 use crate::api::{DiskSpace, Output};
 use crate::base::ids::{NodeId, ShardId, WriteId};

@@ -112,6 +112,8 @@ impl FeatureLevel {
     /// Leaders suspend the delivery to the connections of a suspected gateway, and members send each other a
     /// frame with every heartbeat.
     pub(crate) const SUSPENSIONS: FeatureLevel = FeatureLevel::FIFTH;
+    /// A majority of the replicas decides the length of a downtime, and can correct it after the restart.
+    pub(crate) const CLOCK_AGREEMENT: FeatureLevel = FeatureLevel::FIFTH;
     /// The shards divide the window of a shared subscription's member among them.
     pub(crate) const MEMBER_WINDOWS: FeatureLevel = FeatureLevel::FIFTH;
     /// Gateways mark the copies of old retained messages, and the messages whose QoS they have raised.

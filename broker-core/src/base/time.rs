@@ -8,6 +8,13 @@ use serde::{Deserialize, Serialize};
 use std::ops::Add;
 pub use std::time::Duration;
 
+/// Clocks that differ by at most this much agree on a downtime.
+pub(crate) const CLOCK_TOLERANCE: Duration = Duration::from_secs(10);
+
+/// For this long after a restart, a step of the wall clock counts as the correction of a clock that stood
+/// still while the host was off.
+pub(crate) const CORRECTION_WINDOW: Duration = Duration::from_secs(1_800);
+
 /// A point in monotonic time: nanoseconds since an origin that the driver chose at node startup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Instant(u64);
@@ -104,6 +111,11 @@ impl WallTime {
         }
         let (hour, minute, second) = (ms / 3_600_000, ms / 60_000 % 60, ms / 1_000 % 60);
         format!("{year}-{month:02}-{:02}T{hour:02}:{minute:02}:{second:02}.{:03}Z", days + 1, ms % 1_000)
+    }
+
+    /// Whether the two times are within [`CLOCK_TOLERANCE`].
+    pub(crate) fn agrees_with(self, other: WallTime) -> bool {
+        Duration::from_millis(self.0.abs_diff(other.0)) <= CLOCK_TOLERANCE
     }
 
     /// The time `span` earlier, or zero.

@@ -3,6 +3,7 @@
 use super::admin::AdminOp;
 use super::backlog::BacklogOp;
 use super::connection_op::ConnectionOp;
+use super::downtime::DowntimeOp;
 use super::late_wills::WillOp;
 use super::peer::PeerOp;
 use super::queue::Queued;
@@ -212,6 +213,8 @@ pub enum Op {
     Connection(Box<ConnectionOp>),
     /// Suspends or resumes the delivery to the connections of gateways that may have failed.
     Suspension(Box<SuspensionOp>),
+    /// Records the end of an outage, or corrects its length.
+    Downtime(DowntimeOp),
 }
 
 impl Op {
@@ -253,6 +256,7 @@ impl Op {
             Op::Connection(_) => FeatureLevel::CONNECTION_REPORTS,
             Op::ProgressBatch(_) => FeatureLevel::PROGRESS_BATCHES,
             Op::AttachAs { .. } | Op::Own { .. } | Op::Adopt { .. } => FeatureLevel::OWNED_SESSIONS,
+            Op::Downtime(_) => FeatureLevel::CLOCK_AGREEMENT,
             Op::Clock(_) => FeatureLevel::CLOCK_OFFSETS,
             Op::PublishAgain { .. } => FeatureLevel::UNLOGGED_PUBLISHES,
             Op::AskTaken { .. } => FeatureLevel::PACKET_ID_QUERIES,

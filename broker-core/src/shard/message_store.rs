@@ -134,6 +134,12 @@ impl MessageStore {
         self.resident(offset).or_else(|| self.segments.cached(offset))
     }
 
+    /// Replaces the content of the pinned message at `offset`, and keeps its references.
+    pub(super) fn replace_pinned(&mut self, offset: Offset, message: Rc<Message>) {
+        let stored = self.remove(offset);
+        self.insert(offset, StoredMessage { message, ..stored }, true);
+    }
+
     pub(super) fn is_pinned(&self, offset: Offset) -> bool {
         self.by_offset.contains_key(&offset)
     }

@@ -14,6 +14,7 @@ mod by_session;
 pub(crate) mod connection_op;
 pub(crate) mod deadlines;
 mod deduplication;
+pub(crate) mod downtime;
 pub mod entry;
 pub mod hub;
 pub(crate) mod late_wills;

@@ -251,6 +251,21 @@ impl RetainedMessages {
         }
     }
 
+    /// Moves the expiry of `message`, which is stored at `offset`, if it is its topic's retained message.
+    pub(super) fn reschedule(
+        &self,
+        offset: Offset,
+        message: &Message,
+        expires_at: Option<WallTime>,
+        deadlines: &mut Deadlines,
+    ) {
+        if self.by_topic.get(&message.topic) == Some(&offset) {
+            let timeout = || Timeout::Retained(message.topic.clone(), offset);
+            deadlines.cancel(message.expires_at, timeout);
+            deadlines.schedule(expires_at, timeout);
+        }
+    }
+
     /// Asserts that each message is stored under its topic and that the total size is correct.
     pub(super) fn check(&self, messages: &MessageStore) {
         let (mut bytes, mut dated, mut replacing) = (0, 0, 0);

@@ -1,6 +1,7 @@
 use super::admin::AdminOp;
 use super::admin::tests::settings_change;
 use super::connection_op::ConnectionOp;
+use super::downtime::DowntimeOp;
 use super::late_wills::{RetainedWrites, WillOp, WillTimes};
 use super::participant::suspension::Suspensions;
 use super::peer::PeerOp;
@@ -187,6 +188,9 @@ fn op_and_verdict_encodings_are_stable() {
     check_golden_nested("Op", &[("WillClosed", closed), ("GatewaysAlive", alive)]);
     let suspension = SuspensionOp { alive_from: vec![(NodeId(2), UNREACHABLE)], resumed: vec![session] };
     check_golden_nested("Op", &[("Suspension", Op::Suspension(Box::new(suspension)))]);
+    let (resume, correct) = (DowntimeOp::Resume, DowntimeOp::Correct { total_ms: 300 });
+    check_golden_nested("DowntimeOp", &[("Resume", resume), ("Correct", correct)]);
+    check_golden_nested("Op", &[("Downtime", Op::Downtime(correct))]);
     let mut suspensions = Suspensions::default();
     suspensions.alive_from.insert(NodeId(2), 3);
     suspensions.pushed_end.insert(session.incarnation, Position(7));

@@ -55,6 +55,8 @@ pub struct Testbed {
     pub network: network::Network,
     /// The write latency of each node with a slow disk. A write completes at the next tick or timer after it.
     pub write_latency: BTreeMap<u32, Duration>,
+    /// The seconds by which the wall clock of a node is ahead of [`Testbed::wall`].
+    pub clock_errors_s: BTreeMap<u32, i64>,
     /// The faults of the connection that a backup or a restore uses.
     pub backup_calls: admin::BackupCalls,
     /// The source of the choices of [`Schedule::Shuffled`].
@@ -134,6 +136,7 @@ impl Testbed {
             permissions: Permissions::all(),
             network: Default::default(),
             write_latency: BTreeMap::new(),
+            clock_errors_s: BTreeMap::new(),
             backup_calls: Default::default(),
             rng: Rng::from_seed(config.seed),
             events: Vec::new(),
@@ -146,7 +149,7 @@ impl Testbed {
         }
     }
 
-    /// The wall-clock time of all nodes.
+    /// The correct wall-clock time.
     pub fn wall(&self) -> WallTime {
         self.config.wall_at_zero + self.now.saturating_since(Instant::ZERO)
     }
@@ -159,6 +162,11 @@ impl Testbed {
     /// Whether any node has reported a matching event.
     pub fn has_event(&self, matches: impl Fn(&Event) -> bool) -> bool {
         self.count_events(matches) > 0
+    }
+
+    fn wall_of(&self, node: u32) -> WallTime {
+        let error_ms = self.clock_errors_s.get(&node).map_or(0, |seconds| seconds * 1_000);
+        WallTime::from_millis(self.wall().as_millis().saturating_add_signed(error_ms))
     }
 
     fn observe(&mut self, node: u32, observed: Observed) {

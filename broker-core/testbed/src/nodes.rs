@@ -34,7 +34,7 @@ impl Testbed {
     /// # Errors
     /// If the node refuses the data on its disk.
     pub fn try_start(&mut self, node: u32, seed: u64) -> Result<(), OpenError> {
-        let (setup, storage) = (self.config.setup(node, seed, self.wall()), self.config.storage);
+        let (setup, storage) = (self.config.setup(node, seed, self.wall_of(node)), self.config.storage);
         let recovered = self.host(node).disk.open(NodeId(node), storage);
         let config = &self.config;
         let mut opened = match config.federation {
@@ -125,7 +125,7 @@ impl Testbed {
 
     /// Passes the first `count` queued inputs to a node, and executes its outputs.
     pub(super) fn turn(&mut self, number: u32, count: usize) {
-        let (now, wall, mut outputs) = (self.now, self.wall(), Vec::new());
+        let (now, wall, mut outputs) = (self.now, self.wall_of(number), Vec::new());
         let host = self.host(number);
         let node = host.node.as_mut().expect("only running nodes get inputs");
         for _ in 0..count {

@@ -4,3 +4,4 @@ mod backups;
 mod node_files;
 mod rolling_restart;
 mod unattended;
+mod wrong_clocks;

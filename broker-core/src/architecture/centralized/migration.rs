@@ -67,7 +67,10 @@ impl Centralized {
                 if self.state.request_if_uncached(session.incarnation, position) {
                     return (!chunk.slots.is_empty()).then_some((chunk, false));
                 }
-                let message_of = |queued: &Queued| self.state.message_in_memory(queued.offset);
+                let message_of = |queued: &Queued| {
+                    let message = self.state.message_in_memory(queued.offset)?;
+                    self.state.corrected_message(queued.offset, &message).or(Some(message))
+                };
                 chunk.slots.push(match slot {
                     // A message of a shared subscription is sent to only one node.
                     Slot::Waiting(queued)

@@ -19,10 +19,11 @@ use crate::architecture::expiry_search::ExpirySearch;
 use crate::architecture::segment_files::SegmentFiles;
 use crate::architecture::snapshot_encoder::SnapshotEncoder;
 use crate::architecture::snapshot_policy::SnapshotPolicy;
+use crate::architecture::startup_clock::StartupClock;
 use crate::architecture::{SHARD, effects};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{ConnId, Lsn, PacketId, WriteId};
-use crate::base::time::{ClockOffset, Duration, Instant, WallTime};
+use crate::base::time::{CORRECTION_WINDOW, ClockOffset, Duration, Instant, WallTime};
 use crate::codec::ReasonCode;
 use crate::codec::packet::SubscriptionOptions;
 use crate::gateway::inbound::Answer;
@@ -33,6 +34,7 @@ use crate::replication::{Committed, LocalGroup, Receipt};
 use crate::shard::admin::AdminOp;
 use crate::shard::backlog::BacklogOp;
 use crate::shard::deadlines::ALIVE_INTERVAL;
+use crate::shard::downtime::DowntimeOp;
 use crate::shard::{
     Attachment, DeliveryStep, Effect, Entry, Op, Publish, QueueLimits, ReadRules, ShardState, Verdict,
 };
@@ -69,6 +71,8 @@ pub struct Centralized {
     effects: Vec<Effect>,
     /// The wall-clock offset most recently proposed to the log.
     clock: ClockOffset,
+    /// `None` until the wall clock has been read.
+    startup_clock: Option<StartupClock>,
     /// A round-robin counter that picks the receiving member of a shared subscription, for messages
     /// that bypass the log.
     rotation: u64,
@@ -120,6 +124,7 @@ impl Centralized {
             group: LocalGroup::new(durability, opened.last, opened.log_bytes, now),
             opened_at: opened.last,
             clock: opened.machine.clock(),
+            startup_clock: None,
             state: opened.machine,
             effects: Vec::new(),
             rotation: 0,
@@ -152,6 +157,9 @@ impl Centralized {
         if self.state.level() < self.max_level {
             self.propose(gateway, Op::Level(self.max_level), Ticket::Silent, true);
         }
+        if self.max_level >= FeatureLevel::CLOCK_AGREEMENT && self.state.earliest_expiry().is_some() {
+            self.propose(gateway, Op::Downtime(DowntimeOp::Resume), Ticket::Silent, true);
+        }
         if self.max_level >= FeatureLevel::OWNED_SESSIONS {
             gateway.admission.enable_session_ownership();
         }
@@ -159,12 +167,25 @@ impl Centralized {
     }
 
     /// If the system clock has jumped relative to the shard's monotonic clock, appends a log entry
-    /// with the new offset between them.
+    /// with the new offset between them. A jump soon after a restart also corrects the downtime.
     pub fn set_wall(&mut self, wall: WallTime, gateway: &Gateway) {
-        let offset = ClockOffset::between(wall, gateway.wall());
-        if self.max_level >= FeatureLevel::CLOCK_OFFSETS && offset.is_step_from(self.clock) {
+        let (now, time) = (gateway.now(), gateway.wall());
+        let first = StartupClock { started_at: now, first_wall: wall, recorded: self.clock };
+        let (startup, offset) = (*self.startup_clock.get_or_insert(first), ClockOffset::between(wall, time));
+        if self.max_level >= FeatureLevel::CLOCK_OFFSETS
+            && offset.is_step_from(self.clock)
+            && !startup.is_unset(now, wall, time)
+        {
             self.clock = offset;
             self.propose(gateway, Op::Clock(offset), Ticket::Silent, true);
+            // The offset comes first, or a crash between the two entries would count the downtime twice.
+            if self.max_level >= FeatureLevel::CLOCK_AGREEMENT
+                && now < startup.started_at + CORRECTION_WINDOW
+                && self.opened_at > Lsn(0)
+                && let Some(op) = DowntimeOp::correction(time, startup.time_by_wall(wall), Duration::ZERO)
+            {
+                self.propose(gateway, Op::Downtime(op), Ticket::Silent, true);
+            }
         }
     }
 

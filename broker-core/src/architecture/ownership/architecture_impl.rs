@@ -115,6 +115,7 @@ impl Ownership {
                 self.peers.send_deferred(gateway.turn());
                 self.unlogged.flush_confirmations(&mut out);
                 self.share_status(&mut out);
+                self.poll_clocks(gateway.turn(), &mut out);
                 if self.next_renewal <= now {
                     self.next_renewal = now + LEASE_RENEWAL_INTERVAL;
                     self.shard_client.renew(gateway, &mut out);

@@ -2,6 +2,7 @@
 //! offset from the node's wall clock.
 
 use super::Ownership;
+use crate::architecture::startup_clock::StartupClock;
 use crate::base::collect::CollectBTree as _;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::time::{ClockOffset, Instant, WallTime};
@@ -12,8 +13,8 @@ use std::rc::Rc;
 
 impl Ownership {
     /// Handles a wall clock reading, and persists the clock offsets if the clock has stepped. The
-    /// offsets are needed after all replicas of a shard were down: the next leader then derives
-    /// shard time from its own wall clock and the stored offset.
+    /// offsets are needed after all replicas of a shard were down: each replica then estimates
+    /// shard time from its wall clock and its stored offset.
     pub fn set_wall(&mut self, now: Instant, wall: WallTime) {
         if now < self.next_clock_check {
             return;
@@ -21,9 +22,19 @@ impl Ownership {
         self.next_clock_check = now + TICK;
         let recorded = self.log.clocks();
         let mut stepped = false;
+        let has_just_restarted = self.clocks.wall.replace((wall, now)).is_none()
+            && self.log.boot_epoch() > 1
+            && self.directory.level() >= FeatureLevel::CLOCK_AGREEMENT;
+        let startup = &mut self.clocks.startup;
         let clocks = self.replicas.iter_mut_untracked().map(|(shard, replica)| {
             let before = recorded.get(&shard).copied().unwrap_or_default();
             let offset = replica.wall_clock_offset(now, wall, before);
+            if has_just_restarted {
+                startup.insert(shard, StartupClock { started_at: now, first_wall: wall, recorded: before });
+            }
+            if startup.get(&shard).is_some_and(|clock| clock.is_unset(now, wall, offset.time(wall))) {
+                return (shard, before);
+            }
             stepped |= offset.is_step_from(before);
             (shard, offset)
         });
@@ -32,6 +43,7 @@ impl Ownership {
         if stepped && self.directory.level() >= FeatureLevel::CLOCK_OFFSETS {
             self.log.set_clocks(clocks.into_iter().collect_btree());
         }
+        self.update_agreed_times(now);
     }
 }
 
@@ -42,6 +54,16 @@ pub(super) struct ClockReading {
     pub(super) time: WallTime,
     /// The node's monotonic time, for timeouts.
     pub(super) now: Instant,
+}
+
+/// The shard time according to all replicas that this node has reports of.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct AgreedTime {
+    pub(super) time: WallTime,
+    /// This node's monotonic time at `time`.
+    pub(super) at: Instant,
+    /// Whether all of these replicas were down, so that `time` depends on wall clocks.
+    pub(super) ends_outage: bool,
 }
 
 /// A replica's estimate of the current shard time.
@@ -59,6 +81,8 @@ pub(super) struct ShardClock {
     /// Whether an entry has set the reference point since the replica started. Until then, the
     /// estimate depends on the wall clock.
     is_synchronized: bool,
+    /// Replaces an unsynchronized estimate at an election. `None` below feature level 5.
+    pub(super) agreed: Option<AgreedTime>,
 }
 
 impl ShardClock {
@@ -85,6 +109,21 @@ impl ShardClock {
     ) -> ClockOffset {
         self.known.get_or_insert((recorded.time(wall), now));
         ClockOffset::between(wall, self.time(applied, now, wall))
+    }
+
+    /// Discards an estimate from this node's wall clock if the other replicas contradict it. A new leader
+    /// calls this before it stamps an entry, because shard time never goes back.
+    pub(super) fn adopt_agreed_time(&mut self, applied: WallTime, now: Instant, wall: WallTime) {
+        if let Some(AgreedTime { time, at, .. }) = self.agreed.filter(|_| !self.is_synchronized)
+            && !self.time(applied, now, wall).agrees_with(time + now.saturating_since(at))
+        {
+            self.known = Some((time, at));
+        }
+    }
+
+    /// Whether this replica would be the first leader after an outage of the shard.
+    pub(super) fn ends_outage(&self) -> bool {
+        !self.is_synchronized && self.agreed.is_some_and(|agreed| agreed.ends_outage)
     }
 
     /// Anchors the shard's clock to this node's monotonic clock when this replica becomes leader.

@@ -365,6 +365,7 @@ impl Ownership {
             Frame::Segment(frame) => self.on_segment_frame(from, *frame, turn.now(), out),
             Frame::Disk(status) => self.on_disk_status(from, status, turn.now()),
             Frame::DiskLatency(report) => self.disk_stalls.on_report(from, report),
+            Frame::Clocks(reports) => self.on_clock_reports(from, reports, turn.now()),
             Frame::Status(status) => self.on_status(from, status),
             _ => {}
         }

@@ -14,6 +14,7 @@ mod arrivals;
 mod backlog;
 mod broken_links;
 mod clock;
+mod clock_agreement;
 mod cluster;
 mod dirty;
 mod disk_space;
@@ -116,6 +117,7 @@ pub struct Ownership {
     /// The next time at which to check whether the wall clock has jumped relative to the shards'
     /// clocks.
     next_clock_check: Instant,
+    clocks: clock_agreement::ClockReports,
     snapshots: SnapshotPolicy,
     encoders: SnapshotEncoders,
     backlog: Backlog,

@@ -194,6 +194,7 @@ impl Ownership {
             ticks: Ticks::new(now),
             next_renewal: now + LEASE_RENEWAL_INTERVAL,
             next_clock_check: now,
+            clocks: super::clock_agreement::ClockReports::default(),
             snapshots: SnapshotPolicy::new(snapshot_log_bytes, 0),
             encoders: SnapshotEncoders::default(),
             backlog: Backlog::default(),

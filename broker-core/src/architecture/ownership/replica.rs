@@ -26,6 +26,7 @@ use crate::raft::{Commit, RaftGroup, RaftView, Reader, Role, StepError, TICK};
 use crate::replication::local;
 use crate::replication::node_log::NodeLog;
 use crate::replication::replica::{EntryKind, LogEntry, Replica as StoredReplica, SnapshotMeta};
+use crate::shard::downtime::DowntimeOp;
 use crate::shard::{Effect, Entry, Op, QueueLimits, ShardSnapshotEncoder, ShardState, SnapshotError};
 use crate::wal::message_files::SegmentId;
 use bytes::Bytes;
@@ -41,7 +42,7 @@ pub(super) struct ShardReplica {
     pub(super) incoming: IncomingStates,
     limits: QueueLimits,
     arrivals: Arrivals,
-    clock: ShardClock,
+    pub(super) clock: ShardClock,
     leader: Option<ShardLeader>,
     /// The latest term in which this replica led, which identifies the entries that it proposed
     /// itself.
@@ -167,6 +168,11 @@ impl ShardReplica {
         recorded: ClockOffset,
     ) -> ClockOffset {
         self.clock.measure_offset(self.state.time(), now, wall, recorded)
+    }
+
+    /// Proposes `op` at shard time `at`. A refusal can only delay an expiry.
+    pub(super) fn propose_downtime(&mut self, op: DowntimeOp, at: WallTime) {
+        propose(&mut self.group, &Entry { at, stamp: None, op: Op::Downtime(op) });
     }
 
     /// Captures this replica for the node's snapshot. The shard state is returned separately,
@@ -338,6 +344,7 @@ impl ShardReplica {
             self.leader = Some(ShardLeader::new(self.shard, term, turn.now()));
             marker!(LeaderElected);
             self.led_term = Some(term);
+            self.clock.adopt_agreed_time(self.state.time(), turn.now(), turn.wall());
             self.clock.on_elected(self.state.time(), turn.now(), turn.wall());
         }
         // The leader serves once this entry is applied. Until then its state may lack committed entries.
@@ -351,6 +358,9 @@ impl ShardReplica {
                 is_accepted: proposed
             });
             self.leader.as_mut().expect("the leader state was just created").note_proposed(proposed);
+            if proposed && self.clock.ends_outage() {
+                self.propose_downtime(DowntimeOp::Resume, at);
+            }
         }
     }
 

@@ -250,6 +250,8 @@ impl Client<'_> {
                     self.send(Packet::PubRel(Ack::new(packet, ReasonCode::Success)))?;
                 }
                 Pending::Message { queued, message, maybe_sent } if queued.qos == QoS::AtMostOnce => {
+                    let corrected = queue.corrected(queued, message);
+                    let message = corrected.as_ref().unwrap_or(message);
                     // The internal connection of a migrating session must not consume its queue.
                     if self.conn.is_peer {
                         return Ok(());
@@ -261,6 +263,8 @@ impl Client<'_> {
                     self.send_queued_qos0(shard, queued, message, maybe_sent);
                 }
                 Pending::Message { queued, message, maybe_sent } => {
+                    let corrected = queue.corrected(queued, message);
+                    let message = corrected.as_ref().unwrap_or(message);
                     let packet = cursor.window.next_id();
                     if self.awaits_suback(message) {
                         self.start_suback_timeout();
@@ -319,6 +323,8 @@ impl Client<'_> {
         let id = self.connected().cursors.get_mut(shard).map(|cursor| cursor.window.next_id());
         while let Some(pending) = queue.pending(next) {
             if let Pending::Message { queued, message, maybe_sent } = pending {
+                let corrected = queue.corrected(queued, message);
+                let message = corrected.as_ref().unwrap_or(message);
                 let id = id.filter(|_| queued.qos > QoS::AtMostOnce);
                 let head = head(message, queued_options(queued), id, maybe_sent, self.shared.turn.wall);
                 let Err(reason) = self.sendable_as(message, &head, maybe_sent) else { break };

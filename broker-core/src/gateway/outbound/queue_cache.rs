@@ -134,6 +134,11 @@ pub(crate) trait QueueSlice {
     /// Returns the item at `position`, or `None` if it does not exist or has not arrived yet.
     fn pending(&self, position: Position) -> Option<Pending<'_>>;
 
+    /// See [`ShardState::corrected_message`]. A leader corrects the items before it pushes them.
+    fn corrected(&self, _: &Queued, _: &Message) -> Option<Rc<Message>> {
+        None
+    }
+
     /// The exclusive end of the send window. It advances when delivery progress is committed.
     fn send_end(&self) -> Position;
 
@@ -161,6 +166,11 @@ impl QueueSlice for LocalSlice<'_> {
 
     fn send_end(&self) -> Position {
         self.participant.send_end()
+    }
+
+    #[inline]
+    fn corrected(&self, queued: &Queued, message: &Message) -> Option<Rc<Message>> {
+        self.state.corrected_message(queued.offset, message)
     }
 }
 

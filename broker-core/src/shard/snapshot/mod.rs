@@ -11,6 +11,7 @@ mod tests;
 use super::admin::AdminState;
 use super::by_session::BySession;
 use super::deduplication::Streams;
+use super::downtime::Downtimes;
 use super::entry::QueueLimits;
 use super::hub::{HubQueue, UnloggedIds};
 use super::late_wills::{RetainedWrites, WillTimes};
@@ -130,6 +131,9 @@ pub(super) struct SnapshotExtension {
     /// The suspected gateways and the suspended connections.
     #[serde(skip)]
     pub(super) suspensions: Suspensions,
+    /// The last outage, and the corrected downtimes.
+    #[serde(skip)]
+    pub(super) downtimes: Downtimes,
     /// The checksums of the payloads that the retained messages have replaced.
     #[serde(skip)]
     pub(super) replaced: SharedMap<Offset, u32>,
@@ -216,6 +220,7 @@ async fn read(reader: &mut SnapshotReader) -> Option<(BaseSnapshot, SnapshotExte
     if version >= WITH_SUSPENSIONS {
         extension.suspensions =
             Suspensions { alive_from: reader.value().await?, pushed_end: reader.map().await? };
+        extension.downtimes = reader.value().await?;
         extension.replaced = reader.map().await?;
         extension.announcements =
             Announcements { open: reader.map().await?, connected_at_min: reader.value().await? };

@@ -6,6 +6,7 @@ use crate::base::time::{ClockOffset, WallTime};
 use crate::membership::{FilterShards, Placement};
 use crate::message::Message;
 use crate::shard::deadlines::Deadlines;
+use crate::shard::downtime::Downtimes;
 use crate::shard::entry::QueueLimits;
 use crate::shard::shard_set::ShardSet;
 use crate::topic::TopicFilter;
@@ -22,6 +23,7 @@ pub(super) struct ShardContext {
     pub(super) time: WallTime,
     /// The offset of the system clock of a standalone node, or of the leader.
     pub(super) clock: ClockOffset,
+    pub(super) downtimes: Downtimes,
     pub(super) deadlines: Deadlines,
 }
 

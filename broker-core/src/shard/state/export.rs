@@ -11,6 +11,7 @@ use crate::base::time::WallTime;
 use crate::message::{BRIDGE_ID_PREFIX, Message, is_node};
 use crate::shard::admin::record::{Delivery, Exchanges, ITEM_BYTES, Record, SessionBackup, WillBackup};
 use crate::shard::backlog::Lookup;
+use crate::shard::downtime::Downtimes;
 use crate::shard::message_store::MessageStore;
 use crate::shard::participant::Participant;
 use crate::shard::queue::Slot;
@@ -83,6 +84,7 @@ impl ShardState {
                 shard: self.context.shard,
                 time,
                 wall,
+                downtimes: self.context.downtimes.clone(),
                 messages: self.topics.messages.clone(),
                 participants: self.topics.participants.by_session().walk(),
                 heads: BTreeMap::new(),
@@ -182,6 +184,7 @@ pub(crate) struct MessageExporter {
     shard: ShardId,
     time: WallTime,
     wall: WallTime,
+    downtimes: Downtimes,
     messages: MessageStore,
     /// The sessions that have not been added to `heads` yet.
     participants: Walk<Incarnation, Rc<Participant>>,
@@ -237,7 +240,12 @@ impl MessageExporter {
                     .cloned()
                     .map_or_else(|| sealed(offset), Lookup::Found)
                 {
-                    Lookup::Found(message) => Some(self.with_unix_expiry(message)),
+                    Lookup::Found(message) if self.messages.is_pinned(offset) => {
+                        Some(self.with_unix_expiry(message))
+                    }
+                    Lookup::Found(message) => Some(
+                        self.with_unix_expiry(self.downtimes.corrected(offset, &message).unwrap_or(message)),
+                    ),
                     Lookup::Loading => return Step::Blocked,
                     // The message has left all queues since the view was captured.
                     Lookup::Gone => None,

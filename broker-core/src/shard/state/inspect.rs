@@ -24,7 +24,7 @@ impl ShardState {
         }
         // The patterns are exhaustive, so that a new field cannot be left out.
         let ShardState { context, streams, sessions, topics, outboxes, admin, dirty_outboxes } = self;
-        let ShardContext { shard, placement, limits, level, time, clock, deadlines } = context;
+        let ShardContext { shard, placement, limits, level, time, clock, downtimes, deadlines } = context;
         let Topics {
             messages,
             participants,
@@ -42,6 +42,7 @@ impl ShardState {
             .or_else(|| differ("limits", limits, &other.context.limits))
             .or_else(|| differ("level", level, &other.context.level))
             .or_else(|| differ("clock", clock, &other.context.clock))
+            .or_else(|| differ("downtimes", downtimes, &other.context.downtimes))
             .or_else(|| differ("sessions", sessions, &other.sessions))
             .or_else(|| differ("retained", retained, &other.topics.retained))
             .or_else(|| differ("participants", participants, &other.topics.participants))

@@ -13,6 +13,7 @@
 mod admin;
 mod backlog;
 mod context;
+mod downtime;
 mod expiry;
 pub mod export;
 pub(crate) mod inspect;
@@ -32,6 +33,7 @@ use super::backlog::BacklogOp;
 use super::connection_op::ConnectionOp;
 use super::deadlines::{Deadlines, Timeout};
 use super::deduplication::{SequenceCheck, Streams};
+use super::downtime::Downtimes;
 use super::entry::{Attachment, Entry, Op, Publish, QueueLimits};
 use super::late_wills::WillOp;
 use super::outbox::Outboxes;
@@ -82,6 +84,7 @@ impl ShardState {
                 level: FeatureLevel::default(),
                 time: WallTime::default(),
                 clock: ClockOffset::default(),
+                downtimes: Downtimes::default(),
                 deadlines: Deadlines::default(),
             },
         }
@@ -292,6 +295,10 @@ impl ShardState {
             }
             Op::Connection(op) => {
                 self.apply_connection_op(op, effects);
+                Verdict::Applied
+            }
+            Op::Downtime(op) => {
+                self.apply_downtime_op(*op, effects);
                 Verdict::Applied
             }
             Op::Clock(offset) => {
@@ -506,7 +513,7 @@ fn may_request(producer: Option<Producer>, op: &Op) -> bool {
         Op::Hear { .. } | Op::Unhear { .. } | Op::Heard { .. } | Op::PublishAgain { .. } => {
             matches!(producer, Some(Producer::Gateway(_)))
         }
-        Op::Will(WillOp::GatewaysAlive(_)) | Op::Suspension(_) => producer.is_none(),
+        Op::Will(WillOp::GatewaysAlive(_)) | Op::Suspension(_) | Op::Downtime(_) => producer.is_none(),
         Op::Will(WillOp::Closed { .. }) => matches!(producer, Some(Producer::Gateway(_))),
         Op::Peer(_) => matches!(producer, Some(Producer::Shard(_))),
         Op::Attach(_)

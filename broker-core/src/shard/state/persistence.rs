@@ -128,6 +128,7 @@ impl ShardState {
         if version >= WITH_SUSPENSIONS {
             encoder.value(participants.suspensions.alive_from.clone());
             encoder.map(&participants.suspensions.pushed_end);
+            encoder.value(context.downtimes.clone());
             encoder.map(replaced);
             encoder.map(&sessions.announcements.open);
             encoder.value(sessions.announcements.connected_at_min);
@@ -212,6 +213,7 @@ impl ShardState {
         Ok(ShardState {
             context: ShardContext {
                 clock: extension.clock,
+                downtimes: extension.downtimes,
                 shard: base.shard,
                 placement,
                 limits: base.limits,

@@ -15,6 +15,7 @@ use crate::architecture::ownership::replica::ShardReplica;
 use crate::architecture::ownership::{MemberOpenError, Ownership, replica};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{NodeId, ShardId};
+use crate::base::time::Instant;
 use crate::event::Event;
 use crate::gateway::Turn;
 use crate::membership::{Change, Directory, META, Refusal};
@@ -171,6 +172,8 @@ impl Ownership {
             self.replicas.insert_meta(MetaReplica::new(replica, Directory::unknown(shards, replicas)));
         } else {
             self.replicas.insert(group, ShardReplica::new(group, self.placement, replica, self.limits));
+            // The replica needs the agreed shard time before it can be elected.
+            self.next_clock_check = Instant::ZERO;
         }
     }
 

@@ -110,7 +110,11 @@ impl Pushes {
                 items.push(match pending {
                     Pending::Message { queued, message, .. } => {
                         bytes += message.size();
-                        Pushed::Message { queued: queued.clone(), message: message.clone() }
+                        let corrected = cx.state.corrected_message(queued.offset, message);
+                        Pushed::Message {
+                            queued: queued.clone(),
+                            message: corrected.unwrap_or_else(|| message.clone()),
+                        }
                     }
                     Pending::Release => Pushed::Release,
                     Pending::Done => Pushed::Done,

@@ -270,6 +270,8 @@ pub(crate) enum Frame {
     StartQuery(Introduction),
     /// The answer to `StartQuery`.
     StartResponse { is_in_history: bool },
+    /// The sender's estimates of shard time. Sent if both binaries support it, even at a lower cluster level.
+    Clocks(Vec<ClockReport>),
 }
 
 /// A message in a `UnloggedPush` frame, which is delivered without being written to the Raft log.
@@ -423,6 +425,7 @@ impl Frame {
             Frame::DiskLatency(_) => FeatureLevel::DISK_LATENCY,
             Frame::Answer { verdict: Verdict::HubBusy { .. }, .. } => FeatureLevel::LOSSLESS_HUB_QUEUES,
             Frame::FlushFeed { .. } | Frame::FeedFlushed { .. } => FeatureLevel::FEED_FLUSH,
+            Frame::Clocks(_) => FeatureLevel::CLOCK_AGREEMENT,
             Frame::Link(_) => FeatureLevel::LINK_LANES,
             Frame::StartQuery(_) | Frame::StartResponse { .. } => FeatureLevel::START_HISTORY,
             _ => FeatureLevel::FIRST,
@@ -509,6 +512,17 @@ pub(crate) struct Status {
     /// The Raft groups in which the sender is the leader and ready for requests, with their
     /// configurations.
     pub(crate) led: BTreeMap<ShardId, Configuration>,
+}
+
+/// One replica's estimates of the current shard time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ClockReport {
+    pub(crate) shard: ShardId,
+    pub(crate) time: WallTime,
+    /// Whether `time` is measured from a leader's entry. If not, it depends on the wall clock at startup.
+    pub(crate) is_synchronized: bool,
+    /// The time according to the current wall clock, if the replica is older than the process.
+    pub(crate) by_wall: Option<WallTime>,
 }
 
 /// The disk space status that a member reports to its peers.

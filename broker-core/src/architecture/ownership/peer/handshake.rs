@@ -194,7 +194,7 @@ impl Ownership {
     }
 
     /// Puts a link into service after its handshake. Sends the peer the cluster identity, the
-    /// directory, and an announcement for each group that this node leads.
+    /// directory, the clock reports, and an announcement for each group that this node leads.
     fn on_handshake_complete(&mut self, peer: NodeId, turn: &mut Turn) {
         self.peers.handshakes.remove(&peer);
         self.peers.up.insert(peer);
@@ -208,6 +208,7 @@ impl Ownership {
         if self.directory.version() > 0 {
             frames.push(self.directory_offer(self.directory.settings().revision()));
         }
+        frames.extend(self.clock_frame(peer, turn.now()));
         frames.extend(self.replicas.served().map(|(shard, term)| Frame::LeaderAnnouncement { shard, term }));
         let frames = frames.into_iter().map(|frame| OutgoingFrame { to: peer, frame }).collect();
         self.send(frames, turn);

@@ -86,6 +86,7 @@ impl Frame {
             | Frame::SessionResponse { shard, .. }
             | Frame::UserSessionResponse { shard, .. } => is_shard(*shard),
             Frame::CoalescedHeartbeat { shards, .. } => are_shards(*shards),
+            Frame::Clocks(reports) => reports.iter().all(|report| is_shard(report.shard)),
             Frame::Disk(status) => status.stalled.keys().copied().all(is_shard),
             Frame::Directory(directory) => is_valid_directory(directory),
             Frame::Link(LinkFrame::Chunk { lane, .. }) => lane.is_valid(placement),

@@ -177,3 +177,13 @@ fn frames_of_the_start_history_are_stable_and_refused_at_level_4() {
     check_golden_bytes("Frame", |bytes| Frame::decode(FeatureLevel::NEWEST, bytes).ok(), Frame::encode, &new);
     assert!(new.iter().all(|(_, frame)| Frame::decode(FeatureLevel::FOURTH, &frame.encode()).is_err()));
 }
+
+#[test]
+fn clock_reports_are_stable_and_refused_at_level_4() {
+    let (time, by_wall) = (WallTime::from_millis(5), Some(WallTime::from_millis(300)));
+    let frame =
+        Frame::Clocks(vec![super::ClockReport { shard: ShardId(2), time, is_synchronized: true, by_wall }]);
+    assert!(Frame::decode(FeatureLevel::FOURTH, &frame.encode()).is_err());
+    let decode = |bytes: &[u8]| Frame::decode(FeatureLevel::NEWEST, bytes).ok();
+    check_golden_bytes("Frame", decode, Frame::encode, &[("Clocks", frame)]);
+}

@@ -70,6 +70,7 @@ impl Frame {
             | Frame::Renew { .. }
             | Frame::Renewed { .. }
             | Frame::Status(_)
+            | Frame::Clocks(_)
             | Frame::Disk(_)
             | Frame::DiskLatency(_)
             | Frame::Introduction(..)
