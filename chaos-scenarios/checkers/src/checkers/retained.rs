@@ -275,7 +275,8 @@ fn surely_held<'w>(
     let lasts = |write: &Write| {
         write.expiry_s.is_none_or(|expiry_s| {
             let expires_at = model.at(write.first()) + Duration::from_secs(expiry_s.into());
-            let slack = model.ground.clock_slack_between(model.at(write.first()), model.at(answered));
+            let slack = model.ground.clock_slack_between(model.at(write.first()), model.at(answered))
+                + model.ground.corrected_downtime(model.at(write.first()), model.at(answered));
             expires_at > model.at(answered) + slack + Duration::from_secs(1)
         })
     };

@@ -353,6 +353,13 @@ impl<'a> FaultTimeline<'a> {
         }
     }
 
+    /// The lifetime that a message from `from` may have lost by `until`, if it was stored before an outage
+    /// and the clocks were stepped forward after it. This never applies to sessions and wills.
+    pub(crate) fn corrected_downtime(&self, from: Instant, until: Instant) -> Duration {
+        let spans_outage = self.outages.iter().any(|(_, down, up)| *down <= until && from <= *up);
+        if spans_outage { self.clock_errors.corrections(until) } else { Duration::ZERO }
+    }
+
     /// Whether a member has restarted, or a new replica may have been created, by `at`. Such a replica
     /// follows its node's wall clock until it receives a log entry.
     pub(crate) fn may_have_read_wall_clock(&self, at: Instant) -> bool {

@@ -71,7 +71,11 @@ impl Model<'_> {
     /// counts from its CONNECT. The clock error counts twice, because the broker converts the expiry time to
     /// the shard's clock and back.
     pub(crate) fn greatest_age(&self, message: &Published<'_>, at: Instant) -> Duration {
-        at.saturating_since(self.at(message.first().place)) + self.ground.clock_slack() * 2 + EXPIRY_MARGIN
+        let sent_at = self.at(message.first().place);
+        at.saturating_since(sent_at)
+            + self.ground.corrected_downtime(sent_at, at)
+            + self.ground.clock_slack() * 2
+            + EXPIRY_MARGIN
     }
 
     /// Whether `message` may have expired by `at`.

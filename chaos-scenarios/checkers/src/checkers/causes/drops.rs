@@ -329,7 +329,8 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
         let is_exact = ground.has_exact_timing() && !is_forwarded;
         let margin = Duration::from_millis(if is_exact { 250 } else { 1_000 });
         let slack = ground.clock_slack_between(self.period.from, self.period.until) + margin;
-        let is_early = lasted + slack < Duration::from_secs(expiry_s.into());
+        let downtime = ground.corrected_downtime(self.period.from, self.period.until);
+        let is_early = lasted + downtime + slack < Duration::from_secs(expiry_s.into());
         is_early.then(|| format!("only {:.1} s of its {expiry_s} s expiry had passed", lasted.as_secs_f64()))
     }
 

@@ -352,6 +352,20 @@ fn a_clock_fault_excuses_only_the_timers_that_it_can_affect() {
 }
 
 #[test]
+fn a_wrong_clock_at_boot_is_an_excuse_only_on_a_majority() {
+    for (wrong, slack_s) in [(&NODES[..1], 10), (&NODES[..2], 7_200)] {
+        let mut run = cluster();
+        (1..=3).for_each(|node| {
+            emit(&mut run, node, Event::LevelRisen { level: broker_core::FeatureLevel::NEWEST })
+        });
+        run.wait_ms(7_000);
+        (1..=3).for_each(|node| kill(&mut run, node));
+        wrong.iter().for_each(|&node| inject(&mut run, FaultKind::WallJump { node, by_ms: 3_600_000 }));
+        assert_eq!(Model::new(&run.scenario, &run.history).ground.clock_slack().as_secs(), slack_s);
+    }
+}
+
+#[test]
 fn outages_add_up_only_if_no_renewal_is_due_between_them() {
     let at = |s| Instant::ZERO + Duration::from_secs(s);
     let outages = vec![(at(4), at(7)), (at(0), at(3)), (at(5), at(6)), (at(9), at(10))];

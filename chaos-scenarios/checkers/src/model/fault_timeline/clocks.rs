@@ -6,7 +6,7 @@ use broker_core::event::Event;
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
 use sim::history::History;
-use sim::scenario::{FaultKind, Scenario};
+use sim::scenario::{Architecture, FaultKind, Scenario};
 
 /// How long a node must be up after its wall clock was set, so that it surely noticed and recorded
 /// the change. A node with nothing else to do checks its clock every four seconds.
@@ -14,6 +14,12 @@ const NOTICED_AFTER: Duration = Duration::from_secs(6);
 
 /// A node ignores a step of its wall clock that is smaller than this.
 const STEP_MS: u64 = 100;
+
+/// A new leader keeps its own estimate of shard time if the majority's differs by at most this much.
+const TOLERANCE_MS: u64 = 10_000;
+
+/// The feature level from which a downtime needs the agreement of a majority.
+const AGREEMENT_LEVEL: FeatureLevel = FeatureLevel::new(5);
 
 /// The clock faults and the pauses of a run.
 #[derive(Debug, Default)]
@@ -23,6 +29,8 @@ pub(super) struct ClockErrors {
     /// When each wall clock jump or initial skew occurred, and by how much it can shift expiry times.
     steps: Vec<(Instant, Duration)>,
     pauses: Vec<(Instant, Instant)>,
+    /// The forward jumps on restarted nodes, which may count as corrections of a downtime.
+    corrections: Vec<(Instant, Duration)>,
 }
 
 impl ClockErrors {
@@ -32,8 +40,18 @@ impl ClockErrors {
         for window in &ground.windows {
             match *window.kind {
                 FaultKind::WallJump { node, by_ms } => {
-                    let limit_ms =
-                        if is_noticed(ground, history, node, window.from) { STEP_MS } else { u64::MAX };
+                    let is_outvoted = is_outvoted(ground, history, scenario, node, window.from);
+                    let limit_ms = match (is_noticed(ground, history, node, window.from), is_outvoted) {
+                        (true, _) => STEP_MS,
+                        (false, true) if by_ms > 0 => TOLERANCE_MS,
+                        // In a bare majority, a slow clock can hide the time since the last entry.
+                        (false, true) => TOLERANCE_MS + ground.last_at.as_millis(),
+                        (false, false) => u64::MAX,
+                    };
+                    if by_ms > 0 && !is_outvoted && !ground.is_up_throughout(node, Instant::ZERO, window.from)
+                    {
+                        errors.corrections.push((window.from, Duration::from_millis(by_ms.unsigned_abs())));
+                    }
                     errors
                         .steps
                         .push((window.from, Duration::from_millis(by_ms.unsigned_abs().min(limit_ms))));
@@ -63,6 +81,11 @@ impl ClockErrors {
         steps.sum::<Duration>() + self.drift(Instant::ZERO, until)
     }
 
+    /// The sum of the possible corrections of downtimes up to `until`.
+    pub(super) fn corrections(&self, until: Instant) -> Duration {
+        self.corrections.iter().filter(|(at, _)| *at <= until).map(|(_, step)| *step).sum()
+    }
+
     /// The total length of the pauses that overlap an interval. A paused node acts late, although its clock
     /// keeps running.
     pub(super) fn paused(&self, from: Instant, until: Instant) -> Duration {
@@ -84,6 +107,33 @@ fn apart_ms(ground: &FaultTimeline<'_>, history: &History, scenario: &Scenario) 
     let all_know = !ground.windows.iter().any(|window| is_new_member(window.kind))
         && nodes.iter().all(|spec| is_noticed(ground, history, spec.node, Instant::ZERO));
     if all_know { apart_ms.min(STEP_MS) } else { apart_ms }
+}
+
+/// Whether the other replicas of every shard are a majority with reliable clocks when that of `node` jumps at
+/// `at`.
+fn is_outvoted(
+    ground: &FaultTimeline<'_>,
+    history: &History,
+    scenario: &Scenario,
+    node: NodeId,
+    at: Instant,
+) -> bool {
+    let nodes = &scenario.topology.nodes;
+    let is_replicated = matches!(scenario.architecture, Architecture::Ownership { replicas: 3.., .. });
+    let weakens_majority = ground.windows.iter().any(|window| match *window.kind {
+        FaultKind::WallJump { node: other, .. } => other != node,
+        FaultKind::Wipe { .. } => true,
+        _ => window.changes_membership(),
+    });
+    let has_recorded_offsets = |member| {
+        risen_at(history, member, AGREEMENT_LEVEL).is_some_and(|risen_at| {
+            risen_at + NOTICED_AFTER <= at && is_noticed(ground, history, member, risen_at)
+        })
+    };
+    is_replicated
+        && nodes.len() >= 3
+        && !weakens_majority
+        && nodes.iter().all(|spec| has_recorded_offsets(spec.node))
 }
 
 /// Whether the node was up and able to write for long enough after `at` to notice that its wall
@@ -110,9 +160,13 @@ fn able_at(ground: &FaultTimeline<'_>, history: &History, node: NodeId, at: Inst
     if !ground.is_cluster() {
         return (ground.program(node, at) >= FeatureLevel::OWNED_SESSIONS).then_some(at);
     }
+    risen_at(history, node, FeatureLevel::OWNED_SESSIONS).map(|risen_at| risen_at.max(at))
+}
+
+/// When `node` learned that its cluster has at least the feature level `least`.
+fn risen_at(history: &History, node: NodeId, least: FeatureLevel) -> Option<Instant> {
     let risen = history.events().find(|(_, whose, event)| {
-        *whose == node
-            && matches!(event, Event::LevelRisen { level } if *level >= FeatureLevel::OWNED_SESSIONS)
+        *whose == node && matches!(event, Event::LevelRisen { level } if *level >= least)
     });
-    risen.map(|(risen_at, ..)| risen_at.max(at))
+    risen.map(|(at, ..)| at)
 }

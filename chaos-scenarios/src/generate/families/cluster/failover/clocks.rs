@@ -1,11 +1,11 @@
-//! The nodes' wall clocks have different errors. They are corrected one after the other, and then all nodes
-//! lose power.
+//! The nodes' wall clocks have different errors. Then all nodes lose power, and some may boot with another
+//! error.
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::ScenarioBuilder;
 use crate::generate::generator::cluster;
 use sim::history::Qos;
-use sim::scenario::{FaultKind, Scenario};
+use sim::scenario::{Action, FaultKind, PublishSpec, Scenario};
 
 pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "clocks-apart",
@@ -19,12 +19,30 @@ const MONTH_MS: u64 = 30 * 86_400_000;
 /// The session expiry interval and the will delay. Neither may elapse during the run.
 const LASTS_S: u32 = 90;
 
+/// The clock faults around the power cut.
+#[derive(Clone, Copy, PartialEq)]
+enum Clocks {
+    /// The clocks are corrected one after the other before the cut.
+    CorrectedBefore,
+    /// One node boots with a wrong clock, which may be corrected later.
+    OneWrongAtBoot,
+    /// All clocks are stepped forward after the cut, as if they had stood still during it.
+    CorrectedAfter,
+}
+
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("clocks-apart", seed);
+    let clocks = *builder.rng.pick(&[
+        Clocks::CorrectedBefore,
+        Clocks::CorrectedBefore,
+        Clocks::OneWrongAtBoot,
+        Clocks::OneWrongAtBoot,
+        Clocks::CorrectedAfter,
+    ]);
     for index in 0..builder.nodes.len() {
         let months = builder.rng.below(3);
         builder.scenario.topology.nodes[index].wall_ms -= months * MONTH_MS;
-        if months > 0 && builder.rng.chance(3, 4) {
+        if clocks == Clocks::CorrectedBefore && months > 0 && builder.rng.chance(3, 4) {
             let (node, at_ms) = (builder.nodes[index], builder.ms(500, 4_000));
             let by_ms = i64::try_from(months * MONTH_MS).expect("two months at most");
             builder.fault(at_ms, at_ms, FaultKind::WallJump { node, by_ms });
@@ -41,9 +59,28 @@ fn make(seed: u64) -> Scenario {
             builder.away(client, gone_ms, back_ms);
         }
     }
-    let nodes = builder.nodes.clone();
+    let control = builder.durable_v5("control");
+    for (at_ms, topic) in [(9_800, "will/before"), (15_000, "will/after")] {
+        let spec =
+            PublishSpec { expiry_s: Some(LASTS_S), ..PublishSpec::new(topic, Qos::AtLeastOnce).retained() };
+        builder.at(at_ms, control, Action::Publish(spec));
+    }
+    let late = builder.durable_v5("late");
+    builder.subscribe(19_000, late, "will/+", Qos::AtLeastOnce);
+    let (nodes, wrong) = (builder.nodes.clone(), builder.any_node());
     for (from_ms, until_ms, kind) in cluster::blackout(&mut builder.rng, &nodes, 10_500) {
-        builder.fault(from_ms, until_ms, kind);
+        let node = kind.node().expect("a power loss has a node");
+        builder.fault(from_ms, until_ms + 2, kind);
+        let corrected_ms = builder.ms(14_000, 17_000);
+        if clocks == Clocks::OneWrongAtBoot && node == wrong {
+            let by_ms = *builder.rng.pick(&[2, 2, 24 * 365, -2]) * 3_600_000;
+            builder.fault(from_ms + 1, from_ms + 1, FaultKind::WallJump { node, by_ms });
+            if builder.rng.chance(1, 3) {
+                builder.fault(corrected_ms, corrected_ms, FaultKind::WallJump { node, by_ms: -by_ms });
+            }
+        } else if clocks == Clocks::CorrectedAfter {
+            builder.fault(corrected_ms, corrected_ms, FaultKind::WallJump { node, by_ms: 8 * 3_600_000 });
+        }
     }
     builder.ends(20_000)
 }
