@@ -116,6 +116,8 @@ impl FeatureLevel {
     pub(crate) const COMPRESSED_INDEXES: FeatureLevel = FeatureLevel::FIFTH;
     /// A member whose disk is often slow transfers its leaderships, and its peers do not return them.
     pub(crate) const SLOW_DISK_TRANSFERS: FeatureLevel = FeatureLevel::FIFTH;
+    /// A majority of the replicas decides the length of a downtime, and can correct it after the restart.
+    pub(crate) const CLOCK_AGREEMENT: FeatureLevel = FeatureLevel::FIFTH;
     /// The shards divide the window of a shared subscription's member among them.
     pub(crate) const MEMBER_WINDOWS: FeatureLevel = FeatureLevel::FIFTH;
     /// Gateways mark the copies of old retained messages, and the messages whose QoS they have raised.

@@ -5,3 +5,4 @@ mod backups;
 mod node_files;
 mod rolling_restart;
 mod unattended;
+mod wrong_clocks;

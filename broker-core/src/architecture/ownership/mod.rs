@@ -15,6 +15,7 @@ mod backlog;
 mod broken_links;
 mod catch_up;
 mod clock;
+mod clock_agreement;
 mod cluster;
 mod dirty;
 mod disk_space;
@@ -119,6 +120,7 @@ pub struct Ownership {
     /// The next time at which to check whether the wall clock has jumped relative to the shards'
     /// clocks.
     next_clock_check: Instant,
+    clocks: clock_agreement::ClockReports,
     snapshots: SnapshotPolicy,
     encoders: SnapshotEncoders,
     backlog: Backlog,
