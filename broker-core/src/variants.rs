@@ -73,6 +73,7 @@ variants! {
         Tick, Attach, Detach, Publish, Release, Subscribe, Unsubscribe, Progress, Lead, GatewayLost, Touch,
         Hear, Unhear, Heard, StreamConfirmed, Peer(op), Report, Level, AttachAs, Own, PublishAgain, AskTaken,
         SetReadRules, Admin(op), Connection(op), Backlog(op), ProgressBatch, Will(op), Suspension,
+        Retained,
     }
     PeerOp { Bind, Unbind, Route, Unroute, Retire, Publish, ReadRules, PublishDue, }
     AdminOp {
@@ -108,6 +109,7 @@ variants! {
         HubPushRetry, DelegateAnswer, DelegationDeclined, CoalescedHeartbeat, Identity, Disk, Status,
         VolatilePushFrom, VolatileInTerm, SessionQueryInTerm, Admin(frame), Segment(frame), ShardKey,
         PushBatch, Batch, DiskLatency, FlushFeed, FeedFlushed, Link(frame), StartQuery, StartResponse,
+        RetainedPending,
     }
     AdminFrame {
         ChangeSettings, SettingsChanged, Export, Exported, Exchanges, DirectoryUpdate, DirectoryRequest,

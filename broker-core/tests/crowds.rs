@@ -81,6 +81,23 @@ fn simultaneous_subscribers_get_every_retained_message_once() {
 }
 
 #[test]
+fn slow_subscribers_hold_one_batch_of_retained_messages_and_get_all_in_order() {
+    let mut bed = Testbed::new(SINGLE);
+    let sensor = bed.connect("sensor", false);
+    (0..3_000).for_each(|number| bed.publish(sensor, state(&format!("lab/{number:04}"))));
+    let panels = ["a", "b", "c"].map(|name| bed.connect(name, false));
+    subscribe_together(&mut bed, &panels);
+    bed.advance(Duration::from_secs(1));
+    let queued = bed.node(1).shard_states()[0].participants().map(|(_, it)| it.queue.backlog().0);
+    assert_eq!(queued.collect::<Vec<_>>(), [2_048; 3]);
+    bed.publish(sensor, message("lab/2999", "live"));
+    let mut delivered = bed.drain(panels[0]);
+    assert_eq!(delivered.len(), 3_001);
+    delivered.retain(|publish| publish.topic == "lab/2999");
+    assert_eq!(payloads(&delivered), ["lab/2999", "live"]);
+}
+
+#[test]
 fn deferred_subscriptions_bound_the_hub_queue_and_survive_a_failover() {
     let mut bed = Testbed::new(ONE_SHARD);
     let states = retain_states(&mut bed);

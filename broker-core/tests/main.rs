@@ -20,6 +20,9 @@ mod presence;
 mod presence_events;
 mod raft_groups;
 mod recovery;
+// These tests lower a threshold. Testing the whole workspace enables the feature.
+#[cfg(feature = "simulation")]
+mod retained_cursors;
 mod scenarios;
 mod settings;
 mod shard_key;

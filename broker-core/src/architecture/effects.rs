@@ -2,6 +2,7 @@
 //! action to perform when a proposed entry commits.
 
 use super::SHARD;
+use super::local_retained::LocalRetained;
 use crate::base::ids::{ConnId, Incarnation, PacketId};
 use crate::codec::ReasonCode;
 use crate::codec::packet::{QoS, SubscriptionOptions};
@@ -11,6 +12,7 @@ use crate::gateway::inbound::Answer;
 use crate::gateway::outbound::deliver::{drop_event, limit_for_drop};
 use crate::message::Message;
 use crate::replication::{Committed, Receipt};
+use crate::shard::session::Subscription;
 use crate::shard::{Effect, ShardState, Verdict};
 use crate::topic::TopicFilter;
 use std::rc::Rc;
@@ -27,11 +29,13 @@ pub(super) fn dispatch_effects(effects: &mut Vec<Effect>, gateway: &mut Gateway)
                 gateway.deliver_volatile(session, &message, retain, &subscription_ids);
             }
             Effect::Bound(session) => gateway.set_ready(session.incarnation, SHARD),
-            // Connections that were taken over are already closed. The other effects apply only to
-            // a cluster with several shards, not to a standalone node.
+            Effect::RetainedPending { session, end, .. } => gateway.on_retained_pending(session, SHARD, end),
+            // Connections that were taken over are already closed, and `LocalRetained` has seen the removed
+            // messages. The other effects apply only to a cluster with several shards.
             Effect::Evicted { .. }
             | Effect::Unbound { .. }
             | Effect::HubReady(_)
+            | Effect::RetainedRemoved { .. }
             | Effect::WillSuperseded(_)
             | Effect::Forward { .. } => {}
             Effect::Ended { client_id, why, .. } => gateway.event(Event::SessionEnded { client_id, why }),
@@ -85,6 +89,7 @@ pub(super) struct SubscribeRequest {
 /// (the non-shared subscriptions of a clean session).
 pub(super) fn confirm_subscribe(
     state: &ShardState,
+    local_retained: &mut LocalRetained,
     receipt: Receipt,
     committed: Committed,
     request: SubscribeRequest,
@@ -104,7 +109,7 @@ pub(super) fn confirm_subscribe(
             SubscribeTarget::Hub(filter, options) => {
                 gateway.hub_subscribe(conn, &filter, options, request.subscription_id).map(|(qos, new)| {
                     if options.retain_handling.sends_retained(new) {
-                        retained.push((filter, qos, options.no_local));
+                        retained.push((filter, Subscription { options, id: request.subscription_id }));
                     }
                     qos
                 })
@@ -114,13 +119,8 @@ pub(super) fn confirm_subscribe(
     });
     let reasons = reasons.collect();
     gateway.confirm(receipt, committed, Answer::Reasons(reasons));
-    for (filter, qos, no_local) in retained {
-        state.retained(&filter, gateway.wall(), |message| {
-            // [MQTT-3.8.3-3]
-            if !(no_local && gateway.conns.is_publisher_of(conn, message)) {
-                gateway.deliver_retained(conn, message, qos, request.subscription_id);
-            }
-        });
+    for (filter, subscription) in retained {
+        local_retained.subscribe(conn, filter, subscription, state, gateway);
     }
 }
 
@@ -207,6 +207,8 @@ pub(super) enum Ticket {
     Volatile { conn: ConnId, receipt: Option<Receipt>, message: Rc<Message> },
     /// Send a response that has no log entry, in order with the connection's other responses.
     Answer { receipt: Receipt, reason: ReasonCode, unless_taken: Option<(Incarnation, PacketId)> },
+    /// Tell the connection that a batch of retained messages is in its session's queue.
+    Retained { conn: ConnId },
     /// Send CONNACK.
     Attach { receipt: Receipt },
     /// Send PUBCOMP.
@@ -227,7 +229,10 @@ impl Ticket {
             | Ticket::Subscribe { receipt, .. }
             | Ticket::Unsubscribe { receipt, .. } => Some(receipt.conn()),
             Ticket::Silent | Ticket::Tick | Ticket::Report | Ticket::Close { .. } => None,
-            Ticket::Progress { .. } | Ticket::Attach { .. } | Ticket::Admin { .. } => None,
+            Ticket::Progress { .. }
+            | Ticket::Attach { .. }
+            | Ticket::Admin { .. }
+            | Ticket::Retained { .. } => None,
         }
     }
 }

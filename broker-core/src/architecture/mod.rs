@@ -14,6 +14,7 @@ mod expiry_search;
 mod exports;
 pub mod federated;
 pub(crate) mod inspect;
+mod local_retained;
 pub mod ownership;
 mod segment_files;
 mod snapshot_encoder;

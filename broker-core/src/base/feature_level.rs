@@ -114,6 +114,8 @@ impl FeatureLevel {
     pub(crate) const SUSPENSIONS: FeatureLevel = FeatureLevel::FIFTH;
     /// The shards divide the window of a shared subscription's member among them.
     pub(crate) const MEMBER_WINDOWS: FeatureLevel = FeatureLevel::FIFTH;
+    /// A subscription that matches many retained messages gets them in batches, through a cursor.
+    pub(crate) const RETAINED_CURSORS: FeatureLevel = FeatureLevel::FIFTH;
     /// Gateways mark the copies of old retained messages, and the messages whose QoS they have raised.
     pub(crate) const MESSAGE_MARKS: FeatureLevel = FeatureLevel::FIFTH;
     /// QoS 0 is also queued for bridges, and for groups whose members all subscribe with QoS 0.

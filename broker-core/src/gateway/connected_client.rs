@@ -102,7 +102,10 @@ impl ConnectedClient {
 
     /// Whether the connection may have queued messages to send once its send buffer drains.
     pub(crate) fn has_queue(&mut self) -> bool {
-        !self.cursors.is_empty() || !self.local_queue.is_empty() || !self.cold.qos0_backlog.is_empty()
+        !self.cursors.is_empty()
+            || !self.local_queue.is_empty()
+            || !self.cold.qos0_backlog.is_empty()
+            || self.cold.retained_barrier.has_cursors()
     }
 
     /// Whether the queue limits allow another `message` to be queued at this connection.

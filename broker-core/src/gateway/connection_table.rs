@@ -241,6 +241,11 @@ impl ConnectionTable {
         client_id.is_some_and(|client_id| *client_id == message.publisher)
     }
 
+    /// Whether the connection exists, and belongs neither to a peer node nor to one of this node's bridges.
+    pub(crate) fn is_client(&self, id: ConnId) -> bool {
+        self.get(id).is_some_and(Conn::is_client)
+    }
+
     /// Records that a shard has, or will have, a queue for this session. Returns false if that was
     /// already known or the session is not connected to this node.
     pub(crate) fn expect_shard_queue(&mut self, session: Attachment, shard: ShardId) -> bool {

@@ -7,6 +7,7 @@ use crate::codec::packet::SubscriptionOptions;
 use crate::message::Message;
 use crate::replication::Receipt;
 use crate::shard::connection_op::ConnectionOp;
+use crate::shard::retained_op::RetainedOp;
 use crate::shard::{Attach, Attachment, Claim, DeliveryStep, Detach};
 use crate::topic::TopicFilter;
 use std::collections::VecDeque;
@@ -135,6 +136,16 @@ pub enum Intent {
         shard: ShardId,
         /// The report.
         op: Box<ConnectionOp>,
+    },
+    /// Asks for the next batch of a subscription's retained messages, or gives them up.
+    #[non_exhaustive]
+    Retained {
+        /// The subscriber's connection.
+        conn: ConnId,
+        /// The shard of the messages.
+        shard: ShardId,
+        /// The request.
+        op: RetainedOp,
     },
 }
 

@@ -247,6 +247,8 @@ named_enum! {
         ThrottledAnswerReleased = "throttled-answer-released",
         /// A link between nodes sends several delayed frames as one batch.
         FramesBatched = "frames-batched",
+        /// A subscription gets a cursor, because its retained messages exceed one batch.
+        RetainedCursorOpened = "retained-cursor-opened",
     }
 }
 

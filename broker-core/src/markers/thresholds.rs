@@ -86,6 +86,8 @@ named_enum! {
         EarlyBytes = "early-bytes",
         /// The size from which a payload is shared with a send buffer instead of being copied.
         SharedPayloadBytes = "shared-payload-bytes",
+        /// The retained messages that a subscription gets from a shard at a time.
+        RetainedBatchMessages = "retained-batch-messages",
     }
 }
 
@@ -109,6 +111,7 @@ impl Threshold {
                 | Threshold::AppendsInFlight
                 | Threshold::HubQueueMessages
                 | Threshold::HubRetainedMessages
+                | Threshold::RetainedBatchMessages
                 | Threshold::UncommittedPackets
                 | Threshold::HeldPackets
         )

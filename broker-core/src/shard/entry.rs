@@ -8,6 +8,7 @@ use super::peer::PeerOp;
 use super::queue::Queued;
 pub use super::request_id::Attachment;
 use super::request_id::{GatewayId, Stamp, UnloggedPublishId};
+use super::retained_op::RetainedOp;
 use super::session::migration::MigrationChunk;
 use super::session::owner::{Claim, Owner};
 use super::session::read_rules::ReadRules;
@@ -212,6 +213,8 @@ pub enum Op {
     Connection(Box<ConnectionOp>),
     /// Suspends or resumes the delivery to the connections of gateways that may have failed.
     Suspension(Box<SuspensionOp>),
+    /// Advances or closes a cursor through the retained messages of a subscription.
+    Retained(RetainedOp),
 }
 
 impl Op {
@@ -241,6 +244,7 @@ impl Op {
             Op::Peer(op) => op.level(),
             Op::Will(_) => FeatureLevel::LATE_WILLS,
             Op::Suspension(_) => FeatureLevel::SUSPENSIONS,
+            Op::Retained(_) => FeatureLevel::RETAINED_CURSORS,
             Op::Progress { steps, .. } if steps.iter().any(|(_, step)| *step == DeliveryStep::Declined) => {
                 FeatureLevel::READ_RULES
             }

@@ -26,6 +26,8 @@ mod publisher_fencing;
 pub mod queue;
 mod request_id;
 mod retained;
+pub(crate) mod retained_cursors;
+pub(crate) mod retained_op;
 pub mod session;
 mod shard_set;
 mod shared_subscriptions;

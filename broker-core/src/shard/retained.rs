@@ -10,12 +10,14 @@ use super::entry::QueueLimits;
 use super::late_wills::RetainedWrites;
 use super::message_store::MessageStore;
 use super::queue::{Queue, Queued, Slot};
+use super::retained_cursors::RetainedSource;
 use crate::base::collect::CollectBTree as _;
 use crate::base::ids::Offset;
 use crate::base::shared_map::SharedMap;
 use crate::base::stepwise::{Budget, ITEM_WORK};
 use crate::base::time::{Duration, WallTime};
 use crate::codec::packet::QoS;
+use crate::membership::Placement;
 use crate::message::Message;
 use crate::message::marks::Resent;
 use crate::topic::{RetainedTopics, TopicFilter, TopicName};
@@ -62,6 +64,14 @@ impl RetainedMessages {
 
     pub(super) fn by_topic(&self) -> &RetainedTopics<Offset> {
         &self.by_topic
+    }
+
+    pub(super) fn source<'a>(
+        &'a self,
+        messages: &'a MessageStore,
+        placement: Placement,
+    ) -> RetainedSource<'a> {
+        RetainedSource { topics: &self.by_topic, messages, placement }
     }
 
     pub(super) fn writes(&self) -> &RetainedWrites {

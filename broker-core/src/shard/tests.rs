@@ -6,6 +6,7 @@ use super::participant::suspension::Suspensions;
 use super::peer::PeerOp;
 use super::presence::ConnectionInfo;
 use super::queue::{Queued, Slot};
+use super::retained_op::RetainedOp;
 use super::session::Subscription;
 use super::session::migration::MigrationChunk;
 use super::snapshot::{
@@ -187,6 +188,12 @@ fn op_and_verdict_encodings_are_stable() {
     check_golden_nested("Op", &[("WillClosed", closed), ("GatewaysAlive", alive)]);
     let suspension = SuspensionOp { alive_from: vec![(NodeId(2), UNREACHABLE)], resumed: vec![session] };
     check_golden_nested("Op", &[("Suspension", Op::Suspension(Box::new(suspension)))]);
+    let retained = [
+        ("FetchRetained", RetainedOp::Fetch { session, sent: Position(7) }),
+        ("FetchCleanRetained", RetainedOp::FetchClean { tag: 7 }),
+        ("CloseCleanRetained", RetainedOp::CloseClean { tag: 7 }),
+    ];
+    check_golden_nested("Op", &retained.map(|(name, op)| (name, Op::Retained(op))));
     let mut suspensions = Suspensions::default();
     suspensions.alive_from.insert(NodeId(2), 3);
     suspensions.pushed_end.insert(session.incarnation, Position(7));

@@ -5,7 +5,7 @@ use super::entry::Attachment;
 use super::request_id::GatewayId;
 use super::session::owner::Owner;
 use super::shard_set::ShardSet;
-use crate::base::ids::{Incarnation, Position, ShardId};
+use crate::base::ids::{Incarnation, Offset, Position, ShardId};
 use crate::codec::ReasonCode;
 use crate::codec::packet::QoS;
 use crate::event::{DropReason, SessionEnd};
@@ -107,6 +107,20 @@ pub enum Verdict {
         /// The number of retained messages that match the filter.
         retained: u64,
     },
+    /// Like [`Verdict::Hearing`], but the gateway must fetch further retained messages from a cursor.
+    #[non_exhaustive]
+    CursorOpened {
+        /// The position in the hub queue at which the subscription takes effect.
+        from: Position,
+    },
+    /// The result of `Op::Retained`.
+    #[non_exhaustive]
+    RetainedBatch {
+        /// The position after the batch, in the session's queue or the hub queue.
+        end: Position,
+        /// Whether the gateway needs no further request.
+        is_last: bool,
+    },
 }
 
 /// The response to a sequenced request, cached until the producer confirms receiving it.
@@ -202,4 +216,22 @@ pub enum Effect {
     },
     /// A late will message was not published, because another client had written its topic since it was due.
     WillSuperseded(Rc<Message>),
+    /// A connection must fetch its session's remaining retained messages, and hold back QoS 0 meanwhile.
+    #[non_exhaustive]
+    RetainedPending {
+        /// The session and the connection.
+        session: Attachment,
+        /// The connection's gateway.
+        gateway: GatewayId,
+        /// The position after the retained messages that are already in the session's queue.
+        end: Position,
+    },
+    /// A retained message was replaced or deleted, or has expired.
+    #[non_exhaustive]
+    RetainedRemoved {
+        /// The offset at which the message was stored.
+        offset: Offset,
+        /// The message.
+        message: Rc<Message>,
+    },
 }

@@ -33,15 +33,32 @@ impl<V> RetainedTopics<V> {
     /// ignored: the caller must skip shared subscriptions, which get no retained messages.
     /// \[MQTT-4.7.1, 4.7.2-1\]
     pub fn for_each_match(&self, filter: &TopicFilter, mut visit: impl FnMut(&TopicName, &V)) {
+        self.scan(filter, None, usize::MAX, |topic, value| {
+            visit(topic, value);
+            true
+        });
+    }
+
+    /// Like [`RetainedTopics::for_each_match`], from the topic `start` on. Stops after `steps_max` topics,
+    /// matching or not, or at a topic for which `visit` returns false. Returns the topic at which to resume.
+    pub(crate) fn scan(
+        &self,
+        filter: &TopicFilter,
+        start: Option<&TopicName>,
+        steps_max: usize,
+        mut visit: impl FnMut(&TopicName, &V) -> bool,
+    ) -> Option<&TopicName> {
         let mut levels: Vec<&str> = filter.levels().collect();
         let below = levels.pop_if(|last| *last == "#").is_some();
         let search = Search { levels, below };
-        let mut from = search.lower_bound();
+        let mut from = start.map_or_else(|| search.lower_bound(), |topic| topic.as_str().to_owned());
         let mut topics = self.topics.iter_from(|topic| by_levels(topic.0.as_str(), &from));
-        while let Some((ByLevels(topic), value)) = topics.next() {
+        for _ in 0..steps_max {
+            let (ByLevels(topic), value) = topics.next()?;
             match search.step(topic.as_str()) {
-                SearchStep::Match => visit(topic, value),
-                SearchStep::None => return,
+                SearchStep::Match if visit(topic, value) => {}
+                SearchStep::Match => return Some(topic),
+                SearchStep::None => return None,
                 SearchStep::SeekTo(prefix, rest) => {
                     from.clear();
                     from.extend([prefix, rest]);
@@ -49,6 +66,7 @@ impl<V> RetainedTopics<V> {
                 }
             }
         }
+        topics.next().map(|(topic, _)| &topic.0)
     }
 
     /// Iterates over all topics and their values, sorted level by level.
@@ -103,7 +121,7 @@ impl PartialOrd for ByLevels {
 }
 
 /// Compares two topics bytewise, except that `/` sorts before every other byte.
-fn by_levels(left: &str, right: &str) -> Ordering {
+pub(crate) fn by_levels(left: &str, right: &str) -> Ordering {
     let (left, right) = (left.as_bytes(), right.as_bytes());
     let words = left.as_chunks::<8>().0.iter().zip(right.as_chunks::<8>().0);
     let same = 8 * words.take_while(|(left, right)| left == right).count();

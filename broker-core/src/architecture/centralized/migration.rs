@@ -8,6 +8,7 @@ use crate::codec::packet::{RetainHandling, SubscriptionOptions};
 use crate::gateway::Gateway;
 use crate::message::Message;
 use crate::shard::queue::{Queued, Slot};
+use crate::shard::retained_op::RetainedOp;
 use crate::shard::session::Subscription;
 use crate::shard::{Attachment, DeliveryStep, Effect, MigrationChunk, Op, Owner, SessionRecord, ShardState};
 use crate::topic::TopicFilter;
@@ -51,7 +52,7 @@ impl Centralized {
         has: impl Fn(Position, &Message) -> bool,
     ) -> Option<(MigrationChunk, bool)> {
         let mut chunk = MigrationChunk::default();
-        let mut is_last = true;
+        let mut is_last = !self.state.has_retained_cursor(session.incarnation);
         if let Some(participant) = self.state.participant(session.incarnation) {
             (chunk.base, chunk.sent) = (participant.queue.base(), participant.queue.sent());
             if is_initial {
@@ -107,7 +108,7 @@ impl Centralized {
     }
 
     /// Deletes a session's queue below `upto` and its unreleased QoS 2 identifiers, after another
-    /// node has stored them.
+    /// node has stored them. Once the queued retained messages have migrated, queues their next batch.
     pub(in crate::architecture) fn delete_migrated_chunk(
         &mut self,
         client_id: &str,
@@ -124,6 +125,10 @@ impl Centralized {
         }
         let steps = (base.0..upto.0).map(|position| (Position(position), DeliveryStep::Done)).collect();
         self.propose(gateway, Op::Progress { session, steps }, Ticket::Silent, true);
+        if self.state.retained_end(session.incarnation).is_some_and(|end| end <= upto) {
+            let op = Op::Retained(RetainedOp::Fetch { session, sent: upto });
+            self.propose(gateway, op, Ticket::Silent, true);
+        }
     }
 
     /// Deletes `positions` of a session's queue, and returns the WAL record of the deletion.

@@ -16,6 +16,7 @@ use crate::architecture::backlog_budget::BacklogGauge;
 use crate::architecture::disk_quota::DiskQuota;
 use crate::architecture::effects::{SubscribeTarget, Ticket, UnsubscribeTarget};
 use crate::architecture::expiry_search::ExpirySearch;
+use crate::architecture::local_retained::LocalRetained;
 use crate::architecture::segment_files::SegmentFiles;
 use crate::architecture::snapshot_encoder::SnapshotEncoder;
 use crate::architecture::snapshot_policy::SnapshotPolicy;
@@ -33,18 +34,23 @@ use crate::replication::{Committed, LocalGroup, Receipt};
 use crate::shard::admin::AdminOp;
 use crate::shard::backlog::BacklogOp;
 use crate::shard::deadlines::ALIVE_INTERVAL;
+use crate::shard::retained_op::RetainedOp;
 use crate::shard::{
     Attachment, DeliveryStep, Effect, Entry, Op, Publish, QueueLimits, ReadRules, ShardState, Verdict,
 };
 use crate::topic::TopicFilter;
 use admission::DISK_FULL;
 use attach::PendingWills;
+use std::collections::VecDeque;
 use std::rc::Rc;
 
 /// How often a no-op entry records that the node is still running, while a connected client has a
 /// session expiry or will delay. Recovery assumes that a crash happened within `ALIVE_INTERVAL` of
 /// the last entry, so this period must be shorter.
 const ALIVE_PERIOD: Duration = Duration::from_secs(4);
+
+/// The requests for retained messages that one event-loop turn serves.
+const RETAINED_REQUESTS_PER_TURN: usize = 8;
 
 /// The state that a standalone node has recovered from its disk.
 pub struct StandaloneState {
@@ -91,6 +97,9 @@ pub struct Centralized {
     /// are ignored too.
     cut_off: Option<ConnId>,
     pending_wills: PendingWills,
+    local_retained: LocalRetained,
+    /// The requests for retained messages. They wait for the timer, so that no turn runs a cursor to its end.
+    retained_requests: VecDeque<(ConnId, RetainedOp)>,
     admin: admin::AdminRequests,
     /// The changed memberships in shared subscriptions. `None` unless they are being recorded.
     member_changes: Option<Vec<migration::MemberChange>>,
@@ -136,6 +145,8 @@ impl Centralized {
             backlog_gauge: BacklogGauge::default(),
             cut_off: None,
             pending_wills: PendingWills::default(),
+            local_retained: LocalRetained::default(),
+            retained_requests: VecDeque::new(),
             admin: admin::AdminRequests::default(),
             member_changes: None,
         }
@@ -224,6 +235,10 @@ impl Centralized {
             Intent::Detach { receipt, detach } => {
                 self.end_connection(receipt, detach, gateway);
             }
+            Intent::Retained { conn, op: op @ RetainedOp::CloseClean { .. }, .. } => {
+                self.serve_retained(conn, op, gateway)
+            }
+            Intent::Retained { conn, op, .. } => self.retained_requests.push_back((conn, op)),
             Intent::Report { op, .. } => self.propose(gateway, Op::Connection(op), Ticket::Silent, false),
             Intent::ForgetExchanges { session, releases_too } => {
                 let op = AdminOp::ForgetExchanges { session: session.incarnation, releases_too };
@@ -250,6 +265,10 @@ impl Centralized {
     /// expiry or will delay.
     pub fn on_timer(&mut self, now: Instant, gateway: &mut Gateway) {
         self.admin.exports.drop_idle(now);
+        for _ in 0..RETAINED_REQUESTS_PER_TURN {
+            let Some((conn, op)) = self.retained_requests.pop_front() else { break };
+            self.serve_retained(conn, op, gateway);
+        }
         let due = self.state.next_deadline().is_some_and(|at| at <= gateway.wall());
         let silent = now.saturating_since(self.last_entry_at) >= ALIVE_PERIOD;
         let timed = self.state.timed_sessions().len() > 0;
@@ -261,6 +280,16 @@ impl Centralized {
             self.propose(gateway, Op::Tick, Ticket::Tick, true);
         } else if silent {
             self.last_entry_at = now;
+        }
+    }
+
+    fn serve_retained(&mut self, conn: ConnId, op: RetainedOp, gateway: &mut Gateway) {
+        match op {
+            RetainedOp::Fetch { .. } => {
+                self.propose(gateway, Op::Retained(op), Ticket::Retained { conn }, true)
+            }
+            RetainedOp::FetchClean { tag } => self.local_retained.fetch(tag, &self.state, gateway),
+            RetainedOp::CloseClean { tag } => self.local_retained.close(tag, gateway),
         }
     }
 
@@ -287,6 +316,7 @@ impl Centralized {
                 }
                 verdict
             });
+            self.local_retained.on_applied(&effects, &self.state, gateway);
             self.on_commit(commit.ticket, verdict, commit.committed, &mut effects, gateway);
             self.effects = effects;
         }
@@ -318,7 +348,9 @@ impl Centralized {
         let next_check = self.snapshots.next_check_at(&self.disk_quota, now);
         let piece = self.encoding.as_ref().map(SnapshotEncoder::next_at);
         let sweep = self.sweep_deadline(gateway);
-        let next = [Some(alive), due, stall_ends, next_check, piece, sweep].into_iter().flatten().min();
+        let batch = (!self.retained_requests.is_empty()).then_some(now);
+        let next =
+            [Some(alive), due, batch, stall_ends, next_check, piece, sweep].into_iter().flatten().min();
         gateway.timers().set(TimerKind::Expiry, next.unwrap_or(alive));
     }
 
@@ -378,6 +410,7 @@ impl Centralized {
         gateway: &mut Gateway,
     ) {
         self.rotation = self.rotation.wrapping_add(1);
+        self.local_retained.before_publish(&message.topic, &self.state, gateway);
         let live = gateway.deliver_live(message, false);
         let matched = self.state.route_volatile(message, self.rotation, |effect| {
             if let Effect::Volatile { session, message, retain, subscription_ids } = effect {
@@ -436,6 +469,9 @@ impl Centralized {
                 let live = effects::dispatch_effects(effects, gateway);
                 effects::confirm_publish(receipt, committed, &verdict, live, gateway);
             }
+            (Ticket::Retained { conn }, Some(Verdict::RetainedBatch { end, is_last })) => {
+                gateway.on_retained_batch(conn, SHARD, None, end, is_last);
+            }
             (Ticket::Attach { receipt }, verdict) => {
                 self.confirm_attach(receipt, committed, verdict.as_ref(), gateway);
             }
@@ -447,7 +483,15 @@ impl Centralized {
                 self.pending_subscribes -= 1;
                 if let Some(Verdict::Subscribed(answers)) = verdict {
                     let targets = effects::SubscribeRequest { subscription_id, filters };
-                    effects::confirm_subscribe(&self.state, receipt, committed, targets, answers, gateway);
+                    effects::confirm_subscribe(
+                        &self.state,
+                        &mut self.local_retained,
+                        receipt,
+                        committed,
+                        targets,
+                        answers,
+                        gateway,
+                    );
                 }
             }
             (Ticket::Unsubscribe { receipt, filters }, Some(Verdict::Unsubscribed(existed))) => {
@@ -455,7 +499,13 @@ impl Centralized {
             }
             // The client's session has ended or been taken over, and its connection is already
             // closed.
-            (Ticket::Publish { .. } | Ticket::Release { .. } | Ticket::Unsubscribe { .. }, _) => {}
+            (
+                Ticket::Publish { .. }
+                | Ticket::Release { .. }
+                | Ticket::Unsubscribe { .. }
+                | Ticket::Retained { .. },
+                _,
+            ) => {}
         }
         effects::dispatch_effects(effects, gateway);
     }
@@ -483,7 +533,15 @@ impl Centralized {
         if for_shard.is_empty() {
             let committed = self.group.at_once();
             let targets = effects::SubscribeRequest { subscription_id, filters: targets };
-            effects::confirm_subscribe(&self.state, receipt, committed, targets, Vec::new(), gateway);
+            effects::confirm_subscribe(
+                &self.state,
+                &mut self.local_retained,
+                receipt,
+                committed,
+                targets,
+                Vec::new(),
+                gateway,
+            );
         } else {
             let op = Op::Subscribe { session, subscription_id, filters: for_shard };
             gateway.add_uncommitted(receipt.conn());

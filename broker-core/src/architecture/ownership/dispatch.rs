@@ -110,6 +110,7 @@ impl Ownership {
             Frame::Answer { .. }
             | Frame::FeedStart { .. }
             | Frame::FeedFlushed { .. }
+            | Frame::RetainedPending { .. }
             | Frame::Push { .. }
             | Frame::HubPush { .. }
             | Frame::VolatilePush { .. }
@@ -209,6 +210,9 @@ impl Ownership {
             }
             Frame::FeedStart { shard, session, base, sent } => {
                 gateway.open_shard_queue(session, shard, base, sent);
+            }
+            Frame::RetainedPending { shard, session, end } => {
+                gateway.on_retained_pending(session, shard, end)
             }
             Frame::FeedFlushed { shard, session } => {
                 gateway.client_of(session).iter_mut().for_each(|client| client.on_feed_flushed(shard));

@@ -242,6 +242,7 @@ impl Gateway {
     /// Removes a connection and its subscriptions from all indexes.
     pub(super) fn unindex(&mut self, id: ConnId, connected: &ConnectedClient) {
         self.fan_out.unsubscribe_all(id, connected);
+        self.shared.intents.extend(connected.cold.retained_barrier.close_requests(id, None));
         self.conns.unindex(id, connected);
         self.successors.on_changed(id);
     }

@@ -143,6 +143,7 @@ pub(crate) fn ordered_conn(intent: &Intent) -> Option<ConnId> {
         | Intent::Detach { .. }
         | Intent::ForgetExchanges { .. }
         | Intent::Report { .. }
+        | Intent::Retained { .. }
         | Intent::ReadRules { .. } => None,
     }
 }

@@ -80,8 +80,15 @@ impl Client<'_> {
     /// other subscription still waits for retained messages from `shard`, delivers the QoS 0
     /// messages that were buffered in the meantime.
     pub(super) fn lower_retained_barrier(&mut self, shard: ShardId) {
-        let deliveries =
-            self.conn.connected_mut().and_then(|connected| connected.cold.retained_barrier.lower(shard));
+        if let Some(connected) = self.conn.connected_mut() {
+            connected.cold.retained_barrier.lower(shard);
+            self.release_behind_retained(shard);
+        }
+    }
+
+    /// Delivers the buffered QoS 0 messages from `shard`, unless further retained messages precede them.
+    pub(super) fn release_behind_retained(&mut self, shard: ShardId) {
+        let deliveries = self.connected().cold.retained_barrier.release(shard);
         for Delivery { message, qos, retain, subscription_ids } in deliveries.into_iter().flatten() {
             self.connected().local_queue_bytes -= message.size();
             self.deliver(

@@ -11,7 +11,8 @@ pub(super) mod progress_schedule;
 pub(super) mod qos0_backlog;
 pub mod queue_cache;
 mod response_barrier;
-pub(super) mod retained_barrier;
+pub(crate) mod retained_barrier;
+mod retained_pacing;
 pub mod send_buffer;
 mod suback_barrier;
 pub mod window;
@@ -87,7 +88,9 @@ impl Gateway {
 
     /// Removes a subscription of a clean session. Returns whether it existed.
     pub fn hub_unsubscribe(&mut self, id: ConnId, filter: &TopicFilter) -> bool {
-        self.conns.connected_mut(id).is_some_and(|connected| self.fan_out.unsubscribe(id, connected, filter))
+        let Some(connected) = self.conns.connected_mut(id) else { return false };
+        self.shared.intents.extend(connected.cold.retained_barrier.close_requests(id, Some(filter)));
+        self.fan_out.unsubscribe(id, connected, filter)
     }
 
     /// Delivers a retained message for a clean session's new subscription. \[MQTT-3.3.1-8\]
@@ -170,12 +173,12 @@ impl Gateway {
             // including the retained messages, are delivered. If it waited here, the publisher's
             // next message could overtake it through the queue.
             let may_overtake_retained = path == DeliveryPath::Passing && message.qos == QoS::AtMostOnce;
-            if may_overtake_retained
-                && client
-                    .conn
-                    .connected()
-                    .is_some_and(|connected| connected.cold.retained_barrier.holds(shard))
-            {
+            let must_wait = |connected: &ConnectedClient| {
+                let barrier = &connected.cold.retained_barrier;
+                barrier.holds(shard)
+                    && (may_overtake_retained || (qos == QoS::AtMostOnce && barrier.holds_downgraded(shard)))
+            };
+            if client.conn.connected().is_some_and(must_wait) {
                 client.buffer_behind_retained(shard, &mut live, options);
             } else {
                 client.deliver(&mut live, options);
@@ -185,9 +188,21 @@ impl Gateway {
         matched
     }
 
-    /// Sends a QoS 0 message to a durable session, if it is connected here.
+    /// Sends a QoS 0 message to a durable session of a single-shard node, if it is connected.
     pub fn deliver_volatile(
         &mut self,
+        session: Incarnation,
+        message: &Rc<Message>,
+        retain: bool,
+        ids: &[u32],
+    ) {
+        self.deliver_volatile_from(ShardId(0), session, message, retain, ids);
+    }
+
+    /// Sends a QoS 0 message from `shard` to a durable session, if it is connected here.
+    pub(crate) fn deliver_volatile_from(
+        &mut self,
+        shard: ShardId,
         session: Incarnation,
         message: &Rc<Message>,
         retain: bool,
@@ -200,10 +215,13 @@ impl Gateway {
             if retain && let Some(connected) = client.conn.connected_mut() {
                 connected.grant_retained_credit(message, client.limits);
             }
-            client.deliver(
-                &mut LiveMessage::borrowed(message),
-                DeliveryOptions { qos: QoS::AtMostOnce, retain, ids },
-            );
+            let mut live = LiveMessage::borrowed(message);
+            let options = DeliveryOptions { qos: QoS::AtMostOnce, retain, ids };
+            if client.conn.connected().is_some_and(|it| it.durable && it.cold.retained_barrier.holds(shard)) {
+                client.buffer_behind_retained(shard, &mut live, options);
+            } else {
+                client.deliver(&mut live, options);
+            }
         }
     }
 
@@ -291,6 +309,7 @@ impl Gateway {
             client.pump_local();
             client.conn.connected_mut().into_iter().for_each(ConnectedClient::trim_retained_credit);
             let result = pump_shards(&mut client);
+            client.pace_retained();
             // Clear the flag, so that the connection can be scheduled again.
             client.conn.ready = false;
             if let Err(refusal) = result {

@@ -39,6 +39,16 @@ impl MigrationChunk {
         }
     }
 
+    /// The waiting deliveries, each with its message.
+    pub(crate) fn deliveries(&self) -> impl Iterator<Item = (&Queued, &Rc<Message>)> {
+        self.slots.iter().filter_map(|slot| match slot {
+            Slot::Waiting(queued) => {
+                Some((queued, self.messages.get(usize::try_from(queued.offset.0).ok()?)?))
+            }
+            Slot::Received | Slot::Done => None,
+        })
+    }
+
     /// Keeps the unsent QoS 0 deliveries that `keep` selects, and returns their positions. Marks the other
     /// QoS 0 deliveries as complete.
     pub(crate) fn retain_qos0(&mut self, keep: impl Fn(Position, &Queued) -> bool) -> Vec<Position> {

@@ -23,6 +23,7 @@ use super::publisher_fencing::PublisherFencing;
 use super::queue::Queue;
 use super::queue::slots::{Element, Slots};
 use super::request_id::GatewayId;
+use super::retained_cursors::RetainedCursors;
 use super::session::SessionRecord;
 use super::session::owner::Owner;
 use super::session::read_rules::ReadRules;
@@ -139,6 +140,9 @@ pub(super) struct SnapshotExtension {
     /// The messages at which connections have ended.
     #[serde(skip)]
     pub(super) stuck: SharedMap<Incarnation, StuckRecord>,
+    /// The cursors through the retained messages.
+    #[serde(skip)]
+    pub(super) cursors: RetainedCursors,
 }
 
 /// An error restoring a shard snapshot.
@@ -220,6 +224,8 @@ async fn read(reader: &mut SnapshotReader) -> Option<(BaseSnapshot, SnapshotExte
         extension.announcements =
             Announcements { open: reader.map().await?, connected_at_min: reader.value().await? };
         extension.stuck = reader.map().await?;
+        extension.cursors =
+            RetainedCursors::from_parts(reader.map().await?, reader.map().await?, reader.value().await?);
     }
     if has_backlog {
         base.log.read_backlog(base.shard, extension.level, reader).await?;

@@ -14,10 +14,12 @@ use crate::shard::backlog::Lookup;
 use crate::shard::message_store::MessageStore;
 use crate::shard::participant::Participant;
 use crate::shard::queue::Slot;
+use crate::shard::retained_cursors::{Reader, RetainedCursors};
 use crate::shard::session::SessionRecord;
 use crate::shard::session::owner::Owner;
 use crate::shard::session::read_rules::ReadRules;
 use crate::topic::retained_topics::ByLevels;
+use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
@@ -86,6 +88,12 @@ impl ShardState {
                 messages: self.topics.messages.clone(),
                 participants: self.topics.participants.by_session().walk(),
                 heads: BTreeMap::new(),
+                pending: PendingRetained {
+                    cursors: self.topics.cursors.clone(),
+                    topics: self.topics.retained.by_topic().walk(),
+                    tails: BTreeMap::new(),
+                    records: VecDeque::new(),
+                },
                 retained: self.topics.retained.by_topic().walk(),
             })),
         }
@@ -188,7 +196,47 @@ pub(crate) struct MessageExporter {
     /// The next position of each unfinished queue, keyed by its message. `None` is a position that
     /// awaits PUBREL.
     heads: BTreeMap<(Option<Offset>, Incarnation), QueueCursor>,
+    pending: PendingRetained,
     retained: Walk<ByLevels, Offset>,
+}
+
+/// Exports the remaining messages of the sessions' retained cursors as if they were queued. A cursor itself
+/// would mean nothing in a cluster with other shards.
+struct PendingRetained {
+    cursors: RetainedCursors,
+    topics: Walk<ByLevels, Offset>,
+    /// The client identifier and the next queue position of each session that has a cursor.
+    tails: BTreeMap<Incarnation, (ByteString, Position)>,
+    /// The message and the deliveries of each remaining record of the current topic.
+    records: VecDeque<(Rc<Message>, Vec<Delivery>)>,
+}
+
+impl PendingRetained {
+    /// Prepares the records of the next topic. Returns false at the end.
+    fn advance(&mut self, messages: &MessageStore) -> bool {
+        let next = self.topics.next(|_, offset| *offset);
+        let Some(offset) = next.filter(|_| !self.tails.is_empty()) else { return false };
+        let (message, mut deliveries) = (messages.get(offset), Vec::new());
+        for pending in self.cursors.pending(&message.topic, offset) {
+            if let (Reader::Session(session), Some(subscription)) = pending
+                && let Some((client_id, tail)) = self.tails.get_mut(&session)
+                && !subscription.excludes(client_id, message)
+            {
+                deliveries.push(Delivery {
+                    session,
+                    position: *tail,
+                    maybe_sent: false,
+                    qos: message.qos.min(subscription.options.qos),
+                    retain: true,
+                    subscription_ids: subscription.id.into_iter().collect(),
+                    group: None,
+                });
+                *tail = tail.next();
+            }
+        }
+        self.records.extend(deliveries.chunks(DELIVERIES_MAX).map(|some| (message.clone(), some.to_vec())));
+        true
+    }
 }
 
 /// A position in a queue, with a copy of the slots from there on.
@@ -219,6 +267,9 @@ impl MessageExporter {
         if let Some((session, participant)) = self.participants.next(|session, one| (*session, one.clone())) {
             if is_node(&participant.client_id) {
                 return Step::Skipped;
+            }
+            if self.pending.cursors.has_cursor(Reader::Session(session)) {
+                self.pending.tails.insert(session, (participant.client_id.clone(), participant.queue.tail()));
             }
             let ids: Vec<_> = participant.inbound.iter().copied().collect();
             let base = participant.queue.base();
@@ -253,6 +304,12 @@ impl MessageExporter {
                 return Step::Record(Record::Release { session, shard: self.shard, position });
             }
             None => {}
+        }
+        if let Some((message, deliveries)) = self.pending.records.pop_front() {
+            return Step::Record(Record::Queued { message: self.with_unix_expiry(message), deliveries });
+        }
+        if self.pending.advance(&self.messages) {
+            return Step::Skipped;
         }
         match self.retained.next(|_, offset| self.messages.get(*offset).clone()) {
             Some(message) if describes_source(&message) => Step::Skipped,

@@ -32,6 +32,7 @@ impl ShardState {
             shared,
             hubs,
             retained,
+            cursors,
             retired,
             stuck,
             recipient_buffer: _,
@@ -44,6 +45,7 @@ impl ShardState {
             .or_else(|| differ("clock", clock, &other.context.clock))
             .or_else(|| differ("sessions", sessions, &other.sessions))
             .or_else(|| differ("retained", retained, &other.topics.retained))
+            .or_else(|| differ("cursors", cursors, &other.topics.cursors))
             .or_else(|| differ("participants", participants, &other.topics.participants))
             .or_else(|| differ("retired", retired, &other.topics.retired))
             .or_else(|| differ("stuck", stuck, &other.topics.stuck))

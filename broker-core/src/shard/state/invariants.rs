@@ -26,6 +26,7 @@ impl ShardState {
         topics.shared.check_dispatched(&topics.participants, &context.limits);
         topics.hubs.check(&topics.messages);
         topics.retained.check(&topics.messages);
+        assert!(topics.has_queues_of_readers(), "a retained cursor outlived its queue");
         let has_queues = topics.stuck.iter().all(|(session, _)| topics.participants.get(*session).is_some());
         assert!(has_queues, "the record of a stuck message outlived its session");
         check_deadlines(context, sessions, topics);

@@ -20,6 +20,7 @@ mod invariants;
 mod persistence;
 pub mod read;
 mod restore;
+mod retained_delivery;
 pub(crate) mod salvage;
 mod session_lifecycle;
 mod session_table;
@@ -36,6 +37,7 @@ use super::entry::{Attachment, Entry, Op, Publish, QueueLimits};
 use super::late_wills::WillOp;
 use super::outbox::Outboxes;
 use super::request_id::{GatewayId, Producer, Stamp, UnloggedPublishId};
+use super::retained_op::RetainedOp;
 use super::shard_set::ShardSet;
 use super::verdict::{CachedResponse, Effect, Verdict};
 use crate::base::feature_level::FeatureLevel;
@@ -242,6 +244,8 @@ impl ShardState {
                 let retained_tag = retained.then_some(*tag);
                 self.topics.subscribe_gateway(gateway, filter, retained_tag, &self.context, effects)
             }
+            Op::Retained(RetainedOp::Fetch { session, .. }) if !self.admit(*session) => Verdict::Fenced,
+            Op::Retained(op) => self.topics.apply_retained_op(gateway, *op, &self.context, effects),
             Op::Unhear { filter } => {
                 self.topics.hubs.unsubscribe(gateway, filter);
                 Verdict::Applied
@@ -366,8 +370,7 @@ impl ShardState {
                 Timeout::Will(session) => self.lifecycle(effects).send_will(session),
                 Timeout::Session(session) => self.lifecycle(effects).end(session, SessionEnd::Expired),
                 Timeout::Retained(topic, offset) => {
-                    let Topics { retained, messages, .. } = &mut self.topics;
-                    retained.expire(&topic, offset, messages, &mut self.context.deadlines);
+                    self.topics.expire_retained(&topic, offset, &mut self.context, effects);
                 }
                 Timeout::Tombstone(session) => self.topics.participants.remove_tombstone(session),
             }
@@ -382,6 +385,7 @@ impl ShardState {
         self.topics.hubs.remove_gateway(lost, &mut self.topics.messages);
         self.sessions.will_times.remove_gateway(lost);
         self.streams.drop_gateway(lost);
+        self.topics.cursors.remove_gateway(lost);
     }
 
     /// Drops the state held under a node's earlier gateway IDs when `newer` appears. A node has one
@@ -523,6 +527,7 @@ fn may_request(producer: Option<Producer>, op: &Op) -> bool {
         | Op::SetReadRules { .. }
         | Op::Admin(_)
         | Op::Connection(_)
+        | Op::Retained(_)
         | Op::ProgressBatch(_)
         | Op::Touch { .. } => !matches!(producer, Some(Producer::Shard(_))),
     }

@@ -56,6 +56,7 @@ impl ShardState {
             shared,
             hubs,
             retained,
+            cursors,
             retired,
             stuck,
             recipient_buffer: _,
@@ -132,6 +133,10 @@ impl ShardState {
             encoder.map(&sessions.announcements.open);
             encoder.value(sessions.announcements.connected_at_min);
             encoder.map(stuck);
+            let (readers, taken_early, opened) = cursors.parts();
+            encoder.map(readers);
+            encoder.map(taken_early);
+            encoder.value(opened);
         }
         encoder.backlog(messages, level, includes_unwritten);
         encoder
@@ -204,8 +209,12 @@ impl ShardState {
             hubs: HubQueues::new(base.hubs, extension.unlogged_ids),
             retired: RetiredQueues(extension.retired),
             stuck: extension.stuck,
+            cursors: extension.cursors,
         };
         topics.retained.replaced = extension.replaced;
+        if !topics.has_queues_of_readers() {
+            return Err(SnapshotError::Malformed);
+        }
         if extension.level >= FeatureLevel::MEMBER_WINDOWS {
             topics.shared.divide_windows(placement);
         }

@@ -11,6 +11,7 @@ use crate::shard::participant::Participant;
 use crate::shard::peer::PeerOp;
 use crate::shard::queue::{Queued, Slot};
 use crate::shard::request_id::{GatewayId, Producer, UnloggedPublishId};
+use crate::shard::retained_cursors::{Reader, RetainedSource};
 use crate::shard::session::SessionRecord;
 use crate::shard::session::owner::{Claim, Owner};
 use crate::shard::verdict::{CachedResponse, Effect};
@@ -169,6 +170,26 @@ impl ShardState {
         });
     }
 
+    pub(crate) fn retained_source(&self) -> RetainedSource<'_> {
+        self.topics.retained.source(&self.topics.messages, self.context.placement)
+    }
+
+    /// The position after the last retained message in a session's queue, while its connection must fetch more.
+    pub(crate) fn retained_end(&self, session: Incarnation) -> Option<Position> {
+        self.topics.cursors.end(session)
+    }
+
+    /// Whether a session has retained messages that are not in its queue yet.
+    pub(crate) fn has_retained_cursor(&self, session: Incarnation) -> bool {
+        self.topics.cursors.has_cursor(Reader::Session(session))
+    }
+
+    /// The number of durable sessions and clean subscriptions that read retained messages through a cursor.
+    #[doc(hidden)]
+    pub fn retained_readers(&self) -> usize {
+        self.topics.cursors.readers().count()
+    }
+
     /// The hub queue of a gateway's clean sessions, if it has one.
     pub fn hub(&self, gateway: GatewayId) -> Option<&HubQueue> {
         self.topics.hubs.by_gateway().get(&gateway)
@@ -180,11 +201,12 @@ impl ShardState {
     }
 
     /// Like [`ShardState::subscriber_gateways`], for a publish that is to bypass the log. `None` if
-    /// it cannot, because a durable session or a shared subscription also matches.
+    /// it cannot, because a durable session or a shared subscription also matches, or because a cursor must
+    /// deliver the topic's retained message first.
     pub fn unlogged_recipients(&self, topic: &TopicName) -> Option<Vec<GatewayId>> {
         let needs_log =
             self.topics.participants.any_route(topic, |_, _| true) || self.topics.shared.matches(topic);
-        (!needs_log).then(|| self.subscriber_gateways(topic))
+        (!needs_log && !self.topics.is_retained_pending(topic)).then(|| self.subscriber_gateways(topic))
     }
 
     /// The unlogged publish ID of the message at a hub queue position, if it may already have been

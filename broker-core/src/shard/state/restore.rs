@@ -244,6 +244,7 @@ impl ShardState {
                 queue.mark_sent(queue.tail());
             }
             self.topics.messages.retain(offset);
+            self.topics.on_imported(*session, message, (*qos, *retain), self.context.level);
         }
         self.topics.messages.release(offset);
         true

@@ -305,6 +305,10 @@ impl SessionLifecycle<'_> {
         if !topics.participants.import(session, chunk, &mut topics.messages) {
             return Verdict::Fenced;
         }
+        for (queued, message) in chunk.deliveries() {
+            topics.on_imported(session, message, (queued.qos, queued.retain), level);
+        }
+        topics.announce_retained(session, self.router.effects);
         for (filter, subscription) in &chunk.subscriptions {
             let is_new =
                 self.sessions.get(session).is_some_and(|record| !record.subscriptions.contains_key(filter));

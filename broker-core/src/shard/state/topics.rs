@@ -22,6 +22,7 @@ use crate::shard::publisher_fencing::PublisherFencing;
 use crate::shard::queue::Queued;
 use crate::shard::request_id::{GatewayId, UnloggedPublishId};
 use crate::shard::retained::RetainedMessages;
+use crate::shard::retained_cursors::{Reader, RetainedCursors};
 use crate::shard::session::Subscription;
 use crate::shard::shared_subscriptions::dispatch::Dispatcher;
 use crate::shard::shared_subscriptions::peers::Target;
@@ -43,6 +44,7 @@ pub(super) struct Topics {
     pub(super) shared: SharedSubscriptions,
     pub(super) hubs: HubQueues,
     pub(super) retained: RetainedMessages,
+    pub(super) cursors: RetainedCursors,
     pub(super) retired: RetiredQueues,
     pub(super) stuck: SharedMap<Incarnation, StuckRecord>,
     /// Empty between entries.
@@ -58,6 +60,7 @@ impl Topics {
             shared: SharedSubscriptions::new(Groups::default(), SharedMap::new()),
             hubs: HubQueues::new(BTreeMap::new(), SharedMap::new()),
             retained: RetainedMessages::new(),
+            cursors: RetainedCursors::default(),
             retired: RetiredQueues::default(),
             stuck: SharedMap::new(),
             recipient_buffer: Vec::new(),
@@ -174,7 +177,7 @@ impl Topics {
 
     /// Subscribes a gateway to a filter. If `retained_tag` is set, the matching retained messages
     /// are queued with that tag in the same entry, so that there is no gap or overlap between them
-    /// and later messages.
+    /// and later messages. Those beyond one batch follow through a cursor.
     pub(super) fn subscribe_gateway(
         &mut self,
         gateway: GatewayId,
@@ -184,8 +187,10 @@ impl Topics {
         effects: &mut Vec<Effect>,
     ) -> Verdict {
         self.hubs.subscribe(gateway, filter);
-        if retained_tag.is_some() {
-            let (hub, offsets) = (&self.hubs.by_gateway()[&gateway], self.retained.matching(filter));
+        if let Some(tag) = retained_tag {
+            let offsets = self.retained_for_hub(gateway, tag, filter, context, effects);
+            let hub = &self.hubs.by_gateway()[&gateway];
+            let Some(offsets) = offsets else { return Verdict::CursorOpened { from: hub.tail() } };
             let retained = offsets.len() as u64;
             if context.level >= FeatureLevel::LOSSLESS_HUB_QUEUES && !hub.admits_retained(retained) {
                 marker!(SubscriptionDeferred);
@@ -237,6 +242,7 @@ impl Topics {
             PeerOp::Bind { attachment, client_id, window, gateway } => {
                 let span = send_span(*window, context.placement.shards());
                 self.participants.bind(*attachment, client_id, span, *gateway, effects);
+                self.announce_retained(attachment.incarnation, effects);
                 self.dispatcher(&context.limits, effects).refill(attachment.incarnation);
             }
             PeerOp::Unbind { attachment, sent } => {
@@ -304,7 +310,7 @@ impl Topics {
         let is_paced = context.level >= FeatureLevel::PACED_RETAINED;
         let limits = if is_paced { self.retained.with_room_for_all(&context.limits) } else { context.limits };
         let mut has_qos0_backlog = None;
-        let mut offsets = self.retained.matching(filter);
+        let mut offsets = self.retained_for_session(session, filter, subscription, context, effects);
         let participant = &self.participants.by_session()[&session];
         // A federated peer publishes each message that it gets, so its clients would get both copies.
         if context.level >= FeatureLevel::RETAINED_ONCE_PER_PEER && message::is_node(&participant.client_id) {
@@ -351,6 +357,7 @@ impl Topics {
     fn remove_route(&mut self, filter: &TopicFilter, session: Incarnation) {
         if filter.share().is_none() {
             self.participants.remove_route(filter, session);
+            self.cursors.unsubscribe(session, filter);
         } else {
             self.shared.unsubscribe(filter, session);
         }
@@ -367,6 +374,7 @@ impl Topics {
         self.shared.set_read_rules(session, None);
         let Some(mut participant) = self.participants.remove(session) else { return };
         self.stuck.remove(&session);
+        self.cursors.remove(Reader::Session(session));
         for filter in participant.routes.keys() {
             self.remove_route(filter, session);
         }
@@ -453,7 +461,9 @@ impl Topics {
         context: &mut ShardContext,
         effects: &mut Vec<Effect>,
     ) -> bool {
+        self.queue_retained_early(&message.topic, context, effects);
         if is_to_be_retained(message) {
+            let previous = self.retained_of(&message.topic);
             match context.is_copy(message) {
                 true => self.retained.set_copy(message, &mut self.messages, &mut context.deadlines),
                 false if context.level >= FeatureLevel::MESSAGE_MARKS => {
@@ -461,6 +471,7 @@ impl Topics {
                 }
                 false => self.retained.set(message, &mut self.messages, &mut context.deadlines),
             }
+            self.on_retained_changed(previous, effects);
         }
         let gateways = self.hubs.subscribers(&message.topic);
         let (qos0_gateways, queueing_gateways) =

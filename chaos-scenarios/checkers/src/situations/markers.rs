@@ -83,6 +83,7 @@ impl Source {
                 | Marker::SealedMessageShared
                 | Marker::DiskBudgetProposed
                 | Marker::QueueBlockPacked
+                | Marker::RetainedCursorOpened
                 | Marker::SessionTakenOver
                 | Marker::SessionDetached
                 | Marker::SessionEnded

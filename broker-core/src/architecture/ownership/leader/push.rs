@@ -32,6 +32,14 @@ struct QueuePush {
     waiting_since: Option<Instant>,
 }
 
+impl QueuePush {
+    /// The position for the `RetainedPending` frame with which this push must start, if it has not started. An
+    /// earlier notice may have been lost, or have arrived before the connection was open.
+    fn owed_retained_end(&self, state: &ShardState) -> Option<Position> {
+        if self.end == Position(0) { state.retained_end(self.session.incarnation) } else { None }
+    }
+}
+
 /// The send cursor of a hub queue, the queue that a shard keeps for all clean sessions of one
 /// gateway.
 #[derive(Debug)]
@@ -102,6 +110,9 @@ impl Pushes {
                 base
             }
         };
+        if let Some(end) = feed.owed_retained_end(cx.state) {
+            cx.out.push(OutgoingFrame { to, frame: Frame::RetainedPending { shard, session, end } });
+        }
         let end = participant.send_end();
         loop {
             let (first, mut items, mut bytes) = (next, Vec::new(), 0);
@@ -270,6 +281,7 @@ impl Pushes {
         // Send only to a gateway that has requested the session's queue. Before that request, the
         // gateway may not know yet that the connection is attached.
         let fed = self.feeds.get(&session).filter(|feed| participant.is_bound(feed.session));
+        let fed = fed.filter(|feed| feed.owed_retained_end(state).is_none());
         Some((Attachment { incarnation: session, epoch }, fed.map(|feed| feed.to)))
     }
 }

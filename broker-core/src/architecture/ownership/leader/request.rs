@@ -264,11 +264,18 @@ impl ShardLeader {
             Effect::Evicted { session, gateway } => {
                 cx.out.push(OutgoingFrame { to: gateway.node, frame: Frame::Evicted { session } });
             }
+            Effect::RetainedPending { session, gateway, end } => {
+                let frame = Frame::RetainedPending { shard: self.shard, session, end };
+                cx.out.push(OutgoingFrame { to: gateway.node, frame });
+            }
             Effect::Ended { client_id, why, .. } => cx.turn.event(Event::SessionEnded { client_id, why }),
             Effect::WillSent { client_id } => cx.turn.event(Event::WillSent { client_id }),
             // Nothing to do: every replica, including this one, logs dropped messages when it
-            // applies the entry.
-            Effect::Dropped { .. } | Effect::BacklogDropped { .. } | Effect::WillSuperseded(_) => {}
+            // applies the entry. Only a single-shard node needs the removed retained messages.
+            Effect::Dropped { .. }
+            | Effect::BacklogDropped { .. }
+            | Effect::WillSuperseded(_)
+            | Effect::RetainedRemoved { .. } => {}
         }
     }
 }

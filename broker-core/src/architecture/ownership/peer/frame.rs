@@ -270,6 +270,9 @@ pub(crate) enum Frame {
     StartQuery(Introduction),
     /// The answer to `StartQuery`.
     StartResponse { is_in_history: bool },
+    /// The connection must fetch its session's remaining retained messages, once it has sent its queue up to
+    /// `end`. Precedes the QoS 0 messages that must wait for them.
+    RetainedPending { shard: ShardId, session: Attachment, end: Position },
 }
 
 /// A message in a `UnloggedPush` frame, which is delivered without being written to the Raft log.
@@ -423,6 +426,10 @@ impl Frame {
             Frame::DiskLatency(_) => FeatureLevel::DISK_LATENCY,
             Frame::Answer { verdict: Verdict::HubBusy { .. }, .. } => FeatureLevel::LOSSLESS_HUB_QUEUES,
             Frame::FlushFeed { .. } | Frame::FeedFlushed { .. } => FeatureLevel::FEED_FLUSH,
+            Frame::RetainedPending { .. }
+            | Frame::Answer {
+                verdict: Verdict::CursorOpened { .. } | Verdict::RetainedBatch { .. }, ..
+            } => FeatureLevel::RETAINED_CURSORS,
             Frame::Link(_) => FeatureLevel::LINK_LANES,
             Frame::StartQuery(_) | Frame::StartResponse { .. } => FeatureLevel::START_HISTORY,
             _ => FeatureLevel::FIRST,

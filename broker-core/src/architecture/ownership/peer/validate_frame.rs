@@ -49,6 +49,7 @@ impl Frame {
             | Frame::VolatileInTerm { shard, session, .. }
             | Frame::FlushFeed { shard, session }
             | Frame::FeedFlushed { shard, session }
+            | Frame::RetainedPending { shard, session, .. }
             | Frame::Recall { shard, session }
             | Frame::Recalled { shard, session } => is_shard(*shard) && is_session(session),
             Frame::Evicted { session } | Frame::Yield { session } | Frame::Yielded { session } => {

@@ -94,7 +94,8 @@ impl ShardClient {
             if stream.beginning.values().any(|(conn, _)| *conn == id) {
                 continue;
             }
-            if connected.cold.retained_barrier.holds(shard) {
+            let barrier = &connected.cold.retained_barrier;
+            if barrier.holds(shard) && !barrier.has_cursor(shard) {
                 return Err(format!(
                     "holds QoS 0 messages behind retained messages that have arrived; the shard is {shard}"
                 ));

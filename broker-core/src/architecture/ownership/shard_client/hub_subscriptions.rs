@@ -100,9 +100,12 @@ impl ShardClient {
     pub(super) fn advance_hub_subscriptions(&mut self, shard: ShardId, gateway: &mut Gateway) {
         let Some(next) = self.stream(shard).hub_next else { return };
         self.stream(shard).activate_hub_subscriptions(shard, next, gateway);
-        let RequestStream { tags, tags_end, ending, .. } = self.stream(shard);
+        self.complete_retained_batches(shard, gateway);
+        let RequestStream { tags, tags_end, ending, cursors, .. } = self.stream(shard);
         for (_, tag) in tags_end.extract_if(reached(next), |_| true) {
-            tags.remove(&tag);
+            if !cursors.contains_key(&tag) {
+                tags.remove(&tag);
+            }
         }
         let ended: Vec<_> = ending.extract_if(reached(next), |_, _| true).collect();
         for ((_, number), parts) in ended {

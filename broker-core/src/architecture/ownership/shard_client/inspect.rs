@@ -24,8 +24,8 @@ impl RequestStream {
     }
 
     /// Checks for leaked tags, which map retained messages to a subscriber. Each must belong to a
-    /// subscription that is unanswered, or whose start position in the queue is not yet reached. No other is
-    /// ever removed.
+    /// subscription that is unanswered, has a cursor, or whose start position in the queue is not yet reached.
+    /// No other is ever removed.
     pub(super) fn audit_tags(&self, shard: ShardId) -> Result<(), String> {
         if self.tags.is_empty() {
             return Ok(());
@@ -35,8 +35,10 @@ impl RequestStream {
             _ => None,
         });
         let unanswered = unanswered.chain(self.deferred.iter().map(|subscription| subscription.tag));
-        let pending: BTreeSet<u64> =
-            unanswered.chain(self.tags_end.iter().map(|(_, tag)| *tag)).collect_btree();
+        let pending: BTreeSet<u64> = unanswered
+            .chain(self.tags_end.iter().map(|(_, tag)| *tag))
+            .chain(self.cursors.keys().copied())
+            .collect_btree();
         self.tags.iter().find(|(tag, _)| !pending.contains(tag)).map_or(Ok(()), |(_, Tag { conn, .. })| {
             Err(format!(
                 "keeps the retained-message tag of an answered subscription; it belongs to connection {conn} in \
@@ -55,6 +57,8 @@ impl ShardClient {
                 let (number, generation) = (stream.requests.answered(), stream.gateway.generation);
                 work.push(format!("unanswered request {generation}.{number} to shard {shard}"));
             }
+            let leaked = stream.cursors.values().filter(|conn| !gateway.has(**conn));
+            work.extend(leaked.map(|conn| format!("a retained cursor of the closed connection {conn}")));
             let waiting = stream.beginning.keys().chain(stream.ending.keys()).chain(&stream.tags_end);
             work.extend(waiting.map(|(position, number)| {
                 format!("subscription change {number}, which waits for position {position} of shard {shard}")

@@ -99,6 +99,7 @@ impl ShardClient {
             lost.extend(self.gathers.abandon(subscription.gather));
         }
         lost.extend(self.stream(shard).unlogged.take_all().iter().map(|(_, pending)| pending.conn));
+        lost.extend(self.stream(shard).cursors.values());
         self.admission.on_stream_restart(shard);
         for ticket in self.stream(shard).start_next_generation() {
             self.yields.on_answer(ticket.sessions());
@@ -110,6 +111,7 @@ impl ShardClient {
                 }
                 OnAnswer::Publish(PublishTicket { conn, .. })
                 | OnAnswer::Refusal { conn, .. }
+                | OnAnswer::Retained { conn, .. }
                 | OnAnswer::Touch { conn, .. } => {
                     lost.insert(conn);
                 }

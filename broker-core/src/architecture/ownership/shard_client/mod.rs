@@ -15,6 +15,7 @@ mod leases;
 mod publish;
 mod requests;
 mod restored;
+mod retained;
 mod stream;
 mod subscribe;
 mod takeover;
@@ -258,7 +259,7 @@ impl ShardClient {
         for target in targets {
             let VolatileTarget { session, retain, subscription_ids } = &target;
             if self.has(*session) {
-                gateway.deliver_volatile(session.incarnation, message, *retain, subscription_ids);
+                gateway.deliver_volatile_from(shard, session.incarnation, message, *retain, subscription_ids);
             } else {
                 gone.push(target);
             }

@@ -51,6 +51,7 @@ impl ShardClient {
                 self.on_progress(session, shard, receipt, steps, now);
             }
             Intent::Detach { receipt, detach } => self.on_detach(receipt, detach, gateway),
+            Intent::Retained { conn, shard, op } => self.request_retained(conn, shard, op, now),
             Intent::Report { shard, op } => self.request(shard, Op::Connection(op), OnAnswer::Silent, now),
             Intent::ForgetExchanges { session, releases_too } => {
                 let op = AdminOp::ForgetExchanges { session: session.incarnation, releases_too };
@@ -194,12 +195,18 @@ impl ShardClient {
                         let subscription = DeferredSubscription { gather, filter, tag, retained };
                         self.defer_hub_subscription(shard, subscription, tail, gateway.now());
                     }
+                    (GatherPart::HubSubscribe { filter, tag }, Verdict::CursorOpened { from }) => {
+                        self.on_cursor_opened(shard, tag, filter.clone(), from, gateway);
+                        let part = GatherPart::HubSubscribe { filter, tag };
+                        self.on_part(gather, part, committed, Verdict::Hearing { from }, shard, gateway, out);
+                    }
                     (part, verdict) => self.on_part(gather, part, committed, verdict, shard, gateway, out),
                 }
                 if is_hub_request {
                     self.stream(shard).on_hub_subscription_answered(shard, out);
                 }
             }
+            OnAnswer::Retained { conn, op } => self.on_retained_answer(conn, shard, op, &verdict, gateway),
             OnAnswer::ProgressBatch(_) => {
                 if let Verdict::PartlyFenced(fenced) = verdict {
                     fenced.into_iter().for_each(|session| self.evict(session, gateway));

@@ -9,6 +9,7 @@ use crate::base::ids::{ConnId, PacketId, Position, ShardId};
 use crate::base::time::Instant;
 use crate::codec::packet::QoS;
 use crate::replication::{Receipt, Upstream};
+use crate::shard::retained_op::RetainedOp;
 use crate::shard::{Attach, Attachment, Claim, GatewayId, Op, UnloggedPublishId};
 use crate::topic::TopicFilter;
 use deferred::DeferredSubscriptions;
@@ -41,6 +42,8 @@ pub(super) enum OnAnswer {
     Progress { session: Attachment, receipt: Option<Receipt> },
     /// The progress of several connections, none of which waits for the answer.
     ProgressBatch(Vec<Attachment>),
+    /// A request that advances or closes a retained cursor.
+    Retained { conn: ConnId, op: RetainedOp },
 }
 
 /// The context of a logged publish.
@@ -108,8 +111,13 @@ pub(super) struct RequestStream {
     /// so that the gateway delivers them to that subscriber only.
     pub(super) tags: BTreeMap<u64, Tag>,
     /// When to remove each entry of `tags`, as (the subscription's start position in the queue, key
-    /// in `tags`). An entry is needed only for retained messages, which all precede that position.
+    /// in `tags`). An entry is needed only for retained messages, which all precede that position
+    /// unless the subscription is in `cursors`.
     pub(super) tags_end: BTreeSet<(Position, u64)>,
+    /// The subscriber of each clean-session subscription that has a retained cursor, by its tag.
+    pub(super) cursors: BTreeMap<u64, ConnId>,
+    /// The end position and tag of each unconsumed batch of those cursors, with whether it is the last.
+    pub(super) batch_ends: BTreeMap<(Position, u64), bool>,
     pub(super) deferred: DeferredSubscriptions,
 }
 

@@ -156,6 +156,7 @@ impl OnAnswer {
             | OnAnswer::Publish(_)
             | OnAnswer::Refusal { .. }
             | OnAnswer::Touch { .. }
+            | OnAnswer::Retained { .. }
             | OnAnswer::Part { .. } => &[],
         }
     }

@@ -35,6 +35,7 @@ pub(super) fn low_thresholds(builder: &mut Builder<'_>) {
     }
     if may_throttle {
         fill_hub_queue(builder);
+        read_retained_in_batches(builder);
     }
 }
 
@@ -50,6 +51,27 @@ fn fill_hub_queue(builder: &mut Builder<'_>) {
     builder.at(at_ms, client, Action::Subscribe { filters, subscription_id: None });
 }
 
+/// Subscribes to more retained messages than a lowered batch holds, while their topics get further messages.
+fn read_retained_in_batches(builder: &mut Builder<'_>) {
+    const TOPICS: u64 = 10;
+    let any_qos =
+        |builder: &mut Builder<'_>| builder.pick(&[Qos::AtMostOnce, Qos::AtLeastOnce, Qos::ExactlyOnce]);
+    let (writer, qos) = (builder.add_client("states", false), any_qos(builder));
+    let state = |number: u64| PublishSpec::new(&format!("states/x/{number}"), qos);
+    for number in 0..TOPICS {
+        builder.publish(builder.base.min + 10 * number, writer, state(number).retained());
+    }
+    let at_ms = builder.rng.between(builder.base.min + 500, builder.base.max - 300);
+    for (name, is_durable) in [("viewer", false), ("archive", !builder.is_clean_only)] {
+        let (reader, qos) = (builder.add_client(name, is_durable), any_qos(builder));
+        builder.subscribe(at_ms, reader, "states/x/+", qos);
+    }
+    for step in 0..6 {
+        let spec = PublishSpec { retain: builder.rng.chance(1, 2), ..state(builder.rng.below(TOPICS)) };
+        builder.publish(at_ms + (4 << step), writer, spec);
+    }
+}
+
 /// The values that a few hundred small messages reach. `None` if another trait sets the value.
 fn range(threshold: Threshold) -> Option<(u64, u64)> {
     use Threshold as T;
@@ -62,6 +84,7 @@ fn range(threshold: Threshold) -> Option<(u64, u64)> {
         T::ReadAheadMessages | T::QueueHeadSlots | T::SnapshotItemSlots | T::UncommittedPackets => (1, 12),
         T::ExpiryGap | T::QueueBlockSlots | T::UnsyncedReadies | T::CaughtUpEntries => (2, 16),
         T::HubQueueMessages => (4, 12),
+        T::RetainedBatchMessages => (1, 3),
         T::SweepFiles | T::ExpiryWork => (4, 64),
         T::EarlyBytes | T::SharedPayloadBytes => (1, 64),
         T::UnloggedMessageBytes => (16, 128),

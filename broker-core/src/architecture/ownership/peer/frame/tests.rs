@@ -169,6 +169,20 @@ fn frames_of_level_4_are_stable_and_refused_at_level_3() {
 }
 
 #[test]
+fn frames_of_retained_cursors_are_stable_and_refused_at_level_4() {
+    let (session, end) = (Attachment { incarnation: Incarnation(7), epoch: Epoch(1) }, Position(300));
+    let answer =
+        |verdict| Frame::Answer { shard: SHARD, gateway: GatewayId::default(), sequence: 2, verdict };
+    let new = [
+        ("RetainedPending", Frame::RetainedPending { shard: SHARD, session, end }),
+        ("CursorOpened", answer(Verdict::CursorOpened { from: end })),
+        ("RetainedBatch", answer(Verdict::RetainedBatch { end, is_last: true })),
+    ];
+    check_golden_bytes("Frame", |bytes| Frame::decode(FeatureLevel::NEWEST, bytes).ok(), Frame::encode, &new);
+    assert!(new.iter().all(|(_, frame)| Frame::decode(FeatureLevel::FOURTH, &frame.encode()).is_err()));
+}
+
+#[test]
 fn frames_of_the_start_history_are_stable_and_refused_at_level_4() {
     let new = [
         ("StartQuery", Frame::StartQuery(Introduction { folder: 77, life: 3, start: 5 })),

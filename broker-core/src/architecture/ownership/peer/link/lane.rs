@@ -46,6 +46,7 @@ impl Frame {
             | Frame::Answer { shard, .. }
             | Frame::FeedStart { shard, .. }
             | Frame::FeedFlushed { shard, .. }
+            | Frame::RetainedPending { shard, .. }
             | Frame::Push { shard, .. }
             | Frame::HubPush { shard, .. }
             | Frame::HubPushRetry { shard, .. }
