@@ -5,7 +5,7 @@ use crate::generate::families::builder::{NOTHING, ScenarioBuilder};
 use broker_core::ids::ShardId;
 use broker_core::time::Instant;
 use sim::history::Qos;
-use sim::scenario::{Action, Architecture, FaultKind, PublishSpec, Scenario, Weights};
+use sim::scenario::{Action, Architecture, FaultKind, PublishSpec, Scenario, Threshold, Weights};
 
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "many-retained",
@@ -49,5 +49,12 @@ fn make(seed: u64) -> Scenario {
     let last = builder.clean("last");
     builder.spec(last).connect_at = Some(Instant::from_millis(7_500));
     builder.subscribe(7_500, last, "#", Qos::ExactlyOnce);
+    if builder.rng.chance(1, 2) {
+        builder.fault(
+            0,
+            0,
+            FaultKind::LowThreshold { threshold: Threshold::RetainedBatchMessages, value: 16 },
+        );
+    }
     builder.ends(8_500)
 }

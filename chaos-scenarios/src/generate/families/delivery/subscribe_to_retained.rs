@@ -3,7 +3,7 @@
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{NOTHING, ScenarioBuilder};
 use sim::history::Subscription;
-use sim::scenario::{Action, Scenario, Weights};
+use sim::scenario::{Action, FaultKind, Scenario, Threshold, Weights};
 
 pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "subscribe-to-retained",
@@ -36,6 +36,13 @@ fn make(seed: u64) -> Scenario {
     if builder.rng.chance(1, 3) {
         let at_ms = builder.ms(500, 3_000);
         builder.crash(at_ms);
+    }
+    if builder.rng.chance(1, 2) {
+        builder.fault(
+            0,
+            0,
+            FaultKind::LowThreshold { threshold: Threshold::RetainedBatchMessages, value: 1 },
+        );
     }
     builder.ends(4_000)
 }
