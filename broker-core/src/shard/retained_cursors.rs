@@ -1,8 +1,8 @@
 //! Cursors through the retained messages of subscriptions that match more than one batch.
 //!
 //! A cursor stores a topic, not a list of messages, so its size does not depend on their number. A retained
-//! message is *pending* for a cursor if it matches the filter, was stored before the subscription, and has not
-//! been taken. There are two ways to take it:
+//! message is *pending* for a cursor if it matches the filter, was stored before the subscription, and has
+//! not been taken. There are two ways to take it:
 //!
 //! - [`RetainedCursors::next_batch`], in topic order, when the subscriber has consumed the previous batch.
 //! - [`RetainedCursors::take_early`], just before a publish to its topic is delivered.

@@ -90,8 +90,8 @@ impl RetainedBarrier {
         self.shards.contains_key(&shard) || self.has_cursor(shard)
     }
 
-    /// Whether messages that a subscription lowers to QoS 0 must be buffered too. The wait for a cursor can be
-    /// long, and they would pass the older QoS 0 messages of their topic.
+    /// Whether messages that a subscription lowers to QoS 0 must be buffered too. The wait for a cursor can
+    /// be long, and they would pass the older QoS 0 messages of their topic.
     pub(super) fn holds_downgraded(&self, shard: ShardId) -> bool {
         self.has_cursor(shard) || self.shards.get(&shard).is_some_and(|barrier| barrier.is_behind_cursor)
     }

@@ -6,8 +6,8 @@
 //!      └── the batch is sent ─┘
 //! ```
 //!
-//! Live QoS 0 messages bypass the shard's state, so it cannot put a retained message before them. They wait at
-//! the [retained barrier](super::retained_barrier) until the cursor is closed.
+//! Live QoS 0 messages bypass the shard's state, so it cannot put a retained message before them. They wait
+//! at the [retained barrier](super::retained_barrier) until the cursor is closed.
 
 use super::retained_barrier::{Batch, CleanCursor, PacedCursor};
 use crate::base::ids::{ConnId, Position, ShardId};
@@ -65,7 +65,8 @@ impl Gateway {
         let Some(mut client) = self.client(conn) else { return };
         let Some(connected) = client.conn.connected_mut() else { return };
         let barrier = &mut connected.cold.retained_barrier;
-        // One finished cursor keeps the barrier up. More would pile up for a client that subscribes without reading.
+        // One finished cursor keeps the barrier up. More would pile up for a client that subscribes without
+        // reading.
         if is_last {
             barrier
                 .cursors

@@ -174,7 +174,8 @@ impl ShardState {
         self.topics.retained.source(&self.topics.messages, self.context.placement)
     }
 
-    /// The position after the last retained message in a session's queue, while its connection must fetch more.
+    /// The position after the last retained message in a session's queue, while its connection must fetch
+    /// more.
     pub(crate) fn retained_end(&self, session: Incarnation) -> Option<Position> {
         self.topics.cursors.end(session)
     }

@@ -159,7 +159,15 @@ impl Topics {
     }
 
     /// The retained message of `topic`, to pass to [`Topics::on_retained_changed`] after a change.
-    pub(super) fn retained_of(&self, topic: &TopicName) -> Option<(Offset, Rc<Message>)> {
+    /// `None` at a level without cursors.
+    pub(super) fn retained_of(
+        &self,
+        topic: &TopicName,
+        level: FeatureLevel,
+    ) -> Option<(Offset, Rc<Message>)> {
+        if level < FeatureLevel::RETAINED_CURSORS {
+            return None;
+        }
         self.retained.by_topic().get(topic).map(|offset| (*offset, self.messages.get(*offset).clone()))
     }
 
@@ -185,7 +193,7 @@ impl Topics {
         context: &mut ShardContext,
         effects: &mut Vec<Effect>,
     ) {
-        let previous = self.retained_of(topic).filter(|(current, _)| *current == offset);
+        let previous = self.retained_of(topic, context.level).filter(|(current, _)| *current == offset);
         if let Some((_, message)) = previous.clone().filter(|_| self.is_retained_pending(topic)) {
             effects.push(Effect::Dropped { client_id: None, message, reason: DropReason::Expired });
         }

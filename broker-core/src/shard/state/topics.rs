@@ -463,7 +463,7 @@ impl Topics {
     ) -> bool {
         self.queue_retained_early(&message.topic, context, effects);
         if is_to_be_retained(message) {
-            let previous = self.retained_of(&message.topic);
+            let previous = self.retained_of(&message.topic, context.level);
             match context.is_copy(message) {
                 true => self.retained.set_copy(message, &mut self.messages, &mut context.deadlines),
                 false if context.level >= FeatureLevel::MESSAGE_MARKS => {

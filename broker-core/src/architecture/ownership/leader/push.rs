@@ -33,8 +33,8 @@ struct QueuePush {
 }
 
 impl QueuePush {
-    /// The position for the `RetainedPending` frame with which this push must start, if it has not started. An
-    /// earlier notice may have been lost, or have arrived before the connection was open.
+    /// The position for the `RetainedPending` frame with which this push must start, if it has not started.
+    /// An earlier notice may have been lost, or have arrived before the connection was open.
     fn owed_retained_end(&self, state: &ShardState) -> Option<Position> {
         if self.end == Position(0) { state.retained_end(self.session.incarnation) } else { None }
     }

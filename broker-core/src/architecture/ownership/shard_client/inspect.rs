@@ -24,8 +24,8 @@ impl RequestStream {
     }
 
     /// Checks for leaked tags, which map retained messages to a subscriber. Each must belong to a
-    /// subscription that is unanswered, has a cursor, or whose start position in the queue is not yet reached.
-    /// No other is ever removed.
+    /// subscription that is unanswered, has a cursor, or whose start position in the queue is not yet
+    /// reached. No other is ever removed.
     pub(super) fn audit_tags(&self, shard: ShardId) -> Result<(), String> {
         if self.tags.is_empty() {
             return Ok(());

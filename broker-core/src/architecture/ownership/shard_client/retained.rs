@@ -1,5 +1,5 @@
-//! Passes the requests for [retained cursors](crate::shard::retained_cursors) to the shards, and their answers
-//! to the gateway.
+//! Passes the requests for [retained cursors](crate::shard::retained_cursors) to the shards, and their
+//! answers to the gateway.
 
 use super::ShardClient;
 use super::stream::{OnAnswer, Tag};
@@ -12,7 +12,8 @@ use crate::shard::{Op, Verdict};
 use crate::topic::TopicFilter;
 
 impl ShardClient {
-    /// Records that the subscription `tag` has a cursor, whose first batch ends at the hub queue position `end`.
+    /// Records that the subscription `tag` has a cursor, whose first batch ends at the hub queue position
+    /// `end`.
     pub(super) fn on_cursor_opened(
         &mut self,
         shard: ShardId,
