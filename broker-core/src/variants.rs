@@ -74,6 +74,7 @@ variants! {
         Hear, Unhear, Heard, StreamConfirmed, Peer(op), Report, Level, AttachAs, Own, PublishAgain, AskTaken,
         SetReadRules, Admin(op), Connection(op), Backlog(op), ProgressBatch, Will(op), Suspension,
         Downtime,
+        Retained,
     }
     PeerOp { Bind, Unbind, Route, Unroute, Retire, Publish, ReadRules, PublishDue, }
     AdminOp {
@@ -110,6 +111,7 @@ variants! {
         VolatilePushFrom, VolatileInTerm, SessionQueryInTerm, Admin(frame), Segment(frame), ShardKey,
         PushBatch, Batch, DiskLatency, FlushFeed, FeedFlushed, Link(frame), StartQuery, StartResponse,
         Clocks,
+        RetainedPending,
     }
     AdminFrame {
         ChangeSettings, SettingsChanged, Export, Exported, Exchanges, DirectoryUpdate, DirectoryRequest,

@@ -22,6 +22,9 @@ mod presence_events;
 mod raft_groups;
 mod readiness;
 mod recovery;
+// These tests lower a threshold. Testing the whole workspace enables the feature.
+#[cfg(feature = "simulation")]
+mod retained_cursors;
 mod scenarios;
 mod settings;
 mod shard_key;

@@ -88,6 +88,8 @@ named_enum! {
         SharedPayloadBytes = "shared-payload-bytes",
         /// The memory budget of the queues. The driver applies it to the backlog options.
         BacklogMemoryBytes = "backlog-memory-bytes",
+        /// The retained messages that a subscription gets from a shard at a time.
+        RetainedBatchMessages = "retained-batch-messages",
     }
 }
 
@@ -111,6 +113,7 @@ impl Threshold {
                 | Threshold::AppendsInFlight
                 | Threshold::HubQueueMessages
                 | Threshold::HubRetainedMessages
+                | Threshold::RetainedBatchMessages
                 | Threshold::UncommittedPackets
                 | Threshold::HeldPackets
         )

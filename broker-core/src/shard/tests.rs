@@ -7,6 +7,7 @@ use super::participant::suspension::Suspensions;
 use super::peer::PeerOp;
 use super::presence::ConnectionInfo;
 use super::queue::{Queued, Slot};
+use super::retained_op::RetainedOp;
 use super::session::Subscription;
 use super::session::migration::MigrationChunk;
 use super::snapshot::{
@@ -191,6 +192,12 @@ fn op_and_verdict_encodings_are_stable() {
     let (resume, correct) = (DowntimeOp::Resume, DowntimeOp::Correct { total_ms: 300 });
     check_golden_nested("DowntimeOp", &[("Resume", resume), ("Correct", correct)]);
     check_golden_nested("Op", &[("Downtime", Op::Downtime(correct))]);
+    let retained = [
+        ("FetchRetained", RetainedOp::Fetch { session, sent: Position(7) }),
+        ("FetchCleanRetained", RetainedOp::FetchClean { tag: 7 }),
+        ("CloseCleanRetained", RetainedOp::CloseClean { tag: 7 }),
+    ];
+    check_golden_nested("Op", &retained.map(|(name, op)| (name, Op::Retained(op))));
     let mut suspensions = Suspensions::default();
     suspensions.alive_from.insert(NodeId(2), 3);
     suspensions.pushed_end.insert(session.incarnation, Position(7));

@@ -272,6 +272,9 @@ pub(crate) enum Frame {
     StartResponse { is_in_history: bool },
     /// The sender's estimates of shard time. Sent if both binaries support it, even at a lower cluster level.
     Clocks(Vec<ClockReport>),
+    /// The connection must fetch its session's remaining retained messages, once it has sent its queue up to
+    /// `end`. Precedes the QoS 0 messages that must wait for them.
+    RetainedPending { shard: ShardId, session: Attachment, end: Position },
 }
 
 /// A message in a `UnloggedPush` frame, which is delivered without being written to the Raft log.
@@ -426,6 +429,10 @@ impl Frame {
             Frame::Answer { verdict: Verdict::HubBusy { .. }, .. } => FeatureLevel::LOSSLESS_HUB_QUEUES,
             Frame::FlushFeed { .. } | Frame::FeedFlushed { .. } => FeatureLevel::FEED_FLUSH,
             Frame::Clocks(_) => FeatureLevel::CLOCK_AGREEMENT,
+            Frame::RetainedPending { .. }
+            | Frame::Answer {
+                verdict: Verdict::CursorOpened { .. } | Verdict::RetainedBatch { .. }, ..
+            } => FeatureLevel::RETAINED_CURSORS,
             Frame::Link(_) => FeatureLevel::LINK_LANES,
             Frame::StartQuery(_) | Frame::StartResponse { .. } => FeatureLevel::START_HISTORY,
             _ => FeatureLevel::FIRST,
