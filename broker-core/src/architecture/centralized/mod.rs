@@ -257,7 +257,7 @@ impl Centralized {
                 self.end_connection(receipt, detach, gateway);
             }
             Intent::Retained { conn, op: op @ RetainedOp::CloseClean { .. }, .. } => {
-                self.serve_retained(conn, op, gateway)
+                self.serve_retained(conn, op, gateway);
             }
             Intent::Retained { conn, op, .. } => self.retained_requests.push_back((conn, op)),
             Intent::Report { op, .. } => self.propose(gateway, Op::Connection(op), Ticket::Silent, false),
@@ -307,7 +307,7 @@ impl Centralized {
     fn serve_retained(&mut self, conn: ConnId, op: RetainedOp, gateway: &mut Gateway) {
         match op {
             RetainedOp::Fetch { .. } => {
-                self.propose(gateway, Op::Retained(op), Ticket::Retained { conn }, true)
+                self.propose(gateway, Op::Retained(op), Ticket::Retained { conn }, true);
             }
             RetainedOp::FetchClean { tag } => self.local_retained.fetch(tag, &self.state, gateway),
             RetainedOp::CloseClean { tag } => self.local_retained.close(tag, gateway),

@@ -212,7 +212,7 @@ impl Ownership {
                 gateway.open_shard_queue(session, shard, base, sent);
             }
             Frame::RetainedPending { shard, session, end } => {
-                gateway.on_retained_pending(session, shard, end)
+                gateway.on_retained_pending(session, shard, end);
             }
             Frame::FeedFlushed { shard, session } => {
                 gateway.client_of(session).iter_mut().for_each(|client| client.on_feed_flushed(shard));

@@ -7,7 +7,6 @@ use quorate_node::observability::alert_tracker::AlertHost as _;
 use quorate_node::os::host_stats::HostStats;
 use quorate_node::production::ProductionNode;
 use std::io;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;

@@ -198,6 +198,6 @@ fn clock_reports_are_stable_and_refused_at_level_4() {
     let frame =
         Frame::Clocks(vec![super::ClockReport { shard: ShardId(2), time, is_synchronized: true, by_wall }]);
     assert!(Frame::decode(FeatureLevel::FOURTH, &frame.encode()).is_err());
-    let decode = |bytes: &[u8]| Frame::decode(FeatureLevel::NEWEST, bytes).ok();
+    let decode = |bytes: &Bytes| Frame::decode(FeatureLevel::NEWEST, bytes).ok();
     check_golden_bytes("Frame", decode, Frame::encode, &[("Clocks", frame)]);
 }
