@@ -46,7 +46,13 @@ fn commits_do_not_wait_for_a_restarted_member_that_is_ready() {
         bed.start(absent);
         bed.advance(Duration::from_secs(2));
         assert!(bed.health(absent).why_unready().is_some_and(|why| why.contains("catching up")));
-        await_ready(&mut bed, absent, |bed| bed.publish(camera, picture(20)));
+        // With a short log, the first snapshot is out of date when it arrives.
+        let load_ends = bed.now + Duration::from_secs(16);
+        await_ready(&mut bed, absent, |bed| {
+            if bed.now < load_ends {
+                bed.publish(camera, picture(10));
+            }
+        });
         bed.kill(other);
         bed.publish(camera, picture(1));
     }

@@ -53,6 +53,8 @@ pub struct RaftGroup {
     applied: Index,
     /// The highest commit index that a leader has sent since this replica was opened, or 0.
     leader_commit: Index,
+    /// For how many more heartbeats or snapshot pieces [`RaftGroup::awaits_append`] holds.
+    pub(super) append_wait: u8,
     pub(super) sending: SnapshotSender,
     pub(super) receiving: IncomingSnapshot,
     /// A fully received snapshot, to be installed with the next `Ready`.
@@ -142,6 +144,7 @@ impl RaftGroup {
             appended: Vec::new(),
             applied,
             leader_commit: Index(0),
+            append_wait: 0,
             sending: SnapshotSender::default(),
             receiving: IncomingSnapshot::default(),
             received: None,
@@ -282,6 +285,10 @@ impl RaftGroup {
         | Wire::Piece { base: SnapshotMeta { index: commit, .. }, .. } = &wire
         {
             self.leader_commit = self.leader_commit.max(*commit);
+            match &wire {
+                Wire::Append { .. } => self.append_wait = 0,
+                _ => self.append_wait = self.append_wait.saturating_sub(1),
+            }
         }
         match wire {
             Wire::Piece { term, base, number, count, piece } => {

@@ -10,6 +10,10 @@ use crate::replication::replica::SnapshotMeta;
 use crate::wal::message_files::SegmentId;
 use bytes::Bytes;
 
+/// The heartbeats (at least 20 s) after which a replica assumes that no append will follow its snapshot. An
+/// idle leader does not repeat an empty append that was lost.
+const APPEND_WAIT_HEARTBEATS: u8 = 100;
+
 impl RaftGroup {
     /// From now on, a received snapshot waits for the caller to validate it. See
     /// [`RaftGroup::start_snapshot_validation`].
@@ -112,6 +116,12 @@ impl RaftGroup {
         self.receiving.partial.is_some() || self.receiving.deferred.is_some() || self.is_installing()
     }
 
+    /// Whether no append has followed the last snapshot. The leader may then be far ahead of
+    /// [`RaftGroup::leader_commit`], and be preparing another snapshot.
+    pub(crate) fn awaits_append(&self) -> bool {
+        self.append_wait > 0 && !self.is_leader()
+    }
+
     /// Whether [`RaftGroup::next_committed`] may still return the snapshot at `index`.
     pub(crate) fn holds_snapshot(&self, index: Index) -> bool {
         let deferred = self.receiving.deferred.iter().map(|deferred| deferred.base.index);
@@ -167,6 +177,7 @@ impl RaftGroup {
         if accepted {
             self.received = Some((base, chunks));
             self.sender = Some(from);
+            self.append_wait = APPEND_WAIT_HEARTBEATS;
         }
     }
 

@@ -16,17 +16,12 @@ use crate::raft::{RaftGroup, Role};
 
 /// The longest round after which the member counts as caught up.
 const LAST_ROUND_MAX: Duration = Duration::from_secs(2);
-/// The pause after a longer round. A replica that has just installed a snapshot learns the current commit
-/// index only from the next append.
-const ROUND_PAUSE: Duration = Duration::from_millis(500);
 
 /// The progress of this process towards readiness.
 #[derive(Debug)]
 pub(super) enum CatchUp {
-    /// The next round starts at `until`, or later when the leaders' commit indexes are known.
-    Waiting {
-        until: Instant,
-    },
+    /// The next round starts when the leaders' commit indexes are known.
+    Waiting,
     Round {
         since: Instant,
         targets: Vec<(ShardId, Index)>,
@@ -41,7 +36,7 @@ impl Ownership {
 
     /// Starts and ends rounds. Called each tick.
     pub(super) fn poll_catch_up(&mut self, now: Instant) {
-        if matches!(self.catch_up, CatchUp::Waiting { until } if until <= now)
+        if matches!(self.catch_up, CatchUp::Waiting)
             && let Some(targets) = self.catch_up_targets()
         {
             self.catch_up = CatchUp::Round { since: now, targets };
@@ -53,7 +48,7 @@ impl Ownership {
         if targets.iter().all(is_reached) {
             self.catch_up = match now.saturating_since(*since) <= LAST_ROUND_MAX {
                 true => CatchUp::Done,
-                false => CatchUp::Waiting { until: now + ROUND_PAUSE },
+                false => CatchUp::Waiting,
             };
         }
     }
@@ -80,7 +75,11 @@ impl Ownership {
         // Clients do not need the meta group, so readiness does not wait for its election.
         let groups = self.placement.all().chain(self.leaders.leader(META).map(|_| META));
         let replicas = groups.filter_map(|group| Some((group, self.voting_replica(group)?)));
-        replicas.map(|(group, replica)| Some((group, replica.leader_commit()?))).collect()
+        replicas
+            .map(|(group, replica)| {
+                Some((group, replica.leader_commit().filter(|_| !replica.awaits_append())?))
+            })
+            .collect()
     }
 
     /// This node's replica of `group`, unless it is a learner or is being removed.
@@ -91,7 +90,7 @@ impl Ownership {
         (votes && assignment.replicas.contains(&self.node)).then_some(replica)
     }
 
-    /// Whether this node replaces an unreachable member. Until that member is removed, its groups lack a voter.
+    /// Whether this node replaces an unreachable member, whose groups lack a voter until it is removed.
     fn is_replacing_lost_member(&self) -> bool {
         let members = self.directory.members();
         let seat = members.get(&self.node).map(|own| own.seat);

@@ -185,7 +185,7 @@ impl Ownership {
             directory_sync: super::cluster::directory_sync::DirectorySync::default(),
             statuses: Statuses::default(),
             broken_links: super::broken_links::BrokenLinks::default(),
-            catch_up: super::catch_up::CatchUp::Waiting { until: now },
+            catch_up: super::catch_up::CatchUp::Waiting,
             identity_candidate: Rng::from_seed(seed).fork("cluster identity").next_u64(),
             founding: FoundingGrace::new(now),
             owes_level_event,
