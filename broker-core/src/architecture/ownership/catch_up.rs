@@ -90,7 +90,7 @@ impl Ownership {
         (votes && assignment.replicas.contains(&self.node)).then_some(replica)
     }
 
-    /// Whether this node replaces an unreachable member. Until that member is removed, its groups lack a voter.
+    /// Whether this node replaces an unreachable member, whose groups lack a voter until it is removed.
     fn is_replacing_lost_member(&self) -> bool {
         let members = self.directory.members();
         let seat = members.get(&self.node).map(|own| own.seat);
