@@ -22,7 +22,8 @@ use std::collections::BTreeMap;
 /// - A stall, or a refusal other than 0x97, while a fault slows down a node, a link or the client. The alerts
 ///   for slowness belong to the runtime. A CONNECT that is merely unanswered, which may wait for its rivals.
 /// - A refused PUBLISH that is retained, exceeds 1 KiB, or meets a small disk. Other messages may still fit.
-/// - A drop of a message that was published before an election, because only the proposer counts a drop.
+/// - A drop of a message that was published before an election, or a drop while a node or link is slow,
+///   because only the proposer counts a drop, when it applies the entry.
 /// - A status that is not green within 15 s of a fault or an election, or at any time after a loss of data, a
 ///   small disk or a change of the membership.
 pub(in crate::checkers) const HARM_REPORTED: Checker = Checker {
@@ -69,9 +70,16 @@ impl<'a> Status<'a> {
     fn read(model: &Model<'a>) -> Self {
         let mut status = Status::default();
         let mut latest: BTreeMap<NodeId, (RecordIndex, &Health)> = BTreeMap::new();
+        // A joining node is not ready, but has no report until it receives the cluster directory.
+        let mut starting: BTreeMap<NodeId, Instant> = BTreeMap::new();
         for (place, record) in model.history.records.iter().enumerate() {
             let replaced = match &record.what {
+                What::NodeUp { node } if !latest.contains_key(node) => {
+                    starting.insert(*node, record.at);
+                    None
+                }
                 What::Health(health) => {
+                    status.not_green.extend(starting.remove(&health.node).map(|since| (since, record.at)));
                     let previous = latest.insert(health.node, (place, health));
                     if health.incidents() > previous.map_or(0, |(_, previous)| previous.incidents()) {
                         status.not_green.push((record.at, record.at + INCIDENT_ALERT));
@@ -79,13 +87,14 @@ impl<'a> Status<'a> {
                     previous
                 }
                 What::NodeDown { node, .. } => {
-                    status.not_green.push((record.at, record.at));
+                    status.not_green.push((starting.remove(node).unwrap_or(record.at), record.at));
                     latest.remove(node)
                 }
                 _ => None,
             };
             status.warnings.extend(replaced.map(|(place, health)| (place, health, record.at)));
         }
+        status.not_green.extend(starting.into_values().map(|since| (since, model.ground.last_at)));
         let current = latest.into_values().map(|(place, health)| (place, health, model.ground.last_at));
         status.warnings.extend(current);
         status.warnings.retain(|(_, health, _)| !health.is_green());
@@ -226,11 +235,12 @@ impl<'m, 'a> Judge<'m, 'a> {
                     model.history.events().filter(|(at, ..)| (sent_at..=interval.1).contains(at));
                 events.any(|(.., event)| matches!(event, Event::Leading { .. }))
             };
-            (is_judged!(HARMS, is_green && has_new_leader() => "the leader may have changed") && is_green)
-                .then(|| {
-                    self.unreported(place, &format!("a message was dropped ({reason:?})"), interval)
-                        .about(*tag)
-                })
+            let is_judged = is_judged!(HARMS,
+                is_green && has_new_leader() => "the leader may have changed",
+                is_green && self.has_slow_member(interval) => "a fault caused delays");
+            (is_judged && is_green).then(|| {
+                self.unreported(place, &format!("a message was dropped ({reason:?})"), interval).about(*tag)
+            })
         })
     }
 
@@ -255,8 +265,12 @@ impl<'m, 'a> Judge<'m, 'a> {
         })
     }
 
+    fn has_slow_member(&self, (from, until): Interval) -> bool {
+        self.availability.impaired(from, until).any(|one| one.effect == Effect::Slow)
+    }
+
     fn is_slowed(&self, conn: &Conn<'_>, interval: Interval) -> bool {
-        self.availability.impaired(interval.0, interval.1).any(|one| one.effect == Effect::Slow)
+        self.has_slow_member(interval)
             || client_delays(self.model, conn).any(|delay| overlap(delay, interval))
     }
 
