@@ -129,6 +129,9 @@ impl Year {
         for _ in (0..ROT_ATTEMPTS).take_while(|_| !is_noticed()) {
             let file = self.nodes.flip_bit(FAILING_NODE).map_err(|error| failed("damage a log", error))?;
             self.wait_for("the scrub", |_| is_noticed() || !file.exists()).await?;
+            // The repair can remove the file before the alert fires.
+            let due_at = self.context.now() + LASTING;
+            self.wait_for("the alert `log_damaged`", |sample| is_noticed() || sample.at > due_at).await?;
         }
         if !is_noticed() {
             return Err(Failure::run("the damage raised no alert"));
