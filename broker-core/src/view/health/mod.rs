@@ -143,8 +143,8 @@ impl Health {
         self.quota_refusals
     }
 
-    /// The number of [dropped messages](Health::drops) and [refused connections](Health::quota_refusals). They
-    /// leave no trace in the current state, so each increase needs an alert.
+    /// The number of [dropped messages](Health::drops) and [refused connections](Health::quota_refusals).
+    /// They leave no trace in the current state, so each increase needs an alert.
     #[doc(hidden)]
     pub fn incidents(&self) -> u64 {
         self.quota_refusals + self.drops().map(|(_, drops)| drops.count).sum::<u64>()

@@ -63,8 +63,10 @@ mod tests {
 
     #[test]
     fn a_status_needs_all_its_metrics() {
-        let metrics = "quorate_ready 0\nquorate_sessions 2\nquorate_retained_messages 3\nquorate_data_bytes 7\n\
-                       quorate_alert_active{alert=\"node_down\"} 1\nquorate_alert_active{alert=\"node_problem\"} 1\n\
+        let metrics = "quorate_ready 0\nquorate_sessions 2\nquorate_retained_messages 3\n\
+                       quorate_data_bytes 7\n\
+                       quorate_alert_active{alert=\"node_down\"} 1\n\
+                       quorate_alert_active{alert=\"node_problem\"} 1\n\
                        quorate_node_problem{member=\"2\",kind=\"data_lost\"} 1\n";
         assert_eq!(parse(metrics), None);
         let alerts = ["data_lost", "node_down"].map(str::to_owned).into();

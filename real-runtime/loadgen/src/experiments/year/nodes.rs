@@ -182,7 +182,8 @@ fn limits(Settings { queue_messages_max, .. }: &Settings) -> String {
     format!(
         "\n[protection]\nmemory_max_mib = 128\n\
          [storage]\nsegment_bytes = 262144\nsnapshot_log_bytes = 1048576\n\
-         [limits]\nqueue_messages_max = {queue_messages_max}\nsessions_max = 1000\nretained_messages_max = 1000\n\
+         [limits]\nqueue_messages_max = {queue_messages_max}\n\
+         sessions_max = 1000\nretained_messages_max = 1000\n\
          [alerts]\ndisk_free_percent_min = 1\n"
     )
 }

@@ -96,8 +96,8 @@ pub(super) fn false_alerts(history: &History, tolerated: &[&str]) -> Vec<String>
 
 /// The resources that keep growing during `period`, in which no node may restart.
 ///
-/// Usage rises and falls with each snapshot, and caches fill at first. So a resource grows if its lowest value
-/// in the last quarter exceeds its highest value in the second quarter.
+/// Usage rises and falls with each snapshot, and caches fill at first. So a resource grows if its lowest
+/// value in the last quarter exceeds its highest value in the second quarter.
 pub(super) fn growth(history: &History, period: &Period) -> Vec<String> {
     let complete = history
         .samples_in(period)
