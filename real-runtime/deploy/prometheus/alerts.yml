@@ -105,7 +105,7 @@ groups:
 
       # Alerts that the nodes raise themselves and that no other metric covers. `docs/reference/events.md` explains the names.
       - alert: QuorateNoticed
-        expr: quorate_alert_active{alert=~"queue_nearly_full|failed_logins|segment_damaged|log_damaged|disk_slow|memory_short|clock_differs|address_lost|certificate_.+|backup_.+|bridge_.+"} == 1
+        expr: quorate_alert_active{alert=~"queue_nearly_full|failed_logins|clients_refused|segment_damaged|log_damaged|disk_slow|memory_short|clock_differs|address_lost|certificate_.+|backup_.+|bridge_.+"} == 1
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} reports {{ $labels.alert }}"

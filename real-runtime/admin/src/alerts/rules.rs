@@ -26,6 +26,8 @@ pub(super) struct RuleInput {
     pub(super) host: HostStats,
     /// Connections refused for bad credentials or missing authorization in the last minute.
     pub(super) failed_logins: u64,
+    /// Connections refused at a limit or a full disk in the last minute.
+    pub(super) quota_refusals: u64,
     /// The damaged snapshots that a recent startup has skipped.
     pub(super) damaged_snapshots: Vec<String>,
     /// The number of files with queued messages that cannot be read.
@@ -135,7 +137,7 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
     }
     if let (Some(free), Some(total @ 1..)) = (input.host.disk_free_bytes, input.host.disk_total_bytes) {
         let percent = free.saturating_mul(100) / total;
-        if percent < u64::from(options.disk_free_percent_min) {
+        if percent < u64::from(options.disk_free_percent_min) || health.full_disks.contains(&own) {
             let text =
                 format!("only {percent} % of the data disk is free ({} MiB); free some space", free >> 20);
             add("disk_nearly_full", here(), text, Duration::ZERO, Scope::Node);
@@ -211,6 +213,14 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
     }
     for TableDifference { about, text } in &input.table_differences {
         add("settings_differ", about.clone(), text.clone(), DIFFERENCE_ALERT_DELAY, Scope::Cluster);
+    }
+    if input.quota_refusals > 0 {
+        let text = format!(
+            "{} connections were refused in the last minute at a limit such as `limits.sessions_max` or \
+             `limits.connections_max`, or at a full disk; see `client_refused` in the log",
+            input.quota_refusals
+        );
+        add("clients_refused", here(), text, Duration::ZERO, Scope::Node);
     }
     if input.failed_logins > u64::from(options.failed_logins_a_minute_max) {
         let text = format!(
@@ -407,6 +417,8 @@ mod tests {
             ("snapshot_damaged", RuleInput { damaged_snapshots: vec!["snapshot-1".into()], ..healthy() }),
             ("segment_damaged", RuleInput { damaged_segments: 1, ..healthy() }),
             ("settings_differ", RuleInput { member_differences: vec!["rules".into()], ..healthy() }),
+            ("disk_nearly_full", observing(json!({ "full_disks": [1] }))),
+            ("clients_refused", RuleInput { quota_refusals: 1, ..healthy() }),
             ("failed_logins", RuleInput { failed_logins: 31, ..healthy() }),
         ];
         for (alert, input) in cases {

@@ -54,6 +54,7 @@ pub fn watch<H: AlertHost>(
     Ok(async move |node: Rc<RefCell<H>>, mut damaged_snapshots: Vec<String>| {
         let started = node.borrow().now();
         let mut refreshed = started;
+        let mut quota_refusals = RecentCount::new();
         let (mut history_file, history) = HistoryFile::load(&data);
         let mut inherited = InheritedAlerts::new(history.unresolved(), started);
         *node.borrow_mut().alert_history() = history;
@@ -97,6 +98,7 @@ pub fn watch<H: AlertHost>(
                 stuck_sessions: node.stuck_sessions(),
                 host: HostStats::sample_disk(&data),
                 failed_logins: refusals.in_last_minute(refused.sum(), now),
+                quota_refusals: quota_refusals.in_last_minute(health.quota_refusals(), now),
                 view,
                 health,
             };
