@@ -356,7 +356,7 @@ fn a_wrong_clock_at_boot_is_an_excuse_only_on_a_majority() {
     for (wrong, slack_s) in [(&NODES[..1], 10), (&NODES[..2], 7_200)] {
         let mut run = cluster();
         (1..=3).for_each(|node| {
-            emit(&mut run, node, Event::LevelRisen { level: broker_core::FeatureLevel::NEWEST })
+            emit(&mut run, node, Event::LevelRisen { level: FeatureLevel::NEWEST });
         });
         run.wait_ms(7_000);
         (1..=3).for_each(|node| kill(&mut run, node));
