@@ -126,13 +126,11 @@ impl<'a> NodeBacklog<'a> {
 
     /// The memory that counts against the budget.
     fn memory_bytes(&self) -> u64 {
-        let indexes: u64 = self.states.iter().map(|state| state.segments().index_bytes()).sum();
         // Visit the sessions only if a queue can be long enough for the budget to stop it.
         if self.bytes < u64::from(self.limits.queue_messages_max) / SMALL_SHARE * weight(0) {
-            return indexes;
+            return self.states.iter().map(|state| state.segments().index_bytes()).sum();
         }
-        let participants = self.states.iter().copied().flat_map(ShardState::participants);
-        indexes + participants.map(|(_, participant)| participant.queue.memory_bytes()).sum::<u64>()
+        queue_memory_bytes(&self.states)
     }
 
     /// How much of the budgets is used, given `free_bytes` of disk space for new messages on this node.
@@ -219,6 +217,13 @@ impl BacklogGauge {
     pub(super) fn headroom(&self, disk_bytes: u64) -> Headroom {
         Headroom { disk_bytes, memory_bytes: self.free_memory_bytes.unwrap_or(u64::MAX) }
     }
+}
+
+/// The memory of all queues, and of the indexes of their segments.
+pub(super) fn queue_memory_bytes(states: &[&ShardState]) -> u64 {
+    let participants = states.iter().copied().flat_map(ShardState::participants);
+    let slots = participants.map(|(_, participant)| participant.queue.memory_bytes());
+    states.iter().map(|state| state.segments().index_bytes()).chain(slots).sum()
 }
 
 fn is_limited(state: &ShardState) -> bool {

@@ -3,6 +3,7 @@
 use super::Ownership;
 use super::cluster::meta_group;
 use super::peer::frame::SegmentFrame;
+use crate::architecture::backlog_budget::queue_memory_bytes;
 use crate::architecture::inspect::{
     Inspect, LeaderView, ReplicaView, StateView, StreamView, full_without_messages, overdue_deadline,
 };
@@ -44,12 +45,15 @@ impl Inspect for Ownership {
             work.extend(overdue_deadline(state, replica.time(gateway.now(), gateway.wall())));
             work.extend(full_without_messages(state, &states));
             let is_limited = state.segments().policy().is_some_and(|policy| !policy.is_unlimited);
-            let may_lift_limits = self.backlog.files.port.options.is_some_and(|options| {
-                options.policy.is_unlimited && self.majority_free_bytes(shard) / 2 >= options.margin_bytes
-            });
-            if is_limited && may_lift_limits {
+            let may_lift_limits = is_limited
+                && self.backlog.files.port.options.is_some_and(|options| {
+                    options.policy.is_unlimited
+                        && self.majority_free_bytes(shard) / 2 >= options.margin_bytes
+                        && queue_memory_bytes(&states) <= options.memory_budget_bytes / 2
+                });
+            if may_lift_limits {
                 work.push(format!(
-                    "the queue limits of shard {shard}, although its replicas have disk space"
+                    "the queue limits of shard {shard}, although its replicas have disk space and memory"
                 ));
             }
             for to in state.outbox_shards() {
