@@ -285,8 +285,18 @@ impl Pushes {
         // Send only to a gateway that has requested the session's queue. Before that request, the
         // gateway may not know yet that the connection is attached.
         let fed = self.feeds.get(&session).filter(|feed| participant.is_bound(feed.session));
-        let fed = fed.filter(|feed| feed.owed_retained_end(state).is_none());
         Some((Attachment { incarnation: session, epoch }, fed.map(|feed| feed.to)))
+    }
+
+    /// Like [`Pushes::locate_session`], but the node is also `None` until the gateway has been told about
+    /// pending retained messages, which a QoS 0 message must not overtake.
+    pub(super) fn locate_for_qos0(
+        &self,
+        session: Incarnation,
+        state: &ShardState,
+    ) -> Option<(Attachment, Option<NodeId>)> {
+        let (attachment, node) = self.locate_session(session, state)?;
+        Some((attachment, node.filter(|_| self.feeds[&session].owed_retained_end(state).is_none())))
     }
 }
 

@@ -46,7 +46,7 @@ impl ShardLeader {
     /// Sends or buffers a QoS 0 message that an applied entry has produced for one session.
     pub(super) fn push_volatile(&mut self, effect: Effect, cx: &mut LeaderContext<'_>) {
         let Effect::Volatile { session, message, retain, subscription_ids } = effect else { return };
-        let Some((session, to)) = self.pushes.locate_session(session, cx.state) else { return };
+        let Some((session, to)) = self.pushes.locate_for_qos0(session, cx.state) else { return };
         let place = self.next_qos0_sequence();
         let target = VolatileTarget { session, retain, subscription_ids };
         match to.filter(|_| !self.reconnect_buffer.must_buffer(session.incarnation)) {
@@ -124,7 +124,7 @@ impl ShardLeader {
         let (buffer, pushes) = (&mut self.reconnect_buffer, &self.pushes);
         cx.state.route_volatile(&message, self.rotation, |effect| {
             let Effect::Volatile { session, retain, subscription_ids, .. } = effect else { return };
-            let Some((session, to)) = pushes.locate_session(session, cx.state) else { return };
+            let Some((session, to)) = pushes.locate_for_qos0(session, cx.state) else { return };
             let target = VolatileTarget { session, retain, subscription_ids };
             match to.filter(|_| !buffer.must_buffer(session.incarnation)) {
                 Some(to) => nodes.entry(to).or_default().1.push(target),
