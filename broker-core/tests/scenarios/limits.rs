@@ -3,7 +3,7 @@
 
 use super::harness::Harness;
 use crate::testbed::prelude::*;
-use broker_core::{MemoryPressure, RateLimits};
+use broker_core::{Broker as _, MemoryPressure, RateLimits};
 use insta::assert_snapshot;
 
 #[test]
@@ -216,6 +216,18 @@ fn client_with_largest_backlog_is_closed_when_memory_is_full() {
     assert!(harness.is_open("slow"));
     harness.set_memory(MemoryPressure::Full);
     assert!(!harness.is_open("slow") && harness.is_open("idle") && harness.is_open("pub"));
+}
+
+#[test]
+fn only_an_existing_session_is_admitted_when_memory_is_short() {
+    for shape in [SINGLE, THREE] {
+        let mut bed = Testbed::new(shape);
+        bed.add_absent_subscriber("logger", "t");
+        let now = bed.now;
+        bed.node_mut(1).set_memory(now, MemoryPressure::Short);
+        assert_eq!(bed.try_connect_at(1, durable("new")).1.reason, ReasonCode::ServerBusy, "{shape:?}");
+        assert!(bed.try_connect_at(1, durable("logger")).1.session_present, "{shape:?}");
+    }
 }
 
 #[test]

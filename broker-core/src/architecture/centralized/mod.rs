@@ -235,7 +235,12 @@ impl Centralized {
                 gateway.refuse_for_disk_space(receipt.conn());
                 gateway.abandon_attach(&attach.client_id);
             }
-            Intent::Attach { receipt, claim, attach } => self.on_attach(receipt, claim, attach, gateway),
+            Intent::Attach { receipt, claim, attach } => {
+                let exists = self.state.session_of(&attach.client_id).is_some();
+                if exists || !gateway.shed_unknown_session(receipt.conn(), &attach) {
+                    self.on_attach(receipt, claim, attach, gateway);
+                }
+            }
             Intent::Release { session, receipt, id } => {
                 gateway.add_uncommitted(receipt.conn());
                 // PUBCOMP waits for the entry. The client may then reuse the identifier, and if a crash lost

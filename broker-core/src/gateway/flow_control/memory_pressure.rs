@@ -1,7 +1,7 @@
 //! Load shedding under memory pressure. The broker sheds, in this order:
 //!
-//! 1. New sessions (Clean Start) and new subscriptions. Resuming clients are admitted, because
-//!    draining their queues frees memory.
+//! 1. New sessions and new subscriptions. Clients that resume an existing session are admitted,
+//!    because draining their queues frees memory.
 //! 2. Messages that it would have to store: QoS 1, QoS 2 and retained messages. Deleting a retained
 //!    message frees memory, and is accepted.
 //! 3. The clients with the largest backlogs, except for resumed sessions that drain their queues.

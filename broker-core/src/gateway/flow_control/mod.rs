@@ -12,6 +12,7 @@ use crate::codec::ReasonCode;
 use crate::gateway::Gateway;
 use crate::gateway::client::Client;
 use crate::gateway::connection::ConnState;
+use crate::shard::Attach;
 
 impl Gateway {
     /// Counts a packet of connection `id` as uncommitted, and pauses reading if there are too many.
@@ -70,6 +71,18 @@ impl Gateway {
         if client.conn.has_hung_up {
             self.on_connection_lost(id);
         }
+    }
+
+    /// Under memory pressure, refuses a client that asks to resume a session that does not exist. Returns
+    /// whether it has. A CONNECT with Clean Start is refused before its authentication.
+    pub(crate) fn shed_unknown_session(&mut self, id: ConnId, attach: &Attach) -> bool {
+        let Err(refusal) = self.shared.load_shedder.check_new_session() else { return false };
+        let is_shed = !attach.clean_start && self.conns.is_client(id) && self.is_attaching(id);
+        if is_shed {
+            self.refuse(id, refusal);
+            self.abandon_attach(&attach.client_id);
+        }
+        is_shed
     }
 
     /// Updates the memory pressure. If memory is exhausted, disconnects the clients with the

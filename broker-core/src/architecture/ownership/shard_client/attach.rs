@@ -139,6 +139,9 @@ impl ShardClient {
             gateway.abandon_attach(&attach.client_id);
             return;
         }
+        if last.is_none() && gateway.shed_unknown_session(receipt.conn(), &attach) {
+            return;
+        }
         marker!(AttachRequested);
         attach.expected = Expected::Last(last);
         attach.old = gateway.old_connection(last);

@@ -11,6 +11,7 @@ use crate::checkers::messages::Stability;
 use crate::model::availability::LEASE;
 use crate::model::{Conn, RecordIndex};
 use broker_core::event::Event;
+use broker_core::ids::ConnId;
 use broker_core::membership::Placement;
 use broker_core::time::{Duration, Instant};
 use broker_core::{Availability, TopicName};
@@ -37,9 +38,9 @@ const REFUSALS: [Rule; 9] = [
         end.has_denied_will() || end.has_foreign_session() || end.has_late_auth()
     }),
     (0x88, "a lost quorum, a stalled disk or a fenced node", |end| end.cannot_attach()),
-    (0x89, "a CONNECT that timed out during a fault, or a clean start under memory pressure", |end| {
+    (0x89, "a CONNECT that timed out during a fault, or a new session under memory pressure", |end| {
         end.has_timed_out()
-            || (end.connect.clean_start && end.cx.is_short_of_memory(end.conn.node, end.period))
+            || (end.cx.is_short_of_memory(end.conn.node, end.period) && end.may_need_new_session())
     }),
     (0x8B, "a node that is shutting down", |end| end.cx.is_stopping(end.conn.node, end.period)),
     (0x90, "a will topic beyond the topic limits", |end| {
@@ -314,6 +315,22 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
                 && (scenario.is_stranger(own) || scenario.is_stranger(other.client))
                 && occupancy::may_hold_session(self.cx, other, self.lifetime())
         })
+    }
+
+    /// False if the CONNECT asks to resume a session that evidently existed before and after it. In a
+    /// federation, that session may have been out of the node's reach.
+    fn may_need_new_session(&self) -> bool {
+        let (model, lifetime) = (self.cx.model, self.lifetime());
+        let spans_connect = |pair: &[ConnId]| {
+            model.conns[&pair[0]].accepted().is_some_and(|place| model.at(place) < lifetime.from)
+                && model.conns[&pair[1]].opened_at > lifetime.until
+        };
+        let mut lives = model.lives.iter().filter(|life| Some(life.client_id) == self.conn.client_id());
+        self.connect.clean_start
+            || self.cx.is_federated()
+            // An unanswered CONNECT may have created the session again.
+            || occupancy::with_same_client_id(model, self.conn).any(|other| other.unanswered())
+            || !lives.any(|life| life.conns.windows(2).any(spans_connect))
     }
 
     /// Whether the handshake took longer than the connect timeout, and a fault explains that.

@@ -89,8 +89,9 @@ impl HostInput {
         };
         if let Some((stage, refused)) = refused {
             let text = format!(
-                "the node is short of memory, and refuses {refused}; look for a forgotten queue with `quorate \
-                 sessions list`, or raise `protection.memory_max_mib`"
+                "the node is short of memory, and refuses {refused}; look for abandoned sessions with `quorate \
+                 sessions list` and for retained messages with `quorate retained`, lower \
+                 `limits.session_expiry_max_s`, or raise `protection.memory_max_mib`"
             );
             conditions.push(Condition { stage, ..here("memory_short", text) });
         }
