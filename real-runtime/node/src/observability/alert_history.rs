@@ -42,6 +42,18 @@ impl AlertHistory {
         self.records.iter()
     }
 
+    /// The records, newest first. A time after `now_ms` is from a wrong clock. It is replaced by the time of
+    /// the next record, so that an alert is not listed as newer than its resolution.
+    pub fn records_as_of(&self, now_ms: u64) -> impl Iterator<Item = AlertRecord> {
+        let mut time_ms = now_ms;
+        self.records.iter().rev().map(move |record| {
+            if record.time_ms <= now_ms {
+                time_ms = record.time_ms;
+            }
+            AlertRecord { time_ms, ..record.clone() }
+        })
+    }
+
     /// The number of the newest record, or 0 if there is none.
     pub fn last_sequence(&self) -> u64 {
         self.records.back().map_or(0, |record| record.sequence)
@@ -83,6 +95,15 @@ fn encode_line(record: &AlertRecord) -> String {
 #[cfg(test)]
 mod tests {
     use super::{Alert, AlertHistory, AlertState, HISTORY_BYTES_MAX, NodeId};
+
+    #[test]
+    fn a_record_from_the_future_is_not_newer_than_its_successor() {
+        let mut history = AlertHistory::default();
+        for time_ms in [10, 9_000, 30] {
+            history.record(NodeId(1), time_ms, &Alert::default());
+        }
+        assert_eq!(Vec::from_iter(history.records_as_of(40).map(|record| record.time_ms)), [30, 30, 10]);
+    }
 
     #[test]
     fn the_history_is_bounded_and_survives_a_damaged_line() {

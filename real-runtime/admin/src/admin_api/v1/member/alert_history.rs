@@ -6,6 +6,7 @@ use quorate_node::observability::alert_tracker::AlertHost as _;
 use quorate_node::production::ProductionNode;
 use quorate_node::queries::page::{Pager, PartialPage};
 use quorate_node::queries::search::Search;
+use quorate_node::util::clock;
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 
@@ -25,10 +26,13 @@ impl MemberCall for ListAlertRecords {
 impl ListAlertRecords {
     pub(super) fn run(self, node: &ProductionNode) -> PartialPage<AlertRecord> {
         let (search, mut node) = (self.search.into_matcher(), node.borrow_mut());
-        let matches = |AlertRecord { alert, .. }: &&AlertRecord| {
+        let matches = |AlertRecord { alert, .. }: &AlertRecord| {
             search.includes([&*alert.alert, &alert.about, &alert.text])
         };
-        self.pager.partial(node.alert_history().records().filter(matches).cloned(), newest_first)
+        self.pager.partial(
+            node.alert_history().records_as_of(clock::wall().as_millis()).filter(matches),
+            newest_first,
+        )
     }
 }
 
