@@ -7,10 +7,12 @@ use crate::commands::admin::api::Api;
 use crate::commands::admin::render::print_verdict;
 use crate::commands::args::value;
 use crate::commands::output::print_line;
+use broker_core::ids::NodeId;
 use broker_core::view::health::GroupState;
 use clap::{Arg, ArgMatches, Command, value_parser};
 use hyper::Method;
 use quorate_common::admin_types::cluster::{Cluster, Shard};
+use quorate_common::config::configured_id;
 use quorate_common::error::Failure;
 use quorate_common::escape::plain;
 use std::thread;
@@ -79,6 +81,9 @@ fn observe(matches: &ArgMatches, node: u32) -> Result<Option<String>, Failure> {
             "this deployment has no replicas, so a stopped node's sessions are unavailable until it returns",
         ));
     }
+    // A member that has rejoined also answers to the ID in its configuration.
+    let ids = cluster.nodes.iter().map(|member| member.node);
+    let node = ids.filter(|id| configured_id(NodeId(*id)) == NodeId(node)).min().unwrap_or(node);
     // A node knows its tolerance only once it knows the membership.
     if cluster.health.tolerated_failures.is_some() && cluster.nodes.iter().all(|member| member.node != node) {
         return Err(Failure::run(format!(
