@@ -5,9 +5,29 @@ use quorate_common::text_file;
 use quorate_node::observability::alert_history::{AlertHistory, HISTORY_BYTES_MAX};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Mutex;
 use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::time::timeout;
 
 const NAME: &str = "alert-history";
+
+/// The longest time that a stopping node waits for the file.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// A lock that is held while the history is being saved.
+#[derive(Clone, Debug, Default)]
+pub struct HistoryLock(Arc<Mutex<()>>);
+
+impl HistoryLock {
+    /// Waits for a save in progress, which the end of the process would abort.
+    pub async fn wait(&self) {
+        if let Err(error) = timeout(CLOSE_TIMEOUT, self.0.lock()).await {
+            warn_not_saved(&error.into());
+        }
+    }
+}
 
 /// Saves the history on the blocking pool, so that a hung disk cannot delay its own alert.
 pub(super) struct HistoryFile {
@@ -39,7 +59,7 @@ impl HistoryFile {
     }
 
     /// Starts to replace the file if it lacks records of `history`. The next call retries a failed save.
-    pub(super) fn save(&mut self, history: &AlertHistory) {
+    pub(super) fn save(&mut self, history: &AlertHistory, lock: &HistoryLock) {
         if let Some(result) = self.saving.as_mut().and_then(|saving| saving.now_or_never()) {
             self.saving = None;
             match result.expect("saving the history does not panic") {
@@ -47,18 +67,27 @@ impl HistoryFile {
                 Err(_) if self.is_failing => {}
                 Err(error) => {
                     self.is_failing = true;
-                    tracing::warn!(
-                        name: "alert_history_not_saved", target: "alerts",
-                        %error, "cannot save the alert history, so a restart may lose its newest records"
-                    );
+                    warn_not_saved(&error);
                 }
             }
         }
         let newest = history.last_sequence();
-        if self.saving.is_none() && newest != self.saved {
+        if self.saving.is_none()
+            && newest != self.saved
+            && let Ok(guard) = lock.0.clone().try_lock_owned()
+        {
             let (path, text) = (self.path.clone(), history.encode());
-            self.saving =
-                Some(spawn_blocking(move || text_file::replace(&path, &text, 0o600).map(|()| newest)));
+            self.saving = Some(spawn_blocking(move || {
+                let _guard = guard;
+                text_file::replace(&path, &text, 0o600).map(|()| newest)
+            }));
         }
     }
+}
+
+fn warn_not_saved(error: &io::Error) {
+    tracing::warn!(
+        name: "alert_history_not_saved", target: "alerts",
+        %error, "cannot save the alert history, so a restart may lose its newest records"
+    );
 }

@@ -24,6 +24,7 @@ mod watch;
 mod webhook;
 
 pub use destination::check_destinations;
+pub use history_file::HistoryLock;
 pub(crate) use host::clock_offsets;
 pub(crate) use test_alert::test_destinations;
 pub use test_alert::{AlertTestReport, send_test_alert};

@@ -1,7 +1,7 @@
 //! Evaluates the alert rules periodically and sends the notifications.
 
 use super::destination::{DestinationError, check_destinations};
-use super::history_file::HistoryFile;
+use super::history_file::{HistoryFile, HistoryLock};
 use super::host::{self, BackupWatch, BridgeCertificateWatch, HostInput};
 use super::inherited::InheritedAlerts;
 use super::notification::Origin;
@@ -44,6 +44,7 @@ pub fn watch<H: AlertHost>(
     config: &Config,
     extra: &ExtraOptions,
     keys: Keys,
+    history_lock: HistoryLock,
 ) -> Result<impl AsyncFnOnce(Shared<H>, Vec<String>) + use<H>, DestinationError> {
     let own = config.cluster.as_ref().map_or(NodeId(1), |cluster| NodeId(cluster.node));
     let (options, data) = (config.alerts.clone(), config.data.clone());
@@ -119,7 +120,7 @@ pub fn watch<H: AlertHost>(
                 now,
             ));
             changes.iter().for_each(|alert| node.alert_history().record(own, times.1, alert));
-            history_file.save(node.alert_history());
+            history_file.save(node.alert_history(), &history_lock);
             for alert in &changes {
                 log_alert(alert);
                 node.announce(&format!("$SYS/alerts/{}", alert.alert), to_json(alert).to_string());

@@ -250,7 +250,8 @@ async fn serve(
     refused: Option<u32>,
     mut signals: StopSignals,
 ) -> Result<(), Failure> {
-    let Prepared { net, secret, passwords, monitoring, watch_alerts, listeners, data } = prepared;
+    let Prepared { net, secret, passwords, monitoring, watch_alerts, history_lock, listeners, data } =
+        prepared;
     let (Some(BoundListeners { mut clients, monitoring: monitoring_listeners, mut members }), Some(data)) =
         (listeners, data)
     else {
@@ -349,6 +350,7 @@ async fn serve(
     node.borrow_mut().close_audit();
     outcome.map_err(|error| run_failure(config, &error))?;
     activity_file.close().await;
+    history_lock.wait().await;
     disk.close().map_err(|error| disk_failure(config, &error))?;
     tracing::info!(
         name: "stopped", target: "node",

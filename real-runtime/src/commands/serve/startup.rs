@@ -46,6 +46,7 @@ pub(super) struct Prepared<N: Net> {
     pub(super) passwords: Option<Passwords>,
     pub(super) monitoring: admin_api::Guard,
     pub(super) watch_alerts: NodeTask<N::Stream>,
+    pub(super) history_lock: alerts::HistoryLock,
     /// The listeners. `None` if the host lacks a configured address.
     pub(super) listeners: Option<BoundListeners<N::Listener>>,
     /// The recovered state. `None` if a signal interrupted startup or a node is already running.
@@ -79,8 +80,9 @@ pub(super) async fn prepare<N: Net + Clone + 'static>(
     }
     let monitoring =
         admin_api::Guard::read(config, extra).map_err(|error| Failure::run(error.to_string()))?;
-    let watch =
-        alerts::watch(config, extra, keys.clone()).map_err(|error| Failure::run(error.to_string()))?;
+    let history_lock = alerts::HistoryLock::default();
+    let watch = alerts::watch(config, extra, keys.clone(), history_lock.clone())
+        .map_err(|error| Failure::run(error.to_string()))?;
     let watch_alerts: NodeTask<N::Stream> =
         Box::new(move |node, damaged| drop(spawn_local(watch(node, damaged))));
     let admission = Admission::new(config.protection.admission());
@@ -93,7 +95,8 @@ pub(super) async fn prepare<N: Net + Clone + 'static>(
         Mode::Serve(signals) => listen::bind_all(&net, config, &clients, *signals).await?,
         Mode::Check { .. } => listen::bind_once(&net, config, &clients).await?,
     };
-    let mut prepared = Prepared { net, secret, passwords, monitoring, watch_alerts, listeners, data: None };
+    let mut prepared =
+        Prepared { net, secret, passwords, monitoring, watch_alerts, history_lock, listeners, data: None };
     let disk = match mode {
         Mode::Serve(_) if prepared.listeners.is_none() => return Ok(prepared),
         Mode::Serve(_) => FileDisk::open_lazily(&config.data),
