@@ -4,7 +4,7 @@
 //! use the simulator. Nodes are numbered from 1.
 //!
 //! ```text
-//! use crate::testbed::prelude::*;
+//! use quorate_testbed::prelude::*;
 //!
 //! let mut bed = Testbed::with(THREE, |config| config.limits.queue_messages_max = 10);
 //! bed.add_absent_subscriber("logger", "lab/#");
@@ -14,8 +14,6 @@
 //! bed.advance(Duration::from_secs(5));
 //! assert_eq!(bed.payloads_of("logger"), ["21.5"]);
 //! ```
-//!
-//! `broker-core/tests/main.rs` includes these files as a module, so they use `super::` and never `crate::`.
 
 mod admin;
 pub mod bridge;

@@ -231,7 +231,7 @@ pub(crate) fn list_mutants(glob: &str, excluded: &[&str]) -> Command {
 /// Builds the tests of the core and the simulator, and `chaos`, and prints the artifacts as JSON. With a
 /// single command, all of them share one build of the core.
 pub(crate) fn build_core_tests_as_json() -> Command {
-    let packages = "-p broker-core -p sim -p chaos-scenarios";
+    let packages = "-p broker-core -p quorate-testbed -p sim -p chaos-scenarios";
     cargo(&format!("test --locked --no-run --tests {packages} --message-format json-render-diagnostics"))
 }
 

@@ -3,6 +3,7 @@
 use crate::error::{Error, Result};
 use std::fs;
 use std::io::ErrorKind;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{self, Path, PathBuf};
 
 pub(crate) fn read(path: impl AsRef<Path>) -> Result<String> {
@@ -13,6 +14,12 @@ pub(crate) fn read(path: impl AsRef<Path>) -> Result<String> {
 pub(crate) fn write(path: impl AsRef<Path>, contents: impl AsRef<[u8]>) -> Result<()> {
     path.as_ref().parent().map_or(Ok(()), create_dir)?;
     fs::write(&path, contents).map_err(Error::file(&path))
+}
+
+/// Writes an executable file.
+pub(crate) fn write_script(path: &Path, script: &str) -> Result<()> {
+    write(path, script)?;
+    fs::set_permissions(path, fs::Permissions::from_mode(0o755)).map_err(Error::file(path))
 }
 
 /// Copies a file with its permissions, and creates the parent directories first. The copy's modification time

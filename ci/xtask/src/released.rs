@@ -59,10 +59,9 @@ pub(crate) fn build_unoptimised(commit: &str) -> Result<PathBuf> {
     if !dir.join("quorate").exists() {
         extract(commit, &tree)?;
         eprintln!("building the released version {commit} without optimisation, once");
-        let (manifest, wrapper) = (tree.join("Cargo.toml"), tree.join(".cargo/rustc-wrapper"));
+        let (manifest, wrapper) = (tree.join("Cargo.toml"), tree.join("unoptimised-rustc"));
         files::write(&manifest, with_profiles(&files::read(&manifest)?, &files::read("Cargo.toml")?))?;
-        // Overwrite the release's existing rustc wrapper script, so that the file keeps its executable bit.
-        files::write(&wrapper, UNOPTIMISED_WRAPPER)?;
+        files::write_script(&wrapper, UNOPTIMISED_WRAPPER)?;
         let build_dir = files::absolute(cargo::target_dir())?;
         cargo::released_quorate_on_test_dependencies()
             .with_env([("CARGO_BUILD_BUILD_DIR", &*build_dir), ("RUSTC_WORKSPACE_WRAPPER", &*wrapper)])

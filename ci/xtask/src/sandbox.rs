@@ -4,6 +4,7 @@ use crate::cargo::{self, Build};
 use crate::error::{Error, Result};
 use crate::files;
 use crate::process::CommandExt;
+use crate::sample;
 use crate::seeded_bug::SeededBug;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -49,18 +50,20 @@ pub(crate) struct Change {
 
 impl Sandbox {
     pub(crate) fn open(name: &str) -> Result<Self> {
+        Sandbox::with_rustc_wrapper(name, "#!/bin/sh\nexec \"$@\"\n")
+    }
+
+    /// Opens a sandbox that compiles the workspace members through the shell script `script`.
+    pub(crate) fn with_rustc_wrapper(name: &str, script: &str) -> Result<Self> {
         let dir = files::absolute(Path::new("target").join(name))?;
         let tree = dir.join("tree");
         files::create_dir(&tree)?;
-        let (build_dir, rustc_wrapper) =
-            (files::absolute(cargo::target_dir())?, tree.join(".cargo/rustc-wrapper"));
-        Ok(Sandbox { dir, tree, build_dir, rustc_wrapper })
-    }
-
-    /// Compiles the workspace members through another wrapper, which must be in the sandbox.
-    pub(crate) fn with_rustc_wrapper(self, rustc_wrapper: PathBuf) -> Self {
-        assert!(rustc_wrapper.starts_with(&self.dir), "{} is outside the sandbox", rustc_wrapper.display());
-        Sandbox { rustc_wrapper, ..self }
+        // Cargo rebuilds if the path of the wrapper changes, but not if its text does.
+        let rustc_wrapper = dir.join(format!("rustc-wrapper-{:x}", sample::hash(script.as_bytes())));
+        if !rustc_wrapper.exists() {
+            files::write_script(&rustc_wrapper, script)?;
+        }
+        Ok(Sandbox { dir, tree, build_dir: files::absolute(cargo::target_dir())?, rustc_wrapper })
     }
 
     /// The path of a log or other working file in the sandbox directory, outside the copied sources.

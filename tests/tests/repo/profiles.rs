@@ -1,30 +1,29 @@
-//! Checks the build profile settings that `ci/count` relies on, since it measures the test build.
+//! Checks the build profiles.
 
 use tests::sources::{read, root, rust_files};
+use toml::{Table, Value};
 
-/// The settings in a table of the workspace manifest, one on each line.
-fn table(name: &str) -> Vec<String> {
-    let manifest = read(&root().join("Cargo.toml"));
-    let (_, rest) = manifest.split_once(&format!("\n[{name}]\n")).expect("the table exists");
-    let lines = rest.lines().take_while(|line| !line.starts_with('['));
-    lines.filter(|line| !line.is_empty() && !line.starts_with('#')).map(str::to_owned).collect()
+fn profile(name: &str) -> Value {
+    let manifest: Table = read(&root().join("Cargo.toml")).parse().expect("the manifest is TOML");
+    manifest["profile"][name].clone()
 }
 
+/// `ci/count` relies on this, because it measures the test build.
 #[test]
 fn tests_compile_the_core_with_the_release_settings() {
-    let core = |name| table(name).into_iter().find(|line| line.starts_with("broker-core ")).expect(name);
-    let release = core("profile.release.package").replace(" }", ", debug-assertions = false }");
-    assert_eq!(core("profile.test.package"), release);
+    let (release, test) = (profile("release"), profile("test"));
+    assert_eq!(release["package"].get("broker-core"), None);
+    for setting in ["opt-level", "codegen-units"] {
+        assert_eq!(test["package"]["broker-core"][setting], release[setting], "{setting}");
+    }
 }
 
 #[test]
-fn a_release_build_optimises_only_the_listed_packages() {
-    let release = table("profile.release");
-    assert!(release.iter().any(|line| line == "opt-level = 0"), "{release:?}");
-    assert!(
-        !release.iter().any(|line| line.starts_with("debug ")),
-        "debug info belongs in the profile `profiling`"
-    );
+fn a_profile_has_at_most_ten_package_overrides() {
+    for name in ["release", "test"] {
+        let overrides = profile(name)["package"].as_table().expect("the overrides are a table").len();
+        assert!(overrides <= 10, "the profile `{name}` has {overrides}");
+    }
 }
 
 #[test]

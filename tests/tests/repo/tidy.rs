@@ -12,8 +12,8 @@ use tests::sources::{
 
 /// Which crates of the workspace a crate may depend on.
 const CRATES: [(&str, &[&str]); 15] = [
-    ("broker-core", &["sans-io-sim"]),
-    ("broker-core/testbed", &["broker-core"]),
+    ("broker-core", &[]),
+    ("broker-core/testbed", &["broker-core", "sans-io-sim"]),
     ("sim/sans-io-sim", &[]),
     ("sim", &["broker-core", "sans-io-sim"]),
     ("real-runtime/heap", &[]),

@@ -53,13 +53,8 @@ pub(super) fn run(args: &[String]) -> Result<()> {
     let [seeds] = args::positional(args)?;
     let seeds: u64 = seeds.map_or(Ok(1000), |seeds| args::number("SEEDS", seeds))?;
     let (profdata, cov) = (llvm_tool("llvm-profdata")?, llvm_tool("llvm-cov")?);
-    let sandbox = Sandbox::open("coverage")?;
+    let sandbox = Sandbox::with_rustc_wrapper("coverage", RUSTC_WRAPPER)?;
     sandbox.reset()?;
-    // Cargo rebuilds if the path of the wrapper changes, but not if its text does.
-    let wrapper = sandbox.file(&format!("rustc-wrapper-{:x}", sample::hash(RUSTC_WRAPPER.as_bytes())));
-    files::write(&wrapper, RUSTC_WRAPPER)?;
-    fs::set_permissions(&wrapper, Permissions::from_mode(0o755)).map_err(Error::file(&wrapper))?;
-    let sandbox = sandbox.with_rustc_wrapper(wrapper);
     let chaos = sandbox.build(cargo::chaos_of_workspace())?;
 
     let (profiles, merged) = (sandbox.file("profiles"), sandbox.file("merged.profdata"));

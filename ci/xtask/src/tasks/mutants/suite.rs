@@ -26,7 +26,7 @@ const CAMPAIGNS: [(&[&str], u64); 5] = [
 /// The seeds of a campaign that one process runs.
 const BATCH_SEEDS: u64 = 10;
 /// The directories of the packages whose tests belong to the suite.
-const TESTED_PACKAGES: [&str; 2] = ["broker-core", "sim"];
+const TESTED_PACKAGES: [&str; 3] = ["broker-core", "broker-core/testbed", "sim"];
 
 /// With this value of [`CHANGE_VARIABLE`], the core enables no mutant, and reports each one that it reaches.
 const TRACE: &str = "trace";

@@ -1,0 +1,441 @@
+//! Queued and upgraded QoS 0, and arrival times.
+
+use crate::backlog::{files, readings};
+use broker_core::codec::packet::PublishProperties;
+use broker_core::internal::admin::browse::Browser;
+use broker_core::internal::admin::{Command, Message};
+use broker_core::internal::annotation::{ARRIVAL_PROPERTY, MessageOptions};
+use broker_core::internal::backlog::Overflow;
+use broker_core::{FeatureLevel, Federation, Forward, RoutingPolicy};
+use quorate_testbed::prelude::*;
+use std::ops::Range;
+
+const WAIT: Duration = Duration::from_secs(5);
+
+fn recording(shape: Shape, configure: impl FnOnce(&mut Config)) -> Testbed {
+    let mut options = MessageOptions::default();
+    (options.queue_qos0, options.arrival_property) = (vec![topic_filter("lab/#")], true);
+    Testbed::with(shape, |config| {
+        (config.messages, config.snapshot_log_bytes) = (Some(options), 2_000);
+        configure(config);
+    })
+}
+
+fn routes(config: &mut Config) {
+    config.federation = Some(Federation {
+        policy: RoutingPolicy::Routes,
+        forward: Forward::Durable,
+        ..Federation::default()
+    });
+}
+
+/// Publishes readings with QoS 0 at node 1, and returns their arrival time.
+fn measure(bed: &mut Testbed, numbers: Range<usize>) -> u64 {
+    let sensor = bed.connect_at(1, v3(clean("sensor")));
+    let time = bed.wall().as_millis();
+    bed.send_together(readings(numbers).iter().map(|it| (sensor, publish("lab/heat", it, QOS0, 0))));
+    bed.drop_connection(sensor);
+    time
+}
+
+/// Leaves a durable session "logger" with one subscription at `node`.
+fn add_logger(bed: &mut Testbed, node: u32, filter: &str, qos: QoS) {
+    let logger = bed.connect_at(node, durable("logger"));
+    bed.send(logger, subscribe(filter, qos));
+    assert_eq!(bed.drain(logger), []);
+    bed.drop_connection(logger);
+}
+
+fn resume(bed: &mut Testbed, node: u32) -> Vec<Publish> {
+    let logger = bed.connect_at(node, durable("logger"));
+    bed.drain(logger)
+}
+
+fn timestamped(time: u64) -> PublishProperties {
+    PublishProperties { user: vec![(ARRIVAL_PROPERTY.into(), time.to_string().into())], ..Default::default() }
+}
+
+#[track_caller]
+fn assert_readings(delivered: &[Publish], numbers: Range<usize>, time: u64) {
+    assert_eq!(payloads(delivered), readings(numbers));
+    delivered.iter().for_each(|it| assert_eq!((it.qos, &it.properties), (QOS0, &timestamped(time))));
+}
+
+fn retained_time(bed: &Testbed, node: u32) -> Option<u64> {
+    let browser = Browser::of(bed.node(node), bed.now).expect("a node");
+    let message = browser.retained(Some(&topic_filter("lab/#"))).next().expect("a retained message");
+    message.arrived_at().map(|time| time.as_millis())
+}
+
+#[test]
+fn a_backlog_on_disk_survives_a_restart_and_a_restore() {
+    for (from, to, filter, qos) in [
+        (SINGLE, THREE, "lab/#", QOS0),
+        (THREE, THREE, "lab/#", QOS1),
+        (THREE, SINGLE, "$share/g/lab/#", QOS1),
+        (SINGLE, THREE, "$share/g/lab/#", QOS0),
+        (THREE, SINGLE, "$share/g/lab/#", QOS0),
+    ] {
+        let mut bed = recording(from, |_| {});
+        add_logger(&mut bed, 1, filter, qos);
+        let time = measure(&mut bed, 0..300);
+        bed.restart();
+        assert!(!files(&mut bed, 1).is_empty());
+        let mut target = recording(to, |_| {});
+        target.restore(&bed.backup()).expect("restored");
+        for mut bed in [bed, target] {
+            assert_readings(&resume(&mut bed, 1), 0..300, time);
+            bed.check();
+        }
+    }
+}
+
+#[test]
+fn a_new_member_delivers_the_backlog_after_a_failover() {
+    let mut bed = recording(THREE, |_| {});
+    add_logger(&mut bed, 1, "lab/#", QOS1);
+    let time = measure(&mut bed, 0..20);
+    bed.add_member(4);
+    bed.kill(1);
+    bed.advance(WAIT);
+    assert_readings(&resume(&mut bed, 4), 0..20, time);
+}
+
+#[test]
+fn qos0_is_not_sent_again_after_a_crash() {
+    for shape in [SINGLE, THREE] {
+        let mut bed = recording(shape, |_| {});
+        add_logger(&mut bed, 1, "lab/#", QOS1);
+        let (logger, sensor) = (bed.connect_at(1, durable("logger")), bed.connect_at(1, clean("sensor")));
+        bed.send(sensor, publish("lab/heat", "once", QOS0, 0));
+        assert!(matches!(bed.next(logger), Some(Packet::Publish(_))));
+        bed.restart();
+        assert_eq!(resume(&mut bed, 1), []);
+    }
+}
+
+#[test]
+fn the_first_queued_message_does_not_overtake_a_buffered_one() {
+    let mut bed = recording(THREE, |_| {});
+    add_logger(&mut bed, 2, "lab/#", QOS1);
+    let queueing = bed.config.messages.clone().expect("options");
+    for (number, options) in [(0, MessageOptions::default()), (1, queueing)] {
+        bed.node_mut(1).annotate_messages(options);
+        measure(&mut bed, number..number + 1);
+    }
+    assert_eq!(payloads(&resume(&mut bed, 2)), readings(1..2));
+}
+
+#[test]
+fn a_qos0_subscription_queues_only_the_selected_topics() {
+    for shape in [SINGLE, THREE] {
+        let mut bed = recording(shape, |_| {});
+        add_logger(&mut bed, 1, "#", QOS0);
+        let sensor = bed.connect_with(clean("sensor"));
+        bed.publish(sensor, message("camera", "frame"));
+        bed.publish(sensor, message("lab/heat", "21.5"));
+        bed.advance(WAIT);
+        assert_eq!(bed.payloads_of("logger"), ["21.5"]);
+    }
+}
+
+#[test]
+fn by_default_the_time_is_stored_but_subscribers_see_no_change() {
+    let mut bed = recording(SINGLE, |config| config.messages = Some(MessageOptions::default()));
+    add_logger(&mut bed, 1, "lab/#", QOS1);
+    measure(&mut bed, 0..1);
+    let (sensor, time) = (bed.connect_with(clean("sensor")), bed.wall().as_millis());
+    bed.publish(sensor, Publish { properties: timestamped(1), ..retained("lab/heat", "21.5") });
+    bed.restart();
+    assert_eq!(retained_time(&bed, 1), Some(time));
+    let properties: Vec<_> = resume(&mut bed, 1).into_iter().map(|it| it.properties).collect();
+    assert_eq!(properties, [PublishProperties::default()]);
+}
+
+#[test]
+fn times_follow_a_clock_step_and_cannot_be_forged() {
+    for shape in [SINGLE, THREE] {
+        let mut bed = recording(shape, |_| {});
+        add_logger(&mut bed, 1, "lab/#", QOS1);
+        let mut will = Will { qos: QOS0, ..will("lab/a", "will", 0) };
+        will.properties.user = timestamped(1).user;
+        let sensor = bed.connect_with(with_will(will, clean("sensor")));
+        bed.config.wall_at_zero = bed.config.wall_at_zero + Duration::from_secs(30 * 86_400);
+        bed.advance(WAIT);
+        let from = bed.wall().as_millis();
+        let properties = PublishProperties { topic_alias: 1.try_into().ok(), ..timestamped(1) };
+        bed.publish(sensor, Publish { properties, ..message("lab/a", "publish") });
+        let (topic, payload, publisher) = (topic_name("lab/a"), "admin".into(), "".into());
+        let forged = Message {
+            topic,
+            payload,
+            qos: QOS0,
+            retain: false,
+            properties: timestamped(1),
+            publisher,
+            expires_at: None,
+        };
+        bed.execute(Command::Publish(forged)).expect("published");
+        bed.drop_connection(sensor);
+        let possible: Vec<_> = (from..=bed.wall().as_millis()).map(timestamped).collect();
+        bed.advance(WAIT);
+        let delivered = resume(&mut bed, 1);
+        assert_eq!(payloads(&delivered), ["publish", "admin", "will"]);
+        assert!(delivered.iter().all(|it| possible.contains(&it.properties)), "{from}: {delivered:?}");
+    }
+}
+
+#[test]
+fn the_time_is_omitted_if_it_exceeds_the_maximum_packet_size() {
+    // The packet has 25 bytes, and the property 36.
+    for (bytes_max, properties) in [(60, 0), (61, 1)] {
+        let mut bed = recording(SINGLE, |_| {});
+        add_logger(&mut bed, 1, "lab/#", QOS1);
+        measure(&mut bed, 0..1);
+        let mut connect = durable("logger");
+        connect.properties.packet_bytes_max = std::num::NonZeroU32::new(bytes_max);
+        let logger = bed.connect_with(connect);
+        assert_eq!(bed.drain(logger)[0].properties.user.len(), properties);
+    }
+}
+
+#[test]
+fn an_older_feature_level_has_neither_times_nor_queued_qos0() {
+    let mut bed = recording(THREE, |config| config.max_level = FeatureLevel::new(3));
+    add_logger(&mut bed, 1, "lab/#", QOS1);
+    let sensor = bed.connect_with(with_will(Will { qos: QOS0, ..will("lab/a", "will", 0) }, clean("sensor")));
+    bed.publish(sensor, message("lab/a", "21.5"));
+    bed.drop_connection(sensor);
+    bed.advance(WAIT);
+    let properties: Vec<_> = resume(&mut bed, 1).into_iter().map(|it| it.properties).collect();
+    assert_eq!(properties, [PublishProperties::default()]);
+}
+
+#[test]
+fn a_migrating_session_takes_its_qos0_backlog_along() {
+    let mut bed = recording(THREE, routes);
+    add_logger(&mut bed, 2, "lab/#", QOS1);
+    let time = measure(&mut bed, 0..50);
+    bed.advance(WAIT);
+    assert_readings(&resume(&mut bed, 3), 0..50, time);
+}
+
+#[test]
+fn an_older_federated_peer_gets_no_qos0_backlog_and_no_times() {
+    let mut bed = recording(THREE, routes);
+    bed.config.messages = None;
+    bed.restart_node(3);
+    bed.advance(WAIT);
+    add_logger(&mut bed, 2, "lab/#", QOS1);
+    measure(&mut bed, 0..5);
+    assert_eq!(resume(&mut bed, 3), []);
+    let frames = bed.capture(|bed| _ = measure(bed, 0..1));
+    let has = |text| frames.iter().any(|frame| String::from_utf8_lossy(&frame.bytes).contains(text));
+    assert!(has("lab/heat") && !has(ARRIVAL_PROPERTY));
+}
+
+#[test]
+fn a_message_that_waits_for_a_federated_peer_keeps_its_time() {
+    let mut bed = recording(THREE, |config| {
+        routes(config);
+        config.messages = Some(MessageOptions::default());
+    });
+    let sensor = bed.connect_at(1, clean("sensor"));
+    bed.isolate(3);
+    let time = bed.wall().as_millis();
+    bed.publish(sensor, retained("lab/heat", "21.5"));
+    bed.advance(WAIT);
+    bed.rejoin(3);
+    bed.advance(WAIT);
+    assert_eq!([1, 2, 3].map(|node| retained_time(&bed, node)), [Some(time); 3]);
+}
+
+#[test]
+fn a_restore_below_level_4_fails_before_it_begins() {
+    for (shape, is_queued) in [(SINGLE, false), (THREE, true)] {
+        let mut bed = recording(SINGLE, |_| {});
+        if is_queued {
+            add_logger(&mut bed, 1, "lab/#", QOS1);
+            measure(&mut bed, 0..1);
+        } else {
+            let sensor = bed.connect_with(clean("sensor"));
+            bed.publish(sensor, retained("lab/heat", "21.5"));
+        }
+        let mut target = recording(shape, |config| config.max_level = FeatureLevel::new(3));
+        let error = target.restore(&bed.backup()).expect_err("the level is too low").to_string();
+        assert!(error.contains("feature level 4"), "{error}");
+        add_logger(&mut target, 1, "lab/#", QOS1);
+    }
+}
+
+/// Starts to migrate the logger from node 2 to node 3. The chunk is sent, and stays in flight.
+fn start_migration(bed: &mut Testbed) -> ConnId {
+    bed.network.delayed = Some((2, 3));
+    let logger = bed.send_connect(3, durable("logger"));
+    bed.settle();
+    logger
+}
+
+fn finish_migration(bed: &mut Testbed, logger: ConnId) -> Vec<String> {
+    bed.network.delayed = None;
+    bed.advance(WAIT);
+    assert!(matches!(bed.next(logger), Some(Packet::ConnAck(_))));
+    payloads(&bed.drain(logger))
+}
+
+#[test]
+fn a_lost_chunk_acknowledgement_does_not_repeat_qos0() {
+    let mut bed = recording(THREE, routes);
+    add_logger(&mut bed, 2, "lab/#", QOS1);
+    measure(&mut bed, 0..5);
+    let logger = start_migration(&mut bed);
+    bed.network.delayed = Some((3, 2));
+    bed.settle();
+    assert!(bed.network.in_flight.iter().any(|frame| frame.kind() == 8), "no ChunkAck is in flight");
+    bed.unlink(2, 3);
+    bed.link(2, 3);
+    assert_eq!(finish_migration(&mut bed, logger), readings(0..5));
+}
+
+#[test]
+fn shared_qos0_follows_a_migrating_member() {
+    let mut bed = recording(THREE, routes);
+    add_logger(&mut bed, 2, "$share/g/lab/#", QOS1);
+    let sensor = bed.connect_at(1, clean("sensor"));
+    let logger = start_migration(&mut bed);
+    bed.send(sensor, publish("lab/heat", "21.5", QOS0, 0));
+    bed.settle();
+    assert_eq!(finish_migration(&mut bed, logger), ["21.5"]);
+}
+
+#[test]
+fn a_federated_group_queues_and_reassigns_qos0() {
+    for other_node in [2, 3] {
+        let mut bed = recording(THREE, routes);
+        add_logger(&mut bed, 2, "$share/g/lab/#", QOS1);
+        let time = measure(&mut bed, 0..4);
+        let other = bed.connect_at(other_node, durable("other"));
+        bed.send(other, subscribe("$share/g/lab/#", QOS1));
+        assert_eq!(bed.drain(other), []);
+        bed.drop_connection(other);
+        bed.connect_at(2, clean("logger"));
+        bed.advance(WAIT);
+        let other = bed.connect_at(other_node, durable("other"));
+        assert_readings(&bed.drain(other), 0..4, time);
+    }
+}
+
+#[test]
+fn the_property_is_not_reserved_unless_the_driver_annotates() {
+    let mut bed = Testbed::new(SINGLE);
+    add_logger(&mut bed, 1, "lab/#", QOS1);
+    let sensor = bed.connect_with(clean("sensor"));
+    bed.publish(sensor, Publish { properties: timestamped(1), ..message("lab/heat", "21.5") });
+    assert_eq!(resume(&mut bed, 1)[0].properties, timestamped(1));
+}
+
+#[test]
+fn a_retained_value_is_not_overtaken_after_queueing_is_disabled() {
+    let mut bed = recording(SINGLE, |_| {});
+    let sensor = bed.connect_with(clean("sensor"));
+    bed.send(sensor, Packet::Publish(retained("lab/heat", "old")));
+    add_logger(&mut bed, 1, "door", QOS1);
+    bed.publish(sensor, message("door", "open"));
+    bed.node_mut(1).annotate_messages(MessageOptions::default());
+    let mut connect = durable("logger");
+    connect.properties.receive_max = std::num::NonZeroU16::new(1);
+    let logger = bed.connect_with(connect);
+    bed.send(logger, subscribe("lab/#", QOS1));
+    bed.send(sensor, publish("lab/heat", "new", QOS0, 0));
+    assert_eq!(payloads(&bed.drain(logger)), ["open", "old", "new"]);
+}
+
+#[test]
+fn a_member_with_qos0_gets_the_backlog_only_if_no_member_would_acknowledge_it() {
+    for shape in [SINGLE, THREE] {
+        let mut bed = recording(shape, |_| {});
+        bed.add_absent_subscriber("worker", "$share/g/#");
+        add_logger(&mut bed, 1, "$share/g/#", QOS0);
+        measure(&mut bed, 0..3);
+        let logger = bed.connect_at(1, durable("logger"));
+        assert_eq!(bed.drain(logger), []);
+        bed.connect_with(clean("worker"));
+        assert_eq!(bed.drain_payloads(logger), readings(0..3));
+
+        bed.drop_connection(logger);
+        let sensor = bed.connect_with(clean("camera"));
+        bed.publish(sensor, message("camera", "not selected"));
+        measure(&mut bed, 3..5);
+        assert_eq!(payloads(&resume(&mut bed, 1)), readings(3..5));
+        bed.check();
+    }
+}
+
+fn upgrading(config: &mut Config) {
+    let mut options = MessageOptions::default();
+    options.upgrade_qos0.push(topic_filter("lab/#"));
+    config.messages = Some(options);
+}
+
+#[test]
+fn an_upgraded_backlog_survives_a_visit_without_acknowledgements() {
+    for (shape, filter, is_federated) in
+        [(SINGLE, "#", false), (THREE, "#", false), (THREE, "$share/g/#", false), (THREE, "#", true)]
+    {
+        let mut bed = Testbed::with(shape, |config| {
+            upgrading(config);
+            if is_federated {
+                routes(config);
+            }
+        });
+        add_logger(&mut bed, 1, filter, QOS2);
+        bed.advance(WAIT);
+        measure(&mut bed, 0..150);
+        let camera = bed.connect_with(clean("camera"));
+        bed.send(camera, publish("camera", "not selected", QOS0, 0));
+        assert_eq!(bed.next(camera), None);
+        let visit = bed.connect_at(1, durable("logger"));
+        assert!(matches!(bed.next(visit), Some(Packet::Publish(_))));
+        bed.drop_connection(visit);
+        bed.restart();
+        let delivered = resume(&mut bed, 1);
+        assert_eq!(payloads(&delivered), readings(0..150));
+        assert!(delivered.iter().all(|it| it.qos == QOS1 && it.properties == PublishProperties::default()));
+        bed.check();
+    }
+}
+
+#[test]
+fn an_upgraded_message_is_not_acknowledged_and_stays_in_order_for_clean_sessions() {
+    for (shape, qos) in [(SINGLE, QOS0), (THREE, QOS0), (THREE, QOS1)] {
+        let mut bed = Testbed::with(shape, upgrading);
+        let (display, sensor) = (bed.connect_with(clean("display")), bed.connect_with(clean("sensor")));
+        bed.send(display, subscribe("lab/#", qos));
+        assert_eq!(bed.drain(display), []);
+        bed.publish(sensor, message("lab/heat", "0"));
+        let packets =
+            [("1", QOS0), ("2", QOS1), ("3", QOS0)].map(|(text, qos)| publish("lab/heat", text, qos, 1));
+        bed.send_together(packets.map(|packet| (sensor, packet)));
+        let delivered = bed.drain(display);
+        assert_eq!(payloads(&delivered), ["0", "1", "2", "3"]);
+        assert!(delivered.iter().all(|it| it.qos == qos));
+        assert!(matches!((bed.next(sensor), bed.next(sensor)), (Some(Packet::PubAck(_)), None)));
+        bed.check();
+    }
+}
+
+#[test]
+fn a_full_queue_does_not_refuse_an_upgraded_message_for_other_subscribers() {
+    for shape in [SINGLE, THREE] {
+        let mut bed = Testbed::with(shape, |config| {
+            upgrading(config);
+            (config.limits.queue_messages_max, config.backlog.is_unlimited) = (8, false);
+            config.backlog.overflow = Overflow::Refuse;
+        });
+        add_logger(&mut bed, 1, "lab/#", QOS1);
+        measure(&mut bed, 0..8);
+        bed.add_absent_subscriber("other", "lab/#");
+        measure(&mut bed, 8..9);
+        assert_eq!(bed.payloads_of("other"), readings(8..9));
+    }
+}

@@ -1,0 +1,135 @@
+//! The retained messages of both brokers after an outage.
+
+use super::{answer, config, connack, publishes, rule, start, suback};
+use broker_core::codec::packet::RetainHandling;
+use broker_core::internal::annotation::{ARRIVAL_PROPERTY, MessageOptions};
+use broker_core::internal::bridge::{BridgeConfig, Protocol, Rule};
+use quorate_testbed::bridge::Remote;
+use quorate_testbed::prelude::*;
+
+/// Acknowledges packets for six seconds. Returns the payloads, and "SUBSCRIBE" for each subscription.
+fn serve(bed: &mut Testbed, remote: Remote) -> Vec<String> {
+    let mut received = Vec::new();
+    for _ in 0..20 {
+        for packet in bed.remote_receive(remote) {
+            if let Packet::Publish(publish) = packet {
+                assert!(publish.retain);
+                assert!(publish.properties.user.iter().all(|(name, _)| *name != ARRIVAL_PROPERTY));
+                received.push(payload(&publish));
+                if publish.id.is_some() {
+                    bed.remote_send(remote, &Packet::PubAck(answer(&publish, ReasonCode::Success)));
+                }
+            } else {
+                assert!(matches!(packet, Packet::Subscribe(_)), "{packet:?}");
+                received.push("SUBSCRIBE".to_owned());
+                bed.remote_send(remote, &suback(1, ReasonCode::GrantedQoS2));
+            }
+        }
+    }
+    received
+}
+
+#[test]
+fn the_latest_update_arrives_last_whatever_its_qos() {
+    for shape in [SINGLE, THREE] {
+        for (updates, expected) in [
+            ([("old", 1), ("new", 0)], &["new", "old", "new"][..]),
+            ([("old", 1), ("", 0)], &["", "old", ""]),
+            ([("", 1), ("new", 0)], &["new", "", "new"]),
+            ([("old", 0), ("new", 1)], &["old", "new"]),
+            ([("old", 0), ("", 1)], &["old", ""]),
+        ] {
+            let (mut bed, client) = start(shape, BridgeConfig { incoming: Vec::new(), ..config() });
+            for (text, qos) in updates {
+                match qos {
+                    0 => bed.send(client, Packet::Publish(retained("out/a", text))),
+                    _ => bed.publish(client, retained("out/a", text)),
+                }
+            }
+            bed.advance(Duration::from_secs(1));
+            let remote = bed.accept(connack(true));
+            assert_eq!(serve(&mut bed, remote), expected, "{shape:?}");
+        }
+    }
+}
+
+#[test]
+fn a_two_way_rule_fetches_retained_messages_only_after_the_backlog() {
+    for shape in [SINGLE, THREE] {
+        for (protocol, clean_start) in [(Protocol::V311, false), (Protocol::V5, true)] {
+            let incoming = vec![rule("out/#", "site/", "")];
+            let (mut bed, client) =
+                start(shape, BridgeConfig { protocol, incoming, clean_start, ..config() });
+            (0..50).for_each(|_| bed.publish(client, retained("out/a", "old")));
+            bed.send(client, Packet::Publish(retained("out/a", "new")));
+            bed.advance(Duration::from_secs(1));
+            let remote = bed.accept(connack(!clean_start));
+            let received = serve(&mut bed, remote);
+            assert_eq!(received[received.len() - 3..], ["old", "new", "SUBSCRIBE"], "{shape:?}");
+        }
+    }
+}
+
+#[test]
+fn a_first_subscription_precedes_the_messages_that_it_would_echo() {
+    let (mut bed, client) =
+        start(SINGLE, BridgeConfig { incoming: vec![rule("out/#", "site/", "")], ..config() });
+    bed.send(client, Packet::Publish(retained("out/a", "buffered")));
+    bed.publish(client, retained("out/a", "queued"));
+    let remote = bed.accept(connack(false));
+    assert_eq!(serve(&mut bed, remote), ["SUBSCRIBE", "buffered", "queued"]);
+}
+
+#[test]
+fn a_broker_that_lost_its_session_gets_the_retained_messages_again() {
+    for shape in [SINGLE, THREE] {
+        let (mut bed, client) = start(shape, BridgeConfig { incoming: Vec::new(), ..config() });
+        bed.publish(client, retained("out/a", "state"));
+        for (is_present, copies) in [(false, 1), (true, 0), (false, 1), (true, 0)] {
+            let remote = bed.accept(connack(is_present));
+            assert_eq!(serve(&mut bed, remote), vec!["state"; copies], "{shape:?}");
+            bed.remote_close(remote);
+        }
+    }
+}
+
+#[test]
+fn retained_messages_are_fetched_again_unless_that_could_echo_or_repeat_qos2() {
+    for (filter, qos, expected) in [
+        ("in/#", QOS1, RetainHandling::Always),
+        ("in/#", QOS2, RetainHandling::IfNew),
+        ("out/#", QOS1, RetainHandling::IfNew),
+    ] {
+        let incoming = vec![Rule::new(filter, qos, "", "").expect("a valid rule")];
+        let (mut bed, _) = start(SINGLE, BridgeConfig { incoming, ..config() });
+        let remote = bed.accept(connack(true));
+        let [Packet::Subscribe(request)] = &bed.remote_receive(remote)[..] else {
+            panic!("expected SUBSCRIBE")
+        };
+        assert_eq!(request.filters[0].options.retain_handling, expected);
+    }
+}
+
+#[test]
+fn a_close_in_mqtt_3_names_the_unacknowledged_topic() {
+    let (mut bed, client) = start(SINGLE, BridgeConfig { protocol: Protocol::V311, ..config() });
+    bed.publish(client, retained("out/a", "unsupported"));
+    let remote = bed.accept(connack(true));
+    assert_eq!(publishes(&mut bed, remote).len(), 1);
+    bed.remote_close(remote);
+    let error = bed.bridge_statuses().remove(0).error.expect("an error");
+    assert!(error.contains("out/a") && error.contains("`retain`"), "{error}");
+}
+
+#[test]
+fn a_correction_omits_a_forged_arrival_time() {
+    let (mut bed, client) = start(SINGLE, BridgeConfig { incoming: Vec::new(), ..config() });
+    bed.node_mut(1).annotate_messages(MessageOptions::default());
+    bed.publish(client, retained("out/a", "old"));
+    let mut forged = retained("out/a", "new");
+    forged.properties.user.push((ARRIVAL_PROPERTY.into(), "1".into()));
+    bed.send(client, Packet::Publish(forged));
+    bed.advance(Duration::from_secs(1));
+    let remote = bed.accept(connack(true));
+    assert_eq!(serve(&mut bed, remote), ["new", "old", "new"]);
+}

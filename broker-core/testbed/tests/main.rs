@@ -1,0 +1,34 @@
+//! Integration tests of the core.
+
+mod annotations;
+mod backlog;
+mod backup;
+mod bridge;
+mod cluster_time;
+mod control_characters;
+mod crowds;
+mod disk_stalls;
+mod drop_alerts;
+mod fan_out;
+mod federated_groups;
+mod federated_links;
+mod federated_timeouts;
+mod group_queues;
+mod leadership_transfer;
+mod lost_gateway;
+mod packet_order;
+mod presence;
+mod presence_events;
+mod raft_groups;
+mod readiness;
+mod recovery;
+mod retained_cursors;
+mod scenarios;
+mod settings;
+mod shard_key;
+mod shard_model;
+mod slow_links;
+mod stuck_sessions;
+mod support;
+mod topic_matching;
+mod wrong_clocks;

@@ -1,0 +1,394 @@
+//! Property test of a single shard: the same entries produce the same snapshot, restoring a
+//! snapshot does not change behavior, and the state is consistent after every entry.
+
+use broker_core::codec::packet::{PublishProperties, QoS, RetainHandling, SubscriptionOptions};
+use broker_core::ids::{Epoch, Lsn, PacketId, Position, ShardId};
+use broker_core::internal::message::Message;
+use broker_core::internal::replication::local::{LocalGroup, decode};
+use broker_core::internal::shard::entry::{Expected, OldConnection, Will};
+use broker_core::internal::shard::{
+    Attach, Attachment, DeliveryStep, Detach, Effect, Entry, Op, Publish, QueueLimits, ShardSnapshotEncoder,
+    ShardState, Verdict,
+};
+use broker_core::time::{Duration, Instant, WallTime};
+use broker_core::{Durability, FeatureLevel};
+use bytes::Bytes;
+use bytestring::ByteString;
+use proptest::prelude::*;
+use quorate_testbed::packets::{topic_filter, topic_name};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+const CLIENTS: [&str; 4] = ["a", "b", "c", "d"];
+const TOPICS: [&str; 4] = ["t", "t/1", "u", "$s"];
+const FILTERS: [&str; 7] = ["t", "t/#", "#", "+/1", "$share/g/t/#", "$share/h/#", "$share/g/u"];
+
+/// A random action. Its numbers are resolved against the shard's state when it runs.
+#[derive(Clone, Debug)]
+enum Action {
+    Attach {
+        client: usize,
+        clean_start: bool,
+        expiry_s: u32,
+        window: u16,
+        will: Option<(u32, bool)>,
+        old: u8,
+    },
+    Detach {
+        client: usize,
+        expiry_s: Option<u32>,
+        discard_will: bool,
+        sent: u64,
+        grace_ms: u32,
+    },
+    Publish {
+        client: usize,
+        topic: usize,
+        qos: QoS,
+        retain: bool,
+        bytes: usize,
+        expiry_s: Option<u32>,
+        id: u16,
+    },
+    Release {
+        client: usize,
+        id: u16,
+    },
+    Subscribe {
+        client: usize,
+        filters: Vec<(usize, SubscriptionOptions)>,
+        id: Option<u32>,
+    },
+    Unsubscribe {
+        client: usize,
+        filter: usize,
+    },
+    Progress {
+        client: usize,
+        steps: Vec<(u64, bool)>,
+    },
+    Boot {
+        queue_messages_max: u32,
+    },
+    Tick,
+    /// Raises the feature level, which gives shared subscriptions their own queues.
+    Upgrade,
+}
+
+fn qos() -> impl Strategy<Value = QoS> {
+    prop_oneof![Just(QoS::AtMostOnce), Just(QoS::AtLeastOnce), Just(QoS::ExactlyOnce)]
+}
+
+fn options() -> impl Strategy<Value = SubscriptionOptions> {
+    let handling =
+        prop_oneof![Just(RetainHandling::Always), Just(RetainHandling::IfNew), Just(RetainHandling::Never)];
+    (qos(), any::<bool>(), any::<bool>(), handling).prop_map(
+        |(qos, no_local, retain_as_published, retain_handling)| SubscriptionOptions {
+            qos,
+            no_local,
+            retain_as_published,
+            retain_handling,
+        },
+    )
+}
+
+fn expiry() -> impl Strategy<Value = u32> {
+    prop_oneof![Just(0), 1..30_u32, Just(u32::MAX)]
+}
+
+fn action() -> impl Strategy<Value = Action> {
+    let client = 0..CLIENTS.len();
+    let will = proptest::option::of((0..20_u32, any::<bool>()));
+    let attach = (client.clone(), any::<bool>(), expiry(), 1..6_u16, will, 0..3_u8).prop_map(
+        |(client, clean_start, expiry_s, window, will, old)| Action::Attach {
+            client,
+            clean_start: clean_start && window == 1,
+            expiry_s,
+            window,
+            will,
+            old,
+        },
+    );
+    let grace_ms = prop_oneof![Just(0_u32), 1..9_000_u32];
+    let detach = (client.clone(), proptest::option::of(expiry()), any::<bool>(), 0..9_u64, grace_ms)
+        .prop_map(|(client, expiry_s, discard_will, sent, grace_ms)| Action::Detach {
+            client,
+            expiry_s,
+            discard_will,
+            sent,
+            grace_ms,
+        });
+    let size = prop_oneof![Just(0_usize), 1..40_usize];
+    let publish = (
+        client.clone(),
+        0..TOPICS.len(),
+        qos(),
+        any::<bool>(),
+        size,
+        proptest::option::of(1..20_u32),
+        0..5_u16,
+    )
+        .prop_map(|(client, topic, qos, retain, bytes, expiry_s, id)| Action::Publish {
+            client,
+            topic,
+            qos,
+            retain,
+            bytes,
+            expiry_s,
+            id,
+        });
+    let release = (client.clone(), 1..5_u16).prop_map(|(client, id)| Action::Release { client, id });
+    let filters = proptest::collection::vec((0..FILTERS.len(), options()), 1..4);
+    let subscribe = (client.clone(), filters, proptest::option::of(1..9_u32))
+        .prop_map(|(client, filters, id)| Action::Subscribe { client, filters, id });
+    let unsubscribe = (client.clone(), 0..FILTERS.len())
+        .prop_map(|(client, filter)| Action::Unsubscribe { client, filter });
+    let steps = proptest::collection::vec((0..9_u64, any::<bool>()), 1..5);
+    let progress = (client, steps).prop_map(|(client, steps)| Action::Progress { client, steps });
+    prop_oneof![
+        4 => attach,
+        2 => detach,
+        8 => publish,
+        2 => release,
+        4 => subscribe,
+        1 => unsubscribe,
+        5 => progress,
+        1 => (1..6_u32).prop_map(|queue_messages_max| Action::Boot { queue_messages_max }),
+        1 => Just(Action::Tick),
+        1 => Just(Action::Upgrade),
+    ]
+}
+
+/// Generates the actions and the step at which to snapshot. Each action has a delay in
+/// milliseconds, and a flag for whether it comes from a stale connection.
+fn run() -> impl Strategy<Value = (Vec<(Action, u64, bool)>, usize)> {
+    let actions = proptest::collection::vec((action(), 0..4_000_u64, proptest::bool::weighted(0.05)), 1..80);
+    (actions, 0..80_usize)
+}
+
+fn attachment(state: &ShardState, client: usize, stale: bool) -> Option<Attachment> {
+    let mut attachment = state.session_of(CLIENTS[client])?.attachment();
+    if stale {
+        attachment.epoch = Epoch(attachment.epoch.0.checked_sub(1)?);
+    }
+    Some(attachment)
+}
+
+fn position(state: &ShardState, client: usize, ahead: u64) -> Option<Position> {
+    let session = state.session_of(CLIENTS[client])?.incarnation;
+    let base = state.participant(session).map(|participant| participant.queue.base()).unwrap_or_default();
+    Some(Position(base.0 + ahead))
+}
+
+/// The operation for `action` in the current state, or `None` if no gateway could propose it.
+fn op(state: &ShardState, action: &Action, stale: bool) -> Option<Op> {
+    Some(match *action {
+        Action::Attach { client, clean_start, expiry_s, window, will, old } => {
+            let participant = attachment(state, client, false);
+            let will = will.map(|(delay_s, retain)| Will {
+                delay_s,
+                expiry_s: None,
+                message: message(client, 0, QoS::AtLeastOnce, retain, 5, None),
+            });
+            let old = match (old, participant) {
+                (0, Some(participant)) => {
+                    OldConnection::Sent(participant, vec![(ShardId(0), position(state, client, 2)?)])
+                }
+                (1, _) => OldConnection::Silent,
+                _ => OldConnection::Unknown,
+            };
+            let client_id = ByteString::from_static(CLIENTS[client]);
+            Op::Attach(Box::new(Attach {
+                client_id,
+                clean_start,
+                expiry_s,
+                window,
+                will,
+                old,
+                expected: Expected::Anything,
+            }))
+        }
+        Action::Detach { client, expiry_s, discard_will, sent, grace_ms } => {
+            let session = attachment(state, client, stale)?;
+            // The gateway rejects a DISCONNECT that sets an expiry if CONNECT had none.
+            // [MQTT-3.14.2-2]
+            let expiry_s =
+                expiry_s.filter(|_| state.session_of(CLIENTS[client]).is_some_and(|s| s.expiry_s > 0));
+            Op::Detach(Detach {
+                session,
+                expiry_s,
+                discard_will,
+                sent: vec![(ShardId(0), position(state, client, sent)?)],
+                grace_ms,
+            })
+        }
+        Action::Publish { client, topic, qos, retain, bytes, expiry_s, id } => {
+            let session = attachment(state, client, stale)?;
+            let durable = state.session_of(CLIENTS[client])?.durable;
+            let at = state.time();
+            let expires_at = expiry_s.map(|seconds| at + Duration::from_secs(u64::from(seconds)));
+            Op::Publish(Publish {
+                session,
+                inbound: PacketId::new(id).filter(|_| durable && qos == QoS::ExactlyOnce),
+                message: Rc::new(message(client, topic, qos, retain, bytes, expires_at)),
+            })
+        }
+        Action::Release { client, id } => {
+            Op::Release { session: attachment(state, client, stale)?, id: PacketId::new(id)? }
+        }
+        Action::Subscribe { client, ref filters, id } => {
+            let session = attachment(state, client, stale)?;
+            let durable = state.session_of(CLIENTS[client])?.durable;
+            let requested = filters.iter().map(|(at, options)| (topic_filter(FILTERS[*at]), *options));
+            let filters = requested.filter(|(filter, _)| durable || filter.share().is_some()).collect();
+            Op::Subscribe { session, subscription_id: id, filters }
+        }
+        Action::Unsubscribe { client, filter: at } => {
+            let session = attachment(state, client, stale)?;
+            Op::Unsubscribe { session, filters: vec![topic_filter(FILTERS[at])] }
+        }
+        Action::Progress { client, ref steps } => {
+            let base = position(state, client, 0)?;
+            let step = |(ahead, received): &(u64, bool)| {
+                (
+                    Position(base.0 + ahead),
+                    if *received { DeliveryStep::Received } else { DeliveryStep::Done },
+                )
+            };
+            let session = attachment(state, client, stale)?;
+            Op::Progress { session, steps: steps.iter().map(step).collect() }
+        }
+        Action::Boot { queue_messages_max } => Op::Boot(limits(queue_messages_max)),
+        Action::Tick => Op::Tick,
+        Action::Upgrade => Op::Level(FeatureLevel::NEWEST),
+    })
+}
+
+fn limits(queue_messages_max: u32) -> QueueLimits {
+    QueueLimits {
+        queue_messages_max,
+        queue_bytes_max: 150,
+        subscriptions_max: 4,
+        sessions_max: 3,
+        retained_messages_max: 2,
+        retained_bytes_max: 60,
+    }
+}
+
+fn message(
+    client: usize,
+    at: usize,
+    qos: QoS,
+    retain: bool,
+    bytes: usize,
+    expires_at: Option<WallTime>,
+) -> Message {
+    Message {
+        topic: topic_name(TOPICS[at]),
+        payload: Bytes::from(vec![b'x'; bytes]),
+        qos,
+        retain,
+        properties: PublishProperties::default(),
+        publisher: ByteString::from_static(CLIENTS[client]),
+        expires_at,
+    }
+}
+
+/// Round-trips an entry through its WAL encoding.
+fn wal_round_trip(group: &mut LocalGroup<()>, entry: &Entry) -> Entry {
+    group.propose(entry.clone(), (), true);
+    let write = group.take_write(Instant::ZERO).expect("a record");
+    let read = decode(&write.records[0]).expect("the written record is readable");
+    assert_eq!(read, *entry);
+    read
+}
+
+/// The tail position of each durable session's queue.
+fn tails(state: &ShardState) -> BTreeMap<ByteString, u64> {
+    let durable = state.sessions().filter(|record| record.durable);
+    let tail = |session| state.participant(session).map_or(0, |participant| participant.queue.tail().0);
+    durable.map(|record| (record.client_id.clone(), tail(record.incarnation))).collect()
+}
+
+/// The sessions that must receive `publish` with QoS 1 or 2 through a non-shared subscription.
+fn wanted_by(state: &ShardState, publish: &Publish) -> Vec<ByteString> {
+    let message = &publish.message;
+    let is_subscribed = |record: &&broker_core::internal::shard::session::SessionRecord| {
+        record.subscriptions.iter().any(|(filter, subscription)| {
+            let own = subscription.options.no_local && record.client_id == message.publisher;
+            filter.share().is_none()
+                && filter.matches(&message.topic)
+                && !own
+                && subscription.options.qos.min(message.qos) > QoS::AtMostOnce
+        })
+    };
+    state.sessions().filter(is_subscribed).map(|record| record.client_id.clone()).collect()
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 400, ..ProptestConfig::default() })]
+
+    #[test]
+    fn snapshot_at_any_entry_preserves_behavior_and_invariants((actions, snapshot_at) in run()) {
+        let mut group = LocalGroup::new(Durability::Sync, Lsn(0), 0, Instant::ZERO);
+        let (mut live, mut entries) = (ShardState::standalone(), Vec::new());
+        let mut restored: Option<ShardState> = None;
+        let mut frozen = None;
+        let mut wall = WallTime::from_millis(1_000);
+        let first = (Action::Boot { queue_messages_max: 3 }, 0, false);
+        for (at, (action, pause_ms, stale)) in std::iter::once(&first).chain(&actions).enumerate() {
+            wall = wall + Duration::from_millis(*pause_ms);
+            let Some(op) = op(&live, action, *stale) else { continue };
+            let entry = wal_round_trip(&mut group, &Entry { at: wall, stamp: None, op });
+            let quiet = live.next_deadline().is_none_or(|due| due > wall);
+            let before = tails(&live);
+            let wanted = match &entry.op {
+                Op::Publish(publish) if quiet => wanted_by(&live, publish),
+                _ => Vec::new(),
+            };
+            let mut effects = Vec::new();
+            let verdict = live.apply(&entry, &mut effects);
+            live.check();
+            if matches!(verdict, Verdict::Accepted { .. }) {
+                for client in &wanted {
+                    let queued = tails(&live)[client] > before[client];
+                    let dropped = effects.iter().any(|effect| {
+                        matches!(effect, Effect::Dropped { client_id: Some(id), .. } if id == client)
+                    });
+                    prop_assert!(queued || dropped, "the message for {client} was neither queued nor reported as dropped");
+                }
+            }
+            if matches!(verdict, Verdict::Fenced) && quiet {
+                prop_assert!(effects.is_empty(), "a fenced request changes nothing");
+                prop_assert_eq!(&before, &tails(&live));
+            }
+            if let Some((frozen, _)) = &mut frozen {
+                ShardSnapshotEncoder::encode_step(frozen, 64);
+            }
+            if let Some(restored) = &mut restored {
+                let mut again = Vec::new();
+                prop_assert_eq!(restored.apply(&entry, &mut again), verdict);
+                prop_assert_eq!(again, effects);
+                restored.check();
+            } else if at >= snapshot_at {
+                let copy = ShardState::restore_standalone(&live.snapshot()).expect("a snapshot can be read");
+                copy.check();
+                prop_assert_eq!(copy.snapshot(), live.snapshot());
+                restored = Some(copy);
+                frozen = Some((live.freeze(), live.snapshot()));
+            }
+            entries.push(entry);
+        }
+        if let Some((frozen, then)) = frozen {
+            prop_assert_eq!(frozen.into_chunks(), then, "a frozen copy encodes the state at the time of freezing");
+        }
+        let mut replayed = ShardState::standalone();
+        for entry in &entries {
+            replayed.apply(entry, &mut Vec::new());
+        }
+        prop_assert_eq!(replayed.snapshot(), live.snapshot());
+        if let Some(restored) = restored {
+            prop_assert_eq!(restored.snapshot(), live.snapshot());
+        }
+    }
+}
