@@ -5,11 +5,9 @@ use crate::error::{Error, Result};
 use crate::process::{self, CommandExt};
 use crate::sandbox::Sandbox;
 use crate::search::Stage;
-use crate::{args, cargo, files, markdown, sample};
+use crate::{args, cargo, files, markdown};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::fs::{self, Permissions};
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
