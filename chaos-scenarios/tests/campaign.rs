@@ -13,8 +13,11 @@ use chaos_scenarios::check::{cases, situations};
 use chaos_scenarios::generate::families;
 use chaos_scenarios::run::campaign::{self, Summary, Task};
 use sim::scenario::FaultKind;
+use std::fs;
 use std::io::{self, Write as _};
 use std::num::NonZeroUsize;
+use std::os::unix::process::parent_id;
+use std::path::Path;
 
 #[test]
 fn single_node() {
@@ -109,8 +112,24 @@ fn run(name: &str, tasks: &[Task]) -> Summary {
                 .expect("stderr is open");
         }
     });
+    record(name, &summary).expect("the target directory is writable");
     assert_eq!(summary.ending(), Ending::Holds, "{}", failures(&summary));
     summary
+}
+
+/// Stores the totals of a campaign for `tests/tests/summary.rs`.
+fn record(name: &str, summary: &Summary) -> io::Result<()> {
+    let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join("campaigns");
+    let totals = serde_json::json!({
+        "cargo": parent_id(),
+        "runs": summary.seeds + summary.regressions,
+        "failed": summary.failures.len(),
+        "faults": summary.faults,
+        "published": summary.published,
+        "simulated_ms": summary.simulated_ms,
+    });
+    fs::create_dir_all(&dir)?;
+    fs::write(dir.join(name), totals.to_string())
 }
 
 /// The failures, each with the command that replays it.
@@ -119,10 +138,7 @@ fn failures(summary: &Summary) -> String {
         let crash = trial.crash.clone().map(|words| format!("the broker crashed: {words}"));
         let broken = trial.broken.first().map(|broken| format!("{}: {}", broken.name, broken.because));
         let what = crash.or(broken).unwrap_or_default();
-        format!(
-            "cargo run --profile test -p chaos-scenarios --bin chaos -- replay {} {}\n    {what}",
-            trial.story, trial.seed
-        )
+        format!("target/debug/chaos replay {} {}\n    {what}", trial.story, trial.seed)
     });
     lines.chain(summary.latency_violation()).collect::<Vec<_>>().join("\n")
 }

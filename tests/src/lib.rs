@@ -45,11 +45,6 @@ pub use process::{Finished, Process, run, run_with_input, send_signal, succeed};
 pub use wait::{TIMEOUT, eventually, poll_until, poll_within};
 pub use workdir::{SERVE, Workdir, await_ready};
 
-/// Whether the tests run at full length, as in CI.
-pub fn is_full_campaign() -> bool {
-    std::env::var_os("QUORATE_CAMPAIGN").is_some_and(|length| length == "full")
-}
-
 /// The number in the environment variable `name`, or `default` if the variable is not set.
 pub fn number_from_env(name: &str, default: u64) -> u64 {
     std::env::var(name).map_or(default, |text| text.parse().expect(name))

@@ -3,8 +3,8 @@
 #![cfg(target_os = "linux")]
 
 use std::process::Command;
+use tests::bench_binary;
 use tests::installed::{are_installed, has_loopback_network};
-use tests::{bench_binary, is_full_campaign};
 
 /// Runs one round, and returns the rows of the table without its header.
 fn rows(arguments: &[&str]) -> Vec<Vec<String>> {
@@ -47,7 +47,7 @@ fn a_backlog_is_delivered_after_a_restart() {
 /// faults last for two minutes, so only the full campaign runs it.
 #[test]
 fn a_lab_with_all_features_survives_each_fault() {
-    if !is_full_campaign() || !has_loopback_network() {
+    if !has_loopback_network() {
         return;
     }
     // The long `--deadline` allows for a busy host. Devices must still be served while each fault lasts.
@@ -69,7 +69,7 @@ fn a_lab_with_all_features_survives_each_fault() {
 /// for over two minutes, so only the full campaign runs it.
 #[test]
 fn a_cluster_survives_a_compressed_year() {
-    if !is_full_campaign() || !has_loopback_network() || !are_installed(&["faketime"]) {
+    if !has_loopback_network() || !are_installed(&["faketime"]) {
         return;
     }
     let rows = rows(&["--year", "short"]);

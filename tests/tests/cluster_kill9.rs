@@ -1,7 +1,7 @@
 //! Repeated `kill -9` of cluster members under traffic. Clients fail over, no acknowledged message is lost,
 //! and no QoS 2 message is duplicated.
 //!
-//! The environment variable `QUORATE_KILL_ROUNDS` overrides the number of rounds. CI sets 20.
+//! The environment variable `QUORATE_KILL_ROUNDS` overrides the number of rounds.
 
 use broker_core::codec::{QoS, Version};
 use broker_core::internal::base::rng::Rng;
@@ -10,7 +10,7 @@ use tests::workload::{Progress, PublisherSpec, Workload, median_and_maximum};
 use tests::{Cluster, number_from_env};
 
 /// The default number of rounds.
-const ROUNDS: u64 = 4;
+const ROUNDS: u64 = if cfg!(full_campaign) { 20 } else { 4 };
 
 const PUBLISHERS: [PublisherSpec; 2] =
     [(1, Version::V3, "numbers/1", QoS::AtLeastOnce), (1, Version::V5, "numbers/2", QoS::ExactlyOnce)];

@@ -1,8 +1,6 @@
-//! Non-generic entry points for the node of `quorate serve`.
+//! The node of `quorate serve`: the generic node, with real sockets, files and threads.
 //!
-//! Generic code and the body of an `async fn` are compiled in the crate that uses them, at that crate's
-//! optimisation level. These functions instantiate the event loop and the WAL here, because the commands
-//! are optimised only for size.
+//! These functions are not generic, so the event loop and the WAL are compiled once, in this crate.
 
 use crate::node::SharedNode;
 use crate::node::run::{NodeHandles, RunError, run_with_policies};

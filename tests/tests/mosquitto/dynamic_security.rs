@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::env;
 use std::net::SocketAddr;
 use tests::installed::are_installed;
-use tests::{Workdir, is_full_campaign, qos1, run};
+use tests::{Workdir, qos1, run};
 
 /// The PBKDF2 hash of `secret` with 101 iterations.
 const SALT: &str = "a+ay5v6FsZHXpS8N";
@@ -60,7 +60,7 @@ fn generated_files_give_the_same_decisions() {
     let debian = format!("/usr/lib/{}-linux-gnu/mosquitto_dynamic_security.so", env::consts::ARCH);
     let plugin = env::var("QUORATE_DYNAMIC_SECURITY").unwrap_or(debian);
     let is_2_1 = run(&mut Workdir::new().program("mosquitto", "-h")).stdout.contains("version 2.1");
-    let files = if is_full_campaign() { 64 } else { 4 };
+    let files = 64;
     let mut outcomes = BTreeSet::new();
     for seed in 0..files {
         let denies_subscriptions = seed % 2 == 0;

@@ -3,7 +3,7 @@
 use super::{Central, Webhook, runner};
 use std::collections::BTreeMap;
 use tests::installed::has_loopback_network;
-use tests::{Cluster, Process, Workdir, await_ready, eventually, free_hosts, is_full_campaign};
+use tests::{Cluster, Process, Workdir, await_ready, eventually, free_hosts};
 
 fn table(central: &Central, filter: &str) -> String {
     format!("[[bridge]]\nname = 'central'\naddress = '{}'\nout = ['{filter}']\n", central.address)
@@ -46,9 +46,6 @@ fn definitions_reach_all_members_once_the_cluster_has_raised_its_level() {
 
 #[test]
 fn members_with_different_files_lose_no_message_and_no_alert() {
-    if !is_full_campaign() {
-        return;
-    }
     let (dir, webhook) = (Workdir::new(), Webhook::start());
     let central = Central::start(&dir, "");
     let (wide, hook) = (table(&central, "lab/#"), format!("[alerts]\nwebhook = '{}'\n", webhook.url));
@@ -73,9 +70,6 @@ fn members_with_different_files_lose_no_message_and_no_alert() {
 
 #[test]
 fn a_member_without_a_replica_runs_the_bridge_of_its_file() {
-    if !is_full_campaign() {
-        return;
-    }
     let dir = Workdir::new();
     let central = Central::start(&dir, "");
     let _cluster = Cluster::builder(2).dir(&dir).shards(2).cluster_options("replicas = 1").start();
@@ -102,7 +96,7 @@ fn tables_in_files_outlive_all_founders() {
 
 /// Replaces the founders through invitations, and then kills each successor in turn.
 fn replace_all_founders(uses_files: bool) {
-    if !is_full_campaign() || !has_loopback_network() {
+    if !has_loopback_network() {
         return;
     }
     let (dir, webhook) = (Workdir::new(), Webhook::start());

@@ -39,6 +39,7 @@ macro_rules! pages {
     ($($test:ident: $file:literal,)*) => {
         const PAGES: &[&str] = &[$($file),*];
         $(#[test]
+        #[cfg_attr(not(full_campaign), ignore = "needs QUORATE_CAMPAIGN=full")]
         fn $test() {
             run_page($file, &load(&root().join("docs/guide").join($file)));
         })*
