@@ -52,6 +52,33 @@ fn a_group_is_listed_with_its_queue_whose_drop_is_announced_and_raises_an_alert(
 }
 
 #[test]
+fn selected_offline_sessions_are_deleted_in_bulk() {
+    let nodes = Cluster::builder(3).shards(3).start();
+    let connect = |id: &str| Client::when_available(nodes.address(1), &v3(id).durable());
+    // The command needs two pages for these.
+    (0..260).for_each(|number| connect(&format!("probe-{number}")).disconnect());
+    subscribe_and_leave(&nodes, "probe-logger", "lab/#");
+    subscribe_and_leave(&nodes, "old-probe-1", GROUP);
+    let mut connected = connect("probe-live");
+    connected.publish("lab/door", "open");
+    eventually(|| ask(&nodes, "delete --offline-for 1s --dry-run")["total"] == 262);
+    assert_eq!(ask(&nodes, "delete --search OLD --dry-run")["items"][0]["client"], "old-probe-1");
+
+    let delete = |arguments: &str| nodes.run(&format!("sessions delete {arguments} --config 2.toml"));
+    for invalid in ["--yes", "--prefix= --yes", "probe-1 --offline --yes", "probe-1 --dry-run --yes"] {
+        assert_eq!(delete(invalid).status.code(), Some(2), "{invalid}");
+    }
+    for unmet in ["--offline-for 1h", "--user alice", "--search old"] {
+        assert_eq!(ask(&nodes, &format!("delete --prefix probe- {unmet} --yes"))["deleted"], 0);
+    }
+    delete("--prefix probe-").assert_error(2, "261 offline sessions with 1 queued message");
+    assert_eq!(ask(&nodes, "delete --prefix probe- --yes"), json!({ "deleted": 261, "skipped": 0 }));
+    assert_eq!(ask(&nodes, "list --search probe")["total"], 2);
+    assert_eq!(ask(&nodes, "delete --offline --yes")["deleted"], 1);
+    connected.ping();
+}
+
+#[test]
 fn a_blocked_logger_is_reported_and_its_message_is_moved_aside() {
     const TOPIC: &str = "lab/pump\n";
     let nodes = Cluster::builder(3).shards(3).start();

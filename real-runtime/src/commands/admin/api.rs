@@ -50,6 +50,11 @@ impl Api {
         Ok(Api { client: chosen.map_err(|error| no_response(&error))?, connection: None, runtime })
     }
 
+    /// Creates another client for the same node, with a connection of its own.
+    pub(crate) fn try_clone(&self) -> Result<Self, Failure> {
+        Ok(Api { client: self.client.clone(), connection: None, runtime: runtime::current_thread()? })
+    }
+
     /// The node's data directory, if the requests go to its admin socket.
     pub(crate) fn local_data_dir(&self) -> Option<&std::path::Path> {
         self.client.socket_dir()

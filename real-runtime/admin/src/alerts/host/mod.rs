@@ -89,9 +89,9 @@ impl HostInput {
         };
         if let Some((stage, refused)) = refused {
             let text = format!(
-                "the node is short of memory, and refuses {refused}; look for abandoned sessions with `quorate \
-                 sessions list` and for retained messages with `quorate retained`, lower \
-                 `limits.session_expiry_max_s`, or raise `protection.memory_max_mib`"
+                "the node is short of memory, and refuses {refused}; delete abandoned sessions with `quorate \
+                 sessions delete --offline-for TIME` and retained messages with `quorate retained delete \
+                 FILTER`, lower `limits.session_expiry_max_s`, or raise `protection.memory_max_mib`"
             );
             conditions.push(Condition { stage, ..here("memory_short", text) });
         }

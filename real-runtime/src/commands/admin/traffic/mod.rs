@@ -6,6 +6,7 @@ pub(in crate::commands) mod clients;
 mod dead_letters;
 pub(in crate::commands) mod devices;
 pub(super) mod listing;
+mod offline_sessions;
 pub(in crate::commands) mod publish;
 pub(in crate::commands) mod retained;
 pub(in crate::commands) mod sessions;

@@ -5,11 +5,12 @@ use super::listing::{
     self, INCOMPLETE, MESSAGE_HEADER, counted, duration, id_arg, limit_arg, message_row, option, or_dash,
     print_list,
 };
+use super::offline_sessions::{self, Selection};
 use crate::commands::admin::api::{Api, with_query};
 use crate::commands::admin::confirm::{confirm, yes_arg};
 use crate::commands::admin::render::{fields, print_result, table};
 use crate::commands::args::{flag, value};
-use clap::{ArgMatches, Command};
+use clap::{ArgMatches, Args as _, Command, FromArgMatches as _};
 use quorate_common::admin_types::v1::List;
 use quorate_common::admin_types::v1::bridges::{DeadLetter, DeadLettersRemoved};
 use quorate_common::admin_types::v1::clients::IdQuery;
@@ -20,6 +21,7 @@ use quorate_common::error::Failure;
 use quorate_common::escape::plain;
 use quorate_node::util::clock;
 
+const HEADER: [&str; 7] = ["client", "owner", "state", "expires", "subscriptions", "queued", "bytes"];
 const DEAD_LETTERS: &str = "/session/dead-letters";
 
 /// Defines the subcommand.
@@ -36,9 +38,15 @@ pub(in crate::commands) fn command() -> Command {
         Command::new("show")
             .about("Show a session, its subscriptions and its first queued messages")
             .arg(id_arg()),
-        Command::new("delete")
-            .about("Delete a session and its queued messages, and disconnect its client")
-            .args([id_arg(), yes_arg()]),
+        Selection::augment_args(Command::new("delete"))
+            .about(
+                "Delete a session and its queue, and disconnect its client; or delete many offline sessions",
+            )
+            .args([
+                id_arg().required(false).required_unless_present("selection").conflicts_with("selection"),
+                flag("dry-run", "List the selected sessions, and delete none").conflicts_with("id"),
+                yes_arg(),
+            ]),
         Command::new("skip")
             .about("Move aside the message on which a client keeps closing its connection")
             .args([id_arg(), flag("discard", "Keep no dead letter, for example because the disk is full")]),
@@ -54,7 +62,8 @@ pub(in crate::commands) fn execute(matches: &ArgMatches) -> Result<(), Failure> 
     match matches.subcommand().expect("a subcommand is required") {
         ("list", matches) => list(matches),
         ("show", matches) => show(matches),
-        ("delete", matches) => delete(matches),
+        ("delete", matches) if matches.contains_id("id") => delete(matches),
+        ("delete", matches) => delete_selected(matches),
         ("skip", matches) => skip(matches),
         ("dead-letters", matches) => dead_letters::print(matches, DEAD_LETTERS, "id"),
         ("discard", matches) => discard(matches),
@@ -63,17 +72,32 @@ pub(in crate::commands) fn execute(matches: &ArgMatches) -> Result<(), Failure> 
 }
 
 fn list(matches: &ArgMatches) -> Result<(), Failure> {
-    let header = ["client", "owner", "state", "expires", "subscriptions", "queued", "bytes"];
-    print_list(matches, "/sessions", &["search", "user", "sort"], header, |session: &SessionSummary| {
-        [
-            session.client.clone(),
-            or_dash(session.user.as_ref()),
-            state(session),
-            expiry(session),
-            session.subscriptions.to_string(),
-            session.messages.to_string(),
-            session.bytes.to_string(),
-        ]
+    print_list(matches, "/sessions", &["search", "user", "sort"], HEADER, row)
+}
+
+fn row(session: &SessionSummary) -> [String; 7] {
+    [
+        session.client.clone(),
+        or_dash(session.user.as_ref()),
+        state(session),
+        expiry(session),
+        session.subscriptions.to_string(),
+        session.messages.to_string(),
+        session.bytes.to_string(),
+    ]
+}
+
+fn delete_selected(matches: &ArgMatches) -> Result<(), Failure> {
+    let selection = Selection::from_arg_matches(matches).expect("the command has these arguments");
+    if !matches.get_flag("dry-run") {
+        return offline_sessions::delete(matches, &selection);
+    }
+    print_result(matches, &offline_sessions::find(&mut Api::connect(matches)?, &selection)?, |list| {
+        format!(
+            "{}would delete {}",
+            table(HEADER, list.items.iter().map(row)),
+            counted(list.total, "session")
+        )
     })
 }
 

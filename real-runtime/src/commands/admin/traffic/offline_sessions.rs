@@ -1,0 +1,182 @@
+//! `quorate sessions delete` with a selection: deletes offline sessions in bulk.
+//!
+//! The command reads the session list twice. The first pass finds the sessions for the confirmation. The second
+//! deletes them one page at a time, and keeps those that no longer match, because clients may reconnect
+//! meanwhile. A deletion is unconditional, so a reconnect during the deletion of its own page goes unnoticed.
+
+use super::listing::counted;
+use crate::commands::admin::api::{Api, with_query};
+use crate::commands::admin::confirm::confirm;
+use crate::commands::admin::render::print_result;
+use clap::builder::NonEmptyStringValueParser;
+use clap::{ArgMatches, Args};
+use hyper::{Method, StatusCode};
+use quorate_common::admin_types::v1::List;
+use quorate_common::admin_types::v1::sessions::{SessionSort, SessionSummary, SessionsQuery};
+use quorate_common::duration;
+use quorate_common::error::Failure;
+use quorate_common::output::write_stderr;
+use quorate_node::util::clock;
+use serde::Serialize;
+use std::collections::BTreeSet;
+use std::thread;
+
+/// The page size of the second pass. A smaller page is fresher, but the nodes scan all sessions for each one.
+const PAGE_SESSIONS: usize = 250;
+/// The number of concurrent deletions, which share their disk syncs.
+const CONNECTIONS: usize = 8;
+
+/// The conditions that an offline session must all meet. An empty text is refused, because it is likely to be
+/// an unset shell variable, and would match every session.
+#[derive(Args)]
+#[group(id = "selection")]
+pub(super) struct Selection {
+    /// Instead of CLIENT: all offline sessions
+    #[arg(long)]
+    offline: bool,
+    /// The sessions that have been offline for at least this time, such as 12h or 30d
+    #[arg(long, value_name = "TIME", value_parser = duration::parse)]
+    offline_for: Option<u32>,
+    /// The offline sessions whose client identifiers begin with TEXT
+    #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
+    prefix: Option<String>,
+    /// The offline sessions whose client identifiers contain TEXT, in any case
+    #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
+    search: Option<String>,
+    /// The offline sessions of this user
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    user: Option<String>,
+}
+
+impl Selection {
+    fn query(&self) -> SessionsQuery {
+        let search = self.search.clone().or_else(|| self.prefix.clone());
+        SessionsQuery { search, sort: Some(SessionSort::Client), ..SessionsQuery::default() }
+    }
+
+    /// Whether a result of [`Self::query`] is selected. `None` if that depends on an unknown disconnect time.
+    fn includes(&self, session: &SessionSummary) -> Option<bool> {
+        let is_candidate = session.connected_to.is_none()
+            && session.group.is_none()
+            && !session.client.starts_with("$bridge/")
+            && self.prefix.as_ref().is_none_or(|prefix| session.client.starts_with(prefix))
+            && (self.user.is_none() || session.user == self.user);
+        let Some(seconds) = self.offline_for.filter(|_| is_candidate) else { return Some(is_candidate) };
+        Some(
+            clock::wall().as_millis().saturating_sub(session.offline_since_ms?) / 1_000 >= u64::from(seconds),
+        )
+    }
+
+    /// Reduces `list`, which is sorted by client identifier, to the selected sessions.
+    fn filter(&self, list: &List<SessionSummary>) -> Result<Vec<SessionSummary>, Failure> {
+        if !list.is_complete {
+            return Err(Failure::run(
+                "cannot list all sessions, because a node did not respond; check `quorate members`",
+            ));
+        }
+        // Federated nodes can have several sessions with one identifier, and a deletion ends them all.
+        let clients = list.items.chunk_by(|one, next| one.client == next.client);
+        let selected = clients.filter(|sessions| sessions.iter().all(|one| self.includes(one) == Some(true)));
+        Ok(selected.flatten().cloned().collect())
+    }
+}
+
+#[derive(Serialize)]
+struct Report {
+    deleted: u64,
+    /// The number of selected sessions that have reconnected or ended before their turn.
+    skipped: u64,
+}
+
+/// Lists the selected sessions.
+pub(super) fn find(api: &mut Api, selection: &Selection) -> Result<List<SessionSummary>, Failure> {
+    let all = api.list(&with_query("/sessions", &selection.query()), None)?;
+    let items = selection.filter(&all)?;
+    let unknown = all.items.iter().filter(|session| selection.includes(session).is_none()).count();
+    if unknown > 0 {
+        write_stderr(&format!(
+            "note: --offline-for leaves out {} whose disconnect time is unknown; use --prefix, --search, --user \
+             or --offline instead\n",
+            counted(unknown as u64, "offline session")
+        ));
+    }
+    Ok(List { total: items.len() as u64, items, ..all })
+}
+
+/// Deletes the selected sessions, after a confirmation.
+pub(super) fn delete(matches: &ArgMatches, selection: &Selection) -> Result<(), Failure> {
+    let mut api = Api::connect(matches)?;
+    let found = find(&mut api, selection)?;
+    let mut confirmed = BTreeSet::new();
+    confirmed.extend(found.items.iter().map(|session| session.client.as_str()));
+    let (total, mut deleted) = (confirmed.len() as u64, 0);
+    if total > 0 {
+        let losses = format!(
+            "{} with {}, and any shared subscription that has no other member",
+            counted(total, "offline session"),
+            counted(found.items.iter().map(|session| session.messages).sum(), "queued message")
+        );
+        confirm(matches, &format!("delete {losses}"))?;
+        write_stderr(&format!("deleting {losses}\n"));
+        delete_pages(&mut api, selection, confirmed, &mut deleted).map_err(|error| {
+            Failure::run(format!(
+                "{error}. Deleted {deleted} of {total} sessions; repeat the command for the rest"
+            ))
+        })?;
+    }
+    print_result(matches, &Report { deleted, skipped: total - deleted }, |report| {
+        let deleted = format!("deleted {}", counted(report.deleted, "session"));
+        match report.skipped {
+            0 => deleted,
+            skipped => format!("{deleted}; skipped {skipped} that reconnected or ended meanwhile"),
+        }
+    })
+}
+
+/// Deletes the `confirmed` sessions that are still selected, and counts them in `deleted`.
+fn delete_pages(
+    api: &mut Api,
+    selection: &Selection,
+    mut confirmed: BTreeSet<&str>,
+    deleted: &mut u64,
+) -> Result<(), Failure> {
+    let mut connections = (0..CONNECTIONS).map(|_| api.try_clone()).collect::<Result<Vec<_>, _>>()?;
+    let mut query = SessionsQuery { limit: Some(PAGE_SESSIONS), ..selection.query() };
+    loop {
+        let page = api.get(&with_query("/sessions", &query))?;
+        let mut sessions = selection.filter(&page)?;
+        sessions.retain(|session| confirmed.remove(session.client.as_str()));
+        let mut counts = [0; CONNECTIONS];
+        let result = thread::scope(|scope| {
+            let chunks = sessions.chunks(sessions.len().div_ceil(CONNECTIONS).max(1));
+            let mut workers = Vec::new();
+            for ((chunk, api), count) in chunks.zip(&mut connections).zip(&mut counts) {
+                let worker =
+                    thread::Builder::new().spawn_scoped(scope, move || delete_each(api, chunk, count));
+                workers.push(worker.map_err(|error| {
+                    Failure::run(format!(
+                        "cannot start a thread: {error}; check the resource limits (ulimit -a)"
+                    ))
+                })?);
+            }
+            workers.into_iter().try_for_each(|worker| worker.join().expect("a request does not panic"))
+        });
+        *deleted += counts.iter().sum::<u64>();
+        query.cursor = page.next_cursor;
+        if result.is_err() || query.cursor.is_none() || confirmed.is_empty() {
+            return result;
+        }
+    }
+}
+
+fn delete_each(api: &mut Api, sessions: &[SessionSummary], deleted: &mut u64) -> Result<(), Failure> {
+    for session in sessions {
+        let response = api.send(Method::DELETE, &with_query("/session", &[("id", &session.client)]), None)?;
+        // The session may have expired since its page was read.
+        if response.status != StatusCode::NOT_FOUND {
+            api.success_body(response)?;
+            *deleted += 1;
+        }
+    }
+    Ok(())
+}
