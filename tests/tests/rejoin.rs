@@ -98,4 +98,20 @@ fn added_member_starts_under_its_configured_id_and_rejoins_too() {
     cluster.start_nodes(&[4]);
     cluster.members(1, "--wait").assert_success();
     assert_eq!(members(&cluster), [1, 2, 3, 1004]);
+
+    let address = cluster.peer_address(4);
+    for removal in ["leave 4", &format!("replace 4 5 {address}")] {
+        cluster.members(1, removal).assert_error(1, "node 4 has rejoined as node 1004");
+    }
+    for (line, expected) in [
+        ("safe-to-stop 4 --wait", "is safe to stop"),
+        (&format!("replace 4 1004 {address}"), "node 1004 takes the place of node 4"),
+        (&format!("address 4 {address}"), "node 1004 has the address"),
+        ("drain 4", "node 1004 is drained"),
+        ("serve 4", "node 1004 serves"),
+    ] {
+        let output = cluster.members(1, line).assert_success().stdout;
+        assert!(output.contains(expected), "{line}: {output}");
+    }
+    cluster.members(1, "drain 2004").assert_error(1, "node 2004 is not a member");
 }

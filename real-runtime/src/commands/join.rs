@@ -7,7 +7,7 @@ mod in_place;
 use crate::commands::args::{flag, value};
 use crate::commands::invitation::settings::Settings;
 use crate::commands::invitation::token::{Token, now_s};
-use crate::commands::members::{client_from_config, members_at, request_from_any_node};
+use crate::commands::members::{client_from_config, members_at, rejoined, request_from_any_node};
 use crate::commands::output::print_line;
 use crate::commands::prepare::{
     ADMIN_TOKEN_FILE, MONITORING_TOKEN_FILE, admin_section, monitoring_section, node_config_text,
@@ -227,6 +227,11 @@ fn join_cluster(
     let address = host.at(token.ports.members);
     let node =
         choose_node_id(&address.to_string(), pending_node_id(Path::new(PENDING_CONFIG_FILE)), &directory);
+    let change = match old {
+        Some(old) => Change::Replace { old, new: node, address: address.to_string() },
+        None => Change::Join { node, member: Member::plain(node, address.to_string()) },
+    };
+    let change = rejoined::resolve(change, &directory)?;
     let listed = token.members.iter().map(|(node, address)| (NodeId(*node), address.clone())).collect_btree();
     let listed = quorate_node::peer::address_overrides(&listed, &directory);
     let mut others = members_at(&address, &directory, &listed).filter(|other| *other != node);
@@ -247,10 +252,6 @@ fn join_cluster(
         )));
     }
     write(PENDING_CONFIG_FILE, &text)?;
-    let change = match old {
-        Some(old) => Change::Replace { old, new: node, address: address.to_string() },
-        None => Change::Join { node, member: Member::plain(node, address.to_string()) },
-    };
     old.into_iter().for_each(|old| client.avoid(old));
     tasks.block_on(runtime, client.decide(&change, |_| Ok(())))?;
     fs::rename(PENDING_CONFIG_FILE, CONFIG_FILE)

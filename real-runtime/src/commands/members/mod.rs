@@ -3,6 +3,7 @@
 
 mod args;
 mod health;
+pub(super) mod rejoined;
 pub(crate) mod safe_to_stop;
 mod table;
 
@@ -128,6 +129,7 @@ async fn operate<N: Net + Clone + 'static>(
     let before = client.directory().await?;
     let mut version = before.version();
     if let Some(change) = &args.change {
+        let change = &rejoined::resolve(change.clone(), &before)?;
         check_address_is_free(change, &before, &client.configured(&before))?;
         check_new_address(change, &before, &client.configured(&before))?;
         if let Some((options, action)) = options.zip(destruction(change, &before)) {

@@ -3,6 +3,7 @@
 //! The check is stricter than a quorum: all other members must be healthy and caught up, so a rolling reboot
 //! halts at the first host that does not return. The result is an observation, not a lock.
 
+use super::rejoined::current_id;
 use crate::commands::admin::api::Api;
 use crate::commands::admin::render::print_verdict;
 use crate::commands::args::value;
@@ -12,7 +13,6 @@ use broker_core::view::health::GroupState;
 use clap::{Arg, ArgMatches, Command, value_parser};
 use hyper::Method;
 use quorate_common::admin_types::cluster::{Cluster, Shard};
-use quorate_common::config::configured_id;
 use quorate_common::error::Failure;
 use quorate_common::escape::plain;
 use std::thread;
@@ -81,9 +81,7 @@ fn observe(matches: &ArgMatches, node: u32) -> Result<Option<String>, Failure> {
             "this deployment has no replicas, so a stopped node's sessions are unavailable until it returns",
         ));
     }
-    // A member that has rejoined also answers to the ID in its configuration.
-    let ids = cluster.nodes.iter().map(|member| member.node);
-    let node = ids.filter(|id| configured_id(NodeId(*id)) == NodeId(node)).min().unwrap_or(node);
+    let node = current_id(NodeId(node), cluster.nodes.iter().map(|member| NodeId(member.node))).0;
     // A node knows its tolerance only once it knows the membership.
     if cluster.health.tolerated_failures.is_some() && cluster.nodes.iter().all(|member| member.node != node) {
         return Err(Failure::run(format!(
