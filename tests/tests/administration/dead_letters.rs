@@ -21,6 +21,8 @@ fn an_operator_sees_and_resends_a_message_that_blocked_the_bridge() {
         serde_json::from_str::<Value>(&shown).unwrap_or_default()["text"].take()
     };
     poll_until(|| retained("near", "$SYS/broker/connection/up/state"), |state| state == "1");
+    let sessions = dir.succeed("sessions list --search $bridge/up --config near.toml");
+    assert!(sessions.contains("connected to node 1"), "{sessions}");
     let mut logger = Client::connect(far, v3("logger").durable());
     logger.subscribe("lab/#");
 

@@ -79,6 +79,29 @@ fn selected_offline_sessions_are_deleted_in_bulk() {
 }
 
 #[test]
+fn the_list_shows_the_node_and_all_subscriptions_of_a_connected_client() {
+    for last in [1, 3] {
+        let nodes = Cluster::builder(last).standalone_if_single().shards(3).start();
+        let _clients = [v3("clean"), v3("durable").durable()].map(|connect| {
+            let mut client = Client::when_available(nodes.address(last), &connect);
+            ["lab/#", "office/door", GROUP].into_iter().for_each(|filter| client.subscribe(filter));
+            client
+        });
+        for client in ["clean", "durable"] {
+            let list =
+                poll_until(|| ask(&nodes, &format!("list --search {client}")), |list| list["total"] == 1);
+            for session in [&list["items"][0], &ask(&nodes, &format!("show {client}"))] {
+                assert_eq!(
+                    json!([session["connected_to"], session["subscriptions"]]),
+                    json!([last, 3]),
+                    "{session}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
 fn a_blocked_logger_is_reported_and_its_message_is_moved_aside() {
     const TOPIC: &str = "lab/pump\n";
     let nodes = Cluster::builder(3).shards(3).start();

@@ -5,6 +5,7 @@ use super::payload::Reveal;
 use super::search::Search;
 use super::stuck::{self, Stuck};
 use crate::node::Node;
+use crate::node::inspect::gateway_node;
 use crate::node::member_calls::MemberCall;
 use crate::node::member_calls::ShardRead;
 use crate::production::ProductionNode;
@@ -97,7 +98,7 @@ impl ListSessions {
         };
         let rows = found.map(Row::Session).chain(groups.map(Row::Group));
         self.pager.partial(rows, key).map(|row| match &row {
-            Row::Session(session) => (key(&row), summary(*session)),
+            Row::Session(session) => (key(&row), summary(*session, node)),
             Row::Group(group) => (key(&row), group_summary(group)),
         })
     }
@@ -125,6 +126,25 @@ impl FindGroups {
             .filter(|group| self.0.contains(&group.name))
             .map(|group| group_summary(&group))
             .collect()
+    }
+}
+
+/// Counts the subscriptions that no shard stores, for those of these clients that are connected to the member.
+#[derive(Serialize, Deserialize)]
+pub struct CountLocalSubscriptions(pub Vec<String>);
+
+impl MemberCall for CountLocalSubscriptions {
+    const NAME: &'static str = "sessions.local_subscriptions";
+    type Response = BTreeMap<String, u64>;
+}
+
+impl CountLocalSubscriptions {
+    pub fn run(self, browser: &Browser<'_>) -> BTreeMap<String, u64> {
+        let counts = self.0.into_iter().filter_map(|client| {
+            let count = browser.client(&client)?.subscriptions.len() as u64;
+            Some((client, count))
+        });
+        counts.collect_btree()
     }
 }
 
@@ -168,7 +188,7 @@ impl Lookup {
         });
         let mut found = Found { connection, ..Found::default() };
         if let Some((session, filters)) = browser.session(&self.client) {
-            (found.session, found.filters) = (Some(summary(session)), subscriptions(&filters));
+            (found.session, found.filters) = (Some(summary(session, node)), subscriptions(&filters));
         } else if self.client.starts_with("$share/") {
             found.session =
                 browser.groups().find(|group| group.name == self.client).as_ref().map(group_summary);
@@ -211,14 +231,14 @@ pub fn deleted_sessions(outcome: &Outcome) -> u64 {
     }
 }
 
-fn summary(session: SessionEntry<'_>) -> SessionSummary {
+fn summary(session: SessionEntry<'_>, own: u32) -> SessionSummary {
     let remaining_s =
         |(expiry_s, offline_ms): (u32, u64)| u64::from(expiry_s).saturating_sub(offline_ms / 1_000);
     SessionSummary {
         client: session.client.to_owned(),
         user: session.user.map(str::to_owned),
         shard: session.shard.0,
-        connected_to: session.connected_to.map(|node| node.0),
+        connected_to: session.connected_to.map(|node| gateway_node(node, own)),
         clean: !session.is_durable,
         offline_since_ms: session.offline_ms.map(|ms| clock::wall().as_millis().saturating_sub(ms)),
         expiry_s: session.expiry_s,

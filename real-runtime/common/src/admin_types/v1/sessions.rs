@@ -51,7 +51,7 @@ pub struct SessionSummary {
     pub expiry_s: Option<u32>,
     /// Seconds until the session expires; null if it never expires or its client is connected.
     pub expires_in_s: Option<u64>,
-    /// The number of subscriptions. In a list, a clean session counts only its shared ones.
+    /// The number of subscriptions. A clean session whose node does not respond counts only its shared ones.
     pub subscriptions: u64,
     /// The number of queued messages.
     pub messages: u64,

@@ -20,6 +20,7 @@ use crate::observability::node_metrics::NodeMetrics;
 use crate::os::host_stats::HostStats;
 use crate::transport::Stream;
 use crate::util::clock;
+use broker_core::ids::NodeId;
 use broker_core::internal::activity::{Activity, Diagnostics, Silence, TraceEntries};
 #[cfg(not(madsim))]
 use broker_core::internal::admin::browse::Browser;
@@ -159,7 +160,7 @@ impl<S: Stream> Node<S> {
             ApiRequest::Clients(query, order) => {
                 to_json(&Page::from(view.clients(query, *order).map(Client::from)))
             }
-            ApiRequest::Sessions(query) => to_json(&sessions(view, query)),
+            ApiRequest::Sessions(query) => to_json(&sessions(view, query, self.health().node.0)),
             ApiRequest::Topics(query) => to_json(&Topics::from(view.topics(query))),
             ApiRequest::Events(after) => to_json(&events(*after)),
             ApiRequest::Trace(..) => unreachable!("trace requests are handled above"),
@@ -318,14 +319,20 @@ impl<S: Stream> AlertHost for Node<S> {
     }
 }
 
+/// The node of a session's client. A standalone or federated node serves only its `own` clients, and so records
+/// no node ID for them.
+pub(crate) fn gateway_node(recorded: NodeId, own: u32) -> u32 {
+    if recorded == NodeId::default() { own } else { recorded.0 }
+}
+
 /// Lists sessions, each with its user if this node leads the session's shard.
-fn sessions(view: &dyn View, query: &ListQuery) -> Page<SessionPart> {
+fn sessions(view: &dyn View, query: &ListQuery, own: u32) -> Page<SessionPart> {
     let with_user = |session: SessionView| SessionPart {
         client: session.client.to_string(),
         home: session.home.map(|home| SessionHome {
             shard: Some(home.shard.0),
             user: view.session_user(home.shard, &session.client).map(|user| user.to_string()),
-            connected_to: home.connected_to.map(|node| node.0),
+            connected_to: home.connected_to.map(|node| gateway_node(node, own)),
             subscriptions: Some(home.subscriptions),
             expires_in_s: home.expires_in_s,
         }),

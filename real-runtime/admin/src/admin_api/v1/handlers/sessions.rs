@@ -15,7 +15,8 @@ use quorate_node::queries::page::Pager;
 use quorate_node::queries::payload::Reveal;
 use quorate_node::queries::search::Search;
 use quorate_node::queries::sessions::{
-    DeleteSession, FindGroups, Found, ListSessions, Lookup, QUEUED_MAX, QueueSizes, deleted_sessions,
+    CountLocalSubscriptions, DeleteSession, FindGroups, Found, ListSessions, Lookup, QUEUED_MAX, QueueSizes,
+    deleted_sessions,
 };
 use quorate_node::queries::stuck::{SkipMessage, Stuck};
 use serde_json::json;
@@ -47,7 +48,23 @@ pub(in crate::admin_api::v1) async fn list(
     let page = request.pager.merge(members.responses.into_values(), |(key, _)| key.clone());
     let mut items: Vec<SessionSummary> = page.items.into_iter().map(|(_, session)| session).collect();
     let is_complete = add_queue_sizes(&call, &mut items).await && members.has_all_shards;
+    add_local_subscriptions(&call, &mut items).await;
     Ok(Json(List { items, total: page.total, next_cursor: page.next_cursor, is_complete }))
+}
+
+/// Adds the subscriptions of clean sessions, which only their clients' nodes know. A node that is down or runs an
+/// older version adds none, and leaves the list complete, because no session or message is missing.
+async fn add_local_subscriptions(call: &Call, items: &mut [SessionSummary]) {
+    let clean = items.iter().filter(|session| session.clean);
+    let request = CountLocalSubscriptions(clean.map(|session| session.client.clone()).collect());
+    if request.0.is_empty() {
+        return;
+    }
+    for (node, counts) in call.cluster().read_all(&request).await.responses {
+        for session in items.iter_mut().filter(|session| session.connected_to == Some(node.0)) {
+            session.subscriptions += counts.get(&session.client).unwrap_or(&0);
+        }
+    }
 }
 
 /// Sums the queues of `items` over all shards. Returns whether all shards were read.

@@ -21,6 +21,7 @@ pub(in crate::admin_api) fn start(node: &ProductionNode, own: u32) {
     register_shard_read(node, |call: topics::ListRetained, browser| call.run(browser));
     register_shard_read(node, |call: topics::CountFilters, browser| Ok(call.run(browser)));
     register(node, async |call: clients::Kick, node| call.run(&node));
+    register_read(node, |call: sessions::CountLocalSubscriptions, browser| Ok(call.run(browser)));
     register(node, sessions::DeleteSession::run);
     register(node, stuck::SkipMessage::run);
     register(node, bridges::ListBridges::run);
