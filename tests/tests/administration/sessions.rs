@@ -1,7 +1,10 @@
 //! Finds blocked and shared queues with `quorate sessions`, and hears of the messages that are dropped.
 
 use serde_json::{Value, json};
-use tests::{Client, Cluster, ConnectExt as _, eventually, poll_until, v3};
+use std::fs::File;
+use std::io::{self, Write as _};
+use tests::installed::are_installed;
+use tests::{Client, Cluster, ConnectExt as _, Process, eventually, poll_until, quorate_binary, v3};
 
 const GROUP: &str = "$share/store/+/heat";
 
@@ -76,6 +79,29 @@ fn selected_offline_sessions_are_deleted_in_bulk() {
     assert_eq!(ask(&nodes, "list --search probe")["total"], 2);
     assert_eq!(ask(&nodes, "delete --offline --yes")["deleted"], 1);
     connected.ping();
+}
+
+#[test]
+fn a_bulk_deletion_keeps_sessions_that_reconnect_or_appear_during_its_question() {
+    if !are_installed(&["script"]) {
+        return;
+    }
+    let nodes = Cluster::builder(1).standalone_if_single().start();
+    ["gone", "returning"].into_iter().for_each(|client| subscribe_and_leave(&nodes, client, "lab/#"));
+    let (input, mut keyboard) = io::pipe().expect("a pipe");
+    let screen = File::create(nodes.path("screen")).expect("the directory is writable");
+    let mut terminal = nodes.program("script", "--quiet --return /dev/null --command");
+    terminal.arg(format!("'{}' sessions delete --offline --config 1.toml", quorate_binary().display()));
+    let deletion = Process::spawn(terminal.stdin(input).stdout(screen));
+    poll_until(|| nodes.read("screen"), |text| text.contains("This will delete 2 offline sessions"));
+
+    let mut returning = Client::connect(nodes.address(1), v3("returning").durable());
+    subscribe_and_leave(&nodes, "new", "lab/#");
+    keyboard.write_all(b"y\n").expect("the terminal is open");
+    deletion.finish().assert_success();
+    assert!(nodes.read("screen").contains("deleted 1 session; skipped 1"));
+    assert_eq!(ask(&nodes, "list")["total"], 2);
+    returning.ping();
 }
 
 #[test]
