@@ -1,12 +1,12 @@
 //! The `bench` subcommand, which benchmarks an MQTT broker.
 
-use crate::commands::args::flag;
+use crate::commands::args::one_of;
 use broker_core::TopicName;
 use broker_core::auth::Password;
 use broker_core::codec::QoS;
 use bytestring::ByteString;
-use clap::builder::{PossibleValuesParser, RangedU64ValueParser};
-use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use clap::builder::RangedU64ValueParser;
+use clap::{ArgAction, Args};
 use quorate_common::address::Address;
 use quorate_common::error::Failure;
 use quorate_common::text_file;
@@ -14,6 +14,7 @@ use quorate_loadgen::{BenchRequest, BrokerSpec, LoadOptions, Login, Plan, PlanEr
 use quorate_node::transport::tls::trust;
 use std::ffi::OsString;
 use std::fmt;
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::time::Duration;
@@ -29,154 +30,131 @@ const WARM_UP_MAX: u64 = 3_600;
 /// The keep-alive interval of the benchmark clients, in seconds.
 const KEEP_ALIVE_S: u16 = u16::MAX;
 
-pub(super) fn command() -> Command {
-    let number = |name: &'static str, range: std::ops::RangeInclusive<u64>, help: &'static str| {
-        Arg::new(name)
-            .long(name)
-            .value_name("N")
-            .value_parser(RangedU64ValueParser::<u32>::new().range(range))
-            .help(help)
-    };
-    let path = |name: &'static str, help: &'static str| {
-        Arg::new(name).long(name).value_name("FILE").value_parser(value_parser!(PathBuf)).help(help)
-    };
-    Command::new("bench")
-        .about("Measure an MQTT broker's throughput, latency and message loss")
-        .arg(
-            Arg::new("addresses")
-                .value_name("ADDRESS")
-                .required(true)
-                .num_args(1..)
-                .value_parser(value_parser!(Address))
-                .help("The broker's address, HOST:PORT; several addresses are nodes of one cluster"),
-        )
-        .arg(
-            Arg::new("workload")
-                .long("workload")
-                .value_name("NAME")
-                .value_delimiter(',')
-                .default_value("pairs")
-                .value_parser(PossibleValuesParser::new(Workload::ALL.map(Workload::name)))
-                .help("The publish/subscribe pattern; separate several with commas"),
-        )
-        .arg(number(
-            "publishers",
-            1..=1_000_000,
-            "Number of publishing or connecting clients [default: 1 to 25]",
-        ))
-        .arg(number("subscribers", 1..=1_000_000, "Number of subscribers [default: 1 to 25]"))
-        .arg(
-            Arg::new("qos")
-                .long("qos")
-                .value_name("0|1|2")
-                .default_value("1")
-                .value_parser(["0", "1", "2"])
-                .hide_possible_values(true)
-                .help("The QoS level of publishers and subscribers"),
-        )
-        .arg(number("size", 20..=16_777_216, "Message size in bytes").default_value("64"))
-        .arg(
-            number(
-                "rate",
-                1..=10_000_000,
-                "Publish N messages per second in total, regardless of broker speed",
-            )
-            .conflicts_with("window"),
-        )
-        .arg(
-            number("window", 1..=1_000, "Without --rate: messages in flight per publisher")
-                .default_value("16"),
-        )
-        .arg(number("seconds", 1..=SECONDS_MAX, "Measurement duration in seconds").default_value("10"))
-        .arg(number("warm-up", 0..=WARM_UP_MAX, "Warm-up duration in seconds").default_value("2"))
-        .arg(number("rounds", 1..=1_000, "Number of rounds; the table shows the medians").default_value("1"))
-        .arg(
-            Arg::new("beside")
-                .long("beside")
-                .value_name("NAME=ADDRESS[,ADDRESS...]")
-                .action(ArgAction::Append)
-                .value_parser(parse_beside)
-                .help("Also measure this broker, alternating with the first; can be repeated"),
-        )
-        .arg(
-            Arg::new("process")
-                .long("process")
-                .value_name("[NAME=]PID")
-                .action(ArgAction::Append)
-                .value_parser(parse_process)
-                .help("Measure CPU and memory of this broker process; NAME selects a --beside broker"),
-        )
-        .arg(Arg::new("user").long("user").value_name("NAME").help("The user name for all clients"))
-        .arg(
-            path("password-file", "The file whose first line is the password [default: $QUORATE_PASSWORD]")
-                .requires("user"),
-        )
-        .arg(flag("tls", "Use TLS and trust the system's CA certificates"))
-        .arg(path("cafile", "Use TLS and trust the CA certificate in this file"))
-        .arg(
-            Arg::new("prefix")
-                .long("prefix")
-                .value_name("TOPIC")
-                .default_value("quorate-bench")
-                .value_parser(parse_prefix)
-                .help("Publish under this topic prefix"),
-        )
-        .arg(flag("json", "Print the results as JSON"))
-        .arg(path("html", "Write an HTML report with charts to this file"))
-        .after_help(
-            "Examples:\n  quorate bench localhost:1883\n  \
-             quorate bench localhost:1883 --workload fan-in,fan-out --rate 1000\n  \
-             quorate bench localhost:1883 --beside mosquitto=localhost:1884 --rounds 5",
-        )
+const AFTER_HELP: &str = "Examples:\n  quorate bench localhost:1883\n  \
+    quorate bench localhost:1883 --workload fan-in,fan-out --rate 1000\n  \
+    quorate bench localhost:1883 --beside mosquitto=localhost:1884 --rounds 5";
+
+/// Measure an MQTT broker's throughput, latency and message loss
+#[derive(Args)]
+#[command(after_help = AFTER_HELP)]
+pub(crate) struct Options {
+    /// The broker's address, HOST:PORT; several addresses are nodes of one cluster
+    #[arg(value_name = "ADDRESS", required = true)]
+    addresses: Vec<Address>,
+    /// The publish/subscribe pattern; separate several with commas
+    #[arg(
+        long,
+        value_name = "NAME",
+        action = ArgAction::Set,
+        value_delimiter = ',',
+        default_value = "pairs",
+        value_parser = one_of(Workload::ALL.map(|workload| (workload.name(), workload)))
+    )]
+    workload: Vec<Workload>,
+    /// Number of publishing or connecting clients [default: 1 to 25]
+    #[arg(long, value_name = "N", value_parser = number(1..=1_000_000))]
+    publishers: Option<u32>,
+    /// Number of subscribers [default: 1 to 25]
+    #[arg(long, value_name = "N", value_parser = number(1..=1_000_000))]
+    subscribers: Option<u32>,
+    /// The QoS level of publishers and subscribers
+    #[arg(
+        long,
+        value_name = "0|1|2",
+        default_value = "1",
+        hide_possible_values = true,
+        value_parser = one_of([("0", QoS::AtMostOnce), ("1", QoS::AtLeastOnce), ("2", QoS::ExactlyOnce)])
+    )]
+    qos: QoS,
+    /// Message size in bytes
+    #[arg(long, value_name = "N", value_parser = number(20..=16_777_216), default_value = "64")]
+    size: u32,
+    /// Publish N messages per second in total, regardless of broker speed
+    #[arg(long, value_name = "N", value_parser = number(1..=10_000_000), conflicts_with = "window")]
+    rate: Option<u32>,
+    /// Without --rate: messages in flight per publisher
+    #[arg(long, value_name = "N", value_parser = number(1..=1_000), default_value = "16")]
+    window: u32,
+    /// Measurement duration in seconds
+    #[arg(long, value_name = "N", value_parser = number(1..=SECONDS_MAX), default_value = "10")]
+    seconds: u32,
+    /// Warm-up duration in seconds
+    #[arg(long, value_name = "N", value_parser = number(0..=WARM_UP_MAX), default_value = "2")]
+    warm_up: u32,
+    /// Number of rounds; the table shows the medians
+    #[arg(long, value_name = "N", value_parser = number(1..=1_000), default_value = "1")]
+    rounds: u32,
+    /// Also measure this broker, alternating with the first; can be repeated
+    #[arg(long, value_name = "NAME=ADDRESS[,ADDRESS...]", value_parser = parse_beside)]
+    beside: Vec<BrokerSpec>,
+    /// Measure CPU and memory of this broker process; NAME selects a --beside broker
+    #[arg(long, value_name = "[NAME=]PID", value_parser = parse_process)]
+    process: Vec<(Option<String>, u32)>,
+    /// The user name for all clients
+    #[arg(long, value_name = "NAME")]
+    user: Option<String>,
+    /// The file whose first line is the password [default: $QUORATE_PASSWORD]
+    #[arg(long, value_name = "FILE", requires = "user")]
+    password_file: Option<PathBuf>,
+    /// Use TLS and trust the system's CA certificates
+    #[arg(long)]
+    tls: bool,
+    /// Use TLS and trust the CA certificate in this file
+    #[arg(long, value_name = "FILE")]
+    cafile: Option<PathBuf>,
+    /// Publish under this topic prefix
+    #[arg(long, value_name = "TOPIC", default_value = "quorate-bench", value_parser = parse_prefix)]
+    prefix: String,
+    /// Print the results as JSON
+    #[arg(long)]
+    json: bool,
+    /// Write an HTML report with charts to this file
+    #[arg(long, value_name = "FILE")]
+    html: Option<PathBuf>,
+}
+
+fn number(range: RangeInclusive<u64>) -> RangedU64ValueParser<u32> {
+    RangedU64ValueParser::new().range(range)
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
-    quorate_loadgen::run(&request(matches, std::env::var_os(PASSWORD_VARIABLE))?)
+pub(super) fn execute(options: &Options) -> Result<(), Failure> {
+    quorate_loadgen::run(&request(options, std::env::var_os(PASSWORD_VARIABLE))?)
 }
 
 /// Builds the benchmark request from the command line. `password` is the value from the
 /// environment.
-fn request(options: &ArgMatches, password: Option<OsString>) -> Result<BenchRequest, Failure> {
-    let number = |name| options.get_one::<u32>(name).copied();
-    let number_or_default = |name| number(name).expect("the option has a default value");
-    let qos = match options.get_one::<String>("qos").map(String::as_str) {
-        Some("0") => QoS::AtMostOnce,
-        Some("1") => QoS::AtLeastOnce,
-        _ => QoS::ExactlyOnce,
-    };
+fn request(options: &Options, password: Option<OsString>) -> Result<BenchRequest, Failure> {
     let load_options = LoadOptions {
-        publishers: number("publishers"),
-        subscribers: number("subscribers"),
-        qos,
-        size: number_or_default("size"),
-        speed: number("rate").map_or_else(|| Speed::Window(number_or_default("window")), Speed::Rate),
-        warm_up: Duration::from_secs(number_or_default("warm-up").into()),
-        time: Duration::from_secs(number_or_default("seconds").into()),
+        publishers: options.publishers,
+        subscribers: options.subscribers,
+        qos: options.qos,
+        size: options.size,
+        speed: options.rate.map_or(Speed::Window(options.window), Speed::Rate),
+        warm_up: Duration::from_secs(options.warm_up.into()),
+        time: Duration::from_secs(options.seconds.into()),
     };
-    let names = options.get_many::<String>("workload").into_iter().flatten();
-    let workloads = names.filter_map(|name| Workload::ALL.into_iter().find(|known| known.name() == name));
     let plans: Result<Vec<Plan>, PlanError> =
-        workloads.map(|workload| Plan::new(workload, &load_options)).collect();
-    let tls = match options.get_one::<PathBuf>("cafile") {
+        options.workload.iter().map(|workload| Plan::new(*workload, &load_options)).collect();
+    let tls = match options.cafile.as_ref() {
         Some(path) => Some(trust::with_ca_file(path)),
-        None => options.get_flag("tls").then(trust::with_system_roots),
+        None => options.tls.then(trust::with_system_roots),
     };
     Ok(BenchRequest {
         brokers: brokers(options)?,
         plans: plans.map_err(|error| Failure::usage(error.to_string()))?,
-        rounds: number_or_default("rounds"),
+        rounds: options.rounds,
         tls: tls.transpose().map_err(|error| Failure::usage(error.to_string()))?,
         login: login(options, password)?,
-        prefix: options.get_one::<String>("prefix").cloned().expect("the option has a default value"),
-        json: options.get_flag("json"),
-        html: options.get_one::<PathBuf>("html").cloned(),
+        prefix: options.prefix.clone(),
+        json: options.json,
+        html: options.html.clone(),
     })
 }
 
-fn login(options: &ArgMatches, password: Option<OsString>) -> Result<Login, Failure> {
-    let user = options.get_one::<String>("user").map(|user| ByteString::from(user.as_str()));
-    let password = match options.get_one::<PathBuf>("password-file") {
+fn login(options: &Options, password: Option<OsString>) -> Result<Login, Failure> {
+    let user = options.user.as_ref().map(|user| ByteString::from(user.as_str()));
+    let password = match options.password_file.as_ref() {
         Some(path) => Some(read_password(path)?),
         None => password.filter(|_| user.is_some()).map(|text| Password::new(text.into_encoded_bytes())),
     };
@@ -194,14 +172,14 @@ fn read_password(path: &Path) -> Result<Password, Failure> {
 }
 
 /// The brokers to measure, each with the PIDs given for it by `--process`.
-fn brokers(options: &ArgMatches) -> Result<Vec<BrokerSpec>, Failure> {
-    let addresses: Vec<Address> = options.get_many("addresses").into_iter().flatten().cloned().collect();
+fn brokers(options: &Options) -> Result<Vec<BrokerSpec>, Failure> {
+    let addresses = options.addresses.clone();
     let name = match &addresses[..] {
         [one] => one.to_string(),
         several => format!("{} nodes", several.len()),
     };
     let mut brokers = vec![BrokerSpec { name, addresses, processes: Vec::new() }];
-    for other in options.get_many::<BrokerSpec>("beside").into_iter().flatten() {
+    for other in &options.beside {
         if brokers.iter().any(|broker| broker.name == other.name) {
             return Err(Failure::usage(format!(
                 "two brokers are named `{}`; give each --beside a unique name",
@@ -210,7 +188,7 @@ fn brokers(options: &ArgMatches) -> Result<Vec<BrokerSpec>, Failure> {
         }
         brokers.push(other.clone());
     }
-    for (name, process) in options.get_many::<(Option<String>, u32)>("process").into_iter().flatten() {
+    for (name, process) in &options.process {
         let broker = match name {
             None => brokers.first_mut(),
             Some(name) => brokers.iter_mut().skip(1).find(|broker| broker.name == *name),
@@ -281,15 +259,16 @@ fn parse_prefix(text: &str) -> Result<String, ValueError> {
 
 #[cfg(test)]
 mod tests {
-    use super::command;
     use super::{BenchRequest, OsString, Speed, Workload, request};
+    use crate::commands::{Cli, Command};
+    use clap::Parser as _;
     use quorate_common::error::Failure;
     use std::fs;
 
     fn parse(line: &str) -> Result<BenchRequest, Failure> {
-        let matches =
-            command().try_get_matches_from(line.split(' ').skip(1)).expect("the command line parses");
-        request(&matches, Some(OsString::from("from the environment")))
+        let cli = Cli::try_parse_from(line.split(' ')).expect("the command line parses");
+        let Some(Command::Bench(options)) = cli.command else { panic!("{line}") };
+        request(&options, Some(OsString::from("from the environment")))
     }
 
     fn error_message(line: &str) -> String {
@@ -352,7 +331,7 @@ mod tests {
             "a:1 --password-file f",
         ] {
             let line = format!("quorate bench {invalid}");
-            assert!(command().try_get_matches_from(line.split_whitespace()).is_err(), "{line}");
+            assert!(Cli::try_parse_from(line.split_whitespace()).is_err(), "{line}");
         }
         assert!(error_message("quorate bench a:1 --workload persistent --qos 0").contains("--qos 1 or 2"));
     }

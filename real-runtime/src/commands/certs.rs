@@ -3,75 +3,56 @@
 
 mod node_copies;
 
-use crate::commands::args::{flag, value};
 use crate::commands::output::print_line;
-use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use clap::{Args, value_parser};
 use node_copies::NodeCopies;
 use quorate_common::error::Failure;
 use quorate_node::certs::{CertsArgs, DAYS, DAYS_MAX, KeyType, issue, issue_all, replace_keys, revoke};
 use std::path::PathBuf;
 
-/// Defines the subcommand.
-pub(super) fn command() -> Command {
-    Command::new("certs")
-        .about("Create a private CA and certificates for brokers and devices")
-        .arg(
-            Arg::new("folder")
-                .value_name("DIR")
-                .required(true)
-                .value_parser(value_parser!(PathBuf))
-                .help("The certificate directory; the CA is created on first use"),
-        )
-        .arg(
-            Arg::new("names")
-                .value_name("NAME[,NAME|ADDRESS...]")
-                .action(ArgAction::Append)
-                .num_args(0..)
-                .help(
-                    "A broker, with every name and address that clients use for it, or a device. The \
-                         files are named after the first name. If they exist, the certificate is renewed \
-                         with the same key and keeps its old names",
-                ),
-        )
-        .arg(
-            Arg::new("days")
-                .long("days")
-                .value_name("N")
-                .value_parser(value_parser!(u16).range(1..=DAYS_MAX))
-                .help("Certificate validity in days; Apple devices refuse a broker with more [default: 825]"),
-        )
-        .arg(flag("rsa", "Generate RSA 2048 keys, for clients without ECDSA, such as Tasmota"))
-        .arg(flag("ecdsa", "Generate ECDSA P-256 keys, the default for new names").conflicts_with("rsa"))
-        .arg(
-            flag(
-                "revoke",
-                "Revoke the certificates and keys of these names. The revocation list is kept in ca.crt; \
-                 `quorate revocations add` acts on a running cluster instead",
-            )
-            .requires("names"),
-        )
-        .arg(
-            flag("new-key", "Revoke the certificates of these names, and issue new ones with new keys")
-                .requires("names"),
-        )
-        .after_help(
-            "Examples:\n  quorate certs certs broker,lab-server.local,192.168.1.5 sensor-7 sensor-8\n  \
-                 quorate certs certs --revoke sensor-7\n  quorate certs certs --new-key sensor-8",
-        )
+const AFTER_HELP: &str = "\
+    Examples:\n  quorate certs certs broker,lab-server.local,192.168.1.5 sensor-7 sensor-8\n  \
+    quorate certs certs --revoke sensor-7\n  quorate certs certs --new-key sensor-8";
+
+/// Create a private CA and certificates for brokers and devices
+#[derive(Args)]
+#[command(after_help = AFTER_HELP)]
+pub(crate) struct Options {
+    /// The certificate directory; the CA is created on first use
+    #[arg(value_name = "DIR")]
+    folder: PathBuf,
+    /// A broker, with every name and address that clients use for it, or a device. The files are named after
+    /// the first name. If they exist, the certificate is renewed with the same key and keeps its old names
+    #[arg(value_name = "NAME[,NAME|ADDRESS...]", num_args = 0..)]
+    names: Vec<String>,
+    /// Certificate validity in days; Apple devices refuse a broker with more [default: 825]
+    #[arg(long, value_name = "N", value_parser = value_parser!(u16).range(1..=DAYS_MAX))]
+    days: Option<u16>,
+    /// Generate RSA 2048 keys, for clients without ECDSA, such as Tasmota
+    #[arg(long)]
+    rsa: bool,
+    /// Generate ECDSA P-256 keys, the default for new names
+    #[arg(long, conflicts_with = "rsa")]
+    ecdsa: bool,
+    /// Revoke the certificates and keys of these names. The revocation list is kept in ca.crt; `quorate
+    /// revocations add` acts on a running cluster instead
+    #[arg(long, requires = "names")]
+    revoke: bool,
+    /// Revoke the certificates of these names, and issue new ones with new keys
+    #[arg(long, requires = "names")]
+    new_key: bool,
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
+pub(super) fn execute(options: &Options) -> Result<(), Failure> {
     let args = CertsArgs {
-        folder: value(matches, "folder"),
-        names: matches.get_many::<String>("names").into_iter().flatten().cloned().collect(),
-        days: matches.get_one::<u16>("days").copied().unwrap_or(DAYS),
+        folder: options.folder.clone(),
+        names: options.names.clone(),
+        days: options.days.unwrap_or(DAYS),
     };
-    let key_type = [("rsa", KeyType::Rsa), ("ecdsa", KeyType::Ecdsa)]
-        .into_iter()
-        .find_map(|(name, key_type)| matches.get_flag(name).then_some(key_type));
+    let key_type = options.rsa.then_some(KeyType::Rsa).or(options.ecdsa.then_some(KeyType::Ecdsa));
     let copies = NodeCopies::find(&args);
-    let result = match (matches.get_flag("new-key"), matches.get_flag("revoke")) {
+    let result = match (options.new_key, options.revoke) {
         (true, _) => replace_keys(&args, key_type, &print_line),
         (false, true) => revoke(&args, &print_line),
         (false, false) => issue_all(&args, false, key_type, &print_line),

@@ -3,11 +3,10 @@
 //! This module has no checks of its own. It runs the normal startup sequence up to the first write
 //! and prints the result.
 
-use crate::commands::args::value;
 use crate::commands::output::print;
 use crate::commands::serve::{DryRunReport, dry_run};
 use broker_core::membership::Directory;
-use clap::{Arg, ArgMatches, Command, value_parser};
+use clap::Args;
 use quorate_common::config::replica_count;
 use quorate_common::config::{
     Authentication, ClusterOptions, Config, ListenerConfig, ListenerSource, Listeners, Source, shadowed_rules,
@@ -17,22 +16,17 @@ use quorate_node::storage::data_dir_identity::adopt_rejoined_id;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
-/// Defines the subcommand.
-pub(super) fn command() -> Command {
-    Command::new("check")
-        .about("Check whether a node could start with a configuration, without starting it")
-        .arg(
-            Arg::new("config")
-                .value_name("FILE")
-                .required(true)
-                .value_parser(value_parser!(PathBuf))
-                .help("The configuration file; referenced files are also checked"),
-        )
+/// Check whether a node could start with a configuration, without starting it
+#[derive(Args)]
+pub(crate) struct Options {
+    /// The configuration file; referenced files are also checked
+    #[arg(value_name = "FILE")]
+    config: PathBuf,
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
-    run(&value::<PathBuf>(matches, "config"))
+pub(super) fn execute(options: &Options) -> Result<(), Failure> {
+    run(&options.config)
 }
 
 /// Checks the configuration at `path`, and prints what a node would do with it. Changes nothing on

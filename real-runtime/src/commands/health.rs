@@ -1,8 +1,9 @@
 //! `quorate health`: a readiness probe for service managers and container runtimes.
 
-use crate::commands::admin::render::{json_arg, print_verdict};
-use crate::commands::node_selector::{self, connection_args};
-use clap::{ArgMatches, Command};
+use crate::commands::admin::api::AdminOptions;
+use crate::commands::admin::render::print_verdict;
+use crate::commands::node_selector;
+use clap::Args;
 use hyper::StatusCode;
 use quorate_admin::admin_api::client::{ClientError, Response};
 use quorate_admin::admin_api::failover::Nodes;
@@ -18,22 +19,23 @@ const REQUEST_TIMEOUT: Duration = Duration::from_millis(2_500);
 const CHOICE_TIMEOUT: Duration = Duration::from_secs(2);
 const TOTAL_TIMEOUT: Duration = Duration::from_millis(2_800);
 
-/// Defines the subcommand.
-pub(super) fn command() -> Command {
-    Command::new("health")
-        .about("Check whether a node can serve clients: exit status 0 if it can, 1 if not")
-        .args(connection_args())
-        .arg(json_arg())
-        .after_help(
-            "Takes at most 3 seconds, so a container or supervisor can use it as a health check.\n\
-             With a saved connection, one ready node suffices; add --url to check a particular node.",
-        )
+const AFTER_HELP: &str = "\
+    Takes at most 3 seconds, so a container or supervisor can use it as a health check.\n\
+    With a saved connection, one ready node suffices; add --url to check a particular node.";
+
+/// Check whether a node can serve clients: exit status 0 if it can, 1 if not
+#[derive(Args)]
+#[command(after_help = AFTER_HELP)]
+pub(crate) struct Options {
+    #[command(flatten)]
+    admin: AdminOptions,
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
-    let nodes = node_selector::find(matches, Role::Monitor).map_err(|error| Failure::run(error.to_string()));
-    print_verdict(matches, "is_ready", "ready", nodes.and_then(|nodes| run(&nodes)))
+pub(super) fn execute(Options { admin }: &Options) -> Result<(), Failure> {
+    let nodes = node_selector::find(&admin.connection, Role::Monitor)
+        .map_err(|error| Failure::run(error.to_string()));
+    print_verdict(admin.format, "is_ready", "ready", nodes.and_then(|nodes| run(&nodes)))
 }
 
 /// Requests `/ready` from `nodes`, and succeeds if one of them can serve clients.

@@ -7,13 +7,14 @@ const WIDTH: usize = 100;
 /// The width of the column of command names, with its indentation.
 const NAME_WIDTH: usize = 19;
 
-/// Adds the commands of all `groups` to `root`, and lists each group under its heading.
-pub(super) fn with_groups(mut root: Command, groups: Vec<(&str, Vec<Command>)>) -> Command {
+/// Lists the commands of `root` under `headings`, each of which names the first command of its group.
+pub(super) fn with_groups(root: Command, headings: &[(&str, &str)]) -> Command {
     let mut template = "{about}\n\n{usage-heading} {usage}\n".to_owned();
-    for (heading, commands) in groups {
-        template += &format!("\n{heading}:\n");
-        template.extend(commands.iter().map(entry));
-        root = root.subcommands(commands);
+    for command in root.get_subcommands() {
+        if let Some((heading, _)) = headings.iter().find(|(_, first)| *first == command.get_name()) {
+            template += &format!("\n{heading}:\n");
+        }
+        template += &entry(command);
     }
     root.max_term_width(WIDTH).help_template(template + "\nOptions:\n{options}{after-help}")
 }

@@ -8,9 +8,8 @@
 //! would grant access. Only lines without an effect in mosquitto, and grants of topics with a literal
 //! `%c` or `%u`, are skipped.
 
-use crate::commands::args::value;
 use crate::commands::output::print;
-use clap::{Arg, ArgMatches, Command, value_parser};
+use clap::Args;
 use quorate_common::config::{ANONYMOUS, AclAccess, AclAction, AclRule, InvalidFilter};
 use quorate_common::error::Failure;
 use quorate_common::{mosquitto_conf, text_file};
@@ -33,20 +32,16 @@ const LITERAL_PLACEHOLDER: &str =
 pub(super) const PARTIAL_PLACEHOLDER: &str =
     "has `%c` or `%u` inside a topic level, which mosquitto 2.0 substitutes and 2.1 does not";
 
-/// Defines the subcommand.
-pub(super) fn command() -> Command {
-    Command::new("import-acl").about("Convert a mosquitto `acl_file` and print it as [[acl]] rules").arg(
-        Arg::new("file")
-            .value_name("FILE")
-            .required(true)
-            .value_parser(value_parser!(PathBuf))
-            .help("The mosquitto ACL file"),
-    )
+#[derive(Args)]
+#[command(about = "Convert a mosquitto `acl_file` and print it as [[acl]] rules")]
+pub(crate) struct Options {
+    /// The mosquitto ACL file
+    file: PathBuf,
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
-    run(&value::<PathBuf>(matches, "file"))
+pub(super) fn execute(options: &Options) -> Result<(), Failure> {
+    run(&options.file)
 }
 
 /// Converts the ACL file at `path` and prints the rules. Comments in the output point out

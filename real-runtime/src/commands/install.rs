@@ -4,9 +4,8 @@
 //! reads `/etc/quorate` and can write only `/var/lib/quorate`, so this command copies the input files and
 //! redirects the output paths. All checks precede the first write, and an interrupted run can be repeated.
 
-use crate::commands::args::{flag, value};
 use crate::commands::output::print_line;
-use clap::{Arg, ArgMatches, Command, value_parser};
+use clap::Args;
 use quorate_common::config::{Config, ExtraOptions, Source};
 use quorate_common::error::Failure;
 use quorate_common::text_file;
@@ -27,25 +26,26 @@ const FILE_BYTES_MAX: u64 = 64 << 20;
 /// The names and contents of the files to install.
 type Files = Vec<(PathBuf, Vec<u8>)>;
 
-/// Defines the subcommand.
-pub(super) fn command() -> Command {
-    let directory = |name| Arg::new(name).value_name("DIR").value_parser(value_parser!(PathBuf));
-    Command::new("install")
-        .about("Configure this host's systemd service from a node's directory")
-        .args([
-            directory("folder").required(true).help("A directory from `quorate prepare` or `quorate join`"),
-            directory("into")
-                .long("into")
-                .default_value("/etc/quorate")
-                .help("The service's configuration directory, whose owner gets the files"),
-            flag("update", "Replace installed files that differ, and keep each as NAME.replaced"),
-        ])
-        .after_help("Example:\n  sudo quorate install node-1 && sudo systemctl restart quorate")
+const AFTER_HELP: &str = "Example:\n  sudo quorate install node-1 && sudo systemctl restart quorate";
+
+/// Configure this host's systemd service from a node's directory
+#[derive(Args)]
+#[command(after_help = AFTER_HELP)]
+pub(crate) struct Options {
+    /// A directory from `quorate prepare` or `quorate join`
+    #[arg(value_name = "DIR")]
+    folder: PathBuf,
+    /// The service's configuration directory, whose owner gets the files
+    #[arg(long, value_name = "DIR", default_value = "/etc/quorate")]
+    into: PathBuf,
+    /// Replace installed files that differ, and keep each as NAME.replaced
+    #[arg(long)]
+    update: bool,
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
-    let (folder, target): (PathBuf, PathBuf) = (value(matches, "folder"), value(matches, "into"));
+pub(super) fn execute(options: &Options) -> Result<(), Failure> {
+    let (folder, target) = (options.folder.clone(), options.into.clone());
     let owner = fs::metadata(&target).map_err(|error| {
         Failure::run(format!(
             "cannot use {}: {error}; install the package first, or set up the service by hand \
@@ -75,7 +75,7 @@ pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
         }
         changed.push((path, bytes));
     }
-    if !conflicts.is_empty() && !matches.get_flag("update") {
+    if !conflicts.is_empty() && !options.update {
         return Err(Failure::run(format!(
             "{} has other versions of these files: {}; add --update to replace them",
             target.display(),

@@ -1,11 +1,11 @@
 //! `quorate invite`: prints a token with which a new host can join the cluster.
 
 use crate::commands::invitation::token::{Token, now_s};
-use crate::commands::node_selector::{self, connection_args};
+use crate::commands::node_selector::{self, ConnectionOptions};
 use crate::commands::output::print_line;
 use crate::commands::prepare::{DEFAULT_PORTS, Ports};
 use crate::commands::{members, saved_connection};
-use clap::{Arg, ArgMatches, Command, value_parser};
+use clap::{Args, value_parser};
 use quorate_common::address::{Address, Host};
 use quorate_common::config::{ClusterOptions, Config, Source};
 use quorate_common::error::Failure;
@@ -31,41 +31,35 @@ pub struct InviteArgs {
     pub hours: u16,
 }
 
-/// Defines the subcommand.
-pub(super) fn command() -> Command {
-    Command::new("invite")
-        .about("Print a token for a new host to join a cluster created by `quorate prepare`")
-        .override_usage("quorate invite [OPTIONS] [DIR] <ADDRESS>")
-        .args(connection_args())
-        .arg(Arg::new("folder").value_name("DIR").value_parser(value_parser!(PathBuf)).help(
-            "The directory created by `quorate prepare`, with the CA key [default: that of the connection]",
-        ))
-        .arg(
-            Arg::new("host")
-                .value_name("ADDRESS")
-                .value_parser(value_parser!(Host))
-                .help("The IP address or name of the new host"),
-        )
-        .arg(
-            Arg::new("hours")
-                .long("hours")
-                .value_name("N")
-                .value_parser(value_parser!(u16).range(1..=INVITATION_HOURS_MAX))
-                .help("Token validity in hours [default: 1]"),
-        )
-        .after_help(
-            "With DIR and no connection option, the token lists the founders, and no node is contacted.\n\n\
-             Example:\n  quorate invite 192.168.1.8 --connection lab/connection.toml",
-        )
+const AFTER_HELP: &str = "\
+    With DIR and no connection option, the token lists the founders, and no node is contacted.\n\n\
+    Example:\n  quorate invite 192.168.1.8 --connection lab/connection.toml";
+
+/// Print a token for a new host to join a cluster created by `quorate prepare`
+#[derive(Args)]
+#[command(override_usage = "quorate invite [OPTIONS] [DIR] <ADDRESS>", after_help = AFTER_HELP)]
+pub(crate) struct Options {
+    #[command(flatten)]
+    connection: ConnectionOptions,
+    /// The directory created by `quorate prepare`, with the CA key [default: that of the connection]
+    #[arg(value_name = "DIR")]
+    folder: Option<PathBuf>,
+    /// The IP address or name of the new host
+    #[arg(value_name = "ADDRESS")]
+    host: Option<Host>,
+    /// Token validity in hours [default: 1]
+    #[arg(long, value_name = "N", value_parser = value_parser!(u16).range(1..=INVITATION_HOURS_MAX))]
+    hours: Option<u16>,
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
-    let hours = matches.get_one::<u16>("hours").copied().unwrap_or(1);
-    let first = matches.get_one::<PathBuf>("folder");
-    if let (Some(folder), Some(host)) = (first, matches.get_one::<Host>("host")) {
+pub(super) fn execute(options: &Options) -> Result<(), Failure> {
+    let connection = &options.connection;
+    let hours = options.hours.unwrap_or(1);
+    let first = options.folder.as_ref();
+    if let (Some(folder), Some(host)) = (first, options.host.as_ref()) {
         let args = InviteArgs { folder: folder.clone(), host: host.clone(), hours };
-        return invite(&args, node_selector::has_options(matches).then_some(matches));
+        return invite(&args, node_selector::has_options(connection).then_some(connection));
     }
     // A single argument is the address. Clap's `allow_missing_positional` rejects `DIR --hours 2 ADDRESS`.
     let host =
@@ -75,7 +69,7 @@ pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
             "specify the IP address or name of the new host, as in `quorate invite lab 192.168.1.8`",
         )
     })?;
-    let folder = match (matches.get_one::<PathBuf>("config"), node_selector::connection_file(matches)) {
+    let folder = match (&connection.config, node_selector::connection_file(connection)) {
         (Some(config), _) => saved_connection::directory(&saved_connection::directory(config)),
         (None, Some(connection)) => saved_connection::directory(&connection),
         (None, None) => {
@@ -85,7 +79,7 @@ pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
             ));
         }
     };
-    invite(&InviteArgs { folder, host, hours }, Some(matches))
+    invite(&InviteArgs { folder, host, hours }, Some(connection))
 }
 
 /// Issues a certificate for the new host and prints the token.
@@ -97,7 +91,7 @@ pub fn run(args: &InviteArgs) -> Result<(), Failure> {
 }
 
 /// Like [`run`]. With `connection` options, the token lists the current members instead of the founders.
-fn invite(args: &InviteArgs, connection: Option<&ArgMatches>) -> Result<(), Failure> {
+fn invite(args: &InviteArgs, connection: Option<&ConnectionOptions>) -> Result<(), Failure> {
     let (folder, host) = (&args.folder, args.host.to_string());
     let certs = folder.join("certs");
     if !certs.join("ca.key").is_file() {
@@ -134,7 +128,7 @@ fn invite(args: &InviteArgs, connection: Option<&ArgMatches>) -> Result<(), Fail
     // Do not search the working directory, which may hold the secret of another cluster.
     let secret = Secret::read(&member_dir.join(secret))?;
     let members = match connection {
-        Some(matches) => members::current_addresses(matches)?,
+        Some(connection) => members::current_addresses(connection)?,
         None => cluster.member_addresses().into_iter().map(|(node, address)| (node.0, address)).collect(),
     };
     let name = format!("node-{}", host.replace(':', "-"));

@@ -4,7 +4,6 @@
 mod current_members;
 mod in_place;
 
-use crate::commands::args::{flag, value};
 use crate::commands::invitation::settings::Settings;
 use crate::commands::invitation::token::{Token, now_s};
 use crate::commands::members::{client_from_config, members_at, rejoined, request_from_any_node};
@@ -18,7 +17,7 @@ use crate::commands::serve::ServeArgs;
 use broker_core::ids::NodeId;
 use broker_core::internal::base::collect::CollectBTree as _;
 use broker_core::membership::{Change, Directory, Member};
-use clap::{Arg, ArgMatches, Command, value_parser};
+use clap::{Args, value_parser};
 use quorate_common::address::{Address, Host};
 use quorate_common::config::{Config, Source, configured_id};
 use quorate_common::error::Failure;
@@ -55,63 +54,42 @@ pub struct JoinArgs {
     pub folder: PathBuf,
 }
 
-/// Defines the subcommand.
-pub(super) fn command() -> Command {
-    Command::new("join")
-        .about("Join a cluster with a token from `quorate invite`, and serve MQTT")
-        .arg(
-            Arg::new("token")
-                .value_name("TOKEN")
-                .required_unless_present("config")
-                .help("The token; `-` reads it from standard input, which hides it from other users"),
-        )
-        .arg(
-            Arg::new("folder")
-                .long("folder")
-                .value_name("DIR")
-                .value_parser(value_parser!(PathBuf))
-                .default_value("quorate-node")
-                .help("The directory for the new node"),
-        )
-        .arg(
-            Arg::new("replace")
-                .long("replace")
-                .value_name("NODE")
-                .value_parser(value_parser!(u32).range(1..))
-                .help("Replace this member, for example after a disk failure"),
-        )
-        .arg(
-            Arg::new("via")
-                .long("via")
-                .value_name("HOST")
-                .value_parser(value_parser!(Host))
-                .conflicts_with("config")
-                .help("A member's host, if no member runs at a founder's address"),
-        )
-        .arg(
-            Arg::new("config")
-                .long("config")
-                .value_name("FILE")
-                .value_parser(value_parser!(PathBuf))
-                .requires("replace")
-                .conflicts_with_all(["token", "folder"])
-                .help("Instead of a token: the replaced member's configuration, which gets a new node ID"),
-        )
-        .arg(flag("no-serve", "Exit after joining, so that a service manager starts the node"))
+/// Join a cluster with a token from `quorate invite`, and serve MQTT
+#[derive(Args)]
+pub(crate) struct Options {
+    /// The token; `-` reads it from standard input, which hides it from other users
+    #[arg(required_unless_present = "config")]
+    token: Option<String>,
+    /// The directory for the new node
+    #[arg(long, value_name = "DIR", default_value = "quorate-node")]
+    folder: PathBuf,
+    /// Replace this member, for example after a disk failure
+    #[arg(long, value_name = "NODE", value_parser = value_parser!(u32).range(1..))]
+    replace: Option<u32>,
+    /// A member's host, if no member runs at a founder's address
+    #[arg(long, value_name = "HOST", conflicts_with = "config")]
+    via: Option<Host>,
+    /// Instead of a token: the replaced member's configuration, which gets a new node ID
+    #[arg(long, value_name = "FILE", requires = "replace", conflicts_with_all = ["token", "folder"])]
+    config: Option<PathBuf>,
+    /// Exit after joining, so that a service manager starts the node
+    #[arg(long)]
+    no_serve: bool,
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
-    if let Some(path) = matches.get_one::<PathBuf>("config") {
-        in_place::replace(NodeId(value(matches, "replace")), path)?;
-        return match matches.get_flag("no-serve") {
+pub(super) fn execute(options: &Options) -> Result<(), Failure> {
+    if let Some(path) = options.config.as_ref() {
+        in_place::replace(NodeId(options.replace.expect("--config requires --replace")), path)?;
+        return match options.no_serve {
             true => Ok(()),
             false => serve::run(&ServeArgs { config: Some(path.clone()), ..ServeArgs::default() }),
         };
     }
-    let args = JoinArgs { token: value(matches, "token"), folder: value(matches, "folder") };
-    let node = redeem_token(matches.get_one::<u32>("replace").copied(), matches.get_one("via"), &args)?;
-    if !matches.get_flag("no-serve") {
+    let token = options.token.clone().expect("a token is required without --config");
+    let args = JoinArgs { token, folder: options.folder.clone() };
+    let node = redeem_token(options.replace, options.via.as_ref(), &args)?;
+    if !options.no_serve {
         return serve_joined(node, &args.folder);
     }
     let folder = args.folder.display();

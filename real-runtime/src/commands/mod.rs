@@ -1,8 +1,8 @@
 //! The `quorate` command line.
 //!
-//! Each subcommand has a module with its clap definition (`command`), its entry point (`execute`)
+//! Each subcommand has a module with its clap definition (`Options`), its entry point (`execute`)
 //! and, where it can be called as a library, its argument struct and `run`. This module only
-//! assembles the definitions and dispatches.
+//! assembles the definitions and dispatches. The doc comments of options are their help texts.
 
 mod backup;
 mod bench;
@@ -38,10 +38,74 @@ mod saved_connection;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use node_selector::has_http_options;
-
-use clap::{ArgMatches, Command};
+use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use quorate_common::error::Failure;
+
+const EXAMPLES: &str = "\
+    Examples:\n  quorate                                          run a local trial cluster\n  \
+    quorate passwd passwords alice                   create the first user\n  \
+    quorate prepare lab HOST1 HOST2 HOST3            create the files of a cluster\n  \
+    quorate serve --config quorate.toml              run a node, on each host\n  \
+    export QUORATE_CONNECTION=lab/connection.toml    select that cluster\n  \
+    quorate top                                      watch it\n  \
+    quorate help members                             show the options of a command";
+
+/// The headings in `--help`, each with its first subcommand.
+const HEADINGS: [(&str, &str); 6] = [
+    ("Set up and run nodes", "dev"),
+    ("Watch and maintain a cluster", "top"),
+    ("Devices and messages", "devices"),
+    ("Control access on a running cluster", "users"),
+    ("Write local files", "passwd"),
+    ("Tools", "bench"),
+];
+
+/// An MQTT broker, standalone or clustered. Without a command, runs a local three-node trial cluster.
+#[derive(Parser)]
+#[command(name = "quorate", version, verbatim_doc_comment, after_help = EXAMPLES)]
+pub(crate) struct Cli {
+    #[command(subcommand)]
+    pub(crate) command: Option<Command>,
+}
+
+/// The subcommands, in the order of `--help`.
+#[derive(Subcommand)]
+pub(crate) enum Command {
+    Dev(dev::Options),
+    Prepare(prepare::Options),
+    Install(install::Options),
+    Serve(serve::Options),
+    Config(config::Options),
+    Check(check::Options),
+    Invite(invite::Options),
+    Join(join::Options),
+    Top(top::Options),
+    Health(health::Options),
+    Alerts(admin::alerts::Options),
+    Members(members::Options),
+    Backup(backup::Options),
+    Restore(backup::restore::Options),
+    Devices(admin::traffic::devices::Options),
+    Topics(admin::traffic::topics::Options),
+    Trace(admin::traffic::trace::Options),
+    Clients(admin::traffic::clients::Options),
+    Sessions(admin::traffic::sessions::Options),
+    Retained(admin::traffic::retained::Options),
+    Publish(admin::traffic::publish::Options),
+    Bridges(admin::traffic::bridges::Options),
+    Users(admin::access::users::Options),
+    Acl(admin::access::acl::Options),
+    Bans(admin::access::bans::Options),
+    Revocations(admin::access::revocations::Options),
+    Limits(admin::access::limits::Options),
+    Passwd(passwd::Options),
+    Certs(certs::Options),
+    ImportMosquitto(import_mosquitto::Options),
+    ImportAcl(import_acl::Options),
+    Bench(bench::Options),
+    Completions(completions::Options),
+    Man(man::Options),
+}
 
 /// Parses the process arguments and runs the subcommand. Exits the process after `--help`,
 /// `--version` or a usage error (status 2).
@@ -59,124 +123,62 @@ pub fn run() -> Result<(), Failure> {
 /// If the subcommand fails.
 pub fn run_with_version(version: &'static str) -> Result<(), Failure> {
     quorate_common::output::install_panic_hook();
-    match command().version(version).try_get_matches() {
-        Ok(matches) => dispatch(&matches),
+    match parse(command().version(version)) {
+        Ok(cli) => dispatch(&cli),
         Err(error) => Err(import_mosquitto::advice_for(&error).unwrap_or_else(|| error.exit())),
     }
 }
 
-/// Defines the whole command line. `--help` lists the subcommands in this order.
-pub(crate) fn command() -> Command {
-    let root = Command::new("quorate")
-        .version(env!("CARGO_PKG_VERSION"))
-        .about("An MQTT broker, standalone or clustered. Without a command, runs a local three-node trial cluster.")
-        .after_help(
-            "Examples:\n  quorate                                          run a local trial cluster\n  \
-             quorate passwd passwords alice                   create the first user\n  \
-             quorate prepare lab HOST1 HOST2 HOST3            create the files of a cluster\n  \
-             quorate serve --config quorate.toml              run a node, on each host\n  \
-             export QUORATE_CONNECTION=lab/connection.toml    select that cluster\n  \
-             quorate top                                      watch it\n  \
-             quorate help members                             show the options of a command",
-        );
-    let groups = vec![
-        (
-            "Set up and run nodes",
-            vec![
-                dev::command(),
-                prepare::command(),
-                install::command(),
-                serve::command(),
-                config::command(),
-                check::command(),
-                invite::command(),
-                join::command(),
-            ],
-        ),
-        (
-            "Watch and maintain a cluster",
-            vec![
-                top::command(),
-                health::command(),
-                admin::alerts::command(),
-                members::command(),
-                backup::command(),
-                backup::restore::command(),
-            ],
-        ),
-        (
-            "Devices and messages",
-            vec![
-                admin::traffic::devices::command(),
-                admin::traffic::topics::command(),
-                admin::traffic::trace::command(),
-                admin::traffic::clients::command(),
-                admin::traffic::sessions::command(),
-                admin::traffic::retained::command(),
-                admin::traffic::publish::command(),
-                admin::traffic::bridges::command(),
-            ],
-        ),
-        (
-            "Control access on a running cluster",
-            vec![
-                admin::access::users::command(),
-                admin::access::acl::command(),
-                admin::access::bans::command(),
-                admin::access::revocations::command(),
-                admin::access::limits::command(),
-            ],
-        ),
-        (
-            "Write local files",
-            vec![passwd::command(), certs::command(), import_mosquitto::command(), import_acl::command()],
-        ),
-        ("Tools", vec![bench::command(), completions::command(), man::command()]),
-    ];
-    help::with_groups(root, groups)
+/// Defines the whole command line.
+pub(crate) fn command() -> clap::Command {
+    help::with_groups(Cli::command(), &HEADINGS)
 }
 
-/// Runs the subcommand in `matches`, or `quorate dev` with its defaults if there is none.
-pub(crate) fn dispatch(matches: &ArgMatches) -> Result<(), Failure> {
-    let Some((name, matches)) = matches.subcommand() else { return dev::run(&dev::DevArgs::default()) };
-    match name {
-        "alerts" => admin::alerts::execute(matches),
-        "backup" => backup::execute(matches),
-        "restore" => backup::restore::execute(matches),
-        "users" => admin::access::users::execute(matches),
-        "acl" => admin::access::acl::execute(matches),
-        "bans" => admin::access::bans::execute(matches),
-        "revocations" => admin::access::revocations::execute(matches),
-        "bridges" => admin::traffic::bridges::execute(matches),
-        "limits" => admin::access::limits::execute(matches),
-        "bench" => bench::execute(matches),
-        "certs" => certs::execute(matches),
-        "check" => check::execute(matches),
-        "completions" => {
-            completions::execute(matches, command());
+/// Parses the process arguments with `definition`, which comes from [`command`].
+pub(crate) fn parse(definition: clap::Command) -> Result<Cli, clap::Error> {
+    Cli::from_arg_matches_mut(&mut definition.try_get_matches()?)
+}
+
+/// Runs the subcommand, or `quorate dev` with its defaults if there is none.
+pub(crate) fn dispatch(cli: &Cli) -> Result<(), Failure> {
+    let Some(subcommand) = &cli.command else { return dev::run(&dev::DevArgs::default()) };
+    match subcommand {
+        Command::Dev(options) => dev::execute(options),
+        Command::Prepare(options) => prepare::execute(options),
+        Command::Install(options) => install::execute(options),
+        Command::Serve(options) => serve::execute(options),
+        Command::Config(options) => config::execute(options),
+        Command::Check(options) => check::execute(options),
+        Command::Invite(options) => invite::execute(options),
+        Command::Join(options) => join::execute(options),
+        Command::Top(options) => top::execute(options),
+        Command::Health(options) => health::execute(options),
+        Command::Alerts(options) => admin::alerts::execute(options),
+        Command::Members(options) => members::execute(options),
+        Command::Backup(options) => backup::execute(options),
+        Command::Restore(options) => backup::restore::execute(options),
+        Command::Devices(options) => admin::traffic::devices::execute(options),
+        Command::Topics(options) => admin::traffic::topics::execute(options),
+        Command::Trace(options) => admin::traffic::trace::execute(options),
+        Command::Clients(options) => admin::traffic::clients::execute(options),
+        Command::Sessions(options) => admin::traffic::sessions::execute(options),
+        Command::Retained(options) => admin::traffic::retained::execute(options),
+        Command::Publish(options) => admin::traffic::publish::execute(options),
+        Command::Bridges(options) => admin::traffic::bridges::execute(options),
+        Command::Users(options) => admin::access::users::execute(options),
+        Command::Acl(options) => admin::access::acl::execute(options),
+        Command::Bans(options) => admin::access::bans::execute(options),
+        Command::Revocations(options) => admin::access::revocations::execute(options),
+        Command::Limits(options) => admin::access::limits::execute(options),
+        Command::Passwd(options) => passwd::execute(options),
+        Command::Certs(options) => certs::execute(options),
+        Command::ImportMosquitto(options) => import_mosquitto::execute(options),
+        Command::ImportAcl(options) => import_acl::execute(options),
+        Command::Bench(options) => bench::execute(options),
+        Command::Completions(options) => {
+            completions::execute(options, command());
             Ok(())
         }
-        "config" => config::execute(matches),
-        "dev" => dev::execute(matches),
-        "health" => health::execute(matches),
-        "import-acl" => import_acl::execute(matches),
-        "import-mosquitto" => import_mosquitto::execute(matches),
-        "install" => install::execute(matches),
-        "invite" => invite::execute(matches),
-        "join" => join::execute(matches),
-        "man" => man::execute(matches, command()),
-        "members" => members::execute(matches),
-        "passwd" => passwd::execute(matches),
-        "prepare" => prepare::execute(matches),
-        "serve" => serve::execute(matches),
-        "devices" => admin::traffic::devices::execute(matches),
-        "topics" => admin::traffic::topics::execute(matches),
-        "trace" => admin::traffic::trace::execute(matches),
-        "clients" => admin::traffic::clients::execute(matches),
-        "sessions" => admin::traffic::sessions::execute(matches),
-        "retained" => admin::traffic::retained::execute(matches),
-        "publish" => admin::traffic::publish::execute(matches),
-        "top" => top::execute(matches),
-        _ => unreachable!("the subcommand `{name}` is defined but not dispatched"),
+        Command::Man(options) => man::execute(options, command()),
     }
 }

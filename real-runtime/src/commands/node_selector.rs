@@ -3,7 +3,7 @@
 use crate::commands::dev;
 use crate::commands::dev::DevArgs;
 use crate::commands::saved_connection::SavedConnection;
-use clap::{Arg, ArgMatches, value_parser};
+use clap::Args;
 use quorate_admin::admin_api::client::{Client, ClientError};
 use quorate_admin::admin_api::failover::Nodes;
 use quorate_admin::admin_api::socket;
@@ -23,46 +23,50 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(100);
 const DEFAULT_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), MONITORING_PORT);
 /// The environment variable that names the default connection file.
 const VARIABLE: &str = "QUORATE_CONNECTION";
+const HEADING: &str = "Connection";
 
 /// The connection options. They are global, so a command with subcommands declares them once.
-pub(crate) fn connection_args() -> [Arg; 5] {
-    let file = |name| Arg::new(name).long(name).value_name("FILE").value_parser(value_parser!(PathBuf));
-    [
-        file("connection").help(format!(
-            "A saved connection, such as the connection.toml of `quorate prepare` [default: ${VARIABLE}]"
-        )),
-        file("config").help("A node's configuration file, which supplies the address and the credentials"),
-        Arg::new("url")
-            .long("url")
-            .value_name("URL")
-            .help("A node's monitoring URL [default: a node on this host]"),
-        file("token-file").help("The file with the admin token or, for reading, the monitoring token"),
-        file("ca-file").help(
-            "The CA of an https:// URL [default: that of the connection or configuration, or the system's]",
-        ),
-    ]
-    .map(|arg| arg.global(true).help_heading("Connection").display_order(0))
+#[derive(Args, Clone)]
+pub(crate) struct ConnectionOptions {
+    /// A saved connection, such as the connection.toml of `quorate prepare` [default: $QUORATE_CONNECTION]
+    #[arg(long, value_name = "FILE", global = true, help_heading = HEADING, display_order = 0)]
+    connection: Option<PathBuf>,
+    /// A node's configuration file, which supplies the address and the credentials
+    #[arg(long, value_name = "FILE", global = true, help_heading = HEADING, display_order = 0)]
+    pub(super) config: Option<PathBuf>,
+    /// A node's monitoring URL [default: a node on this host]
+    #[arg(long, value_name = "URL", global = true, help_heading = HEADING, display_order = 0)]
+    url: Option<String>,
+    /// The file with the admin token or, for reading, the monitoring token
+    #[arg(long, value_name = "FILE", global = true, help_heading = HEADING, display_order = 0)]
+    token_file: Option<PathBuf>,
+    /// The CA of an https:// URL [default: that of the connection or configuration, or the system's]
+    #[arg(long, value_name = "FILE", global = true, help_heading = HEADING, display_order = 0)]
+    ca_file: Option<PathBuf>,
 }
 
-/// Whether any of the [`connection_args`] is on the command line.
-pub(super) fn has_options(options: &ArgMatches) -> bool {
-    options.contains_id("config") || has_http_options(options)
+/// Whether any connection option is on the command line.
+pub(super) fn has_options(options: &ConnectionOptions) -> bool {
+    options.config.is_some() || has_http_options(options)
 }
 
 /// Whether a connection option other than `--config` is on the command line.
-pub(crate) fn has_http_options(options: &ArgMatches) -> bool {
-    ["connection", "url", "token-file", "ca-file"].iter().any(|name| options.contains_id(name))
+pub(super) fn has_http_options(options: &ConnectionOptions) -> bool {
+    options.connection.is_some()
+        || options.url.is_some()
+        || options.token_file.is_some()
+        || options.ca_file.is_some()
 }
 
 /// The file of `--config`, if that is the only connection option.
-pub(super) fn config_alone(options: &ArgMatches) -> Option<&PathBuf> {
-    options.get_one("config").filter(|_| !has_http_options(options))
+pub(super) fn config_alone(options: &ConnectionOptions) -> Option<&PathBuf> {
+    options.config.as_ref().filter(|_| !has_http_options(options))
 }
 
 /// The file of `--connection`, or else of the environment variable.
-pub(super) fn connection_file(options: &ArgMatches) -> Option<PathBuf> {
+pub(super) fn connection_file(options: &ConnectionOptions) -> Option<PathBuf> {
     let from_variable = || env::var_os(VARIABLE).filter(|path| !path.is_empty()).map(PathBuf::from);
-    options.get_one("connection").cloned().or_else(from_variable)
+    options.connection.clone().or_else(from_variable)
 }
 
 /// The nodes that `options` select. For [`Role::Admin`], a local node's admin socket is preferred to its
@@ -70,10 +74,10 @@ pub(super) fn connection_file(options: &ArgMatches) -> Option<PathBuf> {
 ///
 /// # Errors
 /// If an option is invalid, or a file or socket that it names cannot be used.
-pub(super) fn find(options: &ArgMatches, role: Role) -> Result<Nodes, Failure> {
-    if let Some(path) = options.get_one::<PathBuf>("config") {
+pub(super) fn find(options: &ConnectionOptions, role: Role) -> Result<Nodes, Failure> {
+    if let Some(path) = options.config.as_ref() {
         // Clap detects no conflict between global options before and after a subcommand.
-        if options.contains_id("connection") {
+        if options.connection.is_some() {
             return Err(Failure::usage("--config and --connection both select a cluster; pass only one"));
         }
         return from_config(options, path, role);
@@ -84,7 +88,7 @@ pub(super) fn find(options: &ArgMatches, role: Role) -> Result<Nodes, Failure> {
             saved.urls.iter().any(|listed| listed.trim_end_matches('/') == url.trim_end_matches('/'))
         };
         // A variable that was exported long ago must not send the token to an unrelated URL.
-        if options.contains_id("connection") || options.get_one("url").is_none_or(is_listed) {
+        if options.connection.is_some() || options.url.as_ref().is_none_or(is_listed) {
             return with_overrides(options, saved);
         }
     }
@@ -124,7 +128,7 @@ fn first_listening(addresses: impl IntoIterator<Item = SocketAddr>) -> Option<So
 }
 
 /// The node that the file at `path` configures.
-fn from_config(options: &ArgMatches, path: &Path, role: Role) -> Result<Nodes, Failure> {
+fn from_config(options: &ConnectionOptions, path: &Path, role: Role) -> Result<Nodes, Failure> {
     let source = Source::read(path)?.for_admin_command();
     let (config, extra) = match source.parse_all() {
         Ok(parsed) => parsed,
@@ -139,7 +143,7 @@ fn from_config(options: &ArgMatches, path: &Path, role: Role) -> Result<Nodes, F
     let monitoring =
         config.monitoring.as_ref().filter(|it| !it.listen.is_empty() || !it.listen_tls.is_empty());
     // If this node has no listener, the default address can only belong to another node.
-    let is_remote = options.contains_id("url") || options.contains_id("token-file") && monitoring.is_some();
+    let is_remote = options.url.is_some() || options.token_file.is_some() && monitoring.is_some();
     if !is_remote && (role == Role::Admin || monitoring.is_none()) {
         match socket::probe(&config.data) {
             Ok(()) => return Ok(Nodes::new(vec![Client::for_socket(&config.data)])),
@@ -147,7 +151,7 @@ fn from_config(options: &ArgMatches, path: &Path, role: Role) -> Result<Nodes, F
             Err(_) => {}
         }
     }
-    let url = options.get_one::<String>("url").cloned().or_else(|| monitoring_url(monitoring?));
+    let url = options.url.clone().or_else(|| monitoring_url(monitoring?));
     let read_only = config.monitoring.and_then(|monitoring| monitoring.token_file);
     let connection = SavedConnection {
         urls: vec![url.unwrap_or_else(|| DEFAULT_ADDRESS.to_string())],
@@ -169,18 +173,18 @@ fn socket_failure(data: &Path, error: &io::Error) -> Failure {
 }
 
 /// The nodes of `connection`, whose values `--url`, `--token-file` and `--ca-file` override.
-fn with_overrides(options: &ArgMatches, connection: SavedConnection) -> Result<Nodes, Failure> {
+fn with_overrides(options: &ConnectionOptions, connection: SavedConnection) -> Result<Nodes, Failure> {
     let SavedConnection { urls, token_file, ca_file } = connection;
-    let urls = options.get_one::<String>("url").map_or(urls, |url| vec![url.clone()]);
+    let urls = options.url.as_ref().map_or(urls, |url| vec![url.clone()]);
     let clients = || -> Result<Vec<Client>, ClientError> {
         let mut clients: Vec<Client> = Vec::new();
         for url in &urls {
             let mut client = Client::new(url)?;
-            if let Some(path) = options.get_one("ca-file").or(ca_file.as_ref()) {
+            if let Some(path) = options.ca_file.as_ref().or(ca_file.as_ref()) {
                 client = client.with_ca_file(path);
             }
             // Read the token only once, because its file may be a pipe.
-            clients.push(match (clients.first(), options.get_one("token-file").or(token_file.as_ref())) {
+            clients.push(match (clients.first(), options.token_file.as_ref().or(token_file.as_ref())) {
                 (Some(first), _) => client.with_token_of(first),
                 (None, Some(path)) => client.with_token_file(path)?,
                 (None, None) => client,
@@ -227,17 +231,17 @@ fn local_address(listen: &[Address]) -> Option<Address> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Client, Failure, Ipv4Addr, Role, connection_args, find, first_listening};
-    use clap::Command;
+    use super::{Client, ConnectionOptions, Failure, Ipv4Addr, Role, find, first_listening};
+    use clap::{Args as _, Command, FromArgMatches as _};
     use std::fs;
     use std::net::{TcpListener, TcpStream};
 
     fn select(line: &str) -> Result<Client, Failure> {
-        let matches = Command::new("quorate")
-            .args(connection_args())
+        let matches = ConnectionOptions::augment_args(Command::new("quorate"))
             .try_get_matches_from(line.split(' '))
             .expect("a valid line");
-        find(&matches, Role::Monitor).map(|nodes| nodes.first().clone())
+        let options = ConnectionOptions::from_arg_matches(&matches).expect("valid options");
+        find(&options, Role::Monitor).map(|nodes| nodes.first().clone())
     }
 
     #[test]

@@ -1,7 +1,6 @@
 //! `quorate passwd`: sets a user's password, or removes the user.
 
-use crate::commands::args::{flag, value};
-use clap::{Arg, ArgMatches, Command, value_parser};
+use clap::Args;
 use quorate_common::error::Failure;
 use quorate_node::auth::{PasswordFileError, Passwords};
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
@@ -25,41 +24,38 @@ pub struct PasswdArgs {
 }
 
 impl PasswdArgs {
-    /// Reads the arguments from the matches of [`command`].
-    pub(crate) fn from_matches(matches: &ArgMatches) -> Self {
+    pub(crate) fn from_options(options: &Options) -> Self {
         PasswdArgs {
-            file: value(matches, "file"),
-            user: value(matches, "user"),
-            stdin: matches.get_flag("stdin"),
-            delete: matches.get_flag("delete"),
+            file: options.file.clone(),
+            user: options.user.clone(),
+            stdin: options.stdin,
+            delete: options.delete,
         }
     }
 }
 
-/// Defines the subcommand.
-pub(super) fn command() -> Command {
-    Command::new("passwd")
-        .about("Edit a password file; `users` changes a running cluster instead")
-        .arg(
-            Arg::new("file")
-                .value_name("FILE")
-                .required(true)
-                .value_parser(value_parser!(PathBuf))
-                .help("The password file; created if it does not exist"),
-        )
-        .arg(Arg::new("user").value_name("USER").required(true).help("The user's name"))
-        .arg(flag("stdin", "Read the password from the first line of standard input"))
-        .arg(flag(
-            "scram",
-            "Also allow login with SCRAM-SHA-256, which authenticates without sending the password",
-        ))
-        .arg(flag("delete", "Remove the user").conflicts_with_all(["stdin", "scram"]))
+/// Edit a password file; `users` changes a running cluster instead
+#[derive(Args)]
+pub(crate) struct Options {
+    /// The password file; created if it does not exist
+    file: PathBuf,
+    /// The user's name
+    user: String,
+    /// Read the password from the first line of standard input
+    #[arg(long)]
+    stdin: bool,
+    /// Also allow login with SCRAM-SHA-256, which authenticates without sending the password
+    #[arg(long)]
+    pub(crate) scram: bool,
+    /// Remove the user
+    #[arg(long, conflicts_with_all = ["stdin", "scram"])]
+    delete: bool,
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
-    let args = PasswdArgs::from_matches(matches);
-    if matches.get_flag("scram") { run_for_scram(&args) } else { run(&args) }
+pub(super) fn execute(options: &Options) -> Result<(), Failure> {
+    let args = PasswdArgs::from_options(options);
+    if options.scram { run_for_scram(&args) } else { run(&args) }
 }
 
 /// Sets the user's password, or removes the user if `args.delete` is set.

@@ -9,12 +9,12 @@
 //! DIR/node-2/    ...
 //! ```
 
-use crate::commands::args::{architecture, architecture_option, replicas_option, value};
+use crate::commands::args::{Architecture, Replicas};
 use crate::commands::certs;
 use crate::commands::output::print_line;
 use crate::commands::saved_connection;
 use broker_core::internal::base::collect::CollectBTree as _;
-use clap::{Arg, ArgMatches, Command, value_parser};
+use clap::Args;
 use quorate_common::address::Host;
 use quorate_common::config::replica_count;
 use quorate_common::config::{ArchitectureOption, ClusterOptions, MONITORING_PORT, Source};
@@ -78,51 +78,43 @@ pub struct PrepareArgs {
     pub rules: Option<PathBuf>,
 }
 
-/// Defines the subcommand.
-pub(super) fn command() -> Command {
-    Command::new("prepare")
-        .about("Create a directory for each node of an encrypted cluster, to copy to its host")
-        .arg(
-            Arg::new("folder")
-                .value_name("DIR")
-                .required(true)
-                .value_parser(value_parser!(PathBuf))
-                .help("The output directory for all nodes"),
-        )
-        .arg(
-            Arg::new("addresses")
-                .value_name("ADDRESS")
-                .required(true)
-                .num_args(1..)
-                .value_parser(value_parser!(Host))
-                .help("The IP address or name at which devices and other nodes reach each host"),
-        )
-        .arg(
-            Arg::new("passwords")
-                .long("passwords")
-                .value_name("FILE")
-                .default_value("passwords")
-                .value_parser(value_parser!(PathBuf))
-                .help("The password file, from `quorate passwd`"),
-        )
-        .arg(Arg::new("rules").long("acl").value_name("FILE").value_parser(value_parser!(PathBuf)).help(
-            "A file of [[acl]] rules, such as the output of `quorate import-acl`. By default \
-             each user may access the topics under its own name",
-        ))
-        .arg(architecture_option())
-        .arg(replicas_option())
-        .after_help("Example:\n  quorate prepare lab 192.168.1.5 192.168.1.6 192.168.1.7")
+const AFTER_HELP: &str = "Example:\n  quorate prepare lab 192.168.1.5 192.168.1.6 192.168.1.7";
+
+/// Create a directory for each node of an encrypted cluster, to copy to its host
+#[derive(Args)]
+#[command(after_help = AFTER_HELP)]
+pub(crate) struct Options {
+    /// The output directory for all nodes
+    #[arg(value_name = "DIR")]
+    folder: PathBuf,
+    /// The IP address or name at which devices and other nodes reach each host
+    #[arg(value_name = "ADDRESS", required = true)]
+    addresses: Vec<Host>,
+    /// The password file, from `quorate passwd`
+    #[arg(long, value_name = "FILE", default_value = "passwords")]
+    passwords: PathBuf,
+    #[arg(
+        long = "acl",
+        value_name = "FILE",
+        help = "A file of [[acl]] rules, such as the output of `quorate import-acl`. By default each user \
+                may access the topics under its own name"
+    )]
+    rules: Option<PathBuf>,
+    #[command(flatten)]
+    architecture: Architecture,
+    #[command(flatten)]
+    replicas: Replicas,
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
+pub(super) fn execute(options: &Options) -> Result<(), Failure> {
     let args = PrepareArgs {
-        folder: value(matches, "folder"),
-        addresses: matches.get_many("addresses").into_iter().flatten().cloned().collect(),
-        passwords: value(matches, "passwords"),
-        rules: matches.get_one::<PathBuf>("rules").cloned(),
+        folder: options.folder.clone(),
+        addresses: options.addresses.clone(),
+        passwords: options.passwords.clone(),
+        rules: options.rules.clone(),
     };
-    run_as(&args, architecture(matches), matches.get_one::<u8>("replicas").copied())
+    run_as(&args, options.architecture.or_default(), options.replicas.count)
 }
 
 /// Generates the node directories. The replica count is 5 for five or more nodes, and 3 otherwise.

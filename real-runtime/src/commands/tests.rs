@@ -2,33 +2,36 @@ use super::dev::DevArgs;
 use super::members::MembersArgs;
 use super::passwd::PasswdArgs;
 use super::serve::ServeArgs;
-use super::{command, dispatch};
+use super::{Cli, Command, command, dispatch};
 use broker_core::ids::NodeId;
 use broker_core::membership::{Change, Member, Weight};
-use clap::ArgMatches;
+use clap::Parser as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The matches of the subcommand in `line`.
-fn parse(line: &str) -> ArgMatches {
-    let mut matches = command().try_get_matches_from(line.split(' ')).expect("valid command line");
-    matches.remove_subcommand().expect("the line has a subcommand").1
+/// The subcommand in `line`.
+fn parse(line: &str) -> Command {
+    Cli::try_parse_from(line.split(' ')).expect("valid command line").command.expect("a subcommand")
 }
 
 fn dev(line: &str) -> DevArgs {
-    DevArgs::from_matches(&parse(line))
+    let Command::Dev(options) = parse(line) else { panic!("{line}") };
+    DevArgs::from_options(&options)
 }
 
 fn serve(line: &str) -> ServeArgs {
-    ServeArgs::from_matches(&parse(line))
+    let Command::Serve(options) = parse(line) else { panic!("{line}") };
+    ServeArgs::from_options(&options)
 }
 
 fn members(line: &str) -> MembersArgs {
-    MembersArgs::from_matches(&parse(line))
+    let Command::Members(options) = parse(line) else { panic!("{line}") };
+    MembersArgs::from_options(&options)
 }
 
 fn passwd(line: &str) -> PasswdArgs {
-    PasswdArgs::from_matches(&parse(line))
+    let Command::Passwd(options) = parse(line) else { panic!("{line}") };
+    PasswdArgs::from_options(&options)
 }
 
 #[test]
@@ -104,8 +107,7 @@ fn passwd_takes_a_file_and_a_user() {
 
 #[test]
 fn every_command_has_a_man_page() {
-    let write =
-        |dir: &Path| dispatch(&command().get_matches_from([Path::new("quorate"), Path::new("man"), dir]));
+    let write = |dir: &Path| dispatch(&Cli::parse_from([Path::new("quorate"), Path::new("man"), dir]));
     let dir = tempfile::tempdir().expect("temporary directory");
     let pages = dir.path().join("man1");
     write(&pages).expect("writable");

@@ -6,9 +6,7 @@ pub use crate::commands::passwd::PasswdArgs;
 pub use crate::commands::serve::ServeArgs;
 pub use quorate_node::certs::CertsArgs;
 
-use crate::commands;
-use crate::commands::members::safe_to_stop;
-use clap::ArgMatches;
+use crate::commands::{self, Cli, Command};
 
 /// A parsed command for `main` to execute.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,37 +30,36 @@ pub enum Request {
 /// Commands that `Request` cannot express, such as `certs` or `bench`, are executed here and then
 /// exit too.
 pub fn parse() -> Request {
-    let matches = commands::command().get_matches();
-    request(&matches).unwrap_or_else(|| match commands::dispatch(&matches) {
+    let cli = commands::parse(commands::command()).unwrap_or_else(|error| error.exit());
+    request(&cli).unwrap_or_else(|| match commands::dispatch(&cli) {
         Ok(()) => std::process::exit(0),
         Err(failure) => failure.end(),
     })
 }
 
-/// The request in `matches`, if [`Request`] can express it.
-fn request(matches: &ArgMatches) -> Option<Request> {
-    Some(match matches.subcommand() {
+/// The request in `cli`, if [`Request`] can express it.
+fn request(cli: &Cli) -> Option<Request> {
+    Some(match &cli.command {
         None => Request::Dev(DevArgs::default()),
-        Some(("dev", args)) if !args.contains_id("replicas") => Request::Dev(DevArgs::from_matches(args)),
-        Some(("serve", args)) => Request::Serve(ServeArgs::from_matches(args)),
-        Some(("members", args)) if args.subcommand_name() == Some(safe_to_stop::NAME) => return None,
-        Some(("members", args)) if !commands::has_http_options(args) => {
-            Request::Members(MembersArgs::from_matches(args))
+        Some(Command::Dev(dev)) if dev.replicas.count.is_none() => Request::Dev(DevArgs::from_options(dev)),
+        Some(Command::Serve(serve)) => Request::Serve(ServeArgs::from_options(serve)),
+        Some(Command::Members(members)) if !members.needs_http() => {
+            Request::Members(MembersArgs::from_options(members))
         }
-        Some(("passwd", args)) if !args.get_flag("scram") => Request::Passwd(PasswdArgs::from_matches(args)),
-        Some(("config", args)) => Request::Config { markdown: args.get_flag("markdown") },
+        Some(Command::Passwd(passwd)) if !passwd.scram => Request::Passwd(PasswdArgs::from_options(passwd)),
+        Some(Command::Config(config)) => Request::Config { markdown: config.markdown },
         Some(_) => return None,
     })
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{DevArgs, MembersArgs, Request, ServeArgs, commands, request};
+    use super::{Cli, DevArgs, MembersArgs, Request, ServeArgs, request};
+    use clap::Parser as _;
 
     #[test]
     fn only_released_commands_become_requests() {
-        let parse =
-            |line: &str| request(&commands::command().try_get_matches_from(line.split(' ')).expect(line));
+        let parse = |line: &str| request(&Cli::try_parse_from(line.split(' ')).expect(line));
         assert_eq!(parse("quorate"), Some(Request::Dev(DevArgs::default())));
         assert_eq!(parse("quorate dev"), Some(Request::Dev(DevArgs::default())));
         assert_eq!(parse("quorate serve"), Some(Request::Serve(ServeArgs::default())));

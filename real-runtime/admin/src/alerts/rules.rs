@@ -217,8 +217,8 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
     if input.quota_refusals > 0 {
         let text = format!(
             "{} connections were refused in the last minute at a limit such as `limits.sessions_max` or \
-             `limits.connections_max`, or at a full disk; see `client_refused` in the log. To free space, run \
-             `quorate sessions delete --offline-for TIME` or `quorate retained delete FILTER`",
+             `limits.connections_max`, or at a full disk; see `client_refused` in the log. To free space, \
+             run `quorate sessions delete --offline-for TIME` or `quorate retained delete FILTER`",
             input.quota_refusals
         );
         add("clients_refused", here(), text, Duration::ZERO, Scope::Node);

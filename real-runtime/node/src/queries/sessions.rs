@@ -129,7 +129,8 @@ impl FindGroups {
     }
 }
 
-/// Counts the subscriptions that no shard stores, for those of these clients that are connected to the member.
+/// Counts the subscriptions that no shard stores, for those of these clients that are connected to the
+/// member.
 #[derive(Serialize, Deserialize)]
 pub struct CountLocalSubscriptions(pub Vec<String>);
 

@@ -2,50 +2,70 @@
 //!
 //! `quorate alerts test --config` sends the alert itself, so a file can be tested before a node uses it.
 
+use super::api::{AdminOptions, with_query};
 use super::definitions::destinations;
-use super::render::json_arg;
-use super::traffic::listing::{limit_arg, option, or_dash, print_list};
-use crate::commands::args::flag;
-use crate::commands::node_selector::{config_alone, connection_args};
+use super::render::Format;
+use super::traffic::listing::{ListLimit, or_dash, print_list};
+use crate::commands::node_selector::{ConnectionOptions, config_alone};
 use crate::commands::runtime;
 use broker_core::time::WallTime;
-use clap::{ArgMatches, Command};
+use clap::{Args, Subcommand};
 use quorate_admin::alerts::send_test_alert;
 use quorate_common::admin_types::node::AlertState;
 use quorate_common::admin_types::v1::monitoring::AlertRecord;
 use quorate_common::config::Source;
 use quorate_common::error::Failure;
 
-/// Defines the subcommand.
-pub(in crate::commands) fn command() -> Command {
-    let test = Command::new("test")
-        .about("Send a test alert to each destination, and report each result")
-        .after_help("With only --config, tests the destinations in that file; the node need not be running.")
-        .arg(flag("json", "Print the results as JSON"));
-    let history =
-        Command::new("history").about("List when alerts have fired and were resolved, newest first").args([
-            option("search", "TEXT", "List only the alerts that contain this text"),
-            limit_arg(),
-            json_arg(),
-        ]);
-    Command::new("alerts")
-        .about("List past alerts, and manage and test their destinations")
-        .subcommand_required(true)
-        .args(connection_args())
-        .subcommands([destinations::command(), history, test])
+/// List past alerts, and manage and test their destinations
+#[derive(Args)]
+#[command(arg_required_else_help = false)]
+pub(crate) struct Options {
+    #[command(flatten)]
+    connection: ConnectionOptions,
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Subcommand)]
+enum Action {
+    Destinations(Box<destinations::Options>),
+    /// List when alerts have fired and were resolved, newest first
+    History {
+        /// List only the alerts that contain this text
+        #[arg(long, value_name = "TEXT")]
+        search: Option<String>,
+        #[command(flatten)]
+        limit: ListLimit,
+        #[command(flatten)]
+        format: Format,
+    },
+    /// Send a test alert to each destination, and report each result
+    #[command(
+        after_help = "With only --config, tests the destinations in that file; the node need not be running."
+    )]
+    Test {
+        /// Print the results as JSON
+        #[arg(long)]
+        json: bool,
+    },
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(in crate::commands) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
-    let (action, matches) = matches.subcommand().expect("a subcommand is required");
-    if action == "destinations" {
-        return destinations::execute(matches);
+pub(in crate::commands) fn execute(Options { connection, action }: &Options) -> Result<(), Failure> {
+    let admin = |format| AdminOptions { connection: connection.clone(), format };
+    match action {
+        Action::Destinations(options) => destinations::execute(options),
+        Action::History { search, limit, format } => {
+            let header = ["time", "reporter", "state", "alert", "about", "text"];
+            let path = with_query("/alerts/history", &[("search", search)]);
+            print_list(&admin(*format), &path, *limit, header, history_row)
+        }
+        Action::Test { json } => test(&admin(Format { json: *json })),
     }
-    if action == "history" {
-        let header = ["time", "reporter", "state", "alert", "about", "text"];
-        return print_list(matches, "/alerts/history", &["search"], header, history_row);
-    }
-    let Some(path) = config_alone(matches) else { return destinations::test(matches) };
+}
+
+fn test(admin: &AdminOptions) -> Result<(), Failure> {
+    let Some(path) = config_alone(&admin.connection) else { return destinations::test(admin) };
     let (config, extra) = Source::read(path)?.checked_all()?;
     let report = runtime::current_thread()?
         .block_on(send_test_alert(&config, &extra))
@@ -57,7 +77,7 @@ pub(in crate::commands) fn execute(matches: &ArgMatches) -> Result<(), Failure> 
             path.display()
         )));
     }
-    destinations::print_test_report(matches, &report)
+    destinations::print_test_report(admin.format, &report)
 }
 
 fn history_row(AlertRecord { node, time_ms, alert, .. }: &AlertRecord) -> [String; 6] {

@@ -1,11 +1,10 @@
 //! The blocking client of `/api/v1` that all admin commands share.
 
-pub(crate) use crate::commands::node_selector::connection_args;
-
-use crate::commands::node_selector;
+use crate::commands::admin::render::Format;
+use crate::commands::node_selector::{self, ConnectionOptions};
 use crate::commands::runtime;
 use bytes::Bytes;
-use clap::ArgMatches;
+use clap::Args;
 use hyper::{Method, StatusCode};
 use quorate_admin::admin_api::client::{Client, ClientError, Connection, Response};
 use quorate_admin::admin_api::failover::CHOICE_TIMEOUT;
@@ -30,6 +29,21 @@ pub(crate) fn with_query(path: &str, query: &impl Serialize) -> String {
     if query.is_empty() { path.to_owned() } else { format!("{path}{separator}{query}") }
 }
 
+/// The options that most admin commands share.
+#[derive(Args)]
+pub(crate) struct AdminOptions {
+    #[command(flatten)]
+    pub(crate) connection: ConnectionOptions,
+    #[command(flatten)]
+    pub(crate) format: Format,
+}
+
+impl AdminOptions {
+    pub(crate) fn connect(&self) -> Result<Api, Failure> {
+        Api::connect(&self.connection)
+    }
+}
+
 /// A client that keeps its connection open between requests. Paths are relative to `/api/v1`, as in
 /// `/clients`. An error response becomes a [`Failure`] with the node's message.
 pub(crate) struct Api {
@@ -39,10 +53,10 @@ pub(crate) struct Api {
 }
 
 impl Api {
-    /// Creates a client for a node that the [`connection_args`] select. All requests go to that node, so
+    /// Creates a client for a node that the `options` select. All requests go to that node, so
     /// that a backup never mixes the data of two federated nodes.
-    pub(crate) fn connect(matches: &ArgMatches) -> Result<Self, Failure> {
-        let (nodes, runtime) = (node_selector::find(matches, Role::Admin)?, runtime::current_thread()?);
+    pub(crate) fn connect(options: &ConnectionOptions) -> Result<Self, Failure> {
+        let (nodes, runtime) = (node_selector::find(options, Role::Admin)?, runtime::current_thread()?);
         let probing = runtime::current_thread()?;
         let chosen = probing.block_on(nodes.choose(CHOICE_TIMEOUT));
         // Do not wait for the DNS lookups of the other nodes.

@@ -1,8 +1,7 @@
 //! Prints the results of admin commands, as JSON or as text. Text that clients control is escaped.
 
-use crate::commands::args::flag;
 use crate::commands::output::print_line;
-use clap::{Arg, ArgMatches};
+use clap::Args;
 use quorate_common::admin_types::to_json;
 use quorate_common::error::Failure;
 use quorate_common::escape::{escape_json, plain};
@@ -10,41 +9,44 @@ use ratatui::text::Span;
 use serde::Serialize;
 
 /// The `--json` switch. It is global, so a command with subcommands declares it once.
-pub(crate) fn json_arg() -> Arg {
-    flag("json", "Print the result as one line of JSON").global(true)
+#[derive(Args, Clone, Copy)]
+pub(crate) struct Format {
+    /// Print the result as one line of JSON
+    #[arg(long, global = true)]
+    pub(crate) json: bool,
 }
 
-/// Prints `result` as JSON if [`json_arg`] is given, and otherwise the lines that `text` returns.
+/// Prints `result` as JSON if `--json` is given, and otherwise the lines that `text` returns.
 pub(crate) fn print_result<T: Serialize>(
-    matches: &ArgMatches,
+    format: Format,
     result: &T,
     text: impl FnOnce(&T) -> String,
 ) -> Result<(), Failure> {
-    print_line(&render_result(matches, result, text))
+    print_line(&render_result(format, result, text))
 }
 
-/// Prints `text` if a check has passed, and returns the check's failure otherwise. With [`json_arg`], prints
+/// Prints `text` if a check has passed, and returns the check's failure otherwise. With `--json`, prints
 /// the outcome under `key` in both cases, and the `reason` of a failure.
 pub(crate) fn print_verdict(
-    matches: &ArgMatches,
+    format: Format,
     key: &str,
     text: &str,
     check: Result<(), Failure>,
 ) -> Result<(), Failure> {
-    if check.is_ok() || matches.get_flag("json") {
+    if check.is_ok() || format.json {
         let verdict = serde_json::json!({ key: check.is_ok(), "reason": check.as_ref().err().map(ToString::to_string) });
-        print_result(matches, &verdict, |_| text.to_owned())?;
+        print_result(format, &verdict, |_| text.to_owned())?;
     }
     check
 }
 
 /// The output of [`print_result`].
 pub(crate) fn render_result<T: Serialize>(
-    matches: &ArgMatches,
+    format: Format,
     result: &T,
     text: impl FnOnce(&T) -> String,
 ) -> String {
-    match matches.get_flag("json") {
+    match format.json {
         true => escape_json(&to_json(result).to_string()).into_owned(),
         false => text(result).trim_end_matches('\n').to_owned(),
     }

@@ -10,13 +10,13 @@ pub(super) mod restore;
 mod rotation;
 mod stream;
 
-use super::admin::api::{Api, connection_args};
-use super::admin::render::json_arg;
-use super::args::{flag, value};
+use super::admin::api::Api;
+use super::admin::render::Format;
+use super::node_selector::ConnectionOptions;
 use super::output::print_line;
 use super::runtime;
 use broker_core::internal::backup::{self, BackupError, Salvage, Summary};
-use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use clap::{Args, value_parser};
 use connection::{Connection, SCHEDULED_RETRY_TIMEOUT};
 use disk_reserve::ReservingFile;
 use progress::ProgressLine;
@@ -40,53 +40,48 @@ trait Output: Write + Seek {}
 
 impl<T: Write + Seek> Output for T {}
 
-/// Defines the subcommand.
-pub(super) fn command() -> Command {
-    let path = |name| Arg::new(name).value_parser(value_parser!(PathBuf));
-    Command::new("backup")
-        .about("Back up a running node or cluster, or the data directories of stopped nodes")
-        .args(connection_args())
-        .args([
-            path("file")
-                .value_name("FILE")
-                .required(true)
-                .help("The backup file, DIR/ for a new file that is named after the time, or - for a pipe"),
-            Arg::new("keep")
-                .long("keep")
-                .value_name("N")
-                .value_parser(value_parser!(u16).range(1..))
-                .conflicts_with_all(["data", "verify"])
-                .help("With DIR/: verify the new backup, and then delete all but the latest N"),
-            path("data")
-                .long("data")
-                .value_name("DIR")
-                .action(ArgAction::Append)
-                .conflicts_with_all(["url", "connection", "verify"])
-                .help("Salvage this stopped node's data directory, without changing it; can be repeated"),
-            flag("verify", "Check FILE and print its contents, instead of writing it"),
-            path("extract")
-                .long("extract")
-                .value_name("DIR")
-                .requires("verify")
-                .help("Also write the backup's password file and access rules to this new directory"),
-            json_arg(),
-        ])
+/// Back up a running node or cluster, or the data directories of stopped nodes
+#[derive(Args)]
+pub(crate) struct Options {
+    #[command(flatten)]
+    connection: ConnectionOptions,
+    /// The backup file, DIR/ for a new file that is named after the time, or - for a pipe
+    file: PathBuf,
+    /// With DIR/: verify the new backup, and then delete all but the latest N
+    #[arg(
+        long,
+        value_name = "N",
+        value_parser = value_parser!(u16).range(1..),
+        conflicts_with_all = ["data", "verify"]
+    )]
+    keep: Option<u16>,
+    /// Salvage this stopped node's data directory, without changing it; can be repeated
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["url", "connection", "verify"])]
+    data: Vec<PathBuf>,
+    /// Check FILE and print its contents, instead of writing it
+    #[arg(long)]
+    verify: bool,
+    /// Also write the backup's password file and access rules to this new directory
+    #[arg(long, value_name = "DIR", requires = "verify")]
+    extract: Option<PathBuf>,
+    #[command(flatten)]
+    format: Format,
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
-    let mut path: PathBuf = value(matches, "file");
-    let (keep, mut notes) = (matches.get_one::<u16>("keep"), Vec::new());
-    let summary = if matches.get_flag("verify") {
+pub(super) fn execute(options: &Options) -> Result<(), Failure> {
+    let mut path = options.file.clone();
+    let (keep, mut notes) = (options.keep.as_ref(), Vec::new());
+    let summary = if options.verify {
         let summary = verify(&path)?;
-        if let Some(dir) = matches.get_one::<PathBuf>("extract") {
+        if let Some(dir) = options.extract.as_ref() {
             access_files::extract(&summary.settings, dir)?;
         }
         summary
     } else if !is_standard_stream(&path) && rotation::is_directory(&path) {
         let dir = path;
         path = rotation::next_path(&dir, clock::wall()).map_err(|error| failure(&dir, &error.into()))?;
-        let rotated = take(matches, &path).and_then(|summary| {
+        let rotated = take(options, &path).and_then(|summary| {
             if let Some(keep) = keep {
                 // Older backups are deleted only once the new backup is durable and readable.
                 verify(&path)?;
@@ -99,14 +94,14 @@ pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
     } else if keep.is_some() {
         return Err(Failure::usage("--keep needs a directory; end the path with a slash, as in backups/"));
     } else {
-        take(matches, &path)?
+        take(options, &path)?
     };
-    let verb = if matches.get_flag("verify") { "verified" } else { "wrote" };
-    let lacks_files = matches.contains_id("data") && !matches.contains_id("config");
+    let verb = if options.verify { "verified" } else { "wrote" };
+    let lacks_files = !options.data.is_empty() && options.connection.config.is_none();
     let note = "Without --config, the backup lacks the node's password file and [[acl]] rules.";
     notes.extend(lacks_files.then(|| note.to_owned()));
-    let report = report::render(matches, &format!("{verb} {}", path.display()), &summary, notes);
-    if is_standard_stream(&path) && !matches.get_flag("verify") {
+    let report = report::render(options.format, &format!("{verb} {}", path.display()), &summary, notes);
+    if is_standard_stream(&path) && !options.verify {
         // Standard output has the backup.
         return writeln!(io::stderr(), "{report}").map_err(|error| {
             Failure::run(format!("wrote the backup, but cannot print its summary: {error}"))
@@ -125,16 +120,16 @@ fn verify(path: &Path) -> Result<Summary, Failure> {
         .map_err(|error| failure(path, &error))
 }
 
-fn take(matches: &ArgMatches, path: &Path) -> Result<Summary, Failure> {
+fn take(options: &Options, path: &Path) -> Result<Summary, Failure> {
     let id =
         getrandom::u64().map_err(|error| Failure::run(format!("cannot get a random number: {error}")))?;
-    if let Some(dirs) = matches.get_many::<PathBuf>("data") {
-        let files = access_files::read(matches.get_one::<PathBuf>("config").map(PathBuf::as_path))?;
-        return salvage(&dirs.collect::<Vec<_>>(), path, id, &files);
+    if !options.data.is_empty() {
+        let files = access_files::read(options.connection.config.as_deref())?;
+        return salvage(&options.data, path, id, &files);
     }
-    let api = Api::connect(matches)?;
+    let api = Api::connect(&options.connection)?;
     let (data, mut connection) = (api.local_data_dir().map(Path::to_owned), Connection::new(api));
-    if matches.contains_id("keep") {
+    if options.keep.is_some() {
         connection.retry_timeout = SCHEDULED_RETRY_TIMEOUT;
     }
     write_to(path, data.as_deref(), |out| {
@@ -142,7 +137,7 @@ fn take(matches: &ArgMatches, path: &Path) -> Result<Summary, Failure> {
     })
 }
 
-fn salvage(dirs: &[&PathBuf], path: &Path, id: u64, files: &FileAccess) -> Result<Summary, Failure> {
+fn salvage(dirs: &[PathBuf], path: &Path, id: u64, files: &FileAccess) -> Result<Summary, Failure> {
     let (mut salvage, mut progress) = (Salvage::default(), ProgressLine::new());
     let target = parent(path).canonicalize().map_err(|error| failure(path, &error.into()))?;
     let mut disks = Vec::new();

@@ -1,8 +1,7 @@
 //! Describes the contents of a backup.
 
-use crate::commands::admin::render::{fields, render_result};
+use crate::commands::admin::render::{Format, fields, render_result};
 use broker_core::internal::backup::{Counts, Summary};
-use clap::ArgMatches;
 use quorate_common::escape::plain;
 use quorate_node::access::transfer::{self, AccessCounts};
 use serde::Serialize;
@@ -21,7 +20,7 @@ struct Report<'a> {
 }
 
 /// Formats `headline`, the totals of `summary`, its warnings and `notes`.
-pub(super) fn render(matches: &ArgMatches, headline: &str, summary: &Summary, notes: Vec<String>) -> String {
+pub(super) fn render(format: Format, headline: &str, summary: &Summary, notes: Vec<String>) -> String {
     let report = Report {
         created_at: summary.header.created_at.to_utc_string(),
         source: &summary.header.source,
@@ -31,7 +30,7 @@ pub(super) fn render(matches: &ArgMatches, headline: &str, summary: &Summary, no
         access: transfer::count(&summary.settings),
         warnings: summary.warnings.iter().cloned().chain(notes).collect(),
     };
-    render_result(matches, &report, |report| {
+    render_result(format, &report, |report| {
         let Report { counts, access, .. } = report;
         let totals = fields([
             ("taken", format!("{}, from {}", report.created_at, report.source)),

@@ -1,7 +1,7 @@
 //! The command line of `quorate dev`.
 
-use crate::commands::args::{architecture, architecture_option, flag, replicas_option};
-use clap::{Arg, ArgMatches, Command, value_parser};
+use crate::commands::args::{Architecture, Replicas};
+use clap::{Args, value_parser};
 use quorate_common::config::ArchitectureOption;
 use std::path::PathBuf;
 
@@ -39,43 +39,37 @@ impl Default for DevArgs {
 }
 
 impl DevArgs {
-    /// Reads the arguments from the matches of [`command`].
-    pub(crate) fn from_matches(matches: &ArgMatches) -> Self {
+    pub(crate) fn from_options(options: &Options) -> Self {
         let default = DevArgs::default();
-        let architecture = architecture(matches);
+        let architecture = options.architecture.or_default();
         let nodes = if architecture == ArchitectureOption::Centralized { 1 } else { default.nodes };
         DevArgs {
             architecture,
-            nodes: matches.get_one::<u16>("nodes").copied().unwrap_or(nodes),
-            port: matches.get_one::<u16>("port").copied().unwrap_or(default.port),
-            data: matches.get_one::<PathBuf>("data").cloned().unwrap_or(default.data),
-            restart: !matches.get_flag("no-restart"),
+            nodes: options.nodes.unwrap_or(nodes),
+            port: options.port.unwrap_or(default.port),
+            data: options.data.clone().unwrap_or(default.data),
+            restart: !options.no_restart,
         }
     }
 }
 
-/// Defines the subcommand.
-pub(crate) fn command() -> Command {
-    Command::new("dev")
-                .about("Run a local development cluster. Each node is a separate process that can be killed")
-                .args([
-        architecture_option(),
-        Arg::new("nodes")
-            .long("nodes")
-            .value_name("N")
-            .value_parser(value_parser!(u16).range(1..=DEV_NODES_MAX))
-            .help("Number of nodes; new nodes join the cluster in the data directory [default: 3]"),
-        Arg::new("port")
-            .long("port")
-            .value_name("FIRST")
-            .value_parser(value_parser!(u16).range(1..=DEV_PORT_MAX))
-            .help("MQTT port of the first node; the others are consecutive. Peer ports are 100 higher [default: 1883]"),
-        Arg::new("data")
-            .long("data")
-            .value_name("DIR")
-            .value_parser(value_parser!(PathBuf))
-            .help("The data directory for all nodes; kept between runs [default: ./quorate-dev]"),
-        flag("no-restart", "Do not restart nodes that exit"),
-        replicas_option(),
-    ])
+/// Run a local development cluster. Each node is a separate process that can be killed
+#[derive(Args)]
+pub(crate) struct Options {
+    #[command(flatten)]
+    architecture: Architecture,
+    /// Number of nodes; new nodes join the cluster in the data directory [default: 3]
+    #[arg(long, value_name = "N", value_parser = value_parser!(u16).range(1..=DEV_NODES_MAX))]
+    nodes: Option<u16>,
+    /// MQTT port of the first node; the others are consecutive. Peer ports are 100 higher [default: 1883]
+    #[arg(long, value_name = "FIRST", value_parser = value_parser!(u16).range(1..=DEV_PORT_MAX))]
+    port: Option<u16>,
+    /// The data directory for all nodes; kept between runs [default: ./quorate-dev]
+    #[arg(long, value_name = "DIR")]
+    data: Option<PathBuf>,
+    /// Do not restart nodes that exit
+    #[arg(long)]
+    no_restart: bool,
+    #[command(flatten)]
+    pub(crate) replicas: Replicas,
 }

@@ -9,13 +9,12 @@ mod previous_run;
 mod supervise;
 
 pub use args::DevArgs;
-pub(super) use args::command;
+pub(super) use args::Options;
 pub(super) use dashboards::{dashboards, data_dirs};
 
 use crate::commands::output::start_queues;
 use crate::commands::prepare::ADMIN_TOKEN_FILE;
 use crate::commands::runtime;
-use clap::ArgMatches;
 use layout::Prepared;
 use quorate_common::error::Failure;
 use quorate_common::output::write_stderr;
@@ -25,8 +24,8 @@ use supervise::{Supervisor, Task};
 use tokio::sync::oneshot;
 
 /// Runs the subcommand with its parsed arguments.
-pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
-    run_with_replicas(&DevArgs::from_matches(matches), matches.get_one::<u8>("replicas").copied())
+pub(super) fn execute(options: &Options) -> Result<(), Failure> {
+    run_with_replicas(&DevArgs::from_options(options), options.replicas.count)
 }
 
 /// Runs the nodes until SIGINT or SIGTERM, then shuts them down gracefully. If this process is

@@ -26,9 +26,9 @@ mod sessions;
 mod tls;
 mod unsupported;
 
-use crate::commands::args::{flag, value};
+use crate::commands::args::one_of;
 use clap::error::ErrorKind;
-use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use clap::{ArgAction, Args, value_parser};
 use conf::Version;
 use persistence::{DATABASE_MIB_DEFAULT, DatabaseChoice};
 use plan::{Plan, Request};
@@ -37,63 +37,65 @@ use quorate_common::error::Failure;
 use quorate_common::mosquitto_conf;
 use std::path::{Path, PathBuf};
 
-/// Defines the subcommand.
-pub(super) fn command() -> Command {
-    let path = |id, name| Arg::new(id).value_name(name).value_parser(value_parser!(PathBuf));
-    let nodes = Arg::new("nodes").long("nodes").value_name("ADDRESS").num_args(1..).value_delimiter(',');
-    let map = Arg::new("map").long("map").value_name("FROM=TO").action(ArgAction::Append);
-    Command::new("import-mosquitto")
-        .about("Convert a mosquitto configuration, with its users, rules, bridges and stored messages")
-        .args([
-            path("file", "FILE").required(true).help("The mosquitto.conf"),
-            path("output", "DIR").long("output").default_value("imported").help("A new or empty directory"),
-            nodes
-                .value_parser(value_parser!(Host))
-                .help("Create a cluster on these hosts instead of one node"),
-            map.value_parser(parse_map)
-                .help("Read the paths below FROM from TO, as for a container's volume"),
-            path("database", "FILE").long("database").help("The mosquitto.db, instead of the configured one"),
-            flag("no-database", "Import no sessions and messages").conflicts_with("database"),
-            Arg::new("database-mib-max")
-                .long("database-mib-max")
-                .value_name("MIB")
-                .value_parser(value_parser!(u32).range(1..))
-                .help(format!("The largest database to load into memory [default: {DATABASE_MIB_DEFAULT}]")),
-            Arg::new("mosquitto-version")
-                .long("mosquitto-version")
-                .value_name("VERSION")
-                .value_parser(["2.0", "2.1"])
-                .help("The version that ran these files, if they do not show it; 2.0 includes older ones"),
-            flag(
-                "accept-wider-access",
-                "Report restrictions that Quorate cannot enforce, instead of failing",
-            ),
-        ])
-        .after_help(
-            "Examples:\n  quorate import-mosquitto /etc/mosquitto/mosquitto.conf\n  \
-             quorate import-mosquitto mosquitto.conf --nodes 192.168.1.5 192.168.1.6 192.168.1.7",
-        )
+const AFTER_HELP: &str = "Examples:\n  quorate import-mosquitto /etc/mosquitto/mosquitto.conf\n  \
+    quorate import-mosquitto mosquitto.conf --nodes 192.168.1.5 192.168.1.6 192.168.1.7";
+
+/// Convert a mosquitto configuration, with its users, rules, bridges and stored messages
+#[derive(Args)]
+#[command(after_help = AFTER_HELP)]
+pub(crate) struct Options {
+    /// The mosquitto.conf
+    file: PathBuf,
+    /// A new or empty directory
+    #[arg(long, value_name = "DIR", default_value = "imported")]
+    output: PathBuf,
+    /// Create a cluster on these hosts instead of one node
+    #[arg(long, value_name = "ADDRESS", action = ArgAction::Set, num_args = 1.., value_delimiter = ',')]
+    nodes: Vec<Host>,
+    /// Read the paths below FROM from TO, as for a container's volume
+    #[arg(long, value_name = "FROM=TO", value_parser = parse_map)]
+    map: Vec<(PathBuf, PathBuf)>,
+    /// The mosquitto.db, instead of the configured one
+    #[arg(long, value_name = "FILE")]
+    database: Option<PathBuf>,
+    /// Import no sessions and messages
+    #[arg(long, conflicts_with = "database")]
+    no_database: bool,
+    #[arg(
+        long,
+        value_name = "MIB",
+        value_parser = value_parser!(u32).range(1..),
+        help = format!("The largest database to load into memory [default: {DATABASE_MIB_DEFAULT}]")
+    )]
+    database_mib_max: Option<u32>,
+    /// The version that ran these files, if they do not show it; 2.0 includes older ones
+    #[arg(
+        long,
+        value_name = "VERSION",
+        value_parser = one_of([("2.0", Version::V2_0), ("2.1", Version::V2_1)])
+    )]
+    mosquitto_version: Option<Version>,
+    /// Report restrictions that Quorate cannot enforce, instead of failing
+    #[arg(long)]
+    accept_wider_access: bool,
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
+pub(super) fn execute(options: &Options) -> Result<(), Failure> {
     let request = Request {
-        conf: value(matches, "file"),
-        maps: matches.get_many("map").into_iter().flatten().cloned().collect(),
-        database: match matches.get_one::<PathBuf>("database") {
+        conf: options.file.clone(),
+        maps: options.map.clone(),
+        database: match options.database.as_ref() {
             Some(path) => DatabaseChoice::File(path.clone()),
-            None if matches.get_flag("no-database") => DatabaseChoice::None,
+            None if options.no_database => DatabaseChoice::None,
             None => DatabaseChoice::Configured,
         },
-        database_mib_max: matches.get_one("database-mib-max").copied().unwrap_or(DATABASE_MIB_DEFAULT),
-        version: matches.get_one::<String>("mosquitto-version").map(|version| match &**version {
-            "2.0" => Version::V2_0,
-            _ => Version::V2_1,
-        }),
-        accepts_wider_access: matches.get_flag("accept-wider-access"),
-        nodes: matches.get_many("nodes").into_iter().flatten().cloned().collect(),
+        database_mib_max: options.database_mib_max.unwrap_or(DATABASE_MIB_DEFAULT),
+        version: options.mosquitto_version,
+        accepts_wider_access: options.accept_wider_access,
+        nodes: options.nodes.clone(),
     };
-    output::write(&Plan::new(&request)?, &request.nodes, &value::<PathBuf>(matches, "output"))
+    output::write(&Plan::new(&request)?, &request.nodes, &options.output)
 }
 
 /// Converts the file `conf` to the configuration of a single node, without writing anything. The
@@ -119,7 +121,7 @@ pub fn convert(conf: &Path, root: &Path) -> Result<String, Failure> {
 pub(super) fn advice_for(error: &clap::Error) -> Option<Failure> {
     let arguments = || std::env::args_os().skip(1);
     if !matches!(error.kind(), ErrorKind::UnknownArgument | ErrorKind::InvalidSubcommand)
-        || arguments().next()? == command().get_name()
+        || arguments().next()? == "import-mosquitto"
     {
         return None;
     }

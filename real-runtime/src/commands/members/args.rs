@@ -1,12 +1,13 @@
 //! The command line of `quorate members`.
 
-use crate::commands::admin::confirm::yes_arg;
-use crate::commands::admin::render::json_arg;
-use crate::commands::args::{flag, replicas_argument, value};
-use crate::commands::node_selector::connection_args;
+use super::safe_to_stop;
+use crate::commands::admin::api::AdminOptions;
+use crate::commands::admin::confirm::Confirmation;
+use crate::commands::node_selector::has_http_options;
 use broker_core::ids::NodeId;
 use broker_core::membership::{Change, Member, Weight};
-use clap::{Arg, ArgMatches, Command, value_parser};
+use clap::builder::TypedValueParser;
+use clap::{Args, Subcommand, value_parser};
 use quorate_common::address::Address;
 use std::path::PathBuf;
 
@@ -22,100 +23,135 @@ pub struct MembersArgs {
 }
 
 impl MembersArgs {
-    /// Reads the arguments from the matches of [`command`].
-    pub(crate) fn from_matches(matches: &ArgMatches) -> Self {
-        // Global options appear in the subcommand's matches, regardless of their position on the
-        // command line.
-        let (change, options) = match matches.subcommand() {
-            Some((name, matches)) => (Some(change(name, matches)), matches),
-            None => (None, matches),
-        };
-        let config = options.get_one::<PathBuf>("config").cloned();
-        MembersArgs { config, change, wait: options.get_flag("wait") }
+    pub(crate) fn from_options(options: &Options) -> Self {
+        let change = options.action.as_ref().and_then(Action::change);
+        MembersArgs { config: options.admin.connection.config.clone(), change, wait: options.wait }
     }
 }
 
-/// Defines the subcommand.
-pub(crate) fn command() -> Command {
-    let node = |name: &'static str, help: &'static str| {
-        Arg::new(name).value_name(name).required(true).value_parser(value_parser!(u32).range(1..)).help(help)
-    };
-    let address = || {
-        Arg::new("ADDR")
-            .value_name("ADDR")
-            .required(true)
-            .value_parser(value_parser!(Address))
-            .help("The node's address for other members, ADDRESS:PORT or NAME:PORT")
-    };
-    let change = |name: &'static str, about: &'static str| Command::new(name).about(about);
-    Command::new("members")
-        .about("List the members; admit, drain, move, remove or replace one")
-        .args(connection_args())
-        .arg(json_arg())
-        .arg(
-            flag("wait", "Wait until rebalancing has finished, or until the node is safe to stop")
-                .global(true),
-        )
-        .subcommand(
-            change("join", "Admit a node with `cluster.joins = true`; `quorate join` does this by itself")
-                .arg(node("NODE", "The node's ID, never used by any member before"))
-                .arg(address())
-                .arg(
-                    Arg::new("weight")
-                        .long("weight")
-                        .value_name("W")
-                        .value_parser(value_parser!(u8).range(1..))
-                        .help("Its share of the replicas, relative to the other members [default: 1]"),
-                )
-                .arg(
-                    Arg::new("domain").long("domain").value_name("D").help(
-                        "The node's failure domain, such as a room; replicas are spread across domains",
-                    ),
-                ),
-        )
-        .subcommand(
-            change("drain", "Move data and clients away from a member, until `members serve`")
-                .arg(node("NODE", "The member")),
-        )
-        .subcommand(super::safe_to_stop::command())
-        .subcommand(change("serve", "Return a drained member to service").arg(node("NODE", "The member")))
-        .subcommand(
-            change("leave", "Remove a member after moving its data and clients away; its ID is never reused")
-                .args([node("NODE", "The member"), yes_arg()]),
-        )
-        .subcommand(
-            change("replace", "Replace a member with a new node, for example after a disk failure")
-                .arg(node("OLD", "The member to replace"))
-                .arg(node("NEW", "The new node's ID, never used by any member before"))
-                .arg(address()),
-        )
-        .subcommand(
-            change("address", "Change a member's address; the member keeps its ID and data")
-                .arg(node("NODE", "The member"))
-                .arg(address()),
-        )
-        .subcommand(
-            change("replicas", "Change the number of replicas per shard; 5 tolerate two node failures")
-                .args([replicas_argument().required(true).help("The new replica count"), yes_arg()]),
-        )
+/// List the members; admit, drain, move, remove or replace one
+#[derive(Args)]
+pub(crate) struct Options {
+    #[command(flatten)]
+    pub(super) admin: AdminOptions,
+    /// Wait until rebalancing has finished, or until the node is safe to stop
+    #[arg(long, global = true)]
+    pub(super) wait: bool,
+    #[command(subcommand)]
+    pub(super) action: Option<Action>,
 }
 
-/// The membership change that the subcommand `name` requests.
-fn change(name: &str, matches: &ArgMatches) -> Change {
-    let node = |name: &str| NodeId(value::<u32>(matches, name));
-    let address = || value::<Address>(matches, "ADDR").to_string();
-    match name {
-        "join" => {
-            let node = node("NODE");
-            let weight = matches.get_one::<u8>("weight").copied().map(Weight).unwrap_or_default();
-            let domain = matches.get_one::<String>("domain").cloned().unwrap_or_default();
-            Change::Join { node, member: Member { weight, domain, ..Member::plain(node, address()) } }
+impl Options {
+    /// Whether the command needs the HTTP API, which [`MembersArgs`] cannot select.
+    pub(crate) fn needs_http(&self) -> bool {
+        matches!(self.action, Some(Action::SafeToStop(_))) || has_http_options(&self.admin.connection)
+    }
+
+    /// The `--yes` switch, if the change can destroy data.
+    pub(super) fn confirmation(&self) -> Option<Confirmation> {
+        match self.action {
+            Some(Action::Leave { confirmation, .. } | Action::Replicas { confirmation, .. }) => {
+                Some(confirmation)
+            }
+            _ => None,
         }
-        "drain" => Change::Drain(node("NODE")),
-        "serve" => Change::Serve(node("NODE")),
-        "leave" => Change::Leave(node("NODE")),
-        "address" => Change::Address { node: node("NODE"), address: address() },
-        "replicas" => Change::Replicas(value::<u8>(matches, "replicas")),
-        _ => Change::Replace { old: node("OLD"), new: node("NEW"), address: address() },
     }
+}
+
+#[derive(Subcommand)]
+pub(super) enum Action {
+    /// Admit a node with `cluster.joins = true`; `quorate join` does this by itself
+    Join {
+        /// The node's ID, never used by any member before
+        #[arg(id = "NODE", value_parser = node_id())]
+        node: NodeId,
+        /// The node's address for other members, ADDRESS:PORT or NAME:PORT
+        #[arg(id = "ADDR")]
+        address: Address,
+        /// Its share of the replicas, relative to the other members [default: 1]
+        #[arg(long, value_name = "W", value_parser = value_parser!(u8).range(1..))]
+        weight: Option<u8>,
+        /// The node's failure domain, such as a room; replicas are spread across domains
+        #[arg(long, value_name = "D")]
+        domain: Option<String>,
+    },
+    /// Move data and clients away from a member, until `members serve`
+    Drain {
+        /// The member
+        #[arg(id = "NODE", value_parser = node_id())]
+        node: NodeId,
+    },
+    SafeToStop(safe_to_stop::Options),
+    /// Return a drained member to service
+    Serve {
+        /// The member
+        #[arg(id = "NODE", value_parser = node_id())]
+        node: NodeId,
+    },
+    /// Remove a member after moving its data and clients away; its ID is never reused
+    Leave {
+        /// The member
+        #[arg(id = "NODE", value_parser = node_id())]
+        node: NodeId,
+        #[command(flatten)]
+        confirmation: Confirmation,
+    },
+    /// Replace a member with a new node, for example after a disk failure
+    Replace {
+        /// The member to replace
+        #[arg(id = "OLD", value_parser = node_id())]
+        old: NodeId,
+        /// The new node's ID, never used by any member before
+        #[arg(id = "NEW", value_parser = node_id())]
+        new: NodeId,
+        /// The node's address for other members, ADDRESS:PORT or NAME:PORT
+        #[arg(id = "ADDR")]
+        address: Address,
+    },
+    /// Change a member's address; the member keeps its ID and data
+    Address {
+        /// The member
+        #[arg(id = "NODE", value_parser = node_id())]
+        node: NodeId,
+        /// The node's address for other members, ADDRESS:PORT or NAME:PORT
+        #[arg(id = "ADDR")]
+        address: Address,
+    },
+    /// Change the number of replicas per shard; 5 tolerate two node failures
+    Replicas {
+        /// The new replica count
+        #[arg(value_name = "N", allow_negative_numbers = true, value_parser = value_parser!(u8).range(1..))]
+        replicas: u8,
+        #[command(flatten)]
+        confirmation: Confirmation,
+    },
+}
+
+impl Action {
+    /// The membership change that this subcommand requests, if any.
+    fn change(&self) -> Option<Change> {
+        Some(match self {
+            Action::Join { node, address, weight, domain } => {
+                let (weight, domain) =
+                    (weight.map(Weight).unwrap_or_default(), domain.clone().unwrap_or_default());
+                let member = Member { weight, domain, ..Member::plain(*node, address.to_string()) };
+                Change::Join { node: *node, member }
+            }
+            Action::Drain { node } => Change::Drain(*node),
+            Action::SafeToStop(_) => return None,
+            Action::Serve { node } => Change::Serve(*node),
+            Action::Leave { node, .. } => Change::Leave(*node),
+            Action::Replace { old, new, address } => {
+                Change::Replace { old: *old, new: *new, address: address.to_string() }
+            }
+            Action::Address { node, address } => {
+                Change::Address { node: *node, address: address.to_string() }
+            }
+            Action::Replicas { replicas, .. } => Change::Replicas(*replicas),
+        })
+    }
+}
+
+fn node_id() -> impl TypedValueParser<Value = NodeId> {
+    value_parser!(u32).range(1..).map(NodeId)
 }

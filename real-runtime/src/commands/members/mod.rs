@@ -4,22 +4,21 @@
 mod args;
 mod health;
 pub(super) mod rejoined;
-pub(crate) mod safe_to_stop;
+mod safe_to_stop;
 mod table;
 
 pub use args::MembersArgs;
-pub(super) use args::command;
+pub(super) use args::Options;
 
-use crate::commands::admin::confirm::confirm_in_terminal;
 use crate::commands::admin::render::print_result;
-use crate::commands::node_selector;
+use crate::commands::node_selector::{self, ConnectionOptions};
 use crate::commands::operator_client::explain_expiry;
 pub(crate) use crate::commands::operator_client::{client_from_config, client_from_file};
 use crate::commands::output::print_line;
 use crate::commands::runtime;
+use args::Action;
 use broker_core::ids::NodeId;
 use broker_core::membership::{Change, Directory, MemberState, Refusal};
-use clap::ArgMatches;
 use health::HealthReport;
 use quorate_admin::admin_api::member_relay::HttpRelay;
 use quorate_admin::admin_client::progress;
@@ -37,21 +36,20 @@ use table::{Listing, table};
 use tokio::task::LocalSet;
 
 /// Runs the subcommand with its parsed arguments.
-pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
-    if let Some(matches) = matches.subcommand_matches(safe_to_stop::NAME) {
-        return safe_to_stop::execute(matches);
+pub(super) fn execute(options: &Options) -> Result<(), Failure> {
+    if let Some(Action::SafeToStop(check)) = &options.action {
+        return safe_to_stop::execute(&options.admin, check, options.wait);
     }
-    let args = MembersArgs::from_matches(matches);
-    let options = matches.subcommand().map_or(matches, |(_, options)| options);
+    let (args, connection) = (MembersArgs::from_options(options), &options.admin.connection);
     let outcome = block_on(async {
-        operate(connect(matches, args.change.is_some()).await?, &args, Some(options)).await
+        operate(connect(connection, args.change.is_some()).await?, &args, Some(options)).await
     });
     let Err(failure) = outcome else { return Ok(()) };
     // Only the cluster port needs the member's certificate, and no usage error is due to it.
-    let config = node_selector::config_alone(matches).filter(|_| failure.status() == 1);
+    let config = node_selector::config_alone(connection).filter(|_| failure.status() == 1);
     let failure = config.and_then(|path| explain_expiry(path, &failure)).unwrap_or(failure);
-    if options.get_flag("json") {
-        print_result(options, &ErrorBody { error: failure.to_string() }, |_| String::new())?;
+    if options.admin.format.json {
+        print_result(options.admin.format, &ErrorBody { error: failure.to_string() }, |_| String::new())?;
     }
     Err(failure)
 }
@@ -59,19 +57,20 @@ pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
 /// Creates the client that the connection options select. With only `--config`, it dials the cluster port,
 /// which needs no HTTP listener and works with members of every version.
 async fn connect(
-    matches: &ArgMatches,
+    connection: &ConnectionOptions,
     is_change: bool,
 ) -> Result<OperatorClient<SecureNet<TokioNet>>, Failure> {
-    if let Some(path) = node_selector::config_alone(matches) {
+    if let Some(path) = node_selector::config_alone(connection) {
         return client_from_file(path);
     }
-    let nodes = if node_selector::has_options(matches) || node_selector::connection_file(matches).is_some() {
-        node_selector::find(matches, Role::Admin)?
-    } else {
-        // Without a token, a listener accepts no change.
-        let listener = || if is_change { None } else { node_selector::local_listener() };
-        node_selector::local_socket().or_else(listener).ok_or_else(no_cluster)?
-    };
+    let nodes =
+        if node_selector::has_options(connection) || node_selector::connection_file(connection).is_some() {
+            node_selector::find(connection, Role::Admin)?
+        } else {
+            // Without a token, a listener accepts no change.
+            let listener = || if is_change { None } else { node_selector::local_listener() };
+            node_selector::local_socket().or_else(listener).ok_or_else(no_cluster)?
+        };
     let relay = HttpRelay::new(nodes);
     Ok(OperatorClient::relayed(relay.members().await?, Rc::new(relay)))
 }
@@ -84,9 +83,9 @@ fn no_cluster() -> Failure {
 }
 
 /// The members of the selected cluster that are not leaving, with their addresses.
-pub(super) fn current_addresses(matches: &ArgMatches) -> Result<Vec<(u32, Address)>, Failure> {
+pub(super) fn current_addresses(connection: &ConnectionOptions) -> Result<Vec<(u32, Address)>, Failure> {
     block_on(async {
-        let mut client = connect(matches, false).await?;
+        let mut client = connect(connection, false).await?;
         let directory = client.directory().await?;
         let mut configured = client.configured(&directory);
         let staying =
@@ -119,9 +118,9 @@ fn block_on<T>(future: impl Future<Output = Result<T, Failure>>) -> Result<T, Fa
 async fn operate<N: Net + Clone + 'static>(
     mut client: OperatorClient<N>,
     args: &MembersArgs,
-    options: Option<&ArgMatches>,
+    options: Option<&Options>,
 ) -> Result<(), Failure> {
-    let json_options = options.filter(|options| options.get_flag("json"));
+    let json_options = options.filter(|options| options.admin.format.json);
     let print_text = |line: &str| if json_options.is_some() { Ok(()) } else { print_line(line) };
     if args.change.is_some() {
         client.wait_for_restarts();
@@ -132,8 +131,10 @@ async fn operate<N: Net + Clone + 'static>(
         let change = &rejoined::resolve(change.clone(), &before)?;
         check_address_is_free(change, &before, &client.configured(&before))?;
         check_new_address(change, &before, &client.configured(&before))?;
-        if let Some((options, action)) = options.zip(destruction(change, &before)) {
-            confirm_in_terminal(options, &action)?;
+        if let Some((confirmation, action)) =
+            options.and_then(Options::confirmation).zip(destruction(change, &before))
+        {
+            confirmation.ask_in_terminal(&action)?;
         }
         if let Change::Leave(old) | Change::Replace { old, .. } | Change::Address { node: old, .. } = change {
             // Send no requests to the affected node, which may be the last to learn of the change.
@@ -148,7 +149,7 @@ async fn operate<N: Net + Clone + 'static>(
             false => client.directory_since(version).await?,
         };
         let report = HealthReport::collect(&client, &current).await;
-        return print_result(options, &Listing::new(&current, &report), |_| String::new());
+        return print_result(options.admin.format, &Listing::new(&current, &report), |_| String::new());
     }
     if args.wait {
         let after = client.settled(version, print_line).await?;

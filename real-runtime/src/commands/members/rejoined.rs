@@ -1,7 +1,7 @@
 //! Resolves the former ID of a member that has rejoined, and so has a higher ID than in its configuration.
 //!
-//! Every command accepts a former ID, except those that remove the member. An operator who removes a former ID
-//! may mean the lost node and not its healthy successor, so these commands fail and name the current ID.
+//! Every command accepts a former ID, except those that remove the member. An operator who removes a former
+//! ID may mean the lost node and not its healthy successor, so these commands fail and name the current ID.
 
 use broker_core::ids::NodeId;
 use broker_core::membership::{Change, Directory};

@@ -4,13 +4,12 @@
 //! halts at the first host that does not return. The result is an observation, not a lock.
 
 use super::rejoined::current_id;
-use crate::commands::admin::api::Api;
+use crate::commands::admin::api::AdminOptions;
 use crate::commands::admin::render::print_verdict;
-use crate::commands::args::value;
 use crate::commands::output::print_line;
 use broker_core::ids::NodeId;
 use broker_core::view::health::GroupState;
-use clap::{Arg, ArgMatches, Command, value_parser};
+use clap::{Args, value_parser};
 use hyper::Method;
 use quorate_common::admin_types::cluster::{Cluster, Shard};
 use quorate_common::error::Failure;
@@ -18,41 +17,40 @@ use quorate_common::escape::plain;
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// The name of the subcommand.
-pub(crate) const NAME: &str = "safe-to-stop";
 /// The largest lag of a caught-up replica. Under load, some entries are always in flight.
 const LAG_ENTRIES_MAX: u64 = 256;
 /// The smallest Raft group that has a quorum without one of its replicas.
 const REPLICAS_MIN: usize = 3;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Defines the subcommand.
-pub(super) fn command() -> Command {
-    Command::new(NAME).about("Check that a member can be stopped; with --wait, wait until it can").args([
-        Arg::new("NODE").required(true).value_parser(value_parser!(u32).range(1..)).help("The member"),
-        Arg::new("timeout")
-            .long("timeout")
-            .value_name("SECONDS")
-            .default_value("900")
-            .value_parser(value_parser!(u64))
-            .help("With --wait: fail after this time"),
-    ])
+/// Check that a member can be stopped; with --wait, wait until it can
+#[derive(Args)]
+pub(super) struct Options {
+    /// The member
+    #[arg(id = "NODE", value_parser = value_parser!(u32).range(1..))]
+    node: u32,
+    /// With --wait: fail after this time
+    #[arg(long, value_name = "SECONDS", default_value = "900")]
+    timeout: u64,
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
-    let node: u32 = value(matches, "NODE");
-    print_verdict(matches, "is_safe", &format!("node {node} is safe to stop"), await_safety(matches, node))
+pub(super) fn execute(
+    admin: &AdminOptions,
+    &Options { node, timeout }: &Options,
+    waits: bool,
+) -> Result<(), Failure> {
+    let check = await_safety(admin, node, Duration::from_secs(if waits { timeout } else { 0 }));
+    print_verdict(admin.format, "is_safe", &format!("node {node} is safe to stop"), check)
 }
 
-fn await_safety(matches: &ArgMatches, node: u32) -> Result<(), Failure> {
-    let timeout = Duration::from_secs(if matches.get_flag("wait") { value(matches, "timeout") } else { 0 });
+fn await_safety(admin: &AdminOptions, node: u32, timeout: Duration) -> Result<(), Failure> {
     let (started, mut reported) = (Instant::now(), String::new());
-    while let Some(reason) = observe(matches, node)? {
+    while let Some(reason) = observe(admin, node)? {
         if started.elapsed() >= timeout {
             return Err(Failure::run(format!("do not stop node {node} now: {reason}")));
         }
-        if reason != reported && !matches.get_flag("json") {
+        if reason != reported && !admin.format.json {
             print_line(&format!("waiting: {reason}"))?;
             reported = reason;
         }
@@ -62,9 +60,9 @@ fn await_safety(matches: &ArgMatches, node: u32) -> Result<(), Failure> {
 }
 
 /// Queries the cluster, and returns the reason why `node` must keep running. Fails if waiting cannot help.
-fn observe(matches: &ArgMatches, node: u32) -> Result<Option<String>, Failure> {
+fn observe(admin: &AdminOptions, node: u32) -> Result<Option<String>, Failure> {
     // Connect anew each time, because the queried member may be rebooting.
-    let sent = Api::connect(matches).and_then(|mut api| Ok((api.send(Method::GET, "/cluster", None)?, api)));
+    let sent = admin.connect().and_then(|mut api| Ok((api.send(Method::GET, "/cluster", None)?, api)));
     let body = match sent {
         Ok((response, api)) => api.success_body(response)?,
         Err(unreachable) if unreachable.status() == 1 => return Ok(Some(unreachable.to_string())),

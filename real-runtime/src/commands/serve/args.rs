@@ -1,7 +1,6 @@
 //! The command line of `quorate serve`.
 
-use crate::commands::args::flag;
-use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use clap::Args;
 use quorate_common::address::Address;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -23,41 +22,31 @@ pub struct ServeArgs {
 }
 
 impl ServeArgs {
-    /// Reads the arguments from the matches of [`command`].
-    pub(crate) fn from_matches(matches: &ArgMatches) -> Self {
-        let listen = || matches.get_many::<Address>("listen").into_iter().flatten();
+    pub(crate) fn from_options(options: &Options) -> Self {
+        let listen = || options.listen.iter();
         ServeArgs {
-            config: matches.get_one::<PathBuf>("config").cloned(),
+            config: options.config.clone(),
             listen: listen().filter_map(Address::socket_addr).collect(),
             listen_names: listen().filter(|address| address.socket_addr().is_none()).cloned().collect(),
-            data: matches.get_one::<PathBuf>("data").cloned(),
-            until_stdin_ends: matches.get_flag("until-stdin-ends"),
+            data: options.data.clone(),
+            until_stdin_ends: options.until_stdin_ends,
         }
     }
 }
 
-/// Defines the subcommand.
-pub(crate) fn command() -> Command {
-    Command::new("serve").about("Serve MQTT, standalone or as a cluster member").args([
-        Arg::new("config")
-            .long("config")
-            .value_name("FILE")
-            .value_parser(value_parser!(PathBuf))
-            .help("The configuration file"),
-        Arg::new("listen")
-            .long("listen")
-            .value_name("ADDR:PORT")
-            .action(ArgAction::Append)
-            .value_parser(value_parser!(Address))
-            .help("Listen on this address instead of the configured ones; can be repeated"),
-        Arg::new("data")
-            .long("data")
-            .value_name("DIR")
-            .value_parser(value_parser!(PathBuf))
-            .help("Use this data directory instead of the configured one"),
-        flag(
-            "until-stdin-ends",
-            "Stop at EOF on standard input, so that this process does not outlive its parent",
-        ),
-    ])
+/// Serve MQTT, standalone or as a cluster member
+#[derive(Args)]
+pub(crate) struct Options {
+    /// The configuration file
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// Listen on this address instead of the configured ones; can be repeated
+    #[arg(long, value_name = "ADDR:PORT")]
+    listen: Vec<Address>,
+    /// Use this data directory instead of the configured one
+    #[arg(long, value_name = "DIR")]
+    data: Option<PathBuf>,
+    /// Stop at EOF on standard input, so that this process does not outlive its parent
+    #[arg(long)]
+    until_stdin_ends: bool,
 }

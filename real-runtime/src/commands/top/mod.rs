@@ -14,9 +14,8 @@ mod tests;
 mod text;
 mod value;
 
-use crate::commands::args::flag;
-use crate::commands::node_selector::{self, connection_args};
-use clap::{ArgMatches, Command};
+use crate::commands::node_selector::{self, ConnectionOptions};
+use clap::Args;
 use quorate_admin::admin_api::failover::{CHOICE_TIMEOUT, Nodes};
 use quorate_common::admin_types::v1::Role;
 use quorate_common::error::Failure;
@@ -45,18 +44,22 @@ enum Message {
     Stop,
 }
 
-/// Defines the subcommand.
-pub(super) fn command() -> Command {
-    Command::new("top")
-        .about("Show a cluster's nodes, clients, sessions and alerts, refreshed every second")
-        .args(connection_args())
-        .arg(flag("once", "Print the status once as text and exit; the default without a terminal"))
-        .after_help("Any node reports on the whole cluster. NO_COLOR=1 disables colours.")
+const AFTER_HELP: &str = "Any node reports on the whole cluster. NO_COLOR=1 disables colours.";
+
+/// Show a cluster's nodes, clients, sessions and alerts, refreshed every second
+#[derive(Args)]
+#[command(after_help = AFTER_HELP)]
+pub(crate) struct Options {
+    #[command(flatten)]
+    connection: ConnectionOptions,
+    /// Print the status once as text and exit; the default without a terminal
+    #[arg(long)]
+    once: bool,
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
-    run(node_selector::find(matches, Role::Monitor)?, matches.get_flag("once"))
+pub(super) fn execute(options: &Options) -> Result<(), Failure> {
+    run(node_selector::find(&options.connection, Role::Monitor)?, options.once)
 }
 
 /// Shows the cluster of `nodes`: interactively until the user quits, or once as

@@ -319,8 +319,8 @@ impl<S: Stream> AlertHost for Node<S> {
     }
 }
 
-/// The node of a session's client. A standalone or federated node serves only its `own` clients, and so records
-/// no node ID for them.
+/// The node of a session's client. A standalone or federated node serves only its `own` clients, and so
+/// records no node ID for them.
 pub(crate) fn gateway_node(recorded: NodeId, own: u32) -> u32 {
     if recorded == NodeId::default() { own } else { recorded.0 }
 }

@@ -1,60 +1,97 @@
 //! `quorate acl`: manages and tests the access rules of all nodes.
 
-use super::shared::{group, name_of, notes, option, positional, print_change};
-use crate::commands::admin::api::{Api, with_query};
-use crate::commands::admin::confirm::{confirm, yes_arg};
+use super::shared::{name_of, notes, print_change};
+use crate::commands::admin::api::{AdminOptions, Api, with_query};
+use crate::commands::admin::confirm::Confirmation;
 use crate::commands::admin::render::{fields, print_result, table};
-use crate::commands::args::{flag, value};
-use clap::{ArgMatches, Command, value_parser};
+use crate::commands::args::one_of;
+use clap::{Args, Subcommand};
 use quorate_common::admin_types::v1::access::{
     AclDecision, AclTest, AclTestQuery, NewRule, Rule, RuleAccess, RuleAction, RulePage, SettingsChanged,
 };
 use quorate_common::error::Failure;
 
-/// Defines the subcommand.
-pub(in crate::commands) fn command() -> Command {
-    group("acl", "List, add, remove and test access rules, on all nodes").subcommands([
-        Command::new("list").about("List the rules in the order of evaluation"),
-        Command::new("add").about("Add a rule, which precedes the rules of the configuration files").args([
-            positional("access", "ACCESS", "The decision").value_parser(["allow", "deny"]),
-            positional("action", "ACTION", "The operation").value_parser(["publish", "subscribe", "all"]),
-            positional("filter", "FILTER", "The topic filter; %u is the user name, %c the client identifier"),
-            option("user", "PATTERN", "Only for these user names; * matches any text"),
-            option("client", "PATTERN", "Only for these client identifiers; * matches any text"),
-            flag("anonymous", "Only for clients without a user name").conflicts_with("user"),
-            option("position", "N", "The position, from 1 [default: after the last replicated rule]")
-                .value_parser(value_parser!(usize)),
-            yes_arg(),
-        ]),
-        Command::new("remove").about("Remove a replicated rule").args([
-            positional("id", "ID", "The rule's identifier in `quorate acl list`")
-                .value_parser(value_parser!(u64)),
-            yes_arg(),
-        ]),
-        Command::new("test").about("Show which rule decides for a user and a topic").args([
-            positional("user", "USER", "The user name, or '' for an anonymous client"),
-            positional("topic", "TOPIC", "A topic name or filter"),
-            option("client", "ID", "The client identifier"),
-        ]),
-    ])
+/// List, add, remove and test access rules, on all nodes
+#[derive(Args)]
+#[command(arg_required_else_help = false)]
+pub(crate) struct Options {
+    #[command(flatten)]
+    admin: AdminOptions,
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Subcommand)]
+enum Action {
+    /// List the rules in the order of evaluation
+    List,
+    /// Add a rule, which precedes the rules of the configuration files
+    Add(AddOptions),
+    /// Remove a replicated rule
+    Remove {
+        /// The rule's identifier in `quorate acl list`
+        id: u64,
+        #[command(flatten)]
+        confirmation: Confirmation,
+    },
+    /// Show which rule decides for a user and a topic
+    Test(TestOptions),
+}
+
+const ACTIONS: [(&str, RuleAction); 3] =
+    [("publish", RuleAction::Publish), ("subscribe", RuleAction::Subscribe), ("all", RuleAction::All)];
+
+#[derive(Args)]
+struct AddOptions {
+    /// The decision
+    #[arg(value_parser = one_of([("allow", RuleAccess::Allow), ("deny", RuleAccess::Deny)]))]
+    access: RuleAccess,
+    /// The operation
+    #[arg(value_parser = one_of(ACTIONS))]
+    action: RuleAction,
+    /// The topic filter; %u is the user name, %c the client identifier
+    filter: String,
+    /// Only for these user names; * matches any text
+    #[arg(long, value_name = "PATTERN")]
+    user: Option<String>,
+    /// Only for these client identifiers; * matches any text
+    #[arg(long, value_name = "PATTERN")]
+    client: Option<String>,
+    /// Only for clients without a user name
+    #[arg(long, conflicts_with = "user")]
+    anonymous: bool,
+    /// The position, from 1 [default: after the last replicated rule]
+    #[arg(long, value_name = "N")]
+    position: Option<usize>,
+    #[command(flatten)]
+    confirmation: Confirmation,
+}
+
+#[derive(Args)]
+struct TestOptions {
+    /// The user name, or '' for an anonymous client
+    user: String,
+    /// A topic name or filter
+    topic: String,
+    /// The client identifier
+    #[arg(long, value_name = "ID")]
+    client: Option<String>,
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(in crate::commands) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
-    let (action, matches) = matches.subcommand().expect("a subcommand is required");
-    let api = &mut Api::connect(matches)?;
+pub(in crate::commands) fn execute(Options { admin, action }: &Options) -> Result<(), Failure> {
+    let api = &mut admin.connect()?;
     match action {
-        "list" => list(api, matches),
-        "add" => add(api, matches),
-        "remove" => remove(api, matches),
-        "test" => test(api, matches),
-        _ => unreachable!("`acl {action}` is defined but not dispatched"),
+        Action::List => list(api, admin),
+        Action::Add(options) => add(api, admin, options),
+        Action::Remove { id, confirmation } => remove(api, admin, *id, *confirmation),
+        Action::Test(options) => test(api, admin, options),
     }
 }
 
-fn list(api: &mut Api, matches: &ArgMatches) -> Result<(), Failure> {
+fn list(api: &mut Api, admin: &AdminOptions) -> Result<(), Failure> {
     let default = api.get::<RulePage>("/acl?limit=1")?.default;
-    print_result(matches, &RulePage { list: api.list("/acl", None)?, default }, |page| {
+    print_result(admin.format, &RulePage { list: api.list("/acl", None)?, default }, |page| {
         let row = |rule: &Rule| {
             let id = rule.id.map_or_else(|| "file".to_owned(), |id| id.to_string());
             [rule.position.to_string(), id, describe(rule)]
@@ -64,46 +101,39 @@ fn list(api: &mut Api, matches: &ArgMatches) -> Result<(), Failure> {
     })
 }
 
-fn add(api: &mut Api, matches: &ArgMatches) -> Result<(), Failure> {
+fn add(api: &mut Api, admin: &AdminOptions, options: &AddOptions) -> Result<(), Failure> {
     let rule = NewRule {
-        user: matches.get_one("user").cloned(),
-        anonymous: matches.get_flag("anonymous").then_some(true),
-        client: matches.get_one("client").cloned(),
-        access: if value::<String>(matches, "access") == "allow" {
-            RuleAccess::Allow
-        } else {
-            RuleAccess::Deny
-        },
-        action: match value::<String>(matches, "action").as_str() {
-            "publish" => RuleAction::Publish,
-            "subscribe" => RuleAction::Subscribe,
-            _ => RuleAction::All,
-        },
-        filter: value(matches, "filter"),
-        position: matches.get_one("position").copied(),
+        user: options.user.clone(),
+        anonymous: options.anonymous.then_some(true),
+        client: options.client.clone(),
+        access: options.access,
+        action: options.action,
+        filter: options.filter.clone(),
+        position: options.position,
     };
     if matches!(api.get::<RulePage>("/acl?limit=1")?.default, RuleAccess::Allow) {
-        confirm(matches, "add the first rule, and from then on deny all access that no rule allows")?;
+        options
+            .confirmation
+            .ask("add the first rule, and from then on deny all access that no rule allows")?;
     }
     let changed: SettingsChanged = api.post("/acl", &rule)?;
-    print_change(matches, &changed, &format!("added rule {}", changed.id.as_deref().unwrap_or_default()))
+    print_change(admin.format, &changed, &format!("added rule {}", changed.id.as_deref().unwrap_or_default()))
 }
 
-fn remove(api: &mut Api, matches: &ArgMatches) -> Result<(), Failure> {
-    let id: u64 = value(matches, "id");
+fn remove(api: &mut Api, admin: &AdminOptions, id: u64, confirmation: Confirmation) -> Result<(), Failure> {
     let rule = api.list::<Rule>("/acl", None)?.items.into_iter().find(|rule| rule.id == Some(id));
     let description = rule.map(|rule| format!(" ({})", describe(&rule))).unwrap_or_default();
-    confirm(matches, &format!("remove rule {id}{description}"))?;
-    print_change(matches, &api.delete(&format!("/acl?id={id}"))?, &format!("removed rule {id}"))
+    confirmation.ask(&format!("remove rule {id}{description}"))?;
+    print_change(admin.format, &api.delete(&format!("/acl?id={id}"))?, &format!("removed rule {id}"))
 }
 
-fn test(api: &mut Api, matches: &ArgMatches) -> Result<(), Failure> {
+fn test(api: &mut Api, admin: &AdminOptions, options: &TestOptions) -> Result<(), Failure> {
     let query = AclTestQuery {
-        user: matches.get_one("user").cloned(),
-        topic: value(matches, "topic"),
-        client: matches.get_one("client").cloned(),
+        user: Some(options.user.clone()),
+        topic: options.topic.clone(),
+        client: options.client.clone(),
     };
-    print_result(matches, &api.get::<AclTest>(&with_query("/acl/test", &query))?, |test| {
+    print_result(admin.format, &api.get::<AclTest>(&with_query("/acl/test", &query))?, |test| {
         let publish = test.publish.iter().map(|decision| ("publish", explain(decision)));
         fields(publish.chain([("subscribe", explain(&test.subscribe))])) + &notes(&test.warnings)
     })

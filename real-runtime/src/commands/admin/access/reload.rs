@@ -1,24 +1,23 @@
 //! `quorate config reload`: makes every member reload its own files.
 
-use crate::commands::admin::api::{Api, connection_args};
-use crate::commands::admin::render::{json_arg, print_result};
-use clap::{ArgMatches, Command};
+use crate::commands::admin::api::AdminOptions;
+use crate::commands::admin::render::print_result;
+use clap::Args;
 use quorate_common::admin_types::v1::access::{NodeReload, ReloadEffect, ReloadReport};
 use quorate_common::error::Failure;
 use quorate_common::escape::plain;
 
-/// Defines the subcommand.
-pub(in crate::commands) fn command() -> Command {
-    Command::new("reload")
-        .about("Make every node reload its files, and report the effect of each changed option")
-        .args(connection_args())
-        .arg(json_arg())
+/// Make every node reload its files, and report the effect of each changed option
+#[derive(Args)]
+pub(crate) struct Options {
+    #[command(flatten)]
+    admin: AdminOptions,
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(in crate::commands) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
-    let report: ReloadReport = Api::connect(matches)?.post("/config/reload", &())?;
-    print_result(matches, &report, |report| {
+pub(in crate::commands) fn execute(Options { admin }: &Options) -> Result<(), Failure> {
+    let report: ReloadReport = admin.connect()?.post("/config/reload", &())?;
+    print_result(admin.format, &report, |report| {
         report.nodes.iter().flat_map(lines).collect::<Vec<_>>().join("\n")
     })?;
     match report.nodes.iter().filter(|node| !node.errors.is_empty()).count() {

@@ -1,11 +1,11 @@
 //! `quorate alerts destinations`: lists, sets, removes and tests the destinations of a running cluster.
 
-use super::options::{apply_flags, apply_list, from_file_arg, require_variables, source_path};
-use crate::commands::admin::access::shared::{group, name_of, option, positional, print_change};
-use crate::commands::admin::api::{Api, with_query};
-use crate::commands::admin::render::{print_result, table};
-use crate::commands::args::value;
-use clap::{ArgAction, ArgMatches, Command};
+use super::options::{apply_flags, require_variables, source_path};
+use crate::commands::admin::access::shared::{name_of, print_change};
+use crate::commands::admin::api::{AdminOptions, with_query};
+use crate::commands::admin::render::{Format, print_result, table};
+use crate::commands::args::one_of;
+use clap::{Args, Subcommand};
 use quorate_admin::alerts::AlertTestReport;
 use quorate_common::admin_types::v1::definitions::AlertDestination;
 use quorate_common::config::Source;
@@ -15,87 +15,123 @@ use quorate_common::config::definitions::{
 use quorate_common::error::Failure;
 use quorate_common::escape::plain;
 use quorate_common::text_file;
-use std::path::Path;
+use serde::Serialize;
+use std::path::{Path, PathBuf};
 
 const URL_BYTES_MAX: u64 = 65_535;
-const WEBHOOK_KINDS: [&str; 6] = ["webhook", "slack", "discord", "teams", "ntfy", "alertmanager"];
-
-/// The flags for e-mail that take one string value, with their value names and help.
-const EMAIL_FLAGS: [(&str, &str, &str); 6] = [
-    ("server", "HOST:PORT", "Send e-mail through this SMTP server"),
-    ("encryption", "MODE", "The encryption of SMTP: starttls, tls or none [default: starttls]"),
-    ("ca", "FILE", "The certificate authorities for the SMTP server, instead of the system's"),
-    ("user", "USER", "The user name at the SMTP server"),
-    ("password-file", "FILE", "A file whose first line is the SMTP password"),
-    ("from", "ADDRESS", "The sender of the e-mail"),
+const WEBHOOK_KINDS: [(&str, DestinationKind); 6] = [
+    ("webhook", DestinationKind::Webhook),
+    ("slack", DestinationKind::Slack),
+    ("discord", DestinationKind::Discord),
+    ("teams", DestinationKind::Teams),
+    ("ntfy", DestinationKind::Ntfy),
+    ("alertmanager", DestinationKind::Alertmanager),
 ];
 
-/// Defines the subcommand.
-pub(in crate::commands::admin) fn command() -> Command {
-    let with_name = |name, about: &'static str| {
-        Command::new(name).about(about).arg(positional("name", "NAME", "The name of the destination"))
-    };
-    let set = with_name("set", "Add or replace a destination on all nodes").args([
-        from_file_arg(
-            "Start from the destination NAME in this file, such as webhooks.slack or email [default without a \
-             URL or --server: that of --config]",
-        ),
-        option("webhook", "URL", "Post alerts to this URL, which other users of this host can see"),
-        option("webhook-file", "FILE", "Post alerts to the URL on the first line of this file").conflicts_with("webhook"),
-        option("kind", "KIND", "The service behind the URL [default: webhook]").value_parser(WEBHOOK_KINDS),
-    ]);
-    let set = set
-        .args(EMAIL_FLAGS.map(|(name, value_name, help)| option(name, value_name, help)))
-        .arg(option("to", "ADDRESS", "A recipient of the e-mail; repeatable").action(ArgAction::Append));
-    group("destinations", "List the destinations of alerts, or set, remove and test them")
-        .subcommand_required(false)
-        .subcommands([
-            set,
-            with_name("remove", "Remove a destination from all nodes"),
-            Command::new("test").about("Make the node send a test alert to each of its destinations"),
-        ])
+/// List the destinations of alerts, or set, remove and test them
+#[derive(Args)]
+pub(crate) struct Options {
+    #[command(flatten)]
+    admin: AdminOptions,
+    #[command(subcommand)]
+    action: Option<Action>,
+}
+
+#[derive(Subcommand)]
+enum Action {
+    /// Add or replace a destination on all nodes
+    Set(Box<SetOptions>),
+    /// Remove a destination from all nodes
+    Remove {
+        /// The name of the destination
+        name: String,
+    },
+    /// Make the node send a test alert to each of its destinations
+    Test,
+}
+
+#[derive(Args)]
+struct SetOptions {
+    /// The name of the destination
+    name: String,
+    /// Start from the destination NAME in this file, such as webhooks.slack or email [default without a URL
+    /// or --server: that of --config]
+    #[arg(long, value_name = "FILE")]
+    from_file: Option<PathBuf>,
+    /// Post alerts to this URL, which other users of this host can see
+    #[arg(long, value_name = "URL")]
+    webhook: Option<String>,
+    /// Post alerts to the URL on the first line of this file
+    #[arg(long, value_name = "FILE", conflicts_with = "webhook")]
+    webhook_file: Option<String>,
+    /// The service behind the URL [default: webhook]
+    #[arg(long, value_parser = one_of(WEBHOOK_KINDS))]
+    kind: Option<DestinationKind>,
+    #[command(flatten)]
+    email: EmailFlags,
+}
+
+/// The flags that override the options for e-mail. Each is serialized under the name of its option.
+#[derive(Args, Serialize)]
+struct EmailFlags {
+    /// Send e-mail through this SMTP server
+    #[arg(long, value_name = "HOST:PORT")]
+    server: Option<String>,
+    /// The encryption of SMTP: starttls, tls or none [default: starttls]
+    #[arg(long, value_name = "MODE")]
+    encryption: Option<String>,
+    /// The certificate authorities for the SMTP server, instead of the system's
+    #[arg(long, value_name = "FILE")]
+    ca: Option<String>,
+    /// The user name at the SMTP server
+    #[arg(long)]
+    user: Option<String>,
+    /// A file whose first line is the SMTP password
+    #[arg(long, value_name = "FILE")]
+    password_file: Option<String>,
+    /// The sender of the e-mail
+    #[arg(long, value_name = "ADDRESS")]
+    from: Option<String>,
+    /// A recipient of the e-mail; repeatable
+    #[arg(long, value_name = "ADDRESS")]
+    to: Option<Vec<String>>,
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(in crate::commands::admin) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
-    let Some((action, matches)) = matches.subcommand() else { return list(matches) };
-    if action == "test" {
-        return test(matches);
-    }
-    let name: String = value(matches, "name");
-    let path = with_query("/alerts/destination", &[("name", &name)]);
+pub(in crate::commands::admin) fn execute(Options { admin, action }: &Options) -> Result<(), Failure> {
+    let path = |name: &str| with_query("/alerts/destination", &[("name", name)]);
     match action {
-        "set" => {
-            let definition = definition(matches, &name)?;
-            let changed = Api::connect(matches)?.put(&path, &definition)?;
-            print_change(matches, &changed, &format!("set the destination {name}"))
+        None => list(admin),
+        Some(Action::Set(set)) => {
+            let definition = definition(admin, set)?;
+            let changed = admin.connect()?.put(&path(&set.name), &definition)?;
+            print_change(admin.format, &changed, &format!("set the destination {}", set.name))
         }
-        "remove" => print_change(
-            matches,
-            &Api::connect(matches)?.delete(&path)?,
-            &format!("removed the destination {name}"),
-        ),
-        _ => unreachable!("`alerts destinations {action}` is defined but not dispatched"),
+        Some(Action::Remove { name }) => {
+            let changed = admin.connect()?.delete(&path(name))?;
+            print_change(admin.format, &changed, &format!("removed the destination {name}"))
+        }
+        Some(Action::Test) => test(admin),
     }
 }
 
 /// Makes a running node send a test alert to its destinations.
-pub(in crate::commands::admin) fn test(matches: &ArgMatches) -> Result<(), Failure> {
-    let report: AlertTestReport = Api::connect(matches)?.post("/alerts/test", &())?;
+pub(in crate::commands::admin) fn test(admin: &AdminOptions) -> Result<(), Failure> {
+    let report: AlertTestReport = admin.connect()?.post("/alerts/test", &())?;
     if report.results.is_empty() {
         return Err(Failure::usage(
             "there is no destination; add one with `quorate alerts destinations set`",
         ));
     }
-    print_test_report(matches, &report)
+    print_test_report(admin.format, &report)
 }
 
 /// Prints the result of each destination, and fails unless all have accepted the test alert.
 pub(in crate::commands::admin) fn print_test_report(
-    matches: &ArgMatches,
+    format: Format,
     report: &AlertTestReport,
 ) -> Result<(), Failure> {
-    print_result(matches, report, |report| {
+    print_result(format, report, |report| {
         let lines = report.results.iter().map(|result| {
             let outcome = result
                 .error
@@ -114,45 +150,41 @@ pub(in crate::commands::admin) fn print_test_report(
     }
 }
 
-fn list(matches: &ArgMatches) -> Result<(), Failure> {
+fn list(admin: &AdminOptions) -> Result<(), Failure> {
     let row = |destination: &AlertDestination| {
         let remark = if destination.overrides_file { "; overrides the node's file" } else { "" };
         let kind = destination.kind.map_or_else(|| "unknown".to_owned(), name_of);
         [destination.name.clone(), kind, destination.target.clone(), name_of(destination.source) + remark]
     };
-    let list = Api::connect(matches)?.list::<AlertDestination>("/alerts/destinations", None)?;
-    print_result(matches, &list, |list| {
+    let list = admin.connect()?.list::<AlertDestination>("/alerts/destinations", None)?;
+    print_result(admin.format, &list, |list| {
         table(["destination", "kind", "target", "source"], list.items.iter().map(row))
     })
 }
 
-fn definition(matches: &ArgMatches, name: &str) -> Result<DestinationDefinition, Failure> {
-    let mut url = match matches.get_one::<String>("webhook-file") {
+fn definition(admin: &AdminOptions, set: &SetOptions) -> Result<DestinationDefinition, Failure> {
+    let mut url = match &set.webhook_file {
         Some(path) => {
             let text = text_file::read(Path::new(path), URL_BYTES_MAX)
                 .map_err(|error| Failure::usage(format!("cannot read the URL in {path}: {error}")))?;
             Some(text.lines().next().unwrap_or_default().trim().to_owned())
         }
-        None => matches.get_one::<String>("webhook").cloned(),
+        None => set.webhook.clone(),
     };
-    let is_email = matches.contains_id("server");
+    let is_email = set.email.server.is_some();
     let mut kind = if is_email { DestinationKind::Email } else { DestinationKind::Webhook };
     let mut options = OptionMap::new();
-    if let Some(path) = source_path(matches, is_email || url.is_some()) {
-        let destination = find(path, name)?;
+    if let Some(path) = source_path(set.from_file.as_deref(), admin, is_email || url.is_some()) {
+        let destination = find(path, &set.name)?;
         kind = destination.kind();
         match destination {
             DestinationOptions::Webhook(_, found) => url = url.or(Some(found)),
             DestinationOptions::Email(email) => options = option_map(&email).map_err(Failure::usage)?,
         }
     }
-    if let Some(given) = matches.get_one::<String>("kind") {
-        kind = serde_json::from_value(given.as_str().into()).expect("the parser admits only kinds");
-    }
-    apply_flags(&mut options, matches, &EMAIL_FLAGS.map(|(flag, ..)| flag));
-    apply_list(&mut options, matches, "to", "to");
+    apply_flags(&mut options, &set.email);
     let credentials = extract_files(&mut options).map_err(Failure::usage)?;
-    Ok(DestinationDefinition { kind, url, options, credentials })
+    Ok(DestinationDefinition { kind: set.kind.unwrap_or(kind), url, options, credentials })
 }
 
 /// The destination `name` in the file at `path`.

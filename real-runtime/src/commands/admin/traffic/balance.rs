@@ -1,12 +1,11 @@
 //! `quorate clients balance`: requests rounds of balancing until no move is left.
 
-use super::listing::{counted, option};
-use crate::commands::admin::api::Api;
-use crate::commands::admin::confirm::{confirm, yes_arg};
+use super::listing::counted;
+use crate::commands::admin::api::{AdminOptions, Api};
+use crate::commands::admin::confirm::Confirmation;
 use crate::commands::admin::render::{print_result, table};
-use crate::commands::args::flag;
 use crate::commands::output::print_line;
-use clap::{ArgAction, ArgMatches, Command};
+use clap::Args;
 use quorate_admin::admin_api::ROUND_INTERVAL;
 use quorate_common::admin_types::v1::balancing::{BalanceReport, BalanceRequest, NodeBalance, PinReason};
 use quorate_common::error::Failure;
@@ -15,33 +14,39 @@ use std::thread;
 
 const PATH: &str = "/clients/balance";
 
-pub(super) fn command() -> Command {
-    Command::new("balance").about("Move clients gradually away from overloaded nodes").args([
-        flag("all", "Declare that all clients reconnect and can reach the other nodes"),
-        option("prefix", "TEXT", "Declare the clients whose identifiers begin with TEXT")
-            .action(ArgAction::Append),
-        option("address", "IP", "Declare the clients at this IP address or network")
-            .action(ArgAction::Append),
-        flag("dry-run", "Show the plan, and move no client"),
-        yes_arg(),
-    ])
+/// Move clients gradually away from overloaded nodes
+#[derive(Args)]
+pub(super) struct Options {
+    /// Declare that all clients reconnect and can reach the other nodes
+    #[arg(long)]
+    all: bool,
+    /// Declare the clients whose identifiers begin with TEXT
+    #[arg(long, value_name = "TEXT")]
+    prefix: Vec<String>,
+    /// Declare the clients at this IP address or network
+    #[arg(long, value_name = "IP")]
+    address: Vec<String>,
+    /// Show the plan, and move no client
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
-pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
-    let values = |name| matches.get_many::<String>(name).into_iter().flatten().cloned().collect();
-    let prefixes = if matches.get_flag("all") { vec![String::new()] } else { values("prefix") };
-    let mut request = BalanceRequest { dry_run: true, prefixes, addresses: values("address") };
-    let mut api = Api::connect(matches)?;
+pub(super) fn execute(admin: &AdminOptions, options: &Options) -> Result<(), Failure> {
+    let prefixes = if options.all { vec![String::new()] } else { options.prefix.clone() };
+    let mut request = BalanceRequest { dry_run: true, prefixes, addresses: options.address.clone() };
+    let mut api = admin.connect()?;
     let mut report: BalanceReport = api.post(PATH, &request)?;
-    if matches.get_flag("dry-run") {
-        return print_result(matches, &report, describe);
+    if options.dry_run {
+        return print_result(admin.format, &report, describe);
     }
     if !report.plan.is_empty() {
-        confirm(matches, &format!("move about {} to other nodes", planned(&report)))?;
+        options.confirmation.ask(&format!("move about {} to other nodes", planned(&report)))?;
         request.dry_run = false;
-        report = run_rounds(&mut api, &request, !matches.get_flag("json"))?;
+        report = run_rounds(&mut api, &request, !admin.format.json)?;
     }
-    print_result(matches, &report, describe)?;
+    print_result(admin.format, &report, describe)?;
     match report.nodes.iter().flat_map(|node| &node.missing).next() {
         Some(client) => Err(Failure::run(format!(
             "the moved client \"{}\" has not reconnected; reconnect it, and do not declare it again",

@@ -1,38 +1,40 @@
 //! `quorate bridges`: shows the state and backlog of each bridge. Its subcommands define bridges.
 
 use super::dead_letters;
-use crate::commands::admin::api::{Api, connection_args};
+use crate::commands::admin::api::AdminOptions;
 use crate::commands::admin::definitions;
-use crate::commands::admin::render::{json_arg, print_result, table};
-use clap::{ArgMatches, Command};
+use crate::commands::admin::render::{print_result, table};
+use clap::{Args, Subcommand};
 use quorate_common::admin_types::v1::bridges::Bridge;
 use quorate_common::error::Failure;
 
-/// Defines the subcommand.
-pub(in crate::commands) fn command() -> Command {
-    Command::new("bridges")
-        .about("Show the state and backlog of each bridge, or set and remove bridges")
-        .args(connection_args())
-        .arg(json_arg())
-        .subcommands(definitions::bridges::commands())
-        .subcommands(dead_letters::commands())
+/// Show the state and backlog of each bridge, or set and remove bridges
+#[derive(Args)]
+pub(crate) struct Options {
+    #[command(flatten)]
+    admin: AdminOptions,
+    #[command(subcommand)]
+    action: Option<Action>,
+}
+
+#[derive(Subcommand)]
+enum Action {
+    #[command(flatten)]
+    Definition(definitions::bridges::Action),
+    #[command(flatten)]
+    DeadLetters(dead_letters::Action),
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(in crate::commands) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
-    match matches.subcommand() {
-        Some(("set", matches)) => definitions::bridges::set(matches),
-        Some(("show", matches)) => definitions::bridges::show(matches),
-        Some(("remove", matches)) => definitions::bridges::remove(matches),
-        Some(("dead-letters", matches)) => dead_letters::list(matches),
-        Some(("resend", matches)) => dead_letters::remove(matches, true),
-        Some(("discard", matches)) => dead_letters::remove(matches, false),
-        Some((action, _)) => unreachable!("`bridges {action}` is defined but not dispatched"),
-        None => list(matches),
+pub(in crate::commands) fn execute(Options { admin, action }: &Options) -> Result<(), Failure> {
+    match action {
+        Some(Action::Definition(action)) => definitions::bridges::execute(admin, action),
+        Some(Action::DeadLetters(action)) => dead_letters::execute(admin, action),
+        None => list(admin),
     }
 }
 
-fn list(matches: &ArgMatches) -> Result<(), Failure> {
+fn list(admin: &AdminOptions) -> Result<(), Failure> {
     let optional = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
     let row = |bridge: &Bridge| {
         [
@@ -49,7 +51,7 @@ fn list(matches: &ArgMatches) -> Result<(), Failure> {
             })),
         ]
     };
-    print_result(matches, &Api::connect(matches)?.list::<Bridge>("/bridges", None)?, |list| {
+    print_result(admin.format, &admin.connect()?.list::<Bridge>("/bridges", None)?, |list| {
         table(
             ["bridge", "state", "node", "address", "queued", "sent", "received", "dropped", "problem"],
             list.items.iter().map(row),

@@ -1,59 +1,86 @@
 //! `quorate clients`: lists, shows, balances, disconnects and bans the clients of all nodes.
 
-use super::listing::{self, INCOMPLETE, counted, duration, id_arg, limit_arg, option, or_dash, print_list};
+use super::listing::{self, ClientId, INCOMPLETE, ListLimit, counted, duration, or_dash, print_list};
 use super::{balance, devices};
 use crate::commands::admin::access::bans;
-use crate::commands::admin::api::{Api, with_query};
-use crate::commands::admin::confirm::{confirm, yes_arg};
+use crate::commands::admin::api::{AdminOptions, with_query};
+use crate::commands::admin::confirm::Confirmation;
 use crate::commands::admin::render::{fields, print_result};
-use crate::commands::args::value;
-use clap::{ArgGroup, ArgMatches, Command};
-use quorate_common::admin_types::v1::clients::{
-    ClientSelector, Connection, ConnectionDetails, IdQuery, Kicked,
-};
+use clap::{Args, Subcommand};
+use quorate_common::admin_types::v1::clients::{ClientSelector, Connection, ConnectionDetails, Kicked};
 use quorate_common::error::Failure;
 
-/// Defines the subcommand.
-pub(in crate::commands) fn command() -> Command {
-    let user = || option("user", "NAME", "The clients of this user");
-    let address =
-        || option("address", "IP", "The clients at this IP address, or in a network such as 10.0.0.0/8");
-    let kick = Command::new("kick")
-        .about("Disconnect clients; their sessions remain, and they may reconnect")
-        .args([id_arg().required(false), user(), address(), yes_arg()])
-        .group(ArgGroup::new("selection").args(["id", "user", "address"]).required(true));
-    let list = Command::new("list").about("List the connected clients").args([
-        option("search", "TEXT", "A part of the client identifier, user or address"),
-        user(),
-        address(),
-        limit_arg(),
-    ]);
-    listing::parent("clients", "List, show, balance, disconnect or ban the clients of all nodes").subcommands(
-        [
-            list,
-            Command::new("show").about("Show a connected client and its subscriptions").arg(id_arg()),
-            kick,
-            balance::command(),
-            bans::ban_command("ban").about("Ban and disconnect clients; the same as `quorate bans add`"),
-        ],
-    )
+/// List, show, balance, disconnect or ban the clients of all nodes
+#[derive(Args)]
+#[command(arg_required_else_help = false)]
+pub(crate) struct Options {
+    #[command(flatten)]
+    admin: AdminOptions,
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Subcommand)]
+enum Action {
+    /// List the connected clients
+    List {
+        /// A part of the client identifier, user or address
+        #[arg(long, value_name = "TEXT")]
+        search: Option<String>,
+        /// The clients of this user
+        #[arg(long, value_name = "NAME")]
+        user: Option<String>,
+        /// The clients at this IP address, or in a network such as 10.0.0.0/8
+        #[arg(long, value_name = "IP")]
+        address: Option<String>,
+        #[command(flatten)]
+        limit: ListLimit,
+    },
+    /// Show a connected client and its subscriptions
+    Show(ClientId),
+    /// Disconnect clients; their sessions remain, and they may reconnect
+    Kick {
+        #[command(flatten)]
+        target: Target,
+        #[command(flatten)]
+        confirmation: Confirmation,
+    },
+    Balance(balance::Options),
+    /// Ban and disconnect clients; the same as `quorate bans add`
+    Ban(bans::BanOptions),
+}
+
+#[derive(Args, Clone)]
+#[group(required = true, multiple = false)]
+struct Target {
+    /// The client identifier
+    #[arg(value_name = "CLIENT")]
+    id: Option<String>,
+    /// The clients of this user
+    #[arg(long, value_name = "NAME")]
+    user: Option<String>,
+    /// The clients at this IP address, or in a network such as 10.0.0.0/8
+    #[arg(long, value_name = "IP")]
+    address: Option<String>,
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(in crate::commands) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
-    match matches.subcommand().expect("a subcommand is required") {
-        ("list", matches) => list(matches),
-        ("show", matches) => show(matches),
-        ("kick", matches) => kick(matches),
-        ("balance", matches) => balance::execute(matches),
-        ("ban", matches) => bans::ban(matches),
-        (name, _) => unreachable!("the subcommand `{name}` is defined but not dispatched"),
+pub(in crate::commands) fn execute(Options { admin, action }: &Options) -> Result<(), Failure> {
+    match action {
+        Action::List { search, user, address, limit } => {
+            let query = [("search", search), ("user", user), ("address", address)];
+            list(admin, &with_query("/clients", &query), *limit)
+        }
+        Action::Show(client) => show(admin, client),
+        Action::Kick { target, confirmation } => kick(admin, target, *confirmation),
+        Action::Balance(options) => balance::execute(admin, options),
+        Action::Ban(options) => bans::ban(admin, options),
     }
 }
 
-fn list(matches: &ArgMatches) -> Result<(), Failure> {
+fn list(admin: &AdminOptions, path: &str, limit: ListLimit) -> Result<(), Failure> {
     let header = ["client", "user", "node", "address", "connected", "received", "sent"];
-    print_list(matches, "/clients", &["search", "user", "address"], header, |Connection { node, client }| {
+    print_list(admin, path, limit, header, |Connection { node, client }| {
         [
             client.client.clone(),
             or_dash(client.user.as_ref()),
@@ -66,10 +93,9 @@ fn list(matches: &ArgMatches) -> Result<(), Failure> {
     })
 }
 
-fn show(matches: &ArgMatches) -> Result<(), Failure> {
-    let path = with_query("/client", &IdQuery { id: value(matches, "id") });
-    let details: ConnectionDetails = Api::connect(matches)?.get(&path)?;
-    print_result(matches, &details, |details| {
+fn show(admin: &AdminOptions, client: &ClientId) -> Result<(), Failure> {
+    let details: ConnectionDetails = admin.connect()?.get(&client.path("/client"))?;
+    print_result(admin.format, &details, |details| {
         let client = &details.connection.client;
         let traffic =
             |messages, bytes| format!("{}, {}", counted(messages, "message"), counted(bytes, "byte"));
@@ -95,11 +121,11 @@ fn show(matches: &ArgMatches) -> Result<(), Failure> {
     })
 }
 
-fn kick(matches: &ArgMatches) -> Result<(), Failure> {
-    let (mut api, (selector, description)) = (Api::connect(matches)?, selection(matches));
-    confirm(matches, &format!("disconnect {description}"))?;
+fn kick(admin: &AdminOptions, target: &Target, confirmation: Confirmation) -> Result<(), Failure> {
+    let (mut api, (selector, description)) = (admin.connect()?, selection(target.clone()));
+    confirmation.ask(&format!("disconnect {description}"))?;
     let kicked: Kicked = api.post("/clients/kick", &selector)?;
-    print_result(matches, &kicked, |kicked| {
+    print_result(admin.format, &kicked, |kicked| {
         format!("disconnected {}", counted(kicked.disconnected, "client"))
     })?;
     match kicked.unreachable.first() {
@@ -111,9 +137,7 @@ fn kick(matches: &ArgMatches) -> Result<(), Failure> {
 }
 
 /// The selected clients, and a phrase that names them.
-fn selection(matches: &ArgMatches) -> (ClientSelector, String) {
-    let [client, user, address] =
-        ["id", "user", "address"].map(|name| matches.get_one::<String>(name).cloned());
+fn selection(Target { id: client, user, address }: Target) -> (ClientSelector, String) {
     let description = match (&client, &user, &address) {
         (Some(client), ..) => format!("the client \"{client}\""),
         (_, Some(user), _) => format!("all clients of the user \"{user}\""),

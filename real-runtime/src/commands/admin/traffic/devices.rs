@@ -1,59 +1,81 @@
 //! `quorate devices`: shows the record of each client identifier, connected or not.
 
-use super::listing::{self, counted, duration, id_arg, limit_arg, option, or_dash, print_list};
+use super::listing::{ClientId, ListLimit, counted, duration, or_dash, print_list};
 use crate::commands::admin::access::shared::print_change;
-use crate::commands::admin::api::{Api, with_query};
+use crate::commands::admin::api::{AdminOptions, with_query};
 use crate::commands::admin::render::{fields, print_result};
-use crate::commands::args::value;
-use clap::{Arg, ArgMatches, Command};
-use quorate_common::admin_types::v1::clients::IdQuery;
+use crate::commands::args::one_of;
+use clap::{Args, Subcommand};
 use quorate_common::admin_types::v1::devices::{Device, Occurrence, PresenceTopics};
 use quorate_common::error::Failure;
 
-/// Defines the subcommand.
-pub(in crate::commands) fn command() -> Command {
-    let search = || option("search", "TEXT", "A part of the client identifier, user, address or last topic");
-    let state = option("state", "STATE", "Only the devices in this state")
-        .value_parser(["connected", "disconnected"]);
-    let switch = Arg::new("switch")
-        .value_name("STATE")
-        .value_parser(["on", "off"])
-        .help("The new state [default: show it]");
-    listing::parent("devices", "Find out when a device last published, and why it stopped").subcommands([
-        Command::new("problems")
-            .about("List the devices that do not work, each with the cause")
-            .args([search(), limit_arg()]),
-        Command::new("list").about("List all devices, connected or not").args([search(), state, limit_arg()]),
-        Command::new("show").about("Show the record of a device").arg(id_arg()),
-        Command::new("presence")
-            .about("Publish connects and disconnects as $SYS topics, on all nodes")
-            .arg(switch),
-    ])
+/// Find out when a device last published, and why it stopped
+#[derive(Args)]
+#[command(arg_required_else_help = false)]
+pub(crate) struct Options {
+    #[command(flatten)]
+    admin: AdminOptions,
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Subcommand)]
+enum Action {
+    /// List the devices that do not work, each with the cause
+    Problems {
+        /// A part of the client identifier, user, address or last topic
+        #[arg(long, value_name = "TEXT")]
+        search: Option<String>,
+        #[command(flatten)]
+        limit: ListLimit,
+    },
+    /// List all devices, connected or not
+    List {
+        /// A part of the client identifier, user, address or last topic
+        #[arg(long, value_name = "TEXT")]
+        search: Option<String>,
+        /// Only the devices in this state
+        #[arg(long, value_parser = ["connected", "disconnected"])]
+        state: Option<String>,
+        #[command(flatten)]
+        limit: ListLimit,
+    },
+    /// Show the record of a device
+    Show(ClientId),
+    /// Publish connects and disconnects as $SYS topics, on all nodes
+    Presence {
+        /// The new state [default: show it]
+        #[arg(value_name = "STATE", value_parser = one_of([("on", true), ("off", false)]))]
+        switch: Option<bool>,
+    },
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(in crate::commands) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
-    match matches.subcommand().expect("a subcommand is required") {
-        ("problems", matches) => problems(matches),
-        ("list", matches) => list(matches),
-        ("show", matches) => show(matches),
-        ("presence", matches) => presence(matches),
-        (name, _) => unreachable!("the subcommand `{name}` is defined but not dispatched"),
+pub(in crate::commands) fn execute(Options { admin, action }: &Options) -> Result<(), Failure> {
+    match action {
+        Action::Problems { search, limit } => {
+            problems(admin, &with_query("/devices?state=problem", &[("search", search)]), *limit)
+        }
+        Action::List { search, state, limit } => {
+            list(admin, &with_query("/devices", &[("search", search), ("state", state)]), *limit)
+        }
+        Action::Show(client) => show(admin, client),
+        Action::Presence { switch } => presence(admin, *switch),
     }
 }
 
-fn problems(matches: &ArgMatches) -> Result<(), Failure> {
+fn problems(admin: &AdminOptions, path: &str, limit: ListLimit) -> Result<(), Failure> {
     let header = ["client", "last seen", "problem", "cause"];
-    print_list(matches, "/devices?state=problem", &["search"], header, |device: &Device| {
+    print_list(admin, path, limit, header, |device: &Device| {
         let (kind, cause) = device.problem.as_ref().map(|problem| (&problem.kind, &problem.detail)).unzip();
         [device.client.clone(), ago(device.last_seen_age_s), or_dash(kind), or_dash(cause)]
     })
 }
 
-fn list(matches: &ArgMatches) -> Result<(), Failure> {
+fn list(admin: &AdminOptions, path: &str, limit: ListLimit) -> Result<(), Failure> {
     let header =
         ["client", "user", "node", "last seen", "last publish", "published", "denied", "dropped", "problem"];
-    print_list(matches, "/devices", &["search", "state"], header, |device: &Device| {
+    print_list(admin, path, limit, header, |device: &Device| {
         [
             device.client.clone(),
             or_dash(device.user.as_ref()),
@@ -68,10 +90,9 @@ fn list(matches: &ArgMatches) -> Result<(), Failure> {
     })
 }
 
-fn show(matches: &ArgMatches) -> Result<(), Failure> {
-    let device: Device =
-        Api::connect(matches)?.get(&with_query("/device", &IdQuery { id: value(matches, "id") }))?;
-    print_result(matches, &device, |device| {
+fn show(admin: &AdminOptions, client: &ClientId) -> Result<(), Failure> {
+    let device: Device = admin.connect()?.get(&client.path("/device"))?;
+    print_result(admin.format, &device, |device| {
         let state = if device.is_connected { "connected to" } else { "not connected; last at" };
         let identity = [
             ("client", device.client.clone()),
@@ -104,16 +125,16 @@ pub(super) fn history(device: &Device) -> [(&'static str, String); 8] {
     ]
 }
 
-fn presence(matches: &ArgMatches) -> Result<(), Failure> {
-    let mut api = Api::connect(matches)?;
+fn presence(admin: &AdminOptions, switch: Option<bool>) -> Result<(), Failure> {
+    let mut api = admin.connect()?;
     let describe = |presence: &PresenceTopics| {
         format!("presence topics are {}", if presence.enabled { "on" } else { "off" })
     };
-    let Some(switch) = matches.get_one::<String>("switch") else {
-        return print_result(matches, &api.get("/presence")?, describe);
+    let Some(enabled) = switch else {
+        return print_result(admin.format, &api.get("/presence")?, describe);
     };
-    let presence = PresenceTopics { enabled: switch == "on" };
-    print_change(matches, &api.put("/presence", &presence)?, &describe(&presence))
+    let presence = PresenceTopics { enabled };
+    print_change(admin.format, &api.put("/presence", &presence)?, &describe(&presence))
 }
 
 fn ago(seconds: Option<u64>) -> String {

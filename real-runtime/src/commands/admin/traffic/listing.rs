@@ -1,9 +1,10 @@
 //! The arguments and formats that the `list` and `show` subcommands share.
 
-use crate::commands::admin::api::{Api, connection_args, with_query};
-use crate::commands::admin::render::{json_arg, print_result, table};
-use clap::{Arg, ArgMatches, Command, value_parser};
+use crate::commands::admin::api::{AdminOptions, with_query};
+use crate::commands::admin::render::{print_result, table};
+use clap::{Args, value_parser};
 use quorate_common::admin_types::v1::List;
+use quorate_common::admin_types::v1::clients::IdQuery;
 use quorate_common::admin_types::v1::messages::MessageDetails;
 use quorate_common::admin_types::v1::sessions::SubscriptionDetails;
 pub(super) use quorate_common::duration::format as duration;
@@ -13,44 +14,44 @@ use serde::de::DeserializeOwned;
 
 pub(super) const INCOMPLETE: &str = "incomplete: a node did not respond; see `quorate members`\n";
 
-/// A command whose subcommands are clients of the API.
-pub(super) fn parent(name: &'static str, about: &'static str) -> Command {
-    Command::new(name).about(about).subcommand_required(true).args(connection_args()).arg(json_arg())
+/// The client that a command applies to.
+#[derive(Args)]
+pub(super) struct ClientId {
+    /// The client identifier
+    #[arg(value_name = "CLIENT")]
+    pub(super) id: String,
 }
 
-/// An option `--name VALUE`.
-pub(in crate::commands::admin) fn option(
-    name: &'static str,
-    value_name: &'static str,
-    help: &'static str,
-) -> Arg {
-    Arg::new(name).long(name).value_name(value_name).help(help)
+impl ClientId {
+    /// Appends the identifier to `route`, as a query.
+    pub(super) fn path(&self, route: &str) -> String {
+        with_query(route, &IdQuery { id: self.id.clone() })
+    }
 }
 
-pub(super) fn id_arg() -> Arg {
-    Arg::new("id").value_name("CLIENT").required(true).help("The client identifier")
+/// The `--limit` option.
+#[derive(Args, Clone, Copy)]
+pub(in crate::commands::admin) struct ListLimit {
+    /// List at most this many [default: all]
+    #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..))]
+    limit: Option<u32>,
 }
 
-pub(in crate::commands::admin) fn limit_arg() -> Arg {
-    option("limit", "N", "List at most this many [default: all]").value_parser(value_parser!(u32).range(1..))
-}
-
-/// Prints the list at `path` as a table. The arguments named `parameters` form the query.
+/// Prints the list at `path` as a table.
 pub(in crate::commands::admin) fn print_list<T: Serialize + DeserializeOwned, const N: usize>(
-    matches: &ArgMatches,
+    admin: &AdminOptions,
     path: &str,
-    parameters: &[&str],
+    ListLimit { limit }: ListLimit,
     header: [&str; N],
     row: impl Fn(&T) -> [String; N],
 ) -> Result<(), Failure> {
-    let query: Vec<_> = parameters.iter().map(|name| (name, matches.get_one::<String>(name))).collect();
-    let limit = matches.get_one::<u32>("limit").map(|limit| *limit as usize);
-    let list: List<T> = Api::connect(matches)?.list(&with_query(path, &query), limit)?;
-    print_result(matches, &list, |list| {
+    let list: List<T> = admin.connect()?.list(path, limit.map(|limit| limit as usize))?;
+    print_result(admin.format, &list, |list| {
         let mut text = table(header, list.items.iter().map(row));
         if list.next_cursor.is_some() {
             // The topic tree does not count the items of other pages.
-            let total = if path == "/topics" { String::new() } else { format!(" of {}", list.total) };
+            let total =
+                if path.starts_with("/topics") { String::new() } else { format!(" of {}", list.total) };
             text += &format!("the first {}{total}\n", list.items.len());
         }
         text + if list.is_complete { "" } else { INCOMPLETE }

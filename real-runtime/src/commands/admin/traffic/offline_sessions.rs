@@ -1,15 +1,16 @@
 //! `quorate sessions delete` with a selection: deletes offline sessions in bulk.
 //!
-//! The command reads the session list twice. The first pass finds the sessions for the confirmation. The second
-//! deletes them one page at a time, and keeps those that no longer match, because clients may reconnect
-//! meanwhile. A deletion is unconditional, so a reconnect during the deletion of its own page goes unnoticed.
+//! The command reads the session list twice. The first pass finds the sessions for the confirmation. The
+//! second deletes them one page at a time, and keeps those that no longer match, because clients may
+//! reconnect meanwhile. A deletion is unconditional, so a reconnect during the deletion of its own page goes
+//! unnoticed.
 
 use super::listing::counted;
-use crate::commands::admin::api::{Api, with_query};
-use crate::commands::admin::confirm::confirm;
+use crate::commands::admin::api::{AdminOptions, Api, with_query};
+use crate::commands::admin::confirm::Confirmation;
 use crate::commands::admin::render::print_result;
+use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
-use clap::{ArgMatches, Args};
 use hyper::{Method, StatusCode};
 use quorate_common::admin_types::v1::List;
 use quorate_common::admin_types::v1::sessions::{SessionSort, SessionSummary, SessionsQuery};
@@ -95,8 +96,8 @@ pub(super) fn find(api: &mut Api, selection: &Selection) -> Result<List<SessionS
     let unknown = all.items.iter().filter(|session| selection.includes(session).is_none()).count();
     if unknown > 0 {
         write_stderr(&format!(
-            "note: --offline-for leaves out {} whose disconnect time is unknown; use --prefix, --search, --user \
-             or --offline instead\n",
+            "note: --offline-for leaves out {} whose disconnect time is unknown; use --prefix, --search, \
+             --user or --offline instead\n",
             counted(unknown as u64, "offline session")
         ));
     }
@@ -104,8 +105,12 @@ pub(super) fn find(api: &mut Api, selection: &Selection) -> Result<List<SessionS
 }
 
 /// Deletes the selected sessions, after a confirmation.
-pub(super) fn delete(matches: &ArgMatches, selection: &Selection) -> Result<(), Failure> {
-    let mut api = Api::connect(matches)?;
+pub(super) fn delete(
+    admin: &AdminOptions,
+    selection: &Selection,
+    confirmation: Confirmation,
+) -> Result<(), Failure> {
+    let mut api = admin.connect()?;
     let found = find(&mut api, selection)?;
     let mut confirmed = BTreeSet::new();
     confirmed.extend(found.items.iter().map(|session| session.client.as_str()));
@@ -116,7 +121,7 @@ pub(super) fn delete(matches: &ArgMatches, selection: &Selection) -> Result<(), 
             counted(total, "offline session"),
             counted(found.items.iter().map(|session| session.messages).sum(), "queued message")
         );
-        confirm(matches, &format!("delete {losses}"))?;
+        confirmation.ask(&format!("delete {losses}"))?;
         write_stderr(&format!("deleting {losses}\n"));
         delete_pages(&mut api, selection, confirmed, &mut deleted).map_err(|error| {
             Failure::run(format!(
@@ -124,7 +129,7 @@ pub(super) fn delete(matches: &ArgMatches, selection: &Selection) -> Result<(), 
             ))
         })?;
     }
-    print_result(matches, &Report { deleted, skipped: total - deleted }, |report| {
+    print_result(admin.format, &Report { deleted, skipped: total - deleted }, |report| {
         let deleted = format!("deleted {}", counted(report.deleted, "session"));
         match report.skipped {
             0 => deleted,

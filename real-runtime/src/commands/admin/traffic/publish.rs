@@ -1,13 +1,13 @@
 //! `quorate publish`: publishes one message as the administrator.
 
-use super::listing::{counted, option};
-use crate::commands::admin::api::{Api, connection_args};
-use crate::commands::admin::render::{json_arg, print_result};
-use crate::commands::args::{flag, value};
+use super::listing::counted;
+use crate::commands::admin::api::Api;
+use crate::commands::admin::render::{Format, print_result};
+use crate::commands::node_selector::ConnectionOptions;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use broker_core::codec::PACKET_BYTES_MAX;
-use clap::{Arg, ArgGroup, ArgMatches, Command, value_parser};
+use clap::{Args, value_parser};
 use quorate_common::admin_types::v1::messages::{PublishRequest, Published};
 use quorate_common::error::Failure;
 use quorate_common::escape::plain;
@@ -15,45 +15,53 @@ use quorate_common::text_file;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-/// Defines the subcommand.
-pub(in crate::commands) fn command() -> Command {
-    Command::new("publish")
-        .about("Publish a message through the HTTP API; access rules do not apply")
-        .args([
-            Arg::new("topic").value_name("TOPIC").required(true).help("The topic name"),
-            Arg::new("payload")
-                .value_name("PAYLOAD")
-                .allow_negative_numbers(true)
-                .help("The payload, as text"),
-            option("file", "FILE", "Read the payload from this file; `-` is standard input")
-                .value_parser(value_parser!(PathBuf)),
-            option("qos", "N", "The QoS: 0, 1 or 2")
-                .value_parser(value_parser!(u8).range(..=2))
-                .default_value("0"),
-            flag("retain", "Retain the message"),
-            json_arg(),
-        ])
-        .group(ArgGroup::new("content").args(["payload", "file"]).required(true))
-        .args(connection_args())
-        .override_usage("quorate publish [OPTIONS] <TOPIC> <PAYLOAD|--file <FILE>>")
+/// Publish a message through the HTTP API; access rules do not apply
+#[derive(Args)]
+#[command(override_usage = "quorate publish [OPTIONS] <TOPIC> <PAYLOAD|--file <FILE>>")]
+pub(crate) struct Options {
+    /// The topic name
+    topic: String,
+    #[command(flatten)]
+    content: Content,
+    /// The QoS: 0, 1 or 2
+    #[arg(long, value_name = "N", value_parser = value_parser!(u8).range(..=2), default_value = "0")]
+    qos: u8,
+    /// Retain the message
+    #[arg(long)]
+    retain: bool,
+    #[command(flatten)]
+    format: Format,
+    #[command(flatten)]
+    connection: ConnectionOptions,
+}
+
+#[derive(Args)]
+#[group(required = true, multiple = false)]
+struct Content {
+    /// The payload, as text
+    #[arg(allow_negative_numbers = true)]
+    payload: Option<String>,
+    /// Read the payload from this file; `-` is standard input
+    #[arg(long)]
+    file: Option<PathBuf>,
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(in crate::commands) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
-    let mut api = Api::connect(matches)?;
-    let payload = match matches.get_one::<PathBuf>("file") {
+pub(in crate::commands) fn execute(options: &Options) -> Result<(), Failure> {
+    let mut api = Api::connect(&options.connection)?;
+    let payload = match &options.content.file {
         Some(path) => read(path)?,
-        None => value::<String>(matches, "payload").into_bytes(),
+        None => options.content.payload.clone().expect("a payload or a file is required").into_bytes(),
     };
     let request = PublishRequest {
-        topic: value(matches, "topic"),
+        topic: options.topic.clone(),
         payload: None,
         payload_base64: Some(STANDARD.encode(payload)),
-        qos: value(matches, "qos"),
-        retain: matches.get_flag("retain"),
+        qos: options.qos,
+        retain: options.retain,
     };
     let published: Published = api.post("/publish", &request)?;
-    print_result(matches, &published, |published| {
+    print_result(options.format, &published, |published| {
         format!("published {} to {}", counted(published.bytes, "byte"), plain(&published.topic))
     })
 }

@@ -1,71 +1,89 @@
 //! `quorate retained`: lists, shows and deletes retained messages.
 
-use super::listing::{self, MESSAGE_HEADER, counted, limit_arg, message_row, option, or_dash, print_list};
-use crate::commands::admin::api::{Api, with_query};
-use crate::commands::admin::confirm::{confirm, yes_arg};
+use super::listing::{ListLimit, MESSAGE_HEADER, counted, message_row, or_dash, print_list};
+use crate::commands::admin::api::{AdminOptions, with_query};
+use crate::commands::admin::confirm::Confirmation;
 use crate::commands::admin::render::{fields, print_result};
-use crate::commands::args::value;
 use broker_core::time::WallTime;
-use clap::{Arg, ArgMatches, Command};
+use clap::{Args, Subcommand};
 use quorate_common::admin_types::v1::List;
 use quorate_common::admin_types::v1::messages::{FilterQuery, MessageDetails, RetainedDeleted, TopicQuery};
 use quorate_common::error::Failure;
 
-/// Defines the subcommand.
-pub(in crate::commands) fn command() -> Command {
-    let filter = || Arg::new("filter").value_name("FILTER").help("A topic filter, such as 'lab/#'");
-    listing::parent("retained", "List, show or delete retained messages").subcommands([
-        Command::new("list").about("List the retained messages").args([
-            filter(),
-            option("search", "TEXT", "A part of the topic or the publisher"),
-            limit_arg(),
-        ]),
-        Command::new("show")
-            .about("Show the retained message of a topic")
-            .arg(Arg::new("topic").value_name("TOPIC").required(true).help("The topic name")),
-        Command::new("delete")
-            .about("Delete retained messages; connected subscribers receive an empty message for each")
-            .args([filter().required(true), yes_arg()]),
-    ])
+/// List, show or delete retained messages
+#[derive(Args)]
+#[command(arg_required_else_help = false)]
+pub(crate) struct Options {
+    #[command(flatten)]
+    admin: AdminOptions,
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Subcommand)]
+enum Action {
+    /// List the retained messages
+    List {
+        /// A topic filter, such as 'lab/#'
+        filter: Option<String>,
+        /// A part of the topic or the publisher
+        #[arg(long, value_name = "TEXT")]
+        search: Option<String>,
+        #[command(flatten)]
+        limit: ListLimit,
+    },
+    /// Show the retained message of a topic
+    Show {
+        /// The topic name
+        topic: String,
+    },
+    /// Delete retained messages; connected subscribers receive an empty message for each
+    Delete {
+        /// A topic filter, such as 'lab/#'
+        filter: String,
+        #[command(flatten)]
+        confirmation: Confirmation,
+    },
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(in crate::commands) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
-    match matches.subcommand().expect("a subcommand is required") {
-        ("list", matches) => {
-            print_list(matches, "/retained", &["filter", "search"], MESSAGE_HEADER, message_row)
+pub(in crate::commands) fn execute(Options { admin, action }: &Options) -> Result<(), Failure> {
+    match action {
+        Action::List { filter, search, limit } => {
+            let path = with_query("/retained", &[("filter", filter), ("search", search)]);
+            print_list(admin, &path, *limit, MESSAGE_HEADER, message_row)
         }
-        ("show", matches) => show(matches),
-        ("delete", matches) => delete(matches),
-        (name, _) => unreachable!("the subcommand `{name}` is defined but not dispatched"),
+        Action::Show { topic } => show(admin, topic),
+        Action::Delete { filter, confirmation } => delete(admin, filter, *confirmation),
     }
 }
 
-fn show(matches: &ArgMatches) -> Result<(), Failure> {
-    let path = with_query("/retained/message", &TopicQuery { topic: value(matches, "topic") });
-    let message: MessageDetails = Api::connect(matches)?.get(&path)?;
-    print_result(matches, &message, |message| {
+fn show(admin: &AdminOptions, topic: &str) -> Result<(), Failure> {
+    let path = with_query("/retained/message", &TopicQuery { topic: topic.to_owned() });
+    let message: MessageDetails = admin.connect()?.get(&path)?;
+    print_result(admin.format, &message, |message| {
         let arrived = or_dash(message.arrived_ms.map(|ms| WallTime::from_millis(ms).to_utc_string()));
         fields(MESSAGE_HEADER.into_iter().zip(message_row(message)).chain([("arrived", arrived)]))
     })
 }
 
-fn delete(matches: &ArgMatches) -> Result<(), Failure> {
-    let mut api = Api::connect(matches)?;
-    let query = FilterQuery { filter: value(matches, "filter") };
+fn delete(admin: &AdminOptions, filter: &str, confirmation: Confirmation) -> Result<(), Failure> {
+    let mut api = admin.connect()?;
+    let query = FilterQuery { filter: filter.to_owned() };
     let path = with_query("/retained", &query);
     let found: List<MessageDetails> = api.list(&path, Some(1))?;
-    confirm(
-        matches,
-        &format!("delete {} matching \"{}\"", counted(found.total, "retained message"), query.filter),
-    )?;
+    confirmation.ask(&format!(
+        "delete {} matching \"{}\"",
+        counted(found.total, "retained message"),
+        query.filter
+    ))?;
     let mut result: RetainedDeleted = api.delete(&path)?;
     // Stop at the initial count, so that the loop ends even if clients keep publishing retained messages.
     while result.remaining > 0 && result.deleted < found.total {
         let next: RetainedDeleted = api.delete(&path)?;
         result = RetainedDeleted { deleted: result.deleted + next.deleted, ..next };
     }
-    print_result(matches, &result, |result| {
+    print_result(admin.format, &result, |result| {
         let deleted = format!("deleted {}", counted(result.deleted, "retained message"));
         match result.remaining {
             0 => deleted,

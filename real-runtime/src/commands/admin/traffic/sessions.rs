@@ -2,15 +2,14 @@
 
 use super::dead_letters;
 use super::listing::{
-    self, INCOMPLETE, MESSAGE_HEADER, counted, duration, id_arg, limit_arg, message_row, option, or_dash,
+    self, ClientId, INCOMPLETE, ListLimit, MESSAGE_HEADER, counted, duration, message_row, or_dash,
     print_list,
 };
 use super::offline_sessions::{self, Selection};
-use crate::commands::admin::api::{Api, with_query};
-use crate::commands::admin::confirm::{confirm, yes_arg};
+use crate::commands::admin::api::{AdminOptions, with_query};
+use crate::commands::admin::confirm::Confirmation;
 use crate::commands::admin::render::{fields, print_result, table};
-use crate::commands::args::{flag, value};
-use clap::{ArgMatches, Args as _, Command, FromArgMatches as _};
+use clap::{Args, Subcommand};
 use quorate_common::admin_types::v1::List;
 use quorate_common::admin_types::v1::bridges::{DeadLetter, DeadLettersRemoved};
 use quorate_common::admin_types::v1::clients::IdQuery;
@@ -24,55 +23,92 @@ use quorate_node::util::clock;
 const HEADER: [&str; 7] = ["client", "owner", "state", "expires", "subscriptions", "queued", "bytes"];
 const DEAD_LETTERS: &str = "/session/dead-letters";
 
-/// Defines the subcommand.
-pub(in crate::commands) fn command() -> Command {
-    listing::parent("sessions", "List, show or delete the sessions of the cluster").subcommands([
-        Command::new("list").about("List the sessions and the shared subscriptions").args([
-            option("search", "TEXT", "A part of the client identifier"),
-            option("user", "NAME", "The sessions of this user"),
-            option("sort", "FIELD", "Sort by client identifier, or longest queue first")
-                .value_parser(["client", "messages"])
-                .default_value("client"),
-            limit_arg(),
-        ]),
-        Command::new("show")
-            .about("Show a session, its subscriptions and its first queued messages")
-            .arg(id_arg()),
-        Selection::augment_args(Command::new("delete"))
-            .about(
-                "Delete a session and its queue, and disconnect its client; or delete many offline sessions",
-            )
-            .args([
-                id_arg().required(false).required_unless_present("selection").conflicts_with("selection"),
-                flag("dry-run", "List the selected sessions, and delete none").conflicts_with("id"),
-                yes_arg(),
-            ]),
-        Command::new("skip")
-            .about("Move aside the message on which a client keeps closing its connection")
-            .args([id_arg(), flag("discard", "Keep no dead letter, for example because the disk is full")]),
-        Command::new("dead-letters")
-            .about("List the messages that were skipped")
-            .args([id_arg(), limit_arg()]),
-        Command::new("discard").about("Delete the messages that were skipped").args([id_arg(), yes_arg()]),
-    ])
+/// List, show or delete the sessions of the cluster
+#[derive(Args)]
+#[command(arg_required_else_help = false)]
+pub(crate) struct Options {
+    #[command(flatten)]
+    admin: AdminOptions,
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Subcommand)]
+enum Action {
+    /// List the sessions and the shared subscriptions
+    List {
+        /// A part of the client identifier
+        #[arg(long, value_name = "TEXT")]
+        search: Option<String>,
+        /// The sessions of this user
+        #[arg(long, value_name = "NAME")]
+        user: Option<String>,
+        /// Sort by client identifier, or longest queue first
+        #[arg(long, value_name = "FIELD", value_parser = ["client", "messages"], default_value = "client")]
+        sort: String,
+        #[command(flatten)]
+        limit: ListLimit,
+    },
+    /// Show a session, its subscriptions and its first queued messages
+    Show(ClientId),
+    /// Delete a session and its queue, and disconnect its client; or delete many offline sessions
+    Delete {
+        /// The client identifier
+        #[arg(value_name = "CLIENT", required_unless_present = "selection", conflicts_with = "selection")]
+        id: Option<String>,
+        #[command(flatten)]
+        selection: Selection,
+        /// List the selected sessions, and delete none
+        #[arg(long, conflicts_with = "id")]
+        dry_run: bool,
+        #[command(flatten)]
+        confirmation: Confirmation,
+    },
+    /// Move aside the message on which a client keeps closing its connection
+    Skip {
+        #[command(flatten)]
+        client: ClientId,
+        /// Keep no dead letter, for example because the disk is full
+        #[arg(long)]
+        discard: bool,
+    },
+    /// List the messages that were skipped
+    DeadLetters {
+        #[command(flatten)]
+        client: ClientId,
+        #[command(flatten)]
+        limit: ListLimit,
+    },
+    /// Delete the messages that were skipped
+    Discard {
+        #[command(flatten)]
+        client: ClientId,
+        #[command(flatten)]
+        confirmation: Confirmation,
+    },
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(in crate::commands) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
-    match matches.subcommand().expect("a subcommand is required") {
-        ("list", matches) => list(matches),
-        ("show", matches) => show(matches),
-        ("delete", matches) if matches.contains_id("id") => delete(matches),
-        ("delete", matches) => delete_selected(matches),
-        ("skip", matches) => skip(matches),
-        ("dead-letters", matches) => dead_letters::print(matches, DEAD_LETTERS, "id"),
-        ("discard", matches) => discard(matches),
-        (name, _) => unreachable!("the subcommand `{name}` is defined but not dispatched"),
+pub(in crate::commands) fn execute(Options { admin, action }: &Options) -> Result<(), Failure> {
+    match action {
+        Action::List { search, user, sort, limit } => {
+            let query = [("search", search.as_ref()), ("user", user.as_ref()), ("sort", Some(sort))];
+            print_list(admin, &with_query("/sessions", &query), *limit, HEADER, row)
+        }
+        Action::Show(client) => show(admin, client),
+        Action::Delete { id: Some(id), confirmation, .. } => delete(admin, id, *confirmation),
+        Action::Delete { selection, dry_run: true, .. } => list_selected(admin, selection),
+        Action::Delete { selection, confirmation, .. } => {
+            offline_sessions::delete(admin, selection, *confirmation)
+        }
+        Action::Skip { client, discard } => {
+            skip(admin, &SkipRequest { id: client.id.clone(), discard: *discard })
+        }
+        Action::DeadLetters { client, limit } => {
+            dead_letters::print(admin, &client.path(DEAD_LETTERS), *limit)
+        }
+        Action::Discard { client, confirmation } => discard(admin, &client.id, *confirmation),
     }
-}
-
-fn list(matches: &ArgMatches) -> Result<(), Failure> {
-    print_list(matches, "/sessions", &["search", "user", "sort"], HEADER, row)
 }
 
 fn row(session: &SessionSummary) -> [String; 7] {
@@ -87,12 +123,8 @@ fn row(session: &SessionSummary) -> [String; 7] {
     ]
 }
 
-fn delete_selected(matches: &ArgMatches) -> Result<(), Failure> {
-    let selection = Selection::from_arg_matches(matches).expect("the command has these arguments");
-    if !matches.get_flag("dry-run") {
-        return offline_sessions::delete(matches, &selection);
-    }
-    print_result(matches, &offline_sessions::find(&mut Api::connect(matches)?, &selection)?, |list| {
+fn list_selected(admin: &AdminOptions, selection: &Selection) -> Result<(), Failure> {
+    print_result(admin.format, &offline_sessions::find(&mut admin.connect()?, selection)?, |list| {
         format!(
             "{}would delete {}",
             table(HEADER, list.items.iter().map(row)),
@@ -101,9 +133,9 @@ fn delete_selected(matches: &ArgMatches) -> Result<(), Failure> {
     })
 }
 
-fn show(matches: &ArgMatches) -> Result<(), Failure> {
-    let details: SessionDetails = Api::connect(matches)?.get(&path(matches))?;
-    print_result(matches, &details, |details| {
+fn show(admin: &AdminOptions, client: &ClientId) -> Result<(), Failure> {
+    let details: SessionDetails = admin.connect()?.get(&client.path("/session"))?;
+    print_result(admin.format, &details, |details| {
         let session = &details.session;
         let (name, holder) = match &session.group {
             Some(group) => ("group", ("members", group.clients.join(", "))),
@@ -148,11 +180,11 @@ fn describe_stuck(stuck: &StuckMessage) -> String {
     )
 }
 
-fn delete(matches: &ArgMatches) -> Result<(), Failure> {
-    let mut api = Api::connect(matches)?;
-    let id: String = value(matches, "id");
+fn delete(admin: &AdminOptions, id: &str, confirmation: Confirmation) -> Result<(), Failure> {
+    let mut api = admin.connect()?;
+    let path = with_query("/session", &IdQuery { id: id.to_owned() });
     // A session can be deleted although a node does not answer. The deletion reports a missing session.
-    let details = api.get::<SessionDetails>(&path(matches)).ok();
+    let details = api.get::<SessionDetails>(&path).ok();
     if details.as_ref().is_some_and(|details| details.session.group.is_some()) {
         return Err(Failure::run(
             "this is a shared subscription, which ends with its last member; delete the sessions of the \
@@ -161,12 +193,12 @@ fn delete(matches: &ArgMatches) -> Result<(), Failure> {
     }
     let (count, losses) =
         details.as_ref().map_or_else(|| (0, "an unknown number of queued messages".to_owned()), losses);
-    confirm(matches, &format!("delete the session of \"{id}\" and drop {losses}"))?;
-    if matches.get_flag("yes") && count > 0 {
+    confirmation.ask(&format!("delete the session of \"{id}\" and drop {losses}"))?;
+    if confirmation.yes && count > 0 {
         eprintln!("dropping {}", plain(&losses));
     }
-    let result: SessionDeleted = api.delete(&path(matches))?;
-    print_result(matches, &result, |result| format!("deleted {}", counted(result.deleted, "session")))
+    let result: SessionDeleted = api.delete(&path)?;
+    print_result(admin.format, &result, |result| format!("deleted {}", counted(result.deleted, "session")))
 }
 
 /// Counts and describes the messages that end with a session: its own, and those of the groups that have no
@@ -183,10 +215,9 @@ fn losses(details: &SessionDetails) -> (u64, String) {
     (total, text)
 }
 
-fn skip(matches: &ArgMatches) -> Result<(), Failure> {
-    let request = SkipRequest { id: value(matches, "id"), discard: matches.get_flag("discard") };
-    let skipped: Skipped = Api::connect(matches)?.post("/session/skip", &request)?;
-    print_result(matches, &skipped, |Skipped { topic, dead_letter, was_connected }| {
+fn skip(admin: &AdminOptions, request: &SkipRequest) -> Result<(), Failure> {
+    let skipped: Skipped = admin.connect()?.post("/session/skip", request)?;
+    print_result(admin.format, &skipped, |Skipped { topic, dead_letter, was_connected }| {
         let fate = match dead_letter {
             Some(_) => "`quorate sessions dead-letters` lists it",
             None => "it is discarded",
@@ -196,22 +227,17 @@ fn skip(matches: &ArgMatches) -> Result<(), Failure> {
     })
 }
 
-fn discard(matches: &ArgMatches) -> Result<(), Failure> {
-    let mut api = Api::connect(matches)?;
-    let id: String = value(matches, "id");
-    let path = with_query(DEAD_LETTERS, &IdQuery { id: id.clone() });
+fn discard(admin: &AdminOptions, id: &str, confirmation: Confirmation) -> Result<(), Failure> {
+    let mut api = admin.connect()?;
+    let path = with_query(DEAD_LETTERS, &IdQuery { id: id.to_owned() });
     let found: List<DeadLetter> = api.list(&path, Some(1))?;
-    confirm(matches, &format!("delete {} of \"{id}\"", counted(found.total, "dead letter")))?;
+    confirmation.ask(&format!("delete {} of \"{id}\"", counted(found.total, "dead letter")))?;
     let mut total = DeadLettersRemoved { messages: 0, remaining: 1 };
     while total.remaining > 0 {
         let part: DeadLettersRemoved = api.delete(&path)?;
         total = DeadLettersRemoved { messages: total.messages + part.messages, ..part };
     }
-    print_result(matches, &total, |total| format!("deleted {}", counted(total.messages, "message")))
-}
-
-fn path(matches: &ArgMatches) -> String {
-    with_query("/session", &IdQuery { id: value(matches, "id") })
+    print_result(admin.format, &total, |total| format!("deleted {}", counted(total.messages, "message")))
 }
 
 fn state(session: &SessionSummary) -> String {

@@ -1,40 +1,53 @@
 //! `quorate trace`: prints the packets of a client or a topic filter, from all nodes.
 
-use super::listing::{counted, id_arg, option};
-use crate::commands::admin::api::{Api, connection_args, with_query};
-use crate::commands::admin::render::{json_arg, print_result};
-use clap::{ArgGroup, ArgMatches, Command, value_parser};
+use super::listing::counted;
+use crate::commands::admin::api::{Api, with_query};
+use crate::commands::admin::render::{Format, print_result};
+use crate::commands::node_selector::ConnectionOptions;
+use clap::{Args, value_parser};
 use quorate_common::error::Failure;
 use quorate_common::escape::plain;
 use quorate_node::observability::audit;
 use serde_json::Value;
 use std::time::{Duration, UNIX_EPOCH};
 
-/// Defines the subcommand.
-pub(in crate::commands) fn command() -> Command {
-    Command::new("trace")
-        .about("Print the packets of a client or topic live, for up to ten minutes")
-        .args([
-            id_arg().required(false),
-            option("topic", "FILTER", "Trace the messages on these topics, from and to any client"),
-            option("count", "N", "Exit after this many lines").value_parser(value_parser!(u64).range(1..)),
-            json_arg().help("Print each packet as one line of JSON"),
-        ])
-        .args(connection_args())
-        .group(ArgGroup::new("target").args(["id", "topic"]).required(true))
+/// Print the packets of a client or topic live, for up to ten minutes
+#[derive(Args)]
+pub(crate) struct Options {
+    #[command(flatten)]
+    target: Target,
+    /// Exit after this many lines
+    #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
+    count: Option<u64>,
+    /// Print each packet as one line of JSON
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    connection: ConnectionOptions,
+}
+
+#[derive(Args)]
+#[group(required = true, multiple = false)]
+struct Target {
+    /// The client identifier
+    #[arg(value_name = "CLIENT")]
+    id: Option<String>,
+    /// Trace the messages on these topics, from and to any client
+    #[arg(long, value_name = "FILTER")]
+    topic: Option<String>,
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(in crate::commands) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
-    let query = [("client", matches.get_one::<String>("id")), ("topic", matches.get_one("topic"))];
-    let mut remaining = matches.get_one("count").copied().unwrap_or(u64::MAX);
-    Api::connect(matches)?.stream_lines(&with_query("/trace", &query), &mut |line| {
+pub(in crate::commands) fn execute(options: &Options) -> Result<(), Failure> {
+    let query = [("client", &options.target.id), ("topic", &options.target.topic)];
+    let mut remaining = options.count.unwrap_or(u64::MAX);
+    Api::connect(&options.connection)?.stream_lines(&with_query("/trace", &query), &mut |line| {
         let line: Value = serde_json::from_slice(line)
             .map_err(|error| Failure::run(format!("cannot decode the trace: {error}; check the address")))?;
         if let Some(error) = line["error"].as_str() {
             return Err(Failure::run(plain(error)));
         }
-        print_result(matches, &line, |line| plain(&describe(line)).into_owned())?;
+        print_result(Format { json: options.json }, &line, |line| plain(&describe(line)).into_owned())?;
         remaining -= 1;
         Ok(remaining > 0)
     })

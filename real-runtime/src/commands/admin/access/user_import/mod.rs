@@ -11,13 +11,12 @@ mod sheet;
 #[cfg(test)]
 mod tests;
 
-use super::shared::{confirm_password_checks, notes, option, positional};
-use crate::commands::admin::api::Api;
-use crate::commands::admin::confirm::{confirm, yes_arg};
+use super::shared::{confirm_password_checks, notes};
+use crate::commands::admin::api::{AdminOptions, Api};
+use crate::commands::admin::confirm::Confirmation;
 use crate::commands::admin::render::{print_result, table};
-use crate::commands::args::{flag, value};
 use broker_core::internal::base::collect::CollectBTree as _;
-use clap::{ArgMatches, Command, value_parser};
+use clap::Args;
 use layout::Hints;
 use password_list::{Credential, TEXT_MARK, generate_password, stays_text};
 use quorate_common::admin_types::v1::access::{HashedUser, SettingsChanged, User, UserImport};
@@ -52,44 +51,45 @@ struct Report {
     warnings: Vec<String>,
 }
 
-/// Defines the subcommand.
-pub(super) fn command() -> Command {
-    Command::new("import").about("Add all users of a CSV file, or none, and generate missing passwords").args(
-        [
-            positional(
-                "file",
-                "FILE",
-                "A table with the column `user`, and optionally `password`; - for standard input",
-            )
-            .value_parser(value_parser!(PathBuf)),
-            option(
-                "output",
-                "FILE",
-                "The new file for generated passwords [default: ./NAME-passwords.csv for NAME.csv]",
-            )
-            .value_parser(value_parser!(PathBuf)),
-            option("user-column", "HEADING", "The column of the user names"),
-            option("password-column", "HEADING", "The column of the passwords"),
-            flag("no-header", "Read each row as USER or USER,PASSWORD")
-                .conflicts_with_all(["user-column", "password-column"]),
-            flag("skip-existing", "Leave existing users unchanged, instead of failing"),
-            flag("scram", "Also allow login with SCRAM-SHA-256"),
-            flag("dry-run", "Check the file and list its new users, without adding them"),
-            yes_arg(),
-        ],
-    )
+/// Add all users of a CSV file, or none, and generate missing passwords
+#[derive(Args)]
+pub(super) struct Options {
+    /// A table with the column `user`, and optionally `password`; - for standard input
+    file: PathBuf,
+    /// The new file for generated passwords [default: ./NAME-passwords.csv for NAME.csv]
+    #[arg(long, value_name = "FILE")]
+    output: Option<PathBuf>,
+    /// The column of the user names
+    #[arg(long, value_name = "HEADING")]
+    user_column: Option<String>,
+    /// The column of the passwords
+    #[arg(long, value_name = "HEADING")]
+    password_column: Option<String>,
+    /// Read each row as USER or USER,PASSWORD
+    #[arg(long, conflicts_with_all = ["user_column", "password_column"])]
+    no_header: bool,
+    /// Leave existing users unchanged, instead of failing
+    #[arg(long)]
+    skip_existing: bool,
+    /// Also allow login with SCRAM-SHA-256
+    #[arg(long)]
+    scram: bool,
+    /// Check the file and list its new users, without adding them
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
-    let path: PathBuf = value(matches, "file");
-    let mut sheet = read(matches, &path)?;
-    let mut api = Api::connect(matches)?;
-    let skipped = remove_existing(&mut api, &mut sheet.users, matches.get_flag("skip-existing"))?;
+pub(super) fn execute(admin: &AdminOptions, options: &Options) -> Result<(), Failure> {
+    let mut sheet = read(options, &options.file)?;
+    let mut api = admin.connect()?;
+    let skipped = remove_existing(&mut api, &mut sheet.users, options.skip_existing)?;
     let generated = sheet.users.iter().filter(|user| user.password.is_none()).count();
-    let output = (generated > 0).then(|| output_path(matches, &path)).transpose()?;
+    let output = (generated > 0).then(|| output_path(options, &options.file)).transpose()?;
     let mut report = Report {
-        is_dry_run: matches.get_flag("dry-run"),
+        is_dry_run: options.dry_run,
         added: sheet.users.iter().map(|user| user.name.clone()).collect(),
         skipped,
         generated,
@@ -98,28 +98,27 @@ pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
     };
     if !report.is_dry_run && !sheet.users.is_empty() {
         if sheet.is_encoding_guessed {
-            confirm(
-                matches,
-                "read the file as Windows-1252, because it is not UTF-8 (--dry-run shows the names)",
-            )?;
+            options
+                .confirmation
+                .ask("read the file as Windows-1252, because it is not UTF-8 (--dry-run shows the names)")?;
         }
-        confirm_password_checks(&mut api, matches)?;
+        confirm_password_checks(&mut api, options.confirmation)?;
         // An empty import checks the token, the node's version and the quorum before the slow hashing.
         api.post::<SettingsChanged>(ROUTE, &UserImport { users: Vec::new() })?;
-        report.warnings.extend(add(matches, &mut api, &sheet.users, output.as_deref())?);
+        report.warnings.extend(add(options, &mut api, &sheet.users, output.as_deref())?);
     }
-    print_result(matches, &report, |report| describe(report, &sheet.users))
+    print_result(admin.format, &report, |report| describe(report, &sheet.users))
 }
 
-fn read(matches: &ArgMatches, path: &Path) -> Result<Sheet, Failure> {
+fn read(options: &Options, path: &Path) -> Result<Sheet, Failure> {
     let bytes = match path == "-" {
         true => text_file::read_stream(io::stdin(), FILE_BYTES_MAX),
         false => text_file::read_bytes(path, FILE_BYTES_MAX),
     };
     let hints = Hints {
-        user_column: matches.get_one("user-column").map(String::as_str),
-        password_column: matches.get_one("password-column").map(String::as_str),
-        has_no_header: matches.get_flag("no-header"),
+        user_column: options.user_column.as_deref(),
+        password_column: options.password_column.as_deref(),
+        has_no_header: options.no_header,
     };
     let parsed = bytes.map_err(|error| error.to_string()).and_then(|bytes| sheet::parse(&bytes, &hints));
     parsed
@@ -143,10 +142,10 @@ fn remove_existing(api: &mut Api, users: &mut Vec<SheetUser>, may_skip: bool) ->
     )))
 }
 
-fn output_path(matches: &ArgMatches, input: &Path) -> Result<PathBuf, Failure> {
+fn output_path(options: &Options, input: &Path) -> Result<PathBuf, Failure> {
     let stem = input.file_stem().filter(|stem| *stem != "-").unwrap_or("users".as_ref());
     let default = || format!("{}-passwords.csv", stem.display()).into();
-    let path: PathBuf = matches.get_one("output").cloned().unwrap_or_else(default);
+    let path: PathBuf = options.output.clone().unwrap_or_else(default);
     if path == Path::new("-") {
         return Err(Failure::usage(
             "passwords on standard output could be lost; name a new file with --output",
@@ -164,7 +163,7 @@ fn output_path(matches: &ArgMatches, input: &Path) -> Result<PathBuf, Failure> {
 
 /// Completes the passwords, writes them to `output`, and commits the users. Returns the warnings.
 fn add(
-    matches: &ArgMatches,
+    options: &Options,
     api: &mut Api,
     users: &[SheetUser],
     output: Option<&Path>,
@@ -180,7 +179,7 @@ fn add(
             is_generated: user.password.is_none(),
         });
     }
-    let request = UserImport { users: hash_all(&credentials, matches.get_flag("scram"))? };
+    let request = UserImport { users: hash_all(&credentials, options.scram)? };
     let Some(path) = output else { return Ok(api.post::<SettingsChanged>(ROUTE, &request)?.warnings) };
     // The list is durable before the request leaves, and stays after any error: a request that seems to have
     // failed may still be committed.
