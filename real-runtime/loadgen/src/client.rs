@@ -42,7 +42,7 @@ pub struct BenchClient {
 
 /// A request that the broker refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Refusal {
+pub enum Refusal {
     /// CONNECT was refused with this reason code.
     Connect(ReasonCode),
     /// SUBSCRIBE was refused.
@@ -61,13 +61,13 @@ impl BenchClient {
     }
 
     /// Like [`BenchClient::connect`], with the caller's CONNECT packet.
-    pub(crate) async fn connect_with(endpoint: &Endpoint, connect: Connect) -> io::Result<Self> {
+    pub async fn connect_with(endpoint: &Endpoint, connect: Connect) -> io::Result<Self> {
         timeout(CONNECT_TIMEOUT, async { BenchClient::handshake(endpoint.open().await?, connect).await })
             .await?
     }
 
     /// Sends `connect` on an open `stream`, and waits for CONNACK without a timeout.
-    pub(crate) async fn handshake(stream: SecureStream<TcpStream>, connect: Connect) -> io::Result<Self> {
+    pub async fn handshake(stream: SecureStream<TcpStream>, connect: Connect) -> io::Result<Self> {
         let mut client = BenchClient {
             stream,
             version: connect.version,
@@ -90,7 +90,7 @@ impl BenchClient {
     }
 
     /// The Session Present flag of the CONNACK.
-    pub(crate) fn session_present(&self) -> bool {
+    pub fn session_present(&self) -> bool {
         self.session_present
     }
 
@@ -119,7 +119,7 @@ impl BenchClient {
     }
 
     /// How many bytes are queued.
-    pub(crate) fn queued_bytes(&self) -> usize {
+    pub fn queued_bytes(&self) -> usize {
         self.out.len()
     }
 
@@ -162,7 +162,7 @@ impl BenchClient {
     ///
     /// # Errors
     /// If the connection is already lost.
-    pub(crate) async fn disconnect(mut self) -> io::Result<()> {
+    pub async fn disconnect(mut self) -> io::Result<()> {
         self.queue(&Packet::Disconnect(Disconnect::new(ReasonCode::Success)));
         self.send().await?;
         // Let the broker close first. The side that closes first holds the port in TIME_WAIT for a
@@ -179,7 +179,7 @@ impl BenchClient {
     }
 
     /// Waits for one packet.
-    pub(crate) async fn next_packet(&mut self) -> io::Result<Packet> {
+    pub async fn next_packet(&mut self) -> io::Result<Packet> {
         let mut packets = Vec::new();
         while packets.is_empty() {
             self.receive(&mut packets).await?;
@@ -190,7 +190,7 @@ impl BenchClient {
 }
 
 /// A SUBSCRIBE for `filters` with packet identifier 1.
-pub(crate) fn subscribe_packet(filters: impl IntoIterator<Item: Into<ByteString>>, qos: QoS) -> Packet {
+pub fn subscribe_packet(filters: impl IntoIterator<Item: Into<ByteString>>, qos: QoS) -> Packet {
     let options = SubscriptionOptions { qos, ..SubscriptionOptions::default() };
     let filters = filters.into_iter().map(|filter| SubscribeFilter { filter: filter.into(), options });
     let id = PacketId::new(1).expect("1 is a valid packet identifier");
@@ -202,7 +202,7 @@ pub(crate) fn subscribe_packet(filters: impl IntoIterator<Item: Into<ByteString>
 }
 
 /// Encodes `packet` as MQTT 3.1.1, for clients that write to a socket directly.
-pub(crate) fn encoded(packet: &Packet) -> Vec<u8> {
+pub fn encoded(packet: &Packet) -> Vec<u8> {
     let mut bytes = BytesMut::new();
     encode(Version::V3, packet, &mut bytes);
     bytes.into()

@@ -70,7 +70,7 @@ impl Endpoint {
     }
 
     /// Checks the validity of the broker's certificate by `clock`, and not by the system's time.
-    pub(crate) fn with_clock(self, clock: Arc<dyn TimeProvider>) -> Self {
+    pub fn with_clock(self, clock: Arc<dyn TimeProvider>) -> Self {
         let tls = self.tls.map(|tls| {
             let mut config = tls.config().as_ref().clone();
             config.time_provider = clock;
@@ -110,12 +110,12 @@ impl Endpoint {
     }
 
     /// Opens a TCP connection, and performs the TLS handshake if configured.
-    pub(crate) async fn open(&self) -> io::Result<SecureStream<TcpStream>> {
+    pub async fn open(&self) -> io::Result<SecureStream<TcpStream>> {
         self.open_slowly(Duration::ZERO).await
     }
 
     /// Like [`Endpoint::open`], with a `pause` after the ClientHello, in which a small device would compute.
-    pub(crate) async fn open_slowly(&self, pause: Duration) -> io::Result<SecureStream<TcpStream>> {
+    pub async fn open_slowly(&self, pause: Duration) -> io::Result<SecureStream<TcpStream>> {
         let stream = TcpStream::connect(self.address).await?;
         stream.set_nodelay(true)?;
         match &self.tls {
@@ -134,7 +134,7 @@ impl Endpoint {
     }
 
     /// Builds the CONNECT packet for the client identifier `id`.
-    pub(crate) fn connect_packet(&self, id: String, clean: bool) -> Connect {
+    pub fn connect_packet(&self, id: String, clean: bool) -> Connect {
         let mut connect = Connect::new(Version::V3, id);
         connect.clean_start = clean;
         connect.keep_alive_s = self.login.keep_alive_s;

@@ -6,7 +6,7 @@
 //! delivered. Subscribers read the [stamp] in each payload, and count lost, duplicate and reordered
 //! messages. The [results] go into a [report].
 //!
-//! The [experiments] of the `bench` binary start their own brokers, and share the [client], the
+//! The experiments of the `bench` binary start their own brokers, and share the [client], the
 //! [meter] and the report formats with `quorate bench`.
 //!
 //! **Internal to Quorate.** Only the items that `real-runtime` re-exports and documents are covered by the
@@ -14,22 +14,21 @@
 
 #![allow(missing_docs, reason = "most items are public only for the other crates of the workspace")]
 
-mod client;
+pub mod client;
 mod clients;
 mod endpoint;
-pub mod experiments;
-mod meter;
+pub mod meter;
 mod plan;
-mod proc_stats;
-mod progress;
-mod report;
-mod results;
-mod round;
+pub mod proc_stats;
+pub mod progress;
+pub mod report;
+pub mod results;
+pub mod round;
 mod run;
 mod schedule;
 mod schedule_timer;
-mod stamp;
-mod target;
+pub mod stamp;
+pub mod target;
 
 pub use client::BenchClient;
 pub use endpoint::Endpoint;
@@ -53,7 +52,7 @@ use tokio::runtime::{Builder, LocalOptions, LocalRuntime};
 use tokio_rustls::TlsConnector;
 
 /// File descriptors that this process needs in addition to its connections.
-const EXTRA_FILES: u64 = 32;
+pub const EXTRA_FILES: u64 = 32;
 
 /// The benchmark options from the command line.
 pub struct BenchRequest {
@@ -94,12 +93,12 @@ pub fn run(request: &BenchRequest) -> Result<(), Failure> {
 }
 
 /// Raises the limit on open files as far as allowed, and returns the new limit.
-fn raise_file_limit() -> Result<Option<u64>, Failure> {
+pub fn raise_file_limit() -> Result<Option<u64>, Failure> {
     raise_open_files().map_err(|error| Failure::run(format!("cannot raise the limit on open files: {error}")))
 }
 
 /// Creates the single-threaded runtime for a set of clients.
-fn local_runtime() -> Result<LocalRuntime, Failure> {
+pub fn local_runtime() -> Result<LocalRuntime, Failure> {
     let runtime =
         Builder::new_current_thread().enable_io().enable_time().build_local(LocalOptions::default());
     runtime.map_err(|error| Failure::run(format!("cannot start the async runtime: {error}")))

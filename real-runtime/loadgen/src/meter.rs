@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 /// Tracks the resource usage of a set of processes from `start` to `stop`.
 #[derive(Debug)]
-pub(crate) struct Meter<'a> {
+pub struct Meter<'a> {
     processes: &'a [u32],
     started: Instant,
     cpu: Duration,
@@ -18,12 +18,12 @@ pub(crate) struct Meter<'a> {
 
 /// The combined resource usage of a broker's processes.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
-pub(crate) struct Usage {
+pub struct Usage {
     /// CPU usage, where 100 is one core.
-    pub(crate) cpu_percent: f64,
-    pub(crate) cpu_us_per_message: Option<f64>,
+    pub cpu_percent: f64,
+    pub cpu_us_per_message: Option<f64>,
     /// The highest sampled resident memory.
-    pub(crate) memory_bytes: u64,
+    pub memory_bytes: u64,
 }
 
 impl<'a> Meter<'a> {
@@ -31,7 +31,7 @@ impl<'a> Meter<'a> {
     ///
     /// # Errors
     /// If one of the processes does not exist.
-    pub(crate) fn start(processes: &'a [u32]) -> Result<Self, Failure> {
+    pub fn start(processes: &'a [u32]) -> Result<Self, Failure> {
         let mut meter = Meter {
             processes,
             started: Instant::now(),
@@ -47,7 +47,7 @@ impl<'a> Meter<'a> {
     ///
     /// # Errors
     /// If one of the processes has exited.
-    pub(crate) fn sample_memory(&mut self) -> Result<(), Failure> {
+    pub fn sample_memory(&mut self) -> Result<(), Failure> {
         let now = self.processes.iter().map(|process| resident(*process)).sum::<Result<u64, Failure>>()?;
         self.memory_bytes = self.memory_bytes.max(now);
         Ok(())
@@ -57,7 +57,7 @@ impl<'a> Meter<'a> {
     ///
     /// # Errors
     /// If one of the processes has exited.
-    pub(crate) fn cpu_us_per_message(self, messages: u64) -> Result<f64, Failure> {
+    pub fn cpu_us_per_message(self, messages: u64) -> Result<f64, Failure> {
         Ok(total_cpu(self.processes)?.saturating_sub(self.cpu).as_secs_f64() * 1e6 / messages as f64)
     }
 
@@ -66,7 +66,7 @@ impl<'a> Meter<'a> {
     ///
     /// # Errors
     /// If one of the processes has exited.
-    pub(crate) fn stop(mut self, messages: u64) -> Result<(Option<Usage>, f64), Failure> {
+    pub fn stop(mut self, messages: u64) -> Result<(Option<Usage>, f64), Failure> {
         self.sample_memory()?;
         let time = self.started.elapsed().as_secs_f64().max(f64::MIN_POSITIVE);
         let percent = |cpu: Duration| cpu.as_secs_f64() / time * 100.0;

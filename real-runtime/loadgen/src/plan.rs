@@ -61,7 +61,7 @@ impl Workload {
     }
 
     /// The number of deliveries per published message.
-    pub(crate) fn copies(self, subscribers: u64) -> u64 {
+    pub fn copies(self, subscribers: u64) -> u64 {
         match self {
             Workload::FanIn | Workload::FanOut => subscribers,
             Workload::Pairs | Workload::Shared | Workload::Persistent | Workload::Connect => 1,
@@ -69,7 +69,7 @@ impl Workload {
     }
 
     /// Whether each publisher has a subscriber of its own.
-    pub(crate) fn is_paired(self) -> bool {
+    pub fn is_paired(self) -> bool {
         matches!(self, Workload::Pairs | Workload::Persistent)
     }
 }
@@ -100,18 +100,18 @@ pub struct LoadOptions {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
     pub workload: Workload,
-    pub(crate) publishers: u32,
-    pub(crate) subscribers: u32,
+    pub publishers: u32,
+    pub subscribers: u32,
     /// Whether the subscribers have durable sessions.
-    pub(crate) is_durable: bool,
-    pub(crate) qos: QoS,
+    pub is_durable: bool,
+    pub qos: QoS,
     /// The payload size, in bytes.
-    pub(crate) size: usize,
+    pub size: usize,
     pub speed: Speed,
     /// The duration of the warm-up, which is not measured.
-    pub(crate) warm_up: Duration,
+    pub warm_up: Duration,
     /// The duration of the measurement, after the warm-up.
-    pub(crate) time: Duration,
+    pub time: Duration,
 }
 
 /// The reason why the load options are invalid for a workload.

@@ -41,7 +41,7 @@ pub fn peak(process: u32) -> Result<u64, Failure> {
 }
 
 /// Describes the host's core count and CPU model, to give context to results.
-pub(crate) fn host_description() -> String {
+pub fn host_description() -> String {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let text = fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
     let model = text.lines().find_map(|line| line.strip_prefix("model name")?.split_once(':'));

@@ -17,7 +17,7 @@ const CLEAR_LINE: &str = "\r\x1b[K";
 
 /// Draws the progress line on a terminal, and watches for stop signals.
 #[derive(Debug)]
-pub(crate) struct Progress {
+pub struct Progress {
     signals: StopSignals,
     has_stopped: bool,
     is_terminal: bool,
@@ -31,14 +31,14 @@ impl Progress {
     ///
     /// # Errors
     /// If the handlers cannot be installed.
-    pub(crate) fn new() -> io::Result<Self> {
+    pub fn new() -> io::Result<Self> {
         let is_terminal = io::stderr().is_terminal();
         let signals = StopSignals::install()?;
         Ok(Progress { signals, has_stopped: false, is_terminal, title: String::new(), last: None })
     }
 
     /// Starts a new progress line with the label `title`.
-    pub(crate) fn begin(&mut self, title: String) {
+    pub fn begin(&mut self, title: String) {
         self.title = title;
         self.last = None;
         self.write("");
@@ -52,7 +52,7 @@ impl Progress {
     }
 
     /// Runs `work` to completion, or cancels it and returns `None` if a stop signal arrives first.
-    pub(crate) async fn unless_stopped<T>(&mut self, work: impl Future<Output = T>) -> Option<T> {
+    pub async fn unless_stopped<T>(&mut self, work: impl Future<Output = T>) -> Option<T> {
         let stopped = poll_fn(|context| self.signals.poll_next(context));
         match select(pin!(stopped), pin!(work)).await {
             Either::Left(_) => {
@@ -64,7 +64,7 @@ impl Progress {
     }
 
     /// Whether any stop signal has been received so far.
-    pub(crate) fn has_stopped(&self) -> bool {
+    pub fn has_stopped(&self) -> bool {
         self.has_stopped
     }
 
@@ -86,7 +86,7 @@ impl Progress {
     }
 
     /// Clears the progress line.
-    pub(crate) fn end(&mut self) {
+    pub fn end(&mut self) {
         if self.is_terminal {
             // Ignore write errors: the progress line is cosmetic.
             let _ = write!(io::stderr(), "{CLEAR_LINE}");

@@ -18,33 +18,33 @@ pub(crate) struct Comparison {
 
 /// The results of one run.
 #[derive(Clone, Debug, Serialize)]
-pub(crate) struct RunResults {
+pub struct RunResults {
     /// The length of the measurement window.
-    pub(crate) seconds: f64,
+    pub seconds: f64,
     /// Deliveries per second, counted per subscriber. For the `connect` workload, connections per
     /// second.
-    pub(crate) per_second: f64,
+    pub per_second: f64,
     /// The time from a message's scheduled send time to its delivery.
-    pub(crate) latency: Percentiles,
+    pub latency: Percentiles,
     /// The time from a message's scheduled send time to the broker's acknowledgement.
-    pub(crate) acknowledged: Option<Percentiles>,
+    pub acknowledged: Option<Percentiles>,
     /// The number of published messages, including the warm-up.
-    pub(crate) sent: u64,
-    pub(crate) lost: u64,
+    pub sent: u64,
+    pub lost: u64,
     #[serde(rename = "doubled")]
-    pub(crate) duplicates: u64,
-    pub(crate) reordered: u64,
+    pub duplicates: u64,
+    pub reordered: u64,
     /// The number of scheduled messages that could not be sent in time.
-    pub(crate) unsent: u64,
+    pub unsent: u64,
     /// The number of subscriber reconnections.
     #[serde(rename = "returns")]
     pub(crate) reconnects: u64,
     /// The number of failed connections. `failure` holds the first error.
     pub(crate) failed: u64,
     pub(crate) failure: Option<String>,
-    pub(crate) broker: Option<Usage>,
+    pub broker: Option<Usage>,
     /// The CPU usage of the benchmark itself. 100 is one core, which is its maximum.
-    pub(crate) own_cpu_percent: f64,
+    pub own_cpu_percent: f64,
     /// Throughput and latency over time.
     #[serde(rename = "slices")]
     pub(crate) intervals: Vec<Interval>,
@@ -55,16 +55,16 @@ pub(crate) struct RunResults {
 
 /// Latency percentiles, in microseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-pub(crate) struct Percentiles {
-    pub(crate) p50_us: u64,
-    pub(crate) p90_us: u64,
-    pub(crate) p99_us: u64,
-    pub(crate) p999_us: u64,
-    pub(crate) max_us: u64,
+pub struct Percentiles {
+    pub p50_us: u64,
+    pub p90_us: u64,
+    pub p99_us: u64,
+    pub p999_us: u64,
+    pub max_us: u64,
 }
 
 impl Percentiles {
-    pub(crate) fn from_samples(samples: impl IntoIterator<Item = Duration>) -> Self {
+    pub fn from_samples(samples: impl IntoIterator<Item = Duration>) -> Self {
         let mut times = histogram();
         for sample in samples {
             times.saturating_record(u64::try_from(sample.as_micros()).unwrap_or(u64::MAX));

@@ -40,7 +40,7 @@ const INTERVALS_MAX: u32 = 600;
 
 /// Whether the durable sessions of a run stay in the broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Sessions {
+pub enum Sessions {
     Delete,
     Keep,
 }
@@ -50,7 +50,7 @@ pub(crate) enum Sessions {
 /// # Errors
 /// Returns a message with a remedy if the broker refuses, disconnects or does not serve the
 /// clients.
-pub(crate) async fn measure(
+pub async fn measure(
     target: &Target,
     plan: &Plan,
     prefix: &str,

@@ -12,11 +12,11 @@ const PROBE_SEQUENCE: u64 = u64::MAX;
 
 /// The header of a payload. Publisher indexes and sequence numbers start at 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Stamp {
-    pub(crate) publisher: u32,
-    pub(crate) sequence: u64,
+pub struct Stamp {
+    pub publisher: u32,
+    pub sequence: u64,
     /// The scheduled send time, in nanoseconds since the start of the run.
-    pub(crate) due: u64,
+    pub due: u64,
 }
 
 impl Stamp {
@@ -30,7 +30,7 @@ impl Stamp {
     }
 
     /// Builds a payload of `size` bytes that starts with this header.
-    pub(crate) fn payload(self, size: usize) -> Bytes {
+    pub fn payload(self, size: usize) -> Bytes {
         let mut payload = BytesMut::with_capacity(size);
         payload.put_u32(self.publisher);
         payload.put_u64(self.sequence);
@@ -40,7 +40,7 @@ impl Stamp {
     }
 
     /// Parses the header of `payload`. Returns `None` if the payload is too short.
-    pub(crate) fn of(payload: &[u8]) -> Option<Self> {
+    pub fn of(payload: &[u8]) -> Option<Self> {
         let (publisher, rest) = payload.split_first_chunk()?;
         let (sequence, rest) = rest.split_first_chunk()?;
         let (due, _) = rest.split_first_chunk()?;

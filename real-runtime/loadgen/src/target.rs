@@ -19,10 +19,10 @@ pub struct BrokerSpec {
 
 /// A broker whose nodes have all accepted a test connection.
 #[derive(Debug)]
-pub(crate) struct Target {
-    pub(crate) name: String,
-    pub(crate) endpoints: Vec<Endpoint>,
-    pub(crate) processes: Vec<u32>,
+pub struct Target {
+    pub name: String,
+    pub endpoints: Vec<Endpoint>,
+    pub processes: Vec<u32>,
 }
 
 impl Target {

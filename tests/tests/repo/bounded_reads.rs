@@ -17,7 +17,7 @@ const UNBOUNDED: [&str; 7] = [
 
 const EXEMPT: [&str; 3] = [
     // These read from the kernel, or from processes that they started.
-    "real-runtime/loadgen/src/experiments/",
+    "real-runtime/src/bench/experiments/",
     "real-runtime/loadgen/src/proc_stats.rs",
     // This file reads mosquitto's database in chunks, and enforces its own size limit.
     "real-runtime/src/commands/import_mosquitto/persistence.rs",

@@ -49,6 +49,12 @@ fn real_runtime_has_no_import_cycle() {
 }
 
 #[test]
+fn the_benchmark_experiments_have_no_import_cycle() {
+    let cycles = cycles(&sibling_imports(&modules_in("real-runtime/src/bench"), &[]));
+    assert!(cycles.is_empty(), "these modules import each other: {cycles:?}");
+}
+
+#[test]
 fn the_simulation_engine_has_no_import_cycle() {
     let graph = sibling_imports(&modules_of("sim/sans-io-sim"), &[]);
     // Check only top-level modules: the methods of `World`, and those of the machine driver, are each spread
@@ -75,7 +81,12 @@ fn assert_acyclic(package: &str) {
 }
 
 fn modules_of(package: &str) -> Modules {
-    let source = root().join(package).join("src");
+    modules_in(&format!("{package}/src"))
+}
+
+/// The modules of the crate whose root file is in `folder`.
+fn modules_in(folder: &str) -> Modules {
+    let source = root().join(folder);
     let mut modules = Modules::new();
     for file in rust_files(&source).into_iter().filter(|file| !is_test_module(file)) {
         let relative = file.strip_prefix(&source).expect("the file is below `src`").with_extension("");
@@ -85,7 +96,7 @@ fn modules_of(package: &str) -> Modules {
             modules.insert(module, production_code(&read(&file)));
         }
     }
-    assert!(modules.len() > 50, "the sources of {package} were not found");
+    assert!(modules.len() > 20, "the sources in {folder} were not found");
     modules
 }
 

@@ -21,13 +21,14 @@ const CRATES: [(&str, &[&str]); 15] = [
     ("real-runtime/common", &["broker-core"]),
     ("real-runtime/node", &["broker-core", "quorate-common", "quorate-heap", "sans-io-sim"]),
     ("real-runtime/admin", &["broker-core", "quorate-common", "quorate-node"]),
-    ("real-runtime/loadgen", &["broker-core", "quorate-common", "quorate-ledger", "quorate-node"]),
+    ("real-runtime/loadgen", &["broker-core", "quorate-common", "quorate-node"]),
     (
         "real-runtime",
         &[
             "broker-core",
             "quorate-admin",
             "quorate-common",
+            "quorate-ledger",
             "quorate-loadgen",
             "quorate-node",
             "quorate-version",

@@ -11,19 +11,19 @@ const END: &str = "<!-- bench: end -->";
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
 /// Formats the header of a table whose value columns are right-aligned.
-pub(crate) fn header(title: &str, columns: impl IntoIterator<Item: Into<String>>) -> String {
+pub fn header(title: &str, columns: impl IntoIterator<Item: Into<String>>) -> String {
     let columns: Vec<String> = columns.into_iter().map(Into::into).collect();
     let separator = row("---", vec!["---:"; columns.len()]);
     row(title, columns) + &separator
 }
 
-pub(crate) fn row(title: &str, cells: impl IntoIterator<Item: Into<String>>) -> String {
+pub fn row(title: &str, cells: impl IntoIterator<Item: Into<String>>) -> String {
     let cells: Vec<String> = cells.into_iter().map(Into::into).collect();
     format!("| {title} | {} |\n", cells.join(" | "))
 }
 
 /// Formats the median, minimum and maximum of `samples`, each divided by `unit`.
-pub(crate) fn median_and_range(samples: &[f64], unit: f64) -> String {
+pub fn median_and_range(samples: &[f64], unit: f64) -> String {
     let mut values: Vec<f64> = samples.iter().map(|sample| sample / unit).collect();
     values.sort_by(f64::total_cmp);
     match (values.first(), values.last()) {
@@ -34,7 +34,7 @@ pub(crate) fn median_and_range(samples: &[f64], unit: f64) -> String {
 
 /// Replaces the marked section of the file at `path` with `text`. Appends the section if the file
 /// has none.
-pub(crate) fn write_section(path: &Path, text: &str) -> Result<(), Failure> {
+pub fn write_section(path: &Path, text: &str) -> Result<(), Failure> {
     let old = match text_file::read(path, FILE_BYTES_MAX) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => "# Performance\n".to_owned(),
         other => other.map_err(|error| Failure::run(format!("cannot read {}: {error}", path.display())))?,

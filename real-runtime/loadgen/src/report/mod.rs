@@ -2,5 +2,5 @@
 
 pub(crate) mod html;
 pub(crate) mod json;
-pub(crate) mod markdown;
-pub(crate) mod table;
+pub mod markdown;
+pub mod table;

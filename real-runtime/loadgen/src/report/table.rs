@@ -156,7 +156,7 @@ fn median_and_range(
 }
 
 /// The median of a sorted, non-empty slice.
-pub(crate) fn median(values: &[f64]) -> f64 {
+pub fn median(values: &[f64]) -> f64 {
     let half = values.len() / 2;
     if values.len() % 2 == 1 { values[half] } else { f64::midpoint(values[half - 1], values[half]) }
 }

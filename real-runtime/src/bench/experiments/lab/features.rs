@@ -1,0 +1,69 @@
+//! Turns on and queries the features of the full workload: presence events, silence rules and the bridge.
+
+use super::clients::Context;
+use super::history::{Message, Payload};
+use super::nodes::Nodes;
+use super::roster::{Client, REMOTE_NODE, Topic};
+use broker_core::auth::Password;
+use broker_core::codec::packet::Publish;
+use broker_core::codec::{Packet, QoS};
+use broker_core::ids::PacketId;
+use quorate_common::error::Failure;
+use quorate_loadgen::BenchClient;
+use serde_json::Value;
+use std::io;
+
+pub(super) async fn enable_presence(nodes: &Nodes) -> Result<(), Failure> {
+    for node in [0, REMOTE_NODE] {
+        nodes.succeed(node, &["devices", "presence", "on"]).await?;
+    }
+    Ok(())
+}
+
+pub(super) async fn watch_rooms(nodes: &Nodes, context: &Context) -> Result<(), Failure> {
+    let after = format!("{}s", context.silence_limit().as_secs());
+    for room in 0..context.roster.watched_rooms() {
+        let filter = format!("lab/room-{room}/+/{}", Topic::Reading);
+        nodes.succeed(0, &["topics", "watch", &filter, "--after", &after]).await?;
+    }
+    Ok(())
+}
+
+/// Waits until the bridge is connected, and returns the index of the node that runs it.
+pub(super) async fn bridge_node(nodes: &Nodes) -> Result<usize, Failure> {
+    let node = nodes.poll(0, &["bridges", "--json"], "report a connected bridge", |output| {
+        let list: Value = serde_json::from_slice(&output.stdout).ok()?;
+        let bridge = Some(&list["items"][0]).filter(|bridge| bridge["state"] == "connected")?;
+        usize::try_from(bridge["node"].as_u64()?).ok()?.checked_sub(1)
+    });
+    node.await
+}
+
+/// Publishes the current online status of `devices` again, at the second site.
+///
+/// After a failover, a bridge with MQTT 3.1.1 fetches the retained messages. mosquitto then returns the
+/// bridge's own messages too, whereas Quorate withholds them. These copies have another publisher, so the
+/// bridge fetches them as it would from mosquitto.
+pub(super) async fn mirror_status(
+    context: &Context,
+    password: Password,
+    devices: &[usize],
+) -> io::Result<()> {
+    let connect = context.connect_packet(Client::Mirror, password);
+    let mut client = BenchClient::connect_with(&context.endpoints[REMOTE_NODE], connect).await?;
+    for &device in devices {
+        let is_status = |message: &Message| message.topic == Topic::Presence;
+        let number = context.history.borrow().devices[device].messages.iter().rposition(is_status);
+        let payload = Payload::Online(number.expect("a connected device has published its status"));
+        let publish = Publish::new(context.roster.topic(device, Topic::Presence), payload.to_string());
+        let id = PacketId::new(1);
+        client.queue(&Packet::Publish(Publish { qos: QoS::AtLeastOnce, retain: true, id, ..publish }));
+        client.send().await?;
+        // The PUBACK is the only packet that this client can receive.
+        let mut packets = Vec::new();
+        while packets.is_empty() {
+            client.receive(&mut packets).await?;
+        }
+    }
+    client.disconnect().await
+}

@@ -1,0 +1,154 @@
+//! The devices of one node in a reconnect storm. They run in a worker process, because the limit on open
+//! files applies per process.
+//!
+//! The worker reads an [`Assignment`] as a line of JSON, and prints a [`Report`] after each phase:
+//!
+//! 1. The devices create their sessions and disconnect.
+//! 2. After another line of input, they all reconnect.
+//! 3. Each device receives a message.
+
+use broker_core::codec::packet::Ack;
+use broker_core::codec::{Packet, QoS, ReasonCode};
+use futures_util::future::try_join_all;
+use quorate_loadgen::{BenchClient, EXTRA_FILES, Endpoint};
+use quorate_node::os::limits::open_files;
+use serde::{Deserialize, Serialize};
+use std::cell::RefCell;
+use std::collections::HashSet;
+use std::io::{self, Write as _};
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+use tokio::task::spawn_local;
+use tokio::time::{sleep, timeout};
+
+pub(super) const PHASE_TIMEOUT: Duration = Duration::from_secs(120);
+/// The number of sessions that are created concurrently.
+const SETUP_BATCH: usize = 64;
+const RECONNECT_DELAY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Assignment {
+    pub(super) address: SocketAddr,
+    pub(super) devices: Vec<u32>,
+    /// The topic level after `dev/N/` in each device's topic filter.
+    pub(super) last_level: String,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Report {
+    /// Devices with a connection attempt that ended without a successful CONNACK.
+    pub(super) refused: usize,
+    /// Devices that lost an accepted connection.
+    pub(super) disconnected: usize,
+}
+
+/// The devices in each state. A device that retries is counted once.
+#[derive(Default)]
+struct Fleet {
+    connected: HashSet<u32>,
+    served: HashSet<u32>,
+    refused: HashSet<u32>,
+    disconnected: HashSet<u32>,
+    has_lost_session: bool,
+}
+
+/// Runs the worker.
+pub(crate) async fn run() -> io::Result<()> {
+    let Assignment { address, devices, last_level } = serde_json::from_str(&read_line()?)?;
+    let needed = devices.len() as u64 + EXTRA_FILES;
+    if open_files().is_some_and(|limit| limit < needed) {
+        return Err(io::Error::other(format!(
+            "each worker needs {needed} open files; raise `ulimit -Hn`, or use fewer devices"
+        )));
+    }
+    let endpoint = Endpoint::from(address);
+    for batch in devices.chunks(SETUP_BATCH) {
+        let sessions = batch.iter().map(|device| create_session(&endpoint, *device, &last_level));
+        timeout(PHASE_TIMEOUT, try_join_all(sessions)).await??;
+    }
+    let fleet = Rc::new(RefCell::new(Fleet::default()));
+    report(&fleet.borrow())?;
+    read_line()?;
+    for &device in &devices {
+        spawn_local(run_device(endpoint.clone(), device, fleet.clone()));
+    }
+    finish_phase(&fleet, "are not connected", |fleet| devices.len() - fleet.connected.len()).await?;
+    finish_phase(&fleet, "received no message", |fleet| devices.len() - fleet.served.len()).await?;
+    // Closing the connections now would disturb the devices of the other workers.
+    read_line().map(drop)
+}
+
+async fn create_session(endpoint: &Endpoint, device: u32, last_level: &str) -> io::Result<()> {
+    let mut client = connect(endpoint, device).await?;
+    client.subscribe(&format!("dev/{device}/{last_level}"), QoS::AtLeastOnce).await?;
+    client.disconnect().await
+}
+
+async fn connect(endpoint: &Endpoint, device: u32) -> io::Result<BenchClient> {
+    BenchClient::connect(endpoint, format!("dev-{device}"), false).await
+}
+
+/// Keeps a device connected.
+async fn run_device(endpoint: Endpoint, device: u32, fleet: Rc<RefCell<Fleet>>) {
+    loop {
+        if let Ok(mut client) = connect(&endpoint, device).await {
+            fleet.borrow_mut().has_lost_session |= !client.session_present();
+            fleet.borrow_mut().connected.insert(device);
+            while receive(&mut client, device, &fleet).await.is_ok() {}
+            fleet.borrow_mut().connected.remove(&device);
+            fleet.borrow_mut().disconnected.insert(device);
+        } else {
+            fleet.borrow_mut().refused.insert(device);
+        }
+        sleep(RECONNECT_DELAY).await;
+    }
+}
+
+async fn receive(client: &mut BenchClient, device: u32, fleet: &RefCell<Fleet>) -> io::Result<()> {
+    let mut packets = Vec::new();
+    client.receive(&mut packets).await?;
+    for packet in packets {
+        if let Packet::Publish(publish) = packet
+            && let Some(id) = publish.id
+            && publish.topic.starts_with(&format!("dev/{device}/"))
+        {
+            fleet.borrow_mut().served.insert(device);
+            client.queue(&Packet::PubAck(Ack::new(id, ReasonCode::Success)));
+        }
+    }
+    client.send().await
+}
+
+/// Waits until no device is `pending`, and prints the report.
+async fn finish_phase(
+    fleet: &RefCell<Fleet>,
+    problem: &str,
+    pending: impl Fn(&Fleet) -> usize,
+) -> io::Result<()> {
+    let started = Instant::now();
+    while pending(&fleet.borrow()) > 0 && started.elapsed() < PHASE_TIMEOUT {
+        sleep(POLL_INTERVAL).await;
+    }
+    let fleet = fleet.borrow();
+    match pending(&fleet) {
+        _ if fleet.has_lost_session => Err(io::Error::other("a durable session was lost")),
+        0 => report(&fleet),
+        count => Err(io::Error::other(format!(
+            "{count} devices {problem} after {} s; {} were refused and {} disconnected",
+            PHASE_TIMEOUT.as_secs(),
+            fleet.refused.len(),
+            fleet.disconnected.len()
+        ))),
+    }
+}
+
+fn report(fleet: &Fleet) -> io::Result<()> {
+    let report = Report { refused: fleet.refused.len(), disconnected: fleet.disconnected.len() };
+    writeln!(io::stdout(), "{}", serde_json::to_string(&report)?)
+}
+
+fn read_line() -> io::Result<String> {
+    io::stdin().lines().next().unwrap_or_else(|| Err(io::ErrorKind::UnexpectedEof.into()))
+}

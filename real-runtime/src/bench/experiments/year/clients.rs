@@ -1,0 +1,236 @@
+//! The clients of the year. They use MQTT 5.0, whose sessions and messages can expire.
+
+use super::history::{History, Service};
+use super::nodes::USER;
+use broker_core::auth::Password;
+use broker_core::codec::packet::{Ack, Connect, Publish};
+use broker_core::codec::{Packet, QoS, ReasonCode, Version};
+use broker_core::ids::PacketId;
+use quorate_ledger::{Consumer, Reading, Subscription};
+use quorate_loadgen::{BenchClient, Endpoint};
+use std::cell::{Cell, RefCell};
+use std::io;
+use std::rc::Rc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep, timeout};
+
+/// The number of readings of a visitor, each on a new topic.
+pub(super) const VISITOR_READINGS: usize = 8;
+/// A visitor leaves a session and a retained message behind, which expire after this time. It is real time,
+/// because a running node measures ages with its monotonic clock.
+pub(super) const VISITOR_EXPIRY_S: u32 = 3;
+pub(super) const NEVER_S: u32 = u32::MAX;
+const PAYLOAD_BYTES: usize = 200;
+/// The pause between a sensor's readings, and after a failed attempt.
+const INTERVAL: Duration = Duration::from_secs(1);
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
+/// The time for which a step repeats a failing request.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The state that all clients share.
+pub(super) struct Context {
+    pub(super) endpoints: Vec<Endpoint>,
+    pub(super) history: RefCell<History>,
+    password: Password,
+    started: Instant,
+    identifiers: Cell<u64>,
+}
+
+/// A durable session.
+#[derive(Clone)]
+pub(super) struct Session {
+    pub(super) id: String,
+    pub(super) node: usize,
+    pub(super) expiry_s: u32,
+}
+
+/// A PUBLISH with QoS 1, and its index in the ledger if it has one.
+pub(super) type Message = (Publish, Option<usize>);
+
+impl Context {
+    pub(super) fn new(endpoints: Vec<Endpoint>, password: Password) -> Self {
+        let (history, identifiers) = Default::default();
+        Context { endpoints, history, password, started: Instant::now(), identifiers }
+    }
+
+    pub(super) fn now(&self) -> Duration {
+        self.started.elapsed()
+    }
+
+    pub(super) fn log(&self, client: &str, node: usize, error: &io::Error) {
+        self.history.borrow_mut().log +=
+            &format!("{:.1?} {client} at node {}: {error}\n", self.now(), node + 1);
+    }
+
+    /// Records a violation, and shows it at once.
+    pub(super) fn report(&self, finding: String) {
+        eprintln!("{:6.1} s  violated: {finding}", self.now().as_secs_f64());
+        self.history.borrow_mut().findings.push(finding);
+    }
+
+    /// A session with an identifier that no client has used.
+    pub(super) fn new_session(&self, role: &str, node: usize, expiry_s: u32) -> Session {
+        let number = self.identifiers.replace(self.identifiers.get() + 1);
+        Session { id: format!("{role}-{number}"), node, expiry_s }
+    }
+
+    pub(super) async fn connect(&self, session: &Session) -> io::Result<BenchClient> {
+        let mut connect = Connect::new(Version::V5, session.id.clone());
+        (connect.clean_start, connect.keep_alive_s) = (session.expiry_s == 0, 0);
+        (connect.user_name, connect.password) = (Some(USER.into()), Some(self.password.clone()));
+        connect.properties.session_expiry_s = Some(session.expiry_s);
+        timeout(RESPONSE_TIMEOUT, BenchClient::connect_with(&self.endpoints[session.node], connect)).await?
+    }
+
+    /// Connects, runs `work` and disconnects. Repeats that after a failure, as a device would.
+    pub(super) async fn with_connection<T>(
+        &self,
+        session: &Session,
+        work: impl AsyncFn(&mut BenchClient) -> io::Result<T>,
+    ) -> io::Result<T> {
+        let deadline = self.now() + RETRY_TIMEOUT;
+        loop {
+            let attempt = async {
+                let mut client = self.connect(session).await?;
+                let result = timeout(RESPONSE_TIMEOUT, work(&mut client)).await??;
+                client.disconnect().await.map(|()| result)
+            };
+            match attempt.await {
+                Err(error) if self.now() < deadline => self.log(&session.id, session.node, &error),
+                result => return result,
+            }
+            sleep(INTERVAL).await;
+        }
+    }
+
+    /// Creates `session` with one subscription, and returns its index in the ledger.
+    pub(super) async fn subscribe(&self, session: &Session, filter: &str) -> io::Result<usize> {
+        let filter = format!("{USER}/{filter}");
+        self.with_connection(session, async |client| client.subscribe(&filter, QoS::AtLeastOnce).await)
+            .await?;
+        let (name, subscriptions) = (session.id.clone(), vec![Subscription::granted(filter, 1, self.now())]);
+        let consumers = &mut self.history.borrow_mut().readings.consumers;
+        consumers.push(Consumer { name, is_durable: true, subscriptions, ..Consumer::default() });
+        Ok(consumers.len() - 1)
+    }
+
+    /// Enters a new reading into the ledger.
+    pub(super) fn reading(&self, publisher: &Session, topic: &str) -> Message {
+        let (topic, published) =
+            (format!("{USER}/{topic}"), &mut self.history.borrow_mut().readings.published);
+        let (index, publisher, topics) = (published.len(), publisher.id.clone(), vec![(0, topic.clone())]);
+        published.push(Reading { publisher, topics, qos: 1, sent_at: self.now(), ..Reading::default() });
+        (Publish::new(topic, payload(index)), Some(index))
+    }
+
+    /// Publishes `messages` at once, and waits for their acknowledgements.
+    pub(super) async fn publish(&self, client: &mut BenchClient, messages: &[Message]) -> io::Result<()> {
+        for (id, (publish, _)) in (1..).map(PacketId::new).zip(messages) {
+            client.queue(&Packet::Publish(Publish { qos: QoS::AtLeastOnce, id, ..publish.clone() }));
+        }
+        client.send().await?;
+        // Acknowledgements keep the order of their publishes. [MQTT-4.6.0-2]
+        for (id, (_, index)) in (1..).map(PacketId::new).zip(messages) {
+            match timeout(RESPONSE_TIMEOUT, client.next_packet()).await?? {
+                Packet::PubAck(ack) if Some(ack.id) == id && !ack.reason.is_error() => {}
+                other => return Err(io::Error::other(format!("a publish was answered with {other:?}"))),
+            }
+            if let Some(index) = index {
+                self.history.borrow_mut().readings.published[*index].is_acknowledged = true;
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs a device that appears once, with its own identifier, subscription and topics.
+    pub(super) async fn visit(&self, node: usize) -> io::Result<()> {
+        let session = self.new_session("visitor", node, VISITOR_EXPIRY_S);
+        let work = async |client: &mut BenchClient| {
+            let id = &session.id;
+            client.subscribe(&format!("{USER}/{id}/settings"), QoS::AtLeastOnce).await?;
+            let mut state = Publish::new(format!("{USER}/{id}/state"), "online");
+            (state.retain, state.properties.message_expiry_s) = (true, Some(VISITOR_EXPIRY_S));
+            let reading = |number| self.reading(&session, &format!("visitors/readings/{id}/{number}"));
+            let messages: Vec<_> = (0..VISITOR_READINGS).map(reading).chain([(state, None)]).collect();
+            self.publish(client, &messages).await
+        };
+        self.with_connection(&session, work).await
+    }
+
+    fn record_success(&self, service: Service) {
+        self.history.borrow_mut().successes.entry(service).or_default().push(self.now());
+    }
+
+    /// Runs `work` on a connection of `session`, and reconnects after each failure.
+    async fn stay_connected(&self, session: &Session, work: impl AsyncFn(BenchClient) -> io::Result<()>) {
+        loop {
+            if let Err(error) = async { work(self.connect(session).await?).await }.await {
+                self.log(&session.id, session.node, &error);
+            }
+            sleep(INTERVAL).await;
+        }
+    }
+
+    fn record_delivery(&self, consumer: usize, publish: &Publish) -> Option<()> {
+        let readings = &mut self.history.borrow_mut().readings;
+        let index: usize = str::from_utf8(&publish.payload).ok()?.trim_end().parse().ok()?;
+        let is_intact = *readings.published.get(index)?.topics[0].1 == *publish.topic
+            && publish.payload == payload(index);
+        is_intact.then(|| _ = readings.consumers[consumer].received.insert(index))
+    }
+}
+
+/// Connects new clean sessions to `node`, until its task is aborted.
+pub(super) async fn run_probe(context: Rc<Context>, node: usize) {
+    loop {
+        let session = context.new_session("probe", node, 0);
+        match async { context.connect(&session).await?.disconnect().await }.await {
+            Ok(()) => context.record_success(Service::Connect(node)),
+            Err(error) => context.log(&session.id, node, &error),
+        }
+        sleep(PROBE_INTERVAL).await;
+    }
+}
+
+/// Publishes readings at `node`, until its task is aborted.
+pub(super) async fn run_sensor(context: Rc<Context>, node: usize) {
+    let session = context.new_session("sensor", node, NEVER_S);
+    let work = async |mut client| loop {
+        // The rooms are spread over the shards.
+        let topic = format!("room-{}/readings/{}", context.now().as_secs() % 32, session.id);
+        context.publish(&mut client, &[context.reading(&session, &topic)]).await?;
+        context.record_success(Service::Publish(node));
+        sleep(INTERVAL).await;
+    };
+    context.stay_connected(&session, work).await;
+}
+
+/// Resumes `session` and receives its messages, until its task is aborted.
+pub(super) async fn run_subscriber(context: Rc<Context>, session: Session, consumer: usize) {
+    let work = async |mut client: BenchClient| {
+        if !client.session_present() {
+            context.report(format!("the session of {} was lost", session.id));
+        }
+        let mut packets = Vec::new();
+        loop {
+            client.receive(&mut packets).await?;
+            for packet in packets.drain(..) {
+                let Packet::Publish(publish @ Publish { id: Some(id), .. }) = &packet else {
+                    return Err(io::Error::other(format!("received {packet:?}")));
+                };
+                match context.record_delivery(consumer, publish) {
+                    Some(()) => context.record_success(Service::Deliver(session.node)),
+                    None => context.report(format!("a message on {} is corrupt", publish.topic)),
+                }
+                client.queue(&Packet::PubAck(Ack::new(*id, ReasonCode::Success)));
+            }
+            client.send().await?;
+        }
+    };
+    context.stay_connected(&session, work).await;
+}
+
+fn payload(index: usize) -> String {
+    format!("{index:<PAYLOAD_BYTES$}")
+}
