@@ -204,7 +204,7 @@ impl Cluster {
     #[track_caller]
     pub fn await_ready(&mut self, node: u8) {
         if !self.settings.is_standalone {
-            self.process(node).expect_line("cluster ready");
+            self.process(node).expect_cluster_ready();
         }
     }
 

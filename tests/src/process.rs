@@ -1,12 +1,12 @@
-//! A child process whose output is captured line by line, and which cannot outlive its test.
+//! Assertions on the output and the exit of a child process, which cannot outlive its test.
 
 use crate::{TIMEOUT, poll_within};
+use quorate_process::{Output, StatusLine, Stream, WaitError};
 use rustix::process::{Pid, Signal, kill_process};
-use std::io::{self, BufRead as _, BufReader, Read, Write as _};
+use std::io::{self, Write as _};
 use std::net::SocketAddr;
-use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
-use std::time::{Duration, Instant};
+use std::process::{Command, ExitStatus, Stdio};
+use std::time::Duration;
 use std::{fmt, thread};
 
 /// Runs `command` until it exits.
@@ -36,12 +36,6 @@ pub fn send_signal(pid: u32, signal: Signal) {
     kill_process(id, signal).unwrap_or_else(|error| panic!("cannot send {signal:?} to {pid}: {error}"));
 }
 
-#[derive(Clone, Copy, PartialEq)]
-enum Stream {
-    Stdout,
-    Stderr,
-}
-
 /// A running child process. Dropping it kills it, and prints its output if the test has failed.
 ///
 /// The `expect` methods and [`Process::address`] read forwards: they skip the lines of a stream up to its
@@ -49,12 +43,9 @@ enum Stream {
 pub struct Process {
     /// The command line, for messages.
     name: String,
-    child: Child,
+    child: quorate_process::Process,
     timeout: Duration,
-    incoming: Receiver<(Stream, String)>,
-    output: Vec<(Stream, String)>,
-    /// For each stream, the index in `output` after its previous match.
-    cursors: [usize; 2],
+    output: Output,
 }
 
 impl Process {
@@ -66,11 +57,10 @@ impl Process {
     /// Starts `command` with the redirections that it has, and captures the piped streams.
     pub fn spawn(command: &mut Command) -> Self {
         let name = format!("{command:?}").replace('"', "");
-        let mut child = command.spawn().unwrap_or_else(|error| panic!("cannot start `{name}`: {error}"));
-        let (sender, incoming) = mpsc::channel();
-        capture(child.stdout.take(), Stream::Stdout, sender.clone());
-        capture(child.stderr.take(), Stream::Stderr, sender);
-        Process { name, child, timeout: TIMEOUT, incoming, output: Vec::new(), cursors: [0; 2] }
+        let mut child = quorate_process::Process::spawn(command)
+            .unwrap_or_else(|error| panic!("cannot start `{name}`: {error}"));
+        let output = Output::capture(&mut child);
+        Process { name, child, timeout: TIMEOUT, output }
     }
 
     /// Replaces [`TIMEOUT`] for each later wait.
@@ -81,7 +71,7 @@ impl Process {
 
     /// The process id.
     pub fn pid(&self) -> u32 {
-        self.child.id()
+        self.child.pid()
     }
 
     /// Waits for a further line of either stream for which `parse` returns a value.
@@ -94,6 +84,14 @@ impl Process {
     #[track_caller]
     pub fn expect_line(&mut self, text: &str) {
         self.advance(text, &|stream, line| stream == Stream::Stdout && line == text);
+    }
+
+    /// Waits for a further `cluster ready`.
+    #[track_caller]
+    pub(crate) fn expect_cluster_ready(&mut self) {
+        self.advance("cluster ready", &|stream, line| {
+            stream == Stream::Stdout && StatusLine::parse(line) == StatusLine::ClusterReady
+        });
     }
 
     /// Waits for a further line of standard error that contains `text`.
@@ -113,21 +111,23 @@ impl Process {
     pub fn address_of(&mut self, protocol: &str) -> SocketAddr {
         let prefix = format!("listening {protocol} ");
         let line = self.advance(&prefix, &|stream, _| stream == Stream::Stdout);
-        let address = line.strip_prefix(&prefix).and_then(|address| address.parse().ok());
+        let address = match StatusLine::parse(line) {
+            StatusLine::Listening { kind, address } if kind == protocol => address.parse().ok(),
+            _ => None,
+        };
         address.unwrap_or_else(|| panic!("expected `{prefix}ADDRESS`, found {line:?}"))
     }
 
     /// Waits until any line since the start contains `text`, and returns the first such line.
     #[track_caller]
     pub fn await_output(&mut self, text: &str) -> String {
-        let index = self.find(text, [0; 2], &|_, line| line.contains(text));
-        self.output[index].1.clone()
+        let line = self.output.first_match(self.timeout, &|_, line| line.contains(text));
+        assert_printed(&self.name, text, line).to_owned()
     }
 
     /// All lines of both streams so far.
     pub fn lines(&mut self) -> impl Iterator<Item = &str> {
-        self.output.extend(self.incoming.try_iter());
-        self.output.iter().map(|(_, line)| line.as_str())
+        self.output.lines().iter().map(|(_, line)| line.as_str())
     }
 
     /// The number of lines so far that contain `text`.
@@ -137,17 +137,17 @@ impl Process {
 
     /// Sends SIGTERM.
     pub fn terminate(&self) {
-        send_signal(self.pid(), Signal::TERM);
+        self.signal(Signal::TERM);
     }
 
     /// Sends SIGHUP.
     pub fn hang_up(&self) {
-        send_signal(self.pid(), Signal::HUP);
+        self.signal(Signal::HUP);
     }
 
     /// Sends SIGKILL, and waits until the process has exited.
     pub fn kill(mut self) {
-        self.reap().unwrap_or_else(|error| panic!("cannot kill `{}`: {error}", self.name));
+        self.child.kill().unwrap_or_else(|error| panic!("cannot kill `{}`: {error}", self.name));
     }
 
     /// Sends SIGTERM, and asserts that the process exits with status 0. A node waits up to 5 s for
@@ -161,60 +161,33 @@ impl Process {
     /// Waits until the process exits.
     #[track_caller]
     pub fn finish(mut self) -> Finished {
-        let deadline = Instant::now() + self.timeout;
-        while self.read_line(deadline).is_ok() {}
-        assert!(Instant::now() < deadline, "`{}` did not exit within {:?}", self.name, self.timeout);
+        let closed = self.output.wait_until_closed(self.timeout);
+        assert!(closed.is_ok(), "`{}` did not exit within {:?}", self.name, self.timeout);
         let try_wait = || self.child.try_wait().expect("the process is our child");
         let status = poll_within(self.timeout, try_wait, Option::is_some).expect("the process has exited");
+        let output = self.output.lines();
         let [stdout, stderr] = [Stream::Stdout, Stream::Stderr].map(|wanted| {
-            let lines = self.output.iter().filter(|(stream, _)| *stream == wanted);
+            let lines = output.iter().filter(|(stream, _)| *stream == wanted);
             lines.flat_map(|(_, line)| [line, "\n"]).collect()
         });
-        Finished { status, stdout, stderr, lines: self.output.drain(..).map(|(_, line)| line).collect() }
+        Finished { status, stdout, stderr, lines: output.iter().map(|(_, line)| line.clone()).collect() }
     }
 
     /// Waits for a matching line after the cursor of its stream, and moves that cursor.
     #[track_caller]
     fn advance(&mut self, description: &str, matches: &dyn Fn(Stream, &str) -> bool) -> &str {
-        let index = self.find(description, self.cursors, matches);
-        let (stream, line) = &self.output[index];
-        self.cursors[*stream as usize] = index + 1;
-        line
+        assert_printed(&self.name, description, self.output.next_match(self.timeout, matches))
     }
 
-    #[track_caller]
-    fn find(&mut self, description: &str, from: [usize; 2], matches: &dyn Fn(Stream, &str) -> bool) -> usize {
-        let (deadline, mut index) = (Instant::now() + self.timeout, 0);
-        loop {
-            while let Some((stream, line)) = self.output.get(index) {
-                if index >= from[*stream as usize] && matches(*stream, line) {
-                    return index;
-                }
-                index += 1;
-            }
-            match (self.read_line(deadline), &self.name) {
-                (Ok(()), _) => {}
-                (Err(RecvTimeoutError::Timeout), name) => panic!("`{name}` did not print {description:?}"),
-                (Err(_), name) => panic!("`{name}` exited without printing {description:?}"),
-            }
-        }
-    }
-
-    fn read_line(&mut self, deadline: Instant) -> Result<(), RecvTimeoutError> {
-        let timeout = deadline.checked_duration_since(Instant::now()).ok_or(RecvTimeoutError::Timeout)?;
-        self.incoming.recv_timeout(timeout).map(|line| self.output.push(line))
-    }
-
-    fn reap(&mut self) -> io::Result<ExitStatus> {
-        // Killing a child that has already exited is not an error.
-        self.child.kill()?;
-        self.child.wait()
+    fn signal(&self, signal: Signal) {
+        let sent = self.child.signal(signal);
+        sent.unwrap_or_else(|error| panic!("cannot send {signal:?} to `{}`: {error}", self.name));
     }
 }
 
 impl Drop for Process {
     fn drop(&mut self) {
-        if let Err(error) = self.reap() {
+        if let Err(error) = self.child.kill() {
             eprintln!("`{}` may still be running: {error}", self.name);
         }
         if thread::panicking() {
@@ -224,14 +197,13 @@ impl Drop for Process {
     }
 }
 
-/// Forwards the lines of `pipe` from a background thread, until the pipe or the channel is closed.
-fn capture(pipe: Option<impl Read + Send + 'static>, stream: Stream, sender: Sender<(Stream, String)>) {
-    let Some(pipe) = pipe else { return };
-    thread::spawn(move || {
-        // Not every payload is UTF-8.
-        let mut lines = BufReader::new(pipe).split(b'\n').map_while(Result::ok);
-        lines.try_for_each(|line| sender.send((stream, String::from_utf8_lossy(&line).into_owned())))
-    });
+#[track_caller]
+fn assert_printed<'a>(name: &str, description: &str, line: Result<&'a str, WaitError>) -> &'a str {
+    match line {
+        Ok(line) => line,
+        Err(WaitError::TimedOut) => panic!("`{name}` did not print {description:?}"),
+        Err(WaitError::Closed) => panic!("`{name}` exited without printing {description:?}"),
+    }
 }
 
 /// The result of a child process.

@@ -181,6 +181,6 @@ impl Workdir {
 #[track_caller]
 pub fn await_ready<'a>(members: impl IntoIterator<Item = &'a mut Process>) {
     for member in members {
-        member.expect_line("cluster ready");
+        member.expect_cluster_ready();
     }
 }

@@ -11,15 +11,19 @@ use tests::sources::{
 };
 
 /// Which crates of the workspace a crate may depend on.
-const CRATES: [(&str, &[&str]); 15] = [
+const CRATES: [(&str, &[&str]); 16] = [
     ("broker-core", &["sans-io-sim"]),
     ("broker-core/testbed", &["broker-core"]),
     ("sim/sans-io-sim", &[]),
     ("sim", &["broker-core", "sans-io-sim"]),
     ("real-runtime/heap", &[]),
+    ("real-runtime/process", &[]),
     ("real-runtime/version", &[]),
     ("real-runtime/common", &["broker-core"]),
-    ("real-runtime/node", &["broker-core", "quorate-common", "quorate-heap", "sans-io-sim"]),
+    (
+        "real-runtime/node",
+        &["broker-core", "quorate-common", "quorate-heap", "quorate-process", "sans-io-sim"],
+    ),
     ("real-runtime/admin", &["broker-core", "quorate-common", "quorate-node"]),
     ("real-runtime/loadgen", &["broker-core", "quorate-common", "quorate-node"]),
     (
@@ -31,6 +35,7 @@ const CRATES: [(&str, &[&str]); 15] = [
             "quorate-ledger",
             "quorate-loadgen",
             "quorate-node",
+            "quorate-process",
             "quorate-version",
         ],
     ),
@@ -44,6 +49,7 @@ const CRATES: [(&str, &[&str]); 15] = [
             "quorate-common",
             "quorate-ledger",
             "quorate-node",
+            "quorate-process",
             "quorate-testbed",
             "quorate-version",
             "sans-io-sim",
@@ -58,6 +64,7 @@ const CRATES: [(&str, &[&str]); 15] = [
             "quorate-common",
             "quorate-ledger",
             "quorate-node",
+            "quorate-process",
             "real-runtime",
             "sim",
         ],

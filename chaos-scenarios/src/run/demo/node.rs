@@ -2,6 +2,7 @@
 
 use super::controls::Fault;
 use quorate_node::os::child::{Child, ChildEvent};
+use quorate_process::StatusLine;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use std::task::{Context, Poll};
@@ -75,10 +76,11 @@ impl Node {
             && let Poll::Ready(event) = process.child.poll_event(context)
         {
             match event {
-                ChildEvent::Said(line) => {
-                    process.is_listening |= line.starts_with("listening mqtt");
-                    process.is_ready |= line == "cluster ready";
-                }
+                ChildEvent::Said(line) => match StatusLine::parse(&line) {
+                    StatusLine::Listening { kind: "mqtt" | "mqtts", .. } => process.is_listening = true,
+                    StatusLine::ClusterReady => process.is_ready = true,
+                    _ => {}
+                },
                 ChildEvent::Logged(line) => process.last_log_line = line,
                 ChildEvent::Ended(how) => {
                     self.failure = (!process.is_killed).then(|| match process.last_log_line.as_str() {

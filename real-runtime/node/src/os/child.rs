@@ -1,27 +1,24 @@
-//! `quorate serve` as a child process, whose output is read line by line.
+//! `quorate serve` as a child process, whose output and exit an event loop can poll.
 
-use rustix::process::{Pid, Signal, kill_process};
+use quorate_process::{Process, Signal};
 use std::future::Future as _;
 use std::io;
-use std::os::unix::process::ExitStatusExt as _;
+use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::path::Path;
-use std::pin::{Pin, pin};
-use std::process::Stdio;
+use std::pin::Pin;
+use std::process::{ExitStatus, Stdio};
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncBufReadExt as _, AsyncRead, BufReader, Lines};
-use tokio::process::{Child as Process, ChildStderr, ChildStdin, ChildStdout, Command};
+use tokio::process::{ChildStderr, ChildStdout, Command};
+use tokio::sync::oneshot;
 
 /// A running node. Dropping this value kills the process.
 pub struct Child {
     process: Process,
-    pid: u32,
     stdout: Option<Lines<BufReader<ChildStdout>>>,
     stderr: Option<Lines<BufReader<ChildStderr>>>,
-    /// Description of the exit status, once the process has exited.
-    end: Option<String>,
-    /// Held open but never written to. The node stops when this pipe closes, and the OS closes it
-    /// even if this process is killed.
-    _stdin: ChildStdin,
+    /// Resolves when the process exits. It is created once the output has ended.
+    exited: Option<oneshot::Receiver<()>>,
 }
 
 /// An event from a child process.
@@ -49,27 +46,26 @@ impl Child {
     ///
     /// # Errors
     /// If the process cannot be spawned.
-    pub fn start_with(mut command: Command, config: &Path) -> io::Result<Self> {
+    pub fn start_with(command: Command, config: &Path) -> io::Result<Self> {
+        let mut command = command.into_std();
         command.args(["serve", "--until-stdin-ends", "--config"]).arg(config);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         // A separate process group keeps the terminal's Ctrl-C from reaching the node. The parent
         // handles it and signals each node exactly once.
-        command.process_group(0).kill_on_drop(true);
-        let mut process = command.spawn()?;
-        let closed = || io::Error::other("the child process has already exited");
+        let mut process = Process::spawn(command.process_group(0))?;
+        let stdout = process.take_stdout().map(ChildStdout::from_std).transpose()?;
+        let stderr = process.take_stderr().map(ChildStderr::from_std).transpose()?;
         Ok(Child {
-            pid: process.id().ok_or_else(closed)?,
-            _stdin: process.stdin.take().ok_or_else(closed)?,
-            stdout: process.stdout.take().map(|pipe| BufReader::new(pipe).lines()),
-            stderr: process.stderr.take().map(|pipe| BufReader::new(pipe).lines()),
-            end: None,
+            stdout: stdout.map(|pipe| BufReader::new(pipe).lines()),
+            stderr: stderr.map(|pipe| BufReader::new(pipe).lines()),
+            exited: None,
             process,
         })
     }
 
     /// The process ID.
     pub fn pid(&self) -> u32 {
-        self.pid
+        self.process.pid()
     }
 
     /// Sends SIGTERM to request a graceful shutdown.
@@ -77,7 +73,7 @@ impl Child {
     /// # Errors
     /// If the signal cannot be sent.
     pub fn terminate(&self) -> io::Result<()> {
-        self.signal(Signal::TERM)
+        self.process.signal(Signal::TERM)
     }
 
     /// Suspends the process with SIGSTOP if `on`, and resumes it with SIGCONT otherwise.
@@ -85,13 +81,7 @@ impl Child {
     /// # Errors
     /// If the signal cannot be sent.
     pub fn pause(&self, on: bool) -> io::Result<()> {
-        self.signal(if on { Signal::STOP } else { Signal::CONT })
-    }
-
-    fn signal(&self, signal: Signal) -> io::Result<()> {
-        // The PID cannot be reused before the child is reaped, and `id` returns `None` after that.
-        let pid = self.process.id().and_then(|pid| i32::try_from(pid).ok()).and_then(Pid::from_raw);
-        pid.map_or(Ok(()), |pid| kill_process(pid, signal).map_err(io::Error::from))
+        self.process.signal(if on { Signal::STOP } else { Signal::CONT })
     }
 
     /// Sends SIGKILL.
@@ -99,7 +89,7 @@ impl Child {
     /// # Errors
     /// If the signal cannot be sent.
     pub fn kill(&mut self) -> io::Result<()> {
-        self.process.start_kill()
+        self.process.signal(Signal::KILL)
     }
 
     /// Polls for the next output line or the exit. Must not be called again after
@@ -111,21 +101,32 @@ impl Child {
         if let Poll::Ready(line) = poll_line(&mut self.stderr, context) {
             return Poll::Ready(ChildEvent::Logged(line));
         }
-        if self.end.is_none() {
-            self.end = Some(match ready!(pin!(self.process.wait()).poll(context)) {
-                Ok(status) => match (status.code(), status.signal()) {
-                    (Some(code), _) => format!("with status {code}"),
-                    (None, Some(signal)) => format!("by signal {signal}"),
-                    (None, None) => status.to_string(),
-                },
-                Err(error) => format!("with an unknown status: {error}"),
-            });
+        if self.stdout.is_some() || self.stderr.is_some() {
+            return Poll::Pending;
         }
-        match &self.end {
-            Some(end) if self.stdout.is_none() && self.stderr.is_none() => {
-                Poll::Ready(ChildEvent::Ended(end.clone()))
+        Poll::Ready(ChildEvent::Ended(match ready!(self.poll_exit(context)) {
+            Ok(status) => match (status.code(), status.signal()) {
+                (Some(code), _) => format!("with status {code}"),
+                (None, Some(signal)) => format!("by signal {signal}"),
+                (None, None) => status.to_string(),
+            },
+            Err(error) => format!("with an unknown status: {error}"),
+        }))
+    }
+
+    fn poll_exit(&mut self, context: &mut Context<'_>) -> Poll<io::Result<ExitStatus>> {
+        loop {
+            if let Some(status) = self.process.try_wait()? {
+                return Poll::Ready(Ok(status));
             }
-            _ => Poll::Pending,
+            if let Some(exited) = &mut self.exited
+                && Pin::new(exited).poll(context).is_pending()
+            {
+                return Poll::Pending;
+            }
+            let (sender, exited) = oneshot::channel();
+            self.process.notify_on_exit(move || drop(sender))?;
+            self.exited = Some(exited);
         }
     }
 }

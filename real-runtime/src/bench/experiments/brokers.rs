@@ -3,13 +3,13 @@
 use super::failed;
 use quorate_common::error::Failure;
 use quorate_loadgen::Endpoint;
-use rustix::process::{Pid, Signal, kill_process};
+use quorate_process::{Process, Signal, log_to};
 use std::fs;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
 /// Timeout for a broker to start accepting connections.
@@ -152,7 +152,8 @@ impl BrokerKind {
 pub(super) struct BrokerProcess {
     name: &'static str,
     command: Command,
-    child: Child,
+    /// Declared before `dir`, so that the process is killed before its files are removed.
+    child: Process,
     endpoint: Endpoint,
     dir: tempfile::TempDir,
 }
@@ -198,17 +199,14 @@ impl BrokerProcess {
 
     /// Kills the process, and keeps its files.
     pub(super) fn kill(&mut self) {
-        // Errors mean that the process has already exited.
+        // A parent may always signal and reap its own child.
         let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 
     /// Sends `signal` to the process. Fails if it has exited.
     pub(super) fn signal(&mut self, signal: Signal) -> Result<(), Failure> {
-        // The PID of a process that has been reaped may belong to another process.
         self.check_running()?;
-        kill_process(Pid::from_child(&self.child), signal)
-            .map_err(|error| failed(&format!("send a signal to {}", self.name), error))
+        self.child.signal(signal).map_err(|error| failed(&format!("send a signal to {}", self.name), error))
     }
 
     /// The exit status, or `None` while the process runs.
@@ -223,7 +221,7 @@ impl BrokerProcess {
     }
 
     pub(super) fn pid(&self) -> u32 {
-        self.child.id()
+        self.child.pid()
     }
 
     /// The configuration file of a Quorate node.
@@ -269,18 +267,12 @@ impl BrokerProcess {
     }
 }
 
-impl Drop for BrokerProcess {
-    fn drop(&mut self) {
-        self.kill();
-    }
-}
-
 /// Spawns `command` with its output redirected to a new log file in `dir`. Its standard input is a pipe
 /// that closes when this process ends, for `quorate serve --until-stdin-ends`.
-fn spawn_logged(name: &str, command: &mut Command, dir: &Path) -> Result<Child, Failure> {
-    let log = fs::File::create(dir.join(LOG_FILE)).and_then(|log| Ok((log.try_clone()?, log)));
-    let (stdout, stderr) = log.map_err(|error| failed("create a log file", error))?;
-    let child = command.stdin(Stdio::piped()).stdout(stdout).stderr(stderr).spawn();
+fn spawn_logged(name: &str, command: &mut Command, dir: &Path) -> Result<Process, Failure> {
+    let log = fs::File::create(dir.join(LOG_FILE)).and_then(|file| log_to(command, file));
+    log.map_err(|error| failed("create a log file", error))?;
+    let child = Process::spawn(command.stdin(Stdio::piped()));
     child.map_err(|error| failed(&format!("start {name}"), error))
 }
 

@@ -2,13 +2,14 @@
 
 use super::failed;
 use quorate_common::error::Failure;
+use quorate_process::{Process, Signal};
 use std::fs;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 /// A running `strace -c` that counts the system calls of a process.
 pub(super) struct Trace {
-    strace: Child,
+    strace: Process,
     output: tempfile::NamedTempFile,
 }
 
@@ -18,22 +19,19 @@ impl Trace {
     pub(super) fn attach(process: u32) -> Result<Option<Trace>, Failure> {
         let output =
             tempfile::NamedTempFile::new().map_err(|error| failed("create a temporary file", error))?;
-        let spawned = Command::new("strace")
+        let mut command = Command::new("strace");
+        command
             .args(["-f", "-c", "-o"])
             .arg(output.path())
             .args(["-p", &process.to_string()])
             .stdin(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn();
-        let Ok(mut strace) = spawned else { return Ok(None) };
+            .stderr(Stdio::null());
+        let Ok(mut strace) = Process::spawn(&mut command) else { return Ok(None) };
         let started = Instant::now();
         while !is_traced(process) {
             if strace.try_wait().is_ok_and(|ended| ended.is_some())
                 || started.elapsed() > Duration::from_secs(5)
             {
-                // strace may have exited already.
-                let _ = strace.kill();
-                let _ = strace.wait();
                 return Ok(None);
             }
             std::thread::sleep(Duration::from_millis(10));
@@ -43,10 +41,7 @@ impl Trace {
 
     /// Detaches, and returns the number of system calls.
     pub(super) fn detach(mut self) -> Result<u64, Failure> {
-        let id = rustix::process::Pid::from_raw(self.strace.id().cast_signed())
-            .expect("a child has a positive PID");
-        rustix::process::kill_process(id, rustix::process::Signal::INT)
-            .map_err(|error| failed("stop strace", error))?;
+        self.strace.signal(Signal::INT).map_err(|error| failed("stop strace", error))?;
         self.strace.wait().map_err(|error| failed("wait for strace", error))?;
         let table = fs::read_to_string(self.output.path())
             .map_err(|error| failed("read the strace summary", error))?;

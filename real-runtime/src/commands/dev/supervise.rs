@@ -7,6 +7,7 @@ use quorate_common::output::write_stderr;
 use quorate_node::node::run::ShutdownSignal as _;
 use quorate_node::os::child::{Child, ChildEvent};
 use quorate_node::os::signals::StopSignals;
+use quorate_process::StatusLine;
 use std::future::Future;
 use std::io;
 use std::path::PathBuf;
@@ -167,13 +168,14 @@ impl Supervisor {
     fn on_stdout_line(&mut self, index: usize, pid: u32, line: &str) -> Result<(), Failure> {
         let supervised = &mut self.nodes[index];
         let is_standalone = supervised.node.is_standalone;
-        if let Some(address) = line.strip_prefix("listening mqtt ") {
+        let status = StatusLine::parse(line);
+        if let StatusLine::Listening { kind: "mqtt", address } = status {
             supervised.has_listened = true;
             print_line(&format!("node {} mqtt {address} pid {pid}", supervised.node.number))?;
             if is_standalone {
                 self.mark_ready(index)?;
             }
-        } else if line == "cluster ready" {
+        } else if status == StatusLine::ClusterReady {
             self.mark_ready(index)?;
         } else if line.starts_with("dashboard ") && (is_standalone || !self.was_ready) {
             self.dashboards.push((index, line.to_owned()));

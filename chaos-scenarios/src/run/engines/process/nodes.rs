@@ -9,6 +9,7 @@ use broker_core::ids::NodeId;
 use broker_core::internal::base::rng::Rng;
 use broker_core::time::{Duration, Instant};
 use quorate_node::os::child::{Child, ChildEvent};
+use quorate_process::StatusLine;
 use sim::conductor::Cue;
 use sim::history::{NodeDown, What};
 use sim::scenario::{FaultKind, NodeSpec, Scenario};
@@ -275,14 +276,15 @@ impl ProcessNode {
 
     /// Handles a line that the node wrote to its standard output.
     fn on_stdout(&self, run_context: &SharedRunContext, line: &str) {
-        if line.starts_with("listening mqtt") {
+        let status = StatusLine::parse(line);
+        if let StatusLine::Listening { kind: "mqtt" | "mqtts", .. } = status {
             let mut state = self.state.borrow_mut();
             if state.ending != Some(ProcessEnd::Killed) {
                 state.serves = true;
                 run_context.record(What::NodeUp { node: self.spec.node });
             }
             self.is_ready.set(self.is_ready.get() || self.is_alone || self.spec.joins);
-        } else if line == "cluster ready" {
+        } else if status == StatusLine::ClusterReady {
             self.is_ready.set(true);
         }
     }

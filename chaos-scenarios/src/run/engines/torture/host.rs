@@ -5,14 +5,13 @@ use crate::run::engines::run_context::SharedRunContext;
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
 use quorate_common::text_file;
-use rustix::process::{Pid, Signal, kill_process_group};
+use quorate_process::{Process, Signal, log_to};
 use sim::history::{NodeDown, Version, What};
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
-use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 /// How long to wait before restarting a node that ended by itself.
 const RESTART_DELAY: Duration = Duration::from_millis(200);
@@ -35,7 +34,7 @@ pub(super) struct Host {
     pause: Option<String>,
     resume: Option<String>,
     folder: PathBuf,
-    process: Option<Child>,
+    process: Option<Process>,
     /// Whether the node was started and has not been killed since.
     should_run: bool,
     start_at: Option<Instant>,
@@ -124,9 +123,6 @@ impl Host {
             None => None,
         };
         if let Some(status) = ended {
-            // The children of the node's process must not outlive it. Mostly there are none, so
-            // errors are ignored.
-            let _ = self.signal(Signal::KILL);
             (self.process, self.should_run) = (None, false);
             let mut message = format!("node {} exited unexpectedly: {status}", self.node);
             if !std::mem::take(&mut self.serves) {
@@ -152,7 +148,7 @@ impl Host {
                 if is_paused { (&self.pause, Signal::STOP) } else { (&self.resume, Signal::CONT) };
             match command {
                 Some(command) => run(command, &self.folder)?,
-                None => self.signal(signal)?,
+                None => self.process.iter().try_for_each(|process| process.signal(signal))?,
             }
         }
         Ok(())
@@ -176,16 +172,7 @@ impl Host {
         if let Some(command) = &self.kill {
             return run(command, &self.folder);
         }
-        self.signal(Signal::KILL)?;
-        if let Some(mut process) = self.process.take() {
-            process.wait()?;
-        }
-        Ok(())
-    }
-
-    fn signal(&self, signal: Signal) -> io::Result<()> {
-        let pid = self.process.as_ref().and_then(|process| Pid::from_raw(i32::try_from(process.id()).ok()?));
-        pid.map_or(Ok(()), |pid| Ok(kill_process_group(pid, signal)?))
+        self.process.take().map_or(Ok(()), |mut process| process.kill().map(drop))
     }
 }
 
@@ -202,8 +189,8 @@ fn listens(address: &SocketAddr) -> bool {
 }
 
 /// Starts a command that keeps running.
-fn serve(command: &str, folder: &Path) -> io::Result<Child> {
-    shell(&format!("exec {command}"), folder)?.process_group(0).spawn()
+fn serve(command: &str, folder: &Path) -> io::Result<Process> {
+    Process::spawn_group(&mut shell(&format!("exec {command}"), folder)?)
 }
 
 /// Runs a command to its end.
@@ -218,7 +205,6 @@ fn run(command: &str, folder: &Path) -> io::Result<()> {
 fn shell(command: &str, folder: &Path) -> io::Result<Command> {
     let log = File::options().create(true).append(true).open(folder.join(OUTPUT))?;
     let mut shell = recipe::shell(command);
-    shell.current_dir(folder);
-    shell.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+    log_to(shell.current_dir(folder).stdin(Stdio::null()), log)?;
     Ok(shell)
 }

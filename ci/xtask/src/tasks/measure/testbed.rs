@@ -3,6 +3,7 @@
 use crate::error::{Error, Result};
 use crate::files;
 use crate::process::{self, CommandExt};
+use quorate_process::{Process, log_to};
 use std::fs::{self, File};
 use std::io::{self, PipeWriter};
 use std::os::unix::process::CommandExt as _;
@@ -30,7 +31,7 @@ pub(super) struct Testbed {
     quorate: PathBuf,
     dir: PathBuf,
     /// Each broker process, with its IP address.
-    brokers: Vec<(&'static str, Child)>,
+    brokers: Vec<(&'static str, Process)>,
     /// The arguments of `quorate bench` that select all started brokers.
     bench_targets: Vec<String>,
     /// The cleanup process, which runs [`JANITOR_SCRIPT`]. It leads a process group that contains only itself
@@ -210,7 +211,7 @@ max_inflight = 1000
     fn pid(&self, host: &str) -> u32 {
         let (_, child) =
             self.brokers.iter().find(|(other, _)| *other == host).expect("the broker was started");
-        child.id()
+        child.pid()
     }
 
     fn spawn_quorate(&mut self, host: &'static str, log_level: &str, more_config: &str) -> Result<()> {
@@ -225,15 +226,12 @@ max_inflight = 1000
         let dir = self.dir.join(host);
         files::write(dir.join("broker.toml"), config)?;
         let log_path = dir.join("log");
-        let log = File::create(&log_path).map_err(Error::file(&log_path))?;
-        let child = Command::new(program)
-            .args(args)
-            .current_dir(dir)
-            .stdin(Stdio::null())
-            .stdout(log.try_clone().map_err(Error::file(&log_path))?)
-            .stderr(log)
-            .process_group(self.janitor.id().cast_signed())
-            .spawn()
+        let mut command = Command::new(program);
+        command.args(args).current_dir(dir).stdin(Stdio::null());
+        File::create(&log_path)
+            .and_then(|file| log_to(&mut command, file))
+            .map_err(Error::file(&log_path))?;
+        let child = Process::spawn(command.process_group(self.janitor.id().cast_signed()))
             .map_err(|source| Error::Spawn { command: program.display().to_string(), source })?;
         self.brokers.push((host, child));
         Ok(())
@@ -242,12 +240,10 @@ max_inflight = 1000
 
 impl Drop for Testbed {
     fn drop(&mut self) {
-        // Errors mean that the process has already exited.
-        for (_, child) in &mut self.brokers {
-            let _ = child.kill();
-            let _ = child.wait();
-        }
+        // Kill the brokers before the cleanup process removes their files.
+        self.brokers.clear();
         self.janitor_input = None;
+        // An error means that the process has already exited.
         let _ = self.janitor.wait();
     }
 }

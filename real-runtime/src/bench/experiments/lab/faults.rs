@@ -8,7 +8,7 @@ use super::usage::Stopwatch;
 use super::{CATCH_UP_TIMEOUT, Lab, POLL_INTERVAL, features};
 use crate::experiments::failed;
 use quorate_common::error::Failure;
-use rustix::process::Signal;
+use quorate_process::Signal;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 

@@ -9,7 +9,7 @@ use crate::experiments::failed;
 use crate::experiments::prepared::{CLIENT_PORT, configure, free_hosts, prepare, text};
 use quorate_common::error::Failure;
 use quorate_loadgen::Endpoint;
-use rustix::process::Signal;
+use quorate_process::{Signal, StatusLine};
 use std::fs;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -125,7 +125,7 @@ impl Nodes {
     /// Waits until the node prints `cluster ready`.
     pub(super) async fn wait_until_ready(&mut self, node: usize) -> Result<(), Failure> {
         let started = Instant::now();
-        while !self.log(node)?.contains("cluster ready\n") {
+        while !self.log(node)?.lines().any(|line| StatusLine::parse(line) == StatusLine::ClusterReady) {
             self.check_running()?;
             if started.elapsed() > TIMEOUT {
                 return Err(Failure::run(format!("{} is not ready after {TIMEOUT:?}", NAMES[node])));

@@ -8,7 +8,7 @@ use crate::experiments::prepared::{CLIENT_PORT, configure, free_hosts, prepare, 
 use quorate_common::backup_directory;
 use quorate_common::error::Failure;
 use quorate_loadgen::Endpoint;
-use rustix::process::Signal;
+use quorate_process::Signal;
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileExt as _;

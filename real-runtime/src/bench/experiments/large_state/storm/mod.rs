@@ -13,8 +13,9 @@ use quorate_common::error::Failure;
 use quorate_loadgen::meter::Meter;
 use quorate_loadgen::proc_stats::{host_description, peak, resident};
 use quorate_loadgen::report::markdown::{header, row};
+use quorate_process::Process;
 use std::io::{self, BufRead as _, BufReader, Write as _};
-use std::process::{Child, ChildStdout, Command, Stdio};
+use std::process::{ChildStdout, Command, Stdio};
 use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout};
 
@@ -129,29 +130,22 @@ fn finish_phase(workers: &mut [Worker]) -> io::Result<Report> {
 
 /// A process that runs [`devices::run`]. It is killed on drop.
 struct Worker {
-    child: Child,
+    child: Process,
     output: BufReader<ChildStdout>,
 }
 
 impl Worker {
     fn start(assignment: &Assignment) -> io::Result<Self> {
         let mut command = Command::new(std::env::current_exe()?);
-        let mut child = command.arg("--storm-worker").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
-        let output = BufReader::new(child.stdout.take().expect("stdout is piped"));
+        command.arg("--storm-worker").stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut child = Process::spawn(&mut command)?;
+        let output = BufReader::new(child.take_stdout().expect("stdout is piped"));
         let mut worker = Worker { child, output };
         worker.send(&serde_json::to_string(assignment)?)?;
         Ok(worker)
     }
 
     fn send(&mut self, line: &str) -> io::Result<()> {
-        writeln!(self.child.stdin.as_mut().expect("stdin is piped"), "{line}")
-    }
-}
-
-impl Drop for Worker {
-    fn drop(&mut self) {
-        // Errors mean that the process has already exited.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        writeln!(self.child.stdin().expect("stdin is piped"), "{line}")
     }
 }
