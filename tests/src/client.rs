@@ -6,9 +6,10 @@ use broker_core::codec::packet::{
     Ack, ConnAck, Connect, Disconnect, Publish, Subscribe, SubscribeFilter, SubscribeProperties,
     SubscriptionOptions, Unsubscribe,
 };
-use broker_core::codec::{Framer, PACKET_BYTES_MAX, Packet, QoS, ReasonCode, Version, decode, encode};
+use broker_core::codec::{DecodeError, Packet, QoS, ReasonCode, Version};
 use broker_core::ids::PacketId;
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
+use quorate_node::mqtt_client::MqttClient;
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -152,9 +153,7 @@ pub struct Client {
     pub name: String,
     /// The broker's answer to CONNECT.
     pub answer: ConnAck,
-    stream: Box<dyn Stream>,
-    framer: Framer,
-    version: Version,
+    connection: MqttClient<Box<dyn Stream>>,
     is_buffered: bool,
     /// The PUBLISH and PUBREL packets that arrived during a request.
     inbox: VecDeque<Packet>,
@@ -199,8 +198,8 @@ impl Client {
 
     fn new(stream: Box<dyn Stream>, version: Version) -> Self {
         let (name, is_buffered, inbox) = Default::default();
-        let (answer, framer) = (ConnAck::new(false, ReasonCode::Success), Framer::new(PACKET_BYTES_MAX));
-        Client { name, answer, stream, framer, version, is_buffered, inbox }
+        let answer = ConnAck::new(false, ReasonCode::Success);
+        Client { name, answer, connection: MqttClient::new(stream, version), is_buffered, inbox }
     }
 
     fn try_handshake(stream: io::Result<Box<dyn Stream>>, connect: Connect) -> io::Result<Self> {
@@ -227,17 +226,14 @@ impl Client {
     /// Session Present and the return code of the CONNACK, as on the wire.
     pub fn connack(&self) -> [u8; 2] {
         let reason = self.answer.reason;
-        let code = reason.connack_v3().filter(|_| self.version == Version::V3).unwrap_or(reason.code());
+        let code =
+            reason.connack_v3().filter(|_| self.connection.version() == Version::V3).unwrap_or(reason.code());
         [self.answer.session_present.into(), code]
     }
 
     /// Sends `packets` in one write.
     pub fn try_send(&mut self, packets: &[Packet]) -> io::Result<()> {
-        let mut bytes = BytesMut::new();
-        for packet in packets {
-            encode(self.version, packet, &mut bytes);
-        }
-        self.stream.write_all(&bytes)
+        self.connection.blocking_send(packets)
     }
 
     /// Sends a packet.
@@ -467,23 +463,14 @@ impl Client {
 
     /// Reads a packet from the transport, bypassing the buffer. `None` at the end of the stream.
     pub fn read(&mut self) -> io::Result<Option<Packet>> {
-        loop {
-            if let Some(frame) = self.framer.next_frame().expect("the broker sends valid frames") {
-                return Ok(Some(decode(self.version, frame).expect("the broker sends valid packets")));
-            }
-            let mut chunk = [0; 16 << 10];
-            match self.stream.read(&mut chunk) {
-                Ok(0) => return Ok(None),
-                Ok(count) => self.framer.push(Bytes::copy_from_slice(&chunk[..count])),
-                // For example, this process was suspended.
-                Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                Err(error) if error.kind() == ErrorKind::WouldBlock => {
-                    let message = format!("{} received no packet for {TIMEOUT:?}", self.name);
-                    return Err(io::Error::new(ErrorKind::TimedOut, message));
-                }
-                Err(error) => return Err(error),
-            }
-        }
+        self.connection.blocking_receive().map_err(|error| match error.downcast::<DecodeError>() {
+            Ok(malformed) => panic!("{} received invalid MQTT: {malformed}", self.name),
+            Err(error) if error.kind() == ErrorKind::WouldBlock => io::Error::new(
+                ErrorKind::TimedOut,
+                format!("{} received no packet for {TIMEOUT:?}", self.name),
+            ),
+            Err(error) => error,
+        })
     }
 
     fn read_unless_unavailable(&mut self) -> io::Result<Packet> {

@@ -1,25 +1,18 @@
-//! A load-generating MQTT client: the core's codec over a socket, with batched reads and writes.
+//! The load generator's requests on an [`MqttClient`]: connecting, subscribing, and receiving in batches.
 
 use super::endpoint::Endpoint;
-use broker_core::codec::packet::{
-    Connect, Disconnect, Subscribe, SubscribeFilter, SubscribeProperties, SubscriptionOptions,
-};
-use broker_core::codec::{Framer, PACKET_BYTES_MAX, Packet, QoS, ReasonCode, Version, decode, encode};
-use broker_core::ids::PacketId;
+use broker_core::codec::packet::{Connect, SubscriptionOptions};
+use broker_core::codec::{Packet, QoS, ReasonCode, Version, encode};
 use bytes::BytesMut;
 use bytestring::ByteString;
+use quorate_node::mqtt_client::{self, MqttClient};
 use quorate_node::transport::SecureStream;
 use std::fmt;
 use std::io;
 use std::time::Duration;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-/// The initial read size, in bytes. It grows up to `READ_BYTES_MAX` for busy clients, so that idle
-/// clients use little memory.
-const READ_BYTES_MIN: usize = 4 << 10;
-const READ_BYTES_MAX: usize = 64 << 10;
 /// Timeout for connecting and receiving CONNACK.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long to wait for the broker to close the connection after DISCONNECT.
@@ -28,12 +21,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// A connected client. It uses MQTT 3.1.1, unless the caller supplies another CONNECT packet.
 #[derive(Debug)]
 pub struct BenchClient {
-    stream: SecureStream<TcpStream>,
-    version: Version,
-    framer: Framer,
-    buffer: BytesMut,
-    out: BytesMut,
-    read_bytes: usize,
+    connection: MqttClient<SecureStream<TcpStream>>,
     session_present: bool,
     /// Packets that were read together with a CONNACK or SUBACK, such as the messages of a resumed
     /// session.
@@ -69,12 +57,7 @@ impl BenchClient {
     /// Sends `connect` on an open `stream`, and waits for CONNACK without a timeout.
     pub async fn handshake(stream: SecureStream<TcpStream>, connect: Connect) -> io::Result<Self> {
         let mut client = BenchClient {
-            stream,
-            version: connect.version,
-            framer: Framer::new(PACKET_BYTES_MAX),
-            buffer: BytesMut::new(),
-            out: BytesMut::new(),
-            read_bytes: READ_BYTES_MIN,
+            connection: MqttClient::new(stream, connect.version),
             session_present: false,
             read_ahead: Vec::new(),
         };
@@ -115,12 +98,12 @@ impl BenchClient {
 
     /// Encodes a packet into the buffer that [`BenchClient::send`] writes.
     pub fn queue(&mut self, packet: &Packet) {
-        encode(self.version, packet, &mut self.out);
+        self.connection.queue(packet);
     }
 
     /// How many bytes are queued.
     pub fn queued_bytes(&self) -> usize {
-        self.out.len()
+        self.connection.queued_bytes()
     }
 
     /// Writes the queued packets, in a single write if the socket accepts them all.
@@ -128,10 +111,7 @@ impl BenchClient {
     /// # Errors
     /// If the connection is lost.
     pub async fn send(&mut self) -> io::Result<()> {
-        self.stream.write_all(&self.out).await?;
-        self.stream.flush().await?;
-        self.out.clear();
-        Ok(())
+        self.connection.flush().await
     }
 
     /// Reads once, and appends every complete packet to `into`. This method is cancel safe.
@@ -143,17 +123,9 @@ impl BenchClient {
             into.append(&mut self.read_ahead);
             return Ok(());
         }
-        self.buffer.reserve(self.read_bytes);
-        let read = self.stream.read_buf(&mut self.buffer).await?;
-        if read == 0 {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
-        if read >= self.read_bytes {
-            self.read_bytes = (self.read_bytes * 2).min(READ_BYTES_MAX);
-        }
-        self.framer.push(self.buffer.split().freeze());
-        while let Some(frame) = self.framer.next_frame().map_err(io::Error::other)? {
-            into.push(decode(self.version, frame).map_err(io::Error::other)?);
+        self.connection.read().await?;
+        while let Some(packet) = self.connection.next_buffered().map_err(io::Error::other)? {
+            into.push(packet);
         }
         Ok(())
     }
@@ -163,16 +135,10 @@ impl BenchClient {
     /// # Errors
     /// If the connection is already lost.
     pub async fn disconnect(mut self) -> io::Result<()> {
-        self.queue(&Packet::Disconnect(Disconnect::new(ReasonCode::Success)));
-        self.send().await?;
+        self.connection.send_disconnect().await?;
         // Let the broker close first. The side that closes first holds the port in TIME_WAIT for a
         // minute, and only the client would run out of ports.
-        let closed = async {
-            let mut packets = Vec::new();
-            while self.receive(&mut packets).await.is_ok() {
-                packets.clear();
-            }
-        };
+        let closed = self.connection.wait_until_closed();
         // Ignore a timeout: DISCONNECT was sent even if the broker keeps the connection open.
         let _ = timeout(CLOSE_TIMEOUT, closed).await;
         Ok(())
@@ -191,14 +157,7 @@ impl BenchClient {
 
 /// A SUBSCRIBE for `filters` with packet identifier 1.
 pub fn subscribe_packet(filters: impl IntoIterator<Item: Into<ByteString>>, qos: QoS) -> Packet {
-    let options = SubscriptionOptions { qos, ..SubscriptionOptions::default() };
-    let filters = filters.into_iter().map(|filter| SubscribeFilter { filter: filter.into(), options });
-    let id = PacketId::new(1).expect("1 is a valid packet identifier");
-    Packet::Subscribe(Subscribe {
-        id,
-        properties: SubscribeProperties::default(),
-        filters: filters.collect(),
-    })
+    mqtt_client::subscribe_packet(filters, SubscriptionOptions { qos, ..SubscriptionOptions::default() })
 }
 
 /// Encodes `packet` as MQTT 3.1.1, for clients that write to a socket directly.

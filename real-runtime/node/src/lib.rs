@@ -14,6 +14,8 @@ pub mod access;
 pub mod auth;
 #[cfg(not(madsim))]
 pub mod certs;
+#[cfg(not(madsim))]
+pub mod mqtt_client;
 pub mod node;
 pub mod observability;
 pub mod os;

@@ -7,19 +7,14 @@ mod dialer;
 
 pub use dialer::{Dialer, read_password, tls_config};
 
-use broker_core::codec::packet::{
-    Ack, Connect, Disconnect, Subscribe, SubscribeFilter, SubscribeProperties, SubscriptionOptions,
-};
-use broker_core::codec::{Framer, PACKET_BYTES_MAX, Packet, QoS, ReasonCode, Version, decode, encode};
-use broker_core::ids::PacketId;
-use bytes::BytesMut;
+use broker_core::codec::packet::{Ack, Connect, SubscriptionOptions};
+use broker_core::codec::{Packet, QoS, ReasonCode, Version};
 use quorate_common::address::Address;
+use quorate_node::mqtt_client::{MqttClient, subscribe_packet};
 use quorate_node::transport::Stream;
 use quorate_node::transport::tls::trust;
 use std::{fmt, io};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-const READ_BYTES: usize = 64 << 10;
 /// Some brokers reject clients without a keep alive.
 const KEEP_ALIVE_S: u16 = 60;
 
@@ -68,19 +63,9 @@ impl fmt::Display for Error {
 impl std::error::Error for Error {}
 
 /// A connection to a broker. Packets are queued, and written when [`Connection::receive`] has to wait.
+#[derive(Debug)]
 pub struct Connection {
-    stream: Box<dyn Stream>,
-    version: Version,
-    framer: Framer,
-    input: BytesMut,
-    output: BytesMut,
-}
-
-impl fmt::Debug for Connection {
-    /// Omits the buffers, which may hold a password.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Connection").field("version", &self.version).finish_non_exhaustive()
-    }
+    client: MqttClient<Box<dyn Stream>>,
 }
 
 impl Connection {
@@ -89,32 +74,25 @@ impl Connection {
     /// # Errors
     /// If the TCP connection or the TLS handshake fails.
     pub async fn open(dialer: &Dialer, address: &Address, connect: Connect) -> Result<Self, Error> {
-        let (stream, version) = (dialer.dial(address).await?, connect.version);
-        // With a Maximum Packet Size, the broker would silently skip larger messages.
-        let (framer, input, output) = (Framer::new(PACKET_BYTES_MAX), BytesMut::new(), BytesMut::new());
-        let mut connection = Connection { stream, version, framer, input, output };
-        connection.queue(&dialer.with_login(Connect { keep_alive_s: KEEP_ALIVE_S, ..connect }));
-        Ok(connection)
+        let mut client = MqttClient::new(dialer.dial(address).await?, connect.version);
+        // Set no Maximum Packet Size: the broker would silently skip larger messages.
+        client.queue(&dialer.with_login(Connect { keep_alive_s: KEEP_ALIVE_S, ..connect }));
+        Ok(Connection { client })
     }
 
     /// The protocol version of the CONNECT.
     pub fn version(&self) -> Version {
-        self.version
+        self.client.version()
     }
 
     /// Adds a packet to the next write.
     pub fn queue(&mut self, packet: &Packet) {
-        encode(self.version, packet, &mut self.output);
+        self.client.queue(packet);
     }
 
     /// Queues a SUBSCRIBE with the packet identifier 1.
     pub fn queue_subscribe(&mut self, filters: &[&str], options: SubscriptionOptions) {
-        let filters = filters.iter().map(|filter| SubscribeFilter { filter: (*filter).into(), options });
-        self.queue(&Packet::Subscribe(Subscribe {
-            id: PacketId::new(1).expect("the identifier is not 0"),
-            properties: SubscribeProperties::default(),
-            filters: filters.collect(),
-        }));
+        self.queue(&subscribe_packet(filters.iter().copied(), options));
     }
 
     /// Returns the next packet, and queues its acknowledgement. This method is cancel safe.
@@ -123,18 +101,13 @@ impl Connection {
     /// If the connection ends, or the broker violates the protocol.
     pub async fn receive(&mut self) -> Result<Packet, Error> {
         let malformed = |error| Error::Malformed(format!("{error}"));
-        let frame = loop {
-            if let Some(frame) = self.framer.next_frame().map_err(malformed)? {
-                break frame;
+        let packet = loop {
+            if let Some(packet) = self.client.next_buffered().map_err(malformed)? {
+                break packet;
             }
-            self.flush().await?;
-            self.input.reserve(READ_BYTES);
-            if self.stream.read_buf(&mut self.input).await? == 0 {
-                return Err(Error::Closed(io::ErrorKind::UnexpectedEof.into()));
-            }
-            self.framer.push(self.input.split().freeze());
+            self.client.flush().await?;
+            self.client.read().await?;
         };
-        let packet = decode(self.version, frame).map_err(malformed)?;
         let ack = |id| Ack::new(id, ReasonCode::Success);
         match &packet {
             Packet::Publish(message) => match (message.qos, message.id) {
@@ -155,14 +128,8 @@ impl Connection {
     /// Sends DISCONNECT, and waits until the connection ends. Closing first could reset the connection, and
     /// discard the last acknowledgements.
     pub async fn close(mut self) {
-        self.queue(&Packet::Disconnect(Disconnect::new(ReasonCode::Success)));
-        if self.flush().await.is_ok() {
-            while self.stream.read(&mut [0; 256]).await.is_ok_and(|count| count > 0) {}
+        if self.client.send_disconnect().await.is_ok() {
+            self.client.wait_until_closed().await;
         }
-    }
-
-    async fn flush(&mut self) -> io::Result<()> {
-        self.stream.write_all_buf(&mut self.output).await?;
-        self.stream.flush().await
     }
 }

@@ -2,13 +2,16 @@
 
 use super::recipe::{self, Placeholders, Recipe};
 use crate::run::engines::run_context::SharedRunContext;
+use broker_core::codec::packet::Connect;
+use broker_core::codec::{self, Packet};
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
 use quorate_common::text_file;
+use quorate_node::mqtt_client::MqttClient;
 use quorate_process::{Process, Signal, log_to};
 use sim::history::{NodeDown, Version, What};
 use std::fs::{self, File};
-use std::io::{self, Read as _, Write as _};
+use std::io;
 use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -88,16 +91,16 @@ impl Host {
 
     /// Whether the node accepts an MQTT 3.1.1 client with a clean session. Blocks until it answers.
     pub(super) fn accepts_client(&self) -> bool {
-        // The client identifier is `warmup` and the node's number, which has one digit.
-        let connect = format!("\x10\x13\0\x04MQTT\x04\x02\0\x3c\0\x07warmup{}", self.node.0);
-        let mut connack = [0; 4];
+        let id = format!("warmup{}", self.node.0);
+        let connect = Connect { keep_alive_s: 60, ..Connect::new(codec::Version::V3, id) };
         let stream = TcpStream::connect_timeout(&self.address(Version::V311), CONNACK_TIMEOUT);
-        let exchange = stream.and_then(|mut stream| {
+        let exchange = stream.and_then(|stream| {
             stream.set_read_timeout(Some(CONNACK_TIMEOUT))?;
-            stream.write_all(connect.as_bytes())?;
-            stream.read_exact(&mut connack)
+            let mut client = MqttClient::new(stream, connect.version);
+            client.blocking_send(&[Packet::Connect(Box::new(connect))])?;
+            client.blocking_receive()
         });
-        exchange.is_ok() && connack == [0x20, 2, 0, 0]
+        matches!(exchange, Ok(Some(Packet::ConnAck(ack))) if !ack.reason.is_error() && !ack.session_present)
     }
 
     /// Schedules a start of the node at `at`, unless it is already started.
