@@ -2,17 +2,19 @@
 
 use super::recipe::{self, Placeholders, Recipe};
 use crate::run::engines::run_context::SharedRunContext;
+use broker_core::codec::packet::Connect;
+use broker_core::codec::{self, Packet};
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
 use quorate_common::text_file;
-use rustix::process::{Pid, Signal, kill_process_group};
+use quorate_node::mqtt_client::MqttClient;
+use quorate_process::{Process, Signal, log_to};
 use sim::history::{NodeDown, Version, What};
 use std::fs::{self, File};
-use std::io::{self, Read as _, Write as _};
+use std::io;
 use std::net::{SocketAddr, TcpStream};
-use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 /// How long to wait before restarting a node that ended by itself.
 const RESTART_DELAY: Duration = Duration::from_millis(200);
@@ -35,7 +37,7 @@ pub(super) struct Host {
     pause: Option<String>,
     resume: Option<String>,
     folder: PathBuf,
-    process: Option<Child>,
+    process: Option<Process>,
     /// Whether the node was started and has not been killed since.
     should_run: bool,
     start_at: Option<Instant>,
@@ -89,16 +91,16 @@ impl Host {
 
     /// Whether the node accepts an MQTT 3.1.1 client with a clean session. Blocks until it answers.
     pub(super) fn accepts_client(&self) -> bool {
-        // The client identifier is `warmup` and the node's number, which has one digit.
-        let connect = format!("\x10\x13\0\x04MQTT\x04\x02\0\x3c\0\x07warmup{}", self.node.0);
-        let mut connack = [0; 4];
+        let id = format!("warmup{}", self.node.0);
+        let connect = Connect { keep_alive_s: 60, ..Connect::new(codec::Version::V3, id) };
         let stream = TcpStream::connect_timeout(&self.address(Version::V311), CONNACK_TIMEOUT);
-        let exchange = stream.and_then(|mut stream| {
+        let exchange = stream.and_then(|stream| {
             stream.set_read_timeout(Some(CONNACK_TIMEOUT))?;
-            stream.write_all(connect.as_bytes())?;
-            stream.read_exact(&mut connack)
+            let mut client = MqttClient::new(stream, connect.version);
+            client.blocking_send(&[Packet::Connect(Box::new(connect))])?;
+            client.blocking_receive()
         });
-        exchange.is_ok() && connack == [0x20, 2, 0, 0]
+        matches!(exchange, Ok(Some(Packet::ConnAck(ack))) if !ack.reason.is_error() && !ack.session_present)
     }
 
     /// Schedules a start of the node at `at`, unless it is already started.
@@ -124,9 +126,6 @@ impl Host {
             None => None,
         };
         if let Some(status) = ended {
-            // The children of the node's process must not outlive it. Mostly there are none, so
-            // errors are ignored.
-            let _ = self.signal(Signal::KILL);
             (self.process, self.should_run) = (None, false);
             let mut message = format!("node {} exited unexpectedly: {status}", self.node);
             if !std::mem::take(&mut self.serves) {
@@ -152,7 +151,7 @@ impl Host {
                 if is_paused { (&self.pause, Signal::STOP) } else { (&self.resume, Signal::CONT) };
             match command {
                 Some(command) => run(command, &self.folder)?,
-                None => self.signal(signal)?,
+                None => self.process.iter().try_for_each(|process| process.signal(signal))?,
             }
         }
         Ok(())
@@ -176,16 +175,7 @@ impl Host {
         if let Some(command) = &self.kill {
             return run(command, &self.folder);
         }
-        self.signal(Signal::KILL)?;
-        if let Some(mut process) = self.process.take() {
-            process.wait()?;
-        }
-        Ok(())
-    }
-
-    fn signal(&self, signal: Signal) -> io::Result<()> {
-        let pid = self.process.as_ref().and_then(|process| Pid::from_raw(i32::try_from(process.id()).ok()?));
-        pid.map_or(Ok(()), |pid| Ok(kill_process_group(pid, signal)?))
+        self.process.take().map_or(Ok(()), |mut process| process.kill().map(drop))
     }
 }
 
@@ -202,8 +192,8 @@ fn listens(address: &SocketAddr) -> bool {
 }
 
 /// Starts a command that keeps running.
-fn serve(command: &str, folder: &Path) -> io::Result<Child> {
-    shell(&format!("exec {command}"), folder)?.process_group(0).spawn()
+fn serve(command: &str, folder: &Path) -> io::Result<Process> {
+    Process::spawn_group(&mut shell(&format!("exec {command}"), folder)?)
 }
 
 /// Runs a command to its end.
@@ -218,7 +208,6 @@ fn run(command: &str, folder: &Path) -> io::Result<()> {
 fn shell(command: &str, folder: &Path) -> io::Result<Command> {
     let log = File::options().create(true).append(true).open(folder.join(OUTPUT))?;
     let mut shell = recipe::shell(command);
-    shell.current_dir(folder);
-    shell.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+    log_to(shell.current_dir(folder).stdin(Stdio::null()), log)?;
     Ok(shell)
 }
