@@ -1,8 +1,13 @@
 //! Faults as data. Each fault has a start and an end, so that it can be listed, shaded on a
-//! timeline and removed.
+//! timeline and removed. `fault/table.rs` declares the names and the targets of each kind.
 
 mod engine;
+mod names;
+mod row;
+mod table;
 mod targets;
+#[cfg(test)]
+mod tests;
 
 use super::admin::{AdminCommand, BridgeCommand};
 use crate::history::{ClientNo, FaultId, Qos};

@@ -72,85 +72,9 @@ impl<'a> Targets<'a> {
     }
 }
 
-/// Every kind of fault with its name. The fields are placeholders.
+/// Every kind of fault with its keyword. The fields are placeholders.
 pub fn kinds() -> Vec<(&'static str, FaultKind)> {
-    let (node, client, shard) = (NodeId(1), ClientNo(0), ShardId(0));
-    let (from, to, extra_ms) = (node, node, 0);
-    let (outgoing, incoming, remote_prefix, qos) = Default::default();
-    vec![
-        ("kill", FaultKind::Kill { node }),
-        ("power-loss", FaultKind::PowerLoss { node }),
-        ("stop", FaultKind::Stop { node }),
-        ("pause", FaultKind::Pause { node }),
-        ("crash-leader", FaultKind::CrashLeader { shard, otherwise: node, power: false }),
-        ("crash-at-disk-op", FaultKind::CrashAtDiskOp { node, ops: 1, power: false }),
-        ("crash-in-recovery", FaultKind::CrashInRecovery { node, ops: 1, times: 1 }),
-        ("permanent-failure", FaultKind::PermanentFailure { node }),
-        ("slow-sync", FaultKind::SlowSync { node, extra_ms }),
-        ("fail-sync", FaultKind::FailSync { node }),
-        ("fail-write", FaultKind::FailWrite { node }),
-        ("disk-full", FaultKind::DiskFull { node }),
-        ("small-disk", FaultKind::SmallDisk { node, bytes: 0 }),
-        ("bit-rot", FaultKind::BitRot { node, bits: 1 }),
-        ("segment-rot", FaultKind::SegmentRot { node, bits: 1 }),
-        ("wipe", FaultKind::Wipe { node }),
-        ("restore-copy", FaultKind::RestoreCopy { node }),
-        ("memory-pressure", FaultKind::MemoryPressure { node, exhausted: false }),
-        ("rate-limit", FaultKind::RateLimit { node, publishes_per_s: 0, bytes_per_s: 0 }),
-        ("clock-jump", FaultKind::WallJump { node, by_ms: 0 }),
-        ("clock-rate", FaultKind::ClockRate { node, ppm: 0 }),
-        ("partition", FaultKind::Partition { groups: Vec::new() }),
-        ("isolate", FaultKind::Isolate { node }),
-        ("isolate-leader", FaultKind::IsolateLeader { shard, otherwise: node }),
-        ("bridge", FaultKind::Bridge { bridge: node, half: Vec::new() }),
-        ("majorities-ring", FaultKind::MajoritiesRing { order: Vec::new() }),
-        ("clog", FaultKind::Clog { node }),
-        ("peer-block", FaultKind::PeerBlock { from, to }),
-        ("peer-latency", FaultKind::PeerLatency { from, to, extra_ms }),
-        ("peer-bandwidth", FaultKind::PeerBandwidth { from, to, bytes_per_ms: 1 }),
-        ("packet-loss", FaultKind::PacketLoss { from, to, percent: 0 }),
-        ("peer-reset", FaultKind::PeerReset { a: from, b: to }),
-        ("flap", FaultKind::Flap { a: from, b: to, period_ms: 2 }),
-        ("latency", FaultKind::Latency { client, extra_ms }),
-        ("reset", FaultKind::Reset { client }),
-        ("half-open", FaultKind::HalfOpen { client }),
-        ("stall", FaultKind::Stall { client, direction: Direction::Both }),
-        ("slow-reader", FaultKind::SlowReader { client, bytes_per_10ms: 1 }),
-        ("fragment", FaultKind::Fragment { client, bytes_max: 1 }),
-        ("client-crash", FaultKind::ClientCrash { client }),
-        ("client-pause", FaultKind::ClientStall { client }),
-        ("late-ack", FaultKind::LateAck { client, extra_ms }),
-        ("no-ack", FaultKind::NoAck { client }),
-        ("enhanced-auth", FaultKind::EnhancedAuth { client }),
-        ("other-user", FaultKind::Stranger { client }),
-        ("join", FaultKind::Join { node }),
-        ("leave", FaultKind::Leave { node }),
-        ("drain", FaultKind::Drain { node }),
-        ("replace", FaultKind::Replace { old: node, new: node, lost: false }),
-        ("set-replicas", FaultKind::SetReplicas { replicas: 1 }),
-        ("backup", FaultKind::Backup { nodes: 1, shards: 1, replicas: 1 }),
-        (
-            "salvage",
-            FaultKind::Salvage {
-                nodes: 1,
-                shards: 1,
-                replicas: 1,
-                directories: 1,
-                power: false,
-                damaged_bytes: 0,
-            },
-        ),
-        ("change-settings", FaultKind::ChangeSettings { node, count: 1, bytes: 100 }),
-        ("admin", FaultKind::Admin { node, command: AdminCommand::List }),
-        ("bridged-sites", FaultKind::BridgedSites { remote_nodes: 1, client, both_dial: false }),
-        ("bridge-rules", FaultKind::BridgeRules { outgoing, incoming, remote_prefix, qos }),
-        ("bridge-command", FaultKind::AdministerBridges { command: BridgeCommand::Remove }),
-        ("buggify", FaultKind::Buggify { point: BuggifyPoint::EarlySnapshot, node: None, one_in: 1 }),
-        ("annotate-messages", FaultKind::AnnotateMessages { defaults: false }),
-        ("low-threshold", FaultKind::LowThreshold { threshold: Threshold::ExpiryGap, value: 1 }),
-        ("upgrade", FaultKind::Upgrade { node, orderly: true }),
-        ("upgrade-from", FaultKind::UpgradeFrom { node, orderly: true, level: FeatureLevel::FIRST }),
-    ]
+    FaultKind::placeholders().into_iter().map(|kind| (kind.keyword(), kind)).collect()
 }
 
 /// Visits all faults, and returns the timing of each table. `groups` are the client tables with a `count`.
@@ -169,7 +93,7 @@ pub(super) fn visit(
         fields.optional("id", &mut fault.id, next_id, &COUNT.at_most(i32::MAX.into()));
         next_id = fault.id;
         fields.variant("kind", &mut fault.kind, &kinds);
-        fields.ensure(has_leaders || !changes_membership(&fault.kind), "kind", || {
+        fields.ensure(has_leaders || !fault.kind.changes_membership(), "kind", || {
             "this fault needs a replicated cluster; set `nodes` to 3 or more, and use the architecture \
              \"ownership\""
                 .to_owned()
@@ -228,43 +152,6 @@ pub(super) fn is_removed(scenario: &Scenario, node: NodeId) -> bool {
     })
 }
 
-fn changes_membership(kind: &FaultKind) -> bool {
-    matches!(
-        kind,
-        FaultKind::Join { .. }
-            | FaultKind::Leave { .. }
-            | FaultKind::Drain { .. }
-            | FaultKind::Replace { .. }
-            | FaultKind::SetReplicas { .. }
-            | FaultKind::BridgedSites { .. }
-    )
-}
-
-/// Whether the end of the fault has no effect.
-fn is_instantaneous(kind: &FaultKind) -> bool {
-    matches!(
-        kind,
-        FaultKind::Reset { .. }
-            | FaultKind::PeerReset { .. }
-            | FaultKind::WallJump { .. }
-            | FaultKind::Join { .. }
-            | FaultKind::Leave { .. }
-            | FaultKind::Replace { .. }
-            | FaultKind::SetReplicas { .. }
-            | FaultKind::PermanentFailure { .. }
-            | FaultKind::Stranger { .. }
-            | FaultKind::SegmentRot { .. }
-            | FaultKind::LowThreshold { .. }
-            | FaultKind::AnnotateMessages { .. }
-            | FaultKind::Backup { .. }
-            | FaultKind::Salvage { .. }
-            | FaultKind::ChangeSettings { .. }
-            | FaultKind::Admin { .. }
-            | FaultKind::BridgedSites { .. }
-            | FaultKind::BridgeRules { .. }
-    )
-}
-
 fn visit_timing(fields: &mut Fields<'_>, fault: &mut Fault, end_ns: u64) -> Timing {
     let mut start = Span::exactly(fault.from.as_nanos());
     fields.optional("at", &mut start, Span { min: end_ns / 4, max: end_ns / 4 * 3 }, &Range(NANOS));
@@ -281,7 +168,7 @@ fn visit_timing(fields: &mut Fields<'_>, fault: &mut Fault, end_ns: u64) -> Timi
         return Timing { start, length: None, faults: 1 };
     }
     let mut length = Span::exactly(fault.until.as_nanos() - fault.from.as_nanos());
-    let default = Span::exactly(if is_instantaneous(&fault.kind) { 0 } else { LENGTH_NS });
+    let default = Span::exactly(if fault.kind.is_instantaneous() { 0 } else { LENGTH_NS });
     fields.optional("for", &mut length, default, &Range(NANOS));
     Timing { start, length: Some(length), faults: 1 }
 }
