@@ -8,6 +8,8 @@ pub mod diagram;
 mod established;
 #[doc(hidden)]
 pub mod labels;
+#[doc(hidden)]
+pub mod outline;
 pub mod report;
 pub mod shrink;
 pub mod why;

@@ -8,4 +8,8 @@ pub mod connection;
 #[doc(hidden)]
 pub mod demo;
 pub mod engines;
+#[doc(hidden)]
+pub mod merge;
 pub mod regressions;
+#[doc(hidden)]
+pub mod report;

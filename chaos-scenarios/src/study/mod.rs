@@ -7,3 +7,6 @@ pub mod deployment;
 pub mod docs_report;
 mod experiment;
 pub mod failover;
+#[cfg(not(madsim))]
+#[doc(hidden)]
+pub mod recording;

@@ -1,6 +1,7 @@
 //! Escapes untrusted text, such as client identifiers, so that it is safe to print on a terminal.
 
 use std::borrow::Cow;
+use std::path::Path;
 
 /// The most combining marks that one letter may carry. Longer runs spill into the neighbouring lines.
 const MARKS_MAX: usize = 3;
@@ -17,6 +18,15 @@ pub fn escape_json(json: &str) -> Cow<'_, str> {
     escape(json, |escaped, character| {
         escaped.extend(character.encode_utf16(&mut [0; 2]).iter().map(|unit| format!("\\u{unit:04x}")));
     })
+}
+
+/// Quotes a path so that a POSIX shell passes it to `chaos` as one positional argument.
+pub fn shell_argument(path: &Path) -> String {
+    let text = path.display().to_string();
+    let text = if text.starts_with('-') { format!("./{text}") } else { text };
+    let is_plain =
+        text.chars().all(|character| character.is_alphanumeric() || "/._-+,:@".contains(character));
+    if is_plain { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }
 
 fn escape(text: &str, write_escape: impl Fn(&mut String, char)) -> Cow<'_, str> {

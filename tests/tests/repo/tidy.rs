@@ -11,7 +11,7 @@ use tests::sources::{
 };
 
 /// Which crates of the workspace a crate may depend on.
-const CRATES: [(&str, &[&str]); 15] = [
+const CRATES: [(&str, &[&str]); 16] = [
     ("broker-core", &["sans-io-sim"]),
     ("broker-core/testbed", &["broker-core"]),
     ("sim/sans-io-sim", &[]),
@@ -35,12 +35,14 @@ const CRATES: [(&str, &[&str]); 15] = [
     ),
     ("chaos-scenarios/ledger", &[]),
     ("chaos-scenarios/checkers", &["broker-core", "quorate-ledger", "sim"]),
+    ("chaos-scenarios/fault-proxy", &["broker-core", "quorate-common", "sans-io-sim", "sim"]),
     (
         "chaos-scenarios",
         &[
             "broker-core",
             "chaos-checkers",
             "quorate-common",
+            "quorate-fault-proxy",
             "quorate-ledger",
             "quorate-node",
             "quorate-testbed",

@@ -1,21 +1,35 @@
 //! `chaos demo`.
 
+use super::parsers::one_of;
 use super::print::{note, print};
 use chaos_scenarios::run::demo::{self, Progress};
-use chaos_scenarios::run::engines::process::AbortOn;
-use clap::ArgMatches;
+use chaos_scenarios::run::engines::process::{AbortOn, ProcessOptions};
+use clap::Args;
+use clap::builder::TypedValueParser;
 use quorate_common::config::ArchitectureOption;
+use std::path::PathBuf;
 
-pub(crate) fn demo(options: &ArgMatches) -> Result<u8, String> {
-    let architectures = ["left", "right"].map(|side| {
-        let name = options.get_one::<String>(side).expect("the option has a default");
-        let found = ArchitectureOption::ALL.into_iter().find(|(known, _)| known == name);
-        found.expect("clap accepts only known architectures").1
-    });
-    let port = *options.get_one::<u16>("port").expect("the option has a default");
-    let quorate = super::process_options(options, AbortOn::Signals)?.quorate;
+#[derive(Args)]
+pub(crate) struct DemoArgs {
+    /// The architecture on the left of the page
+    #[arg(long, value_name = "ARCHITECTURE", default_value = "routes", value_parser = clustered())]
+    left: ArchitectureOption,
+    /// The architecture on the right of the page
+    #[arg(long, value_name = "ARCHITECTURE", default_value = "ownership", value_parser = clustered())]
+    right: ArchitectureOption,
+    /// The page's port on 127.0.0.1; 0 chooses a free port
+    #[arg(long, default_value_t = 2080)]
+    port: u16,
+    /// The broker executable [default: `quorate` next to `chaos`]
+    #[arg(long, value_name = "PATH")]
+    quorate: Option<PathBuf>,
+}
+
+pub(crate) fn demo(args: &DemoArgs) -> Result<u8, String> {
+    let architectures = [args.left, args.right];
+    let quorate = ProcessOptions::find(args.quorate.as_deref(), AbortOn::Signals)?.quorate;
     let [left, right] = architectures.map(ArchitectureOption::name);
-    demo::run(&quorate, architectures, port, &|progress| match progress {
+    demo::run(&quorate, architectures, args.port, &|progress| match progress {
         Progress::Listening(address) => {
             note(&format!("chaos: starting three nodes of {left} and three of {right}"));
             print(&format!("open http://{address}/\n"))
@@ -23,4 +37,10 @@ pub(crate) fn demo(options: &ArgMatches) -> Result<u8, String> {
         Progress::Ready => print("both clusters are ready; Ctrl-C stops them and deletes their data\n"),
     })?;
     Ok(0)
+}
+
+/// Parses the name of an architecture that has several nodes.
+fn clustered() -> impl TypedValueParser<Value = ArchitectureOption> {
+    let all = ArchitectureOption::ALL.into_iter().map(|(_, architecture)| architecture);
+    one_of(all.filter(|it| *it != ArchitectureOption::Centralized), ArchitectureOption::name)
 }

@@ -6,9 +6,19 @@ use chaos_scenarios::check::model::Model;
 use chaos_scenarios::check::trial;
 use chaos_scenarios::generate::families;
 use chaos_scenarios::study::failover::{Failover, failovers_after, percentile};
-use clap::ArgMatches;
+use clap::Args;
 use sim::history::NodeDown;
 use std::fmt::Write as _;
+
+#[derive(Args)]
+pub(crate) struct FailoverArgs {
+    /// The number of seeds, each with one crash
+    #[arg(long, value_name = "N", default_value_t = 200)]
+    seeds: u64,
+    /// The first seed
+    #[arg(long, value_name = "SEED", default_value_t = 0)]
+    from: u64,
+}
 
 /// The measured failover times.
 #[derive(Default)]
@@ -41,13 +51,11 @@ impl FailoverTimes {
     }
 }
 
-pub(crate) fn failover(options: &ArgMatches) -> Result<u8, String> {
-    let number = |name: &str| options.get_one::<u64>(name).copied().unwrap_or(0);
+pub(crate) fn failover(args: &FailoverArgs) -> Result<u8, String> {
     let family = families::find("leader-killed").expect("the scenario family exists");
     let (mut killed, mut without_power) = (FailoverTimes::default(), FailoverTimes::default());
     let (mut crashes, mut simulated_ms) = (0, 0);
-    let from = number("from");
-    for seed in from..from.saturating_add(number("seeds")) {
+    for seed in args.from..args.from.saturating_add(args.seeds) {
         let scenario = family.scenario(seed);
         let outcome = trial::perform(&scenario);
         simulated_ms += outcome.stats.simulated_ms;

@@ -1,12 +1,12 @@
 //! `chaos replay --until`, `--dump` and `--step`: inspect a run at any time.
 
-use super::outline::{one_line, outline};
 use super::print::{ignore_broken_pipe, print};
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::Instant;
 use chaos_scenarios::check::case::Case;
 use chaos_scenarios::explain::labels::label;
-use clap::ArgMatches;
+use chaos_scenarios::explain::outline::{one_line, outline};
+use clap::Args;
 use sim::history::{Record, What};
 use sim::{Outcome, RunOptions};
 use std::io::{BufRead as _, Read as _, Write};
@@ -24,12 +24,28 @@ d NODE[.SHARD]  print the current state of a node
 q               quit
 ";
 
-pub(crate) fn inspect(options: &ArgMatches, case: &Case) -> Result<u8, String> {
-    let until = match options.get_one::<f64>("until") {
-        Some(seconds) => Some(instant(*seconds)?),
-        None => None,
-    };
-    if options.get_flag("step") {
+#[derive(Args)]
+pub(crate) struct InspectArgs {
+    /// Stop at this simulated time, without checking the invariants
+    #[arg(long, value_name = "SECONDS", conflicts_with_all = ["history", "timeline"])]
+    until: Option<f64>,
+    /// Print this node's final state, for all shards or for one
+    #[arg(long, value_name = "NODE[.SHARD]", conflicts_with_all = ["history", "timeline"])]
+    dump: Option<String>,
+    /// Step through the history interactively; type ? for the commands
+    #[arg(long, conflicts_with_all = ["history", "timeline", "dump"])]
+    step: bool,
+}
+
+impl InspectArgs {
+    pub(crate) fn is_requested(&self) -> bool {
+        self.until.is_some() || self.dump.is_some() || self.step
+    }
+}
+
+pub(crate) fn inspect(args: &InspectArgs, case: &Case) -> Result<u8, String> {
+    let until = args.until.map(instant).transpose()?;
+    if args.step {
         let outcome = case.perform(RunOptions { until, ..RunOptions::default() });
         return ignore_broken_pipe(step(case, &outcome, &mut std::io::stdout().lock())).map(|()| 0);
     }
@@ -37,7 +53,7 @@ pub(crate) fn inspect(options: &ArgMatches, case: &Case) -> Result<u8, String> {
     let records = &outcome.history.records;
     let last = &records[records.len().saturating_sub(LAST_RECORDS)..];
     print(&last.iter().map(|record| line(case, record) + "\n").collect::<String>())?;
-    if let Some(target) = options.get_one::<String>("dump") {
+    if let Some(target) = &args.dump {
         print(&node_state(&outcome, target)?)?;
     }
     Ok(0)

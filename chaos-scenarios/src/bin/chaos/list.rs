@@ -9,7 +9,7 @@ use broker_core::internal::markers::{BuggifyPoint, Marker, Threshold};
 use chaos_scenarios::check::checkers::{self, Checker};
 use chaos_scenarios::explain::labels::label;
 use chaos_scenarios::generate::{families, scenario_file};
-use clap::{Arg, ArgAction, ArgMatches, Command};
+use clap::{Args, ValueEnum};
 use serde_json::{Value, json};
 use sim::scenario::FaultKind;
 
@@ -19,19 +19,31 @@ const SEEDED_BUGS: &str = include_str!("../../../mistakes/results.jsonl");
 /// Text is wrapped at this column.
 const WIDTH: usize = 100;
 
-pub(crate) fn command() -> Command {
-    let topics = ["scenarios", "invariants", "exemptions", "faults", "markers", "seeded-bugs"];
-    Command::new("list")
-        .about("Lists the scenarios, invariants, exemptions, faults, markers or seeded bugs")
-        .arg(Arg::new("topic").value_name("TOPIC").value_parser(topics).help("[default: scenarios]"))
-        .arg(Arg::new("name").value_name("NAME").help("A part of a name, or the number of an invariant"))
-        .arg(Arg::new("json").long("json").action(ArgAction::SetTrue).help("Print a JSON array"))
+#[derive(Args)]
+pub(crate) struct ListArgs {
+    #[arg(help = "[default: scenarios]")]
+    topic: Option<Topic>,
+    /// A part of a name, or the number of an invariant
+    name: Option<String>,
+    /// Print a JSON array
+    #[arg(long)]
+    json: bool,
 }
 
-pub(crate) fn list(options: &ArgMatches) -> Result<u8, String> {
-    let topic = options.get_one::<String>("topic").map_or("", String::as_str);
+#[derive(Clone, Copy, ValueEnum)]
+enum Topic {
+    Scenarios,
+    Invariants,
+    Exemptions,
+    Faults,
+    Markers,
+    SeededBugs,
+}
+
+pub(crate) fn list(args: &ListArgs) -> Result<u8, String> {
+    let topic = args.topic.unwrap_or(Topic::Scenarios);
     let mut entries = entries(topic).map_err(|error| format!("invalid embedded catalogue: {error}"))?;
-    if let Some(name) = options.get_one::<String>("name") {
+    if let Some(name) = &args.name {
         entries.retain(|entry| match (entry["number"].as_u64(), name.parse::<u64>()) {
             (Some(number), Ok(wanted)) => number == wanted,
             _ => ["name", "kind", "bug"]
@@ -39,25 +51,29 @@ pub(crate) fn list(options: &ArgMatches) -> Result<u8, String> {
                 .any(|key| plain(&entry[key]).to_lowercase().contains(&name.to_lowercase())),
         });
         if entries.is_empty() {
-            return Err(format!("nothing matches {name:?}; `chaos list {topic}` lists all names"));
+            let topic = topic.to_possible_value().expect("no topic is skipped");
+            return Err(format!(
+                "nothing matches {name:?}; `chaos list {}` lists all names",
+                topic.get_name()
+            ));
         }
     }
-    let text = match options.get_flag("json") {
+    let text = match args.json {
         true => format!("{:#}\n", Value::from(entries)),
-        false => entries.iter().map(|entry| describe(topic, entry)).collect::<String>() + footer(topic),
+        false => entries.iter().map(|entry| describe(args.topic, entry)).collect::<String>() + footer(topic),
     };
     print(&text).map(|()| 0)
 }
 
-fn entries(topic: &str) -> serde_json::Result<Vec<Value>> {
+fn entries(topic: Topic) -> serde_json::Result<Vec<Value>> {
     Ok(match topic {
-        "invariants" => (checkers::ALL.iter())
+        Topic::Invariants => (checkers::ALL.iter())
             .map(|&Checker { number, name, statement, clause, .. }| {
                 json!({ "number": number, "name": name, "statement": statement, "clause": clause })
             })
             .collect(),
-        "exemptions" => serde_json::from_str(EXEMPTIONS)?,
-        "faults" => {
+        Topic::Exemptions => serde_json::from_str(EXEMPTIONS)?,
+        Topic::Faults => {
             // List `replace` a second time, because reports name it differently if the old node is lost.
             let lost = ("replace", FaultKind::Replace { old: NodeId(1), new: NodeId(2), lost: true });
             let entry = |(kind, fault): (&str, FaultKind)| {
@@ -68,35 +84,37 @@ fn entries(topic: &str) -> serde_json::Result<Vec<Value>> {
             kinds.sort_by_key(|(kind, _)| *kind);
             kinds.into_iter().map(entry).collect()
         }
-        "markers" => {
+        Topic::Markers => {
             let markers = Marker::ALL.iter().map(|marker| ("marker", marker.name()));
             let points = BuggifyPoint::ALL.iter().map(|point| ("buggify", point.name()));
             let thresholds = Threshold::ALL.iter().map(|threshold| ("threshold", threshold.name()));
             let all = markers.chain(points).chain(thresholds);
             all.map(|(kind, name)| json!({ "kind": kind, "name": name })).collect()
         }
-        "seeded-bugs" => SEEDED_BUGS.lines().map(serde_json::from_str).collect::<Result<_, _>>()?,
-        _ => (families::ALL.iter().chain(families::cluster::all()))
+        Topic::SeededBugs => SEEDED_BUGS.lines().map(serde_json::from_str).collect::<Result<_, _>>()?,
+        Topic::Scenarios => (families::ALL.iter().chain(families::cluster::all()))
             .map(|family| json!({ "name": family.name, "failure": family.about, "origin": family.source }))
             .collect(),
     })
 }
 
-fn describe(topic: &str, entry: &Value) -> String {
+fn describe(topic: Option<Topic>, entry: &Value) -> String {
     let field = |key: &str| plain(&entry[key]);
     let (number, name, kind) = (field("number"), field("name"), field("kind"));
     let (heading, items) = match topic {
         // Without a topic, list the scenarios in the format of earlier releases.
-        "" => (format!("{name:24} {} ({})", field("failure"), field("origin")), vec![]),
-        "scenarios" => (format!("{name} ({})", field("origin")), vec![field("failure")]),
-        "invariants" => (format!("{number} {name} ({})", field("clause")), vec![field("statement")]),
-        "exemptions" => {
+        None => (format!("{name:24} {} ({})", field("failure"), field("origin")), vec![]),
+        Some(Topic::Scenarios) => (format!("{name} ({})", field("origin")), vec![field("failure")]),
+        Some(Topic::Invariants) => {
+            (format!("{number} {name} ({})", field("clause")), vec![field("statement")])
+        }
+        Some(Topic::Exemptions) => {
             let items = array(&entry["exemptions"]).map(|item| format!("- {}", plain(item)));
             (format!("{number} {name}"), items.collect())
         }
-        "faults" => (format!("{kind} (in reports: {name})"), vec![field("effect")]),
-        "markers" => (format!("{kind:8} {name}"), vec![]),
-        _ => (field("bug"), evidence(entry)),
+        Some(Topic::Faults) => (format!("{kind} (in reports: {name})"), vec![field("effect")]),
+        Some(Topic::Markers) => (format!("{kind:8} {name}"), vec![]),
+        Some(Topic::SeededBugs) => (field("bug"), evidence(entry)),
     };
     format!("{heading}\n{}", items.iter().map(|item| wrap(item)).collect::<String>())
 }
@@ -121,10 +139,10 @@ fn evidence(bug: &Value) -> Vec<String> {
     lines
 }
 
-fn footer(topic: &str) -> &'static str {
+fn footer(topic: Topic) -> &'static str {
     match topic {
-        "exemptions" => "\nSee docs/reference/invariants.md for the terms and the common exemptions.\n",
-        "seeded-bugs" => {
+        Topic::Exemptions => "\nSee docs/reference/invariants.md for the terms and the common exemptions.\n",
+        Topic::SeededBugs => {
             "\nThese are patches for `ci/mistakes NAME`. The values of `--seeded-bug` need no build:\n\
              early-acknowledgement\n    The core is told that a write is durable as soon as it issues the write.\n\
              passed-on\n    Flooding nodes also forward the messages that they receive from peers.\n"

@@ -1,263 +1,28 @@
-//! `chaos merge`: verifies that result files are the parts of one campaign, and combines them.
+//! `chaos merge`.
 
-use super::part::unverified_note;
-use super::summary::{Origin, report};
-use broker_core::internal::base::collect::CollectBTree as _;
-use chaos_scenarios::run::campaign::Summary;
-use chaos_scenarios::run::campaign::manifest::{Manifest, Part, SEEDED_BUG_KEY, shell_word};
-use chaos_scenarios::run::campaign::result_file::{Provenance, ResultFile};
+use super::output::OutputArgs;
+use super::parsers::{self, Defaulted, DefaultedParser};
 use chaos_scenarios::run::engines::Engine;
-use clap::ArgMatches;
-use clap::parser::ValueSource;
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use chaos_scenarios::run::merge::{self, Options};
+use clap::Args;
 
-/// The maximum number of parts in a campaign.
-const PARTS_MAX: usize = 1_000_000;
-/// The maximum number of lines in a list of problems.
-const LINES_MAX: usize = 100;
-
-/// The name of a file, and some of its content.
-type Named<'a, T> = (&'a str, &'a T);
-
-pub(crate) fn merge(options: &ArgMatches) -> Result<u8, String> {
-    let files = load(options)?;
-    let recorded: Vec<Named<Provenance>> =
-        files.iter().filter_map(|(name, file)| Some((*name, file.provenance.as_ref()?))).collect();
-    let origin = match (recorded.first(), files.iter().find(|(_, file)| file.provenance.is_none())) {
-        (Some((new, _)), Some((old, _))) => {
-            return Err(format!(
-                "{new} and {old} come from different builds: an older version of chaos wrote {old}. \
-                 Run all parts with copies of one executable"
-            ));
-        }
-        (Some(_), None) => {
-            let failures = files.iter().map(|(_, file)| file.summary.failures.len()).sum();
-            verify(options, &recorded, failures)?
-        }
-        (None, _) => {
-            let summaries: Vec<_> = files.iter().map(|(name, file)| (*name, &file.summary)).collect();
-            let notes = verify_without_manifests(&summaries)?;
-            Origin { engine: super::engine(options)?, bug_option: String::new(), provenance: None, notes }
-        }
-    };
-    let mut total = Summary::default();
-    for (_, file) in files {
-        total.join(file.summary);
-    }
-    report(options, &origin, &total, &total.line())
+#[derive(Args)]
+pub(crate) struct MergeArgs {
+    /// The --json files of the parts
+    #[arg(value_name = "FILE", required = true)]
+    files: Vec<String>,
+    /// Report the runs so far, although parts are missing or were interrupted
+    #[arg(long)]
+    partial: bool,
+    /// The engine of the parts, for files of older versions that do not record it
+    #[arg(long, default_value = Engine::Des.name(), value_parser = DefaultedParser(parsers::engine()))]
+    pub(crate) engine: Defaulted<Engine>,
+    #[command(flatten)]
+    output: OutputArgs,
 }
 
-/// Loads all files. The error names every file that is unusable.
-fn load(options: &ArgMatches) -> Result<Vec<(&str, ResultFile)>, String> {
-    let (mut files, mut problems) = (Vec::new(), Vec::new());
-    for name in options.get_many::<String>("files").into_iter().flatten() {
-        match ResultFile::load(Path::new(name)) {
-            Ok(file) => files.push((name.as_str(), file)),
-            Err(cause) => problems.push(format!("{name} {cause}")),
-        }
-    }
-    let advice = "Copy these files again, or leave them out: `chaos merge` then names the parts to repeat";
-    refuse_if_any("cannot load all files", &problems, advice).map(|()| files)
-}
-
-/// Verifies the build, the parameters and the part numbers. `failures` counts the failed runs.
-fn verify(options: &ArgMatches, files: &[Named<Provenance>], failures: usize) -> Result<Origin, String> {
-    let manifest = common_manifest(files)?;
-    let parts: Vec<Named<Part>> =
-        files.iter().flat_map(|(name, file)| file.parts.iter().map(|part| (*name, part))).collect();
-    let unfinished = unfinished_parts(manifest, &parts)?;
-    let campaign = format!("`{}`, build {}", manifest.command(&[]), manifest.build);
-    let mut notes = vec![match (unfinished.len(), options.get_flag("partial")) {
-        (0, _) => format!("verified: all {} parts of {campaign}", parts.len()),
-        (_, true) => format!("incomplete: {campaign}{}", list(&unfinished)),
-        (_, false) => {
-            return Err(format!(
-                "the campaign is incomplete{}\nRun these commands with build {} of chaos, and merge again. \
-                 --partial reports the runs so far, of which {failures} failed",
-                list(&unfinished),
-                manifest.build
-            ));
-        }
-    }];
-    let unverified_runs = parts.iter().map(|(_, part)| part.unverified_runs).fold(0, usize::saturating_add);
-    notes.extend((unverified_runs > 0).then(|| unverified_note(unverified_runs)));
-    let bug_option =
-        manifest.option(SEEDED_BUG_KEY).map(|name| format!(" --seeded-bug {}", shell_word(name)));
-    let parts = parts.into_iter().map(|(_, part)| part.clone()).collect();
-    Ok(Origin {
-        engine: engine(options, manifest)?,
-        bug_option: bug_option.unwrap_or_default(),
-        provenance: Some(Provenance { manifest: manifest.clone(), parts }),
-        notes,
-    })
-}
-
-/// The manifest that all files share.
-fn common_manifest<'a>(files: &[Named<'a, Provenance>]) -> Result<&'a Manifest, String> {
-    let (first, Provenance { manifest, .. }) = files[0];
-    let (mut builds, mut parameters) = (Vec::new(), Vec::new());
-    for (name, file) in &files[1..] {
-        let line = |difference: String| format!("{first} and {name} have {difference}");
-        builds.extend(manifest.build_difference(&file.manifest).map(line));
-        parameters.extend(manifest.parameter_differences(&file.manifest).into_iter().map(line));
-    }
-    refuse_if_any(
-        "the parts come from different builds",
-        &builds,
-        "Run all parts with copies of one executable",
-    )?;
-    let advice = "Run all parts with the same options, and merge each campaign separately";
-    refuse_if_any("the parts have different parameters", &parameters, advice)?;
-    Ok(manifest)
-}
-
-/// The engine of the parts. An explicit `--engine` must agree with it.
-fn engine(options: &ArgMatches, manifest: &Manifest) -> Result<Engine, String> {
-    let name = manifest.option("engine").unwrap_or(Engine::Des.name());
-    if options.value_source("engine") == Some(ValueSource::CommandLine)
-        && options.get_one::<String>("engine").is_some_and(|given| given != name)
-    {
-        return Err(format!("the parts ran on the engine {name}; leave out --engine"));
-    }
-    let engine = Engine::ALL.into_iter().find(|engine| engine.name() == name);
-    engine.ok_or_else(|| {
-        format!("the parts ran on the unknown engine {name}; merge with the chaos that ran them")
-    })
-}
-
-/// Describes each missing or interrupted part, with the command that produces it.
-///
-/// # Errors
-/// If two parts overlap.
-fn unfinished_parts(manifest: &Manifest, parts: &[Named<Part>]) -> Result<Vec<String>, String> {
-    // Parts may come from different splits: 2/4 and 4/4 together are 2/2. Compare them in a split by the
-    // least common multiple of their counts, in which each given part is a set of whole parts.
-    let count = parts.iter().try_fold(1, |count: usize, (_, part)| {
-        (count / gcd(count, part.count)).checked_mul(part.count).filter(|count| *count <= PARTS_MAX)
-    });
-    let count = count.ok_or_else(|| {
-        format!(
-            "the files split the campaign into more than {PARTS_MAX} parts; use one smaller N in --shard I/N"
-        )
-    })?;
-    let mut owners: Vec<Option<Named<Part>>> = vec![None; count];
-    let mut overlaps = Vec::new();
-    for &(name, part) in parts {
-        let slots = (part.index - 1..count).step_by(part.count);
-        match slots.clone().find_map(|slot| owners[slot]) {
-            Some((other_name, other)) if other.count == part.count => {
-                overlaps.push(format!("part {part} is in both {other_name} and {name}"));
-            }
-            Some((other_name, other)) => {
-                overlaps.push(format!("part {other} in {other_name} overlaps part {part} in {name}"));
-            }
-            None => slots.for_each(|slot| owners[slot] = Some((name, part))),
-        }
-    }
-    refuse_if_any("some runs would be counted twice", &overlaps, "Leave out one file of each pair")?;
-
-    let command = |part: &str, file: String, resume_options: &[String]| {
-        let output = ["--shard".to_owned(), part.to_owned(), "--json".to_owned(), file];
-        manifest.command(&[resume_options, &output].concat())
-    };
-    let interrupted = parts.iter().filter(|(_, part)| part.interrupted).map(|&(name, part)| {
-        // Suggest a rerun only for a file with one part. It would overwrite the other parts of a merged file.
-        match parts.iter().filter(|(other, _)| *other == name).count() {
-            1 => {
-                let command = command(&part.to_string(), name.to_owned(), &part.resume_options);
-                format!("part {part} was interrupted: {command}")
-            }
-            _ => format!("part {part} was interrupted: merge the original files instead of {name}"),
-        }
-    });
-    let missing = (1..=count).filter(|index| owners[index - 1].is_none()).map(|index| {
-        let part = format!("{index}/{count}");
-        format!("part {part} is missing: {}", command(&part, file_name(parts[0], index, count), &[]))
-    });
-    Ok(interrupted.chain(missing).collect())
-}
-
-/// A file name for part `index` of `count`, modelled on the name of another part. It is not the
-/// name of an existing file.
-fn file_name((name, part): Named<Part>, index: usize, count: usize) -> String {
-    let similar = name
-        .strip_suffix(&format!("{}.json", part.index))
-        .filter(|prefix| !prefix.ends_with(|c: char| c.is_ascii_digit()))
-        .map(|prefix| format!("{prefix}{index}.json"));
-    let sibling = |file: String| Path::new(name).with_file_name(file).display().to_string();
-    let numbered = (1..).map(|attempt| match attempt {
-        1 => sibling(format!("part-{index}-of-{count}.json")),
-        _ => sibling(format!("part-{index}-of-{count}-{attempt}.json")),
-    });
-    similar
-        .into_iter()
-        .chain(numbered)
-        .find(|name| !Path::new(name).exists())
-        .expect("the iterator is infinite")
-}
-
-fn gcd(a: usize, b: usize) -> usize {
-    if b == 0 { a } else { gcd(b, a % b) }
-}
-
-/// Checks the result files of older versions, which do not record their build and parameters. Returns notes
-/// on what could not be verified.
-fn verify_without_manifests(files: &[Named<Summary>]) -> Result<Vec<String>, String> {
-    let runs = |summary: &Summary| summary.seeds + summary.regressions;
-    let (mut contents, mut failures, mut overlaps) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
-    for &(name, summary) in files.iter().filter(|(_, summary)| runs(summary) > 0) {
-        let content = serde_json::to_string(summary).map_err(|error| error.to_string())?;
-        if let Some(other) = contents.insert(content, name) {
-            overlaps.push(format!("{other} and {name} have identical results"));
-            continue;
-        }
-        for trial in &summary.failures {
-            // A campaign runs a seed twice if it is also one of the known regression seeds.
-            let may_repeat = summary.regressions > 0;
-            if let Some((other, false)) = failures.insert((trial.story, trial.seed), (name, may_repeat))
-                && !may_repeat
-            {
-                overlaps
-                    .push(format!("{other} and {name} both contain seed {} of {}", trial.seed, trial.story));
-            }
-        }
-    }
-    refuse_if_any("some runs would be counted twice", &overlaps, "Leave out one file of each pair")?;
-
-    let mut notes = vec![
-        "not verified: completeness, overlap, interruptions, build and parameters. An older version of chaos \
-         wrote these files, and did not record them"
-            .to_owned(),
-    ];
-    let by_runs = || files.iter().map(|(name, summary)| (runs(summary), *name));
-    if let Some(((fewest, short), (most, long))) = by_runs().min().zip(by_runs().max())
-        && most - fewest > 1
-    {
-        notes.push(format!(
-            "warning: {short} has {fewest} runs and {long} has {most}. A part stopped early, or has other parameters"
-        ));
-    }
-    let situations = |summary: &Summary| summary.situations.keys().copied().collect_btree::<BTreeSet<_>>();
-    if let Some((other, _)) = files.iter().find(|(_, summary)| situations(summary) != situations(files[0].1))
-    {
-        notes.push(format!(
-            "warning: {} and {other} list different situations. Their builds or scenarios differ",
-            files[0].0
-        ));
-    }
-    Ok(notes)
-}
-
-fn refuse_if_any(title: &str, problems: &[String], advice: &str) -> Result<(), String> {
-    match problems {
-        [] => Ok(()),
-        _ => Err(format!("{title}{}\n{advice}", list(problems))),
-    }
-}
-
-/// Formats `items` as indented lines after a colon.
-fn list(items: &[String]) -> String {
-    let more = (items.len() > LINES_MAX).then(|| format!("and {} more", items.len() - LINES_MAX));
-    items.iter().take(LINES_MAX).chain(&more).fold(":".to_owned(), |text, item| text + "\n  " + item)
+pub(crate) fn merge(args: &MergeArgs) -> Result<u8, String> {
+    let options = Options { partial: args.partial, engine: args.engine.explicit() };
+    let (origin, total) = merge::merge(&args.files, options)?;
+    args.output.report(&origin, &total, &total.line())
 }

@@ -22,3 +22,9 @@ pub(crate) fn ignore_broken_pipe(written: io::Result<()>) -> Result<(), String> 
 pub(crate) fn note(line: &str) -> bool {
     writeln!(io::stderr().lock(), "{line}").is_ok()
 }
+
+/// Writes `text` to the file that an option names, if the option was given.
+pub(crate) fn store(file: Option<&str>, text: impl FnOnce() -> Result<String, String>) -> Result<(), String> {
+    let Some(file) = file else { return Ok(()) };
+    std::fs::write(file, text()?).map_err(|error| format!("cannot write {file}: {error}"))
+}

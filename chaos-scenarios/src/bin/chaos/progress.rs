@@ -4,11 +4,11 @@
 use super::interrupt;
 use super::print::note;
 use super::run::UNBOUNDED_SEEDS;
-use super::summary::{FAILURES_SHOWN_MAX, failure};
 use chaos_scenarios::check::coverage::Coverage;
 use chaos_scenarios::check::trial::{Ending, Trial};
 use chaos_scenarios::explain::labels::label;
 use chaos_scenarios::run::engines::Engine;
+use chaos_scenarios::run::report::{FAILURES_SHOWN_MAX, failure};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};

@@ -1,37 +1,62 @@
 //! `chaos replay`: repeats one run, verifies that it is deterministic, and reports the verdict.
 
-use super::print::print;
-use super::{case, engine, file};
+use super::args::{CaseArgs, EngineArgs, SeededBugArg};
+use super::file;
+use super::inspect::{InspectArgs, inspect};
+use super::print::{print, store};
 use chaos_scenarios::check::case::{Case, commit};
 use chaos_scenarios::check::trial;
 use chaos_scenarios::explain::account::Account;
 use chaos_scenarios::explain::report::{self, Report};
 use chaos_scenarios::generate::scenario_file::shell_argument;
 use chaos_scenarios::run::engines::{Engine, subprocess};
-use clap::ArgMatches;
+use clap::Args;
 use sim::{Outcome, RunOptions, TraceEvent, TraceHash};
 
-pub(crate) fn replay(options: &ArgMatches) -> Result<u8, String> {
-    let case = case(options)?;
-    let engine = engine(options)?;
-    let inspects = ["until", "dump"].iter().any(|name| options.contains_id(name)) || options.get_flag("step");
-    if inspects {
+#[derive(Args)]
+pub(crate) struct ReplayArgs {
+    #[command(flatten)]
+    pub(crate) case: CaseArgs,
+    #[command(flatten)]
+    pub(crate) runner: EngineArgs,
+    #[command(flatten)]
+    seeded: SeededBugArg,
+    /// Print every record of the history
+    #[arg(long)]
+    history: bool,
+    /// Do not truncate payloads in the history
+    #[arg(long, requires = "history")]
+    payloads: bool,
+    /// Check all invariants, even those that the architecture does not guarantee
+    #[arg(long)]
+    strict: bool,
+    /// Also write an HTML timeline of the run to FILE
+    #[arg(long, value_name = "FILE")]
+    timeline: Option<String>,
+    #[command(flatten)]
+    inspect: InspectArgs,
+}
+
+pub(crate) fn replay(args: &ReplayArgs) -> Result<u8, String> {
+    let case = args.case.load(args.seeded.bug)?;
+    let engine = args.runner.available_engine()?;
+    if args.inspect.is_requested() {
         if engine != Engine::Des {
             return Err("--until, --dump and --step work only with the simulator; remove --engine".to_owned());
         }
-        return super::inspect::inspect(options, &case);
+        return inspect(&args.inspect, &case);
     }
-    if engine != Engine::Des && options.contains_id("timeline") {
+    if engine != Engine::Des && args.timeline.is_some() {
         return Err("--timeline works only with the simulator; remove --engine or --timeline".to_owned());
     }
-    let (case, first, again) = run_twice(options, engine, case)?;
-    let strict = options.get_flag("strict");
+    let (case, first, again) = run_twice(args, engine, case)?;
+    let strict = args.strict;
     let family = if strict { &case.story.without_excuses() } else { case.story };
     let mut judged = trial::judge(family, &case.scenario, &first);
     let account = (engine == Engine::Des)
         .then(|| Account::attach(&mut judged, &case.scenario, &first, &case.mistake))
         .flatten();
-    let (replay, commit) = (command(options, engine, &case), commit());
+    let (replay, commit) = (command(args, engine, &case), commit());
     let report = Report {
         scenario: &case.scenario,
         outcome: &first,
@@ -40,14 +65,11 @@ pub(crate) fn replay(options: &ArgMatches) -> Result<u8, String> {
         replay: &replay,
         commit: commit.as_deref(),
     };
-    if let Some(file) = options.get_one::<String>("timeline") {
-        std::fs::write(file, report.page_with(account.as_ref()))
-            .map_err(|error| format!("cannot write {file}: {error}"))?;
-    }
-    if options.get_flag("payloads") {
+    store(args.timeline.as_deref(), || Ok(report.page_with(account.as_ref())))?;
+    if args.payloads {
         let lines = first.history.records.iter().map(|record| format!("{record:#}\n"));
         print(&lines.collect::<String>())?;
-    } else if options.get_flag("history") {
+    } else if args.history {
         print(&report::history(&first))?;
     }
     print(&report.text_with(account.as_ref()))?;
@@ -68,7 +90,7 @@ type SecondTrace = Option<(TraceHash, Vec<String>)>;
 
 /// Runs the case, and repeats it if the engine is deterministic.
 fn run_twice(
-    options: &ArgMatches,
+    args: &ReplayArgs,
     engine: Engine,
     mut case: Case,
 ) -> Result<(Case, Outcome, SecondTrace), String> {
@@ -78,16 +100,16 @@ fn run_twice(
         return Ok((case, first, Some((again.trace, lines_of(again.events.as_deref())))));
     }
     let (family, seed) = (case.story, case.scenario.seed);
-    if options.contains_id("seeded-bug") {
+    if args.seeded.bug.is_some() {
         return Err("--seeded-bug works only with the simulator; remove --engine".to_owned());
     }
-    if let Some(path) = options.get_one::<String>("scenario").filter(|name| file::is_path(name)) {
+    if let Some(path) = args.case.file() {
         file::family(path, engine)?;
     }
     let adapted = engine.adapted(case.scenario);
     case.scenario = adapted
         .ok_or_else(|| format!("the engine {} does not support {} {seed}", engine.name(), family.name))?;
-    let first = super::outcome(options, engine, &case.scenario, true, false)?;
+    let first = args.runner.perform(&case.scenario, true, false)?;
     if engine == Engine::Process {
         // Runs of real processes are not deterministic.
         return Ok((case, first, None));
@@ -101,26 +123,19 @@ fn lines_of(events: Option<&[TraceEvent]>) -> Vec<String> {
 }
 
 /// The command line that repeats this replay.
-fn command(options: &ArgMatches, engine: Engine, case: &Case) -> String {
+fn command(args: &ReplayArgs, engine: Engine, case: &Case) -> String {
     let mut command = String::from("chaos replay");
     if engine != Engine::Des {
         command.push_str(&format!(" --engine {}", engine.name()));
     }
-    if options.get_flag("strict") {
+    if args.strict {
         command.push_str(" --strict");
     }
-    if let Some(bug) = options.get_one::<String>("seeded-bug") {
-        command.push_str(&format!(" --seeded-bug {bug}"));
-    }
-    let name = file_argument(options).unwrap_or_else(|| case.story.name.to_owned());
-    match options.get_one::<u64>("seed") {
+    command.push_str(&args.seeded.option());
+    let name =
+        args.case.file().map_or_else(|| case.story.name.to_owned(), |path| shell_argument(path.as_ref()));
+    match args.case.seed {
         Some(seed) => format!("{command} {name} {seed}"),
         None => format!("{command} {name}"),
     }
-}
-
-/// The replayed file, quoted for a shell. `None` for a built-in scenario.
-fn file_argument(options: &ArgMatches) -> Option<String> {
-    let name = options.get_one::<String>("scenario").filter(|name| file::is_path(name))?;
-    Some(shell_argument(name.as_ref()))
 }

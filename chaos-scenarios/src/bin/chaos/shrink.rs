@@ -1,14 +1,15 @@
 //! `chaos shrink`: minimizes a failing run, and writes it with a report and a timeline.
 
+use super::args::{CaseArgs, JobsArg, SeededBugArg};
+use super::interrupt;
 use super::print::{note, print};
-use super::{case, interrupt, jobs};
 use chaos_scenarios::check::case::{Case, commit};
 use chaos_scenarios::check::trial::{self, Ending};
 use chaos_scenarios::explain::account::Account;
 use chaos_scenarios::explain::report::Report;
 use chaos_scenarios::explain::shrink::{Shrunk, Size, shrink_while};
 use chaos_scenarios::generate::scenario_file::{shell_argument, to_toml};
-use clap::ArgMatches;
+use clap::Args;
 use indicatif::ProgressBar;
 use sim::RunOptions;
 use sim::scenario::Scenario;
@@ -20,10 +21,23 @@ const EVENTS_DRAWN: u64 = 50_000;
 /// Keeps the default folder's name within the 255 bytes that file systems allow.
 const FOLDER_NAME_CHARS_MAX: usize = 50;
 
-pub(crate) fn shrink(options: &ArgMatches) -> Result<u8, String> {
-    let case = case(options)?;
-    let folder = options.get_one::<PathBuf>("out").cloned();
-    let folder = folder.unwrap_or_else(|| default_folder(&case.scenario));
+#[derive(Args)]
+pub(crate) struct ShrinkArgs {
+    #[command(flatten)]
+    pub(crate) case: CaseArgs,
+    #[command(flatten)]
+    seeded: SeededBugArg,
+    #[command(flatten)]
+    jobs: JobsArg,
+    /// The folder for run.toml, run.json, report.txt and timeline.html
+    /// [default: target/findings/SCENARIO-SEED]
+    #[arg(long, value_name = "DIR")]
+    out: Option<PathBuf>,
+}
+
+pub(crate) fn shrink(args: &ShrinkArgs) -> Result<u8, String> {
+    let case = args.case.load(args.seeded.bug)?;
+    let folder = args.out.clone().unwrap_or_else(|| default_folder(&case.scenario));
     interrupt::install_handlers()?;
     let bar = ProgressBar::new_spinner();
     bar.enable_steady_tick(Duration::from_millis(200));
@@ -33,7 +47,7 @@ pub(crate) fn shrink(options: &ArgMatches) -> Result<u8, String> {
             "{faults} faults, {clients} clients, {published} messages after {runs} runs"
         ));
     };
-    let shrunk = shrink_while(&case, jobs(options)?, &show_progress, &interrupt::goes_on);
+    let shrunk = shrink_while(&case, args.jobs.count()?, &show_progress, &interrupt::goes_on);
     let is_stopped = !interrupt::goes_on();
     bar.finish_and_clear();
     let shrunk = shrunk.ok_or("this run passes, so there is nothing to shrink")?;

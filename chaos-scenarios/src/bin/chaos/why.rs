@@ -1,11 +1,11 @@
 //! `chaos why`: prints the chance of a failure over time, and the events of the interval that decides it.
 
+use super::args::{CaseArgs, JobsArg, SeededBugArg};
 use super::print::print;
-use super::{case, jobs};
 use broker_core::time::Instant;
 use chaos_scenarios::check::case::Case;
 use chaos_scenarios::explain::why::{Chance, Why, why as measure};
-use clap::ArgMatches;
+use clap::Args;
 use indicatif::ProgressBar;
 use sans_io_sim::search::Sampling;
 use sim::RunOptions;
@@ -18,12 +18,28 @@ const BAR: usize = 40;
 /// The most history records that are printed for the interval in which the failure is decided.
 const RECORDS_MAX: usize = 20;
 
-pub(crate) fn why(options: &ArgMatches) -> Result<u8, String> {
-    let case = case(options)?;
-    let number = |name: &str| options.get_one::<u64>(name).copied().unwrap_or(1).max(1);
-    let runs = usize::try_from(number("runs")).map_err(|error| error.to_string())?;
-    let bar = ProgressBar::new(Sampling::new(number("points"), runs).expected_runs());
-    let found = measure(&case, number("points"), runs, jobs(options)?, &|| bar.inc(1));
+#[derive(Args)]
+pub(crate) struct WhyArgs {
+    #[command(flatten)]
+    case: CaseArgs,
+    #[command(flatten)]
+    seeded: SeededBugArg,
+    #[command(flatten)]
+    jobs: JobsArg,
+    /// The number of moments to try, in each of two rounds
+    #[arg(long, value_name = "N", default_value_t = 10)]
+    points: u64,
+    /// The number of runs for each moment
+    #[arg(long, value_name = "N", default_value_t = 20)]
+    runs: u64,
+}
+
+pub(crate) fn why(args: &WhyArgs) -> Result<u8, String> {
+    let case = args.case.load(args.seeded.bug)?;
+    let points = args.points.max(1);
+    let runs = usize::try_from(args.runs.max(1)).map_err(|error| error.to_string())?;
+    let bar = ProgressBar::new(Sampling::new(points, runs).expected_runs());
+    let found = measure(&case, points, runs, args.jobs.count()?, &|| bar.inc(1));
     bar.finish_and_clear();
     let found = found.ok_or("this run passes, so there is no failure to analyze")?;
     let Why { because, seen_at, chances } = &found;

@@ -1,9 +1,10 @@
 //! `chaos perform`: the hidden subcommand that executes one run for a parent process.
 
-use super::engine;
+use super::args::{EngineArgs, family};
+use super::file;
 use chaos_scenarios::run::engines::Engine;
 use chaos_scenarios::run::engines::subprocess::RunReport;
-use clap::ArgMatches;
+use clap::Args;
 use rustix::time::{ClockId, clock_gettime};
 use std::io::Write as _;
 use std::time::Duration;
@@ -14,12 +15,30 @@ const WATCHDOG_INTERVAL: Duration = Duration::from_secs(1);
 /// Ends a deadlocked run, which uses no CPU time, after an hour.
 const WATCHDOG_INTERVALS_MAX: u32 = 3_600;
 
-pub(crate) fn run(options: &ArgMatches) -> Result<u8, String> {
-    let family = super::family(options)?.ok_or("a scenario is required")?;
-    let seed = options.get_one::<u64>("seed").copied().ok_or("a seed is required")?;
-    let engine = engine(options)?;
+#[derive(Args)]
+pub(crate) struct WorkerArgs {
+    /// A name from `chaos list`
+    scenario: String,
+    /// The seed
+    seed: u64,
+    #[command(flatten)]
+    pub(crate) runner: EngineArgs,
+    // Whether the result includes the lines of the trace.
+    #[arg(long)]
+    lines: bool,
+    // A scenario file to run in place of `scenario`.
+    #[arg(long)]
+    file: Option<String>,
+}
+
+pub(crate) fn run(args: &WorkerArgs) -> Result<u8, String> {
+    let engine = args.runner.available_engine()?;
+    let family = match &args.file {
+        Some(path) => file::family(path, engine)?,
+        None => family(&args.scenario)?,
+    };
     let scenario =
-        engine.adapted(family.scenario(seed)).ok_or("this engine does not support the scenario")?;
+        engine.adapted(family.scenario(args.seed)).ok_or("this engine does not support the scenario")?;
     let real_time = Duration::from_millis(scenario.phases.safety_ms + scenario.phases.liveness_ms);
     std::thread::spawn(move || {
         if engine == Engine::Process {
@@ -33,7 +52,7 @@ pub(crate) fn run(options: &ArgMatches) -> Result<u8, String> {
         eprintln!("the run timed out: a task may be waking itself in a loop");
         std::process::exit(super::CRASHED.into());
     });
-    let outcome = super::outcome(options, engine, &scenario, options.get_flag("lines"), true)?;
+    let outcome = args.runner.perform(&scenario, args.lines, true)?;
     let report = RunReport::of(family, &scenario, outcome);
     let text = report.to_line().map_err(|error| error.to_string())?;
     writeln!(std::io::stdout().lock(), "{text}").map_err(|error| error.to_string())?;

@@ -35,6 +35,8 @@ mod values;
 
 #[doc(hidden)]
 pub use faults::kinds as fault_kinds;
+#[doc(inline)]
+pub use quorate_common::escape::shell_argument;
 
 use crate::generate::families::{ScenarioFamily, Template as _};
 use crate::generate::seeded_bugs::SeededBug;
@@ -163,15 +165,6 @@ pub fn to_toml(scenario: &Scenario, mistake: SeededBug) -> Result<String, String
         return Err("the scenario does not load back unchanged from TOML".to_owned());
     }
     Ok(text)
-}
-
-/// Quotes a path so that a POSIX shell passes it to `chaos` as one positional argument.
-pub fn shell_argument(path: &Path) -> String {
-    let text = path.display().to_string();
-    let text = if text.starts_with('-') { format!("./{text}") } else { text };
-    let is_plain =
-        text.chars().all(|character| character.is_alphanumeric() || "/._-+,:@".contains(character));
-    if is_plain { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }
 
 fn check_size(path: &Path, bytes: usize) -> Result<(), String> {

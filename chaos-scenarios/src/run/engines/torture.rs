@@ -8,6 +8,8 @@ mod host;
 mod namespace;
 mod portable;
 mod recipe;
+#[doc(hidden)]
+pub mod report;
 
 pub use recipe::Recipe;
 

@@ -1,13 +1,13 @@
 //! `chaos torture` for a running cluster: the confirmation, the signals and the progress.
 
-use super::{Run, Subject, finish};
+use super::{TortureArgs, finish};
 use crate::interrupt::{self, STOP_REQUESTED};
 use crate::print::note;
 use chaos_scenarios::check::trial::Ending;
 use chaos_scenarios::generate::families::ScenarioFamily;
 use chaos_scenarios::run::engines::torture::Attempt;
 use chaos_scenarios::run::engines::torture::attach::{Campaign, Cluster};
-use clap::ArgMatches;
+use chaos_scenarios::run::engines::torture::report::{Run, Subject};
 use rustix::process::Signal;
 use std::fs::{File, TryLockError};
 use std::io::{self, BufRead as _, IsTerminal as _, Read as _, Write as _};
@@ -23,13 +23,13 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const ANSWER_BYTES_MAX: u64 = 100;
 
 pub(super) fn torture(
-    options: &ArgMatches,
+    args: &TortureArgs,
     file: &str,
     cluster: &Cluster,
     family: Option<&'static ScenarioFamily>,
     seeds: Range<u64>,
 ) -> Result<u8, String> {
-    if options.get_one::<u64>("jobs").is_some_and(|jobs| *jobs > 1) {
+    if args.jobs.is_some_and(|jobs| jobs > 1) {
         return Err("a running cluster takes one run at a time; remove --jobs".to_owned());
     }
     let mut campaign = Campaign::new(cluster, family, seeds)?;
@@ -45,7 +45,7 @@ pub(super) fn torture(
     let version =
         campaign.preflight(&STOP_REQUESTED).map_err(|error| format!("{error}\nNo fault was injected."))?;
     note(&campaign.plan());
-    if !options.get_flag("yes") {
+    if !args.yes {
         confirm().map_err(|problem| format!("{problem}\nNo fault was injected."))?;
     }
     let (runs, mut errors) = run_all(&mut campaign);
@@ -57,7 +57,7 @@ pub(super) fn torture(
     let (name, about) = cluster.title();
     let subject = Subject { file, name, about, version, has_all_baselines: false };
     // A closed terminal must not hide the errors, which may list commands to run by hand.
-    let status = if runs.is_empty() { Ok(0) } else { finish(options, &subject, &runs) };
+    let status = if runs.is_empty() { Ok(0) } else { finish(args, &subject, &runs) };
     errors.extend(status.clone().err());
     if errors.is_empty() { status } else { Err(errors.join("\n")) }
 }

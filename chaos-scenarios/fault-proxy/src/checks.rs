@@ -1,0 +1,199 @@
+//! The catalogue of invariants and advice, and the results of one run.
+
+use std::collections::HashMap;
+
+/// An invariant or a piece of advice. `Debug` gives its name in reports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Check {
+    WellFormed,
+    ResendUnacknowledged,
+    ResendInOrder,
+    DupOnResend,
+    NoPublishAfterRelease,
+    UnusedIdentifier,
+    AnswerEveryPacket,
+    AnswerInOrder,
+    KeepAlive,
+    ReceiveMaximum,
+    TopicAlias,
+    BrokerLimits,
+    Reconnect,
+    BackOff,
+    NoticeDeadConnection,
+    Resubscribe,
+    FollowRedirect,
+    ProtectMessages,
+}
+
+pub(crate) struct Entry {
+    pub(crate) check: Check,
+    /// The clauses in MQTT 3.1.1 and 5.0. Advice has none, and some invariants exist only in 5.0.
+    pub(crate) clauses: [&'static str; 2],
+    /// The precondition of a judged case.
+    pub(crate) needs: &'static str,
+    /// The remedy.
+    pub(crate) change: &'static str,
+}
+
+const RESUMED: &str = "QoS 1 or 2 and a persistent session";
+
+pub(crate) const CATALOGUE: [Entry; 18] = [
+    Entry {
+        check: Check::WellFormed,
+        clauses: ["sections 2 and 3", "sections 2 and 3"],
+        needs: "a packet",
+        change: "send CONNECT first, check each field and length, and write from one thread at a time",
+    },
+    Entry {
+        check: Check::ResendUnacknowledged,
+        clauses: ["MQTT-4.4.0-1", "MQTT-4.4.0-1"],
+        needs: RESUMED,
+        change: "keep each message until PUBACK or PUBCOMP; resend it with its original identifier",
+    },
+    Entry {
+        check: Check::ResendInOrder,
+        clauses: ["MQTT-4.6.0-1", "MQTT-4.6.0-1"],
+        needs: "two resent messages on one connection",
+        change: "keep unacknowledged messages in the order in which they were first sent",
+    },
+    Entry {
+        check: Check::DupOnResend,
+        clauses: ["MQTT-3.3.1-1", "MQTT-3.3.1-1"],
+        needs: RESUMED,
+        change: "set DUP in every PUBLISH that was sent before",
+    },
+    Entry {
+        check: Check::NoPublishAfterRelease,
+        clauses: ["MQTT-4.3.3-1", "MQTT-4.3.3-6"],
+        needs: "QoS 2 and a persistent session",
+        change: "after PUBREC, resend only PUBREL, however many connection attempts fail",
+    },
+    Entry {
+        check: Check::UnusedIdentifier,
+        clauses: ["MQTT-2.3.1-2", "MQTT-2.2.1-3"],
+        needs: "two messages in flight",
+        change: "skip the identifiers of unacknowledged messages, also after a reconnect",
+    },
+    Entry {
+        check: Check::AnswerEveryPacket,
+        clauses: ["MQTT-4.5.0-2, MQTT-4.3.3-1, -2", "MQTT-4.5.0-2, MQTT-4.3.3-4, -11"],
+        needs: "QoS 2, or a subscription with QoS 1 and --deliver",
+        change: "answer each PUBLISH, PUBREC and PUBREL, even a repeated one or one that shares a read",
+    },
+    Entry {
+        check: Check::AnswerInOrder,
+        clauses: ["MQTT-4.6.0-2, -3", "MQTT-4.6.0-2, -3"],
+        needs: "a subscription with QoS 1 or 2, and --deliver",
+        change: "acknowledge all deliveries, in the order of their arrival",
+    },
+    Entry {
+        check: Check::KeepAlive,
+        clauses: ["MQTT-3.1.2-23", "MQTT-3.1.2-20, -21"],
+        needs: "a shorter keep-alive, or a longer --timeout",
+        change: "send PINGREQ when idle, also during long work, and use the Server Keep Alive of CONNACK",
+    },
+    Entry {
+        check: Check::ReceiveMaximum,
+        clauses: ["", "MQTT-3.3.4-7"],
+        needs: "MQTT 5, and frequent messages with QoS 1 or 2",
+        change: "limit the messages in flight to the Receive Maximum of each CONNACK",
+    },
+    Entry {
+        check: Check::TopicAlias,
+        clauses: ["", "MQTT-3.3.2-9, section 3.3.4"],
+        needs: "MQTT 5 and a topic alias",
+        change: "forget all aliases at each reconnect, and obey the Topic Alias Maximum of each CONNACK",
+    },
+    Entry {
+        check: Check::BrokerLimits,
+        clauses: ["", "MQTT-3.2.2-11, -14, -15"],
+        needs: "MQTT 5, and frequent messages while a limit is announced",
+        change: "obey Maximum QoS, Retain Available and Maximum Packet Size of each CONNACK",
+    },
+    Entry {
+        check: Check::Reconnect,
+        clauses: ["", ""],
+        needs: "a broken connection",
+        change: "reconnect after every lost, refused or unanswered connection",
+    },
+    Entry {
+        check: Check::BackOff,
+        clauses: ["", ""],
+        needs: "three failed attempts in a row",
+        change: "double the delay after each failed attempt, up to a limit, and add random jitter",
+    },
+    Entry {
+        check: Check::NoticeDeadConnection,
+        clauses: ["", ""],
+        needs: "a shorter keep-alive, or a longer --timeout",
+        change: "set a keep-alive, send PINGREQ when nothing arrives, and reconnect without PINGRESP",
+    },
+    Entry {
+        check: Check::Resubscribe,
+        clauses: ["", ""],
+        needs: "a subscription and a lost session",
+        change: "subscribe after every CONNACK without Session Present",
+    },
+    Entry {
+        check: Check::FollowRedirect,
+        clauses: ["", ""],
+        needs: "MQTT 5 and a redirect",
+        change: "connect to the Server Reference of CONNACK, or try the other nodes in turn",
+    },
+    Entry {
+        check: Check::ProtectMessages,
+        clauses: ["", ""],
+        needs: "a message or a subscription",
+        change: "use QoS 1 or 2, a fixed client identifier, no clean start, and (5.0) a session expiry",
+    },
+];
+
+impl Check {
+    pub(crate) fn entry(self) -> &'static Entry {
+        &CATALOGUE[self as usize]
+    }
+
+    pub(crate) fn is_invariant(self) -> bool {
+        !self.entry().clauses[1].is_empty()
+    }
+}
+
+/// A violation, or an occasion for advice.
+#[derive(Clone, Debug)]
+pub(crate) struct Finding {
+    pub(crate) message: String,
+    /// The history indexes of the records that prove the finding. The last one shows it.
+    pub(crate) evidence: Vec<usize>,
+}
+
+/// The results of the checks in one run.
+#[derive(Debug, Default)]
+pub(crate) struct Results {
+    /// The number of judged cases of each exercised check.
+    pub(crate) cases: HashMap<Check, u64>,
+    /// The first finding of each check.
+    pub(crate) findings: HashMap<Check, Finding>,
+}
+
+impl Results {
+    pub(crate) fn pass(&mut self, check: Check) {
+        *self.cases.entry(check).or_default() += 1;
+    }
+
+    pub(crate) fn fail(&mut self, check: Check, evidence: &[usize], message: String) {
+        self.pass(check);
+        self.findings.entry(check).or_insert_with(|| Finding { message, evidence: evidence.to_vec() });
+    }
+
+    /// Counts a case, which fails if there is a message.
+    pub(crate) fn judge(&mut self, check: Check, evidence: &[usize], violation: Option<String>) {
+        match violation {
+            Some(message) => self.fail(check, evidence, message),
+            None => self.pass(check),
+        }
+    }
+
+    pub(crate) fn has_violation(&self) -> bool {
+        self.findings.keys().any(|check| check.is_invariant())
+    }
+}

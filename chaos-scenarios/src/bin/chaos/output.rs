@@ -1,0 +1,47 @@
+//! Prints the results of `chaos run` and `chaos merge`, and writes the requested report files.
+
+use super::print::{print, store};
+use chaos_scenarios::run::campaign::Summary;
+use chaos_scenarios::run::campaign::result_file::ResultFile;
+use chaos_scenarios::run::report::{self, Origin};
+use clap::Args;
+
+#[derive(Args)]
+pub(crate) struct OutputArgs {
+    /// Also write the summary, with all findings, to FILE
+    #[arg(long, value_name = "FILE")]
+    pub(crate) json: Option<String>,
+    /// Also write the summary to FILE as Markdown
+    #[arg(long, value_name = "FILE")]
+    markdown: Option<String>,
+    /// Also write the summary to FILE as JUnit XML
+    #[arg(long, value_name = "FILE")]
+    junit: Option<String>,
+    /// Print the tables of situations, faults and latency bounds even for a single scenario
+    #[arg(long)]
+    verbose: bool,
+    /// Also print the coverage of faults and packet types, and each invariant's judged cases
+    #[arg(long)]
+    coverage: bool,
+}
+
+impl OutputArgs {
+    /// Writes the requested report files and prints the summary. Returns the exit status.
+    pub(crate) fn report(&self, origin: &Origin, summary: &Summary, last: &str) -> Result<u8, String> {
+        let engine = origin.engine;
+        let notes: String = origin.notes.iter().map(|note| format!("{note}\n")).collect();
+        store(self.markdown.as_deref(), || Ok(report::markdown(engine, summary, &notes)))?;
+        store(self.json.as_deref(), || {
+            ResultFile::render(summary, origin.provenance.as_ref()).map_err(|error| error.to_string())
+        })?;
+        store(self.junit.as_deref(), || {
+            report::junit(engine, summary, &notes).map_err(|error| error.to_string())
+        })?;
+        let covered = if self.coverage { report::coverage(&summary.coverage) } else { String::new() };
+        // A single scenario reaches few of the coverage points, so their table would be mostly zeros.
+        let is_brief = summary.stories.len() == 1 && !self.verbose && !self.coverage;
+        let tables = if is_brief { report::brief } else { report::full };
+        print(&format!("{}{covered}{notes}{last}\n", tables(engine, summary, &origin.bug_option)))?;
+        Ok(super::status(summary.ending()))
+    }
+}

@@ -1,0 +1,63 @@
+//! Parsers for the values of arguments.
+
+use chaos_scenarios::run::engines::Engine;
+use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
+use clap::parser::ValueSource;
+use clap::{Arg, Command, Error};
+use std::ffi::OsStr;
+
+/// Parses the name of one of `values`. A derived `ValueEnum` would make clap a part of the libraries' API.
+pub(crate) fn one_of<T: Copy + Send + Sync + 'static>(
+    values: impl IntoIterator<Item = T>,
+    name: fn(T) -> &'static str,
+) -> impl TypedValueParser<Value = T> {
+    let values = Vec::from_iter(values);
+    PossibleValuesParser::new(values.iter().copied().map(name)).map(move |given| {
+        *values.iter().find(|value| name(**value) == given).expect("clap accepts only these names")
+    })
+}
+
+pub(crate) fn engine() -> impl TypedValueParser<Value = Engine> {
+    one_of(Engine::ALL, Engine::name)
+}
+
+/// The value of an option whose default applies only in some cases.
+#[derive(Clone, Copy)]
+pub(crate) struct Defaulted<T> {
+    pub(crate) value: T,
+    pub(crate) is_explicit: bool,
+}
+
+impl<T> Defaulted<T> {
+    /// The value, if the command line has it.
+    pub(crate) fn explicit(self) -> Option<T> {
+        self.is_explicit.then_some(self.value)
+    }
+}
+
+/// Wraps the values of another parser in [`Defaulted`].
+#[derive(Clone)]
+pub(crate) struct DefaultedParser<P>(pub(crate) P);
+
+impl<P: TypedValueParser> TypedValueParser for DefaultedParser<P> {
+    type Value = Defaulted<P::Value>;
+
+    fn parse_ref(&self, command: &Command, arg: Option<&Arg>, text: &OsStr) -> Result<Self::Value, Error> {
+        self.parse_ref_(command, arg, text, ValueSource::CommandLine)
+    }
+
+    fn parse_ref_(
+        &self,
+        command: &Command,
+        arg: Option<&Arg>,
+        text: &OsStr,
+        source: ValueSource,
+    ) -> Result<Self::Value, Error> {
+        let value = self.0.parse_ref(command, arg, text)?;
+        Ok(Defaulted { value, is_explicit: source == ValueSource::CommandLine })
+    }
+
+    fn possible_values(&self) -> Option<Box<dyn Iterator<Item = PossibleValue> + '_>> {
+        self.0.possible_values()
+    }
+}

@@ -1,0 +1,130 @@
+//! The share of a campaign that one `chaos run --shard I/N` executes: its number, manifest and checkpoints.
+
+use super::args::RunArgs;
+use crate::args::EngineArgs;
+use crate::print::note;
+use chaos_scenarios::check::trial::Trial;
+use chaos_scenarios::run::campaign::checkpoints::{Checkpoints, PIECE_RUNS, Resumed};
+use chaos_scenarios::run::campaign::manifest::{Manifest, Part, SEEDED_BUG_KEY, ScenarioFile, hash_file};
+use chaos_scenarios::run::campaign::result_file::Provenance;
+use chaos_scenarios::run::campaign::{Summary, Task};
+use chaos_scenarios::run::engines::Engine;
+#[cfg(not(madsim))]
+use chaos_scenarios::run::engines::process::AbortOn;
+use chaos_scenarios::run::report::unverified_note;
+use indicatif::ProgressBar;
+use std::path::Path;
+
+/// Records the build, parameters and part number of this command's runs, for result files and checkpoints.
+pub(super) struct Recorder<'a> {
+    args: &'a RunArgs,
+    /// `None` if no file needs it, because hashing the executable takes time.
+    manifest: Option<Manifest>,
+    unverified_runs: usize,
+}
+
+impl<'a> Recorder<'a> {
+    /// `uses_seeds` is false if a time limit or a plateau replaces the default of `--seeds`.
+    pub(super) fn new(args: &'a RunArgs, uses_seeds: bool) -> Result<Self, String> {
+        let is_needed = args.output.json.is_some() || args.pieces.is_some();
+        let manifest = is_needed.then(|| manifest(args, uses_seeds)).transpose();
+        Ok(Recorder { args, manifest: manifest.map_err(|error| error.to_string())?, unverified_runs: 0 })
+    }
+
+    /// Executes the runs that have no checkpoint in `directory`.
+    pub(super) fn run_with_checkpoints(
+        &mut self,
+        directory: &str,
+        tasks: &[Task],
+        perform: impl Fn(&Task) -> Trial + Sync,
+        on_trial: impl FnMut(&Trial),
+        bar: &ProgressBar,
+    ) -> Result<Summary, String> {
+        let size = self.args.piece_size;
+        // Add `--shard` to the manifest: result files may come from different parts, but checkpoints may not.
+        let mut manifest = self.manifest.clone().expect("--pieces needs a manifest");
+        let shard = self.args.shard.map(|(index, count)| ("shard".to_owned(), format!("{index}/{count}")));
+        manifest.options.extend(shard);
+        let checkpoints = Checkpoints {
+            directory: Path::new(directory),
+            piece_runs: size.map_or(PIECE_RUNS, |size| usize::try_from(size).unwrap_or(usize::MAX)),
+            manifest: &manifest,
+            saves_failures: true,
+        };
+        let mut resumed_runs = 0;
+        let on_resumed = |piece: Resumed| {
+            bar.inc(piece.runs as u64);
+            resumed_runs += piece.runs;
+            self.unverified_runs += if piece.is_verified { 0 } else { piece.runs };
+        };
+        let summary = checkpoints
+            .run(tasks, self.args.jobs.count()?, perform, crate::interrupt::goes_on, on_trial, on_resumed)
+            .map_err(|error| format!("cannot use the checkpoints in {directory}: {error}"))?;
+        if resumed_runs > 0 {
+            bar.suspend(|| note(&format!("resumed {resumed_runs} of {} runs from {directory}", tasks.len())));
+        }
+        Ok(summary)
+    }
+
+    /// Notes on what could not be verified, to print with the results.
+    pub(super) fn notes(&self) -> Vec<String> {
+        (self.unverified_runs > 0).then(|| unverified_note(self.unverified_runs)).into_iter().collect()
+    }
+
+    /// The provenance for the result file.
+    pub(super) fn finish(self, interrupted: bool) -> Option<Provenance> {
+        let (index, count) = self.args.shard.unwrap_or((1, 1));
+        let pieces = self.args.pieces.clone().map(|folder| ["--pieces".to_owned(), folder]);
+        let size = self.args.piece_size.map(|size| ["--piece-size".to_owned(), size.to_string()]);
+        let resume_options = pieces.into_iter().chain(size).flatten().filter(|_| interrupted).collect();
+        let part = Part { index, count, interrupted, resume_options, unverified_runs: self.unverified_runs };
+        Some(Provenance { manifest: self.manifest?, parts: vec![part] })
+    }
+}
+
+/// The build, and the options that all parts of the campaign must share. Defaults are left out.
+fn manifest(args: &RunArgs, uses_seeds: bool) -> std::io::Result<Manifest> {
+    // The pattern is exhaustive, so that a new option cannot be forgotten. Those with `_` may differ.
+    let RunArgs {
+        file,
+        scenario,
+        cluster,
+        architecture,
+        runner: EngineArgs { engine, quorate: _ },
+        seeded,
+        seeds,
+        minutes,
+        from,
+        until_failure,
+        until_plateau,
+        jobs: _,
+        shard: _,
+        output: _,
+        pieces: _,
+        piece_size: _,
+        batch: _,
+    } = args;
+    let options = [
+        ("scenario", scenario.clone()),
+        ("cluster", cluster.then(String::new)),
+        ("architecture", architecture.clone()),
+        ("engine", (*engine != Engine::Des).then(|| engine.name().to_owned())),
+        (SEEDED_BUG_KEY, seeded.bug.map(|bug| bug.name().to_owned())),
+        ("seeds", uses_seeds.then(|| seeds.value.to_string())),
+        ("minutes", minutes.map(|minutes| minutes.to_string())),
+        ("from", (*from != 0).then(|| from.to_string())),
+        ("until-failure", until_failure.then(String::new)),
+        ("until-plateau", until_plateau.map(|runs| runs.to_string())),
+    ];
+    let mut manifest = Manifest::of_this_build()?;
+    manifest.options.extend(options.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))));
+    if let Some(path) = file {
+        manifest.scenario_file = Some(ScenarioFile { hash: hash_file(Path::new(path))?, path: path.clone() });
+    }
+    #[cfg(not(madsim))]
+    if *engine == Engine::Process {
+        let process_options = args.runner.process_options(AbortOn::Nothing).map_err(std::io::Error::other)?;
+        manifest.broker_build = Some(hash_file(&process_options.quorate)?);
+    }
+    Ok(manifest)
+}

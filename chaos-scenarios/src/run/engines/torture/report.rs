@@ -1,0 +1,141 @@
+//! The report and the history files of `chaos torture`.
+
+use super::Attempt;
+use crate::explain::report::history;
+use crate::generate::families;
+use crate::run::campaign::manifest::shell_word;
+use quorate_common::escape::plain;
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::fs;
+use std::io;
+use std::path::Path;
+
+/// A seed, whether it ran with its faults, and the result.
+pub type Run = (u64, bool, Result<Attempt, String>);
+
+/// The broker that a report is about.
+pub struct Subject<'a> {
+    /// The recipe, as the command line names it.
+    pub file: &'a str,
+    /// The broker's name.
+    pub name: &'a str,
+    /// The recipe's description.
+    pub about: &'a str,
+    /// The broker's version, if it is known.
+    pub version: Option<String>,
+    /// Whether every seed also ran without its faults. Otherwise only the failed seeds did.
+    pub has_all_baselines: bool,
+}
+
+/// The violations of one invariant.
+#[derive(Default)]
+struct Finding {
+    /// How many runs with faults violated the invariant.
+    with_faults: u64,
+    /// How many runs without faults violated the invariant.
+    without_faults: u64,
+    /// The first run with faults that violated the invariant, and its message.
+    first: Option<(&'static str, u64, String)>,
+}
+
+/// Escapes control characters except line ends. Reports and errors quote the recipe and the broker.
+pub fn plain_lines(text: &str) -> String {
+    text.split('\n').map(plain).collect::<Vec<_>>().join("\n")
+}
+
+/// Writes each run's history to a file in `folder`.
+pub fn store_histories(folder: &Path, attempts: &[Run]) -> io::Result<()> {
+    fs::create_dir_all(folder)?;
+    for (seed, with_faults, attempt) in attempts {
+        let Ok(attempt) = attempt else { continue };
+        let how = if *with_faults { "" } else { "-without-faults" };
+        // The name of a scenario file's family is a path, which could lead out of the folder.
+        let name = match families::find(attempt.trial.story) {
+            Some(family) => family.name.to_owned(),
+            None => attempt.scenario.name.replace('/', "-"),
+        };
+        let file = folder.join(format!("{name}-{seed}{how}.txt"));
+        // The names of cluster scenarios start with `cluster/`.
+        fs::create_dir_all(file.parent().unwrap_or(folder))?;
+        fs::write(file, plain_lines(&history(&attempt.outcome)))?;
+    }
+    Ok(())
+}
+
+/// The report as a page of Markdown.
+pub fn markdown(subject: &Subject<'_>, attempts: &[Run]) -> Result<String, String> {
+    let file = shell_word(subject.file);
+    let mut findings: BTreeMap<(u8, &'static str), Finding> = BTreeMap::new();
+    let (mut runs, mut faults, mut published) = (0, BTreeMap::new(), 0);
+    let replay_command = |family: &str, seed: u64| {
+        format!("`chaos torture {file} --scenario {} --from {seed} --seeds 1`", shell_word(family))
+    };
+    // The violation to explain: the first one without faults, or else the first one.
+    let mut example: Option<(bool, String, String)> = None;
+    for (seed, with_faults, attempt) in attempts {
+        let attempt = attempt.as_ref().map_err(|message| format!("seed {seed}: {message}"))?;
+        let trial = &attempt.trial;
+        if example.as_ref().is_none_or(|(of_faults, ..)| *of_faults && !with_faults)
+            && let Some(explanation) = attempt.account()
+        {
+            example = Some((*with_faults, replay_command(trial.story, *seed), explanation));
+        }
+        runs += u64::from(*with_faults);
+        published += trial.published;
+        for (name, times) in &trial.faults {
+            *faults.entry(*name).or_insert(0) += times;
+        }
+        let broken = trial.broken.iter().map(|broken| (broken.number, broken.name, &broken.because.what));
+        let crash = trial.crash.iter().map(|message| (0, "no unexpected exit", message));
+        for (number, name, why) in broken.chain(crash) {
+            let finding = findings.entry((number, name)).or_default();
+            match with_faults {
+                true => {
+                    finding.with_faults += 1;
+                    finding.first.get_or_insert_with(|| (trial.story, *seed, plain(why).into_owned()));
+                }
+                false => finding.without_faults += 1,
+            }
+        }
+    }
+    let mut text = format!("## {}\n\n", subject.name);
+    // Writing to a string cannot fail.
+    if !subject.about.is_empty() {
+        let _ = writeln!(text, "{}\n", subject.about.trim());
+    }
+    let _ = writeln!(text, "Version: {}. ", subject.version.as_deref().unwrap_or("unknown"));
+    let faults: Vec<String> = faults.iter().map(|(name, times)| format!("{times} {name}")).collect();
+    let faults = if faults.is_empty() { "no faults".to_owned() } else { faults.join(", ") };
+    let baselines = match attempts.len() as u64 - runs {
+        _ if subject.has_all_baselines => ", and as many without".to_owned(),
+        0 => String::new(),
+        count => format!(", and {count} of them again without"),
+    };
+    let _ = writeln!(text, "{runs} runs with {faults}{baselines}; {published} messages sent.\n");
+    if findings.is_empty() {
+        text.push_str("No invariant was violated.\n");
+        return Ok(text);
+    }
+    text.push_str(
+        "| invariant | runs that violated it | without any fault | first failing run | cause \
+         |\n|---|---:|---:|---|---|\n",
+    );
+    for ((number, name), Finding { with_faults, without_faults, first }) in findings {
+        let (replay_command, why) =
+            first.map_or_else(Default::default, |(family, seed, why)| (replay_command(family, seed), why));
+        let _ = writeln!(
+            text,
+            "| {number} {name} | {with_faults} of {runs} | {without_faults} | {replay_command} | {why} |"
+        );
+    }
+    if let Some((with_faults, replay_command, explanation)) = example {
+        let how = if with_faults { "" } else { ", without any fault" };
+        let _ = write!(
+            text,
+            "\nThe clients' view of the most severe violation in \
+             {replay_command}{how}:\n\n```text\n{explanation}```\n"
+        );
+    }
+    Ok(text)
+}
