@@ -41,12 +41,14 @@ const CRATES: &[(&str, &[&str])] = &[
     ),
     ("chaos-scenarios/ledger", &[]),
     ("chaos-scenarios/checkers", &["broker-core", "quorate-ledger", "sim"]),
+    ("chaos-scenarios/fault-proxy", &["broker-core", "quorate-common", "sans-io-sim", "sim"]),
     (
         "chaos-scenarios",
         &[
             "broker-core",
             "chaos-checkers",
             "quorate-common",
+            "quorate-fault-proxy",
             "quorate-ledger",
             "quorate-node",
             "quorate-process",
