@@ -33,8 +33,8 @@ pub fn start_disk_thread(
     mut wal: Wal<FileDisk>,
     limits: DiskQueueLimits,
 ) -> io::Result<(DiskQueue, DiskThread)> {
-    let dir = wal.disk_mut().dir().to_owned();
-    DiskThread::start_in(wal, limits, Some(dir))
+    let inventory = wal.disk_mut().start_inventory()?;
+    DiskThread::start_in(wal, limits, Some(inventory))
 }
 
 /// Offloads busy sockets to I/O threads if the host has spare cores, and parks idle sockets.

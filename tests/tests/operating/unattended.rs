@@ -105,6 +105,40 @@ fn a_rotten_log_of_a_running_member_stops_a_rolling_restart_until_it_is_rewritte
 }
 
 #[test]
+fn deleted_and_truncated_files_stop_a_rolling_restart_at_once() {
+    let mut nodes = Cluster::builder(3).shards(2).start();
+    let ask = |node: u32| format!("members safe-to-stop {node} --config 1.toml");
+    eventually(|| nodes.run(&ask(3)).status.success());
+    let truncate = |path| {
+        let file = fs::OpenOptions::new().write(true).open(path).expect("the file exists");
+        file.set_len(file.metadata().expect("the file is open").len() / 2).expect("the file is writable");
+    };
+    let spare_of = |node| {
+        let files = fs::read_dir(nodes.path(node)).expect("the directory exists").flatten();
+        let spares = files.filter(|file| file.file_name().to_string_lossy().starts_with("spare-"));
+        spares.map(|file| file.path()).min().expect("a log has a reserve file")
+    };
+
+    truncate(nodes.path("3/wal-0000000000000001"));
+    let short_spare = spare_of("3");
+    truncate(short_spare.clone());
+    for node in [1, 3] {
+        nodes.run(&ask(node)).assert_error(1, "node 3 would not return from a restart");
+    }
+    fs::remove_file(spare_of("2")).expect("the file exists");
+    nodes.run(&ask(3)).assert_error(1, "node 2 would not return from a restart");
+    fs::remove_file(nodes.path("1/wal-0000000000000001")).expect("the log exists");
+    nodes.run(&ask(3)).assert_error(1, "wal-0000000000000001: the file is missing");
+
+    eventually(|| nodes.run(&ask(3)).status.success());
+    assert!(!short_spare.exists() && !nodes.path("3/wal-0000000000000001").exists());
+    for node in 1..=3 {
+        nodes.kill(node);
+    }
+    nodes.start_nodes(&[1, 2, 3]);
+}
+
+#[test]
 fn a_single_node_rewrites_a_deleted_log_and_does_not_start_without_it() {
     let dir = Workdir::new();
     let (mut node, address) = dir.serve("data = 'data'");

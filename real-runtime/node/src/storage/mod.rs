@@ -3,6 +3,7 @@
 pub mod data_dir_identity;
 pub mod dir_lock;
 pub mod file_disk;
+mod inventory;
 #[doc(hidden)]
 pub mod last_segment;
 #[cfg(test)]
@@ -69,7 +70,7 @@ pub trait Storage {
         let _ = port;
     }
 
-    /// The files of the log that scrubbing has found damaged, each with its damage.
+    /// The files of the log that are known to be damaged or missing, each with its damage.
     #[doc(hidden)]
     fn damaged_files(&self) -> BTreeMap<String, String> {
         BTreeMap::new()
@@ -86,6 +87,13 @@ pub trait Storage {
     fn wake_on_sync(&mut self, wakes: bool) {
         let _ = wakes;
     }
+}
+
+/// Describes the first of the [`Storage::damaged_files`] for an operator.
+#[doc(hidden)]
+pub fn describe_damage(files: &BTreeMap<String, String>) -> Option<String> {
+    let (file, damage) = files.first_key_value()?;
+    Some(format!("the write-ahead log is damaged ({file}: {damage})"))
 }
 
 /// The writes and snapshots that have become durable.

@@ -12,6 +12,7 @@
 //! do not fit on the disk stay queued in order, and the thread checks for free space every second.
 //! The rest of the node keeps running. Between its other tasks, the thread [scrubs](super::scrubber) the log.
 
+use super::inventory::Inventory;
 use super::scrubber::Scrubber;
 use super::{Completions, Storage, StorageError, last_segment};
 use broker_core::ids::{Lsn, WriteId};
@@ -21,7 +22,7 @@ use broker_core::wal::disk::Disk;
 use broker_core::wal::{Backlog, DiskSpace, Record, Snapshot, SnapshotJob, Wal};
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Waker};
@@ -66,6 +67,7 @@ struct Shared {
     work: Condvar,
     /// See [`Storage::take_snapshot_request`]. Every turn reads it, so it is outside the lock.
     needs_snapshot: AtomicBool,
+    inventory: Option<Arc<Inventory>>,
 }
 
 #[derive(Debug)]
@@ -125,12 +127,12 @@ impl DiskThread {
         Self::start_in(wal, limits, None)
     }
 
-    /// Like [`DiskThread::start`]. If `dir` is the directory of the log, scrubbing bypasses the page cache,
-    /// and the newest segment is [marked](last_segment).
+    /// Like [`DiskThread::start`]. With the `inventory` of a real directory, missing files are noticed at
+    /// once, scrubbing bypasses the page cache, and the newest segment is [marked](last_segment).
     pub(crate) fn start_in<D: Disk + Send + 'static>(
         wal: Wal<D>,
         limits: DiskQueueLimits,
-        dir: Option<PathBuf>,
+        inventory: Option<Arc<Inventory>>,
     ) -> io::Result<(DiskQueue, DiskThread)> {
         let state = ThreadState {
             writes: Backlog::default(),
@@ -158,6 +160,7 @@ impl DiskThread {
             state: Mutex::new(state),
             work: Condvar::new(),
             needs_snapshot: AtomicBool::new(false),
+            inventory: inventory.clone(),
         });
         let exit_guard = ExitGuard(shared.clone());
         let handle = thread::Builder::new().name("disk".to_owned()).spawn(move || {
@@ -169,9 +172,9 @@ impl DiskThread {
                 is_maintained: false,
                 space_check_at: None,
                 space_checked_at: Instant::now(),
-                scrubber: Scrubber::new(dir.clone()),
+                scrubber: Scrubber::new(inventory.clone()),
             };
-            let result = writer.run(dir.as_deref());
+            let result = writer.run(inventory.as_deref().map(Inventory::dir));
             if let Err(error) = result {
                 exit_guard.0.lock().failed = Some(error);
             }
@@ -265,7 +268,9 @@ impl Storage for DiskQueue {
     }
 
     fn damaged_files(&self) -> BTreeMap<String, String> {
-        self.shared.lock().damaged_files.clone()
+        let mut files = self.shared.inventory.as_deref().map(Inventory::damaged_files).unwrap_or_default();
+        files.extend(self.shared.lock().damaged_files.clone());
+        files
     }
 
     fn take_snapshot_request(&mut self) -> bool {

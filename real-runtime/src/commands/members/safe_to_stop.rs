@@ -93,7 +93,8 @@ fn observe(matches: &ArgMatches, node: u32) -> Result<Option<String>, Failure> {
     Ok(member_obstacle(&cluster, node).or_else(|| replication_obstacle(&cluster, node)))
 }
 
-/// A fault of a member other than `node`. A member that is fully drained may be down.
+/// A fault of a member other than `node`, or the reason why `node` could not start again. A member that is
+/// fully drained may be down.
 fn member_obstacle(cluster: &Cluster, node: u32) -> Option<String> {
     for other in cluster.nodes.iter().filter(|other| other.node != node) {
         if other.member_state != "serves"
@@ -117,6 +118,12 @@ fn member_obstacle(cluster: &Cluster, node: u32) -> Option<String> {
             continue;
         };
         return Some(format!("node {} {fault}", other.node));
+    }
+    // Only a running node can rewrite its damaged log.
+    if let Some(own) = cluster.nodes.iter().find(|own| own.node == node && own.member_state != "drained")
+        && let Some(obstacle) = own.report.as_ref().and_then(|report| report.restart_obstacle.as_deref())
+    {
+        return Some(format!("node {node} would not return from a restart: {}", plain(obstacle)));
     }
     let (one, other) =
         cluster.health.missing_links.iter().find(|(one, other)| ![*one, *other].contains(&node))?;
@@ -177,17 +184,17 @@ mod tests {
     }
 
     #[test]
-    fn faults_of_the_stopping_node_are_no_obstacle() {
+    fn transient_faults_of_the_stopping_node_are_no_obstacle() {
         assert_eq!(obstacle("/nodes/0/state", json!("down")), None);
         assert_eq!(obstacle("/shards/0/replicas/0/behind", json!(9_000)), None);
         assert_eq!(obstacle("/health/missing_links", json!([[1, 2]])), None);
         assert_eq!(obstacle("/health/full_disks", json!([1])), None);
-        assert_eq!(obstacle("/nodes/0/report", json!({ "restart_obstacle": "rot" })), None);
     }
 
     #[test]
     fn every_other_fault_is_named() {
         for (pointer, value, expected) in [
+            ("/nodes/0/report", json!({ "restart_obstacle": "rot" }), "node 1 would not return"),
             ("/nodes/1/report", Value::Null, "node 2 cannot be reached"),
             (
                 "/nodes/1/report",

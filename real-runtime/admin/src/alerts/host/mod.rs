@@ -150,8 +150,7 @@ impl HostInput {
     }
 
     fn describe_damage(&self) -> Option<String> {
-        let (file, damage) = self.damaged_log.first_key_value()?;
-        Some(format!("the write-ahead log is damaged ({file}: {damage})"))
+        quorate_node::storage::describe_damage(&self.damaged_log)
     }
 }
 

@@ -195,7 +195,9 @@ impl<S: Stream> Node<S> {
             disk_used_bytes: host.disk_used_bytes,
             is_catching_up: self.health().is_catching_up,
             dashboards: self.inspect_state.dashboards.clone(),
-            restart_obstacle: self.inspect_state.host.restart_obstacle.clone(),
+            // The host state is a few seconds old, and `safe-to-stop` must see a file that was just deleted.
+            restart_obstacle: crate::storage::describe_damage(&self.storage.damaged_files())
+                .or_else(|| self.inspect_state.host.restart_obstacle.clone()),
         };
         NodeStatus {
             report: Some(report.into()),

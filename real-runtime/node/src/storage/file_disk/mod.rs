@@ -4,6 +4,7 @@ mod handles;
 
 use crate::storage::dir_lock;
 use crate::storage::dir_lock::{DataDirError, DirLock};
+use crate::storage::inventory::Inventory;
 use broker_core::internal::backlog::SegmentId;
 use broker_core::wal::disk::{Disk, DiskError, DiskErrorKind};
 use handles::Handles;
@@ -11,6 +12,7 @@ use std::fs::{DirBuilder, File, OpenOptions};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::mpsc::{self, Sender};
 use std::thread;
 
@@ -36,6 +38,7 @@ pub struct FileDisk {
     /// Sends unlinked files to a background thread that closes them. The OS frees a file's blocks
     /// on the last close, which takes tens of milliseconds for a large file.
     closing: Option<Sender<File>>,
+    inventory: Option<Arc<Inventory>>,
 }
 
 impl FileDisk {
@@ -49,8 +52,10 @@ impl FileDisk {
         Ok(disk)
     }
 
-    pub(crate) fn dir(&self) -> &Path {
-        &self.folder
+    /// Records the current files of the log, and keeps that inventory up to date from now on.
+    pub(crate) fn start_inventory(&mut self) -> io::Result<Arc<Inventory>> {
+        let names = self.list().map_err(io::Error::other)?;
+        Ok(self.inventory.insert(Arc::new(Inventory::new(&self.folder, &names)?)).clone())
     }
 
     /// Like [`FileDisk::open`], but does not modify the directory. It is only created or modified
@@ -75,7 +80,7 @@ impl FileDisk {
     ) -> Result<FileDisk, DataDirError> {
         let lock = if folder.is_dir() { Some(lock(folder)?) } else { None };
         let (folder, open) = (folder.to_owned(), Handles::default());
-        Ok(FileDisk { folder, dir_file: None, open, lock, closing: None })
+        Ok(FileDisk { folder, dir_file: None, open, lock, closing: None, inventory: None })
     }
 
     /// Prepares the directory for writing: creates and locks it if necessary, and writes this
@@ -174,6 +179,9 @@ impl Disk for FileDisk {
             return Err(failed("create", name, &error));
         }
         self.open.created(name, file);
+        if let Some(inventory) = &self.inventory {
+            inventory.insert(name, len);
+        }
         Ok(())
     }
 
@@ -187,6 +195,10 @@ impl Disk for FileDisk {
         // A file gets a segment name only after its fsync, so closing it hides no write error.
         if SegmentId::parse(name).is_some() {
             self.open.remove(name);
+        }
+        // The scrub must reject a truncated segment even if its records are intact, so that it is replaced.
+        if let Some(damage) = self.inventory.as_ref().and_then(|inventory| inventory.damage(name)) {
+            return Err(failed("read_at", name, &io::Error::other(damage)));
         }
         let file_len = self.len(name).map_err(|error| DiskError { call: "read_at", ..error })?;
         let len = file_len.saturating_sub(offset).min(len as u64);
@@ -211,14 +223,21 @@ impl Disk for FileDisk {
 
     fn rename(&mut self, from: &str, to: &str) -> Result<(), DiskError> {
         self.prepare_for("rename", from)?;
+        let expected = self.inventory.as_ref().and_then(|inventory| inventory.remove(from));
         let renamed = std::fs::rename(self.folder.join(from), self.folder.join(to));
         renamed.map_err(|error| failed("rename", from, &error))?;
         self.open.rename(from, to);
+        if let Some(inventory) = self.inventory.clone() {
+            inventory.insert(to, expected.map_or_else(|| self.len(to), Ok)?);
+        }
         Ok(())
     }
 
     fn remove(&mut self, name: &str) -> Result<(), DiskError> {
         self.prepare_for("remove", name)?;
+        if let Some(inventory) = &self.inventory {
+            inventory.remove(name);
+        }
         let file = self.open_for_deferred_close(name);
         // Close the file even if another program has deleted it, or its blocks would stay allocated.
         self.open.remove(name);
@@ -301,6 +320,7 @@ mod tests {
         let mut expected = Vec::new();
         for boot in 0..5_u64 {
             let (mut wal, recovered) = Wal::open(FileDisk::open(&path).unwrap(), OPTIONS).unwrap();
+            let inventory = wal.disk_mut().start_inventory().unwrap();
             let upto = recovered.snapshot.as_ref().map_or(0, |snapshot| snapshot.upto.0);
             assert_eq!(recovered.records, expected[usize::try_from(upto).unwrap()..]);
             assert_eq!(wal.last_lsn().0, expected.len() as u64);
@@ -313,6 +333,7 @@ mod tests {
             }
             let upto = Lsn(wal.last_lsn().0 - boot);
             wal.store_snapshot(&Snapshot { upto, chunks: vec![Bytes::from_static(b"state")] }).unwrap();
+            assert_eq!(inventory.damaged_files(), [].into(), "rollover and compaction are no damage");
         }
         let names = FileDisk::open(&path).unwrap().list().unwrap();
         assert!(names.iter().filter(|name| name.starts_with("wal-")).count() < 5, "not recycled: {names:?}");
