@@ -227,6 +227,98 @@ fn intermediate_in_the_file_may_be_signed_by_p521_or_with_sha512() {
     }
 }
 
+/// Issues a self-signed X.509 version 3 CA.
+fn issue_root(dir: &Workdir, name: &str, key: &str) {
+    dir.write("authority", "basicConstraints = CA:true");
+    issue(dir, name, key, &format!("-signkey {name}.key -extfile authority"));
+}
+
+#[test]
+fn devices_and_their_cas_may_use_p521_and_sha512() {
+    let Some(dir) = are_installed(&["openssl"]).then(Workdir::new) else { return };
+    dir.succeed("certs . broker");
+    let key = |curve| EC.replace("P-256", curve);
+    let curves = ["P-256", "P-384", "P-521"];
+    curves.iter().for_each(|curve| issue_root(&dir, curve, &key(curve)));
+    dir.write("bundle.crt", curves.map(|curve| dir.read(&format!("{curve}.crt"))).concat());
+    let (_node, address) = serve_tls(&dir, &format!("{TLS}client_ca = 'bundle.crt'"));
+    for is_genuine in [true, false] {
+        for (curve, bits) in [("P-256", 512), ("P-384", 512), ("P-521", 256), ("P-521", 384), ("P-521", 512)]
+        {
+            issue(&dir, "lamp", &key(curve), &format!("-CA {curve}.crt -CAkey {curve}.key -sha{bits}"));
+            for options in ["-tls1_3", &format!("-tls1_2 -client_sigalgs ECDSA+SHA{bits}")] {
+                assert_eq!(logs_in(&dir, address, "lamp", options), is_genuine, "{curve} {bits} {options}");
+            }
+        }
+        // These CAs have the trusted names, but other keys.
+        curves.iter().for_each(|curve| issue_root(&dir, curve, &key(curve)));
+    }
+}
+
+#[test]
+fn p521_ca_signs_remote_brokers_and_crls() {
+    let Some(dir) = are_installed(&["openssl"]).then(Workdir::new) else { return };
+    let p521 = EC.replace("P-256", "P-521");
+    issue_root(&dir, "ca", &p521);
+    dir.write("extensions", "subjectAltName = IP:127.0.0.1");
+    issue(&dir, "broker", EC, &format!("{BY_CA} -sha512 -extfile extensions"));
+    let ((central, address), file, other) = (serve_tls(&dir, TLS), dir.path("ca.crt"), Workdir::new());
+    let bridge = format!("[[bridge]]\nname = 'central'\naddress = '{address}'\nout = ['#']\nca = {file:?}");
+    other.serve(&bridge).0.expect_log("the bridge is connected");
+    central.kill();
+
+    dir.write("q.toml", format!("listen = []\n{TLS}client_ca = 'ca.crt'"));
+    dir.write("index", "");
+    dir.write("ca.cnf", "[ca]\ndefault_ca = own\n[own]\ndatabase = index\ndefault_md = sha512\n");
+    succeed(&mut openssl(
+        &dir,
+        "ca -config ca.cnf -gencrl -crldays 99 -cert ca.crt -keyfile ca.key -out ca.crl",
+    ));
+    let report = dir.succeed("check q.toml");
+    assert!(!report.contains("no configured CA verifies") && !report.contains("unsupported"), "{report}");
+    issue_root(&dir, "ca", &p521);
+    let refused = dir.run("check q.toml");
+    assert!(!refused.status.success() && refused.stderr.contains("ca.crl"), "{refused:?}");
+}
+
+#[test]
+fn check_and_import_name_unsupported_algorithms() {
+    let Some(dir) = are_installed(&["openssl"]).then(Workdir::new) else { return };
+    dir.succeed("certs . broker");
+    let (mut bundle, mut expected) = (dir.read("ca.crt"), vec!["signature (ecdsa-with-SHA1)".to_owned()]);
+    for (number, (key, name)) in [
+        ("ed448", "Ed448"),
+        ("rsa:1024", "RSA with 1024 bits"),
+        (&EC.replace("P-256", "secp256k1"), "secp256k1"),
+        (&format!("{EC} -pkeyopt ec_param_enc:explicit"), "a curve with explicit parameters"),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        issue_root(&dir, &format!("root{number}"), key);
+        bundle += &dir.read(&format!("root{number}.crt"));
+        expected.push(format!("key ({name})"));
+    }
+    issue(&dir, "branch", EC, &format!("{BY_CA} -sha1 -extfile authority"));
+    dir.write("bundle.crt", bundle + &dir.read("branch.crt"));
+    dir.write("q.toml", format!("listen = []\n{TLS}client_ca = 'bundle.crt'"));
+    dir.write(
+        "mosquitto.conf",
+        "listener 8883 127.0.0.1\ncafile bundle.crt\ncertfile broker.crt\nkeyfile broker.key\n\
+         require_certificate true\nuse_identity_as_username true\n",
+    );
+    for command in ["check q.toml", "import-mosquitto mosquitto.conf --output new"] {
+        let report = dir.succeed(command);
+        assert!(expected.iter().all(|part| report.contains(part)), "{report}");
+        assert_eq!(report.matches("has an unsupported").count(), expected.len(), "{report}");
+    }
+    issue(&dir, "broker", &EC.replace("P-256", "P-521"), BY_CA);
+    for command in ["check q.toml", "import-mosquitto mosquitto.conf --output other"] {
+        let refused = dir.run(command);
+        assert!(!refused.status.success() && refused.stderr.contains("key is P-521"), "{refused:?}");
+    }
+}
+
 #[test]
 fn path_length_of_a_root_binds_devices_bridges_and_members() {
     const CAUSE: &str = "allows fewer intermediate CAs below it";

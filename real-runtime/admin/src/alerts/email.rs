@@ -16,7 +16,7 @@ use quorate_common::address::Host;
 use quorate_common::admin_types::node::Alert;
 use quorate_common::config::{self, EmailOptions, Encryption};
 use quorate_common::escape::plain;
-use quorate_node::transport::tls::{TlsConfigError, trust};
+use quorate_node::transport::tls::{TlsConfigError, provider, trust, unsupported};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use std::io;
@@ -164,6 +164,8 @@ impl Mailer {
     }
 
     fn tls_parameters(&self, host: &str) -> Result<TlsParameters, EmailError> {
+        // lettre uses the process's default provider. The call fails only if one is already installed.
+        let _ = provider().as_ref().clone().install_default();
         let mut builder = TlsParameters::builder(host.trim_end_matches('.').to_owned());
         let Some(path) = &self.options.ca else {
             trust::system_roots().map_err(EmailError::NoRootCertificates)?;
@@ -173,6 +175,7 @@ impl Mailer {
             let roots = CertificateDer::pem_slice_iter(text.as_bytes()).collect::<Result<Vec<_>, _>>();
             roots.ok().filter(|roots| !roots.is_empty()).ok_or("it holds no valid PEM certificate")
         })?;
+        unsupported::warn(&roots, path);
         for root in roots {
             builder =
                 builder.add_root_certificate(Certificate::from_der(root.to_vec()).map_err(EmailError::Tls)?);

@@ -6,6 +6,7 @@
 
 use super::{Authority, CA_NAME, CERTIFICATE_MODE, DAY, DAYS_MAX, read, write};
 use crate::transport::tls::crl::{Crl, Revocations, key_serial};
+use crate::transport::tls::signatures;
 use quorate_common::error::Failure;
 use rcgen::{
     CertificateRevocationListParams, KeyIdMethod, KeyPair, PublicKeyData as _, RevokedCertParams,
@@ -54,7 +55,7 @@ pub(super) fn revoke(folder: &Path, authority: &Authority, names: &[&str]) -> Re
             ))
         })?;
         let parsed = parse(&der, folder, name)?;
-        if parsed.verify_signature(Some(ca_certificate.public_key())).is_err() {
+        if signatures::verify_certificate(&parsed, ca_certificate.public_key()).is_err() {
             return Err(Failure::run(format!(
                 "cannot revoke {name}: {name}.crt was not issued by the CA in {}; revoke it with the CA \
                  that issued it",

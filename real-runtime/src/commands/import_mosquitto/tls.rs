@@ -5,6 +5,7 @@ use super::locator::{self, Locator};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use quorate_common::error::Failure;
+use quorate_node::transport::tls::unsupported;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
 use std::path::Path;
@@ -55,6 +56,10 @@ impl Authorities {
                     crl_texts += &format!("\n{}", read()?);
                 }
             }
+        }
+        if let Some(directive) = section.single(options[0])?.or(section.single(options[1])?) {
+            let cas: Vec<_> = all.iter().map(|ca| CertificateDer::from(&ca.der[..])).collect();
+            unsupported::describe_cas(&cas).iter().for_each(|sentence| directive.note(sentence));
         }
         Ok(Authorities { certificates: all, crl_texts })
     }
@@ -132,9 +137,11 @@ impl Identity {
         let der =
             PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(|_| invalid(keyfile, "private key"))?;
         rustls::crypto::ring::sign::any_supported_type(&der).map_err(|_| {
-            keyfile.error(
-                "the key is not RSA of 2048 to 4096 bits, P-256, P-384 or Ed25519; issue a new certificate",
-            )
+            keyfile.error(format!(
+                "the key is not RSA of 2048 to 4096 bits, P-256, P-384 or Ed25519 (the certificate's key is \
+                 {}); issue a new certificate",
+                unsupported::key_type(&chain[0].der[..].into())
+            ))
         })?;
         certfile.note(
             "the certificate and key are copied, so renewals, such as those of Let's Encrypt, do not reach \

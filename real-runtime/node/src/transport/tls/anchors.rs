@@ -6,7 +6,7 @@
 use super::crl::Revocations;
 use super::error::{InvalidCertificate, TlsConfigError};
 use super::issuer::{self, CanonicalName};
-use super::{certificate, pem};
+use super::{certificate, pem, signatures, unsupported};
 use rustls::pki_types::{CertificateDer, TrustAnchor};
 use std::path::Path;
 use x509_parser::certificate::X509Certificate;
@@ -77,6 +77,8 @@ impl TrustAnchors {
         }
         let anchors = Self::link(&trusted, &excluded)
             .map_err(|error| TlsConfigError::UnusableCa(path.to_owned(), error.into()))?;
+        let in_use: Vec<_> = trusted.iter().map(|(der, _)| (*der).clone()).collect();
+        unsupported::warn(&in_use, path);
         for ((_, parsed), ca) in trusted.iter().zip(&anchors.cas) {
             if ca.issuers.as_ref().is_some_and(Vec::is_empty) {
                 tracing::warn!(
@@ -127,5 +129,6 @@ pub(super) fn is_ca(certificate: &X509Certificate<'_>) -> bool {
         return certificate.is_ca();
     }
     issuer::is_root(certificate)
-        && certificate.verify_signature(None) != Err(X509Error::SignatureVerificationError)
+        && signatures::verify_certificate(certificate, certificate.public_key())
+            != Err(X509Error::SignatureVerificationError)
 }

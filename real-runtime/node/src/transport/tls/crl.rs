@@ -7,10 +7,10 @@
 //! rustls has a CRL check of its own, which is not used: it rejects version 1, the default of
 //! `openssl ca -gencrl`, and consults only the first CRL of each issuer.
 
-use super::certificate;
 use super::crl_scope::CrlScope;
 use super::error::{Defect, TlsConfigError};
 use super::issuer::{self, CanonicalName};
+use super::{certificate, signatures};
 use quorate_common::text_file;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
@@ -138,7 +138,7 @@ impl Crl {
         let (file, issuer) = (self.path.display(), parsed.issuer().to_string());
         let name = CanonicalName::of(parsed.issuer());
         let keys = cas.iter().filter(|ca| CanonicalName::of(ca.subject()) == name).map(|ca| ca.public_key());
-        let results: Vec<_> = keys.map(|key| parsed.verify_signature(key).map(|()| key.raw)).collect();
+        let results: Vec<_> = keys.map(|key| signatures::verify_crl(parsed, key).map(|()| key.raw)).collect();
         let signer = results.iter().flatten().next().map(|key| Signer::Configured(key.to_vec()));
         if signer.is_none() {
             if results.contains(&Err(X509Error::SignatureVerificationError)) {
@@ -200,7 +200,7 @@ impl CrlSummary {
         *cache.entry(key.raw.to_vec()).or_insert_with(|| {
             let Ok((_, list)) = CertificateRevocationList::from_der(der) else { return true };
             !issuer::fits(key, &list.signature_algorithm)
-                || list.verify_signature(key) == Err(X509Error::SignatureVerificationError)
+                || signatures::verify_crl(&list, key) == Err(X509Error::SignatureVerificationError)
         })
     }
 }

@@ -171,8 +171,8 @@ pub(super) fn describe_certificate_error(error: &CertificateError) -> String {
             "it is signed with an unsupported algorithm, such as SHA-1 or MD5; issue it again with SHA-256"
         }
         CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
-            "its key or its CA's key is unsupported, or does not fit the signature algorithm; use RSA, P-256 \
-             or P-384 with SHA-256 or SHA-384"
+            "its key or its CA's key is unsupported, or does not fit the signature algorithm; use RSA, P-256, \
+             P-384 or P-521 with SHA-256, SHA-384 or SHA-512"
         }
         CertificateError::InvalidPurpose => {
             "it, or an intermediate CA, lacks an extended key usage: a client needs clientAuth, and a server \

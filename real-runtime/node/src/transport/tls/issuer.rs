@@ -1,6 +1,6 @@
 //! Matches certificates and CRLs with their issuers, by the rules of OpenSSL.
 
-use super::{certificate, ecdsa};
+use super::{certificate, signatures};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::{AuthorityKeyIdentifier, GeneralName, ParsedExtension, X509Extension};
 use x509_parser::x509::{
@@ -68,7 +68,7 @@ pub(super) fn is_named_by(issuer: &X509Certificate<'_>, subject: &X509Certificat
 /// Whether `subject` has the name of `issuer` as its issuer, and a signature of its key.
 pub(super) fn has_signed(issuer: &X509Certificate<'_>, subject: &X509Certificate<'_>) -> bool {
     is_same_name(issuer.subject(), subject.issuer())
-        && (subject.verify_signature(Some(issuer.public_key())).is_ok() || ecdsa::has_signed(issuer, subject))
+        && signatures::verify_certificate(subject, issuer.public_key()).is_ok()
 }
 
 /// Whether two values are equal, or one is absent.

@@ -10,7 +10,6 @@ pub mod certificate;
 mod connect;
 pub(crate) mod crl;
 mod crl_scope;
-mod ecdsa;
 mod error;
 mod expiry;
 mod handshake_errors;
@@ -20,9 +19,11 @@ mod path;
 mod peer_certificates;
 mod pem;
 mod server_verifier;
+pub(crate) mod signatures;
 #[cfg(test)]
 mod tests;
 pub mod trust;
+pub mod unsupported;
 mod verifier;
 mod version_1;
 
@@ -53,5 +54,8 @@ pub enum PeerKind {
     reason = "ring has no post-quantum key exchange, but the provider that has one takes minutes to build"
 )]
 pub fn provider() -> Arc<CryptoProvider> {
-    Arc::new(ring::default_provider())
+    let mut provider = ring::default_provider();
+    provider.signature_verification_algorithms =
+        signatures::extend(provider.signature_verification_algorithms);
+    Arc::new(provider)
 }

@@ -2,7 +2,7 @@
 
 use super::crl::FILE_BYTES_MAX;
 use super::error::TlsConfigError;
-use super::{provider, version_1};
+use super::{provider, unsupported, version_1};
 use quorate_common::text_file;
 use rustls::Error;
 use rustls::pki_types::pem::PemObject as _;
@@ -28,7 +28,11 @@ pub(super) fn certified_key(
                 TlsConfigError::ChainMismatch { certificate, key }
             }
             Error::InconsistentKeys(_) => TlsConfigError::KeyMismatch { certificate, key },
-            other => TlsConfigError::UnsupportedKey { certificate, key, error: other.into() },
+            other => {
+                let error =
+                    format!("{other} (the certificate's key is {})", unsupported::key_type(&chain[0]));
+                TlsConfigError::UnsupportedKey { certificate, key, error: error.into() }
+            }
         }
     })?;
     Ok(Arc::new(CertifiedKey::new(chain.to_vec(), pair.key).into()))
