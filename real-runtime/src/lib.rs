@@ -112,13 +112,14 @@
 mod commands;
 #[doc(hidden)]
 mod compat;
+pub mod config;
 #[doc(hidden)]
 pub mod internal;
 
 #[cfg(not(madsim))]
 pub use commands::run as run_cli;
 #[doc(inline)]
-pub use quorate_common::{address::Address, config, error::Failure};
+pub use quorate_common::{address::Address, error::Failure};
 #[doc(inline)]
 pub use quorate_node::{
     auth::{Anonymous, PasswordGate, Passwords},

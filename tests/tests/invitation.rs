@@ -1,6 +1,6 @@
 //! Tests that a new host joins a cluster with one command and an invitation token.
 
-use real_runtime::config::Source;
+use quorate_common::config::Source;
 use tests::installed::has_loopback_network;
 use tests::{Workdir, await_ready, free_address, free_hosts, run};
 

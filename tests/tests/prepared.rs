@@ -1,6 +1,6 @@
 //! Starts the nodes that `quorate prepare --architecture` sets up.
 
-use real_runtime::config::{ArchitectureOption, Source};
+use quorate_common::config::{ArchitectureOption, Source};
 use std::net::{Ipv4Addr, SocketAddr};
 use tests::installed::has_loopback_network;
 use tests::tls::encrypt;

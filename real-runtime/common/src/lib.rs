@@ -16,6 +16,7 @@ pub mod error;
 pub mod escape;
 pub mod mosquitto_conf;
 pub mod output;
+pub mod released;
 pub mod secret;
 pub mod text_file;
 

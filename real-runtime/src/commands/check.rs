@@ -42,10 +42,10 @@ pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
 /// With the same error that a real start would report. Also if the node would start with a
 /// certificate that its peers reject.
 pub fn run(path: &Path) -> Result<(), Failure> {
-    let (mut config, extra) = Source::read(path)?.checked_all()?;
+    let mut config = Source::read(path)?.checked()?;
     adopt_rejoined_id(&mut config);
-    let report = dry_run(&config, &extra)?;
-    print(&summary(&config, &Listeners::new(&config, &extra.listener), &report))
+    let report = dry_run(&config)?;
+    print(&summary(&config, &Listeners::new(&config), &report))
 }
 
 fn summary(config: &Config, listeners: &Listeners, report: &DryRunReport) -> String {
@@ -152,7 +152,7 @@ mod tests {
     #[test]
     fn summary_describes_the_configuration() {
         let config = Config::default();
-        let text = summary(&config, &Listeners::new(&config, &[]), &DryRunReport::default());
+        let text = summary(&config, &Listeners::new(&config), &DryRunReport::default());
         assert!(text.starts_with("mqtt      127.0.0.1:1883, [::1]:1883\nusers     anyone"), "{text}");
     }
 

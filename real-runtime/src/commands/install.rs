@@ -7,7 +7,7 @@
 use crate::commands::args::{flag, value};
 use crate::commands::output::print_line;
 use clap::{Arg, ArgMatches, Command, value_parser};
-use quorate_common::config::{Config, ExtraOptions, Source};
+use quorate_common::config::{Config, Source};
 use quorate_common::error::Failure;
 use quorate_common::text_file;
 use rustls::pki_types::CertificateDer;
@@ -54,8 +54,8 @@ pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
         ))
     })?;
     let path = folder.join(CONFIG_FILE);
-    let (mut config, mut extra) = Source::read(&path)?.without_resolving_paths().checked_all()?;
-    let mut files = input_files(&folder, &mut config, &mut extra)?;
+    let mut config = Source::read(&path)?.without_resolving_paths().checked()?;
+    let mut files = input_files(&folder, &mut config)?;
     // The configuration comes last, so that it never names a missing file.
     files.push((CONFIG_FILE.into(), redirect_outputs(&folder, &mut config)?.into_bytes()));
     let is_first = check_installed(&target.join(CONFIG_FILE), &config)?;
@@ -108,9 +108,9 @@ pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
 }
 
 /// Reads the files that the configuration names by relative paths, and their adjacent revocation lists.
-fn input_files(folder: &Path, config: &mut Config, extra: &mut ExtraOptions) -> Result<Files, Failure> {
+fn input_files(folder: &Path, config: &mut Config) -> Result<Files, Failure> {
     let mut files = Files::new();
-    let inputs = config.input_files().into_iter().chain(extra.input_files());
+    let inputs = config.input_files().into_iter();
     for (option, path) in inputs.filter(|(_, path)| path.is_relative()) {
         let name = file_name(option, path)?;
         let crl = Some(name.with_extension("crl")).filter(|crl| folder.join(crl).exists());

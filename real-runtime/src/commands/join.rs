@@ -239,8 +239,8 @@ fn join_cluster(
     let text = configure(node.0)?;
     // Check that the node can start before adding it. A member that never starts would reduce the
     // fault tolerance of every shard assigned to it.
-    let (config, extra) = Source::from_text(Path::new(CONFIG_FILE), text.clone()).checked_all()?;
-    if serve::dry_run(&config, &extra)?.lacks_address {
+    let config = Source::from_text(Path::new(CONFIG_FILE), text.clone()).checked()?;
+    if serve::dry_run(&config)?.lacks_address {
         return Err(Failure::run(format!(
             "the token is for {host}, which is not an address of this host; use the token on that host, \
              or create a new token with `quorate invite`"

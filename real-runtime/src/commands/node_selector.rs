@@ -126,7 +126,7 @@ fn first_listening(addresses: impl IntoIterator<Item = SocketAddr>) -> Option<So
 /// The node that the file at `path` configures.
 fn from_config(options: &ArgMatches, path: &Path, role: Role) -> Result<Nodes, Failure> {
     let source = Source::read(path)?.for_admin_command();
-    let (config, extra) = match source.parse_all() {
+    let config = match source.parse() {
         Ok(parsed) => parsed,
         // A timer or a shell often lacks the environment variables of the node's service.
         Err(error) => {
@@ -151,7 +151,7 @@ fn from_config(options: &ArgMatches, path: &Path, role: Role) -> Result<Nodes, F
     let read_only = config.monitoring.and_then(|monitoring| monitoring.token_file);
     let connection = SavedConnection {
         urls: vec![url.unwrap_or_else(|| DEFAULT_ADDRESS.to_string())],
-        token_file: extra.admin.token_file.filter(|_| role == Role::Admin).or(read_only),
+        token_file: config.admin.token_file.filter(|_| role == Role::Admin).or(read_only),
         ca_file: config.cluster.and_then(|cluster| cluster.ca),
     };
     with_overrides(options, connection)

@@ -13,9 +13,9 @@ use std::time::SystemTime;
 /// # Errors
 /// If it is not a member's configuration, or its secret cannot be read.
 pub(crate) fn client_from_file(path: &Path) -> Result<OperatorClient<SecureNet<TokioNet>>, Failure> {
-    let (config, extra) = Source::read(path)?.for_admin_command().checked_all()?;
+    let config = Source::read(path)?.for_admin_command().checked()?;
     let mut client = client_from_config(&config, path)?;
-    if extra.recovery.rejoin {
+    if config.recovery.rejoin {
         client.accept_successors();
     }
     Ok(client)

@@ -391,9 +391,8 @@ mod tests {
         for number in 1..=3 {
             let text =
                 configuration(&addresses, number as usize, ArchitectureOption::Ownership, 3, super::RULES);
-            let (config, extra) =
-                Source::from_text(Path::new("q.toml"), text).checked_all().expect("a configuration");
-            assert!(extra.validation.refuse_control_characters);
+            let config = Source::from_text(Path::new("q.toml"), text).checked().expect("a configuration");
+            assert!(config.validation.refuse_control_characters);
             assert_eq!(config.cluster.expect("a cluster member").node, number);
             assert_eq!(config.acl.len(), 2);
         }

@@ -7,3 +7,6 @@
 #[cfg(not(madsim))]
 mod cli;
 pub(crate) mod modules;
+pub(crate) mod names;
+#[cfg(not(madsim))]
+mod reload;

@@ -170,9 +170,10 @@ pub mod process {
 #[cfg(not(madsim))]
 pub mod reload {
     pub use crate::commands::serve::reload::{
-        AccessFiles, log_nothing_to_reload as say_nothing_is_reloaded, reload_access, reload_certificates,
-        reload_log, reload_passwords,
+        AccessFiles, log_nothing_to_reload as say_nothing_is_reloaded, reload_access, reload_log,
+        reload_passwords,
     };
+    pub use crate::compat::reload::reload_certificates;
 }
 
 #[cfg(not(madsim))]

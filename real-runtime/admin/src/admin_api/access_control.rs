@@ -2,7 +2,7 @@
 
 use hyper::header::{AUTHORIZATION, HOST, HeaderMap, ORIGIN};
 use quorate_common::admin_types::v1::Role;
-use quorate_common::config::{Config, ExtraOptions};
+use quorate_common::config::Config;
 use quorate_common::text_file;
 use quorate_node::transport::host_header::literal_host;
 use sha2::{Digest as _, Sha256};
@@ -90,9 +90,9 @@ impl Guard {
     ///
     /// # Errors
     /// If a token file is unreadable, a token is invalid, or both tokens are equal.
-    pub fn read(config: &Config, extra: &ExtraOptions) -> Result<Self, TokenError> {
+    pub fn read(config: &Config) -> Result<Self, TokenError> {
         let monitor = config.monitoring.as_ref().and_then(|monitoring| monitoring.token_file.as_deref());
-        Guard::new(monitor, extra.admin.token_file.as_deref())
+        Guard::new(monitor, config.admin.token_file.as_deref())
     }
 
     /// Reads the same token files again.

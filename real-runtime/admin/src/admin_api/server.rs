@@ -16,7 +16,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Request, Response};
 use hyper_util::rt::{TokioIo, TokioTimer};
-use quorate_common::config::{Config, ExtraOptions};
+use quorate_common::config::Config;
 use quorate_common::secret::Secret;
 use quorate_node::production::{ProductionNet, ProductionNode};
 use quorate_node::transport::connection_slots::{ConnectionSlots, Protection};
@@ -54,7 +54,6 @@ pub fn start<L: Listener<Stream: Stream> + 'static>(
     node: &ProductionNode,
     net: &ProductionNet,
     config: &Config,
-    extra: &ExtraOptions,
     secret: Secret,
     guard: SharedGuard,
     listeners: Vec<L>,
@@ -63,7 +62,7 @@ pub fn start<L: Listener<Stream: Stream> + 'static>(
     node.borrow_mut().set_data_dir(config.data.clone());
     let cluster = Cluster::new(node.clone(), net, config.cluster.as_ref(), secret.clone());
     v1::start_member(node, cluster.own_id().0);
-    let (keys, config, extra) = (net.keys().clone(), config.clone(), extra.clone());
+    let (keys, config) = (net.keys().clone(), config.clone());
     let server = Rc::new(Server {
         cluster,
         activity: AntiEntropy::default(),
@@ -71,7 +70,6 @@ pub fn start<L: Listener<Stream: Stream> + 'static>(
         guard,
         keys,
         config,
-        extra,
     });
     super::access::start(&server);
     let password_tags = PasswordTagSync::start(&server, secret);

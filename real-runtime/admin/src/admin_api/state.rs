@@ -4,7 +4,7 @@ use super::access_control::SharedGuard;
 use super::activity::anti_entropy::AntiEntropy;
 use super::activity::file::ActivityFile;
 use super::cluster::Cluster;
-use quorate_common::config::{Config, ExtraOptions, Listeners};
+use quorate_common::config::{Config, Listeners};
 use quorate_node::production::ProductionNet;
 use quorate_node::transport::tls::Keys;
 use std::rc::Rc;
@@ -19,12 +19,11 @@ pub(super) struct Server {
     pub(super) keys: Keys,
     /// The configuration with which the node started.
     pub(super) config: Config,
-    pub(super) extra: ExtraOptions,
 }
 
 impl Server {
     /// The client listeners with which the node started.
     pub(super) fn listeners(&self) -> Listeners {
-        Listeners::new(&self.config, &self.extra.listener)
+        Listeners::new(&self.config)
     }
 }

@@ -4,8 +4,8 @@ use super::destination::{Destination, DestinationError, check_destinations};
 use super::notification::{Origin, SendError};
 use broker_core::internal::admin::Settings;
 use quorate_common::admin_types::node::{Alert, AlertState};
+use quorate_common::config::Config;
 use quorate_common::config::definitions::DestinationOptions;
-use quorate_common::config::{Config, ExtraOptions};
 use quorate_node::access::definitions::{self, Effective};
 use quorate_node::util::clock;
 use schemars::JsonSchema;
@@ -31,11 +31,8 @@ pub struct AlertTestResult {
 ///
 /// # Errors
 /// If a destination's configuration is unusable. Nothing is sent then.
-pub async fn send_test_alert(
-    config: &Config,
-    extra: &ExtraOptions,
-) -> Result<AlertTestReport, DestinationError> {
-    let file = DestinationOptions::in_file(config, extra);
+pub async fn send_test_alert(config: &Config) -> Result<AlertTestReport, DestinationError> {
+    let file = DestinationOptions::in_file(config);
     check_destinations(config, &file)?;
     Ok(test_destinations(config, definitions::destinations(&file, &Settings::default())).await)
 }

@@ -15,8 +15,8 @@ use broker_core::time::{Duration, Instant};
 use broker_core::view::health::Health;
 use quorate_common::admin_types::node::{Alert, AlertState};
 use quorate_common::admin_types::to_json;
+use quorate_common::config::Config;
 use quorate_common::config::definitions::DestinationOptions;
-use quorate_common::config::{Config, ExtraOptions};
 use quorate_node::observability::alert_tracker::{AlertHost, Condition};
 use quorate_node::os::host_stats::HostStats;
 use quorate_node::transport::tls::Keys;
@@ -42,15 +42,14 @@ type Shared<H> = Rc<RefCell<H>>;
 /// If a configured destination is unusable.
 pub fn watch<H: AlertHost>(
     config: &Config,
-    extra: &ExtraOptions,
     keys: Keys,
     history_lock: HistoryLock,
 ) -> Result<impl AsyncFnOnce(Shared<H>, Vec<String>) + use<H>, DestinationError> {
     let own = config.cluster.as_ref().map_or(NodeId(1), |cluster| NodeId(cluster.node));
     let (options, data) = (config.alerts.clone(), config.data.clone());
-    check_destinations(config, &DestinationOptions::in_file(config, extra))?;
+    check_destinations(config, &DestinationOptions::in_file(config))?;
     let mut notifiers = Notifiers::new(Origin::new(config));
-    let mut backups = BackupWatch::new(extra.backup.clone());
+    let mut backups = BackupWatch::new(config.backup.clone());
     let mut bridge_certificates = BridgeCertificateWatch::default();
     Ok(async move |node: Rc<RefCell<H>>, mut damaged_snapshots: Vec<String>| {
         let started = node.borrow().now();

@@ -1,7 +1,8 @@
 //! Released methods and trait implementations of the configuration types.
 
+use super::config::Config;
 use crate::address::Address;
-use crate::config::{ClusterOptions, Config, LogLevel};
+use crate::config::{ClusterOptions, LogLevel};
 use broker_core::ids::NodeId;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

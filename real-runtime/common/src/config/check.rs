@@ -1,14 +1,14 @@
 //! Validates the configuration, rejecting contradictory or unsafe values.
 
-use super::Config;
 use super::invalid_option::{InvalidOption, check_range, invalid};
 use super::listen_conflicts;
 use super::sections::alerts;
 use super::sections::cluster;
-use super::sections::listener::{self, ListenerOptions};
+use super::sections::listener;
 use super::sections::monitoring;
 use super::sections::tls;
 use super::sections::websocket;
+use super::{Config, EmailOptions, bridge_configs};
 use broker_core::codec::PACKET_BYTES_MAX;
 use broker_core::internal::gateway::outbound::delivery_cursor::INFLIGHT_CEILING;
 
@@ -25,18 +25,33 @@ const SEGMENT_BYTES_MAX: u64 = 4 << 30;
 const CONCURRENT_CHECKS_MAX: u64 = 1_024;
 
 /// Validates all sections and returns the first error.
-pub(super) fn check(config: &Config, tables: &[ListenerOptions]) -> Result<(), InvalidOption> {
-    check_listen(config, !tables.is_empty())?;
-    tls::check(config, !tables.is_empty())?;
-    listener::check(config, tables)?;
+pub(super) fn check(config: &Config) -> Result<(), InvalidOption> {
+    check_listen(config)?;
+    tls::check(config)?;
+    listener::check(config)?;
     websocket::check(config)?;
     monitoring::check(config)?;
     alerts::check(config)?;
-    listen_conflicts::check(config, tables)?;
+    listen_conflicts::check(config)?;
     check_client_ids(config)?;
     check_limits(config)?;
     cluster::check(config)?;
-    check_acl(config)
+    check_acl(config)?;
+    config.balancing.check()?;
+    config.messages.check()?;
+    config.webhooks.check()?;
+    config.email.as_ref().map_or(Ok(()), EmailOptions::check)?;
+    config.recovery.check(config)?;
+    check_bridges(config)
+}
+
+fn check_bridges(config: &Config) -> Result<(), InvalidOption> {
+    let is_federated = config.cluster.as_ref().is_some_and(|cluster| cluster.federation().is_some());
+    if is_federated && !config.bridge.is_empty() {
+        let message = "a federated architecture cannot run bridges; use the default `cluster.architecture`";
+        return Err(invalid("bridge", message.to_owned()));
+    }
+    bridge_configs(&config.bridge, &config.limits).map(drop)
 }
 
 /// Rejects access rules with an invalid topic filter.
@@ -56,9 +71,13 @@ pub(super) fn check_acl(config: &Config) -> Result<(), InvalidOption> {
     Ok(())
 }
 
-fn check_listen(config: &Config, has_tables: bool) -> Result<(), InvalidOption> {
+fn check_listen(config: &Config) -> Result<(), InvalidOption> {
     let listen = config.plaintext_addresses();
-    if !has_tables && listen.is_empty() && config.tls.is_none() && config.websocket.listen.is_empty() {
+    if config.listener.is_empty()
+        && listen.is_empty()
+        && config.tls.is_none()
+        && config.websocket.listen.is_empty()
+    {
         let message = "`listen` is empty; add at least one address, such as \"127.0.0.1:1883\"";
         return Err(invalid("listen", message.to_owned()));
     }
@@ -160,7 +179,7 @@ mod tests {
     use std::path::PathBuf;
 
     fn check(config: &Config) -> Result<(), InvalidOption> {
-        super::check(config, &[])
+        super::check(config)
     }
 
     fn open_to_all() -> Config {

@@ -3,7 +3,6 @@
 
 use super::Config;
 use super::credentials::{Credentials, FILE_OPTIONS};
-use super::extra::ExtraOptions;
 use super::sections::bridge::BridgeOptions;
 use super::sections::notifications::{EmailOptions, check_webhook};
 use super::webhook_url::WebhookUrl;
@@ -149,17 +148,17 @@ impl DestinationDefinition {
 
 impl DestinationOptions {
     /// The destinations of a configuration file. Each is named by [`DestinationKind::option`].
-    pub fn in_file(config: &Config, extra: &ExtraOptions) -> Vec<Self> {
+    pub fn in_file(config: &Config) -> Vec<Self> {
         let urls = [
             (DestinationKind::Webhook, &config.alerts.webhook),
-            (DestinationKind::Slack, &extra.webhooks.slack),
-            (DestinationKind::Discord, &extra.webhooks.discord),
-            (DestinationKind::Teams, &extra.webhooks.teams),
-            (DestinationKind::Ntfy, &extra.webhooks.ntfy),
-            (DestinationKind::Alertmanager, &extra.webhooks.alertmanager),
+            (DestinationKind::Slack, &config.webhooks.slack),
+            (DestinationKind::Discord, &config.webhooks.discord),
+            (DestinationKind::Teams, &config.webhooks.teams),
+            (DestinationKind::Ntfy, &config.webhooks.ntfy),
+            (DestinationKind::Alertmanager, &config.webhooks.alertmanager),
         ];
         let webhooks = urls.into_iter().filter_map(|(kind, url)| Some(Self::Webhook(kind, url.clone()?)));
-        webhooks.chain(extra.email.clone().map(Box::new).map(Self::Email)).collect()
+        webhooks.chain(config.email.clone().map(Box::new).map(Self::Email)).collect()
     }
 
     pub fn kind(&self) -> DestinationKind {

@@ -1,7 +1,6 @@
 //! Reads the configuration file. Every error names the file, the line, the key and the remedy.
 
 use super::environment::{self, ExpansionError, Expansions, Variables};
-use super::extra::ExtraOptions;
 use super::host_names::{HostNames, InvalidValue};
 use super::hostname_node_id::HostnameNodeId;
 use super::invalid_option::InvalidOption;
@@ -82,12 +81,6 @@ impl Source {
     /// On a syntax error, an unknown key or a malformed value. The message gives file, line, key
     /// and remedy.
     pub fn parse(&self) -> Result<Config, Failure> {
-        self.parse_all().map(|(config, _)| config)
-    }
-
-    /// Like [`Source::parse`], and also returns the sections that are not part of `Config`.
-    #[doc(hidden)]
-    pub fn parse_all(&self) -> Result<(Config, ExtraOptions), Failure> {
         let mut table = DeTable::parse(&self.text).map_err(|error| self.syntax_failure(&error))?;
         self.reject_unknown_keys(table.get_ref())?;
         let expansions = self.expand(table.get_mut())?;
@@ -103,15 +96,13 @@ impl Source {
         expansions.apply(preprocessed.get_mut());
         let node_id = HostnameNodeId::extract(preprocessed.get_mut()).map_err(value_failure)?;
         let names = HostNames::extract(preprocessed.get_mut()).map_err(value_failure)?;
-        let extra = Spanned::new(table.span(), ExtraOptions::extract(preprocessed.get_mut()));
-        let mut extra = ExtraOptions::deserialize(toml::Deserializer::from(extra)).map_err(type_failure)?;
         let mut config = Config::deserialize(toml::Deserializer::from(preprocessed)).map_err(type_failure)?;
         node_id.apply(&mut config);
         names.apply(&mut config);
-        if !extra.listener.is_empty() {
+        if !config.listener.is_empty() {
             remove_default_addresses(&mut config, table.get_ref());
         }
-        for (key, path) in config.input_files().into_iter().chain(extra.input_files()) {
+        for (key, path) in config.input_files() {
             // If the environment variable holds a secret instead of a path, a later error would print it.
             if let Some(offset) =
                 expansions.reference_to(path).filter(|_| !paths::may_exist(path, &self.path))
@@ -124,9 +115,9 @@ impl Source {
             }
         }
         if self.resolves_paths {
-            paths::resolve(&mut config, &mut extra, &self.path);
+            paths::resolve(&mut config, &self.path);
         }
-        Ok((config, extra))
+        Ok(config)
     }
 
     /// Parses and validates the file.
@@ -135,15 +126,9 @@ impl Source {
     /// If parsing fails, or values are contradictory or unsafe. The message gives file, line, key
     /// and remedy.
     pub fn checked(&self) -> Result<Config, Failure> {
-        self.checked_all().map(|(config, _)| config)
-    }
-
-    /// Like [`Source::checked`], and also returns the sections that are not part of `Config`.
-    #[doc(hidden)]
-    pub fn checked_all(&self) -> Result<(Config, ExtraOptions), Failure> {
-        let (config, extra) = self.parse_all()?;
-        config.check_with(&extra).map_err(|error| self.failure(&error))?;
-        Ok((config, extra))
+        let config = self.parse()?;
+        config.check().map_err(|error| self.failure(&error))?;
+        Ok(config)
     }
 
     /// Converts `error` to a `Failure` that names the file and, if the file sets the key, its
@@ -431,7 +416,7 @@ mod tests {
                  [[acl]]\nanonymous = {yes}\naccess = 'allow'\naction = 'all'\nfilter = {name}"
             )
         };
-        let parse = |values| expanding(&text(values)).parse_all().expect("well-formed");
+        let parse = |values| expanding(&text(values)).parse().expect("well-formed");
         assert_eq!(
             parse(["'${ONE}'", "'${YES}'", "'${LIST}'", "'${EMPTY}'", "'${ONE}'"]),
             parse(["1", "true", "['127.0.0.1:1', 'lab:2']", "[]", "'1'"])

@@ -3,13 +3,12 @@
 use super::Config;
 use super::invalid_option::{InvalidOption, invalid};
 use super::listeners::Listeners;
-use super::sections::listener::ListenerOptions;
 use crate::address::Address;
 
 /// Rejects an address that is listed twice, or that overlaps with `0.0.0.0` or `[::]` on the same
 /// port.
-pub(super) fn check(config: &Config, tables: &[ListenerOptions]) -> Result<(), InvalidOption> {
-    let addresses = listen_addresses(config, tables);
+pub(super) fn check(config: &Config) -> Result<(), InvalidOption> {
+    let addresses = listen_addresses(config);
     for (index, (key, name, address)) in addresses.iter().enumerate() {
         let Some((_, other_name, other)) =
             addresses[..index].iter().find(|(.., other)| conflicts(address, other))
@@ -31,8 +30,8 @@ pub(super) fn check(config: &Config, tables: &[ListenerOptions]) -> Result<(), I
 }
 
 /// All listen addresses of the node, each with the key and the displayed name of its option.
-fn listen_addresses(config: &Config, tables: &[ListenerOptions]) -> Vec<(String, String, Address)> {
-    let listeners = Listeners::new(config, tables);
+fn listen_addresses(config: &Config) -> Vec<(String, String, Address)> {
+    let listeners = Listeners::new(config);
     let clients =
         listeners.iter().map(|listener| (listener.key(), listener.option_name(), listener.addresses.clone()));
     let members = config.cluster.as_ref().map(|cluster| cluster.listen_address());
@@ -70,7 +69,7 @@ mod tests {
     fn rejection(text: &str) -> Option<(String, String)> {
         let config: Config =
             Source::from_text(Path::new("q.toml"), text.to_owned()).parse().expect("well-formed");
-        check(&config, &[]).err().map(|error| (error.key, error.sentence))
+        check(&config).err().map(|error| (error.key, error.sentence))
     }
 
     #[test]

@@ -51,7 +51,16 @@ pub struct TlsFiles {
 pub struct Listeners(Vec<ListenerConfig>);
 
 impl Listeners {
-    pub fn new(config: &Config, tables: &[ListenerOptions]) -> Self {
+    pub fn new(config: &Config) -> Self {
+        Self::with_tables(config, &config.listener)
+    }
+
+    /// Omits the `[[listener]]` tables, whose files a connection to a member does not need.
+    pub fn without_tables(config: &Config) -> Self {
+        Self::with_tables(config, &[])
+    }
+
+    fn with_tables(config: &Config, tables: &[ListenerOptions]) -> Self {
         let protocols = [Protocol::Mqtt, Protocol::Mqtts, Protocol::Ws, Protocol::Wss];
         let shorthand = protocols.map(|protocol| ListenerConfig::from_shorthand(config, protocol));
         let tables =

@@ -14,7 +14,6 @@ pub mod definitions;
 mod discovery;
 mod during_partition;
 mod environment;
-mod extra;
 mod file;
 mod host_names;
 mod hostname_node_id;
@@ -40,8 +39,6 @@ pub use architecture::ArchitectureOption;
 #[doc(hidden)]
 pub use credentials::Credentials;
 pub use discovery::{Discovery, ParseDiscoveryError};
-#[doc(hidden)]
-pub use extra::ExtraOptions;
 pub use file::Source;
 pub use host_names::MemberNames;
 #[doc(hidden)]
@@ -57,6 +54,7 @@ pub use sections::backup::BackupSection;
 #[doc(hidden)]
 pub use sections::bridge::{BridgeOptions, bridge_configs, is_valid_name};
 pub use sections::cluster::{ClusterOptions, MemberOption};
+pub(crate) use sections::limits::deserialize as deserialize_limits;
 #[doc(hidden)]
 pub use sections::listener::{Authentication, ListenerOptions, LoginPolicy, Protocol};
 pub use sections::log::{AreaLevels, LOG_AREAS, LogFormat, LogLevel, LogOptions};
@@ -76,13 +74,19 @@ use crate::address::Address;
 use broker_core::Durability;
 use broker_core::auth::ClientIds;
 use broker_core::limits::Limits;
+use environment::EnvironmentOptions;
 use schema::section;
+use sections::admin::AdminOptions;
+use sections::backlog::BacklogSection;
+use sections::balancing::BalancingOptions;
+use sections::messages::MessagesSection;
+use sections::notifications::WebhookOptions;
+use sections::recovery::RecoverySection;
+use sections::sharding::ShardingOptions;
+use sections::validation::ValidationSection;
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-
-#[doc(hidden)]
-pub use crate::compat::names::config::*;
 
 /// The path of the password file in the template's example.
 const PASSWORDS: &str = "./passwords";
@@ -102,7 +106,10 @@ pub fn template_in(folder: &Path) -> String {
 section! {
     name = "";
 
-    /// The complete configuration of a node.
+    /// Every option with its default. An omitted option has the value shown here.
+    ///
+    /// This is the complete configuration of a node. It is internal, so it can gain fields. The sections are
+    /// declared in the order of the documentation.
     #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
     #[serde(default, deny_unknown_fields)]
     pub struct Config {
@@ -166,18 +173,48 @@ section! {
         /// `listen`.
         #[serde(skip)]
         pub listen_names: Vec<Address> = Vec::new(),
-        /// The access rules for publishing and subscribing. The first matching rule wins.
-        pub acl: Vec<AclRule> = Vec::new(),
+    }
+    sections {
+        /// The expansion of environment variables.
+        #[serde(skip_serializing_if = "is_default")]
+        pub environment: EnvironmentOptions = EnvironmentOptions::default(),
         /// TLS for clients. Without it, their connections are not encrypted.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub tls: Option<TlsOptions> = None,
         /// Listeners for MQTT over WebSocket.
         pub websocket: WebSocketOptions = WebSocketOptions::default(),
+        /// Client listeners with their own authentication, certificates and limit.
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        pub listener: Vec<ListenerOptions> = Vec::new(),
         /// The HTTP endpoints for the dashboard, metrics and health checks. Disabled if `None`.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub monitoring: Option<MonitoringOptions> = None,
+        /// Queues on disk.
+        #[serde(skip_serializing_if = "is_default")]
+        pub backlog: BacklogSection = BacklogSection::default(),
+        /// Optional handling of messages, such as arrival times.
+        #[serde(skip_serializing_if = "is_default")]
+        pub messages: MessagesSection = MessagesSection::default(),
+        /// Optional checks of packets.
+        #[serde(skip_serializing_if = "is_default")]
+        pub validation: ValidationSection = ValidationSection::default(),
+        /// The placement of topics in shards.
+        #[serde(skip_serializing_if = "is_default")]
+        pub sharding: ShardingOptions = ShardingOptions::default(),
+        /// Access to the admin API.
+        #[serde(skip_serializing_if = "is_default")]
+        pub admin: AdminOptions = AdminOptions::default(),
         /// Alert thresholds and the webhook.
         pub alerts: AlertOptions = AlertOptions::default(),
+        /// The monitoring of scheduled backups.
+        #[serde(skip_serializing_if = "is_default")]
+        pub backup: BackupSection = BackupSection::default(),
+        /// Services that receive alerts.
+        #[serde(skip_serializing_if = "is_default")]
+        pub webhooks: WebhookOptions = WebhookOptions::default(),
+        /// Alerts by e-mail.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub email: Option<EmailOptions> = None,
         /// Log level and format.
         pub log: LogOptions = LogOptions::default(),
         /// Limits on concurrent password checks.
@@ -187,16 +224,33 @@ section! {
         /// Settings of the write-ahead log.
         pub storage: StorageOptions = StorageOptions::default(),
         /// Protocol and resource limits of the broker.
-        #[serde(deserialize_with = "sections::limits::deserialize")]
+        #[serde(deserialize_with = "deserialize_limits")]
         pub limits: Limits = sections::limits::defaults(),
         /// Memory, connection and rate limits that protect the node from overload.
         pub protection: ProtectionOptions = ProtectionOptions::default(),
         /// Load balancers in front of this node.
         pub proxy: ProxyOptions = ProxyOptions::default(),
+        /// The distribution of clients among members.
+        #[serde(skip_serializing_if = "is_default")]
+        pub balancing: BalancingOptions = BalancingOptions::default(),
+        /// The recovery of a member that has lost its data.
+        #[serde(skip_serializing_if = "is_default")]
+        pub recovery: RecoverySection = RecoverySection::default(),
         /// The cluster that this node belongs to. `None` for a standalone node.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub cluster: Option<ClusterOptions> = None,
+        /// Bridges to other brokers.
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        pub bridge: Vec<BridgeOptions> = Vec::new(),
+        /// The access rules for publishing and subscribing. The first matching rule wins.
+        pub acl: Vec<AclRule> = Vec::new(),
     }
+}
+
+/// Omits an unused section from a written file, because an earlier release refuses a section that it does not
+/// know. The [`template`] has such a section as a comment.
+fn is_default<T: Default + PartialEq>(section: &T) -> bool {
+    *section == T::default()
 }
 
 /// The value of `durability`.
@@ -216,22 +270,7 @@ impl Config {
     /// # Errors
     /// If values are contradictory or unsafe. The error gives the key and a remedy.
     pub fn check(&self) -> Result<(), InvalidOption> {
-        check::check(self, &[])
-    }
-
-    /// Validates the configuration together with the other sections of its file.
-    #[doc(hidden)]
-    pub fn check_with(&self, extra: &ExtraOptions) -> Result<(), InvalidOption> {
-        check::check(self, &extra.listener).and_then(|()| extra.check())?;
-        extra.recovery.check(self)?;
-        if !extra.bridge.is_empty()
-            && self.cluster.as_ref().is_some_and(|cluster| cluster.federation().is_some())
-        {
-            let message =
-                "a federated architecture cannot run bridges; use the default `cluster.architecture`";
-            return Err(invalid_option::invalid("bridge", message.to_owned()));
-        }
-        bridge_configs(&extra.bridge, &self.limits).map(drop)
+        check::check(self)
     }
 
     /// Whether the client identifier options refuse every client that has no user name.

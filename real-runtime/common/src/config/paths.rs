@@ -8,8 +8,7 @@
 //! silently start empty. Existing data is therefore used wherever it is found, and a new directory
 //! is created in the base only if there is none.
 
-use super::Config;
-use super::extra::ExtraOptions;
+use super::{BridgeOptions, Config, ListenerOptions};
 use crate::text_file;
 use std::cmp::Reverse;
 use std::fs;
@@ -33,14 +32,21 @@ impl Config {
             files.push(("cluster.secret_file", cluster.secret_file.as_mut()));
             files.push(("cluster.ca", cluster.ca.as_mut()));
         }
+        files.push(("admin.token_file", self.admin.token_file.as_mut()));
+        files.extend(self.listener.iter_mut().flat_map(ListenerOptions::input_files));
+        files.extend(self.bridge.iter_mut().flat_map(BridgeOptions::input_files));
+        if let Some(email) = &mut self.email {
+            files.push(("email.ca", email.ca.as_mut()));
+            files.push(("email.password_file", email.password_file.as_mut()));
+        }
         files.into_iter().filter_map(|(key, path)| Some((key, path?))).collect()
     }
 }
 
 /// Rewrites the relative paths of `config`, which was read from `file`. Paths that resolve to the
 /// working directory stay as they are written.
-pub(super) fn resolve(config: &mut Config, extra: &mut ExtraOptions, file: &Path) {
-    resolve_in(config, extra, directories(file));
+pub(super) fn resolve(config: &mut Config, file: &Path) {
+    resolve_in(config, directories(file));
 }
 
 /// Whether `path` may exist in a directory that [`resolve`] searches for the configuration `file`.
@@ -70,10 +76,9 @@ fn directories(file: &Path) -> Vec<PathBuf> {
 
 /// Resolves the paths against the candidate `directories`, of which the first is the working
 /// directory.
-fn resolve_in(config: &mut Config, extra: &mut ExtraOptions, mut directories: Vec<PathBuf>) {
+fn resolve_in(config: &mut Config, mut directories: Vec<PathBuf>) {
     let beside_config = directories[1..].to_vec();
     let mut inputs = config.input_files();
-    inputs.extend(extra.input_files());
     inputs.retain(|(_, path)| path.is_relative());
     let found = |directory: &Path| inputs.iter().filter(|(_, path)| directory.join(path).exists()).count();
     if found(&directories[0]) < inputs.len() {
@@ -137,8 +142,7 @@ fn is_empty_directory(directory: &Path) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::{Config, ExtraOptions, Path, fs, resolve_in};
-    use crate::config::extra::parse_examples;
+    use super::{Config, Path, fs, resolve_in};
     use crate::config::template;
 
     /// Creates `files` under `cwd/` and `etc/`, and returns the directory to which each of the
@@ -154,7 +158,7 @@ mod tests {
             }
         }
         let mut config: Config = toml::from_str(text).expect("well-formed");
-        resolve_in(&mut config, &mut ExtraOptions::default(), directories.to_vec());
+        resolve_in(&mut config, directories.to_vec());
         let token = config.monitoring.and_then(|monitoring| monitoring.token_file);
         let paths = [config.password_file, token, Some(config.data), config.audit_file];
         let top_directory =
@@ -206,11 +210,11 @@ mod tests {
         let is_option = |line: &&str| line.starts_with('[') || line.split(' ').nth(1) == Some("=");
         let template = template();
         let lines = template.lines().map(|line| line.strip_prefix("# ").unwrap_or(line)).filter(is_option);
-        let (mut config, mut extra) =
-            parse_examples(&lines.collect::<Vec<_>>().join("\n")).expect("valid examples");
+        let mut config: Config =
+            toml::from_str(&lines.collect::<Vec<_>>().join("\n")).expect("valid examples");
         assert!(config.input_files().len() >= 7, "the examples are set");
-        resolve_in(&mut config, &mut extra, vec!["/nowhere".into()]);
-        let text = toml::to_string(&config).expect("TOML") + &toml::to_string(&extra).expect("TOML");
+        resolve_in(&mut config, vec!["/nowhere".into()]);
+        let text = toml::to_string(&config).expect("TOML");
         let relative: Vec<&str> = text.lines().filter(|line| line.contains("\"./")).collect();
         assert!(relative.is_empty(), "add these to Config::input_files: {relative:?}");
     }

@@ -4,6 +4,19 @@
 //! `quorate config`. Further paragraphs appear only in the API documentation. The same holds for
 //! the doc comment of the struct, which introduces the section.
 
+/// A type that holds one section of the file.
+pub(super) trait HasSection {
+    const SECTION: Section;
+}
+
+impl<T: HasSection> HasSection for Option<T> {
+    const SECTION: Section = T::SECTION;
+}
+
+impl<T: HasSection> HasSection for Vec<T> {
+    const SECTION: Section = Section { is_repeated: true, ..T::SECTION };
+}
+
 /// The documentation of one section.
 #[derive(Debug)]
 pub(super) struct Section {
@@ -12,6 +25,8 @@ pub(super) struct Section {
     /// The lines of the struct's doc comment.
     pub(super) doc: &'static [&'static str],
     pub(super) options: &'static [OptionDoc],
+    /// Whether the section is an array of tables.
+    pub(super) is_repeated: bool,
 }
 
 /// The documentation of one option.
@@ -49,7 +64,7 @@ pub(super) fn description(doc: &[&str]) -> String {
     lines.join(" ").replace("\\[", "[").replace("\\]", "]")
 }
 
-/// Defines a struct, and its [`Section`] as the associated constant `SECTION`.
+/// Defines a struct, and implements [`HasSection`] for it.
 ///
 /// ```text
 /// section! {
@@ -74,7 +89,8 @@ pub(super) fn description(doc: &[&str]) -> String {
 /// ```
 ///
 /// Either all fields have `= value`, which implements `Default`, or none has. `#[example]` and
-/// `#[shorthand]` select the [`ShownValue`].
+/// `#[shorthand]` select the [`ShownValue`]. The top level ends with a block `sections`, whose fields hold
+/// the other sections.
 macro_rules! section {
     (
         name = $section:literal;
@@ -93,6 +109,10 @@ macro_rules! section {
             $(#[$other_meta:meta])*
             $other_vis:vis $other:ident: $other_type:ty $(= $other_default:expr)?,
         )+})?
+        $(sections {$(
+            $(#[$child_meta:meta])*
+            pub $child:ident: $child_type:ty = $child_default:expr,
+        )+})?
     ) => {
         $(#[doc = $intro])+
         #[derive $derives]
@@ -101,10 +121,25 @@ macro_rules! section {
         $vis struct $name {
             $($(#[doc = $doc])+ $(#[serde $serde])? $field_vis $field: $type,)+
             $($($(#[$other_meta])* $other_vis $other: $other_type,)+)?
+            $($($(#[$child_meta])* pub $child: $child_type,)+)?
         }
 
-        impl $name {
-            pub(in crate::config) const SECTION: $crate::config::schema::Section = {
+        $(impl $name {
+            /// The named sections, in the order of their fields.
+            const SECTIONS: &[$crate::config::schema::Section] =
+                &[$(<$child_type as $crate::config::schema::HasSection>::SECTION),+];
+
+            /// Serializes every named section, including those that `Serialize` omits.
+            pub fn serialize_sections<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+                use serde::ser::SerializeMap as _;
+                let mut map = serializer.serialize_map(None)?;
+                $(map.serialize_entry(stringify!($child), &self.$child)?;)+
+                map.end()
+            }
+        })?
+
+        impl $crate::config::schema::HasSection for $name {
+            const SECTION: $crate::config::schema::Section = {
                 use $crate::config::schema::{OptionDoc, Section, ShownValue};
                 Section {
                     name: $section,
@@ -118,11 +153,16 @@ macro_rules! section {
                             ShownValue::Default,
                         ][0],
                     }),+],
+                    is_repeated: false,
                 }
             };
         }
 
-        section!(@default $name { $($field $(= $default)?,)+ $($($other $(= $other_default)?,)+)? });
+        section!(@default $name {
+            $($field $(= $default)?,)+
+            $($($other $(= $other_default)?,)+)?
+            $($($child = $child_default,)+)?
+        });
     };
     (@default $name:ident { $($field:ident = $default:expr,)+ }) => {
         impl Default for $name {
@@ -149,6 +189,7 @@ macro_rules! external_section {
             name: $section,
             doc: &[$($intro),+],
             options: &[$(OptionDoc { name: stringify!($field), doc: &[$($doc),+], shown: ShownValue::Default }),+],
+            is_repeated: false,
         }
     }};
 }

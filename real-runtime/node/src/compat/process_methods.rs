@@ -7,7 +7,8 @@ use crate::transport::admission::Admission;
 use crate::transport::tls::{KeyFiles, Keys};
 use crate::transport::websocket::WebSocketTransport;
 use crate::transport::{Net, SecureListener, SecureNet, Stream, WebSocketLimits};
-use quorate_common::config::{Config, Network};
+use quorate_common::config::Network;
+use quorate_common::released::Config;
 use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -47,14 +48,14 @@ impl StopSignals {
 #[doc(hidden)]
 impl Keys {
     pub fn of(config: &Config) -> Result<Self, String> {
-        Keys::load(config).map_err(|error| error.to_string())
+        Keys::load(&config.clone().into()).map_err(|error| error.to_string())
     }
 }
 
 #[doc(hidden)]
 impl KeyFiles {
     pub fn read(config: &Config) -> Result<Self, String> {
-        KeyFiles::load(config).map_err(|error| error.to_string())
+        KeyFiles::load(&config.clone().into()).map_err(|error| error.to_string())
     }
 }
 

@@ -46,9 +46,9 @@ pub(in crate::commands) fn execute(matches: &ArgMatches) -> Result<(), Failure> 
         return print_list(matches, "/alerts/history", &["search"], header, history_row);
     }
     let Some(path) = config_alone(matches) else { return destinations::test(matches) };
-    let (config, extra) = Source::read(path)?.checked_all()?;
+    let config = Source::read(path)?.checked()?;
     let report = runtime::current_thread()?
-        .block_on(send_test_alert(&config, &extra))
+        .block_on(send_test_alert(&config))
         .map_err(|error| Failure::run(error.to_string()))?;
     if report.results.is_empty() {
         return Err(Failure::usage(format!(

@@ -327,8 +327,8 @@ mod tests {
 
     fn config(node: &DevNode) -> Config {
         let source = super::Source::read(&node.config).expect("the file was written");
-        let (config, extra) = source.parse_all().expect("a configuration");
-        let token = fs::metadata(extra.admin.token_file.expect("an admin token")).expect("the token exists");
+        let config = source.parse().expect("a configuration");
+        let token = fs::metadata(config.admin.token_file.expect("an admin token")).expect("the token exists");
         assert_eq!(token.permissions().mode() & 0o777, 0o600);
         config
     }

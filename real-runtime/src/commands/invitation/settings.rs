@@ -22,7 +22,6 @@ use super::listeners::InheritedListeners;
 use super::revocations;
 use super::tables::InheritedTables;
 use quorate_common::config::Config;
-use quorate_common::config::ExtraOptions;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -30,7 +29,7 @@ use toml::{Table, Value};
 
 /// Options and sections that are host-specific, or that a new member receives by other means. None
 /// of them may affect who can connect or what a client can do.
-const LOCAL: [&str; 17] = [
+const LOCAL: &[&str] = &[
     "listen",
     "data",
     "durability",
@@ -44,6 +43,11 @@ const LOCAL: [&str; 17] = [
     "log",
     "net",
     "storage",
+    "environment",
+    "sharding",
+    "balancing",
+    "backup",
+    "recovery",
     "protection.memory_max_mib",
     // A new member receives these options in the invitation token and in dedicated fields of
     // `JoinBundle`, so they are not part of the inherited settings.
@@ -52,6 +56,11 @@ const LOCAL: [&str; 17] = [
     "password_file",
     // Not inherited as a section, because its token is sent in `Settings::admin_token`.
     "admin",
+    // These are sent in `Settings::listeners` and `Settings::tables`.
+    "listener",
+    "bridge",
+    "webhooks",
+    "email",
 ];
 
 /// The prefix of the first line of the encoded settings. The rest of that line holds the settings
@@ -96,7 +105,6 @@ impl Settings {
     /// If `read` fails.
     pub(crate) fn encode(
         config: &Config,
-        extra: &ExtraOptions,
         admin_token: Option<String>,
         read: impl Fn(&Path) -> Result<String, BundleError>,
     ) -> Result<String, BundleError> {
@@ -115,20 +123,6 @@ impl Settings {
             toml::from_str("tls = { certificate = '', key = '' }").expect("a configuration");
         remove_equal(&mut options, &Table::try_from(defaults).expect("the defaults can be written as TOML"));
 
-        if extra.backlog != ExtraOptions::default().backlog {
-            options.insert(
-                "backlog".to_owned(),
-                Value::try_from(&extra.backlog).map_err(BundleError::EncodeToml)?,
-            );
-        }
-        if extra.messages != ExtraOptions::default().messages {
-            let section = Value::try_from(&extra.messages).map_err(BundleError::EncodeToml)?;
-            options.insert("messages".to_owned(), section);
-        }
-        if extra.validation != ExtraOptions::default().validation {
-            let section = Value::try_from(&extra.validation).map_err(BundleError::EncodeToml)?;
-            options.insert("validation".to_owned(), section);
-        }
         // A joining node of an older version cannot inherit `[tls]`. It writes a default section,
         // which trusts the cluster's CA for clients, so it may join only if this member's section
         // is equivalent. The comparison ignores `tls.connections_max`, which does not affect who
@@ -140,9 +134,9 @@ impl Settings {
                 && files.len() == 2
                 && files.get(CLIENT_CA) == files.get(CLUSTER_CA)
                 && !files.values().any(|content| content.contains(revocations::BEGIN));
-        let listeners = InheritedListeners::collect(&config, &extra.listener, read)?;
+        let listeners = InheritedListeners::collect(&config, &config.listener, read)?;
         let suits_old_versions = has_default_tls && listeners.is_none();
-        let tables = InheritedTables::collect(&config, extra)?;
+        let tables = InheritedTables::collect(&config)?;
         let json = serde_json::to_string(&Settings {
             options,
             files,
@@ -270,10 +264,8 @@ mod tests {
     }
 
     fn encode(config: &Config) -> String {
-        Settings::encode(config, &Default::default(), None, |path| {
-            Ok(format!("content of {}", path.display()))
-        })
-        .expect("all files are readable")
+        Settings::encode(config, None, |path| Ok(format!("content of {}", path.display())))
+            .expect("all files are readable")
     }
 
     fn inherit(sent: &str) -> (Config, Vec<(String, String)>) {
@@ -289,11 +281,10 @@ mod tests {
 
     #[test]
     fn message_options_are_inherited() {
-        let mut extra = super::ExtraOptions::default();
-        extra.messages.arrival_property = true;
-        extra.validation.refuse_control_characters = true;
-        let config = parse(&text("")).expect("a configuration");
-        let sent = Settings::encode(&config, &extra, None, |_| Ok(CA_PEM.to_owned())).expect("encoded");
+        let mut config = parse(&text("")).expect("a configuration");
+        config.messages.arrival_property = true;
+        config.validation.refuse_control_characters = true;
+        let sent = Settings::encode(&config, None, |_| Ok(CA_PEM.to_owned())).expect("encoded");
         let mut table: Table = text("").parse().expect("TOML");
         Settings::decode(&sent, CA_PEM).expect("valid settings").apply(&mut table);
         assert_eq!(table["messages"]["arrival_property"].as_bool(), Some(true));

@@ -2,7 +2,7 @@
 
 use super::error::BundleError;
 use quorate_common::config::definitions::{BridgeDefinition, DestinationDefinition, DestinationOptions};
-use quorate_common::config::{Config, Credentials, ExtraOptions};
+use quorate_common::config::{Config, Credentials};
 use quorate_common::error::Failure;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -16,11 +16,11 @@ pub(crate) struct InheritedTables {
 
 impl InheritedTables {
     /// Reads the files that the tables name.
-    pub(super) fn collect(config: &Config, extra: &ExtraOptions) -> Result<Self, BundleError> {
+    pub(super) fn collect(config: &Config) -> Result<Self, BundleError> {
         let unreadable = |why| BundleError::Config(Failure::run(why));
         let bridges =
-            extra.bridge.iter().map(|table| Ok((table.name.clone(), BridgeDefinition::read(table)?)));
-        let destinations = DestinationOptions::in_file(config, extra);
+            config.bridge.iter().map(|table| Ok((table.name.clone(), BridgeDefinition::read(table)?)));
+        let destinations = DestinationOptions::in_file(config);
         let destinations = destinations.iter().map(DestinationDefinition::read);
         Ok(InheritedTables {
             bridges: bridges.collect::<Result<_, String>>().map_err(unreadable)?,
@@ -97,9 +97,9 @@ mod tests {
                  user = 'a'\npassword_file = '{email}'"
             )
         };
-        let parse = |text| Source::from_text(Path::new("q.toml"), text).checked_all().expect("valid");
-        let (config, extra) = parse(text([secret.path().to_str().expect("UTF-8"); 2]));
-        let sent = serde_json::to_string(&InheritedTables::collect(&config, &extra).expect("readable"));
+        let parse = |text| Source::from_text(Path::new("q.toml"), text).checked().expect("valid");
+        let config = parse(text([secret.path().to_str().expect("UTF-8"); 2]));
+        let sent = serde_json::to_string(&InheritedTables::collect(&config).expect("readable"));
         let received: InheritedTables = serde_json::from_str(&sent.expect("JSON")).expect("JSON");
         let (mut table, mut files) = (Table::new(), BTreeMap::new());
         received.apply(&mut table, &mut files).expect("known options");

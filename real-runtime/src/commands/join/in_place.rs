@@ -16,7 +16,7 @@ use broker_core::ids::NodeId;
 use broker_core::internal::base::collect::CollectBTree as _;
 use broker_core::membership::{Change, Directory, MemberState};
 use quorate_common::address::Address;
-use quorate_common::config::{Config, ExtraOptions, Source};
+use quorate_common::config::{Config, Source};
 use quorate_common::error::Failure;
 use quorate_common::text_file;
 use quorate_node::storage::dir_lock::{self, DirLock};
@@ -46,10 +46,10 @@ pub(super) fn replace(old: NodeId, path: &Path) -> Result<(), Failure> {
 }
 
 fn replace_on(runtime: &Runtime, old: NodeId, path: &Path) -> Result<(), Failure> {
-    let (config, extra) = Source::read(path)?.checked_all()?;
+    let config = Source::read(path)?.checked()?;
     let mut client = client_from_config(&config, path)?;
     let shown = path.display();
-    if extra.recovery.rejoin {
+    if config.recovery.rejoin {
         return Err(Failure::usage(format!(
             "{shown} sets `recovery.rejoin`, so the member replaces itself; start it with an empty data directory"
         )));
@@ -62,7 +62,7 @@ fn replace_on(runtime: &Runtime, old: NodeId, path: &Path) -> Result<(), Failure
     }
     let lock = config.data.is_dir().then(|| DirLock::lock_existing(&config.data)).transpose();
     let _lock = lock.map_err(|error| Failure::run(format!("cannot replace node {old}: {error}")))?;
-    check_startup(&config, &extra)?;
+    check_startup(&config)?;
 
     client.avoid(old);
     let tasks = LocalSet::new();
@@ -104,11 +104,11 @@ fn replace_on(runtime: &Runtime, old: NodeId, path: &Path) -> Result<(), Failure
 
 /// Checks that the node could start without its data. A member that never starts would reduce the
 /// fault tolerance of its shards.
-fn check_startup(config: &Config, extra: &ExtraOptions) -> Result<(), Failure> {
+fn check_startup(config: &Config) -> Result<(), Failure> {
     let empty = tempfile::tempdir()
         .map_err(|error| Failure::run(format!("cannot create a temporary directory: {error}")))?;
     let config = Config { data: empty.path().to_owned(), ..config.clone() };
-    match serve::dry_run(&config, extra)?.lacks_address {
+    match serve::dry_run(&config)?.lacks_address {
         false => Ok(()),
         true => Err(Failure::run(
             "this host does not have all listen addresses of the configuration; run the command on the host \

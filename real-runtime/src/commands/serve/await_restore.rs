@@ -7,7 +7,7 @@ use broker_core::ids::ShardId;
 use broker_core::internal::admin::{AdminError, Command, Outcome};
 use broker_core::internal::backup::{BackupRequest, BackupResponse};
 use broker_core::internal::shard::admin::restore::RestoreOp;
-use quorate_common::config::{Config, ExtraOptions};
+use quorate_common::config::Config;
 use quorate_common::error::Failure;
 use quorate_node::node::{Node, SharedNode};
 use quorate_node::transport::Stream;
@@ -20,9 +20,9 @@ use tokio::time::sleep;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Refuses the option on a node that cannot be the target of a restore.
-pub(super) fn check(config: &Config, extra: &ExtraOptions) -> Result<(), Failure> {
+pub(super) fn check(config: &Config) -> Result<(), Failure> {
     let is_federated = config.cluster.as_ref().is_some_and(|cluster| cluster.federation().is_some());
-    if extra.admin.await_restore && is_federated {
+    if config.admin.await_restore && is_federated {
         return Err(Failure::usage(
             "a backup cannot be restored into a federated node; unset `admin.await_restore`",
         ));

@@ -11,7 +11,7 @@ use broker_core::internal::base::collect::CollectBTree as _;
 use quorate_admin::admin_api::{ReloadFiles, SharedGuard};
 use quorate_common::admin_types::to_json;
 use quorate_common::admin_types::v1::access::{NodeReload, OptionChange, ReloadEffect};
-use quorate_common::config::{Config, ExtraOptions, Listeners, LogOptions};
+use quorate_common::config::{Config, Listeners, LogOptions};
 use quorate_common::error::Failure;
 use quorate_node::access::limits::Limit;
 use quorate_node::node::SharedNode;
@@ -30,16 +30,18 @@ use tokio::time::sleep;
 pub(super) struct OptionValues(BTreeMap<String, Value>);
 
 impl OptionValues {
-    pub(super) fn of(config: &Config, extra: &ExtraOptions) -> Self {
+    pub(super) fn of(config: &Config) -> Self {
         let mut values = BTreeMap::new();
         // A path that is not UTF-8 has no JSON form. Such a configuration reports no changes.
-        let parts = [serde_json::to_value(config), serde_json::to_value(extra)];
+        let parts = [serde_json::to_value(config), config.serialize_sections(serde_json::value::Serializer)];
         for (name, value) in parts.iter().flatten().filter_map(Value::as_object).flatten() {
             match value.as_object() {
                 Some(section) => {
                     values
                         .extend(section.iter().map(|(key, value)| (format!("{name}.{key}"), value.clone())));
                 }
+                // An absent section has no options.
+                None if value.is_null() => {}
                 None => drop(values.insert(name.clone(), value.clone())),
             }
         }
@@ -131,10 +133,9 @@ impl<S: Stream> Reloader<S> {
         report.errors.extend(apply_log_options(path, log).await.err().map(|error| error.to_string()));
         let args = self.args.clone();
         match read_blocking(move || load_config(&args)).await {
-            Ok((config, extra)) => {
-                let tables =
-                    table_reload::apply(&self.node, &self.config, (&config, &extra), &mut report).await;
-                report.changes = self.apply_options(&config, &extra, values, log, tables);
+            Ok(config) => {
+                let tables = table_reload::apply(&self.node, &self.config, &config, &mut report).await;
+                report.changes = self.apply_options(&config, values, log, tables);
             }
             Err(error) if report.errors.contains(&error) => {}
             Err(error) => {
@@ -194,14 +195,13 @@ impl<S: Stream> Reloader<S> {
     fn apply_options(
         &self,
         config: &Config,
-        extra: &ExtraOptions,
         values: &mut OptionValues,
         log: &LogOptions,
         tables: AppliedTables,
     ) -> Vec<OptionChange> {
         let mut node = self.node.borrow_mut();
         node.replace_protection(config.protection.clone());
-        let new = OptionValues::of(config, extra);
+        let new = OptionValues::of(config);
         let applied_if = |is_applied| if is_applied { ReloadEffect::Applied } else { ReloadEffect::Failed };
         let mut changes = Vec::new();
         for option in values.changed_in(&new) {

@@ -6,7 +6,7 @@ use super::startup::{Mode, Prepared, prepare};
 use crate::commands::members::OperatorClient;
 use broker_core::ids::NodeId;
 use broker_core::membership::Directory;
-use quorate_common::config::{Config, ExtraOptions};
+use quorate_common::config::Config;
 use quorate_common::error::Failure;
 use quorate_node::auth::Passwords;
 use quorate_node::storage::dir_lock::{DataDirError, DirLock};
@@ -41,12 +41,11 @@ pub(crate) struct DryRunReport {
 ///
 /// # Errors
 /// The failure that would abort startup, or the first error that it would log.
-pub(crate) fn dry_run(config: &Config, extra: &ExtraOptions) -> Result<DryRunReport, Failure> {
+pub(crate) fn dry_run(config: &Config) -> Result<DryRunReport, Failure> {
     let (sender, logged) = channel();
     let subscriber = tracing_subscriber::registry().with(Collector(sender));
     let runtime = runtime(config)?;
-    let report =
-        tracing::subscriber::with_default(subscriber, || runtime.block_on(run_startup(config, extra)));
+    let report = tracing::subscriber::with_default(subscriber, || runtime.block_on(run_startup(config)));
     // Do not wait for a running DNS lookup, whose result is no longer needed.
     runtime.shutdown_background();
     let mut report = report?;
@@ -61,7 +60,7 @@ pub(crate) fn dry_run(config: &Config, extra: &ExtraOptions) -> Result<DryRunRep
     Ok(report)
 }
 
-async fn run_startup(config: &Config, extra: &ExtraOptions) -> Result<DryRunReport, Failure> {
+async fn run_startup(config: &Config) -> Result<DryRunReport, Failure> {
     // Test the data directory's lock to detect a running node. The lock is released at once, so
     // that a node can start while this dry run reads a long write-ahead log.
     let is_running = match config.data.is_dir().then(|| DirLock::lock_existing(&config.data).map(drop)) {
@@ -70,7 +69,7 @@ async fn run_startup(config: &Config, extra: &ExtraOptions) -> Result<DryRunRepo
         Some(Err(error)) => return Err(Failure::run(error.to_string())),
     };
     let prepared =
-        prepare(ProbeNet::new(is_running), config, extra, HANDSHAKES_MAX, Mode::Check { is_running }).await?;
+        prepare(ProbeNet::new(is_running), config, HANDSHAKES_MAX, Mode::Check { is_running }).await?;
     let directory = match &prepared.data {
         Some(data) => data.directory().cloned(),
         None => fetch_directory(config, &prepared).await,

@@ -3,7 +3,7 @@
 use crate::commands::invitation::error::BundleError;
 use crate::commands::invitation::revocations;
 use crate::commands::invitation::settings::Settings;
-use quorate_common::config::{Config, ExtraOptions, Listeners, Source, TlsFiles};
+use quorate_common::config::{Config, Listeners, Source, TlsFiles};
 use quorate_common::text_file;
 use quorate_node::node::JoinBundleSource;
 use quorate_node::peer::admin_protocol::JoinBundle;
@@ -15,27 +15,23 @@ const FILE_BYTES_MAX: u64 = 16 << 20;
 /// Returns a function that loads the secrets and settings to send to a joining node. It uses this
 /// node's startup configuration, but each call rereads everything that SIGHUP reloads. `None`
 /// without cluster TLS, since an eavesdropper could then read the secret.
-pub(super) fn source(
-    config: &Config,
-    extra: &ExtraOptions,
-    config_path: Option<&Path>,
-) -> Option<JoinBundleSource> {
+pub(super) fn source(config: &Config, config_path: Option<&Path>) -> Option<JoinBundleSource> {
     let cluster = config.cluster.as_ref().filter(|cluster| cluster.ca.is_some())?;
     let (tls, cluster_ca) = (TlsFiles::from(config.tls.as_ref()?), cluster.ca.clone());
     let secret_file = cluster.secret_file.clone()?;
     let (started_with, config_path) = (config.clone(), config_path.map(Path::to_owned));
-    let listeners = Listeners::new(config, &extra.listener);
-    let extra = extra.clone();
+    let listeners = Listeners::new(config);
     let load = move |has_replicated_rules: bool| -> Result<JoinBundle, BundleError> {
         let read = |path: &Path| {
             text_file::read(path, FILE_BYTES_MAX).map_err(|error| BundleError::read(path, error))
         };
-        let (mut config, mut extra) = (started_with.clone(), extra.clone());
+        let mut config = started_with.clone();
         if let Some(path) = &config_path {
-            let (current, tables) =
-                Source::read(path).and_then(|source| source.parse_all()).map_err(BundleError::Config)?;
+            let current =
+                Source::read(path).and_then(|source| source.parse()).map_err(BundleError::Config)?;
             (config.acl, config.alerts.webhook) = (current.acl, current.alerts.webhook);
-            (extra.bridge, extra.webhooks, extra.email) = (tables.bridge, tables.webhooks, tables.email);
+            (config.bridge, config.webhooks, config.email) =
+                (current.bridge, current.webhooks, current.email);
             // Refuse if all access rules have disappeared since startup, as a reload on SIGHUP
             // does. An empty rule list would allow everything on the new node.
             if config.acl.is_empty() && !started_with.acl.is_empty() && !has_replicated_rules {
@@ -55,8 +51,7 @@ pub(super) fn source(
             passwords: config.password_file.as_deref().map(read).transpose()?,
             rules: Settings::encode(
                 &config,
-                &extra,
-                extra.admin.token_file.as_deref().map(read).transpose()?,
+                config.admin.token_file.as_deref().map(read).transpose()?,
                 with_revocations,
             )?,
             monitoring_token: token_file.map(read).transpose()?,

@@ -388,7 +388,7 @@ mod tests {
         let net = SecureNet::new(HangingResolver, Keys::load(&config).expect("no TLS is configured"));
         let runtime = Builder::new_current_thread().enable_all().build().expect("a runtime");
         let bound =
-            runtime.block_on(bind_all(&net, &config, &Listeners::new(&config, &[]), &mut ImmediateShutdown));
+            runtime.block_on(bind_all(&net, &config, &Listeners::new(&config), &mut ImmediateShutdown));
         assert!(matches!(bound, Ok(None)));
     }
 }

@@ -34,9 +34,7 @@ use quorate_admin::discovery::{Announcement, announce_listener, discover};
 use quorate_admin::rejoin::{answer_surveys, find_members};
 use quorate_common::address::Address;
 use quorate_common::config::definitions::DestinationOptions;
-use quorate_common::config::{
-    ClusterOptions, Config, DurabilityOption, ExtraOptions, ListenerConfig, Listeners, Source,
-};
+use quorate_common::config::{ClusterOptions, Config, DurabilityOption, ListenerConfig, Listeners, Source};
 use quorate_common::error::Failure;
 use quorate_common::secret::Secret;
 use quorate_node::access::users;
@@ -85,13 +83,13 @@ pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
 /// If startup fails, which changes nothing on disk, or if the node stops because of an error.
 pub fn run(args: &ServeArgs) -> Result<(), Failure> {
     let _flush_at_exit = output::start_queues(report_dropped_lines)?;
-    let (mut config, extra) = load_config(args)?;
+    let mut config = load_config(args)?;
     log::start(&config.log);
     // Joining nodes must inherit the configured limits, so copy the configuration before the limits
     // are lowered to fit this process's file descriptor limit.
-    let bundle_source = join_bundle::source(&config, &extra, args.config.as_deref());
+    let bundle_source = join_bundle::source(&config, args.config.as_deref());
     let mut in_file = config.clone();
-    let ReservedDescriptors { refused, handshakes } = reserve_file_descriptors(&mut config, &extra);
+    let ReservedDescriptors { refused, handshakes } = reserve_file_descriptors(&mut config);
     let runtime = runtime(&config)?;
     let serving = async {
         let mut signals = StopSignals::install().map_err(|error| signals_failure(&error))?;
@@ -102,17 +100,16 @@ pub fn run(args: &ServeArgs) -> Result<(), Failure> {
                 ))
             })?;
         }
-        if extra.recovery.rejoin {
+        if config.recovery.rejoin {
             if listen::unless_stopped(rejoin::run(&config), &mut signals).await?.is_none() {
                 return Ok(());
             }
             adopt_rejoined_id(&mut config);
             in_file.cluster.clone_from(&config.cluster);
         }
-        let options = OptionValues::of(&in_file, &extra);
-        let prepared =
-            startup::prepare(TokioNet, &config, &extra, handshakes, Mode::Serve(&mut signals)).await?;
-        serve(prepared, &config, &extra, (args, options), bundle_source, refused, signals).await
+        let options = OptionValues::of(&in_file);
+        let prepared = startup::prepare(TokioNet, &config, handshakes, Mode::Serve(&mut signals)).await?;
+        serve(prepared, &config, (args, options), bundle_source, refused, signals).await
     };
     let result = runtime.block_on(serving);
     // Do not wait for running password checks, whose results are no longer needed.
@@ -140,7 +137,7 @@ struct ReservedDescriptors {
 
 /// Raises the open file limit, and caps client connections so that the node keeps enough file
 /// descriptors for itself.
-fn reserve_file_descriptors(config: &mut Config, extra: &ExtraOptions) -> ReservedDescriptors {
+fn reserve_file_descriptors(config: &mut Config) -> ReservedDescriptors {
     let files = limits::raise_open_files().unwrap_or_else(|error| {
         tracing::warn!(
             name: "open_files_not_raised", target: "node",
@@ -149,7 +146,7 @@ fn reserve_file_descriptors(config: &mut Config, extra: &ExtraOptions) -> Reserv
         );
         limits::open_files()
     });
-    let clients: usize = Listeners::new(config, &extra.listener).iter().map(handshake_pools).sum();
+    let clients: usize = Listeners::new(config).iter().map(handshake_pools).sum();
     let handshakes = client_handshakes_max(clients);
     let Some(files) = files else { return ReservedDescriptors { refused: None, handshakes } };
     let peers_use_tls = config.cluster.as_ref().is_some_and(|cluster| cluster.ca.is_some());
@@ -190,10 +187,10 @@ fn listener_count(addresses: &[Address]) -> usize {
 }
 
 /// Loads the configuration file that `args` names, and applies the command-line overrides.
-fn load_config(args: &ServeArgs) -> Result<(Config, ExtraOptions), Failure> {
+fn load_config(args: &ServeArgs) -> Result<Config, Failure> {
     let source = args.config.as_deref().map(Source::read).transpose()?;
-    let (mut config, extra) = match &source {
-        Some(source) => source.parse_all()?,
+    let mut config = match &source {
+        Some(source) => source.parse()?,
         None => Default::default(),
     };
     if !args.listen.is_empty() || !args.listen_names.is_empty() {
@@ -203,12 +200,12 @@ fn load_config(args: &ServeArgs) -> Result<(Config, ExtraOptions), Failure> {
     if let Some(data) = &args.data {
         config.data.clone_from(data);
     }
-    config.check_with(&extra).map_err(|error| match &source {
+    config.check().map_err(|error| match &source {
         Some(source) => source.failure(&error),
         None => Failure::usage(error.sentence),
     })?;
     adopt_rejoined_id(&mut config);
-    Ok((config, extra))
+    Ok(config)
 }
 
 fn runtime(config: &Config) -> Result<LocalRuntime, Failure> {
@@ -244,7 +241,6 @@ fn secret(config: &Config) -> Result<Secret, Failure> {
 async fn serve(
     prepared: Prepared<TokioNet>,
     config: &Config,
-    extra: &ExtraOptions,
     (args, options): (&ServeArgs, OptionValues),
     bundle_source: Option<JoinBundleSource>,
     refused: Option<u32>,
@@ -259,7 +255,7 @@ async fn serve(
     };
     let net = &net;
     let damaged_snapshots = data.damaged_snapshots();
-    let configured = Listeners::new(config, &extra.listener);
+    let configured = Listeners::new(config);
     let Opened { node, disk, boot_epoch } = open(config, &configured, data, passwords)?;
     let (admission, keys) = (net.admission().clone(), net.keys().clone());
     let apply_to_listeners = move |limits, revoked_keys| {
@@ -267,9 +263,9 @@ async fn serve(
         keys.set_revoked_keys(revoked_keys);
     };
     node.borrow_mut().configure_access(config, configured.clone(), Box::new(apply_to_listeners));
-    node.borrow_mut().set_bridges(&extra.bridge, &config.limits);
-    node.borrow_mut().alert_routing().file = DestinationOptions::in_file(config, extra);
-    if extra.admin.await_restore {
+    node.borrow_mut().set_bridges(&config.bridge, &config.limits);
+    node.borrow_mut().alert_routing().file = DestinationOptions::in_file(config);
+    if config.admin.await_restore {
         await_restore::start(node.clone());
     }
     let (mut dashboard_lines, mut dashboards) = (Vec::new(), Vec::new());
@@ -282,7 +278,7 @@ async fn serve(
     let monitoring_listeners = monitoring_listeners.into_iter().map(|(_, listener)| listener).collect();
     let guard = Rc::new(RefCell::new(monitoring));
     let (admin_socket, password_tags, activity_file) =
-        admin_api::start(&node, net, config, extra, secret.clone(), guard.clone(), monitoring_listeners);
+        admin_api::start(&node, net, config, secret.clone(), guard.clone(), monitoring_listeners);
     watch_alerts(node.clone(), damaged_snapshots);
     if let Some(path) = &config.audit_file {
         let audit = Audit::start(path).map_err(|error| writable::audit_failure(path, &error))?;
@@ -311,7 +307,7 @@ async fn serve(
         let address = listen::local_address(listener)?;
         lines.push(format!("listening {protocol} {address}"));
         node.borrow_mut().host_state().client_addresses.push(address);
-        if extra.balancing.announce {
+        if config.balancing.announce {
             spawn_local(announce_listener(node.clone(), config.cluster.clone(), protocol, address));
         }
     }
@@ -328,7 +324,7 @@ async fn serve(
         }
         spawn_local(discover(net.clone(), cluster.clone(), secret.clone(), node.clone()));
         answer_surveys(&node);
-        if extra.recovery.rejoin {
+        if config.recovery.rejoin {
             spawn_local(find_members(net.clone(), cluster.clone(), secret.clone(), node.clone()));
         }
         peers = Some((listener, membership(cluster, secret, boot_epoch)?));

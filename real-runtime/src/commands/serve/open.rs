@@ -10,7 +10,6 @@ use broker_core::view::health::replacement_advice;
 use broker_core::wal::disk::Disk as _;
 use broker_core::wal::{DataId, ScannedWal, UnreadableSnapshot, WalOptions};
 use broker_core::{Broker as _, Setup, broker};
-use quorate_common::config::ExtraOptions;
 use quorate_common::config::{AclRule, ClusterOptions, Config, Listeners};
 use quorate_common::error::Failure;
 use quorate_node::auth::{Anonymous, PasswordGate, Passwords, SCRAM};
@@ -75,7 +74,7 @@ pub(super) fn identify(config: &Config, mut disk: FileDisk) -> Result<Identified
 }
 
 /// Reads and replays the log without writing to disk.
-pub(super) fn load(config: &Config, extra: &ExtraOptions, identified: Identified) -> Result<Loaded, Failure> {
+pub(super) fn load(config: &Config, identified: Identified) -> Result<Loaded, Failure> {
     let Identified { disk, identity } = identified;
     let node = config.cluster.as_ref().map_or(STANDALONE_NODE, |cluster| NodeId(cluster.node));
     let cannot_use = |error: &dyn Display, is_damage: bool| match is_damage {
@@ -109,7 +108,7 @@ pub(super) fn load(config: &Config, extra: &ExtraOptions, identified: Identified
         wall: clock::wall(),
         cluster: config.cluster.as_ref().map(ClusterOptions::setup),
     };
-    let mut backlog = extra.backlog.options(config);
+    let mut backlog = config.backlog.options(config);
     if let Some(limit_bytes) = memory_monitor::limit_bytes(config.protection.memory_max_mib) {
         super::memory_shares::apply(limit_bytes, config, &mut setup, &mut backlog);
     }
@@ -117,18 +116,18 @@ pub(super) fn load(config: &Config, extra: &ExtraOptions, identified: Identified
         Some(federation) => broker::open_federated(federation, setup, recovered, clock.now()),
         None => broker::open_with_key(
             FeatureLevel::NEWEST,
-            extra.sharding.founding_key(),
+            config.sharding.founding_key(),
             setup,
             recovered,
             clock.now(),
         ),
     };
     let mut broker = broker.map_err(|error| cannot_use(&error, error.is_damage()))?;
-    broker.annotate_messages(extra.messages.options());
-    broker.refuse_control_characters(extra.validation.refuse_control_characters);
+    broker.annotate_messages(config.messages.options());
+    broker.refuse_control_characters(config.validation.refuse_control_characters);
     if let (Some(cluster), Some(directory)) = (&config.cluster, broker_core::Broker::directory(&broker)) {
         quorate_common::config::replica_count::warn_if_ignored(cluster.replicas, directory);
-        extra.sharding.warn_if_ignored(directory);
+        config.sharding.warn_if_ignored(directory);
     }
     Ok(Loaded { broker, scanned, identity, clock, backlog })
 }

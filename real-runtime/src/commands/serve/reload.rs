@@ -155,7 +155,7 @@ pub async fn reload_certificates(mut signal: ReloadSignal, config: Config, keys:
     let config = Arc::new(config);
     while signal.next().await.is_some() {
         // The failure is logged, and there is no caller to report it to.
-        apply_certificates(config.clone(), Listeners::new(&config, &[]), &keys).await.ok();
+        apply_certificates(config.clone(), Listeners::new(&config), &keys).await.ok();
     }
 }
 

@@ -9,7 +9,7 @@ use super::open::{self, Loaded};
 use super::{member_certificate, secret, writable};
 use quorate_admin::admin_api;
 use quorate_admin::alerts;
-use quorate_common::config::{AclRule, Config, ExtraOptions, Listeners};
+use quorate_common::config::{AclRule, Config, Listeners};
 use quorate_common::error::Failure;
 use quorate_common::secret::Secret;
 use quorate_node::auth::Passwords;
@@ -61,27 +61,25 @@ pub(super) struct Prepared<N: Net> {
 pub(super) async fn prepare<N: Net + Clone + 'static>(
     net: N,
     config: &Config,
-    extra: &ExtraOptions,
     handshakes: usize,
     mut mode: Mode<'_>,
 ) -> Result<Prepared<N>, Failure> {
-    super::await_restore::check(config, extra)?;
+    super::await_restore::check(config)?;
     let passwords = passwords(config)?;
     let secret = secret(config)?;
-    for bridge in &extra.bridge {
+    for bridge in &config.bridge {
         bridge_dialer::Credentials::read(bridge)
             .map_err(|why| Failure::run(format!("bridge {}: {why}", bridge.name)))?;
     }
-    let clients = Listeners::new(config, &extra.listener);
+    let clients = Listeners::new(config);
     let keys = Keys::load_for(config, &clients)?;
     // Not fatal: the clock may not be set yet, and SIGHUP can load a new certificate.
     if let Err(why) = member_certificate::verify(config) {
         tracing::error!(name: "member_certificate_unusable", target: "tls", "{why}");
     }
-    let monitoring =
-        admin_api::Guard::read(config, extra).map_err(|error| Failure::run(error.to_string()))?;
+    let monitoring = admin_api::Guard::read(config).map_err(|error| Failure::run(error.to_string()))?;
     let history_lock = alerts::HistoryLock::default();
-    let watch = alerts::watch(config, extra, keys.clone(), history_lock.clone())
+    let watch = alerts::watch(config, keys.clone(), history_lock.clone())
         .map_err(|error| Failure::run(error.to_string()))?;
     let watch_alerts: NodeTask<N::Stream> =
         Box::new(move |node, damaged| drop(spawn_local(watch(node, damaged))));
@@ -106,7 +104,7 @@ pub(super) async fn prepare<N: Net + Clone + 'static>(
     writable::check(config)?;
     let identified = open::identify(config, disk)?;
     if !matches!(mode, Mode::Check { is_running: true }) {
-        prepared.data = Some(open::load(config, extra, identified)?);
+        prepared.data = Some(open::load(config, identified)?);
     }
     Ok(prepared)
 }

@@ -3,7 +3,7 @@
 use quorate_admin::alerts::check_destinations;
 use quorate_common::admin_types::v1::access::NodeReload;
 use quorate_common::config::definitions::DestinationOptions;
-use quorate_common::config::{BridgeOptions, Config, ExtraOptions, bridge_configs};
+use quorate_common::config::{BridgeOptions, Config, bridge_configs};
 use quorate_node::access::definitions::{BRIDGE_PREFIX, DESTINATION_PREFIX, is_replicated};
 use quorate_node::node::{Node, SharedNode};
 use quorate_node::observability::alert_tracker::AlertHost as _;
@@ -36,10 +36,10 @@ impl AppliedTables {
 pub(super) async fn apply<S: Stream>(
     node: &SharedNode<S>,
     started: &Arc<Config>,
-    new: (&Config, &ExtraOptions),
+    new: &Config,
     report: &mut NodeReload,
 ) -> AppliedTables {
-    let (bridges, destinations) = (&new.1.bridge, DestinationOptions::in_file(new.0, new.1));
+    let (bridges, destinations) = (&new.bridge, DestinationOptions::in_file(new));
     let checked = (started.clone(), bridges.clone(), destinations.clone());
     // The checks read files, and the disk may be slow.
     let checks = spawn_blocking(move || {

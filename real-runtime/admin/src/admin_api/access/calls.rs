@@ -110,7 +110,7 @@ fn security_digests(server: &Server) -> BTreeMap<String, String> {
     let prefixes: BTreeSet<_> = config.client_id_prefixes.iter().collect_btree();
     // Members compare whole digests, so a new option needs a digest of its own. Otherwise members of an earlier
     // release would differ during a rolling upgrade.
-    let mut messages = to_json(&server.extra.messages);
+    let mut messages = to_json(&server.config.messages);
     let upgrade_qos0 = messages.as_object_mut().and_then(|options| options.remove("upgrade_qos0"));
     let digests = [
         ("the password file", to_json(&passwords)),
@@ -123,7 +123,7 @@ fn security_digests(server: &Server) -> BTreeMap<String, String> {
         ("`wide_subscriptions`", config.wide_subscriptions.into()),
         ("[messages]", messages),
         ("`messages.upgrade_qos0`", upgrade_qos0.unwrap_or_default()),
-        ("[validation]", to_json(&server.extra.validation)),
+        ("[validation]", to_json(&server.config.validation)),
     ];
     digests
         .into_iter()

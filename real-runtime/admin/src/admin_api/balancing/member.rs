@@ -23,7 +23,7 @@ pub(super) struct Member {
 
 impl Member {
     pub(super) fn new(server: Rc<Server>) -> Self {
-        let options = server.extra.balancing.clone();
+        let options = server.config.balancing.clone();
         let configured = Declaration { prefixes: options.prefixes, addresses: options.addresses };
         Member { own: server.cluster.own_id().0, server, configured, tracker: RefCell::default() }
     }
@@ -33,11 +33,11 @@ impl Member {
     }
 
     pub(super) async fn survey(&self, Survey(declaration): Survey) -> NodeBalance {
-        let Server { cluster, config, extra, .. } = &*self.server;
+        let Server { cluster, config, .. } = &*self.server;
         let mut load = NodeBalance {
             node: self.own,
             clients_max: config.limits.connections_max.into(),
-            server_reference: extra.balancing.server_reference.as_ref().map(ToString::to_string),
+            server_reference: config.balancing.server_reference.as_ref().map(ToString::to_string),
             ..NodeBalance::default()
         };
         if let Some(declaration) = declaration {
@@ -80,7 +80,7 @@ impl Member {
     }
 
     pub(super) async fn move_batch(&self, batch: MoveBatch) -> u64 {
-        let batch_max = self.server.extra.balancing.moves_per_second_max.into();
+        let batch_max = self.server.config.balancing.moves_per_second_max.into();
         let count = self.tracker.borrow_mut().start_batch(Instant::now(), batch_max);
         let own = batch.plan.iter().filter(|moves| moves.from == self.own);
         let targets: Vec<u32> =

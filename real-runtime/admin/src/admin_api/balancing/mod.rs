@@ -73,7 +73,7 @@ async fn watch(member: Rc<Member>) {
         if member.has_pending_moves() {
             member.observe_moves().await;
         }
-        if !server.extra.balancing.automatic || server.cluster.is_federated() {
+        if !server.config.balancing.automatic || server.cluster.is_federated() {
             continue;
         }
         let is_overloaded = Planner::new(&survey(server, None).await).is_overloaded(member.own);

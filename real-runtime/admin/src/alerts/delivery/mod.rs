@@ -136,8 +136,8 @@ mod tests {
     use tokio::runtime::LocalRuntime;
 
     fn notifier(config: String) -> Rc<Notifier> {
-        let (config, extra) = Source::from_text(Path::new("q.toml"), config).checked_all().expect("valid");
-        let options = DestinationOptions::in_file(&config, &extra).remove(0);
+        let config = Source::from_text(Path::new("q.toml"), config).checked().expect("valid");
+        let options = DestinationOptions::in_file(&config).remove(0);
         Notifier::new(Destination::new("test", &options, &Origin::new(&config)).expect("usable"))
     }
 

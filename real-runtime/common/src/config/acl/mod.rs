@@ -5,7 +5,7 @@ mod shadowing;
 
 pub use shadowing::{overridden_denial_warning, shadow_warning, shadowed_rules};
 
-use crate::config::schema::section;
+use crate::config::schema::{HasSection, Section, section};
 use broker_core::TopicFilter;
 use broker_core::auth::{Action, Permissions, Rule};
 use broker_core::internal::topic::name::TopicError;
@@ -49,7 +49,7 @@ section! {
     /// `anonymous` field to the public `AclRule` would break code that constructs it.
     #[derive(Serialize, Deserialize)]
     #[serde(deny_unknown_fields)]
-    pub(super) struct AclTable {
+    struct AclTable {
         /// The user names that the rule applies to; `*` matches any text. If omitted, all clients
         /// match.
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -80,6 +80,10 @@ section! {
         #[example = "\"sensors/%u/#\""]
         filter: String,
     }
+}
+
+impl HasSection for AclRule {
+    const SECTION: Section = AclTable::SECTION;
 }
 
 impl TryFrom<AclTable> for AclRule {

@@ -2,62 +2,24 @@
 //! `docs/reference/configuration.md` from them.
 
 use super::Config;
-use super::acl::AclTable;
-use super::environment::EnvironmentOptions;
-use super::extra::parse_examples;
-use super::schema::{OptionDoc, Section, ShownValue, description};
-use super::sections::{
-    admin, alerts, auth, backlog, backup, balancing, bridge, cluster, limits, listener, log, messages,
-    monitoring, net, notifications, protection, proxy, recovery, sharding, storage, tls, validation,
-    websocket,
-};
+use super::schema::{HasSection as _, OptionDoc, Section, ShownValue, description};
 use serde::Serialize;
 use toml::Table;
 
 /// All sections, in the order of the documentation.
-const SECTIONS: &[Section] = &[
-    Section {
-        doc: &["Every option with its default. An omitted option has the value shown here."],
-        ..Config::SECTION
-    },
-    EnvironmentOptions::SECTION,
-    tls::TlsOptions::SECTION,
-    websocket::WebSocketOptions::SECTION,
-    listener::ListenerOptions::SECTION,
-    monitoring::MonitoringOptions::SECTION,
-    backlog::BacklogSection::SECTION,
-    messages::MessagesSection::SECTION,
-    validation::ValidationSection::SECTION,
-    sharding::ShardingOptions::SECTION,
-    admin::AdminOptions::SECTION,
-    alerts::AlertOptions::SECTION,
-    backup::BackupSection::SECTION,
-    notifications::WebhookOptions::SECTION,
-    notifications::EmailOptions::SECTION,
-    log::LogOptions::SECTION,
-    auth::AuthOptions::SECTION,
-    net::NetOptions::SECTION,
-    storage::StorageOptions::SECTION,
-    limits::SECTION,
-    protection::ProtectionOptions::SECTION,
-    proxy::ProxyOptions::SECTION,
-    balancing::BalancingOptions::SECTION,
-    recovery::RecoverySection::SECTION,
-    cluster::ClusterOptions::SECTION,
-    bridge::BridgeOptions::SECTION,
-    AclTable::SECTION,
-];
+fn sections() -> impl Iterator<Item = &'static Section> {
+    [&Config::SECTION].into_iter().chain(Config::SECTIONS)
+}
 
 /// Every option, as the name of its section and its own name.
 pub(super) fn all() -> impl Iterator<Item = (&'static str, &'static str)> {
-    SECTIONS.iter().flat_map(|section| section.options.iter().map(|option| (section.name, option.name)))
+    sections().flat_map(|section| section.options.iter().map(|option| (section.name, option.name)))
 }
 
 /// The valid keys in `section`. For the top level (`""`), this includes the section names.
 pub(super) fn names(section: &str) -> Vec<&'static str> {
     let options = all().filter(|(other, _)| *other == section).map(|(_, name)| name);
-    let sections =
-        SECTIONS.iter().map(|other| other.name).filter(|name| section.is_empty() && !name.is_empty());
+    let sections = sections().map(|other| other.name).filter(|name| section.is_empty() && !name.is_empty());
     options.chain(sections).collect()
 }
 
@@ -65,7 +27,7 @@ pub(super) fn names(section: &str) -> Vec<&'static str> {
 pub(super) fn examples() -> impl Fn(&str, &str) -> Option<toml::Value> {
     let defaults = defaults();
     move |section, name| {
-        let section = SECTIONS.iter().find(|other| other.name == section)?;
+        let section = sections().find(|other| other.name == section)?;
         let option = section.options.iter().find(|option| option.name == name)?;
         Some(shown_value(&defaults, section, option).parse().expect("the examples are valid TOML"))
     }
@@ -75,7 +37,7 @@ pub(super) fn examples() -> impl Fn(&str, &str) -> Option<toml::Value> {
 pub fn template() -> String {
     let (present, defaults) = (to_table(&Config::default()), defaults());
     let mut out = String::from("# Quorate's configuration.\n");
-    for section in SECTIONS {
+    for section in sections() {
         out.push('\n');
         comment(&mut out, &description(section.doc));
         // Comment out sections that are absent by default, and options that have only an example
@@ -105,7 +67,7 @@ pub fn markdown() -> String {
          only what\nis to differ, and no file is needed at all. `quorate config` prints this page as a file to start \
          from. An unknown option\nis refused, with the nearest known one. `--listen` and `--data` override the file.\n",
     );
-    for section in SECTIONS {
+    for section in sections() {
         let title = match section.name {
             "" => "Top of the file".to_owned(),
             _ => format!("`{}`", header(section)),
@@ -123,13 +85,13 @@ pub fn markdown() -> String {
 
 /// Whether the section `name` is an array of tables.
 pub(super) fn is_repeated(name: &str) -> bool {
-    matches!(name, "acl" | "bridge" | "listener")
+    sections().any(|section| section.name == name && section.is_repeated)
 }
 
 /// The TOML header of a named section.
 fn header(section: &Section) -> String {
     match section.name {
-        name if is_repeated(name) => format!("[[{name}]]"),
+        name if section.is_repeated => format!("[[{name}]]"),
         name => format!("[{name}]"),
     }
 }
@@ -138,7 +100,7 @@ fn header(section: &Section) -> String {
 /// other options have their defaults.
 fn defaults() -> Table {
     let mut text = String::new();
-    for section in SECTIONS {
+    for section in sections() {
         if !section.name.is_empty() {
             text += &format!("{}\n", header(section));
         }
@@ -148,9 +110,14 @@ fn defaults() -> Table {
             }
         }
     }
-    let (config, extra) = parse_examples(&text).expect("the examples are a valid configuration");
-    to_table(&config).into_iter().chain(to_table(&extra)).collect()
+    let config: Config = toml::from_str(&text).expect("the examples are a valid configuration");
+    to_table(&config).into_iter().chain(to_table(&AllSections(&config))).collect()
 }
+
+/// Serializes to a table of all named sections.
+#[derive(Serialize)]
+#[serde(transparent)]
+struct AllSections<'a>(#[serde(serialize_with = "Config::serialize_sections")] &'a Config);
 
 fn to_table(config: &impl Serialize) -> Table {
     Table::try_from(config).expect("a configuration serializes to TOML")

@@ -1,4 +1,4 @@
-use super::{Config, SECTIONS, all, defaults, markdown, parse_examples, template};
+use super::{Config, all, defaults, markdown, sections, template};
 use std::collections::BTreeSet;
 
 #[test]
@@ -33,7 +33,7 @@ fn the_commented_examples_work_too() {
         })
         .flat_map(|line| [line, "\n"])
         .collect();
-    let (parsed, _) = parse_examples(&uncommented).expect("the examples are valid");
+    let parsed: Config = toml::from_str(&uncommented).expect("the examples are valid");
     assert_eq!(parsed.acl.len(), 1);
     assert!(parsed.acl[0].user.is_some() && parsed.acl[0].client.is_some());
     assert!(parsed.password_file.is_some());
@@ -65,8 +65,8 @@ fn the_commented_examples_work_too() {
 
 #[test]
 fn section_names_are_unique() {
-    let names: BTreeSet<_> = SECTIONS.iter().map(|section| section.name).collect();
-    assert_eq!(names.len(), SECTIONS.len());
+    let names: BTreeSet<_> = sections().map(|section| section.name).collect();
+    assert_eq!(names.len(), sections().count());
 }
 
 #[test]

@@ -393,9 +393,8 @@ mod tests {
         let text = [("a", "x"), ("b", "x"), ("c", "y")].map(|(name, id)| {
             format!("[[bridge]]\nname = '{name}'\naddress = '{name}:1'\nclient_id = '{id}'\nout = ['#']\n")
         });
-        let (config, extra) =
-            Source::from_text(Path::new("q.toml"), text.concat()).parse_all().expect("valid");
-        let bridges = super::bridge_configs(&extra.bridge, &config.limits).expect("valid");
+        let config = Source::from_text(Path::new("q.toml"), text.concat()).parse().expect("valid");
+        let bridges = super::bridge_configs(&config.bridge, &config.limits).expect("valid");
         for (bridge, id) in bridges.into_iter().zip(["a", "b", "y"]) {
             let topic = bridge.local_status_topic.expect("a default");
             assert_eq!(topic.as_str(), format!("$SYS/broker/connection/{id}/state"));

@@ -1,7 +1,7 @@
 //! The `[limits]` section. The core defines its struct, [`Limits`]. This module adds the server's
 //! defaults and the descriptions for operators.
 
-use crate::config::schema::{Section, external_section};
+use crate::config::schema::{HasSection, Section, external_section};
 use broker_core::limits::Limits;
 use serde::{Deserialize, Deserializer};
 
@@ -62,7 +62,7 @@ overrides! {
 }
 
 /// Reads the section. Omitted options take their [`defaults`].
-pub(in crate::config) fn deserialize<'de, D: Deserializer<'de>>(section: D) -> Result<Limits, D::Error> {
+pub(crate) fn deserialize<'de, D: Deserializer<'de>>(section: D) -> Result<Limits, D::Error> {
     let (overrides, mut defaults) = (Overrides::deserialize(section)?, defaults());
     // A queue must fit the largest packet.
     if let Some(Ok(queue_bytes)) = overrides.queue_bytes_max.map(u32::try_from) {
@@ -72,7 +72,7 @@ pub(in crate::config) fn deserialize<'de, D: Deserializer<'de>>(section: D) -> R
     Ok(overrides.apply_to(&defaults))
 }
 
-pub(in crate::config) const SECTION: Section = external_section! {
+const SECTION: Section = external_section! {
     name = "limits";
 
     /// Broker limits. When a limit is reached, the broker responds as described and counts the
@@ -137,3 +137,7 @@ pub(in crate::config) const SECTION: Section = external_section! {
         client_id_bytes_max,
     }
 };
+
+impl HasSection for Limits {
+    const SECTION: Section = SECTION;
+}

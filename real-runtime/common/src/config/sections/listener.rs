@@ -265,8 +265,8 @@ impl ListenerOptions {
 }
 
 /// Validates the `[[listener]]` tables.
-pub(in crate::config) fn check(config: &Config, tables: &[ListenerOptions]) -> Result<(), InvalidOption> {
-    let addresses: usize = tables.iter().map(|table| table.listen.len()).sum();
+pub(in crate::config) fn check(config: &Config) -> Result<(), InvalidOption> {
+    let addresses: usize = config.listener.iter().map(|table| table.listen.len()).sum();
     if addresses > ADDRESSES_MAX {
         let message = format!(
             "the [[listener]] tables have {addresses} addresses, but the limit is {ADDRESSES_MAX}; use a \
@@ -274,7 +274,7 @@ pub(in crate::config) fn check(config: &Config, tables: &[ListenerOptions]) -> R
         );
         return Err(invalid("listener", message));
     }
-    for (number, table) in (1..).zip(tables) {
+    for (number, table) in (1..).zip(&config.listener) {
         if let Some((key, message)) = table.first_error(config) {
             return Err(invalid(
                 &format!("listener.{number}.{key}"),

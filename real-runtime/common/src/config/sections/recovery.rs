@@ -13,7 +13,7 @@ pub const REJOIN_ID_STEP: u32 = 1000;
 section! {
     name = "recovery";
 
-    /// What a cluster member does after the loss of its data. Give all members the same values.
+    /// The recovery of a cluster member after the loss of its data. Give all members the same values.
     #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
     #[serde(default, deny_unknown_fields)]
     pub struct RecoverySection {

@@ -73,8 +73,8 @@ impl Config {
     }
 }
 
-/// Validates the `[tls]` section. `has_tables` tells whether there is a `[[listener]]`.
-pub(in crate::config) fn check(config: &Config, has_tables: bool) -> Result<(), InvalidOption> {
+/// Validates the `[tls]` section.
+pub(in crate::config) fn check(config: &Config) -> Result<(), InvalidOption> {
     let peers_use_tls = config.cluster.as_ref().is_some_and(|cluster| cluster.ca.is_some());
     let Some(tls) = &config.tls else {
         if peers_use_tls {
@@ -85,7 +85,10 @@ pub(in crate::config) fn check(config: &Config, has_tables: bool) -> Result<(), 
         return Ok(());
     };
     let refuse = |message: String| Err(invalid("tls.listen", message));
-    if !has_tables && tls.listen.is_empty() && (config.plaintext_addresses().is_empty() || !peers_use_tls) {
+    if config.listener.is_empty()
+        && tls.listen.is_empty()
+        && (config.plaintext_addresses().is_empty() || !peers_use_tls)
+    {
         return refuse(
             "`tls.listen` is empty; add at least one address, such as \"127.0.0.1:8883\"".to_owned(),
         );

@@ -72,7 +72,7 @@ impl Keys {
     /// # Errors
     /// As [`KeyFiles::load`].
     pub fn load(config: &Config) -> Result<Self, TlsConfigError> {
-        Self::load_for(config, &Listeners::new(config, &[]))
+        Self::load_for(config, &Listeners::without_tables(config))
     }
 
     /// Loads the certificates of the cluster and of `listeners`.
@@ -231,7 +231,7 @@ impl KeyFiles {
     /// # Errors
     /// If a certificate, key or CRL file is unusable.
     pub fn load(config: &Config) -> Result<Self, TlsConfigError> {
-        Self::load_for(config, &Listeners::new(config, &[]))
+        Self::load_for(config, &Listeners::without_tables(config))
     }
 
     /// Reads the files of the cluster and of `listeners`. Every CRL applies to all of them.

@@ -72,7 +72,7 @@ pub(in crate::commands::admin) fn set(matches: &ArgMatches) -> Result<(), Failur
     let mut options = OptionMap::new();
     if let Some(path) = source_path(matches, matches.contains_id("address")) {
         let source = Source::read(path)?;
-        let tables = source.parse_all()?.1.bridge;
+        let tables = source.parse()?.bridge;
         let index = tables.iter().position(|table| table.name == name).ok_or_else(|| {
             Failure::usage(format!(
                 "{} has no [[bridge]] named {name:?}; pass all options as flags, starting with --address",

@@ -158,8 +158,8 @@ fn definition(matches: &ArgMatches, name: &str) -> Result<DestinationDefinition,
 /// The destination `name` in the file at `path`.
 fn find(path: &Path, name: &str) -> Result<DestinationOptions, Failure> {
     let source = Source::read(path)?;
-    let (config, extra) = source.parse_all()?;
-    let all = DestinationOptions::in_file(&config, &extra);
+    let config = source.parse()?;
+    let all = DestinationOptions::in_file(&config);
     let names: Vec<&str> = all.iter().map(|options| options.kind().option()).collect();
     let found = all.into_iter().find(|options| options.kind().option() == name).ok_or_else(|| {
         let others = if names.is_empty() { String::new() } else { format!(", only {}", names.join(", ")) };
