@@ -119,9 +119,9 @@ fn deleted_and_truncated_files_stop_a_rolling_restart_at_once() {
         spares.map(|file| file.path()).min().expect("a log has a reserve file")
     };
 
-    truncate(nodes.path("3/wal-0000000000000001"));
     let short_spare = spare_of("3");
     truncate(short_spare.clone());
+    truncate(nodes.path("3/wal-0000000000000001"));
     for node in [1, 3] {
         nodes.run(&ask(node)).assert_error(1, "node 3 would not return from a restart");
     }

@@ -16,7 +16,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 /// Name of the identity file. The data directory of a standalone node has none.
-pub(super) const NAME: &str = "member.toml";
+const NAME: &str = super::IDENTITY_FILE;
 const TEMPORARY: &str = "member.toml.new";
 const FILE_BYTES_MAX: u64 = 1 << 20;
 

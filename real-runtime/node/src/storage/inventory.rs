@@ -4,7 +4,7 @@
 //! ever changes its length. One `stat` per file therefore shows that another program has deleted or truncated
 //! it. That is cheap enough for every status request, whereas a [scrub](super::scrubber) can take minutes.
 
-use super::data_dir_identity;
+use super::IDENTITY_FILE;
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -86,6 +86,5 @@ impl Inventory {
 fn is_tracked(name: &str) -> bool {
     let is_number = |digits: &str| digits.bytes().all(|digit| digit.is_ascii_hexdigit());
     let has_prefix = |prefix| name.strip_prefix(prefix).is_some_and(is_number);
-    name == data_dir_identity::NAME
-        || [SEGMENT_PREFIX, SNAPSHOT_PREFIX, SPARE_PREFIX].into_iter().any(has_prefix)
+    name == IDENTITY_FILE || [SEGMENT_PREFIX, SNAPSHOT_PREFIX, SPARE_PREFIX].into_iter().any(has_prefix)
 }

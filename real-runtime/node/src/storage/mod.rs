@@ -26,6 +26,9 @@ use std::task::Context;
 #[doc(hidden)]
 pub use crate::compat::names::storage::*;
 
+/// The name of the [identity file](data_dir_identity).
+const IDENTITY_FILE: &str = "member.toml";
+
 /// Persists the core's records and snapshots, and reports when they are durable. No method blocks.
 pub trait Storage {
     /// Appends `records` to the log. They are synced immediately if `urgent`, otherwise after a

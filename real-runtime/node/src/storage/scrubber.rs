@@ -2,7 +2,8 @@
 //!
 //! Between the steps, the directory is compared with its [`Inventory`]. A difference starts a new pass at once.
 
-use super::data_dir_identity::{self, IdentityCopy};
+use super::IDENTITY_FILE;
+use super::data_dir_identity::IdentityCopy;
 use super::inventory::{Inventory, SPARE_PREFIX};
 use broker_core::wal::disk::{Disk, DiskErrorKind};
 use broker_core::wal::{Scrub, Wal, WalError};
@@ -143,9 +144,9 @@ impl Scrubber {
         }
         // The same identity can have another length, as when an earlier version had written the file.
         if let Some(inventory) = &self.inventory
-            && let Ok(file) = inventory.dir().join(data_dir_identity::NAME).metadata()
+            && let Ok(file) = inventory.dir().join(IDENTITY_FILE).metadata()
         {
-            inventory.insert(data_dir_identity::NAME, file.len());
+            inventory.insert(IDENTITY_FILE, file.len());
         }
         let steps = std::mem::take(&mut self.steps);
         if !std::mem::replace(&mut self.is_pass_clean, true) {
