@@ -175,12 +175,8 @@ fn check_limits(config: &Config) -> Result<(), InvalidOption> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Config, InvalidOption};
+    use super::{Config, check};
     use std::path::PathBuf;
-
-    fn check(config: &Config) -> Result<(), InvalidOption> {
-        super::check(config)
-    }
 
     fn open_to_all() -> Config {
         Config { listen: vec!["0.0.0.0:1883".parse().expect("an address")], ..Config::default() }

@@ -328,7 +328,8 @@ mod tests {
     fn config(node: &DevNode) -> Config {
         let source = super::Source::read(&node.config).expect("the file was written");
         let config = source.parse().expect("a configuration");
-        let token = fs::metadata(config.admin.token_file.expect("an admin token")).expect("the token exists");
+        let token = fs::metadata(config.admin.token_file.as_ref().expect("an admin token"))
+            .expect("the token exists");
         assert_eq!(token.permissions().mode() & 0o777, 0o600);
         config
     }

@@ -333,8 +333,7 @@ mod tests {
     fn crls_are_inherited_and_older_versions_reject_them() {
         let ca_pem = format!("{CA_PEM}\n{}", super::revocations::BEGIN);
         let inviter = parse(&text("")).expect("a configuration");
-        let sent = Settings::encode(&inviter, &Default::default(), None, |_| Ok(ca_pem.clone()))
-            .expect("all files are readable");
+        let sent = Settings::encode(&inviter, None, |_| Ok(ca_pem.clone())).expect("all files are readable");
         let settings = Settings::decode(&sent, CA_PEM).expect("valid settings");
         assert_eq!(Vec::from_iter(settings.apply(&mut Table::new())), [("ca.crt".to_owned(), &*ca_pem)]);
         assert!(parse(&text(&sent)).is_err());
