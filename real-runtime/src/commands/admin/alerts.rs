@@ -66,9 +66,9 @@ pub(in crate::commands) fn execute(Options { connection, action }: &Options) -> 
 
 fn test(admin: &AdminOptions) -> Result<(), Failure> {
     let Some(path) = config_alone(&admin.connection) else { return destinations::test(admin) };
-    let (config, extra) = Source::read(path)?.checked_all()?;
+    let config = Source::read(path)?.checked()?;
     let report = runtime::current_thread()?
-        .block_on(send_test_alert(&config, &extra))
+        .block_on(send_test_alert(&config))
         .map_err(|error| Failure::run(error.to_string()))?;
     if report.results.is_empty() {
         return Err(Failure::usage(format!(

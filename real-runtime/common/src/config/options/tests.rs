@@ -1,4 +1,4 @@
-use super::{Config, SECTIONS, all, defaults, markdown, parse_examples, template};
+use super::{Config, all, defaults, markdown, sections, template};
 use std::collections::BTreeSet;
 
 #[test]
@@ -33,11 +33,12 @@ fn the_commented_examples_work_too() {
         })
         .flat_map(|line| [line, "\n"])
         .collect();
-    let (parsed, _) = parse_examples(&uncommented).expect("the examples are valid");
+    let parsed: Config = toml::from_str(&uncommented).expect("the examples are valid");
     assert_eq!(parsed.acl.len(), 1);
     assert!(parsed.acl[0].user.is_some() && parsed.acl[0].client.is_some());
     assert!(parsed.password_file.is_some());
-    assert_eq!(parsed.check(), Ok(()));
+    // Only the main options are checked together, because the examples of `[[listener]]` exclude each other.
+    assert_eq!(crate::released::Config::from(parsed.clone()).check(), Ok(()));
     // If an option has a default, its example must equal that default.
     let cluster = parsed.cluster.expect("the template has [cluster]");
     let left_out: String = toml::to_string(&cluster)
@@ -65,8 +66,8 @@ fn the_commented_examples_work_too() {
 
 #[test]
 fn section_names_are_unique() {
-    let names: BTreeSet<_> = SECTIONS.iter().map(|section| section.name).collect();
-    assert_eq!(names.len(), SECTIONS.len());
+    let names: BTreeSet<_> = sections().map(|section| section.name).collect();
+    assert_eq!(names.len(), sections().count());
 }
 
 #[test]

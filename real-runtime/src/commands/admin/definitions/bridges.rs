@@ -122,7 +122,7 @@ fn set(admin: &AdminOptions, SetOptions { name, from_file, flags }: &SetOptions)
     let mut options = OptionMap::new();
     if let Some(path) = source_path(from_file.as_deref(), admin, flags.address.is_some()) {
         let source = Source::read(path)?;
-        let tables = source.parse_all()?.1.bridge;
+        let tables = source.parse()?.bridge;
         let index = tables.iter().position(|table| table.name == *name).ok_or_else(|| {
             Failure::usage(format!(
                 "{} has no [[bridge]] named {name:?}; pass all options as flags, starting with --address",
