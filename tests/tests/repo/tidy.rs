@@ -2,7 +2,6 @@
 //! link targets, and that the patches of the seeded bugs apply.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::iter::Peekable;
 use std::path::PathBuf;
 use std::process::Command;
 use tests::installed::{runs, skip};
@@ -333,21 +332,19 @@ fn a_crate_has_one_version_or_a_reason() {
     );
 }
 
+/// `ci/deny` checks licences and registries, but accepts a dependency in any folder.
 #[test]
-fn dependencies_come_from_crates_io_with_an_allowed_licence() {
-    let allowed = allowed_licences();
-    let tree = cargo_tree(&["--prefix", "none", "--format", "{p}|{l}"]);
+fn dependencies_come_from_crates_io() {
+    let tree = cargo_tree(&["--prefix", "none", "--format", "{p}"]);
     let lines: BTreeSet<&str> =
         tree.lines().filter(|line| !line.is_empty()).map(|line| line.trim_end_matches(" (*)")).collect();
     assert!(lines.len() > CRATES.len() + 20, "`cargo tree` listed too few dependencies");
     for line in lines {
-        let (package, licence) = line.split_once('|').expect("the format has a separator");
         // Cargo prints a source only for packages outside the registry. For our own crates, it is the folder.
-        let package = package.trim_end_matches(" (proc-macro)");
+        let package = line.trim_end_matches(" (proc-macro)");
         let ours = CRATES.iter().any(|(folder, _)| package.split(' ').next() == Some(&self::package(folder)));
         let ours = ours || package.contains("broker-core/protobuf-build");
         assert!(ours || !package.contains('('), "{package} does not come from crates.io");
-        assert!(is_allowed(licence, &allowed), "{package}: `{licence}` is not in the list of deny.toml");
     }
 }
 
@@ -361,53 +358,6 @@ fn cargo_tree(more: &[&str]) -> String {
         .expect("cargo can be started");
     assert!(tree.status.success(), "cargo {arguments:?}: {}", String::from_utf8_lossy(&tree.stderr));
     String::from_utf8(tree.stdout).expect("cargo prints UTF-8")
-}
-
-/// The licences in deny.toml.
-fn allowed_licences() -> BTreeSet<String> {
-    let text = read(&root().join("deny.toml"));
-    let list = text.split_once("\nallow = [").and_then(|(_, rest)| rest.split_once(']'));
-    let (list, _) = list.expect("deny.toml lists licences");
-    list.split('"').skip(1).step_by(2).map(str::to_owned).collect()
-}
-
-/// Whether the SPDX expression `licence` can be satisfied with `allowed`. AND binds tighter than OR.
-fn is_allowed(licence: &str, allowed: &BTreeSet<String>) -> bool {
-    // Older crates write `/` in place of `OR`.
-    let spaced = licence.replace('/', " OR ").replace('(', " ( ").replace(')', " ) ");
-    let mut words = spaced.split_whitespace().peekable();
-    any_allowed(&mut words, allowed) == Some(true) && words.next().is_none()
-}
-
-/// Evaluates an SPDX expression. `None` if it is malformed.
-fn any_allowed<'a>(
-    words: &mut Peekable<impl Iterator<Item = &'a str>>,
-    allowed: &BTreeSet<String>,
-) -> Option<bool> {
-    let (mut any, mut all) = (false, true);
-    loop {
-        all &= if words.next_if_eq(&"(").is_some() {
-            let inner = any_allowed(words, allowed)?;
-            words.next_if_eq(&")")?;
-            inner
-        } else {
-            let mut name = vec![words.next_if(is_name)?];
-            while let Some(word) = words.next_if(is_name) {
-                name.push(word);
-            }
-            allowed.contains(&name.join(" "))
-        };
-        match words.next_if(|word| *word != ")") {
-            Some("AND") => {}
-            Some("OR") => (any, all) = (any | all, true),
-            Some(_) => return None,
-            None => return Some(any | all),
-        }
-    }
-}
-
-fn is_name(word: &&str) -> bool {
-    !["AND", "OR", "(", ")"].contains(word)
 }
 
 /// The modules that follow `crate::` in `code`.
@@ -433,19 +383,4 @@ fn imports_are_recognised() {
     let with_test_file = production_code("#[cfg(test)]\nmod tests;\nuse crate::base;");
     assert_eq!(imports(&with_test_file).into_iter().collect::<Vec<_>>(), ["base"]);
     assert!(imports(&production_code("//! crate::a\n/// crate::b\n#[cfg(test)]\nuse crate::c;")).is_empty());
-}
-
-#[test]
-fn licences_are_understood() {
-    let allowed = BTreeSet::from(["A", "B", "B WITH C"].map(str::to_owned));
-    for licence in
-        ["A", "A OR X", "X OR A", "X/A", "(X OR A) AND B", "X AND A OR B", "X OR B WITH C", "A OR (X AND Y)"]
-    {
-        assert!(is_allowed(licence, &allowed), "{licence}");
-    }
-    for licence in
-        ["", "X", "A AND X", "(A OR X) AND Y", "X OR Y AND A", "A WITH C", "A B", "(A", "A)", "A OR"]
-    {
-        assert!(!is_allowed(licence, &allowed), "{licence}");
-    }
 }
