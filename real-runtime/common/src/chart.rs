@@ -3,12 +3,15 @@
 //! Axes are linear. For a logarithmic axis, pass the logarithms of the values and label the ticks
 //! accordingly. All text is escaped.
 
+use crate::svg::{Svg, rounded, stroke};
+
 /// The height of a plot area, and the margins around it, in SVG units.
 const HEIGHT: f64 = 230.0;
 const LEFT: f64 = 62.0;
 const RIGHT: f64 = 14.0;
 const TOP: f64 = 44.0;
 const BOTTOM: f64 = 40.0;
+const FONT_SIZE: u32 = 13;
 const LEGEND_WIDTH_MIN: f64 = 140.0;
 const LEGEND_ROW_HEIGHT: f64 = 22.0;
 /// An upper estimate of the average width of a character.
@@ -74,35 +77,22 @@ pub fn svg(charts: &[Chart<'_>], medium: Medium) -> String {
     let legend_left = charts.len() as f64 * medium.panel_width();
     let width = legend_left + LEGEND_WIDTH_MIN.max(48.0 + CHAR_WIDTH * longest_name as f64);
     let height = TOP + HEIGHT.max(LEGEND_ROW_HEIGHT * legend.len() as f64) + BOTTOM;
-    let common = format!(
-        "viewBox=\"0 0 {width:.0} {height:.0}\" font-family=\"system-ui, sans-serif\" font-size=\"13\""
-    );
-    let mut out = match medium {
-        Medium::File => format!(
-            "<svg xmlns=\"http://www.w3.org/2000/svg\" {common} fill=\"#1a1d21\">\n\
-             <rect width=\"100%\" height=\"100%\" fill=\"#fff\"/>\n"
-        ),
+    let mut svg = match medium {
+        Medium::File => Svg::file(width, height, FONT_SIZE),
         Medium::Html => {
             let titles = charts.iter().map(|chart| format!("{} by {}", chart.y.label, chart.x.label));
-            let title = escape(&titles.collect::<Vec<_>>().join("; "));
-            format!("<svg {common} fill=\"currentColor\" role=\"img\" aria-label=\"{title}\">\n")
+            Svg::inline(width, height, FONT_SIZE, &titles.collect::<Vec<_>>().join("; "))
         }
     };
     for (index, chart) in charts.iter().enumerate() {
-        out += &chart.panel(index as f64 * medium.panel_width() + LEFT, medium);
+        chart.draw(&mut svg, index as f64 * medium.panel_width() + LEFT, medium);
     }
     for (index, line) in legend.into_iter().enumerate() {
         let (x, y) = (legend_left + 16.0, TOP + 14.0 + LEGEND_ROW_HEIGHT * index as f64);
-        out += &format!("<path d=\"M{x:.0} {y:.0}h18\" {} stroke-width=\"3\"/>", line.stroke());
-        out += &format!("<text x=\"{:.0}\" y=\"{:.0}\">{}</text>\n", x + 24.0, y + 4.0, escape(line.name));
+        svg.path(&format!("M{x} {y}h18"), &format!("{} stroke-width=\"3\"", line.stroke()));
+        svg.text(x + 24.0, y + 4.0, "", line.name);
     }
-    out + "</svg>\n"
-}
-
-/// Escapes `text` for HTML and SVG, in elements and in attributes.
-pub fn escape(text: &str) -> String {
-    let text = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
-    text.replace('"', "&quot;").replace('\'', "&#39;")
+    svg.finish()
 }
 
 impl Medium {
@@ -117,7 +107,7 @@ impl Medium {
 
 impl Chart<'_> {
     /// Renders the axes and lines, with the plot area starting at `left`.
-    fn panel(&self, left: f64, medium: Medium) -> String {
+    fn draw(&self, svg: &mut Svg, left: f64, medium: Medium) {
         let (grid, muted) = match medium {
             Medium::File => ("#d5d9de", "#59616b"),
             Medium::Html => ("#8884", "currentColor"),
@@ -125,43 +115,23 @@ impl Chart<'_> {
         let (width, bottom) = (medium.panel_width() - LEFT - RIGHT, TOP + HEIGHT);
         let x = |value| left + self.x.position(value) * width;
         let y = |value| bottom - self.y.position(value) * HEIGHT;
-        let mut out =
-            format!("<text x=\"{left:.0}\" y=\"24\" font-weight=\"600\">{}</text>\n", escape(&self.y.label));
+        svg.text(left, 24.0, "font-weight=\"600\"", &self.y.label);
         for (value, label) in &self.y.ticks {
-            let (y, label) = (y(*value), escape(label));
-            out += &format!("<path d=\"M{left:.0} {y:.1}h{width:.0}\" stroke=\"{grid}\"/>");
-            out += &format!(
-                "<text x=\"{:.0}\" y=\"{:.1}\" text-anchor=\"end\">{label}</text>\n",
-                left - 8.0,
-                y + 4.0
-            );
+            svg.path(&format!("M{left} {:.1}h{width}", y(*value)), &stroke(grid));
+            svg.text(left - 8.0, rounded(y(*value) + 4.0), "text-anchor=\"end\"", label);
         }
         for (value, label) in &self.x.ticks {
-            let (x, label) = (x(*value), escape(label));
             if medium == Medium::Html {
-                out += &format!("<path d=\"M{x:.1} {TOP}v{HEIGHT}\" stroke=\"{grid}\"/>");
+                svg.path(&format!("M{:.1} {TOP}v{HEIGHT}", x(*value)), &stroke(grid));
             }
-            out += &format!(
-                "<text x=\"{x:.1}\" y=\"{:.0}\" text-anchor=\"middle\">{label}</text>\n",
-                bottom + 18.0
-            );
+            svg.text(rounded(x(*value)), bottom + 18.0, "text-anchor=\"middle\"", label);
         }
-        out += &format!(
-            "<text x=\"{:.0}\" y=\"{:.0}\" text-anchor=\"middle\" fill=\"{muted}\">{}</text>\n",
-            left + width / 2.0,
-            bottom + 34.0,
-            escape(&self.x.label)
-        );
+        let style = format!("text-anchor=\"middle\" fill=\"{muted}\"");
+        svg.text(left + width / 2.0, bottom + 34.0, &style, &self.x.label);
         for line in &self.lines {
-            let points = line.points.iter().map(|point| format!("{:.1},{:.1}", x(point.0), y(point.1)));
-            out += &format!(
-                "<polyline points=\"{}\" fill=\"none\" {} stroke-width=\"{:.1}\"/>\n",
-                points.collect::<Vec<_>>().join(" "),
-                line.stroke(),
-                line.width
-            );
+            let points: Vec<_> = line.points.iter().map(|point| (x(point.0), y(point.1))).collect();
+            svg.polyline(&points, &format!("{} stroke-width=\"{:.1}\"", line.stroke(), line.width));
         }
-        out
     }
 }
 
@@ -193,7 +163,7 @@ impl Axis {
     }
 
     /// The relative position of `value` on the axis, from 0 to 1.
-    fn position(&self, value: f64) -> f64 {
+    pub fn position(&self, value: f64) -> f64 {
         let length = self.max - self.min;
         if length > 0.0 { ((value - self.min) / length).clamp(0.0, 1.0) } else { 0.0 }
     }
@@ -203,13 +173,14 @@ impl Line<'_> {
     /// The SVG attributes for the colour and the dash pattern.
     fn stroke(&self) -> String {
         let dashes = self.dashes.map(|dashes| format!(" stroke-dasharray=\"{dashes}\"")).unwrap_or_default();
-        format!("stroke=\"{}\"{dashes}", self.colour)
+        stroke(self.colour) + &dashes
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Axis, Chart, Line, Medium, escape, svg};
+    use super::{Axis, Chart, Line, Medium, svg};
+    use crate::svg::escape;
 
     #[test]
     fn linear_axis_ends_at_a_round_number() {

@@ -15,8 +15,12 @@ pub mod duration;
 pub mod error;
 pub mod escape;
 pub mod mosquitto_conf;
+pub mod noun;
 pub mod output;
+pub mod quantity;
 pub mod secret;
+pub mod svg;
+pub mod table;
 pub mod text_file;
 
 mod compat;

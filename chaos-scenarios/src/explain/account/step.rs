@@ -4,6 +4,7 @@ use crate::check::operations::{describe_operation, variant};
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::internal::shard::{Entry, GatewayId, Op, Verdict};
 use broker_core::time::Instant;
+use quorate_common::noun::plural;
 use sim::history::Tag;
 use std::fmt::{self, Display};
 
@@ -96,7 +97,7 @@ pub(super) fn list(items: impl IntoIterator<Item = impl ToString>) -> String {
 
 /// For example "node 1" or "nodes 1, 2".
 pub(super) fn nodes(nodes: &[NodeId]) -> String {
-    format!("node{} {}", if nodes.len() == 1 { "" } else { "s" }, list(nodes))
+    format!("{} {}", plural(nodes.len() as u64, "node"), list(nodes))
 }
 
 /// The tag of the message that `op` publishes, which may be a will message.

@@ -10,6 +10,7 @@ use crate::check::trial::{Ending, Trial};
 use broker_core::time::Instant;
 use chaos_checkers::checkers;
 use chaos_checkers::model::Model;
+use quorate_common::noun::counted;
 use sim::Outcome;
 use sim::history::What;
 use sim::scenario::{Architecture, FaultKind, Scenario, When};
@@ -59,7 +60,7 @@ impl Report<'_> {
         let _ = writeln!(
             text,
             "{}, {}, {} ms simulated, {} connections, {} messages sent, {} received",
-            counted(scenario.busy_clients().count(), "client"),
+            counted(scenario.busy_clients().count() as u64, "client"),
             topology(scenario),
             outcome.stats.simulated_ms,
             outcome.stats.connections,
@@ -188,16 +189,12 @@ pub fn history(outcome: &Outcome) -> String {
 
 fn topology(scenario: &Scenario) -> String {
     let sites = if scenario.bridge_count() > 0 { " in bridged sites" } else { "" };
-    let nodes = counted(scenario.topology.nodes.len(), "node") + sites;
+    let nodes = counted(scenario.topology.nodes.len() as u64, "node") + sites;
     match scenario.architecture {
         Architecture::Centralized => nodes,
         Architecture::Federated(_) => format!("{nodes} in a federation"),
         Architecture::Ownership { shards, .. } => format!("{nodes} with {}", counted(shards.into(), "shard")),
     }
-}
-
-fn counted(count: usize, what: &str) -> String {
-    format!("{count} {what}{}", if count == 1 { "" } else { "s" })
 }
 
 /// The scenario's planned connects, steps and faults in chronological order. A run may end before the last.

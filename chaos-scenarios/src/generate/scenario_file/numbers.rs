@@ -5,27 +5,12 @@ use super::fields::{Codec, Item, wrong_type};
 use broker_core::FeatureLevel;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::Instant;
+use quorate_common::duration::{self, DAY, MICROSECOND, MILLISECOND, SECOND};
+use quorate_common::quantity::{self, ParseError};
 use sim::history::{FaultId, Qos};
 use sim::scenario::{Span, StepId};
 use toml::de::DeValue;
 
-const MICROSECOND: i128 = 1_000;
-const MILLISECOND: i128 = 1_000_000;
-const SECOND: i128 = 1_000_000_000;
-const DAY: i128 = 86_400 * SECOND;
-
-/// The suffixes of durations, in nanoseconds.
-const TIME_UNITS: [(&str, i128); 9] = [
-    ("ns", 1),
-    ("us", MICROSECOND),
-    ("µs", MICROSECOND),
-    ("ms", MILLISECOND),
-    ("s", SECOND),
-    ("min", 60 * SECOND),
-    ("m", 60 * SECOND),
-    ("h", 3_600 * SECOND),
-    ("d", DAY),
-];
 /// The suffixes of sizes, in bytes.
 const SIZE_UNITS: [(&str, i128); 8] = [
     ("", 1),
@@ -137,7 +122,7 @@ impl Number {
     /// Formats a stored number as it appears in a file, without quotes.
     pub(super) fn format(&self, number: i128) -> String {
         match self.unit {
-            Unit::Time(resolution) => format_duration(number * resolution),
+            Unit::Time(resolution) => duration::format_exact(number * resolution),
             Unit::Bytes if number > 0 && number % (1 << 20) == 0 => format!("{}MiB", number >> 20),
             Unit::Bytes if number > 0 && number % (1 << 10) == 0 => format!("{}KiB", number >> 10),
             Unit::Bytes | Unit::Count => number.to_string(),
@@ -153,26 +138,19 @@ impl Number {
     }
 
     fn parse(&self, text: &str) -> Result<i128, String> {
-        let (units, resolution): (&[(&str, i128)], i128) = match self.unit {
-            Unit::Count => (&[("", 1)], 1),
-            Unit::Bytes => (&SIZE_UNITS, 1),
-            Unit::Time(resolution) => (&TIME_UNITS, resolution),
+        let number = match self.unit {
+            Unit::Count => quantity::parse(text, &[("", 1)], 1),
+            Unit::Bytes => quantity::parse(text, &SIZE_UNITS, 1),
+            Unit::Time(resolution) => duration::parse_exact(text, resolution),
         };
-        let (text, shown) = (text.trim(), excerpt(text));
-        let invalid = || format!("expected {}, but found \"{shown}\"", self.expected());
-        let (sign, text) = text.strip_prefix('-').map_or((1, text), |rest| (-1, rest));
-        let digits_end = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
-        let (digits, suffix) = text.split_at(digits_end);
-        let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
-        // 20 digits and the largest unit cannot overflow an `i128`.
-        let mantissa: u64 = format!("{whole}{fraction}").parse().map_err(|_| invalid())?;
-        let places = u32::try_from(fraction.len()).ok().filter(|places| *places <= 18).ok_or_else(invalid)?;
-        let (_, unit) = units.iter().find(|(name, _)| *name == suffix.trim_start()).ok_or_else(invalid)?;
-        let (scaled, divisor) = (i128::from(mantissa) * unit, 10_i128.pow(places) * resolution);
-        if scaled % divisor != 0 {
-            return Err(format!("\"{shown}\" is too precise; use a multiple of {}", self.format(1)));
+        let shown = excerpt(text);
+        match number {
+            Ok(number) => self.check(number),
+            Err(ParseError::Invalid) => Err(format!("expected {}, but found \"{shown}\"", self.expected())),
+            Err(ParseError::TooPrecise) => {
+                Err(format!("\"{shown}\" is too precise; use a multiple of {}", self.format(1)))
+            }
         }
-        self.check(sign * scaled / divisor)
     }
 
     fn check(&self, number: i128) -> Result<i128, String> {
@@ -231,19 +209,4 @@ impl Codec<Span> for Range {
         }
         format!("\"{}..{}\"", self.0.format(span.min.into()), self.0.format(span.max.into()))
     }
-}
-
-fn format_duration(nanos: i128) -> String {
-    let (sign, nanos) = (if nanos < 0 { "-" } else { "" }, nanos.abs());
-    let (suffix, unit) = match nanos {
-        0 => ("s", SECOND),
-        _ if nanos % DAY == 0 => ("d", DAY),
-        _ if nanos % (3_600 * SECOND) == 0 => ("h", 3_600 * SECOND),
-        SECOND.. => ("s", SECOND),
-        MILLISECOND.. => ("ms", MILLISECOND),
-        MICROSECOND.. => ("us", MICROSECOND),
-        _ => ("ns", 1),
-    };
-    let fraction = format!(".{:0width$}", nanos % unit, width = unit.ilog10() as usize);
-    format!("{sign}{}{}{suffix}", nanos / unit, fraction.trim_end_matches('0').trim_end_matches('.'))
 }

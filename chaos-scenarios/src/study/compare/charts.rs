@@ -2,6 +2,7 @@
 
 use super::{BASELINE, Choice, Row, Setting};
 use crate::study::experiment::{Chart, Estimated, FaultClass, Metric, Question, Table, Variant, estimates};
+use quorate_common::noun::counted;
 
 /// The columns of a table.
 type Cases = Vec<(String, Setting)>;
@@ -117,8 +118,7 @@ const QUESTIONS: [(fn() -> Cases, Question); 13] = [
 ];
 
 fn sizes() -> Cases {
-    let case =
-        |nodes| (format!("{nodes} node{}", if nodes == 1 { "" } else { "s" }), Setting { nodes, ..BASELINE });
+    let case = |nodes| (counted(u64::from(nodes), "node"), Setting { nodes, ..BASELINE });
     [1, 3, 5, 9, 27].map(case).into()
 }
 

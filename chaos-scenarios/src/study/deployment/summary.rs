@@ -3,7 +3,8 @@
 use super::comparison::{Comparison, Entry};
 use crate::study::experiment::page::format_value;
 use crate::study::experiment::{Estimate, Metric, Table, estimates, significant};
-use quorate_common::chart::escape;
+use quorate_common::svg::escape;
+use quorate_common::table::{self, Column};
 
 const COLUMNS: [(Metric, &str); 8] = [
     (Metric::UnacceptedPercent, "unaccepted"),
@@ -82,27 +83,16 @@ impl Summary {
     }
 
     fn text(&self) -> String {
-        let width =
-            |column: usize| self.rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
-        let widths: Vec<usize> = (0..self.rows[0].len()).map(width).collect();
-        let mut text = format!("{}\n\n", self.heading);
-        for row in &self.rows {
-            for (column, (cell, width)) in row.iter().zip(&widths).enumerate() {
-                text += &match column {
-                    0 => format!("{cell:width$}"),
-                    _ if column + 1 == row.len() => format!("  {cell}\n"),
-                    _ => format!("  {cell:>width$}"),
-                };
-            }
-        }
-        text + &self.footer("", "\n")
+        format!("{}\n\n{}{}", self.heading, self.table().text(), self.footer("", "\n"))
     }
 
     fn markdown(&self) -> String {
-        let mut lines: Vec<String> =
-            self.rows.iter().map(|row| format!("| {} |\n", row.join(" | "))).collect();
-        lines.insert(1, format!("|---|{}---|\n", "---:|".repeat(COLUMNS.len() + 1)));
-        format!("### {}\n\n{}{}", self.heading, lines.concat(), self.footer("### ", "\n\n"))
+        format!("### {}\n\n{}{}", self.heading, self.table().markdown(), self.footer("### ", "\n\n"))
+    }
+
+    fn table(&self) -> table::Table {
+        let columns = [&[Column::LEFT][..], &[Column::RIGHT; COLUMNS.len() + 1], &[Column::LEFT]].concat();
+        table::Table::new(&columns, self.rows.clone())
     }
 
     fn footer(&self, before_heading: &str, after_heading: &str) -> String {

@@ -12,7 +12,9 @@ use super::figure::Figure;
 use crate::study::compare;
 use crate::study::deployment::Comparison;
 use crate::study::experiment::Table;
+use quorate_common::table::{self, Column};
 use std::collections::BTreeMap;
+use std::iter::once;
 use std::path::{Path, PathBuf};
 
 const PAGES: [&str; 5] =
@@ -69,20 +71,17 @@ fn fault_table(tables: &[Table]) -> Result<String, String> {
     else {
         return Err("comparison.json lacks the faults; run `chaos study --only comparison`".to_owned());
     };
-    let mut text = format!("| | {} |\n|---|{}\n", lost.cases.join(" | "), "---:|".repeat(lost.cases.len()));
+    let mut rows: Vec<Vec<String>> = vec![once(String::new()).chain(lost.cases).collect()];
     for ((name, lost), (_, unaccepted)) in lost.figures.iter().zip(&unaccepted.figures) {
-        text += &format!("| `{name}` |");
-        for cell in lost.iter().zip(unaccepted) {
-            text += &match cell {
-                (Some(lost), Some(unaccepted)) => {
-                    format!(" {}/{} |", format_number(*lost), format_number(*unaccepted))
-                }
-                _ => " - |".to_owned(),
-            };
-        }
-        text.push('\n');
+        let cells = lost.iter().zip(unaccepted).map(|cell| match cell {
+            (Some(lost), Some(unaccepted)) => {
+                format!("{}/{}", format_number(*lost), format_number(*unaccepted))
+            }
+            _ => "-".to_owned(),
+        });
+        rows.push(once(format!("`{name}`")).chain(cells).collect());
     }
-    Ok(text)
+    Ok(table::Table::new(&[Column::LEFT, Column::RIGHT], rows).markdown())
 }
 
 fn fill_numbers(text: &str, data: &Data) -> Result<String, String> {

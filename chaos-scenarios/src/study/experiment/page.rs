@@ -3,8 +3,11 @@
 use super::estimate::{Estimate, round, significant};
 use super::layout::Variant;
 use super::table::Table;
-use quorate_common::chart::{Axis, escape};
+use quorate_common::chart::Axis;
+use quorate_common::svg::escape;
+use quorate_common::table::{self, Column};
 use std::fmt::Write as _;
+use std::iter::once;
 
 /// The inline style sheet. The page loads no external resources.
 const STYLE: &str = include_str!("page.css");
@@ -12,48 +15,27 @@ const STYLE: &str = include_str!("page.css");
 impl Table {
     /// Formats tables for a terminal.
     pub fn text(tables: &[Table]) -> String {
-        let mut text = String::new();
-        // Writing to a string cannot fail.
-        for Table { question, about, unit, ceiling, cases, rows: figures } in tables {
-            let _ = writeln!(text, "{question}\n{about}\n");
-            let width = |(index, case): (usize, &String)| {
-                let cells = figures
-                    .iter()
-                    .map(|(_, cells)| format_value(cells[index], unit, *ceiling).chars().count());
-                cells.fold(case.chars().count().max(8), usize::max) + 2
-            };
-            let widths: Vec<usize> = cases.iter().enumerate().map(width).collect();
-            let _ = write!(text, "{:<18}", "");
-            for (case, width) in cases.iter().zip(&widths) {
-                let _ = write!(text, "{case:>width$}");
-            }
-            text.push('\n');
-            for (name, figures) in figures {
-                let _ = write!(text, "{name:<18}");
-                for (figure, width) in figures.iter().zip(&widths) {
-                    let _ = write!(text, "{:>width$}", format_value(*figure, unit, *ceiling));
-                }
-                text.push('\n');
-            }
-            text.push('\n');
-        }
-        text
+        let format =
+            |table: &Table| format!("{}\n{}\n\n{}\n", table.question, table.about, table.cells("").text());
+        tables.iter().map(format).collect()
     }
 
     /// Formats tables as Markdown.
     pub fn markdown(tables: &[Table]) -> String {
-        let mut text = String::new();
-        for Table { question, about, unit, ceiling, cases, rows: figures } in tables {
-            let _ = writeln!(text, "### {question}\n\n{about}\n");
-            let _ = writeln!(text, "| | {} |\n|---|{}", cases.join(" | "), "---:|".repeat(cases.len()));
-            for (name, figures) in figures {
-                let figures: Vec<String> =
-                    figures.iter().map(|figure| format_value(*figure, unit, *ceiling)).collect();
-                let _ = writeln!(text, "| `{name}` | {} |", figures.join(" | "));
-            }
-            text.push('\n');
+        let format = |table: &Table| {
+            format!("### {}\n\n{}\n\n{}\n", table.question, table.about, table.cells("`").markdown())
+        };
+        tables.iter().map(format).collect()
+    }
+
+    /// The header and the formatted values. `quote` surrounds the name of each row.
+    fn cells(&self, quote: &str) -> table::Table {
+        let mut rows: Vec<Vec<String>> = vec![once(String::new()).chain(self.cases.clone()).collect()];
+        for (name, figures) in &self.rows {
+            let values = figures.iter().map(|figure| format_value(*figure, self.unit, self.ceiling));
+            rows.push(once(format!("{quote}{name}{quote}")).chain(values).collect());
         }
-        text
+        table::Table::new(&[Column::LEFT.at_least(18), Column::RIGHT.at_least(8)], rows)
     }
 
     /// Formats tables as a page for a browser that needs no other file. `command` is the command that made

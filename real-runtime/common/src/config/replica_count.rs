@@ -2,6 +2,7 @@
 
 use crate::config::ClusterOptions;
 use crate::error::Failure;
+use crate::noun::counted;
 use broker_core::membership::Directory;
 
 /// The default replica count of a large cluster, and also the number of nodes from which a cluster
@@ -15,13 +16,8 @@ pub const UNREPLICATED: &str =
 /// Describes how many node failures a cluster tolerates with `replicas` actual replicas per shard,
 /// which is the lower of the configured count and the number of members.
 pub fn fault_tolerance(replicas: usize) -> String {
-    let failures = replicas.saturating_sub(1) / 2;
-    let plural = |count: usize| if count == 1 { "" } else { "s" };
-    format!(
-        "the cluster tolerates {failures} node failure{} ({replicas} replica{} of each shard)",
-        plural(failures),
-        plural(replicas)
-    )
+    let failures = counted(replicas.saturating_sub(1) as u64 / 2, "node failure");
+    format!("the cluster tolerates {failures} ({} of each shard)", counted(replicas as u64, "replica"))
 }
 
 /// The replica count that `quorate prepare` and `quorate dev` choose for a cluster of `nodes`

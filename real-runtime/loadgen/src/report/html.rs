@@ -4,7 +4,8 @@ use super::table::{self, grouped};
 use crate::plan::Workload;
 use crate::results::Comparison;
 use crate::run::stats::histogram;
-use quorate_common::chart::{Axis, Chart, Line, Medium, escape, svg};
+use quorate_common::chart::{Axis, Chart, Line, Medium, svg};
+use quorate_common::svg::escape;
 
 /// The highest percentile in the latency chart, as a number of nines (4 is 99.99%).
 const NINES: u32 = 4;

@@ -2,6 +2,7 @@
 
 use super::table::median;
 use quorate_common::error::Failure;
+use quorate_common::table::markdown_row;
 use quorate_common::text_file;
 use std::path::Path;
 use std::{fs, io};
@@ -18,8 +19,8 @@ pub(crate) fn header(title: &str, columns: impl IntoIterator<Item: Into<String>>
 }
 
 pub(crate) fn row(title: &str, cells: impl IntoIterator<Item: Into<String>>) -> String {
-    let cells: Vec<String> = cells.into_iter().map(Into::into).collect();
-    format!("| {title} | {} |\n", cells.join(" | "))
+    let cells = std::iter::once(title.to_owned()).chain(cells.into_iter().map(Into::into));
+    markdown_row(&cells.collect::<Vec<_>>())
 }
 
 /// Formats the median, minimum and maximum of `samples`, each divided by `unit`.

@@ -3,6 +3,7 @@
 use crate::plan::{Speed, Workload};
 use crate::results::Comparison;
 use crate::results::{Percentiles, RunResults};
+use quorate_common::table::{Column, Table};
 
 /// The CPU usage, in percent of a core, at which the benchmark itself may be the bottleneck.
 const BUSY_PERCENT: f64 = 80.0;
@@ -20,19 +21,9 @@ pub(crate) fn text(comparisons: &[Comparison]) -> String {
 
 fn table(comparison: &Comparison) -> String {
     let mut out = format!("{}\n\n", comparison.plan);
-    let lines = lines(comparison);
-    let width = |text: &str| text.chars().count();
-    let first = lines.iter().map(|line| width(line.title)).max().unwrap_or(0);
-    let widths: Vec<usize> = (0..comparison.brokers.len())
-        .map(|index| lines.iter().map(|line| width(&line.cells[index])).max().unwrap_or(0))
-        .collect();
-    for Row { title, cells } in lines {
-        out += &format!("{title:first$}");
-        for (cell, width) in cells.iter().zip(&widths) {
-            out += &format!("  {cell:>width$}");
-        }
-        out.push('\n');
-    }
+    let rows =
+        lines(comparison).into_iter().map(|row| std::iter::once(row.title.to_owned()).chain(row.cells));
+    out += &Table::new(&[Column::LEFT, Column::RIGHT], rows).text();
     for note in notes(comparison) {
         out += &format!("\n{note}\n");
     }

@@ -6,7 +6,7 @@ use clap::{Arg, ArgMatches};
 use quorate_common::admin_types::to_json;
 use quorate_common::error::Failure;
 use quorate_common::escape::{escape_json, plain};
-use ratatui::text::Span;
+use quorate_common::table::{Column, Table};
 use serde::Serialize;
 
 /// The `--json` switch. It is global, so a command with subcommands declares it once.
@@ -64,16 +64,7 @@ pub(crate) fn fields<'a>(fields: impl IntoIterator<Item = (&'a str, String)>) ->
 }
 
 fn align<const N: usize>(rows: impl Iterator<Item = [String; N]>) -> String {
-    let width = |cell: &str| Span::raw(cell).width();
-    let rows: Vec<[String; N]> = rows.map(|row| row.map(|cell| plain(&cell).into_owned())).collect();
-    let widths: [usize; N] =
-        std::array::from_fn(|column| rows.iter().map(|row| width(&row[column])).max().unwrap_or(0));
-    let line = |row: &[String; N]| {
-        let padded =
-            row.iter().zip(widths).map(|(cell, column)| cell.clone() + &" ".repeat(column + 2 - width(cell)));
-        padded.collect::<String>().trim_end().to_owned() + "\n"
-    };
-    rows.iter().map(line).collect()
+    Table::new(&[Column::LEFT], rows.map(|row| row.map(|cell| plain(&cell).into_owned()))).text()
 }
 
 #[cfg(test)]

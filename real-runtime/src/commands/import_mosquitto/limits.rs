@@ -130,7 +130,7 @@ fn clamp(line: &Directive, limit: i64, min: i64, max: i64) -> i64 {
     clamped
 }
 
-/// Parses a duration such as `14d`. The unit `m` is a month.
+/// Parses a duration such as `14d` in mosquitto's syntax. Unlike in Quorate's, the unit `m` is a month.
 fn seconds(line: &Directive) -> Result<i64, Failure> {
     const DAY: i64 = 86_400;
     const UNITS: [(char, i64); 6] =

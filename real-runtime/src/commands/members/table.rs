@@ -5,6 +5,7 @@ use broker_core::ids::NodeId;
 use broker_core::membership::{Directory, Member, MemberState};
 use broker_core::view::health::Tolerance;
 use quorate_common::admin_types::node::Alert;
+use quorate_common::table::{Column, Table};
 use serde::Serialize;
 
 const HEADERS: [&str; 7] = ["node", "address", "standing", "weight", "domain", "replicas", "share"];
@@ -53,22 +54,9 @@ impl Listing {
 /// Renders a header and one row per member. The share column is the member's ideal, fractional
 /// number of replicas.
 pub(super) fn table(directory: &Directory, report: &HealthReport) -> String {
-    let members = directory.members().iter();
-    let rows: Vec<[String; 7]> =
-        members.map(|(node, member)| row(directory, report, *node, member)).collect();
-    let headers = HEADERS.map(str::to_owned);
-    let lines = || std::iter::once(&headers).chain(&rows);
-    let mut widths = [0; 7];
-    for line in lines() {
-        for (width, cell) in widths.iter_mut().zip(line) {
-            *width = cell.chars().count().max(*width);
-        }
-    }
-    let padded = |line: &[String; 7]| {
-        let cells = line.iter().zip(widths).map(|(cell, width)| format!("{cell:width$}"));
-        cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
-    };
-    lines().map(padded).collect::<Vec<_>>().join("\n")
+    let rows = directory.members().iter().map(|(node, member)| row(directory, report, *node, member));
+    let rows = std::iter::once(HEADERS.map(str::to_owned)).chain(rows);
+    Table::new(&[Column::LEFT], rows).text().trim_end().to_owned()
 }
 
 fn row(directory: &Directory, report: &HealthReport, node: NodeId, member: &Member) -> [String; 7] {

@@ -7,15 +7,16 @@ use broker_core::view::health::GroupState;
 use quorate_common::admin_types::cluster::{Cluster, Node};
 use quorate_common::admin_types::node::Report;
 use quorate_common::escape::plain;
+use quorate_common::noun::{counted, plural};
 
 /// The status line: how many nodes are up, and how many shards are unavailable.
 pub(super) fn status(state: &State) -> Option<String> {
     let cluster = state.history.newest()?;
     let up = cluster.nodes.iter().filter(|node| node.is_healthy()).count();
     let name = cluster.cluster.as_deref().map_or_else(String::new, |name| format!("{}: ", plain(name)));
-    let nodes = format!("{name}{up} of {} {} up", cluster.nodes.len(), plural(cluster.nodes.len(), "node"));
+    let nodes = format!("{name}{up} of {} up", counted(cluster.nodes.len() as u64, "node"));
     let all = cluster.shards.len();
-    let shards = plural(all, "shard");
+    let shards = plural(all as u64, "shard");
     Some(match unusable_shards(cluster) {
         None => nodes,
         Some((0, 0)) => format!("{nodes}, {all} {shards}, all with a quorum"),
@@ -65,7 +66,7 @@ pub(super) fn load(state: &State) -> Option<String> {
     Some(format!(
         "{} {}, messages in {}/s out {}/s, p99 ack latency {latency}",
         Value::Count(clients),
-        if clients == 1 { "client" } else { "clients" },
+        plural(clients, "client"),
         rate(|report| report.counters.messages_received),
         rate(|report| report.counters.messages_sent),
     ))
@@ -101,10 +102,6 @@ pub(super) fn poll_error(state: &State) -> Option<String> {
             format!("data is {age} old: {error}; retrying")
         }
     })
-}
-
-fn plural(count: usize, one: &str) -> String {
-    if count == 1 { one.to_owned() } else { format!("{one}s") }
 }
 
 fn millis(us: u64) -> f64 {

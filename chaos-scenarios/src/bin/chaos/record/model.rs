@@ -3,8 +3,9 @@
 use super::groups::{self, Group};
 use super::pattern;
 use super::rate::{self, Timing};
-use super::traffic::{Counters, STREAMS_MAX, Traffic, counted};
+use super::traffic::{Counters, STREAMS_MAX, Traffic};
 use quorate_common::escape::plain;
+use quorate_common::noun::counted;
 use std::collections::BTreeSet;
 
 /// The simulator's pauses are whole milliseconds, which distorts shorter intervals.

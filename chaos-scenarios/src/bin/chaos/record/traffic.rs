@@ -1,5 +1,6 @@
 //! The counters of a recording, in bounded memory. Payloads never reach this module.
 
+use quorate_common::noun::counted;
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -76,9 +77,4 @@ impl fmt::Display for Traffic {
             counted(self.streams.len() as u64, "topic")
         )
     }
-}
-
-/// Formats a number with its noun, as in `1 topic` and `2 topics`.
-pub(super) fn counted(number: u64, noun: &str) -> String {
-    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }

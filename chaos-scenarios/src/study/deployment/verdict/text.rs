@@ -5,6 +5,7 @@ use super::trial::{Condition, Evaluator, HEADROOM, Miss, Target, Trial};
 use crate::study::deployment::file::{Clients, Deployment};
 use crate::study::deployment::targets::Targets;
 use crate::study::experiment::{FaultClass, Metric, significant};
+use quorate_common::noun::counted;
 
 /// The verdict on `trials`, of which only the last can have met the targets.
 pub(super) fn verdict(evaluator: &Evaluator<'_>, trials: &[Trial]) -> String {
@@ -89,9 +90,9 @@ fn recommend(evaluator: &Evaluator<'_>, chosen: &Trial, trials: &[Trial], lines:
     };
     let fault_free = Condition::Fault(FaultClass::None);
     lines.push(format!(
-        "The price is {machines} {} with one core, {} kB/s of cluster traffic, and a median \
+        "The price is {} with one core, {} kB/s of cluster traffic, and a median \
          latency of {} ms.",
-        if machines == 1 { "machine" } else { "machines" },
+        counted(machines.into(), "machine"),
         value(fault_free, Metric::FrameKbPerS),
         value(fault_free, Metric::P50Ms),
     ));

@@ -3,6 +3,7 @@
 use super::calls::SecurityDigests;
 use crate::admin_api::state::Server;
 use broker_core::ids::NodeId;
+use quorate_common::noun::plural;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
@@ -40,7 +41,7 @@ fn differences(members: impl IntoIterator<Item = (NodeId, BTreeMap<String, Strin
 
 pub(in crate::admin_api) fn node_list(nodes: &[NodeId]) -> String {
     let ids: Vec<String> = nodes.iter().map(ToString::to_string).collect();
-    format!("node{} {}", if ids.len() == 1 { "" } else { "s" }, ids.join(", "))
+    format!("{} {}", plural(ids.len() as u64, "node"), ids.join(", "))
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ use quorate_common::admin_types::v1::messages::MessageDetails;
 use quorate_common::admin_types::v1::sessions::SubscriptionDetails;
 pub(super) use quorate_common::duration::format as duration;
 use quorate_common::error::Failure;
+pub(super) use quorate_common::noun::counted;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -59,10 +60,6 @@ pub(in crate::commands::admin) fn print_list<T: Serialize + DeserializeOwned, co
 
 pub(in crate::commands::admin) fn or_dash(value: Option<impl ToString>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
-}
-
-pub(super) fn counted(count: u64, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 /// A table of subscriptions after an empty line, or nothing if there are none.

@@ -23,6 +23,7 @@ use password_list::{Credential, TEXT_MARK, generate_password, stays_text};
 use quorate_common::admin_types::v1::access::{HashedUser, SettingsChanged, User, UserImport};
 use quorate_common::error::Failure;
 use quorate_common::escape::plain;
+use quorate_common::noun::counted;
 use quorate_common::output::write_stderr;
 use quorate_common::text_file;
 use quorate_node::auth::Passwords;
@@ -228,7 +229,7 @@ fn hash_all(credentials: &[Credential], for_scram: bool) -> Result<Vec<HashedUse
 }
 
 fn describe(report: &Report, users: &[SheetUser]) -> String {
-    let count = |count: usize, noun| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
+    let count = |count: usize, noun| counted(count as u64, noun);
     let row = |user: &SheetUser| {
         [user.name.clone(), if user.password.is_some() { "given" } else { "generated" }.to_owned()]
     };
