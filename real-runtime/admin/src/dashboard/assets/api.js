@@ -19,12 +19,18 @@ export const tokens = {
   remove: role => sessionStorage.removeItem(`quorate-${role}-token`),
 };
 
-/** Sends GET to `api/v1/PATH`, and parses the response as JSON. `token` overrides the stored tokens. */
+/**
+ * Sends GET to `api/v1/PATH`, and parses the response as JSON. `token` overrides the stored tokens.
+ * @type {import("quorate-api").FetchJson}
+ */
 export async function fetchJson(path, query = {}, token = undefined) {
   return parse(await request(path, { query, token, signal: AbortSignal.timeout(READ_TIMEOUT_MS) }));
 }
 
-/** Sends a request that changes something, and parses the response as JSON. */
+/**
+ * Sends a request that changes something, and parses the response as JSON.
+ * @type {import("quorate-api").Send}
+ */
 export async function send(method, path, { query, body } = {}) {
   try {
     return await parse(await request(path, { method, query, body, signal: AbortSignal.timeout(WRITE_TIMEOUT_MS) }));
