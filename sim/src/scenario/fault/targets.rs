@@ -26,13 +26,11 @@ impl FaultKind {
         self
     }
 
-    /// The same fault for another client. A fault that concerns no client stays as it is, and so does
-    /// [`FaultKind::Stranger`].
+    /// The same fault for another client. A fault that concerns no client stays as it is.
     #[must_use]
     pub fn at_client(mut self, other: ClientNo) -> Self {
         let client = match &mut self {
             FaultKind::Admin { command, .. } => command.client_mut(),
-            FaultKind::Stranger { .. } => None,
             kind => kind.client_field_mut(),
         };
         if let Some(client) = client {

@@ -37,3 +37,11 @@ fn a_smaller_cluster_shortens_node_lists_and_drops_faults_of_missing_nodes() {
     assert_eq!(bridge(vec![b]).among(&[b, c]), None);
     assert_eq!(FaultKind::PeerReset { a, b }.among(&[a, c]), None);
 }
+
+#[test]
+fn every_fault_with_a_client_can_move_to_another_client() {
+    let other = ClientNo(7);
+    for kind in FaultKind::placeholders() {
+        assert_eq!(kind.clone().at_client(other).client(), kind.client().map(|_| other), "{kind:?}");
+    }
+}
