@@ -397,7 +397,8 @@ mod tests {
         ] {
             let text = format!("data = '{template}'\n");
             let config = |data: &str| Ok(Config { data: data.into(), ..Config::default() });
-            assert_eq!(expanding(&text).parse(), config(expected));
+            let expanding_default = expanding("").parse().expect("well-formed");
+            assert_eq!(expanding(&text).parse(), Ok(Config { data: expected.into(), ..expanding_default }));
             assert_eq!(source(&text).parse(), config(template));
             assert_eq!(source(&(text + "environment.expand = false")).parse(), config(template));
         }

@@ -114,7 +114,7 @@ mod tests {
 
     fn rejection(text: &str) -> Option<String> {
         let config: Config = toml::from_str(text).unwrap_or_else(|error| panic!("{error}"));
-        check(&config, false).err().map(|error| error.sentence)
+        check(&config).err().map(|error| error.sentence)
     }
 
     #[test]
