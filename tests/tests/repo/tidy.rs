@@ -14,6 +14,7 @@ const CRATES: &[(&str, &[&str])] = &[
     ("broker-core", &[]),
     ("broker-core/testbed", &["broker-core", "sans-io-sim"]),
     ("sim/sans-io-sim", &[]),
+    ("sim/sans-io-sim/engine-tests", &["sans-io-sim"]),
     ("sim", &["broker-core", "sans-io-sim"]),
     ("real-runtime/heap", &[]),
     ("real-runtime/process", &[]),

@@ -1,0 +1,4 @@
+//! Tests of the engine with small machines. They share one executable, so that they build once.
+
+mod engine;
+mod timeline;
