@@ -24,6 +24,10 @@ const TRIM_INTERVAL: Duration = Duration::from_secs(60);
 /// Near the limit, returning freed memory takes at most one part in this many of the event loop's time.
 const TRIM_TIME_SHARE: u32 = 50;
 
+/// A level of pressure lasts at most this long after usage has fallen below the level's threshold. Otherwise a
+/// fragmented heap could keep usage inside the hysteresis band, and clients locked out, for ever.
+const HYSTERESIS_TIME_MAX: Duration = Duration::from_secs(10);
+
 /// The memory limit in bytes: `configured_mib`, or if that is 0, three quarters of the host's
 /// memory or the cgroup limit, whichever is lower. `None` if neither can be determined.
 pub fn limit_bytes(configured_mib: u32) -> Option<u64> {
@@ -66,6 +70,24 @@ fn classify(used: u64, limit: u64, previous: MemoryPressure) -> MemoryPressure {
     }
 }
 
+/// The current memory pressure, whose hysteresis is bounded in time.
+struct PressureLevel {
+    pressure: MemoryPressure,
+    /// The last time at which usage alone, without hysteresis, gave `pressure`.
+    confirmed_at: Instant,
+}
+
+impl PressureLevel {
+    fn update(&mut self, used: u64, limit: u64, now: Instant) -> MemoryPressure {
+        let without_hysteresis = classify(used, limit, MemoryPressure::Ample);
+        self.pressure = classify(used, limit, self.pressure);
+        if self.pressure == without_hysteresis || now >= self.confirmed_at + HYSTERESIS_TIME_MAX {
+            (self.pressure, self.confirmed_at) = (without_hysteresis, now);
+        }
+        self.pressure
+    }
+}
+
 /// The delay until the next poll, chosen so that usage cannot go from `Ample` to `Full` in between.
 fn poll_interval(used: u64, limit: u64) -> Duration {
     let headroom = (limit / 100 * 90).saturating_sub(used);
@@ -76,20 +98,20 @@ fn poll_interval(used: u64, limit: u64) -> Duration {
 /// Polls the memory usage and reports the pressure to `node`. Returns only if the usage cannot be
 /// read.
 pub async fn watch<S: Stream>(node: SharedNode<S>, limit: u64) {
-    let mut memory = MemoryPressure::Ample;
+    let mut level = PressureLevel { pressure: MemoryPressure::Ample, confirmed_at: Instant::now() };
     let (mut trimmed_at, mut trim_time) = (Instant::now(), Duration::ZERO);
     loop {
         let Some(mut used) = anonymous_memory_bytes() else { return };
         // Freed memory must neither start nor prolong load shedding.
-        let is_ample = classify(used, limit, memory) == MemoryPressure::Ample;
+        let is_ample = classify(used, limit, level.pressure) == MemoryPressure::Ample;
         if trimmed_at.elapsed() >= if is_ample { TRIM_INTERVAL } else { trim_time * TRIM_TIME_SHARE } {
             trimmed_at = Instant::now();
             quorate_heap::trim();
             trim_time = trimmed_at.elapsed();
             used = anonymous_memory_bytes().unwrap_or(used);
         }
-        let previous = memory;
-        memory = classify(used, limit, previous);
+        let previous = level.pressure;
+        let memory = level.update(used, limit, Instant::now());
         if previous != memory || memory == MemoryPressure::Full {
             node.borrow_mut().set_memory(memory);
         }
@@ -126,7 +148,8 @@ fn log_pressure(memory: MemoryPressure, used_mib: u64, max_mib: u64) {
 #[cfg(test)]
 mod tests {
     use super::{
-        Duration, MemoryPressure, anonymous_memory_bytes, cgroup_limit_bytes, classify, poll_interval,
+        Duration, Instant, MemoryPressure, PressureLevel, anonymous_memory_bytes, cgroup_limit_bytes,
+        classify, poll_interval,
     };
     use std::fs;
 
@@ -152,6 +175,16 @@ mod tests {
         let intervals = [10, 1_500, 2_700, 4_000].map(|used_mib| poll_interval(used_mib << 20, 3 << 30));
         assert_eq!(intervals, [672, 308, 100, 100].map(Duration::from_millis));
         assert_eq!(poll_interval(1 << 30, 100 << 30), Duration::from_secs(1));
+    }
+
+    #[test]
+    fn usage_inside_a_hysteresis_band_ends_the_level_after_ten_seconds() {
+        let (ample, short, full) = (MemoryPressure::Ample, MemoryPressure::Short, MemoryPressure::Full);
+        let start = Instant::now();
+        let mut level = PressureLevel { pressure: ample, confirmed_at: start };
+        let levels = [(0, 100), (9, 96), (10, 96), (60, 91), (69, 84), (70, 84), (71, 84)]
+            .map(|(second, used)| level.update(used, 100, start + Duration::from_secs(second)));
+        assert_eq!(levels, [full, full, short, short, short, ample, ample]);
     }
 
     #[test]
