@@ -516,8 +516,8 @@ fn unreachable_failure(errors: &[(NodeId, Address, AdminError)]) -> Failure {
 fn describe_refusal(change: &Change, refusal: &Refusal) -> String {
     match (change, refusal) {
         (Change::Drain(node), Refusal::TooFew { replicas: 3.., .. }) => format!(
-            "{refusal}. Maintenance needs no drain: stopping one node is safe, as `quorate members \
-             safe-to-stop {node}` confirms"
+            "{refusal}. Maintenance needs no drain: stopping one node is safe only if `quorate members \
+             safe-to-stop {node}` succeeds"
         ),
         _ => refusal.to_string(),
     }

@@ -5,7 +5,7 @@ use tests::Cluster;
 #[test]
 fn a_node_is_safe_to_stop_only_while_the_other_members_are_up() {
     let mut cluster = Cluster::builder(3).shards(2).start();
-    cluster.members(1, "drain 1").assert_error(1, "stopping one node is safe");
+    cluster.members(1, "drain 1").assert_error(1, "stopping one node is safe only if");
     cluster.members(1, "safe-to-stop 9 --wait").assert_error(1, "node 9 is not a member");
     cluster.members(1, "safe-to-stop 1 --wait").assert_success();
 
