@@ -71,6 +71,8 @@ fn selected_offline_sessions_are_deleted_in_bulk() {
     for invalid in ["--yes", "--prefix= --yes", "probe-1 --offline --yes", "probe-1 --dry-run --yes"] {
         assert_eq!(delete(invalid).status.code(), Some(2), "{invalid}");
     }
+    assert!(delete("--offline-for 30 --yes").stderr.contains("add a unit"));
+    assert_eq!(ask(&nodes, "delete --prefix probe- --empty --dry-run")["total"], 260);
     for unmet in ["--offline-for 1h", "--user alice", "--search old"] {
         assert_eq!(ask(&nodes, &format!("delete --prefix probe- {unmet} --yes"))["deleted"], 0);
     }

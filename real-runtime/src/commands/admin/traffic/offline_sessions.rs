@@ -36,8 +36,11 @@ pub(super) struct Selection {
     #[arg(long)]
     offline: bool,
     /// The sessions that have been offline for at least this time, such as 12h or 30d
-    #[arg(long, value_name = "TIME", value_parser = duration::parse)]
+    #[arg(long, value_name = "TIME", value_parser = parse_time_with_unit)]
     offline_for: Option<u32>,
+    /// The offline sessions that have no queued messages
+    #[arg(long)]
+    empty: bool,
     /// The offline sessions whose client identifiers begin with TEXT
     #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
     prefix: Option<String>,
@@ -47,6 +50,14 @@ pub(super) struct Selection {
     /// The offline sessions of this user
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     user: Option<String>,
+}
+
+/// Refuses a bare number: an operator who means 30 days would delete every session after 30 seconds.
+fn parse_time_with_unit(text: &str) -> Result<u32, &'static str> {
+    if !text.contains(char::is_alphabetic) {
+        return Err("add a unit, as in 12h or 30d");
+    }
+    duration::parse(text)
 }
 
 impl Selection {
@@ -59,6 +70,7 @@ impl Selection {
     fn includes(&self, session: &SessionSummary) -> Option<bool> {
         let is_candidate = session.connected_to.is_none()
             && session.group.is_none()
+            && (!self.empty || session.messages == 0)
             && !session.client.starts_with("$bridge/")
             && self.prefix.as_ref().is_none_or(|prefix| session.client.starts_with(prefix))
             && (self.user.is_none() || session.user == self.user);
@@ -97,7 +109,7 @@ pub(super) fn find(api: &mut Api, selection: &Selection) -> Result<List<SessionS
     if unknown > 0 {
         write_stderr(&format!(
             "note: --offline-for leaves out {} whose disconnect time is unknown; use --prefix, --search, \
-             --user or --offline instead\n",
+             --user or --empty instead\n",
             counted(unknown as u64, "offline session")
         ));
     }
