@@ -149,10 +149,9 @@ pub(crate) fn release_bare_example() -> Build {
     build("--release -p real-runtime --example bare", "release/examples/bare")
 }
 
-/// Builds the `load` example, a fixed workload whose instructions `ci/count` counts. The test profile is
-/// valid for this measurement, because it compiles the broker core as a release build does.
+/// Builds the `load` example, a fixed workload whose instructions `ci/count` counts.
 pub(crate) fn load_example() -> Build {
-    build("--profile test --example load", "debug/examples/load")
+    build("--release -p broker-core --example load", "release/examples/load")
 }
 
 /// `chaos` as `cargo madsim` builds it: less optimised than in `cargo test`, and with debug assertions in the

@@ -8,7 +8,7 @@ fn profile(name: &str) -> Value {
     manifest["profile"][name].clone()
 }
 
-/// `ci/count` relies on this, because it measures the test build.
+/// `ci/count` relies on this, because it checks the growth of instructions in the test build.
 #[test]
 fn tests_compile_the_core_with_the_release_settings() {
     let (release, test) = (profile("release"), profile("test"));
