@@ -118,8 +118,8 @@ pub(super) const RESUMED_ROUTABLE: Checker = Checker {
 /// Exemptions:
 /// - The exemptions of `AckOwned` (checker 1).
 /// - QoS 0 messages, unless both connections stayed open for 2 s, and in that time no node, link or leader
-///   was unstable and neither client had a fault: QoS 0 is never resent. Outside the simulator and in a
-///   federation, any fault counts. `NoGap` checks QoS 0 without these two conditions.
+///   was unstable and neither client had a fault or a half-open connection: QoS 0 is never resent. Outside the
+///   simulator and in a federation, any fault counts. `NoGap` checks QoS 0 without these two conditions.
 /// - A QoS 0 message that followed malformed bytes, was refused, was sent twice, may have expired before the
 ///   run ended, has a recorded drop reason, or whose publisher or subscriber may have lacked the permission.
 ///   Will messages, which `WillSent` (checker 29) covers.
@@ -402,7 +402,9 @@ fn was_read_before_disconnect(_: &Model<'_>, _: &Published<'_>, publisher: &Conn
 fn has_client_fault(model: &Model<'_>, conn: &Conn<'_>, sent_at: Instant) -> bool {
     let (from, until) = (before(sent_at, QOS0_DELAY_MAX), sent_at + QOS0_DELAY_MAX);
     let mut own = model.ground.windows.iter().filter(|window| window.kind.client() == Some(conn.client));
+    // A half-open connection does not recover when its fault ends.
     own.any(|window| window.from <= until && from <= window.until)
+        || model.ground.half_open(conn.client, conn.opened_at, until)
 }
 
 /// Whether a message must reach its subscribers: no fault affected the nodes or the publisher around its

@@ -159,6 +159,7 @@ impl<'a> Builder<'a> {
             false => ClientSpec::clean(&client_id, version),
         };
         spec.connect_at = Some(Instant::from_millis(self.base.min));
+        spec.nodes.clone_from(&self.nodes);
         if self.is_cluster() {
             cluster::settle(&mut spec, &self.nodes, &mut self.rng);
             let joiners = self.scenario.topology.nodes.iter().filter(|node| node.joins);
