@@ -98,3 +98,21 @@ fn wrong_use_of_a_file_has_status_2() {
         assert!(status == 2 && text.contains(expected), "{line}: {text}");
     }
 }
+
+#[test]
+fn a_passing_run_reports_the_losses_of_its_architecture() {
+    let folder = tempfile::tempdir().unwrap();
+    for (architecture, has_losses) in [("tree", true), ("ownership", false)] {
+        let scenario = format!(
+            r#"architecture = "{architecture}"
+            nodes = 3
+            client = [{{ name = "logger", subscribe = "lab/#" }}, {{ name = "s", publish = "lab/t", every = "200ms" }}]
+            fault = [{{ kind = "power-loss", node = 1, at = "2s", for = "6s" }}]"#
+        );
+        std::fs::write(folder.path().join("run.toml"), scenario).unwrap();
+        for command in ["chaos replay run.toml 0", "chaos run run.toml --seeds 3"] {
+            let (status, text) = shell(folder.path(), command);
+            assert_eq!((status, text.contains("exempt losses")), (0, has_losses), "{text}");
+        }
+    }
+}

@@ -63,14 +63,17 @@ pub(crate) const HISTOGRAM_PREFIX: &str = "latency: ";
 /// The prefix of the keys in [`Coverage::faults`] that count the cases which a checker verified or exempted.
 pub(crate) const CASES_PREFIX: &str = "cases: ";
 
+/// The key in [`Coverage::faults`] that counts the exempt losses.
+pub(crate) const LOSSES_KEY: &str = "exempt losses";
+
 /// The coverage of one run, or of many runs together.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Coverage {
     /// The count of each packet type. Refusals and errors are listed with their reason code.
     pub packets: BTreeMap<String, u64>,
-    /// For each fault kind, how often it began in each protocol phase. The map also stores two other things:
-    /// latency histograms under keys that start with `latency: `, and each checker's counts of verified and
-    /// exempt cases under keys that start with `cases: `.
+    /// For each fault kind, how often it began in each protocol phase. The map also stores latency histograms
+    /// under keys that start with `latency: `, each checker's counts of verified and exempt cases under keys
+    /// that start with `cases: `, and the missing deliveries under `exempt losses`.
     pub faults: BTreeMap<String, BTreeMap<String, u64>>,
 }
 
@@ -120,7 +123,8 @@ impl Coverage {
     /// The number of distinct packet types, plus the number of distinct pairs of fault kind and protocol
     /// phase.
     fn breadth(&self) -> usize {
-        let is_fault = |name: &str| !name.starts_with(HISTOGRAM_PREFIX) && !name.starts_with(CASES_PREFIX);
+        let is_fault =
+            |name: &str| ![HISTOGRAM_PREFIX, CASES_PREFIX, LOSSES_KEY].iter().any(|it| name.starts_with(it));
         let faults = self.faults.iter().filter(|(name, _)| is_fault(name));
         self.packets.len() + faults.map(|(_, phases)| phases.len()).sum::<usize>()
     }

@@ -8,6 +8,7 @@ pub mod architectures;
 pub mod checkers;
 pub mod coverage;
 pub mod latency;
+pub mod losses;
 pub mod model;
 pub mod situations;
 

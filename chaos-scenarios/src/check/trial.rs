@@ -8,7 +8,7 @@ use broker_core::time::Instant;
 use chaos_checkers::checkers::{self, CONVERGES, Verdict, Violation, state};
 use chaos_checkers::coverage::Coverage;
 use chaos_checkers::model::Model;
-use chaos_checkers::situations;
+use chaos_checkers::{losses, situations};
 use serde::{Deserialize, Serialize};
 use sim::history::What;
 use sim::scenario::Scenario;
@@ -210,14 +210,20 @@ pub fn judge(story: &ScenarioFamily, scenario: &Scenario, outcome: &Outcome) -> 
             Some(ViolatedInvariant { number: checker.number, name: checker.name, because })
         });
     let mut situations = situations::reached(&model);
+    let mut limitation = None;
     let broken = broken.filter(|broken| {
         let known =
             story.shortcomings().iter().filter(|known| known.excuses(&model, broken.number, &broken.because));
         let known: Vec<&'static str> = known.map(|known| known.what).collect();
         known.iter().for_each(|what| *situations.entry(*what).or_default() += 1);
+        if broken.name == "AckOwned" {
+            limitation =
+                known.first().map(|what| format!("a known limitation (see `chaos replay --strict`): {what}"));
+        }
         known.is_empty()
     });
     let mut broken: Vec<ViolatedInvariant> = broken.collect();
+    losses::count(&model, limitation.as_deref(), &mut coverage);
     for violated in &mut broken {
         checkers::add_context(&model, &mut violated.because);
     }

@@ -8,6 +8,7 @@ use crate::explain::labels::label;
 use crate::run::campaign::Summary;
 use crate::run::campaign::result_file::Provenance;
 use crate::run::engines::Engine;
+use chaos_checkers::losses;
 use console::style;
 use quick_xml::Writer;
 use quick_xml::events::BytesText;
@@ -159,6 +160,7 @@ pub fn markdown(engine: Engine, summary: &Summary, notes: &str) -> String {
         summary.messages,
         summary.regressions
     );
+    let notes = losses::describe(&summary.coverage) + notes;
     if !notes.is_empty() {
         // An indented code block shows file names and commands literally.
         let _ = writeln!(text, "{}", notes.lines().map(|line| format!("    {line}\n")).collect::<String>());
@@ -231,7 +233,7 @@ pub fn brief(engine: Engine, summary: &Summary, bug_option: &str) -> String {
     );
     let too_slow = summary.latency_violation().map(|text| format!("too slow: {text}"));
     text.extend(latency::times(&summary.coverage).into_iter().chain(too_slow).map(|line| line + "\n"));
-    text + &failures(engine, summary, bug_option)
+    text + &losses::describe(&summary.coverage) + &failures(engine, summary, bug_option)
 }
 
 fn checked(summary: &Summary) -> String {
@@ -266,6 +268,7 @@ pub fn full(engine: Engine, summary: &Summary, bug_option: &str) -> String {
         }
         let _ = writeln!(text, "\n{}", checked(summary));
     }
+    text += &losses::describe(&summary.coverage);
     text += &latencies(summary, "");
     text.extend(latency::times(&summary.coverage).into_iter().map(|line| line + "\n"));
     let _ = writeln!(text, "\n{} s simulated, {} messages", summary.simulated_ms / 1_000, summary.messages);

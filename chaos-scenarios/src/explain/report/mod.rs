@@ -8,8 +8,8 @@ use super::established::established_at;
 use super::labels::label;
 use crate::check::trial::{Ending, Trial};
 use broker_core::time::Instant;
-use chaos_checkers::checkers;
 use chaos_checkers::model::Model;
+use chaos_checkers::{checkers, losses};
 use quorate_common::noun::counted;
 use sim::Outcome;
 use sim::history::What;
@@ -67,6 +67,7 @@ impl Report<'_> {
             outcome.stats.published,
             outcome.stats.delivered
         );
+        text.push_str(&losses::describe(&trial.coverage));
         text.push_str(&schedule(scenario));
         if trial.ending() != Ending::Holds {
             text.push('\n');
