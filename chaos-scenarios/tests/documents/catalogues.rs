@@ -83,6 +83,7 @@ fn every_topic_fits_a_terminal_and_selects_by_name() {
         ("faults", "low bandwidth", "peer-bandwidth (in reports: low bandwidth between nodes)\n    the link"),
         ("markers", "early-snapshot", "buggify  early-snapshot\n"),
         ("seeded-bugs", "01-ack", "01-acknowledge-before-the-disk\n"),
+        ("seeded-bugs", "early-acknowledgement", "early-acknowledgement\n"),
     ] {
         let text = chaos(&["list", topic]).1;
         assert_eq!(text.lines().find(|line| line.starts_with(' ') && line.len() > 100), None);

@@ -8,6 +8,7 @@ use broker_core::ids::NodeId;
 use broker_core::internal::markers::{BuggifyPoint, Marker, Threshold};
 use chaos_scenarios::check::checkers::{self, Checker};
 use chaos_scenarios::explain::labels::label;
+use chaos_scenarios::generate::seeded_bugs::SeededBug;
 use chaos_scenarios::generate::{families, scenario_file};
 use clap::{Args, ValueEnum};
 use serde_json::{Value, json};
@@ -91,11 +92,33 @@ fn entries(topic: Topic) -> serde_json::Result<Vec<Value>> {
             let all = markers.chain(points).chain(thresholds);
             all.map(|(kind, name)| json!({ "kind": kind, "name": name })).collect()
         }
-        Topic::SeededBugs => SEEDED_BUGS.lines().map(serde_json::from_str).collect::<Result<_, _>>()?,
+        Topic::SeededBugs => {
+            let built_in = SeededBug::ALL.into_iter().filter_map(built_in_bug).map(Ok);
+            SEEDED_BUGS.lines().map(serde_json::from_str).chain(built_in).collect::<Result<_, _>>()?
+        }
         Topic::Scenarios => (families::ALL.iter().chain(families::cluster::all()))
             .map(|family| json!({ "name": family.name, "failure": family.about, "origin": family.source }))
             .collect(),
     })
+}
+
+/// The entry of a bug that `--seeded-bug` enables. It has the fields of a patch's entry, and `option`.
+fn built_in_bug(bug: SeededBug) -> Option<Value> {
+    let description = match bug {
+        SeededBug::None => return None,
+        SeededBug::EarlyAcknowledgement => {
+            "The core is told that a write is durable as soon as it issues the write."
+        }
+        SeededBug::PassedOn => "Flooding nodes also forward the messages that they receive from peers.",
+    };
+    Some(json!({
+        "bug": bug.name(),
+        "description": description,
+        "judge": null,
+        "measurement": "unmeasured",
+        "option": format!("--seeded-bug {}", bug.name()),
+        "regression": null,
+    }))
 }
 
 fn describe(topic: Option<Topic>, entry: &Value) -> String {
@@ -124,6 +147,7 @@ fn evidence(bug: &Value) -> Vec<String> {
     let measurement = &bug["measurement"];
     let mut lines = vec![plain(&bug["description"])];
     lines.push(match (measurement["commit"].as_str(), plain(&measurement["detected_by"]).as_str()) {
+        (None, _) if bug["option"].is_string() => format!("- built in: {}", plain(&bug["option"])),
         (None, _) => "- unmeasured".to_owned(),
         (Some(commit), "") => format!("- at commit {commit}, not detected"),
         (Some(commit), means) => format!("- at commit {commit}, detected by: {means}"),
@@ -142,11 +166,7 @@ fn evidence(bug: &Value) -> Vec<String> {
 fn footer(topic: Topic) -> &'static str {
     match topic {
         Topic::Exemptions => "\nSee docs/reference/invariants.md for the terms and the common exemptions.\n",
-        Topic::SeededBugs => {
-            "\nThese are patches for `ci/mistakes NAME`. The values of `--seeded-bug` need no build:\n\
-             early-acknowledgement\n    The core is told that a write is durable as soon as it issues the write.\n\
-             passed-on\n    Flooding nodes also forward the messages that they receive from peers.\n"
-        }
+        Topic::SeededBugs => "\nA bug that is not built in is a patch for `ci/mistakes NAME`.\n",
         _ => "",
     }
 }
