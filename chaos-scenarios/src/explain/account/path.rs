@@ -131,7 +131,7 @@ fn of_history(
             }
             What::Received { .. } if answers.contains(&Some(index)) => Some(step(None, Role::Own)),
             What::Broker { node, event: Event::Dropped { client_id, payload, reason, .. } } => {
-                let is_own = client_id.as_deref().is_none_or(|id| subject.clients.contains(id));
+                let is_own = client_id.as_deref().is_none_or(|id| subject.receivers.contains(id));
                 // Every replica reports the same dropped message, so keep only the first report.
                 let tag = subject
                     .message(payload)

@@ -131,7 +131,7 @@ impl Recording {
         // Search the other queues too, to learn the offsets: a shared subscription can move a message that is
         // already on disk into a traced queue.
         for (session, it) in state.participants() {
-            let is_traced = subject.clients.contains(&*it.client_id);
+            let is_traced = subject.receivers.contains(&*it.client_id);
             let at = |position| match it.queue.get(position)? {
                 Slot::Waiting(queued) => Some(queued.offset),
                 Slot::Received | Slot::Done => None,

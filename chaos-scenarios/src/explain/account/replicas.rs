@@ -193,7 +193,7 @@ impl<'a> Replicas<'a> {
             });
             let absent =
                 tags.clone().filter(|tag| facts.iter().all(|fact| fact.kind != FactKind::Message(*tag)));
-            let absent = absent.filter(|_| !subject.clients.is_empty());
+            let absent = absent.filter(|_| !subject.receivers.is_empty());
             let absent = absent.map(|tag| format!("no {tag} in a queue for {}", subject.client_names()));
             let parts = absent.chain(shown.map(Fact::to_string)).collect::<Vec<_>>().join("; ");
             if end.is_none_or(|end| end.at > *until) && !parts.is_empty() {

@@ -7,7 +7,7 @@ use broker_core::ids::{ConnId, NodeId, ShardId};
 use broker_core::internal::base::collect::CollectBTree as _;
 use broker_core::time::Instant;
 use chaos_checkers::checkers::Violation;
-use chaos_checkers::model::Model;
+use chaos_checkers::model::{Conn, Model, Published};
 use sim::history::{Packet, Qos, Tag, What};
 use std::collections::BTreeSet;
 use std::str::FromStr;
@@ -28,12 +28,14 @@ pub(super) struct Subject {
     /// The client identifiers to trace: the client that the violation names, and the owners of traced will
     /// messages. If the violation names a shared subscription, also its members and its `$share/` filter.
     pub(super) clients: BTreeSet<String>,
+    /// The traced clients and groups whose queues matter: all but the owners of will messages.
+    pub(super) receivers: BTreeSet<String>,
     /// The connections of the traced clients.
     pub(super) conns: BTreeSet<ConnId>,
     /// The nodes to which the traced clients have connected.
     pub(super) nodes: BTreeSet<NodeId>,
-    /// The nodes to which a traced client has connected with session expiry 0, so possibly with a clean
-    /// session.
+    /// The nodes at which a receiver may have had a clean session that could get a traced message. A gateway
+    /// has one queue for all its clean sessions, so the queues of other gateways concern other clients.
     clean_nodes: BTreeSet<NodeId>,
     /// The publisher and packet identifier of each traced QoS 2 exchange.
     pub(super) packet_ids: BTreeSet<(String, u16)>,
@@ -63,15 +65,16 @@ impl Subject {
         let published: Vec<_> =
             tags.iter().filter_map(|tag| model.published.get(tag)).take(MESSAGES_MAX).collect();
 
-        let mut clients: BTreeSet<String> =
+        let mut receivers: BTreeSet<String> =
             client.or_else(|| named_client(model, violation)).map(str::to_owned).into_iter().collect_btree();
-        clients.extend(published.iter().filter_map(|it| Some(it.will_of.and(it.client_id)?.to_owned())));
         for life in &model.lives {
             let filters = model.subs_of(life.no).iter().map(|sub| sub.options.filter.to_string());
             for filter in filters.filter(|filter| filter.starts_with("$share/") && text.contains(filter)) {
-                clients.extend([life.client_id.to_owned(), filter]);
+                receivers.extend([life.client_id.to_owned(), filter]);
             }
         }
+        let mut clients = receivers.clone();
+        clients.extend(published.iter().filter_map(|it| Some(it.will_of.and(it.client_id)?.to_owned())));
         let conns = clients.iter().filter_map(|client| model.by_client_id.get(&**client)).flatten();
         let conns: BTreeSet<ConnId> = conns.copied().collect_btree();
 
@@ -92,9 +95,13 @@ impl Subject {
             return None;
         }
         let first = published.iter().map(|it| it.first().place).min().or(violation.causes.first().copied());
-        let clean = conns.iter().map(|conn| &model.conns[conn]);
-        let clean =
-            clean.filter(|conn| conn.connect.is_some_and(|(.., connect)| connect.session_expiry_s == 0));
+        let clean = conns.iter().map(|conn| &model.conns[conn]).filter(|conn| {
+            conn.connect.is_some_and(|(.., connect)| connect.session_expiry_s == 0)
+                && conn.client_id().is_some_and(|client| receivers.contains(client))
+                && (published.is_empty()
+                    || violation.conn == Some(conn.id)
+                    || published.iter().any(|message| may_receive(conn, message)))
+        });
         Some(Subject {
             messages: published
                 .iter()
@@ -103,6 +110,7 @@ impl Subject {
             nodes: conns.iter().map(|conn| model.conns[conn].node).collect(),
             clean_nodes: clean.map(|conn| conn.node).collect(),
             clients,
+            receivers,
             conns,
             packet_ids: packet_ids.collect(),
             stream: stream.map(|(node, shard)| (NodeId(node), ShardId(shard))),
@@ -122,7 +130,7 @@ impl Subject {
     }
 
     pub(super) fn client_names(&self) -> String {
-        list(self.clients.iter().map(|client| format!("'{client}'")))
+        list(self.receivers.iter().map(|client| format!("'{client}'")))
     }
 
     pub(super) fn follows(&self, tag: Tag) -> bool {
@@ -133,6 +141,12 @@ impl Subject {
     pub(super) fn message(&self, payload: &[u8]) -> Option<Tag> {
         Tag::parse(payload).filter(|tag| self.follows(*tag))
     }
+}
+
+/// Whether a clean session on `conn` existed at a time at which it could get `message`.
+fn may_receive(conn: &Conn<'_>, message: &Published<'_>) -> bool {
+    conn.closed.is_none_or(|(closed, ..)| message.first().place < closed)
+        && (message.retain || message.acknowledged.is_none_or(|acknowledged| conn.opened < acknowledged))
 }
 
 /// The first client that the violation's text names, or else the client that observed the violation.
