@@ -234,7 +234,7 @@ pub const ALL: &[Checker] = &[
 /// The checkers that also apply to two bridged clusters, viewed as one broker. The checkers of the internal
 /// state apply too. All others assume a single cluster, or would report the QoS 1 duplicates and the delays
 /// that a bridge may cause.
-const ACROSS_BRIDGES: [u8; 18] = [
+const ACROSS_BRIDGES: [u8; 26] = [
     delivery::ACK_OWNED.number,
     delivery::NO_SILENT_DROP.number,
     qos2::QOS2_NO_DUPLICATE.number,
@@ -245,8 +245,16 @@ const ACROSS_BRIDGES: [u8; 18] = [
     flow::ID_UNIQUE.number,
     acknowledgements::ACK_ID_MATCHES.number,
     order::ORDER.number,
+    client::takeover::ONE_CONNECTION.number,
+    client::sessions::RESUME.number,
+    client::sessions::SESSION_PRESENT_TRUE.number,
+    flow::RECEIVE_MAXIMUM.number,
+    liveness::KEEP_ALIVE.number,
     CONVERGES,
     acknowledgements::WELL_FORMED.number,
+    causes::REFUSAL_JUSTIFIED.number,
+    causes::NACK_JUSTIFIED.number,
+    causes::CLOSE_JUSTIFIED.number,
     causes::NODE_FAILURE_JUSTIFIED.number,
     bridges::BRIDGE_MAPPING.number,
     bridges::DEAD_LETTER_JUSTIFIED.number,
@@ -264,16 +272,9 @@ pub fn judge(model: &Model<'_>) -> Vec<(&'static Checker, Verdict)> {
 /// skipped.
 #[doc(hidden)]
 pub fn judge_and_count(model: &Model<'_>, coverage: &mut Coverage) -> Vec<(&'static Checker, Verdict)> {
-    let is_bridged = model.scenario.bridge_count() > 0;
-    let applies = |number| {
-        !is_bridged
-            || ACROSS_BRIDGES.contains(&number)
-            || state::is_safety(number)
-            || state::is_liveness(number)
-    };
     let verdicts = ALL.iter().filter_map(|checker| {
         cases::record(checker, coverage, || {
-            if !applies(checker.number) {
+            if !applies(model, checker.number) {
                 cases::exempt_run("two bridged sites");
                 return None;
             }
@@ -281,6 +282,20 @@ pub fn judge_and_count(model: &Model<'_>, coverage: &mut Coverage) -> Vec<(&'sta
         })
     });
     verdicts.collect()
+}
+
+/// Whether a run violates any of the invariants with these `numbers`.
+#[doc(hidden)]
+pub fn violates_any(model: &Model<'_>, numbers: &[u8]) -> bool {
+    let mut checkers = ALL.iter().filter(|it| numbers.contains(&it.number) && applies(model, it.number));
+    checkers.any(|checker| (checker.check)(model).violation().is_some())
+}
+
+fn applies(model: &Model<'_>, number: u8) -> bool {
+    model.scenario.bridge_count() == 0
+        || ACROSS_BRIDGES.contains(&number)
+        || state::is_safety(number)
+        || state::is_liveness(number)
 }
 
 impl Violation {

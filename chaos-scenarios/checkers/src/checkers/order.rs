@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 /// - At another site: a message that was too large, forbidden or unmatched for some time. Later ones pass
 ///   it, and it may still be forwarded after a crash or a resend. A message while that site refused the
 ///   bridge for lack of memory. A repeated message, if its first copy preceded a subscription or was dropped.
-/// - Topics that a shared subscription of the session matches: a group may reassign a message late.
+/// - Messages that a shared subscription of the session may have matched: a group may reassign a message late.
 /// - Messages that differ in the QoS of their publish or of their delivery: MQTT orders only within
 ///   a QoS.
 /// - A retained message is compared only with messages that were published with RETAIN, because the
@@ -42,7 +42,11 @@ fn order(model: &Model<'_>) -> Option<Violation> {
         for delivery in deliveries.iter().filter(|delivery| delivery.copy == Copy::First) {
             let Some(message) = delivery.tag.and_then(|tag| model.published.get(&tag)) else { continue };
             // A shared subscription's message may arrive late, if it was reassigned from another member.
-            let shared = subs.iter().any(|sub| sub.is_shared() && sub.matches(&message.topic));
+            let shared = subs.iter().any(|sub| {
+                sub.is_shared()
+                    && sub.perhaps(message.first().place, delivery.place)
+                    && sub.matches(&message.topic)
+            });
             if shared || message.will_of.is_some() {
                 cases::exempt(DELIVERIES, if shared { "a shared subscription matches" } else { "a will" });
                 continue;
@@ -158,11 +162,12 @@ fn first_sending_counts(
 ) -> bool {
     let first = message.first();
     let is_claimed = model.subs_of(life.no).iter().any(|sub| {
-        let granted = model.surely(life.no, sub, first.place, delivery.place);
+        let granted = model.granted_between(life.no, sub, first.place, delivery.place);
         let is_local = sub.options.no_local && message.client_id == Some(life.client_id);
         sub.matches(&message.topic) && !is_local && granted.is_some_and(|qos| qos > Qos::AtMostOnce)
     });
     let is_federated = matches!(model.scenario.architecture, Architecture::Federated(_));
+    let is_forwarded = is_federated || model.scenario.bridge_count() > 0;
     first.conn == later.first().conn
         && first.place < later.first().place
         && model.sent_in_one_life(message)
@@ -170,7 +175,8 @@ fn first_sending_counts(
         && !delivery.retained
         && message.expiry_s.is_none()
         && (message.qos == Qos::ExactlyOnce || !is_federated)
-        && !model.drops.keys().any(|(_, tag)| *tag == message.tag)
+        && model.reasons(life.client_id, message.tag).next().is_none()
+        && !(is_forwarded && model.drops.keys().any(|(_, tag)| *tag == message.tag))
         && !was_delivered_as_published(model, life, delivery, message)
 }
 

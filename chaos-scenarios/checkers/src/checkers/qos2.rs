@@ -69,7 +69,7 @@ fn no_duplicate(model: &Model<'_>) -> Option<Violation> {
                     bridge.is_some_and(|it| it.may_repeat(message)) => "a bridge may repeat the message",
                 );
             let (Some(first), Some(last)) = (copies.first(), copies.last()) else { continue };
-            if exact && copies.len() > routes(subs, message, last.place).max(bridge.is_some().into()) {
+            if exact && copies.len() > routes(life, subs, message, last.place).max(1) {
                 let what = format!(
                     "{tag} on '{}', published with QoS 2, was delivered {} times to '{}'",
                     message.topic,
@@ -90,7 +90,7 @@ fn no_duplicate(model: &Model<'_>) -> Option<Violation> {
 }
 
 /// Whether a member at feature level 1 has refused `message`, which was retransmitted more than once.
-fn is_refused_at_level_1(model: &Model<'_>, message: &Published<'_>) -> bool {
+pub(super) fn is_refused_at_level_1(model: &Model<'_>, message: &Published<'_>) -> bool {
     let mut drops = model.drops.get(&(None, message.tag)).into_iter().flatten();
     message.sent.len() > 2
         && drops.any(|&(place, _)| {
@@ -101,8 +101,18 @@ fn is_refused_at_level_1(model: &Model<'_>, message: &Published<'_>) -> bool {
 
 /// How many copies of a live message may reach a session: one for all its non-shared subscriptions together,
 /// and one for each shared subscription.
-fn routes(subs: &[Sub<'_>], message: &Published<'_>, until: RecordIndex) -> usize {
-    let matching = subs.iter().filter(|sub| sub.matches(&message.topic) && sub.requested < until);
+fn routes(
+    life: &SessionLifetime<'_>,
+    subs: &[Sub<'_>],
+    message: &Published<'_>,
+    until: RecordIndex,
+) -> usize {
+    let is_own = message.client_id == Some(life.client_id);
+    let matching = subs.iter().filter(|sub| {
+        sub.perhaps(message.first().place, until)
+            && !(is_own && sub.options.no_local)
+            && sub.matches(&message.topic)
+    });
     let (shared, own): (Vec<_>, Vec<_>) = matching.partition(|sub| sub.is_shared());
     let mut groups: Vec<&str> = shared.iter().map(|sub| &sub.options.filter[..]).collect();
     groups.sort_unstable();

@@ -2,14 +2,17 @@
 
 use super::delivery::HAS_REASON;
 use super::messages::{has_ordered_topics, may_drop_unseen, observed_writes};
+use super::timing::drained_at;
 use super::{Checker, Verdict, Violation, if_durable};
 use crate::checkers::cases::{self, is_judged};
+use crate::model::availability::Availability;
 use crate::model::{Copy, Delivery, Model, Published, RecordIndex, SessionLifetime, Sub, Write};
 use broker_core::TopicName;
 use broker_core::auth::Action;
 use broker_core::time::{Duration, Instant};
 use sim::history::{Qos, Tag};
 use sim::scenario::Architecture;
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 
 /// Exemptions:
@@ -34,7 +37,8 @@ use std::collections::BTreeMap;
 ///   after SUBACK.
 /// - A missing message that may be in transit (the session is not connected and idle at the end) or lost
 ///   (QoS 0 for a durable session). It is still required if no fault was active and the connection was open
-///   from SUBSCRIBE until 2 s after SUBACK.
+///   from SUBSCRIBE until 2 s after SUBACK. In the simulator, a message is no longer in transit once its
+///   client has been idle for the bound of `DeliveredInTime` (checker 70), even if it unsubscribes later.
 pub(super) const RETAINED_LATEST: Checker = Checker {
     number: 27,
     name: "RetainedLatest",
@@ -43,11 +47,12 @@ pub(super) const RETAINED_LATEST: Checker = Checker {
     check: |model| {
         if_durable(model, || {
             let writes = observed_writes(model);
-            let mut sessions = model.lives.iter();
+            let (mut sessions, availability) =
+                (model.lives.iter(), (!writes.is_empty()).then(|| Availability::new(model)).flatten());
             sessions
                 .find_map(|life| {
                     stale(model, &writes, life)
-                        .or_else(|| absent(model, &writes, life))
+                        .or_else(|| absent(model, availability.as_ref(), &writes, life))
                         .or_else(|| own_message(model, &writes, life))
                 })
                 .or_else(|| disagreement(model, &writes))
@@ -200,13 +205,23 @@ fn asking<'s, 'a>(
 }
 
 /// The first retained message that a new subscription must have been given, and was not.
-fn absent(model: &Model<'_>, all: &Writes<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
+fn absent(
+    model: &Model<'_>,
+    availability: Option<&Availability>,
+    all: &Writes<'_>,
+    life: &SessionLifetime<'_>,
+) -> Option<Violation> {
     // A clean session reads retained messages from a replicated queue, whatever their QoS.
     let gets_qos0 = has_ordered_topics(model) && is_clean(model, life);
     for sub in model.subs_of(life.no) {
         let Some((answered, granted)) = sub.granted().filter(|_| must_be_given(model, life, sub)) else {
             continue;
         };
+        let stays = sub.unsubscribing.is_none();
+        let is_drained = LazyCell::new(|| {
+            let at = availability.and_then(|it| drained_at(model, it, life, model.at(answered)));
+            at.is_some_and(|at| sub.unsubscribing.is_none_or(|place| at < model.at(place)))
+        });
         for (topic, writes) in all {
             let Ok(name) = TopicName::parse((*topic).into()) else { continue };
             if !sub.matches(&name) {
@@ -218,10 +233,10 @@ fn absent(model: &Model<'_>, all: &Writes<'_>, life: &SessionLifetime<'_>) -> Op
             }
             // Any later retained publish may be the one that was delivered, so assume the lowest QoS.
             let qos = later.iter().map(|later| later.qos).fold(write.qos.min(granted), Qos::min);
-            let exact = (qos != Qos::AtMostOnce || gets_qos0) && life.at_rest;
+            let exact = (qos != Qos::AtMostOnce || gets_qos0) && ((stays && life.at_rest) || *is_drained);
             let is_judged = is_judged!("retained messages at a SUBSCRIBE",
                 !may_receive(model, life, topic) => "the message may be forbidden",
-                !exact && !calm_around(model, life, sub, answered) => "the message may be lost or in transit",
+                !(exact || (stays && calm_around(model, life, sub, answered))) => "the message may be lost or in transit",
                 has_reason(model, life, &later) => HAS_REASON,
             );
             if is_judged && !was_given(model, life, writes, sub, answered) {
@@ -245,7 +260,7 @@ fn must_be_given(model: &Model<'_>, life: &SessionLifetime<'_>, sub: &Sub<'_>) -
     let fresh = !before.into_iter().any(|other| other.options.filter == sub.options.filter);
     let asks = sub.options.retain_handling == 0 || (sub.options.retain_handling == 1 && fresh);
     let limited = may_drop_unseen(model, &model.conns[&sub.conn]);
-    asks && !sub.is_shared() && !sub.carried && sub.unsubscribing.is_none() && !limited
+    asks && !sub.is_shared() && !sub.carried && !limited
 }
 
 fn may_receive(model: &Model<'_>, life: &SessionLifetime<'_>, topic: &str) -> bool {
@@ -415,7 +430,11 @@ fn gap(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
     if !life.at_rest {
         return None;
     }
-    for sub in model.subs_of(life.no).iter().filter(|sub| must_be_given(model, life, sub)) {
+    for sub in model
+        .subs_of(life.no)
+        .iter()
+        .filter(|sub| sub.unsubscribing.is_none() && must_be_given(model, life, sub))
+    {
         let Some((answered, granted)) = sub.granted() else { continue };
         for (topic, writes) in &model.writes {
             let Ok(name) = TopicName::parse((*topic).into()) else { continue };

@@ -1,5 +1,6 @@
 //! Shared subscriptions (checker 34).
 
+use super::qos2::is_refused_at_level_1;
 use super::{Checker, Violation, if_durable};
 use crate::checkers::cases::is_judged;
 use crate::model::{Began, Delivery, LifetimeId, Model, Published, RecordIndex, SessionLifetime, Sub};
@@ -11,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Exemptions:
 /// - Runs that may lose acknowledged data, such as a crash with `async` durability.
 /// - Members that have another subscription matching the topic, because a delivery does not name its
-///   subscription. Randomly generated scenarios include members that have no other subscription.
+///   subscription. For them, only the total number of QoS 2 copies is checked.
 /// - Messages that the publisher sent in more than one session, and resent QoS 1 messages: the broker treats
 ///   each transmission as a new message.
 /// - Two copies for one session, or for two sessions of one client that may be the same.
@@ -26,7 +27,10 @@ pub(super) const SHARED_ONCE: Checker = Checker {
     clause: "MQTT-4.8.2-4, MQTT-4.8.2-5, MQTT-4.8.2-6",
     check: |model| {
         if_durable(model, || {
-            groups(model).into_iter().find_map(|(filter, members)| shared_once(model, filter, &members))
+            groups(model)
+                .into_iter()
+                .find_map(|(filter, members)| shared_once(model, filter, &members))
+                .or_else(|| surplus_copies(model))
         })
     },
 };
@@ -81,6 +85,53 @@ fn shared_once(model: &Model<'_>, filter: &TopicFilter, members: &BTreeSet<Lifet
                     .about(tag)
                     .after([first.place, message.first().place])
             })
+        })
+    })
+}
+
+/// A QoS 2 message of which the members of groups have received more copies than their own subscriptions and
+/// their groups explain.
+fn surplus_copies(model: &Model<'_>) -> Option<Violation> {
+    #[derive(Default)]
+    struct Copies<'m> {
+        groups: BTreeSet<&'m TopicFilter>,
+        /// The deliveries that need a group, by client identifier.
+        shared: BTreeMap<&'m str, Vec<RecordIndex>>,
+    }
+    let mut messages: BTreeMap<Tag, Copies<'_>> = BTreeMap::new();
+    for (life, subs, deliveries) in model.sessions().filter(|(_, subs, _)| subs.iter().any(Sub::is_shared)) {
+        let mut received: BTreeMap<Tag, Vec<RecordIndex>> = BTreeMap::new();
+        for delivery in deliveries.iter().filter(|it| it.begins() && !it.retained) {
+            if let (Some(tag), Qos::ExactlyOnce) = (delivery.tag, delivery.publish.qos) {
+                received.entry(tag).or_default().push(delivery.place);
+            }
+        }
+        for (tag, mut places) in received {
+            let Some(message) = model.published.get(&tag).filter(|it| model.sent_in_one_life(it)) else {
+                continue;
+            };
+            let (sent, last) = (message.first().place, places[places.len() - 1]);
+            let routes = subs.iter().filter(|sub| {
+                sub.options.qos == Qos::ExactlyOnce && sub.perhaps(sent, last) && sub.matches(&message.topic)
+            });
+            if routes.clone().any(|sub| !sub.is_shared()) {
+                places.remove(0);
+            }
+            let copies = messages.entry(tag).or_default();
+            copies.groups.extend(routes.filter(|sub| sub.is_shared()).map(|sub| &sub.filter));
+            // Two lifetimes of one client may be the same session, and the later copy a retransmission.
+            copies.shared.insert(life.client_id, places);
+        }
+    }
+    messages.into_iter().find_map(|(tag, Copies { groups, shared })| {
+        let places: Vec<RecordIndex> = shared.into_values().flatten().collect();
+        let (copies, groups, last) = (places.len(), groups.len(), *places.iter().max()?);
+        let is_surplus = copies > groups && !is_refused_at_level_1(model, &model.published[&tag]);
+        is_surplus.then(|| {
+            let what = format!(
+                "{tag} has more QoS 2 copies for members of groups ({copies}) than matching groups ({groups})"
+            );
+            Violation::at(model, last, what).about(tag).after(places)
         })
     })
 }

@@ -165,7 +165,7 @@ impl<'a> Conn<'a> {
     }
 
     /// When the node had surely noticed the end of the connection and read all its bytes.
-    fn noticed_at(&self, ground: &FaultTimeline<'_>) -> Option<Instant> {
+    pub(crate) fn noticed_at(&self, ground: &FaultTimeline<'_>) -> Option<Instant> {
         let quiet = |at: Instant| {
             let mut at = at + ground.healthy_delay();
             while let Some(until) = ground.delayed_until(self.client, self.node, self.opened_at, at) {

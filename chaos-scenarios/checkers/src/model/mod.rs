@@ -155,6 +155,11 @@ impl<'a> Model<'a> {
         self.history.records[place].at
     }
 
+    /// The index of the first record at or after `at`.
+    pub(crate) fn index_at(&self, at: Instant) -> RecordIndex {
+        self.history.records.partition_point(|record| record.at < at)
+    }
+
     /// When a member first reported that its cluster has at least this feature level.
     pub(crate) fn level_reached_at(&self, wanted: FeatureLevel) -> Option<Instant> {
         let mut records = self.history.records.iter();

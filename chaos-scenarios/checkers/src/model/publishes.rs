@@ -85,6 +85,12 @@ impl Model<'_> {
             .is_some_and(|expiry_s| self.greatest_age(message, at).as_secs() >= u64::from(expiry_s))
     }
 
+    /// Whether the nodes are configured to queue `message` for QoS 0 deliveries. Their filter is `#`, which
+    /// matches no topic that begins with `$`. \[MQTT-4.7.2-1\]
+    pub(crate) fn queues_qos0(&self, message: &Published<'_>) -> bool {
+        self.scenario.annotates_messages() && !message.topic.as_str().starts_with('$')
+    }
+
     /// Whether all transmissions of `message` belong to the same session of its publisher. Only then could
     /// the broker tell a resend from a new message.
     pub fn sent_in_one_life(&self, message: &Published<'_>) -> bool {

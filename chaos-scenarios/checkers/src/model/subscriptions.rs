@@ -105,7 +105,7 @@ impl<'a> Model<'a> {
     }
 
     /// Like [`Model::surely`], but the client may unsubscribe after `until`.
-    pub(super) fn granted_between(
+    pub(crate) fn granted_between(
         &self,
         life: LifetimeId,
         sub: &Sub<'a>,

@@ -5,7 +5,10 @@
 
 use super::backlog::Backlogs;
 use super::period::Period;
-use crate::model::availability::{Availability, LEASE, LEASE_SURVIVES, RENEWAL_INTERVAL, Scope, coalesce};
+use super::reports::{self, Close, Reports};
+use crate::model::availability::{
+    Availability, LEASE, LEASE_SURVIVES, RENEWAL_INTERVAL, Scope, coalesce, deadline,
+};
 use crate::model::{Conn, Model, Window};
 use broker_core::auth::{Action, Permissions};
 use broker_core::event::Event;
@@ -15,12 +18,15 @@ use broker_core::membership::META;
 use broker_core::time::{Duration, Instant};
 use broker_core::{FeatureLevel, TopicName};
 use sim::history::{ClientNo, What};
-use sim::scenario::{Architecture, FaultKind};
+use sim::scenario::{Architecture, BuggifyPoint, FaultKind};
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
 
 /// The time that a cluster needs after a fault to restore its links and to elect leaders.
 const RECOVERY: Duration = Duration::from_secs(4);
+
+/// A gateway gives up its lease this long after it sent the last renewal that was confirmed.
+const GATEWAY_LEASE: Duration = Duration::from_secs(8);
 
 /// The shortest outage that can expire a gateway's lease: the lease duration of 8 s, minus the renewal
 /// interval of 1.5 s and a margin.
@@ -65,8 +71,11 @@ pub(super) struct Conditions<'m, 'a> {
     pub(super) transit: Duration,
     recovery: Duration,
     disruptions: Vec<(Period, Impact)>,
+    reports: OnceCell<Reports>,
     backlogs: OnceCell<Backlogs<'a>>,
     availability: OnceCell<Option<Availability>>,
+    /// The availability for lease renewals, which tolerate more faults than requests with a deadline do.
+    renewals: OnceCell<Option<Availability>>,
 }
 
 impl<'m, 'a> Conditions<'m, 'a> {
@@ -93,12 +102,68 @@ impl<'m, 'a> Conditions<'m, 'a> {
             });
             disruptions.extend(noise.map(|record| (Period::ending(record.at, RECOVERY), Impact::Outage)));
         }
-        let (backlogs, availability) = Default::default();
-        Conditions { model, is_simulated, transit, recovery, disruptions, backlogs, availability }
+        let (reports, backlogs, availability, renewals) = Default::default();
+        Conditions {
+            model,
+            is_simulated,
+            transit,
+            recovery,
+            disruptions,
+            reports,
+            backlogs,
+            availability,
+            renewals,
+        }
     }
 
     pub(super) fn backlogs(&self) -> &Backlogs<'a> {
         self.backlogs.get_or_init(|| Backlogs::new(self.model, self.transit))
+    }
+
+    pub(super) fn reported_close(&self, conn: &Conn<'_>) -> Option<Close> {
+        self.reports.get_or_init(|| reports::read(self.model)).get(&(conn.node, conn.id)).copied()
+    }
+
+    /// The time by which the requests of the closed connection `conn` had reached their shards, or were lost.
+    pub(super) fn requests_end_at(&self, conn: &Conn<'_>) -> Option<Instant> {
+        let ground = &self.model.ground;
+        let closed_at = self.reported_close(conn).map(|close| close.at).or_else(|| conn.noticed_at(ground));
+        let exact = closed_at.zip(self.availability()).map(|(at, availability)| {
+            let length = availability.budget.connack() + availability.queueing(at);
+            deadline(at, length, availability.outages(conn.node, Scope::All, at))
+        });
+        let after_exit =
+            closed_at.filter(|_| self.is_simulated).and_then(|at| self.unlinked_at(conn.node, at));
+        exact.into_iter().chain(after_exit).chain(conn.settled_at(ground)).min()
+    }
+
+    /// The first time from `at` on at which `node` is down, and no peer can still receive its frames.
+    fn unlinked_at(&self, node: NodeId, at: Instant) -> Option<Instant> {
+        let (mut is_up, mut peers) = (false, BTreeSet::new());
+        let mut since = Instant::ZERO;
+        for record in &self.model.history.records {
+            if record.at > at && !is_up && peers.is_empty() {
+                return Some(since.max(at));
+            }
+            since = record.at;
+            match record.what {
+                What::NodeUp { node: up } if up == node => is_up = true,
+                What::NodeDown { node: down, .. } if down == node => is_up = false,
+                What::NodeDown { node: down, .. } => _ = peers.remove(&down),
+                What::PeerUp { node: reporter, peer } if peer == node => _ = peers.insert(reporter),
+                What::PeerDown { node: reporter, peer } if peer == node => _ = peers.remove(&reporter),
+                _ => {}
+            }
+        }
+        None
+    }
+
+    /// The time by which the gateway of `conn` has completed a takeover that a shard began at `at`. That
+    /// includes the connection's own handshake, and one retry.
+    pub(super) fn takeover_ends_at(&self, conn: &Conn<'_>, at: Instant) -> Option<Instant> {
+        let (availability, from) = (self.availability()?, at.max(conn.connack?.1));
+        let length = availability.budget.connack() + availability.queueing(from) + RENEWAL_INTERVAL;
+        Some(deadline(from, length, availability.outages(conn.node, Scope::All, from)))
     }
 
     pub(super) fn is_federated(&self) -> bool {
@@ -187,7 +252,7 @@ impl<'m, 'a> Conditions<'m, 'a> {
     }
 
     /// When each shard had to be available, given the injected faults. `None` outside the simulator, and for
-    /// federated architectures.
+    /// federated architectures and bridged sites.
     fn availability(&self) -> Option<&Availability> {
         self.availability.get_or_init(|| Availability::new(self.model)).as_ref()
     }
@@ -202,7 +267,15 @@ impl<'m, 'a> Conditions<'m, 'a> {
     /// Whether the shards may have been unreachable from `node` for long enough to expire its gateway's lease
     /// in `period`. Consecutive outages count as one if no lease renewal fits between them.
     fn has_long_outage(&self, node: NodeId, period: Period) -> bool {
-        self.availability().is_none_or(|availability| {
+        // Leases begin with the process.
+        let mut starts =
+            self.model.ground.ups.iter().filter(|(_, up)| *up == node).map(|it| self.model.at(it.0));
+        let started_at = starts.rfind(|at| *at <= period.from + self.transit).unwrap_or_default();
+        if self.is_simulated && period.until + self.drift() < started_at + GATEWAY_LEASE {
+            return false;
+        }
+        let renewals = self.renewals.get_or_init(|| Availability::ignoring(self.model, spares_leases));
+        renewals.as_ref().is_none_or(|availability| {
             let gap = RENEWAL_INTERVAL + availability.budget.commits(3);
             let outages = coalesce(availability.outages(node, Scope::All, Instant::ZERO), gap);
             let mut outages = outages.into_iter().map(|(from, until)| Period::new(from, until + gap));
@@ -226,7 +299,7 @@ impl<'m, 'a> Conditions<'m, 'a> {
     /// The number of nodes that can fail while every group keeps its quorum.
     fn tolerated_failures(&self, replicas: u8, at: Instant) -> usize {
         let founders = self.model.scenario.topology.nodes.iter().filter(|node| !node.joins).count();
-        if self.had_fault(at, changes_groups) {
+        if self.had_fault(at, changes_groups) || self.model.scenario.bridge_count() > 0 {
             0
         } else {
             founders.min(replicas.into()).saturating_sub(1) / 2
@@ -322,8 +395,9 @@ impl<'m, 'a> Conditions<'m, 'a> {
     pub(super) fn is_stopping(&self, node: NodeId, period: Period) -> bool {
         let ground = &self.model.ground;
         let starts = ground.ups.iter().filter(|(_, up)| *up == node).map(|(place, _)| self.model.at(*place));
-        let earliest = period.since(self.transit).from;
-        let started = starts.filter(|at| *at < earliest).max().unwrap_or(Instant::ZERO);
+        let earliest = if self.is_simulated { period.from } else { period.since(self.transit).from };
+        // A stop that ends with a start concerns the previous process.
+        let started = starts.filter(|at| *at < earliest).max().unwrap_or_default() + Duration::from_nanos(1);
         let is_stopped = self.has_fault(Period::new(started, period.until), |kind| {
             matches!(kind, FaultKind::Stop { .. } | FaultKind::Upgrade { .. } | FaultKind::UpgradeFrom { .. })
                 && kind.node() == Some(node)
@@ -437,6 +511,21 @@ fn disruption(model: &Model<'_>, window: &Window<'_>) -> Option<(Period, Impact)
         _ => Impact::Outage,
     };
     Some((period, impact))
+}
+
+/// Whether a fault lets lease renewals succeed. The elections that it causes still count as outages.
+fn spares_leases(kind: &FaultKind) -> bool {
+    /// Several round trips and syncs with this delay fit into an election timeout.
+    const DELAY_MS_MAX: u64 = 200;
+    match *kind {
+        FaultKind::SlowSync { extra_ms, .. } | FaultKind::PeerLatency { extra_ms, .. } => {
+            extra_ms <= DELAY_MS_MAX
+        }
+        FaultKind::MemoryPressure { .. }
+        | FaultKind::RateLimit { .. }
+        | FaultKind::Buggify { point: BuggifyPoint::SmallOutboxWindow, .. } => true,
+        _ => false,
+    }
 }
 
 /// The node that loses data through a fault.

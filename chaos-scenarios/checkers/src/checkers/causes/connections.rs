@@ -5,6 +5,7 @@ use super::conditions::Conditions;
 use super::exchanges::{self, Exchange, Exchanges};
 use super::occupancy;
 use super::period::Period;
+use super::reports::Close;
 use crate::checkers::Violation;
 use crate::checkers::cases::is_judged;
 use crate::checkers::messages::Stability;
@@ -42,7 +43,7 @@ const REFUSALS: [Rule; 9] = [
         end.has_timed_out()
             || (end.cx.is_short_of_memory(end.conn.node, end.period) && end.may_need_new_session())
     }),
-    (0x8B, "a node that is shutting down", |end| end.cx.is_stopping(end.conn.node, end.period)),
+    (0x8B, "a node that is shutting down", |end| end.cx.is_stopping(end.conn.node, end.decision())),
     (0x90, "a will topic beyond the topic limits", |end| {
         end.connect.will.as_ref().is_some_and(|will| end.cx.exceeds_topic_limits(&will.topic))
     }),
@@ -69,7 +70,7 @@ const DISCONNECTS: [Rule; 11] = [
     (0x89, "a lost quorum, a stalled disk, or a publish queued behind a refused publish", |end| {
         end.cx.may_lose_lease(end.conn.node, end.period) || end.has_stalled_log() || end.must_resend()
     }),
-    (0x8B, "a node that is shutting down", |end| end.cx.is_stopping(end.conn.node, end.period)),
+    (0x8B, "a node that is shutting down", |end| end.cx.is_stopping(end.conn.node, end.decision())),
     (0x8D, "a client that was silent for 1.5 times its keep alive", |end| end.was_silent()),
     (0x90, "a publish beyond the topic limits", |end| {
         end.exchanges.unanswered_publishes().any(|(_, publish)| end.cx.exceeds_topic_limits(&publish.topic))
@@ -93,9 +94,10 @@ pub(super) fn first_unjustified_refusal(cx: &Conditions<'_, '_>) -> Option<Viola
         let (place, _, connack) = conn.connack.filter(|(_, _, connack)| connack.reason != 0)?;
         let (end, code) = (Ending::new(cx, conn, place)?, connack.reason);
         let is_summary = code == 0x88 && !conn.is_v5();
-        let mut rules = REFUSALS
-            .iter()
-            .filter(|rule| rule.0 == code || (is_summary && UNAVAILABLE_IN_V311.contains(&rule.0)));
+        let mut rules = REFUSALS.iter().filter(|rule| match is_summary {
+            true => UNAVAILABLE_IN_V311.contains(&rule.0) && end.may_have_code(rule.0),
+            false => rule.0 == code,
+        });
         let is_justified = rules.any(|(_, _, holds)| holds(&end));
         (!is_justified)
             .then(|| end.violation(&format!("was refused with 0x{code:02X}"), &missing(&REFUSALS, code)))
@@ -119,9 +121,19 @@ pub(super) fn first_unjustified_close(cx: &Conditions<'_, '_>) -> Option<Violati
         let refusals = REFUSALS.iter().filter(|_| conn.connack.is_none());
         let is_justified = end.was_interrupted()
             || cx.model.ground.may_close(conn, end.period.until, None)
-            || DISCONNECTS.iter().chain(refusals).any(|(_, _, holds)| holds(&end));
-        let why = "but no fault, takeover, limit, timeout or protocol violation explains the close";
-        (!is_justified).then(|| end.violation("was closed without a reason code", why))
+            || DISCONNECTS
+                .iter()
+                .chain(refusals)
+                .any(|(code, _, holds)| end.may_have_code(*code) && holds(&end));
+        let why = match end.report {
+            Some(Close { code, .. }) => {
+                format!("and its node reported 0x{code:02X}, {}", missing(&DISCONNECTS, code))
+            }
+            None => {
+                "but no fault, takeover, limit, timeout or protocol violation explains the close".to_owned()
+            }
+        };
+        (!is_justified).then(|| end.violation("was closed without a reason code", &why))
     })
 }
 
@@ -150,6 +162,8 @@ struct Ending<'c, 'm, 'a> {
     place: RecordIndex,
     /// The period in which the broker can have decided to refuse or close the connection.
     period: Period,
+    /// The node's own report of the refusal or the close.
+    report: Option<Close>,
 }
 
 impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
@@ -161,7 +175,20 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
             return None;
         }
         let period = decision_period(cx, conn, cx.model.at(place));
-        Some(Ending { cx, conn, connect, exchanges: Exchanges::of(cx.model, conn), place, period })
+        let report = cx.reported_close(conn).filter(|report| report.at <= period.until);
+        let period =
+            report.map_or(period, |it| Period { from: Period::ending(it.at, cx.transit).from, ..period });
+        Some(Ending { cx, conn, connect, exchanges: Exchanges::of(cx.model, conn), place, period, report })
+    }
+
+    /// Whether the broker can have had this reason code, given that the client has not seen the code.
+    fn may_have_code(&self, code: u8) -> bool {
+        self.report.is_none_or(|report| report.code == code)
+    }
+
+    /// The moment of the broker's decision, or else the period in which it can lie.
+    fn decision(&self) -> Period {
+        self.report.map_or(self.period, |report| Period::new(report.at, report.at))
     }
 
     fn violation(&self, observed: &str, expected: &str) -> Violation {
@@ -203,14 +230,13 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
             ) && kind.client() == Some(conn.client)
         });
         let is_starting = !has_started && conn.connack.is_none();
-        (may_be_reset && is_reset)
-            || is_starting
-            || !ground.is_up_throughout(conn.node, lifetime.from, lifetime.until + cx.transit)
+        let was_down = !ground.is_up_throughout(conn.node, lifetime.from, lifetime.until + cx.transit);
+        (may_be_reset && is_reset) || ((may_be_reset || self.report.is_none()) && (is_starting || was_down))
     }
 
     /// Whether another CONNECT with the client identifier can have taken effect after this one.
     fn has_rival(&self) -> bool {
-        let (cx, ground) = (self.cx, &self.cx.model.ground);
+        let cx = self.cx;
         // Federated nodes that cannot reach each other find out about each other's sessions only later.
         let stability = cx.is_federated().then(|| Stability::new(cx.model));
         let was_partitioned = |other: &Conn<'_>| {
@@ -223,10 +249,12 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
                 // A CONNECT that timed out, or that a draining node redirected, may still cause a takeover:
                 // its request to the session's shard may be in transit.
                 Some((_, at, connack)) if !other.put_off && connack.reason != 0x9C => Some(at),
-                _ => other.settled_at(ground),
+                _ => cx.requests_end_at(other),
             };
-            let is_in_time = decided_at
-                .is_none_or(|at| at + cx.transit * u32::from(!cx.is_simulated) >= self.conn.opened_at);
+            let is_in_time = decided_at.is_none_or(|at| {
+                at + cx.transit * u32::from(!cx.is_simulated) >= self.conn.opened_at
+                    && cx.takeover_ends_at(self.conn, at).is_none_or(|end| self.period.from <= end)
+            });
             was_partitioned(other) || (is_in_time && !self.has_ended_without_leader(other))
         })
     }
@@ -389,7 +417,7 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
         let is_slow = |kind: &FaultKind| {
             matches!(kind, FaultKind::SlowSync { .. } | FaultKind::Pause { .. }) && kind.node() == Some(node)
         };
-        !cx.model.scenario.has_leaders()
+        (!cx.model.scenario.has_leaders() || cx.model.scenario.bridge_count() > 0)
             && period.until.saturating_since(Instant::ZERO) + cx.drift() >= LOG_STALL
             && (cx.has_fault(stall, is_slow) || cx.lacks_disk_space(node, period))
     }

@@ -206,9 +206,10 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
         match reason {
             DropReason::QueueFull => self.fits_budget(backlog()?, Some(client_id)),
             DropReason::SlowConsumer => {
-                let is_reliable =
-                    |sub: &Sub<'_>| sub.granted().is_some_and(|(_, qos)| qos != Qos::AtMostOnce);
-                if self.message.qos != Qos::AtMostOnce && self.subs(client_id).all(is_reliable) {
+                let is_reliable = |sub: &Sub<'_>| sub.options.qos != Qos::AtMostOnce;
+                let mut subs =
+                    self.subs(client_id).filter(|it| it.perhaps(self.message.first().place, self.place));
+                if self.message.qos != Qos::AtMostOnce && subs.all(is_reliable) {
                     return Some("the message had to be delivered with QoS 1 or 2".to_owned());
                 }
                 self.fits_send_buffer(backlog()?)

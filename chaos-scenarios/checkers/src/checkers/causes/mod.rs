@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `conditions` | faults, outages, disk space and access rules over time |
 //! | `occupancy`, `backlog` | upper bounds on the usage of each limit |
+//! | `reports` | the nodes' own reports, which narrow the possible causes |
 //! | `exchanges` | the requests of a connection, paired with their responses |
 //! | `connections`, `responses`, `nodes`, `drops` | the rules |
 
@@ -19,6 +20,7 @@ mod exchanges;
 mod nodes;
 mod occupancy;
 mod period;
+mod reports;
 mod responses;
 
 use super::{Checker, Verdict};
@@ -36,13 +38,14 @@ pub(super) use drops::first_unjustified_drop;
 ///   quorum, plus 4 s of recovery. The failure of a minority of the other nodes is an outage of only 4 s. A
 ///   leader change can lose a lease renewal, so an outage that begins before the next renewal is measured
 ///   from that change. In the simulator, the shards must also have been unavailable to the node for 5 s, and
-///   a full disk is an outage only once a write has found it full.
+///   a full disk is an outage only once a write has found it full. Delays of up to 0.2 s are no outage, and the
+///   node must have run for 8 s.
 /// - From feature level 4 on, a node that has been in a healthy majority for 10 s must not lose its lease or
 ///   reach a timeout of 10 s. This is checked only in the simulator, and only if the majority is fully
 ///   connected and has no healthy link to other members, because members do not relay traffic.
 /// - Outside the simulator (`des`), a lost link or an election counts as an outage, and times have 2 s of
 ///   slack.
-/// - Connections that sent malformed bytes are not checked.
+/// - A connection is not checked once it has sent malformed bytes.
 pub(super) const REFUSAL_JUSTIFIED: Checker = Checker {
     number: 50,
     name: "RefusalJustified",
@@ -74,11 +77,13 @@ pub(super) const NACK_JUSTIFIED: Checker = Checker {
 /// - All exemptions of `RefusalJustified` (checker 50) apply.
 /// - The cause may hold at any time from the earliest moment at which the broker can have closed the
 ///   connection, given the latency, the client's faults and the data that the client still had to read.
-/// - A close without a DISCONNECT is justified by the cause of any reason code, or by a node that went down.
-///   A fault of the client's connection justifies it too, except for a graceful close in the simulator.
+/// - A close without a DISCONNECT is justified by the cause of any reason code, by a node that went down, or
+///   by a fault of the client's connection. In the simulator, a graceful close needs the cause of the code
+///   that its node has reported.
 /// - A CONNECT that was unanswered, timed out or redirected can cause a takeover until the cluster has
 ///   settled, because its request to the session's shard may be in transit. In the simulator, its node must
-///   have had a link to a leader of that shard while the connection was open.
+///   have had a link to a leader of that shard while the connection was open, and the takeover must follow
+///   as soon as the shards are available to both nodes.
 /// - Below feature level 3, a connection may take over itself, if its own request for the session reaches the
 ///   shard's leader after that node was reelected.
 /// - A client that kept sending may get a keep-alive timeout if another CONNECT of that client was pending

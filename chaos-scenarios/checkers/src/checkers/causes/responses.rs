@@ -7,6 +7,7 @@ use super::occupancy;
 use super::period::Period;
 use crate::checkers::Violation;
 use crate::checkers::cases;
+use crate::checkers::timing::garbled_at;
 use crate::model::{Conn, Model, RecordIndex, SessionLifetime, Sub};
 use broker_core::time::Instant;
 use broker_core::{FeatureLevel, TopicName};
@@ -32,14 +33,13 @@ const ALLOWED: &str = "the access rules allowed the request at that time";
 pub(super) fn first_unjustified(cx: &Conditions<'_, '_>) -> Option<Violation> {
     let model = cx.model;
     let mut judge = Judge { cx, subscribers: BTreeMap::new() };
-    let conns = model
-        .conns
-        .values()
-        .filter(|conn| needs_judging(model, conn) && !exchanges::has_sent_garbage(model, conn));
+    let conns = model.conns.values().filter(|conn| needs_judging(model, conn));
     conns.into_iter().find_map(|conn| {
         let exchanges = Exchanges::of(model, conn);
+        let garbled_at = garbled_at(model, conn);
         let found = exchanges.list.iter().find_map(|exchange| {
-            let (place, _) = exchange.response?;
+            let (place, _) =
+                exchange.response.filter(|it| garbled_at.is_none_or(|at| model.at(it.0) < at))?;
             let what = judge.contradiction(conn, exchange)?;
             Some(
                 Violation::at(model, place, what)
@@ -47,7 +47,7 @@ pub(super) fn first_unjustified(cx: &Conditions<'_, '_>) -> Option<Violation> {
                     .after([exchange.sent]),
             )
         });
-        found.or_else(|| unjustified_pubrel(model, conn, &exchanges))
+        found.or_else(|| unjustified_pubrel(model, conn, &exchanges).filter(|_| garbled_at.is_none()))
     })
 }
 
@@ -331,6 +331,7 @@ impl<'m, 'a> Judge<'_, 'm, 'a> {
                 && sub.unsubscribing.is_none_or(|place| place > answered)
                 && *exists_until > model.at(answered)
                 && !may_be_no_local()
+                && model.scenario.site_of(model.conns[&sub.conn].node) == model.scenario.site_of(conn.node)
         });
         found.map(|(life, sub, _)| (*life, *sub))
     }

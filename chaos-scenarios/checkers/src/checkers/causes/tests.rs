@@ -3,6 +3,7 @@
 
 mod leases;
 mod levels;
+mod reports;
 mod takeovers;
 
 use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1, QOS2};

@@ -110,7 +110,7 @@ fn twice(model: &Model<'_>, will: &Published<'_>) -> Option<Violation> {
 
 /// The time by which the broker must have published the will message of `conn`. `None` if the broker is not
 /// required to publish it.
-fn due_at(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<Instant> {
+pub(super) fn due_at(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<Instant> {
     let accepted = conn.accepted()?;
     let (_, _, connect) = conn.connect?;
     let delay_s = connect.will.as_ref()?.delay_s;
@@ -131,10 +131,12 @@ fn due_at(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<In
         Some(conn.detached_at(&model.ground, soon)? + delay + margin)
     };
     let timed = when_calm().or_else(|| due_after_faults(model, conn, delay, margin));
-    // A client that reconnects before that time may have cancelled the will.
+    // A client that resumes its session before that time may have cancelled the will. Some other brokers also
+    // cancel it at a Clean Start.
     let is_cancelled = |due_at: Instant| {
-        rivals(model, conn)
-            .any(|other| other.connect.is_some_and(|(sent, sent_at, _)| sent > accepted && sent_at <= due_at))
+        rivals(model, conn).filter_map(|other| other.connect).any(|(sent, sent_at, connect)| {
+            sent > accepted && sent_at <= due_at && !(connect.clean_start && has_ordered_topics(model))
+        })
     };
     let timed = timed.filter(|due_at| delay_s == 0 || !is_cancelled(*due_at));
     let proven = proven_due(model, conn, delay_s).map(|place| model.at(place) + Duration::from_secs(1));
@@ -163,11 +165,16 @@ fn proven_due(model: &Model<'_>, conn: &Conn<'_>, delay_s: u32) -> Option<Record
     if delay_s == 0 {
         return rivals(model, conn).filter(is_later).find_map(Conn::accepted);
     }
+    let next =
+        rivals(model, conn).filter(is_later).find(|other| other.accepted().is_some() && !other.resumed())?;
     // Any other CONNECT before that CONNACK may have resumed the session, and so cancelled the will message.
-    let mut undecided =
-        rivals(model, conn).filter(|other| other.unanswered() || other.accepted() > Some(conn.opened));
-    let next = undecided.next().filter(|next| is_later(next) && !next.resumed())?.accepted()?;
-    undecided.all(|other| other.opened > next).then_some(next)
+    let may_resume = |other: &Conn<'_>| {
+        other.id != next.id
+            && (other.unanswered() || other.accepted() > Some(conn.opened))
+            && Some(other.opened) < next.accepted()
+            && other.connect.is_some_and(|(.., connect)| !connect.clean_start)
+    };
+    next.accepted().filter(|_| !rivals(model, conn).any(may_resume))
 }
 
 /// The time by which all shards knew that the operator had deleted the session of `conn`, which ends the will

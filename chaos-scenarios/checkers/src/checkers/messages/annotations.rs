@@ -125,7 +125,7 @@ fn first_unqueued(model: &Model<'_>) -> Option<Violation> {
         let received: BTreeSet<Tag> = deliveries.iter().filter_map(|delivery| delivery.tag).collect();
         let (resumed, left_at) = (model.conns[session.conns.last()?].accepted()?, left_at(model, session));
         acceptances.iter().find_map(|(tag, accepted)| {
-            let message = model.published.get(tag).filter(|message| message.will_of.is_none())?;
+            let message = model.published.get(tag).filter(|it| it.will_of.is_none() && model.queues_qos0(it))?;
             let sent = message.first().place;
             let plain = subs.iter().filter(|sub| !sub.is_shared() && !sub.options.no_local);
             let matching = plain.filter(|sub| sub.matches(&message.topic));

@@ -24,7 +24,7 @@ const NOT_AUTHORIZED: u8 = 0x87;
 const LATE_WILLS: FeatureLevel = FeatureLevel::new(4);
 
 /// The time for a published will message to reach its subscribers.
-const DELIVERY: Duration = Duration::from_secs(1);
+pub(super) const DELIVERY: Duration = Duration::from_secs(1);
 
 pub(super) fn first_misreport(
     model: &Model<'_>,

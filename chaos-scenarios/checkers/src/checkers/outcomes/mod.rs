@@ -20,11 +20,13 @@ use crate::model::bridges::Bridges;
 /// - A message that may have been in flight on a connection that broke, if MQTT forbids another delivery or
 ///   lets the message wait for an absent member. After a crash, that covers 1.2 s and a healthy delay.
 /// - A message that may have expired, be forbidden or too large, or meet a full queue or the retained limits.
+/// - A will message that no client has received, unless it was due as in `WillSent` or `WillOnTime`. A
+///   subscription that was granted after the will's connection may have ended.
 /// - A device whose state topic has other writers, or whose last connections overlap.
 pub(super) const OUTCOMES: Checker = Checker {
     number: 95,
     name: "Outcomes",
-    statement: "after the heal, each acknowledged message has reached every session and group that it was owed to, each dead device is shown as offline and each connected one as online, and each client that keeps trying is connected",
+    statement: "after the heal, each acknowledged message and each due will has reached every session and group that it was owed to, each dead device is shown as offline and each connected one as online, and each client that keeps trying is connected",
     clause: "ours",
     check,
 };
@@ -36,7 +38,7 @@ fn check(model: &Model<'_>) -> Verdict {
             return None;
         };
         let bridges = Bridges::of(model);
-        readings::first_loss(model, bridges.as_ref(), end)
-            .or_else(|| devices::first_misreport(model, bridges.as_ref(), end))
+        devices::first_misreport(model, bridges.as_ref(), end)
+            .or_else(|| readings::first_loss(model, bridges.as_ref(), end))
     })
 }

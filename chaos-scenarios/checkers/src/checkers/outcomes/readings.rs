@@ -1,5 +1,7 @@
 //! Translates the publishes and sessions of a history into the ledger's readings and consumers.
 
+use super::devices::DELIVERY;
+use crate::checkers::client::owed_wills::{OwedWill, owed_wills};
 use crate::checkers::{Violation, cases};
 use crate::model::bridges::Bridges;
 use crate::model::{Conn, Down, Grant, Model, Published, RecordIndex, SessionLifetime, Sub, Window};
@@ -33,7 +35,8 @@ pub(super) fn first_loss(
     bridges: Option<&Bridges<'_, '_>>,
     end: RecordIndex,
 ) -> Option<Violation> {
-    let translator = Translator { model, bridges, supported_from: model.supported_from(LEVEL) };
+    let translator =
+        Translator { model, bridges, supported_from: model.supported_from(LEVEL), wills: owed_wills(model) };
     let messages: Vec<&Published<'_>> = model.published.values().collect();
     let indexes: BTreeMap<Tag, usize> = model.published.keys().copied().zip(0..).collect();
     let mut published: Vec<Reading> = messages.iter().map(|message| translator.reading(message)).collect();
@@ -96,6 +99,7 @@ struct Translator<'m, 'a> {
     model: &'m Model<'a>,
     bridges: Option<&'m Bridges<'m, 'a>>,
     supported_from: Option<Instant>,
+    wills: BTreeMap<Tag, OwedWill>,
 }
 
 impl Translator<'_, '_> {
@@ -115,19 +119,27 @@ impl Translator<'_, '_> {
         ];
         let bytes = match &model.record(message.first().place).what {
             What::Sent { packet: Packet::Publish(publish), .. } => size(publish),
-            _ => (message.topic.as_str().len() + MESSAGE_OVERHEAD_BYTES) as u64,
+            What::Sent { packet: Packet::Connect(connect), .. } => {
+                connect.will_message().as_ref().map_or(0, size)
+            }
+            _ => unreachable!("a message is sent in a PUBLISH or a CONNECT"),
         };
         let queues_qos0 =
-            model.scenario.annotates_messages() && self.supported_from.is_some_and(|from| from <= sent_at);
+            model.queues_qos0(message) && self.supported_from.is_some_and(|from| from <= sent_at);
+        let will_at = self
+            .wills
+            .get(&message.tag)
+            .filter(|it| it.latest + DELIVERY <= model.ground.last_at)
+            .map(|it| it.earliest);
         Reading {
             publisher: message.client_id.unwrap_or_default().to_owned(),
             topics: self.topics(message, queues_qos0),
-            // A will message only takes room here, so its delivery must not count as an acknowledgement.
-            qos: if message.will_of.is_some() { 1 } else { message.qos as u8 },
+            qos: message.qos as u8,
             queues_qos0,
             bytes,
-            sent_at: since_start(sent_at),
-            is_acknowledged: message.acknowledged.is_some() && message.refused.is_none(),
+            sent_at: since_start(will_at.unwrap_or(sent_at)),
+            is_acknowledged: will_at.is_some()
+                || (message.acknowledged.is_some() && message.refused.is_none()),
             exception: exceptions.into_iter().find(|(applies, _)| *applies).map(|(_, exception)| exception),
         }
     }

@@ -81,3 +81,22 @@ fn a_client_that_keeps_trying_must_be_connected() {
     builder.ends_with(&[device]);
     assert!(builder.violation(OUTCOMES.number).what.contains("keeps trying"));
 }
+
+#[test]
+fn a_will_is_owed_to_a_group() {
+    for is_delivered in [true, false] {
+        let mut builder = history();
+        let [device, worker] = ["device", "worker"].map(|name| builder.durable(name));
+        builder.subscribes(worker, "$share/g/state", QOS1);
+        builder.leaves(device, 0);
+        let (tag, will) = builder.will(device, "state", 0);
+        builder.join_as(device, Connect { will: Some(will), ..builder.connect_of(device) }, true);
+        builder.closes(device, Closer::Network);
+        if is_delivered {
+            builder.takes(worker, tag, 1);
+        }
+        builder.wait_ms(2_000);
+        builder.ends();
+        assert_eq!(builder.verdict(OUTCOMES.number).violation().is_none(), is_delivered);
+    }
+}

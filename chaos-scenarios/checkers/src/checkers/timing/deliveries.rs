@@ -1,11 +1,14 @@
 //! Acknowledged messages reach idle subscribers in time whenever the shards are available.
 
-use super::{Acknowledged, client_delays, groups, idle_intervals, if_exact, seconds, transfer_time};
+use super::missing::{accepted, missing_delivery};
+use super::{
+    Acknowledged, client_delays, groups, idle_intervals, if_exact, pending_subscriptions, seconds,
+    transfer_time,
+};
 use crate::checkers::cases::{self, is_judged};
 use crate::checkers::{Checker, Violation};
-use crate::model::availability::{Availability, Interval, Scope, before, deadline};
-use crate::model::{Conn, Copy, Model, Published, RecordIndex, SessionLifetime, Sub};
-use broker_core::auth::Action;
+use crate::model::availability::{Availability, Scope, before, deadline};
+use crate::model::{Conn, Copy, Model, Published, RecordIndex, SessionLifetime};
 use broker_core::event::Event;
 use broker_core::time::{Duration, Instant};
 use sim::history::{Packet, Qos, Tag, What};
@@ -19,13 +22,14 @@ use std::collections::{BTreeMap, BTreeSet};
 /// - The deadline also restarts at the SUBACK for a matching filter, which must precede the message.
 /// - A QoS 0 delivery to a resumed session may wait 1 s for the gateway of the previous connection, if a node
 ///   or link has been impaired since the session began.
-/// - Will messages that never arrive, and publishes that the broker did not acknowledge, are not checked.
+/// - Publishes that the broker did not acknowledge, and will messages that were neither due nor delivered to any
+///   client, are not checked.
 /// - A shared subscription gets twice the time. It is checked only from feature level 4 on, and only if no
 ///   member requested QoS 0. A message is due at any member, even one that joined later, if the group has
 ///   certainly existed since the publish and no other member can have been connected since then.
-/// - A message need not arrive if it may have expired before the run ended, has a recorded drop reason other
-///   than the end of the session, or may be forbidden or too large. It also need not arrive unless the
-///   session was certainly subscribed with QoS 1 or 2 and without No Local.
+/// - A message need not arrive if it may have expired by the deadline, has a recorded drop reason other than
+///   the end of the session, or may be forbidden. It also need not arrive unless the session was certainly
+///   subscribed until the deadline, with QoS 1 or 2 and without No Local.
 pub(in crate::checkers) const DELIVERED_IN_TIME: Checker = Checker {
     number: 70,
     name: "DeliveredInTime",
@@ -37,15 +41,13 @@ pub(in crate::checkers) const DELIVERED_IN_TIME: Checker = Checker {
                 cases::exempt_run(why);
                 return None;
             }
-            let acknowledged = acknowledged(model);
-            let late = model
-                .lives
-                .iter()
-                .flat_map(|session| {
-                    [late_delivery, groups::stranded]
-                        .map(|find| find(model, availability, &acknowledged, session))
-                })
-                .flatten();
+            let (acknowledged, accepted) = (acknowledged(model), accepted(model));
+            let late =
+                model.lives.iter().flat_map(|session| {
+                    let late = late_delivery(model, availability, &acknowledged, session).into_iter();
+                    late.chain(missing_delivery(model, availability, &accepted, session))
+                        .chain(groups::stranded(model, availability, &acknowledged, session))
+                });
             late.min_by_key(|violation| violation.at)
         })
     },
@@ -105,18 +107,17 @@ fn late_delivery(
         }
         arrivals
     });
-    // Messages before `next` have arrived, or need not reach this session.
+    // Messages before `next` have arrived, or never will.
     let began = model.conns[session.conns.first()?].opened;
     let mut next = acknowledged.partition_point(|(place, _)| *place < began);
     for conn in session.conns.iter().map(|conn| &model.conns[conn]) {
         for (from, until) in
             idle_intervals(model, conn).into_iter().filter(|(from, until)| *from + bound < *until)
         {
-            let is_pending = |message: &Published<'_>| match arrivals.get(&message.tag) {
-                Some((place, is_live)) => {
+            let is_pending = |message: &Published<'_>| {
+                arrivals.get(&message.tag).is_some_and(|(place, is_live)| {
                     *is_live && model.at(*place) >= until && !is_shared(model, session, message)
-                }
-                None => is_owed(model, session, message),
+                })
             };
             let candidates =
                 acknowledged[next..].iter().take_while(|(place, _)| model.at(*place) + bound < until);
@@ -130,7 +131,7 @@ fn late_delivery(
             let from = from.max(model.at(place));
             let mut excused = availability.outages(conn.node, Scope::All, from);
             excused.extend(client_delays(model, conn));
-            excused.extend(pending_subscriptions(model, session, conn, message));
+            excused.extend(pending_subscriptions(model, session, conn, |sub| sub.matches(&message.topic)));
             let due_at = deadline(
                 from,
                 bound
@@ -164,19 +165,6 @@ fn late_delivery(
     None
 }
 
-/// The intervals in which `conn` awaited the SUBACK for a filter that matches `message`.
-fn pending_subscriptions(
-    model: &Model<'_>,
-    session: &SessionLifetime<'_>,
-    conn: &Conn<'_>,
-    message: &Published<'_>,
-) -> Vec<Interval> {
-    let subs = model.subs_of(session.no).iter();
-    let matching = subs.filter(|sub| sub.conn == conn.id && sub.matches(&message.topic));
-    let answered_at = |sub: &Sub<'_>| sub.answered.map_or(conn.kept_until, |(place, _)| model.at(place));
-    matching.map(|sub| (model.at(sub.requested), answered_at(sub))).collect()
-}
-
 /// How long a leader may buffer `message` for `conn`, so that it does not overtake the QoS 0 messages that
 /// the gateway of an earlier connection has yet to return.
 fn wait_for_previous_gateway(
@@ -199,29 +187,4 @@ fn wait_for_previous_gateway(
 /// the message to another member.
 fn is_shared(model: &Model<'_>, session: &SessionLifetime<'_>, message: &Published<'_>) -> bool {
     model.subs_of(session.no).iter().any(|sub| sub.is_shared() && sub.matches(&message.topic))
-}
-
-/// Whether `session` was required to receive `message`. Called only for messages that never arrived.
-fn is_owed(model: &Model<'_>, session: &SessionLifetime<'_>, message: &Published<'_>) -> bool {
-    let (Some(acknowledged), None) = (message.acknowledged, message.refused) else {
-        return false;
-    };
-    let subs = model.subs_of(session.no);
-    let is_subscribed =
-        subs.iter().filter(|sub| !sub.is_shared() && sub.matches(&message.topic)).any(|sub| {
-            let is_own = message.client_id == Some(session.client_id)
-                && subs.iter().any(|other| other.options.no_local && other.filter == sub.filter);
-            !is_own
-                && model.surely(session.no, sub, message.first().place, acknowledged) > Some(Qos::AtMostOnce)
-        });
-    let may_read = |conn: &Conn<'_>| {
-        conn.connect.is_some_and(|(_, _, connect)| connect.packet_bytes_max.is_none())
-            && model.may(conn, Action::Subscribe, &message.topic) == Some(true)
-    };
-    let may_publish = |conn: &Conn<'_>| model.may(conn, Action::Publish, &message.topic) == Some(true);
-    is_subscribed
-        && !model.may_have_expired(message, model.ground.last_at)
-        && !model.was_dropped_while_alive(session, message.tag)
-        && session.conns.iter().all(|conn| may_read(&model.conns[conn]))
-        && message.sent.iter().all(|sending| may_publish(&model.conns[&sending.conn]))
 }

@@ -9,6 +9,7 @@ pub(super) mod disk_space;
 pub(super) mod disks;
 pub(super) mod elections;
 mod groups;
+mod missing;
 pub(super) mod narrow_links;
 pub(super) mod packet_order;
 pub(super) mod presence;
@@ -20,8 +21,8 @@ pub(super) mod timers;
 
 use super::{Verdict, Violation};
 use crate::checkers::cases;
-use crate::model::availability::{Availability, Interval, NEVER};
-use crate::model::{Conn, Model, Published, RecordIndex};
+use crate::model::availability::{Availability, Interval, NEVER, Scope, deadline};
+use crate::model::{Conn, Model, Published, RecordIndex, SessionLifetime, Sub};
 use broker_core::time::{Duration, Instant};
 use sim::history::{Packet, Qos, What};
 use sim::scenario::FaultKind;
@@ -129,4 +130,38 @@ fn idle_intervals(model: &Model<'_>, conn: &Conn<'_>) -> Vec<Interval> {
     }
     intervals.extend(idle_since.map(|from| (from, end)));
     intervals
+}
+
+/// The time by which `session` must have received everything that was queued for it at `from`: its client was
+/// idle, and the shards were available, for the bound of a delivery. `None` if that never happened.
+pub(super) fn drained_at(
+    model: &Model<'_>,
+    availability: &Availability,
+    session: &SessionLifetime<'_>,
+    from: Instant,
+) -> Option<Instant> {
+    let bound = availability.budget.response();
+    let mut conns = session.conns.iter().map(|conn| &model.conns[conn]).filter(|conn| conn.kept_until > from);
+    conns.find_map(|conn| {
+        let idle = idle_intervals(model, conn).into_iter().map(|(since, until)| (since.max(from), until));
+        idle.filter(|(since, until)| *since + bound < *until).find_map(|(since, until)| {
+            let mut excused = availability.outages(conn.node, Scope::All, since);
+            excused.extend(client_delays(model, conn));
+            excused.extend(pending_subscriptions(model, session, conn, |_| true));
+            let length = bound + transfer_time(model, availability, conn, (since, until));
+            Some(deadline(since, length, excused)).filter(|at| *at < until)
+        })
+    })
+}
+
+/// The intervals in which `conn` awaited the SUBACK of a selected subscription.
+fn pending_subscriptions(
+    model: &Model<'_>,
+    session: &SessionLifetime<'_>,
+    conn: &Conn<'_>,
+    is_selected: impl Fn(&Sub<'_>) -> bool,
+) -> Vec<Interval> {
+    let subs = model.subs_of(session.no).iter().filter(|sub| sub.conn == conn.id && is_selected(sub));
+    let answered_at = |sub: &Sub<'_>| sub.answered.map_or(conn.kept_until, |(place, _)| model.at(place));
+    subs.map(|sub| (model.at(sub.requested), answered_at(sub))).collect()
 }

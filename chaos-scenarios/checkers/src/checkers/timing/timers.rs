@@ -63,6 +63,19 @@ const LEASE_GRACE: Duration = Duration::from_secs(1);
 /// timer, or make a follower's clock lag.
 const AFTERMATH: Duration = Duration::from_secs(2);
 
+/// The time by which the will message of each connection had to be published, as in [`WILL_ON_TIME`].
+pub(in crate::checkers) fn will_deadlines(model: &Model<'_>) -> BTreeMap<ConnId, Instant> {
+    let Some(availability) = Availability::new(model) else { return BTreeMap::new() };
+    let timers = Timers::new(model, &availability);
+    let deadlines = model.conns.values().filter_map(|conn| {
+        let ((_, delay), shard) = (timers.length(Timer::Will, conn)?, timers.shard(conn)?);
+        let (detached_at, _) = timers.latest_detach(conn, shard)?;
+        let due_at = timers.fires_by(shard, timers.earliest_end(conn), detached_at + delay);
+        (delay.is_zero() || !timers.has_rival(conn, due_at)).then_some((conn.id, due_at))
+    });
+    deadlines.collect()
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Timer {
     Will,

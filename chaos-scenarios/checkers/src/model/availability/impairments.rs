@@ -76,12 +76,16 @@ impl Impairment {
 }
 
 /// All impairments of a run, unordered.
-pub(super) fn read(model: &Model<'_>, budget: &Budget) -> Vec<Impairment> {
+pub(super) fn read(
+    model: &Model<'_>,
+    budget: &Budget,
+    is_harmless: fn(&FaultKind) -> bool,
+) -> Vec<Impairment> {
     let nodes = model.scenario.topology.nodes.iter().map(|spec| spec.node).collect();
     let mut reader = Reader { model, budget, nodes, found: Vec::new() };
     reader.read_processes();
     reader.read_links();
-    for window in &model.ground.windows {
+    for window in model.ground.windows.iter().filter(|window| !is_harmless(window.kind)) {
         reader.read_fault(window);
     }
     reader.read_snapshots();

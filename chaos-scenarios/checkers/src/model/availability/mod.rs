@@ -104,14 +104,20 @@ pub(crate) struct Availability {
 }
 
 impl Availability {
-    /// `None` unless the simulator ran a single node or a replicated cluster. Other engines add delays
+    /// `None` unless the simulator ran a single node or one replicated cluster. Other engines add delays
     /// that the scenario does not name, and federated nodes have no quorums.
     pub(crate) fn new(model: &Model<'_>) -> Option<Self> {
+        Self::ignoring(model, |_| false)
+    }
+
+    /// Like [`Availability::new`], for an operation that the selected faults do not disturb.
+    pub(crate) fn ignoring(model: &Model<'_>, is_harmless: fn(&FaultKind) -> bool) -> Option<Self> {
         let nodes: Vec<NodeId> = model.scenario.topology.nodes.iter().map(|spec| spec.node).collect();
         let is_supported = match model.scenario.architecture {
             Architecture::Centralized => true,
             Architecture::Ownership { .. } => {
-                model.history.records.iter().any(|record| matches!(record.what, What::Health(_)))
+                model.scenario.bridge_count() == 0
+                    && model.history.records.iter().any(|record| matches!(record.what, What::Health(_)))
             }
             Architecture::Federated(_) => false,
         };
@@ -123,7 +129,7 @@ impl Availability {
         let mut availability = Availability {
             budget,
             placement: model.scenario.placement(),
-            impairments: impairments::read(model, &budget),
+            impairments: impairments::read(model, &budget, is_harmless),
             shards: read_terms(model),
             reconfigured_at: changes.map(|window| window.from).min().unwrap_or(NEVER),
             nodes,

@@ -4,7 +4,7 @@ use super::{CLOSES, cluster, disconnect, holds};
 use broker_core::event::Event;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::membership::META;
-use sim::history::What;
+use sim::history::{NodeDown, What};
 use sim::scenario::FaultKind;
 
 #[test]
@@ -52,4 +52,16 @@ fn an_outage_counts_from_a_leader_change_only_until_the_next_renewal() {
         disconnect(&mut run, client, 0x89);
         assert_eq!(holds(&run, CLOSES), is_justified, "{shard:?} {gap_ms} {lasts_ms}");
     }
+}
+
+#[test]
+fn a_lease_cannot_expire_just_after_a_restart() {
+    let mut run = cluster();
+    run.goes_down(NodeDown::Killed, &[]);
+    run.wait_ms(9_000);
+    run.starts();
+    let client = run.durable("client");
+    run.wait_ms(1_000);
+    disconnect(&mut run, client, 0x89);
+    assert!(!holds(&run, CLOSES));
 }
