@@ -88,6 +88,7 @@ const TRAITS: &[Trait] = &[
     ("damage behind a snapshot", 2, sizes::damage_behind_a_snapshot),
     ("will observer", 1, lifetimes::will_observer),
     ("probes", 1, subscribers::probes),
+    ("annotations", 3, settings::annotations),
 ];
 
 /// A base scenario with more operations than this gets few traits: each added subscriber multiplies its cost.

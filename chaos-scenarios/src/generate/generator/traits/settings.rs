@@ -133,3 +133,9 @@ pub(super) fn clock_skew(builder: &mut Builder<'_>) {
         }
     }
 }
+
+/// Makes the nodes store arrival times. In two of three runs, they also deliver these times and queue QoS 0.
+pub(super) fn annotations(builder: &mut Builder<'_>) {
+    let defaults = builder.rng.chance(1, 3);
+    builder.fault(0, 0, FaultKind::AnnotateMessages { defaults });
+}
