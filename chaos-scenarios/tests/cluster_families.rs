@@ -90,7 +90,7 @@ fn assert_hold(trials: impl Iterator<Item = Trial>) {
 fn cluster_families_hold_and_reach_every_situation_that_needs_no_second_leader() {
     let own = cluster::all().iter().filter(|family| !family.name.starts_with("cluster/"));
     let trials: Vec<Trial> = own
-        .step_by(short_or_full(4, 1))
+        .take(short_or_full(16, usize::MAX))
         .flat_map(|family| (0..short_or_full(1, SEEDS)).map(move |seed| (family, seed)))
         .filter(|(family, seed)| !needs_others(family, *seed))
         .map(|(family, seed)| run(family, seed))

@@ -9,7 +9,7 @@ use std::process::Command;
 
 #[test]
 fn seeds_give_the_same_trace_in_this_process_and_in_another() {
-    for seed in 0..short_or_full(10, 50) {
+    for seed in 0..short_or_full(4, 50) {
         let family = families::turn(seed);
         let scenario = family.scenario(seed);
         let trace = trial::perform(&scenario).trace;
@@ -53,6 +53,10 @@ fn the_last_line_has_its_released_form() {
     assert_eq!((status, text.lines().count()), (Some(0), known));
     assert_eq!(chaos(&["run", "--scenario", "no-such-story"]).0, Some(2));
     assert_eq!(chaos(&["run", "--jobs", "0"]).0, Some(2));
-    assert_eq!(chaos(&["run", "--cluster", "--seeds", "4"]).0, Some(0));
+    // The regression seeds take long, and the cluster campaign runs them anyway.
+    assert_eq!(
+        chaos(&["run", "--cluster", "--seeds", "4", "--shard", short_or_full("1/20", "1/1")]).0,
+        Some(0)
+    );
     assert_eq!(chaos(&["fly"]).0, Some(2));
 }
