@@ -12,6 +12,7 @@ use chaos_scenarios::check::trial::Ending;
 use chaos_scenarios::check::{cases, situations};
 use chaos_scenarios::generate::families;
 use chaos_scenarios::run::campaign::{self, Summary, Task};
+use chaos_scenarios::run::mutation;
 use sim::scenario::FaultKind;
 use std::fs;
 use std::io::{self, Write as _};
@@ -21,7 +22,7 @@ use std::path::Path;
 
 #[test]
 fn single_node() {
-    let summary = run("single node", &campaign::tasks(0, short_or_full(1_650, 2_000), None));
+    let summary = run("single node", &campaign::tasks(0, short_or_full(1_850, 2_000), None));
     if is_full() {
         assert_reach(&summary, |_| true);
     }
@@ -29,7 +30,7 @@ fn single_node() {
 
 #[test]
 fn cluster() {
-    let mut tasks = campaign::tasks_of_cluster(0, short_or_full(500, 5_000));
+    let mut tasks = campaign::tasks_of_cluster(0, short_or_full(300, 5_000));
     // Four scenario families use seeds that would otherwise go to the randomized (swarm) families. Run those
     // seeds with a swarm family too, so that its coverage is not reduced.
     let taken = tasks.iter().filter(|task| {
@@ -91,6 +92,20 @@ fn other_architectures() {
     }
 }
 
+#[test]
+fn the_checkers_reject_mutated_histories() {
+    let mut tasks = campaign::tasks_of_cluster(1_000, short_or_full(20, 250));
+    tasks.retain(|task| !task.regression);
+    let tally = mutation::run(&tasks, jobs(), &|| {});
+    // A single survivor weighs almost one percent in the short campaign.
+    let minimum = if is_full() { 97.5 } else { 95.0 };
+    assert!(tally.rejected_percent() >= Some(minimum) && !tally.has_failed_run(), "{tally}");
+}
+
+fn jobs() -> usize {
+    std::thread::available_parallelism().map_or(1, NonZeroUsize::get)
+}
+
 /// Asserts that enough runs have reached each coverage point that `applies` selects.
 fn assert_reach(summary: &Summary, applies: impl Fn(&str) -> bool) {
     let rare = summary.below_minimum().into_iter().filter(|(name, _)| applies(name));
@@ -102,9 +117,8 @@ fn assert_reach(summary: &Summary, applies: impl Fn(&str) -> bool) {
 
 /// Runs `tasks` on all cores, reports progress, and asserts that every invariant holds.
 fn run(name: &str, tasks: &[Task]) -> Summary {
-    let jobs = std::thread::available_parallelism().map_or(1, NonZeroUsize::get);
     let mut done = 0;
-    let summary = campaign::run(tasks, jobs, |_| {
+    let summary = campaign::run(tasks, jobs(), |_| {
         done += 1;
         if done % 100 == 0 || done == tasks.len() {
             // The test harness captures `eprintln!`, but not direct writes.

@@ -10,6 +10,8 @@ pub mod demo;
 pub mod engines;
 #[doc(hidden)]
 pub mod merge;
+#[doc(hidden)]
+pub mod mutation;
 pub mod regressions;
 #[doc(hidden)]
 pub mod report;

@@ -1,7 +1,7 @@
 //! The subcommands of `chaos`. The documentation comment of a subcommand or argument is its help text.
 
 use super::print::print;
-use super::{check, compare, failover, list, merge, replay, run, shrink, why, worker};
+use super::{check, compare, failover, list, merge, mutate, replay, run, shrink, why, worker};
 #[cfg(not(madsim))]
 use super::{client, demo, record, torture};
 use chaos_scenarios::run::engines::{Engine, subprocess};
@@ -41,6 +41,8 @@ pub(crate) enum Command {
     Why(why::WhyArgs),
     /// Checks fault-free runs against a model of MQTT or a single node, or for superlinear cost
     Check(check::CheckArgs),
+    /// Tests the checkers: edits the histories of passing runs, and counts the edits that they detect
+    Mutate(mutate::MutateArgs),
     /// Compares architectures under the same clients and faults
     Compare(compare::CompareArgs),
     /// Records a running broker's traffic as a file for `chaos compare --deployment`
@@ -80,6 +82,7 @@ impl Command {
             Command::Shrink(args) => check::replay(&args.case).unwrap_or_else(|| shrink::shrink(args)),
             Command::Why(args) => why::why(args),
             Command::Check(args) => check::check(args),
+            Command::Mutate(args) => mutate::mutate(args),
             Command::Compare(args) => compare::run(args),
             #[cfg(not(madsim))]
             Command::Record(args) => record::record(args),

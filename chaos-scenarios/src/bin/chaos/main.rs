@@ -14,6 +14,7 @@ mod inspect;
 mod interrupt;
 mod list;
 mod merge;
+mod mutate;
 mod output;
 mod parsers;
 mod print;

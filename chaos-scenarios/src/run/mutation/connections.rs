@@ -1,0 +1,147 @@
+//! Mutations that deny service to a client. The original run proves that the broker could serve that client.
+
+use super::edit::Edit;
+use super::{Mutant, TOLERANCE, allowance, pick};
+use broker_core::event::Event;
+use broker_core::ids::ConnId;
+use broker_core::internal::base::rng::Rng;
+use broker_core::time::{Duration, Instant};
+use chaos_checkers::model::{Conn, Model, RecordIndex};
+use sim::history::{Ack, Closer, ConnAck, Disconnect, Packet, Qos, What};
+use sim::scenario::FaultKind;
+
+/// The reason codes with which the broker refuses a valid CONNECT. MQTT 3.1.1 shows the last five as 0x88.
+const REFUSALS: [u8; 7] = [0x85, 0x87, 0x88, 0x89, 0x8B, 0x97, 0x9C];
+
+/// The reason codes with which the broker refuses a PUBLISH.
+const NACKS: [u8; 4] = [0x83, 0x87, 0x91, 0x97];
+
+/// The reason codes with which the broker closes a connection.
+const DISCONNECTS: [u8; 8] = [0x82, 0x89, 0x8B, 0x8D, 0x8E, 0x93, 0x97, 0x9C];
+
+const SLOW: &str = "the broker could not serve the request at once";
+
+/// A returning client gets a new session.
+pub(super) fn lose_session(model: &Model<'_>, rng: &mut Rng) -> Option<Mutant> {
+    let pair = pick(rng, model.lives.iter().flat_map(|session| session.conns.windows(2)))?;
+    let (previous, conn) = (&model.conns[&pair[0]], &model.conns[&pair[1]]);
+    let (index, at, connack) = conn.connack?;
+    let mut edit = Edit::default();
+    edit.replace(
+        index,
+        received(conn, Packet::ConnAck(ConnAck { session_present: false, ..connack.clone() })),
+    );
+    let expires_at = previous.alive_at + Duration::from_secs(previous.expiry_s().0.into());
+    let allowance = allowance(&[(expires_at <= at + TOLERANCE, "the session can expire first")]);
+    Some(Mutant { edit, description: describe(model, conn, index, None), allowance })
+}
+
+/// The broker refuses a client, and accepts its next attempt.
+pub(super) fn refuse_connect(model: &Model<'_>, rng: &mut Rng) -> Option<Mutant> {
+    let accepted = pick(rng, model.conns.values().filter(|conn| conn.accepted().is_some()))?;
+    let code = *rng.pick(&REFUSALS);
+    let shown = if accepted.is_v5() { code } else { code.min(0x88) };
+    let (client, conn) = (accepted.client, ConnId(model.conns.keys().next_back()?.0 + 1));
+    let mut edit = Edit::default();
+    for event in [
+        What::Opened { client, conn, node: accepted.node },
+        What::Sent { client, conn, packet: Packet::Connect(accepted.connect?.2.clone()) },
+        What::Broker {
+            node: accepted.node,
+            event: Event::Refused { conn, peer: String::new(), code, why: String::new() },
+        },
+        What::Received { client, conn, packet: Packet::ConnAck(ConnAck::bare(shown)) },
+        What::Closed { client, conn, by: Closer::Broker },
+    ] {
+        edit.insert(accepted.opened, event);
+    }
+    let allowance = allowance(&[(accepted.connack?.1 > accepted.opened_at + TOLERANCE, SLOW)])
+        .or_else(|| real_cause(model, accepted, accepted.opened, code));
+    Some(Mutant { edit, description: describe(model, accepted, accepted.opened, Some(code)), allowance })
+}
+
+/// The broker answers an MQTT 5 publish with an error, and does not deliver the message.
+pub(super) fn refuse_publish(model: &Model<'_>, rng: &mut Rng) -> Option<Mutant> {
+    let messages = model.published.values().filter(|it| it.acknowledged.is_some() && it.sent.len() == 1);
+    let message = pick(rng, messages.filter(|it| model.conns[&it.first().conn].is_v5()))?;
+    let (index, conn) = (message.acknowledged?, &model.conns[&message.first().conn]);
+    let nack = Ack { id: message.first().id, reason: *rng.pick(&NACKS) };
+    let packet = if message.qos == Qos::ExactlyOnce { Packet::PubRec(nack) } else { Packet::PubAck(nack) };
+    let mut edit = Edit::default();
+    edit.replace(index, received(conn, packet));
+    for later in index + 1..=message.completed.unwrap_or(model.history.records.len() - 1) {
+        if let What::Sent { client, packet: Packet::PubRel(ack), .. }
+        | What::Received { client, packet: Packet::PubComp(ack), .. } = model.record(later).what
+            && (client, ack.id) == (conn.client, nack.id)
+        {
+            edit.remove(later);
+        }
+    }
+    for session in &model.lives {
+        edit.remove_deliveries(model, session, |delivery| delivery.tag == Some(message.tag));
+    }
+    let allowance = allowance(&[(model.at(index) > model.at(message.first().place) + TOLERANCE, SLOW)])
+        .or_else(|| real_cause(model, conn, index, nack.reason));
+    Some(Mutant { edit, description: describe(model, conn, index, Some(nack.reason)), allowance })
+}
+
+/// The broker closes a connection instead of sending a packet.
+pub(super) fn close(model: &Model<'_>, rng: &mut Rng) -> Option<Mutant> {
+    let candidates = |conn: &Conn<'_>| -> Vec<RecordIndex> {
+        let early = conn.places.iter().take_while(|index| model.at(**index) + TOLERANCE < conn.alive_at);
+        let packets = early.filter(|index| matches!(model.record(**index).what, What::Received { .. }));
+        // The first packet is the CONNACK.
+        packets.skip(1).copied().collect()
+    };
+    let conn = pick(rng, model.conns.values().filter(|conn| !candidates(conn).is_empty()))?;
+    let (index, code) = (*rng.pick(&candidates(conn)), *rng.pick(&DISCONNECTS));
+    let mut edit = Edit::default();
+    let client_id = conn.client_id().map(Into::into);
+    let event = Event::Disconnected { conn: conn.id, client_id, code, why: String::new() };
+    edit.insert(index, What::Broker { node: conn.node, event });
+    if conn.is_v5() {
+        edit.insert(
+            index,
+            received(conn, Packet::Disconnect(Disconnect { reason: code, session_expiry_s: None })),
+        );
+    }
+    edit.insert(index, What::Closed { client: conn.client, conn: conn.id, by: Closer::Broker });
+    conn.places.iter().filter(|later| **later >= index).for_each(|later| edit.remove(*later));
+    Some(Mutant {
+        edit,
+        description: describe(model, conn, index, Some(code)),
+        allowance: real_cause(model, conn, index, code),
+    })
+}
+
+/// The condition for the reason `code`, if it really held within [`TOLERANCE`] of the record `index`.
+fn real_cause(model: &Model<'_>, conn: &Conn<'_>, index: RecordIndex, code: u8) -> Option<&'static str> {
+    let at = model.at(index);
+    let is_near = |from: Instant, until: Instant| from <= at && at <= until + TOLERANCE;
+    let has_fault = |is_cause: &dyn Fn(&FaultKind) -> bool| {
+        model.ground.windows.iter().any(|window| is_cause(window.kind) && is_near(window.from, window.until))
+    };
+    let lacks_memory =
+        has_fault(&|kind| matches!(kind, FaultKind::MemoryPressure { node, .. } if *node == conn.node));
+    let lacks_space = has_fault(&|kind| matches!(kind, FaultKind::DiskFull { .. }));
+    let mut rivals = model.conns.values().filter(|it| it.id != conn.id && it.client_id() == conn.client_id());
+    let is_contested = rivals.any(|it| {
+        let decided_at = it.connack.map(|(_, at, _)| at).or(it.closed.map(|(_, at, _)| at)).unwrap_or(at);
+        (it.unanswered() || conn.opened_at <= decided_at) && is_near(it.opened_at, decided_at)
+    });
+    allowance(&[
+        (code == 0x8E && is_contested, "another CONNECT with the identifier was pending"),
+        (code == 0x97 && lacks_space, "a disk was full"),
+        ([0x89, 0x97].contains(&code) && lacks_memory, "the node was short of memory"),
+    ])
+}
+
+fn received(conn: &Conn<'_>, packet: Packet) -> What {
+    What::Received { client: conn.client, conn: conn.id, packet }
+}
+
+fn describe(model: &Model<'_>, conn: &Conn<'_>, index: RecordIndex, code: Option<u8>) -> String {
+    let (client_id, at_ms) = (conn.client_id().unwrap_or_default(), model.at(index).as_millis());
+    let code = code.map(|code| format!(", with 0x{code:02X}")).unwrap_or_default();
+    format!("connection {} of '{client_id}' at {at_ms} ms{code}", conn.id)
+}

@@ -1,0 +1,75 @@
+//! Changes to a history.
+
+use chaos_checkers::model::{Delivery, Model, RecordIndex, SessionLifetime};
+use sim::history::{History, Packet, Record, What};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Removals and insertions, by the indexes of the original records.
+#[derive(Default)]
+pub(super) struct Edit {
+    removed: BTreeSet<RecordIndex>,
+    inserted: BTreeMap<RecordIndex, Vec<What>>,
+}
+
+impl Edit {
+    pub(super) fn remove(&mut self, index: RecordIndex) {
+        self.removed.insert(index);
+    }
+
+    /// Inserts an event before the record `index`, with the time of that record.
+    pub(super) fn insert(&mut self, index: RecordIndex, event: What) {
+        self.inserted.entry(index).or_default().push(event);
+    }
+
+    pub(super) fn replace(&mut self, index: RecordIndex, event: What) {
+        self.remove(index);
+        self.insert(index, event);
+    }
+
+    /// Removes the selected deliveries of a session, and the acknowledgements of their exchanges.
+    pub(super) fn remove_deliveries(
+        &mut self,
+        model: &Model<'_>,
+        session: &SessionLifetime<'_>,
+        is_selected: impl Fn(&Delivery<'_>) -> bool,
+    ) {
+        let selected = model.deliveries_of(session.no).iter().filter(|delivery| is_selected(delivery));
+        let selected: BTreeSet<RecordIndex> = selected.map(|delivery| delivery.place).collect();
+        let Some(first) = selected.first() else { return };
+        let indexes = session.conns.iter().flat_map(|conn| &model.conns[conn].places);
+        let mut indexes: Vec<RecordIndex> = indexes.filter(|index| *index >= first).copied().collect();
+        indexes.sort_unstable();
+        let mut packet_ids = BTreeSet::new();
+        for index in indexes {
+            match &model.record(index).what {
+                What::Received { packet: Packet::Publish(publish), .. } if selected.contains(&index) => {
+                    packet_ids.insert(publish.id);
+                    self.remove(index);
+                }
+                What::Received { packet: Packet::Publish(publish), .. } => _ = packet_ids.remove(&publish.id),
+                What::Sent {
+                    packet: Packet::PubAck(ack) | Packet::PubRec(ack) | Packet::PubComp(ack),
+                    ..
+                }
+                | What::Received { packet: Packet::PubRel(ack), .. }
+                    if packet_ids.contains(&ack.id) =>
+                {
+                    self.remove(index);
+                }
+                _ => {}
+            }
+        }
+    }
+
+    pub(super) fn apply(&self, original: &History) -> History {
+        let mut history = original.clone();
+        let changed: BTreeSet<&RecordIndex> = self.removed.iter().chain(self.inserted.keys()).collect();
+        for &index in changed.into_iter().rev() {
+            let at = original.records[index].at;
+            let events = self.inserted.get(&index).into_iter().flatten();
+            let end = index + usize::from(self.removed.contains(&index));
+            history.records.splice(index..end, events.map(|what| Record { at, what: what.clone() }));
+        }
+        history
+    }
+}

@@ -1,0 +1,273 @@
+//! Mutations that lose, repeat or reorder deliveries.
+
+use super::edit::Edit;
+use super::{Mutant, TOLERANCE, allowance, pick};
+use broker_core::TopicName;
+use broker_core::event::{DropReason, Event};
+use broker_core::internal::base::rng::Rng;
+use broker_core::time::{Duration, Instant};
+use chaos_checkers::model::{Copy, Delivery, Model, Published, SessionLifetime, Sub};
+use sim::history::{Ack, Packet, Publish, Qos, What};
+use std::collections::BTreeSet;
+use std::fmt;
+
+/// One session never receives a message.
+pub(super) fn lose(model: &Model<'_>, rng: &mut Rng) -> Option<Mutant> {
+    Some(pick(rng, live_arrivals(model))?.loss())
+}
+
+/// One session never receives a message, and the broker records a reason that did not apply.
+pub(super) fn lose_with_reason(model: &Model<'_>, rng: &mut Rng) -> Option<Mutant> {
+    use DropReason::{Expired, NotAuthorized, PacketTooLarge, QueueFull, SessionEnded, SlowConsumer};
+    let arrival = pick(rng, live_arrivals(model))?;
+    let reason = *rng.pick(&[Expired, NotAuthorized, PacketTooLarge, QueueFull, SessionEnded, SlowConsumer]);
+    let Publish { topic, payload, .. } = arrival.delivery.publish.clone();
+    let event = Event::Dropped { client_id: Some(arrival.session.client_id.into()), topic, payload, reason };
+    let mut mutant = arrival.loss();
+    let node = model.conns[&arrival.delivery.conn].node;
+    mutant.edit.insert(arrival.delivery.place, What::Broker { node, event });
+    mutant.description += &format!(", as {}", reason.name());
+    Some(mutant)
+}
+
+/// The broker never publishes a will message.
+pub(super) fn lose_will(model: &Model<'_>, rng: &mut Rng) -> Option<Mutant> {
+    let will = pick(rng, live_arrivals(model).filter(|it| it.message.will_of.is_some()))?.message;
+    let copies = || live_arrivals(model).filter(|it| it.message.tag == will.tag);
+    let mut mutant = copies().min_by_key(|it| it.allowance_of_loss().is_some())?.loss();
+    for session in &model.lives {
+        mutant.edit.remove_deliveries(model, session, |delivery| delivery.tag == Some(will.tag));
+    }
+    let first = copies().map(|it| it.delivery.place).min()?;
+    let report = (will.first().place..first).rfind(|index| {
+        matches!(&model.record(*index).what, What::Broker { event: Event::WillSent { client_id }, .. }
+            if Some(&**client_id) == will.client_id)
+    });
+    report.into_iter().for_each(|index| mutant.edit.remove(index));
+    mutant.allowance = mutant.allowance.or_else(|| allowance_of_unsent(model, will, model.at(first)));
+    Some(mutant)
+}
+
+/// The reason why the broker need not have published `will`, which first arrived at the time `at`.
+fn allowance_of_unsent(model: &Model<'_>, will: &Published<'_>, at: Instant) -> Option<&'static str> {
+    let conn = &model.conns[&will.will_of?];
+    let is_delayed = conn.connect?.2.will.as_ref()?.delay_s > 0;
+    let mut attempts = model.conns.values().filter(|it| it.client_id() == will.client_id);
+    let returns = attempts.any(|it| {
+        it.opened > conn.opened
+            && it.connect.is_some_and(|(_, sent_at, it)| !it.clean_start && sent_at <= at + TOLERANCE)
+    });
+    allowance(&[
+        (conn.accepted().is_none(), "the CONNECT with the will was not acknowledged"),
+        (conn.left.is_some_and(|(_, left)| left.reason == 0), "the client sent DISCONNECT"),
+        (is_delayed && returns, "a reconnect can cancel a delayed will"),
+    ])
+}
+
+/// A new subscription does not get a retained message.
+pub(super) fn lose_retained(model: &Model<'_>, rng: &mut Rng) -> Option<Mutant> {
+    let arrival = pick(rng, arrivals(model).filter(|it| it.delivery.retained && it.request().is_some()))?;
+    let Arrival { session, delivery, message, .. } = arrival;
+    let (request, mut edit) = (arrival.request()?, Edit::default());
+    edit.remove_deliveries(model, session, |it| it.tag == delivery.tag && it.retained);
+    let is_stored = message.acknowledged.is_some_and(|index| index < request.requested);
+    let is_contested = model.writes.get(message.topic.as_str()).into_iter().flatten().any(|write| {
+        write.tag != delivery.tag
+            && !write.surely_done(message.first().place)
+            && model.at(write.first()) <= arrival.at() + TOLERANCE
+    });
+    let allowance = allowance(&[
+        (!is_stored, "the message was not acknowledged before the SUBSCRIBE"),
+        (is_contested, "another publish can have replaced the message"),
+    ]);
+    let allowance = allowance.or_else(|| arrival.allowance_of_delay(request));
+    Some(Mutant { edit, description: arrival.to_string(), allowance })
+}
+
+/// A session receives a QoS 2 message in two separate exchanges.
+pub(super) fn repeat(model: &Model<'_>, rng: &mut Rng) -> Option<Mutant> {
+    let arrival = pick(rng, live_arrivals(model).filter(|it| it.delivery.publish.qos == Qos::ExactlyOnce))?;
+    let &Delivery { place, conn, client, publish, .. } = arrival.delivery;
+    let deliveries = model.deliveries_of(arrival.session.no);
+    let id = (1..=u16::MAX).rfind(|id| deliveries.iter().all(|it| it.publish.id != *id))?;
+    let copy = Packet::Publish(Publish { id, dup: false, ..publish.clone() });
+    let (ack, mut edit) = (Ack::ok(id), Edit::default());
+    for (received, sent) in [(copy, Packet::PubRec(ack)), (Packet::PubRel(ack), Packet::PubComp(ack))] {
+        edit.insert(place, What::Received { client, conn, packet: received });
+        edit.insert(place, What::Sent { client, conn, packet: sent });
+    }
+    let is_new_message = arrival.message.was_resent() && !model.sent_in_one_life(arrival.message);
+    let allowance = allowance(&[(is_new_message, "the publisher sent the message in two sessions")]);
+    Some(Mutant { edit, description: arrival.to_string(), allowance })
+}
+
+/// A session receives two messages of one publisher, topic and QoS in the wrong order.
+pub(super) fn reorder(model: &Model<'_>, rng: &mut Rng) -> Option<Mutant> {
+    let first = pick(rng, live_arrivals(model).filter(|it| it.message.will_of.is_none()))?;
+    let second = first.successor()?;
+    let mut edit = Edit::default();
+    for (old, new) in [(first.delivery, second.delivery), (second.delivery, first.delivery)] {
+        for copy in model.deliveries_of(first.session.no).iter().filter(|it| it.tag == old.tag) {
+            let packet =
+                Packet::Publish(Publish { payload: new.publish.payload.clone(), ..copy.publish.clone() });
+            edit.replace(copy.place, What::Received { client: copy.client, conn: copy.conn, packet });
+        }
+    }
+    let is_ordered = first.message.first().conn == second.message.first().conn
+        || first.message.acknowledged.is_some_and(|index| index < second.message.first().place);
+    let allowance = allowance(&[
+        (second.subscriptions().any(Sub::is_shared), "a shared subscription has no order"),
+        (
+            first.message.was_resent() && first.allowance_of_loss().is_some(),
+            "only a retransmission may have been routed",
+        ),
+        (!is_ordered, "the messages were in flight on two connections"),
+    ]);
+    Some(Mutant { edit, description: format!("{first}, and {}", second.message.tag), allowance })
+}
+
+/// The first delivery of a message to a session, with QoS 1 or 2.
+#[derive(Clone, Copy)]
+struct Arrival<'m, 'a> {
+    model: &'m Model<'a>,
+    session: &'m SessionLifetime<'a>,
+    delivery: &'m Delivery<'a>,
+    message: &'m Published<'a>,
+}
+
+fn arrivals<'m, 'a>(model: &'m Model<'a>) -> impl Iterator<Item = Arrival<'m, 'a>> {
+    model.lives.iter().flat_map(|session| arrivals_at(model, session))
+}
+
+fn arrivals_at<'m, 'a>(
+    model: &'m Model<'a>,
+    session: &'m SessionLifetime<'a>,
+) -> impl Iterator<Item = Arrival<'m, 'a>> {
+    let deliveries = model.deliveries_of(session.no).iter();
+    deliveries.filter(|it| it.copy == Copy::First && it.publish.qos != Qos::AtMostOnce).filter_map(
+        move |delivery| {
+            Some(Arrival { model, session, delivery, message: model.published.get(&delivery.tag?)? })
+        },
+    )
+}
+
+/// The arrivals that are not retained messages.
+fn live_arrivals<'m, 'a>(model: &'m Model<'a>) -> impl Iterator<Item = Arrival<'m, 'a>> {
+    arrivals(model).filter(|it| !it.delivery.retained)
+}
+
+impl<'m, 'a> Arrival<'m, 'a> {
+    fn at(self) -> Instant {
+        self.model.at(self.delivery.place)
+    }
+
+    /// The subscriptions that can have caused the delivery.
+    fn subscriptions(self) -> impl Iterator<Item = &'m Sub<'a>> {
+        let topic = TopicName::parse(self.delivery.publish.topic.clone()).expect("the run has passed");
+        let subs = self.model.subs_of(self.session.no).iter();
+        subs.filter(move |it| {
+            it.perhaps(self.message.first().place, self.delivery.place) && it.matches(&topic)
+        })
+    }
+
+    /// The last SUBSCRIBE that asked for the message as a retained one.
+    fn request(self) -> Option<&'m Sub<'a>> {
+        let later = self.subscriptions().filter(|it| it.requested > self.message.first().place);
+        later.filter(|it| it.granted().is_some() && it.options.retain_handling != 2 && !it.is_shared()).last()
+    }
+
+    /// The session's next message with the same publisher, topic and QoS.
+    fn successor(self) -> Option<Self> {
+        let stream = |it: &Self| (it.message.tag.publisher, it.message.qos, it.delivery.publish.qos);
+        arrivals_at(self.model, self.session).find(|it| {
+            it.delivery.place > self.delivery.place
+                && it.message.tag > self.message.tag
+                && stream(it) == stream(&self)
+                && it.message.topic == self.message.topic
+                && it.message.will_of.is_none()
+                && !it.delivery.retained
+        })
+    }
+
+    fn precedes_bridge(self) -> bool {
+        let site = |conn| self.model.scenario.site_of(self.model.conns[&conn].node);
+        let earlier = self.model.history.records[..self.message.first().place].iter();
+        let bridges = earlier.filter_map(|record| match &record.what {
+            What::Broker { event: Event::BridgeConnected { bridge, .. }, .. } => Some(bridge),
+            _ => None,
+        });
+        site(self.message.first().conn) != site(self.delivery.conn)
+            && bridges.collect::<BTreeSet<_>>().len() < self.model.scenario.bridge_count()
+    }
+
+    fn loss(self) -> Mutant {
+        let mut edit = Edit::default();
+        // Another member of a shared subscription may have received the message too.
+        let is_shared = self.subscriptions().any(Sub::is_shared);
+        for session in
+            self.model.lives.iter().filter(|it| is_shared || it.client_id == self.session.client_id)
+        {
+            let mut subs = self.model.subs_of(session.no).iter();
+            if session.client_id == self.session.client_id || subs.any(Sub::is_shared) {
+                edit.remove_deliveries(self.model, session, |it| it.tag == self.delivery.tag);
+            }
+        }
+        Mutant { edit, description: self.to_string(), allowance: self.allowance_of_loss() }
+    }
+
+    fn allowance_of_loss(self) -> Option<&'static str> {
+        let Arrival { model, message, .. } = self;
+        if message.acknowledged.is_none() && message.will_of.is_none() {
+            return Some("the message was not acknowledged");
+        }
+        let mut others = model.sessions().filter(|(it, ..)| it.client_id != self.session.client_id);
+        if let Some(allowance) = allowance_of_unsent(model, message, self.at())
+            && !others.any(|(.., deliveries)| deliveries.iter().any(|it| it.tag == Some(message.tag)))
+        {
+            return Some(allowance);
+        }
+        if self.precedes_bridge() {
+            return Some("the bridge had never connected before the publish");
+        }
+        let published_at = match message.will_of {
+            Some(conn) => {
+                let conn = &model.conns[&conn];
+                let ended_at = conn.kept_until.min(self.at()).saturating_since(Instant::ZERO + TOLERANCE);
+                conn.alive_at.max(Instant::ZERO + ended_at)
+            }
+            None => model.at(message.first().place),
+        };
+        let earlier = self.subscriptions().filter(|sub| {
+            sub.granted().is_some_and(|(index, qos)| model.at(index) < published_at && qos != Qos::AtMostOnce)
+        });
+        let allowances = earlier.map(|sub| self.allowance_of_delay(sub));
+        allowances.min().unwrap_or(Some("the SUBACK did not precede the publish"))
+    }
+
+    /// The reason why a slightly slower broker would not have delivered the message for `sub`, if any.
+    fn allowance_of_delay(self, sub: &Sub<'_>) -> Option<&'static str> {
+        let Arrival { model, session, message, .. } = self;
+        let receives_until = session.conns.iter().map(|conn| &model.conns[conn]).find_map(|conn| {
+            let until = self.at().max(conn.opened_at) + TOLERANCE;
+            (until.min(model.ground.last_at) <= conn.kept_until).then_some(until)
+        });
+        let Some(until) = receives_until.filter(|_| !sub.carried) else {
+            return Some("the session can end before the delivery");
+        };
+        let sent_at = model.at(message.first().place);
+        let expires_at = message.expiry_s.map(|seconds| sent_at + Duration::from_secs(seconds.into()));
+        let mut drops = model.reasons(session.client_id, message.tag);
+        allowance(&[
+            (drops.any(|(_, reason)| reason == DropReason::QueueFull), "the queue was full"),
+            (sub.unsubscribing.is_some_and(|it| model.at(it) <= until), "the client can unsubscribe first"),
+            (expires_at.is_some_and(|at| at <= until), "the message can expire first"),
+        ])
+    }
+}
+
+impl fmt::Display for Arrival<'_, '_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Arrival { message, session, .. } = self;
+        write!(f, "{} for '{}' at {} ms", message.tag, session.client_id, self.at().as_millis())
+    }
+}

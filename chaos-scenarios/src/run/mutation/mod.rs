@@ -1,0 +1,124 @@
+//! Tests the checkers by mutating histories.
+//!
+//! A mutation edits the history of a passing run so that it shows one defect, such as a missing delivery.
+//! The checkers must then report a violation. Unlike a seeded bug, a mutant needs no build and no second run.
+//!
+//! Two rules keep the result meaningful:
+//!
+//! - Only a violation of the invariants in [`Mutation::invariants`] counts. An edit has side effects, and a
+//!   checker that objects to a side effect would miss the real defect.
+//! - Some mutants are behaviour that MQTT or the README allows. The mutation decides that from the original
+//!   run, before the checkers run and without their exemptions.
+
+mod connections;
+mod edit;
+mod messages;
+mod tally;
+
+pub use tally::Tally;
+
+use crate::check::trial::{self, Ending};
+use crate::run::campaign::Task;
+use broker_core::internal::base::rng::Rng;
+use broker_core::time::Duration;
+use chaos_checkers::checkers;
+use chaos_checkers::model::Model;
+use edit::Edit;
+use sans_io_sim::search::{Runner, Schedule, Target};
+
+/// A mutant is allowed if a correct broker could produce it by acting this much earlier or later.
+const TOLERANCE: Duration = Duration::from_secs(2);
+
+/// One kind of defect.
+struct Mutation {
+    name: &'static str,
+    /// The numbers of the invariants that forbid the defect.
+    invariants: &'static [u8],
+    /// Places the defect at random. Returns `None` if the run has no place for it.
+    draw: fn(&Model<'_>, &mut Rng) -> Option<Mutant>,
+}
+
+/// The invariants that report a missing message.
+const LOSS: &[u8] = &[1, 2, 21, 24, 29, 45, 47, 65, 70, 71, 78, 95];
+
+const MUTATIONS: [Mutation; 10] = [
+    Mutation { name: "lost message", invariants: LOSS, draw: messages::lose },
+    Mutation { name: "false drop reason", invariants: LOSS, draw: messages::lose_with_reason },
+    Mutation { name: "lost will", invariants: LOSS, draw: messages::lose_will },
+    Mutation { name: "lost retained message", invariants: &[27, 28, 95], draw: messages::lose_retained },
+    Mutation { name: "repeated QoS 2 message", invariants: &[3, 29, 34, 35, 66], draw: messages::repeat },
+    Mutation { name: "reordered messages", invariants: &[15], draw: messages::reorder },
+    Mutation { name: "lost session", invariants: &[19, 20, 22], draw: connections::lose_session },
+    Mutation { name: "refused CONNECT", invariants: &[50], draw: connections::refuse_connect },
+    Mutation { name: "refused PUBLISH", invariants: &[51], draw: connections::refuse_publish },
+    Mutation { name: "closed connection", invariants: &[52], draw: connections::close },
+];
+
+/// One defect in one history.
+struct Mutant {
+    edit: Edit,
+    /// The defect, with the names and times that identify it in the original history.
+    description: String,
+    /// The reason why a correct broker may behave like this, if there is one.
+    allowance: Option<&'static str>,
+}
+
+/// Runs `tasks` on `jobs` threads, and checks one mutant of each kind for each run. Calls `on_run` whenever a
+/// run is complete.
+pub fn run(tasks: &[Task], jobs: usize, on_run: &dyn Fn()) -> Tally {
+    let mut total = Tally::default();
+    let runner = Runner::new(jobs).stop_at_failure(false).on_progress(|_: &Tally| on_run());
+    runner.run(&Tasks(tasks), 0..tasks.len() as u64, |_, tally| total.merge(tally));
+    total
+}
+
+/// Adapts the tasks to the campaign runner, which passes a task's index as the seed.
+struct Tasks<'a>(&'a [Task]);
+
+impl Target for Tasks<'_> {
+    type Report = Tally;
+    type Coverage = ();
+    type Corpus = ();
+
+    fn run(&self, index: u64, (): &()) -> (Tally, ()) {
+        (mutate(&self.0[index as usize]), ())
+    }
+
+    fn is_failure(&self, _: &Tally) -> bool {
+        false
+    }
+
+    fn schedule(&self) -> Schedule {
+        Schedule::independent(self.0.len().max(1) as u64)
+    }
+}
+
+fn mutate(task: &Task) -> Tally {
+    let mut tally = Tally::default();
+    let run = task.story.run(task.seed, task.story.mistake);
+    let trial = trial::judge(task.story, &run.scenario, &run.outcome);
+    if trial.ending() != Ending::Holds {
+        tally.add_failed_run(&trial);
+        return tally;
+    }
+    let original = Model::new(&run.scenario, &run.outcome.history);
+    for mutation in &MUTATIONS {
+        let mut rng = Rng::from_seed(task.seed).fork(mutation.name);
+        let Some(mut mutant) = (mutation.draw)(&original, &mut rng) else { continue };
+        mutant.allowance = mutant.allowance.or(original.ground.forgetful());
+        let history = mutant.edit.apply(original.history);
+        let is_rejected = checkers::violates_any(&Model::new(&run.scenario, &history), mutation.invariants);
+        tally.add(task, mutation, &mutant, is_rejected);
+    }
+    tally
+}
+
+fn pick<T>(rng: &mut Rng, items: impl Iterator<Item = T>) -> Option<T> {
+    let mut items: Vec<T> = items.collect();
+    (!items.is_empty()).then(|| items.swap_remove(rng.below(items.len() as u64) as usize))
+}
+
+/// The first reason whose condition holds.
+fn allowance(reasons: &[(bool, &'static str)]) -> Option<&'static str> {
+    reasons.iter().find(|(holds, _)| *holds).map(|(_, reason)| *reason)
+}
