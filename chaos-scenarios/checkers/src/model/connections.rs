@@ -15,6 +15,9 @@ const PUT_OFF: [u8; 2] = [0x88, 0x89];
 /// The reason code Session taken over, in DISCONNECT.
 pub const TAKEN_OVER: u8 = 0x8e;
 
+/// The reason code Disconnect with Will Message.
+const WITH_WILL: u8 = 0x04;
+
 /// One connection.
 #[derive(Debug)]
 pub struct Conn<'a> {
@@ -99,6 +102,11 @@ impl<'a> Conn<'a> {
     /// session.
     pub fn taken_over_after(&self, place: RecordIndex) -> bool {
         self.dismissed.is_some_and(|(told, sent)| told > place && sent.reason == TAKEN_OVER)
+    }
+
+    /// Whether the client sent a DISCONNECT that does not ask for its will message.
+    pub(crate) fn has_withdrawn_will(&self) -> bool {
+        self.left.is_some_and(|(_, left)| left.reason != WITH_WILL)
     }
 
     /// Whether the connection uses MQTT 5.0.

@@ -1,7 +1,6 @@
 //! Checkers of per-client state: sessions, subscriptions, wills and access rules.
 
 pub(super) mod access;
-pub(super) mod owed_wills;
 pub(super) mod owners;
 pub(super) mod sessions;
 pub(super) mod subscriptions;

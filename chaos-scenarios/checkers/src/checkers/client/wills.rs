@@ -76,15 +76,8 @@ pub(in crate::checkers) const WILL_SUPPRESSED: Checker = Checker {
     },
 };
 
-/// DISCONNECT 0x04: Disconnect with Will Message.
-const WITH_WILL: u8 = 0x04;
-
 fn wills<'m, 'a>(model: &'m Model<'a>) -> impl Iterator<Item = (&'m Published<'a>, &'m Conn<'a>)> {
     model.published.values().filter_map(|message| Some((message, &model.conns[&message.will_of?])))
-}
-
-fn has_withdrawn_will(conn: &Conn<'_>) -> bool {
-    conn.left.is_some_and(|(_, left)| left.reason != WITH_WILL)
 }
 
 fn twice(model: &Model<'_>, will: &Published<'_>) -> Option<Violation> {
@@ -110,11 +103,15 @@ fn twice(model: &Model<'_>, will: &Published<'_>) -> Option<Violation> {
 
 /// The time by which the broker must have published the will message of `conn`. `None` if the broker is not
 /// required to publish it.
-pub(super) fn due_at(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<Instant> {
+pub(in crate::checkers) fn due_at(
+    model: &Model<'_>,
+    will: &Published<'_>,
+    conn: &Conn<'_>,
+) -> Option<Instant> {
     let accepted = conn.accepted()?;
     let (_, _, connect) = conn.connect?;
     let delay_s = connect.will.as_ref()?.delay_s;
-    if has_withdrawn_will(conn) || model.ground.admin.is_banned(conn.id) {
+    if conn.has_withdrawn_will() || model.ground.admin.is_banned(conn.id) {
         return None;
     }
     if model.may(conn, Action::Publish, &will.topic) != Some(true) {
@@ -264,7 +261,7 @@ fn unsent(
     is_superseded: bool,
 ) -> Option<Violation> {
     let due_at = due_at(model, will, conn).filter(|due_at| *due_at < model.ground.last_at);
-    let is_abnormal = conn.accepted().is_some() && conn.closed.is_some() && !has_withdrawn_will(conn);
+    let is_abnormal = conn.accepted().is_some() && conn.closed.is_some() && !conn.has_withdrawn_will();
     let is_delayed = conn.connect?.2.will.as_ref()?.delay_s > 0;
     let has_returned = || rivals(model, conn).any(|other| other.opened > conn.opened);
     let is_judged = (is_abnormal || due_at.is_some())
@@ -362,7 +359,7 @@ fn got(model: &Model<'_>, lifetime: &SessionLifetime<'_>, will: &Published<'_>) 
 
 fn wrongly_sent(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<Violation> {
     let is_cancelled = suppressed(model, conn, RecordIndex::MAX).is_some();
-    if is_cancelled || has_withdrawn_will(conn) {
+    if is_cancelled || conn.has_withdrawn_will() {
         is_judged!("cancelled wills", !is_cancelled => "the DISCONNECT may have been lost, or had an error");
     }
     let (lifetime, place) =

@@ -4,13 +4,13 @@
 //! A device is named by its state topic. It connects with a retained will message on that topic, which means
 //! offline, and announces itself with a retained publish, which means online.
 
-use super::readings::{may_exceed_retained_limits, queue_limits};
+use super::readings::{WILL_DELIVERY, may_exceed_retained_limits, queue_limits};
 use crate::checkers::{Violation, cases};
 use crate::model::bridges::Bridges;
 use crate::model::{Conn, Model, RecordIndex, SessionLifetime, Sub, Write};
 use broker_core::FeatureLevel;
 use broker_core::TopicName;
-use broker_core::time::{Duration, Instant};
+use broker_core::time::Instant;
 use quorate_ledger::{DeviceState, Devices};
 use sim::history::{Qos, Tag, What};
 use sim::scenario::FaultKind;
@@ -22,9 +22,6 @@ const NOT_AUTHORIZED: u8 = 0x87;
 
 /// The feature level from which a late will message does not replace a newer announcement.
 const LATE_WILLS: FeatureLevel = FeatureLevel::new(4);
-
-/// The time for a published will message to reach its subscribers.
-pub(super) const DELIVERY: Duration = Duration::from_secs(1);
 
 pub(super) fn first_misreport(
     model: &Model<'_>,
@@ -102,7 +99,7 @@ fn true_state<'w>(
         return is_alone.then_some((DeviceState::Connected, announcement));
     }
     let published_at = will_published_at(model, conn).filter(|_| conn.left.is_none())?;
-    (published_at + DELIVERY <= model.ground.last_at).then_some((DeviceState::Dead, announcement))
+    (published_at + WILL_DELIVERY <= model.ground.last_at).then_some((DeviceState::Dead, announcement))
 }
 
 /// Whether `earlier` had certainly ended when `later` was opened, so that a single broker would have published
@@ -112,7 +109,7 @@ fn has_ended_before(model: &Model<'_>, earlier: &Conn<'_>, later: &Conn<'_>) -> 
         return earlier.connack.is_some() && earlier.accepted().is_none() && !earlier.unanswered();
     };
     let dates_wills = !model.ground.is_cluster()
-        || model.level_reached_at(LATE_WILLS).is_some_and(|at| at + DELIVERY <= earlier.opened_at);
+        || model.level_reached_at(LATE_WILLS).is_some_and(|at| at + WILL_DELIVERY <= earlier.opened_at);
     let mut downs = model.ground.downs.iter().filter(|down| down.node == earlier.node);
     earlier.client_id() == later.client_id()
         || (dates_wills && downs.any(|down| (accepted..later.opened).contains(&down.place)))

@@ -1,7 +1,7 @@
 //! Translates the publishes and sessions of a history into the ledger's readings and consumers.
 
-use super::devices::DELIVERY;
-use crate::checkers::client::owed_wills::{OwedWill, owed_wills};
+use crate::checkers::client::wills::due_at;
+use crate::checkers::timing::owed_wills::{OwedWill, owed_wills};
 use crate::checkers::{Violation, cases};
 use crate::model::bridges::Bridges;
 use crate::model::{Conn, Down, Grant, Model, Published, RecordIndex, SessionLifetime, Sub, Window};
@@ -16,6 +16,9 @@ use sim::scenario::{BuggifyPoint, FaultKind};
 use std::collections::{BTreeMap, BTreeSet};
 
 const DELIVERIES: &str = "deliveries";
+
+/// The time for a published will message to reach its subscribers.
+pub(super) const WILL_DELIVERY: Duration = Duration::from_secs(1);
 
 /// The time within which a cluster detects a failed member: a second of silence, and the next tick.
 const DETECTION: Duration = Duration::from_millis(1_200);
@@ -35,8 +38,12 @@ pub(super) fn first_loss(
     bridges: Option<&Bridges<'_, '_>>,
     end: RecordIndex,
 ) -> Option<Violation> {
-    let translator =
-        Translator { model, bridges, supported_from: model.supported_from(LEVEL), wills: owed_wills(model) };
+    let translator = Translator {
+        model,
+        bridges,
+        supported_from: model.supported_from(LEVEL),
+        wills: owed_wills(model, due_at),
+    };
     let messages: Vec<&Published<'_>> = model.published.values().collect();
     let indexes: BTreeMap<Tag, usize> = model.published.keys().copied().zip(0..).collect();
     let mut published: Vec<Reading> = messages.iter().map(|message| translator.reading(message)).collect();
@@ -129,7 +136,7 @@ impl Translator<'_, '_> {
         let will_at = self
             .wills
             .get(&message.tag)
-            .filter(|it| it.latest + DELIVERY <= model.ground.last_at)
+            .filter(|it| it.latest + WILL_DELIVERY <= model.ground.last_at)
             .map(|it| it.earliest);
         Reading {
             publisher: message.client_id.unwrap_or_default().to_owned(),

@@ -1,9 +1,9 @@
 //! Finds the messages that never arrive, although their subscriber has had time to receive its whole queue.
 //! This is part of the `DeliveredInTime` checker (number 70).
 
+use super::owed_wills::owed_wills;
 use super::{drained_at, seconds};
 use crate::checkers::Violation;
-use crate::checkers::client::owed_wills::owed_wills;
 use crate::model::availability::Availability;
 use crate::model::{Model, Published, RecordIndex, SessionLifetime};
 use broker_core::auth::Action;
@@ -20,7 +20,7 @@ pub(super) struct Accepted<'m, 'a> {
 
 /// The acknowledged publishes and the owed will messages with QoS 1 or 2, ordered by [`Accepted::until`].
 pub(super) fn accepted<'m, 'a>(model: &'m Model<'a>) -> Vec<Accepted<'m, 'a>> {
-    let wills = owed_wills(model);
+    let wills = owed_wills(model, |_, _, _| None);
     let reliable = model.published.values().filter(|it| it.qos != Qos::AtMostOnce && it.refused.is_none());
     let accepted = reliable.filter_map(|message| {
         let (from, until) = match wills.get(&message.tag) {

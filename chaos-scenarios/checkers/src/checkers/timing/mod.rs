@@ -11,6 +11,7 @@ pub(super) mod elections;
 mod groups;
 mod missing;
 pub(super) mod narrow_links;
+pub(super) mod owed_wills;
 pub(super) mod packet_order;
 pub(super) mod presence;
 pub(super) mod requests;

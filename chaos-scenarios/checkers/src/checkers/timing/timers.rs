@@ -52,8 +52,6 @@ pub(in crate::checkers) const EXPIRES_ON_TIME: Checker = Checker {
     check: |model| if_exact(model, |availability| Timers::new(model, availability).check(Timer::Expiry)),
 };
 
-/// DISCONNECT 0x04: Disconnect with Will Message.
-const WITH_WILL: u8 = 0x04;
 /// The rounding error of the broker's expiry times: nodes record their clock offsets in steps of 0.1 s, and
 /// log entries carry whole milliseconds.
 const CLOCK_RESOLUTION: Duration = Duration::from_millis(150);
@@ -133,8 +131,7 @@ impl<'m, 'a> Timers<'m, 'a> {
             Timer::Expiry => u32::MAX,
             Timer::Will => {
                 let will = conn.connect?.2.will.as_ref()?;
-                let is_kept = conn.left.is_none_or(|(_, left)| left.reason == WITH_WILL)
-                    && !self.model.ground.admin.is_banned(conn.id);
+                let is_kept = !conn.has_withdrawn_will() && !self.model.ground.admin.is_banned(conn.id);
                 (is_kept && self.model.allowed(conn, Action::Publish, &will.topic) == Some(true))
                     .then_some(will.delay_s)?
             }

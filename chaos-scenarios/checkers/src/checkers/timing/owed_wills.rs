@@ -1,11 +1,10 @@
 //! Determines whether and when each will message was published. The checkers of deliveries can then treat a
 //! will message like an acknowledged publish.
 
-use super::wills::due_at;
-use crate::checkers::timing::presence::superseded_wills;
-use crate::checkers::timing::timers::will_deadlines;
+use super::presence::superseded_wills;
+use super::timers::will_deadlines;
 use crate::model::availability::LEASE_SURVIVES;
-use crate::model::{Conn, Model};
+use crate::model::{Conn, Model, Published};
 use broker_core::event::Event;
 use broker_core::time::Instant;
 use sim::history::{Tag, What};
@@ -19,8 +18,11 @@ pub(in crate::checkers) struct OwedWill {
     pub(in crate::checkers) latest: Instant,
 }
 
-/// The will messages that some client has received, or that were due.
-pub(in crate::checkers) fn owed_wills(model: &Model<'_>) -> BTreeMap<Tag, OwedWill> {
+/// The will messages that some client has received, or that were due. `due_at` can supply a further deadline.
+pub(in crate::checkers) fn owed_wills(
+    model: &Model<'_>,
+    due_at: fn(&Model<'_>, &Published<'_>, &Conn<'_>) -> Option<Instant>,
+) -> BTreeMap<Tag, OwedWill> {
     let arrivals = LazyCell::new(|| first_arrivals(model));
     let superseded = LazyCell::new(|| superseded_wills(model));
     let deadlines = LazyCell::new(|| will_deadlines(model));
@@ -29,12 +31,38 @@ pub(in crate::checkers) fn owed_wills(model: &Model<'_>) -> BTreeMap<Tag, OwedWi
         let latest = match arrivals.get(&will.tag) {
             Some(at) => *at,
             None if conn.accepted().is_none() || superseded.contains_key(&will.tag) => return None,
-            None => due_at(model, will, conn).into_iter().chain(deadlines.get(&conn.id).copied()).min()?,
+            None => {
+                [due_at(model, will, conn), deadlines.get(&conn.id).copied(), session_ended_at(model, conn)]
+                    .into_iter()
+                    .flatten()
+                    .min()?
+            }
         };
         let will = || (will.tag, OwedWill { earliest: held_until(model, conn).min(latest), latest });
         (latest < model.ground.last_at).then(will)
     });
     wills.collect()
+}
+
+/// When the broker reported the end of the session that had the will of `conn`. That makes the will due, whatever
+/// faults are active. \[MQTT-3.1.2-8\]
+fn session_ended_at(model: &Model<'_>, conn: &Conn<'_>) -> Option<Instant> {
+    let (client_id, (closed, ..)) = (conn.client_id()?, conn.closed?);
+    // The report names no session, and replicas repeat it. So only a client's first session and report count.
+    let is_first = model.life(*model.life_of.get(&conn.id)?).previous.is_none();
+    let reported = model.history.records.iter().position(|record| {
+        matches!(&record.what, What::Broker { event: Event::SessionEnded { client_id: id, .. }, .. } if id == client_id)
+    })?;
+    let mut same_client = model.by_client_id[client_id].iter().map(|id| &model.conns[id]);
+    let may_be_cancelled = conn.has_withdrawn_will()
+        || model.ground.admin.is_banned(conn.id)
+        || same_client.any(|it| {
+            it.id != conn.id
+                && it.opened < reported
+                && it.closed.is_none_or(|(index, ..)| index > conn.opened)
+        });
+    (model.ground.has_exact_timing() && is_first && closed < reported && !may_be_cancelled)
+        .then(|| model.at(reported))
 }
 
 fn first_arrivals(model: &Model<'_>) -> BTreeMap<Tag, Instant> {
