@@ -1,7 +1,7 @@
 //! Mutations that deny service to a client. The original run proves that the broker could serve that client.
 
 use super::edit::Edit;
-use super::{Mutant, TOLERANCE, allowance, pick};
+use super::{Mutant, TOLERANCE, WRONG_CLOCKS, allowance, may_misjudge_outage, pick};
 use broker_core::event::Event;
 use broker_core::ids::ConnId;
 use broker_core::internal::base::rng::Rng;
@@ -32,7 +32,10 @@ pub(super) fn lose_session(model: &Model<'_>, rng: &mut Rng) -> Option<Mutant> {
         received(conn, Packet::ConnAck(ConnAck { session_present: false, ..connack.clone() })),
     );
     let expires_at = previous.alive_at + Duration::from_secs(previous.expiry_s().0.into());
-    let allowance = allowance(&[(expires_at <= at + TOLERANCE, "the session can expire first")]);
+    let allowance = allowance(&[
+        (expires_at <= at + TOLERANCE, "the session can expire first"),
+        (previous.expiry_s().0 < u32::MAX && may_misjudge_outage(model, at), WRONG_CLOCKS),
+    ]);
     Some(Mutant { edit, description: describe(model, conn, index, None), allowance })
 }
 

@@ -1,7 +1,7 @@
 //! Mutations that lose, repeat or reorder deliveries.
 
 use super::edit::Edit;
-use super::{Mutant, TOLERANCE, allowance, pick};
+use super::{Mutant, TOLERANCE, WRONG_CLOCKS, allowance, may_misjudge_outage, pick};
 use broker_core::TopicName;
 use broker_core::event::{DropReason, Event};
 use broker_core::internal::base::rng::Rng;
@@ -26,6 +26,19 @@ pub(super) fn lose_with_reason(model: &Model<'_>, rng: &mut Rng) -> Option<Mutan
     let mut mutant = arrival.loss();
     let node = model.conns[&arrival.delivery.conn].node;
     mutant.edit.insert(arrival.delivery.place, What::Broker { node, event });
+    let mut drops = model
+        .drops
+        .iter()
+        .filter(|((client_id, _), _)| *client_id == Some(arrival.session.client_id))
+        .flat_map(|(_, drops)| drops);
+    let is_at_limit = [QueueFull, SlowConsumer].contains(&reason)
+        && drops.any(|(index, real)| {
+            let at = model.at(*index);
+            *real == reason
+                && model.at(arrival.message.first().place) <= at + TOLERANCE
+                && at <= arrival.at() + TOLERANCE
+        });
+    mutant.allowance = mutant.allowance.or(is_at_limit.then_some("the queue was full"));
     mutant.description += &format!(", as {}", reason.name());
     Some(mutant)
 }
@@ -261,6 +274,7 @@ impl<'m, 'a> Arrival<'m, 'a> {
             (drops.any(|(_, reason)| reason == DropReason::QueueFull), "the queue was full"),
             (sub.unsubscribing.is_some_and(|it| model.at(it) <= until), "the client can unsubscribe first"),
             (expires_at.is_some_and(|at| at <= until), "the message can expire first"),
+            (expires_at.is_some() && may_misjudge_outage(model, self.at()), WRONG_CLOCKS),
         ])
     }
 }

@@ -20,14 +20,17 @@ pub use tally::Tally;
 use crate::check::trial::{self, Ending};
 use crate::run::campaign::Task;
 use broker_core::internal::base::rng::Rng;
-use broker_core::time::Duration;
+use broker_core::time::{Duration, Instant};
 use chaos_checkers::checkers;
 use chaos_checkers::model::Model;
 use edit::Edit;
 use sans_io_sim::search::{Runner, Schedule, Target};
+use sim::scenario::FaultKind;
 
 /// A mutant is allowed if a correct broker could produce it by acting this much earlier or later.
 const TOLERANCE: Duration = Duration::from_secs(2);
+
+const WRONG_CLOCKS: &str = "a majority has restarted with wrong wall clocks";
 
 /// One kind of defect.
 struct Mutation {
@@ -121,4 +124,16 @@ fn pick<T>(rng: &mut Rng, items: impl Iterator<Item = T>) -> Option<T> {
 /// The first reason whose condition holds.
 fn allowance(reasons: &[(bool, &'static str)]) -> Option<&'static str> {
     reasons.iter().find(|(holds, _)| *holds).map(|(_, reason)| *reason)
+}
+
+/// Whether a majority of the nodes has gone down, and had its wall clocks stepped forward, by the time `at`.
+/// Sessions and messages can then expire early: see `docs/reference/limitations.md`.
+fn may_misjudge_outage(model: &Model<'_>, at: Instant) -> bool {
+    let nodes = &model.scenario.topology.nodes;
+    let wrong = nodes.iter().filter(|spec| {
+        let mut faults = model.ground.windows.iter().filter(|window| window.from <= at);
+        faults.any(|it| matches!(it.kind, FaultKind::WallJump { node, by_ms: 1.. } if *node == spec.node))
+            && !model.ground.is_up_throughout(spec.node, Instant::ZERO, at)
+    });
+    2 * wrong.count() > nodes.len()
 }
