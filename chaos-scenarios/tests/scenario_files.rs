@@ -116,3 +116,26 @@ fn a_passing_run_reports_the_losses_of_its_architecture() {
         }
     }
 }
+
+#[test]
+fn the_queue_of_a_lost_or_expired_session_counts_as_a_loss() {
+    let folder = tempfile::tempdir().unwrap();
+    for (architecture, expiry, reason) in
+        [("routes", "1h", "a known limitation"), ("ownership", "2s", "the broker reported")]
+    {
+        let scenario = format!(
+            r#"architecture = "{architecture}"
+            nodes = 3
+            duration = "10s"
+            client = [{{ name = "s" }}, {{ name = "logger", subscribe = "t", session_expiry = "{expiry}" }}]
+            step = [
+                {{ client = "logger", action = "disconnect", at = "3s" }},
+                {{ client = "s", action = "publish", topic = "t", at = "4s" }},
+            ]
+            fault = [{{ kind = "permanent-failure", node = 2, at = "7s" }}]"#
+        );
+        std::fs::write(folder.path().join("run.toml"), scenario).unwrap();
+        let (status, text) = shell(folder.path(), "chaos replay run.toml 1");
+        assert!(status == 0 && text.contains(&format!(" 1  {reason}")), "{text}");
+    }
+}

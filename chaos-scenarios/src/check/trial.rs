@@ -210,20 +210,17 @@ pub fn judge(story: &ScenarioFamily, scenario: &Scenario, outcome: &Outcome) -> 
             Some(ViolatedInvariant { number: checker.number, name: checker.name, because })
         });
     let mut situations = situations::reached(&model);
-    let mut limitation = None;
+    let mut limitations = BTreeMap::new();
     let broken = broken.filter(|broken| {
         let known =
             story.shortcomings().iter().filter(|known| known.excuses(&model, broken.number, &broken.because));
         let known: Vec<&'static str> = known.map(|known| known.what).collect();
         known.iter().for_each(|what| *situations.entry(*what).or_default() += 1);
-        if broken.name == "AckOwned" {
-            limitation =
-                known.first().map(|what| format!("a known limitation (see `chaos replay --strict`): {what}"));
-        }
+        limitations.extend(known.first().map(|what| (broken.name, *what)));
         known.is_empty()
     });
     let mut broken: Vec<ViolatedInvariant> = broken.collect();
-    losses::count(&model, limitation.as_deref(), &mut coverage);
+    losses::count(&model, &limitations, &mut coverage);
     for violated in &mut broken {
         checkers::add_context(&model, &mut violated.because);
     }

@@ -94,7 +94,7 @@ fn entries(topic: Topic) -> serde_json::Result<Vec<Value>> {
         }
         Topic::SeededBugs => {
             let built_in = SeededBug::ALL.into_iter().filter_map(built_in_bug).map(Ok);
-            SEEDED_BUGS.lines().map(serde_json::from_str).chain(built_in).collect::<Result<_, _>>()?
+            built_in.chain(SEEDED_BUGS.lines().map(serde_json::from_str)).collect::<Result<_, _>>()?
         }
         Topic::Scenarios => (families::ALL.iter().chain(families::cluster::all()))
             .map(|family| json!({ "name": family.name, "failure": family.about, "origin": family.source }))

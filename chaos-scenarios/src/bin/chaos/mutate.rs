@@ -1,14 +1,19 @@
 //! `chaos mutate`: tests the checkers with mutated histories.
 
 use super::args::{JobsArg, family};
-use super::print::print;
+use super::file;
+use super::print::{note, print};
 use super::progress::bar;
 use super::run::UNBOUNDED_SEEDS;
+use chaos_scenarios::run::engines::Engine;
 use chaos_scenarios::run::{campaign, mutation};
 use clap::{Args, value_parser};
 
 #[derive(Args)]
 pub(crate) struct MutateArgs {
+    /// A scenario file in TOML; see docs/reference/scenario-files.md
+    #[arg(conflicts_with_all = ["scenario", "cluster"])]
+    file: Option<String>,
     /// Only this scenario [default: all single-node scenarios, in rotation]
     #[arg(long)]
     scenario: Option<String>,
@@ -27,11 +32,14 @@ pub(crate) struct MutateArgs {
 }
 
 pub(crate) fn mutate(args: &MutateArgs) -> Result<u8, String> {
-    let family = args.scenario.as_deref().map(family).transpose()?;
+    let family = match &args.file {
+        Some(path) => Some(file::family(path, Engine::Des)?),
+        None => args.scenario.as_deref().map(family).transpose()?,
+    };
     if let Some(family) = family.filter(|family| !family.shortcomings().is_empty()) {
         return Err(format!(
             "{} may violate invariants without a mutation, because its architecture has known limitations; \
-             choose a scenario from `chaos list`",
+             choose a scenario for `centralized` or `ownership`",
             family.name
         ));
     }
@@ -41,7 +49,12 @@ pub(crate) fn mutate(args: &MutateArgs) -> Result<u8, String> {
     };
     tasks.retain(|task| !task.regression);
     let bar = bar(tasks.len() as u64);
-    let tally = mutation::run(&tasks, args.jobs.count()?, &|| bar.inc(1));
+    let tally = mutation::run(&tasks, args.jobs.count()?, &|| {
+        bar.inc(1);
+        if bar.is_hidden() && bar.position().is_multiple_of(args.seeds.div_ceil(10)) {
+            note(&format!("{} of {} runs", bar.position(), args.seeds));
+        }
+    });
     bar.finish_and_clear();
     print(&tally.to_string())?;
     Ok(if tally.has_failed_run() { super::VIOLATED } else { 0 })

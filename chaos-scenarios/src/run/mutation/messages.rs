@@ -101,8 +101,9 @@ pub(super) fn lose_retained(model: &Model<'_>, rng: &mut Rng) -> Option<Mutant> 
 pub(super) fn repeat(model: &Model<'_>, rng: &mut Rng) -> Option<Mutant> {
     let arrival = pick(rng, live_arrivals(model).filter(|it| it.delivery.publish.qos == Qos::ExactlyOnce))?;
     let &Delivery { place, conn, client, publish, .. } = arrival.delivery;
-    let deliveries = model.deliveries_of(arrival.session.no);
-    let id = (1..=u16::MAX).rfind(|id| deliveries.iter().all(|it| it.publish.id != *id))?;
+    let used: BTreeSet<u16> =
+        model.deliveries_of(arrival.session.no).iter().map(|it| it.publish.id).collect();
+    let id = (1..=u16::MAX).rfind(|id| !used.contains(id))?;
     let copy = Packet::Publish(Publish { id, dup: false, ..publish.clone() });
     let (ack, mut edit) = (Ack::ok(id), Edit::default());
     for (received, sent) in [(copy, Packet::PubRec(ack)), (Packet::PubRel(ack), Packet::PubComp(ack))] {

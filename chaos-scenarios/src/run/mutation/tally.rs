@@ -101,7 +101,7 @@ impl fmt::Display for Tally {
         }
         let allowed = (self.counts.iter())
             .filter_map(|(&(name, allowance), count)| Some(count.row(&format!("{name}: {}", allowance?))));
-        writeln!(f, "{}", table("mutants that may be correct behaviour", allowed))?;
+        writeln!(f, "{}", table("not counted, because MQTT or the README may allow them", allowed))?;
         let forbidden = MUTATIONS.iter().map(|mutation| self.forbidden(mutation).row(mutation.name));
         write!(f, "{}", table("mutants that break a guarantee", forbidden.chain([self.total().row("total")])))
     }
