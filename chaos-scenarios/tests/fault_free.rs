@@ -25,6 +25,8 @@ fn every_architecture_matches_the_reference_model() {
     assert_holds("reference", 0..short_or_full(15, 60));
     // A member of a group changes its QoS, and is then taken over with an unsent message.
     assert_holds("reference", 796..797);
+    // A member returns to the backlogs of two groups with a smaller window.
+    assert_holds("reference", 1764..1765);
 }
 
 #[test]

@@ -97,6 +97,7 @@ impl Model {
         let expiry_s = requested_s.min(limits.session_expiry_max_s);
         let present = self.sessions.attach(&client_id, node, connect, expiry_s, choices);
         self.sessions.set_window(&client_id, connection.receiver.window);
+        self.sessions.refill(choices);
         let now_ms = self.sessions.now_ms;
         self.sessions.get(&client_id).queue.on_connected(now_ms);
         let mut connack = ConnAck::new(present, ReasonCode::Success);

@@ -209,7 +209,6 @@ impl Sessions {
         }
         (session.expiry_s, session.offline_since_ms) = (expiry_s, None);
         session.scope = if self.differences.separate_nodes { node } else { 0 };
-        self.refill(choices);
         present
     }
 
