@@ -2,9 +2,9 @@
 //! verdict does not hide them.
 
 use crate::coverage::{Coverage, LOSSES_KEY};
-use crate::model::{Expectation, Missing, Model};
-use broker_core::event::DropReason;
-use sim::history::{Qos, Tag};
+use crate::model::{Expectation, Missing, Model, RecordIndex, SessionLifetime};
+use broker_core::event::{DropReason, Event};
+use sim::history::{Qos, Tag, What};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The exemption of each lost message, by message and by client identifier or group.
@@ -24,6 +24,7 @@ pub fn count(model: &Model<'_>, limitations: &BTreeMap<&str, &str>, coverage: &m
         add_lost_sessions(model, &excuse, &mut losses);
     }
     add_reported_drops(model, &mut losses);
+    add_counted_drops(model, &mut losses);
     for owed in model.owed.iter().filter(|owed| owed.missing != Missing::No) {
         let exemption = match (owed.missing, excuse("AckOwned")) {
             (Missing::Excused(_, reason), _) => reported(reason),
@@ -51,23 +52,51 @@ pub fn describe(coverage: &Coverage) -> String {
 fn add_lost_sessions<'m>(model: &'m Model<'_>, excuse: &str, losses: &mut Losses<'m>) {
     for next in &model.lives {
         let (conn, Some(lost)) = (&model.conns[&next.conns[0]], next.previous) else { continue };
-        if conn.resumed() || !matches!(model.expectation(conn), Expectation::Held { .. }) {
-            continue;
-        }
-        let received = received_by(model, next.client_id);
-        for message in model.published.values().filter(|it| !received.contains(&it.tag)) {
-            let Some(acknowledged) = message.acknowledged.filter(|index| *index < conn.opened) else {
-                continue;
-            };
-            let was_queued = model.subs_of(lost).iter().any(|sub| {
-                let is_own = sub.options.no_local && message.client_id == Some(next.client_id);
-                !(is_own || sub.is_shared())
-                    && sub.matches(&message.topic)
-                    && model.surely(lost, sub, message.first().place, acknowledged) > Some(Qos::AtMostOnce)
-            });
-            losses.extend(was_queued.then(|| ((message.tag, next.client_id), excuse.to_owned())));
+        if !conn.resumed() && matches!(model.expectation(conn), Expectation::Held { .. }) {
+            let tags = undelivered(model, model.life(lost), conn.opened);
+            losses.extend(tags.map(|tag| ((tag, next.client_id), excuse.to_owned())));
         }
     }
+}
+
+/// Adds the messages that were dropped while they were on disk. The broker reports only their number.
+fn add_counted_drops<'m>(model: &'m Model<'_>, losses: &mut Losses<'m>) {
+    let mut reports = BTreeSet::new();
+    for (index, record) in model.history.records.iter().enumerate() {
+        let What::Broker { event: Event::BacklogDropped { client_id, count, reason }, .. } = &record.what
+        else {
+            continue;
+        };
+        let session = model
+            .lives
+            .iter()
+            .rfind(|it| client_id == it.client_id && model.conn_before(it, index).is_some());
+        // Every replica makes the same report. `Model::owed` covers the sessions that last to the end.
+        if let Some(session) = session.filter(|it| !it.at_rest && reports.insert((it.no, count, reason))) {
+            let keys = undelivered(model, session, index).map(|tag| (tag, session.client_id));
+            let keys: Vec<_> = keys.filter(|key| !losses.contains_key(key)).take(*count as usize).collect();
+            losses.extend(keys.into_iter().map(|key| (key, reported(*reason))));
+        }
+    }
+}
+
+/// The messages that were queued for `session` before the record `until`, and that its client never received.
+fn undelivered<'m>(
+    model: &'m Model<'_>,
+    session: &'m SessionLifetime<'_>,
+    until: RecordIndex,
+) -> impl Iterator<Item = Tag> {
+    let received = received_by(model, session.client_id);
+    model.published.values().filter(move |it| !received.contains(&it.tag)).filter_map(move |message| {
+        let acknowledged = message.acknowledged.filter(|index| *index < until)?;
+        let was_queued = model.subs_of(session.no).iter().any(|sub| {
+            let is_own = sub.options.no_local && message.client_id == Some(session.client_id);
+            !(is_own || sub.is_shared())
+                && sub.matches(&message.topic)
+                && model.surely(session.no, sub, message.first().place, acknowledged) > Some(Qos::AtMostOnce)
+        });
+        was_queued.then_some(message.tag)
+    })
 }
 
 /// Adds the drops that the broker has reported for clients, whether or not their sessions last to the end.

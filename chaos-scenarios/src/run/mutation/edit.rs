@@ -62,14 +62,15 @@ impl Edit {
     }
 
     pub(super) fn apply(&self, original: &History) -> History {
-        let mut history = original.clone();
         let changed: BTreeSet<&RecordIndex> = self.removed.iter().chain(self.inserted.keys()).collect();
-        for &index in changed.into_iter().rev() {
-            let at = original.records[index].at;
-            let events = self.inserted.get(&index).into_iter().flatten();
-            let end = index + usize::from(self.removed.contains(&index));
-            history.records.splice(index..end, events.map(|what| Record { at, what: what.clone() }));
+        let (mut records, mut next) = (Vec::with_capacity(original.records.len()), 0);
+        for &index in changed {
+            records.extend_from_slice(&original.records[next..index]);
+            let (at, events) = (original.records[index].at, self.inserted.get(&index).into_iter().flatten());
+            records.extend(events.map(|what| Record { at, what: what.clone() }));
+            next = index + usize::from(self.removed.contains(&index));
         }
-        history
+        records.extend_from_slice(&original.records[next..]);
+        History { records }
     }
 }
