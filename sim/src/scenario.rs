@@ -269,9 +269,9 @@ impl Scenario {
             if !has_client || fault.kind.clone().among(&nodes).as_ref() != Some(&fault.kind) {
                 return Err(format!("fault {} names a client or a node that does not exist", fault.id));
             }
-            if matches!(fault.kind, FaultKind::Admin { .. }) && self.bridge_count() > 0 {
+            if matches!(fault.kind, FaultKind::Admin { node, .. } if self.site_of(node) > 0) {
                 return Err(format!(
-                    "fault {} is an admin command, which bridged sites do not support",
+                    "fault {} is an admin command, which needs a node of the first site",
                     fault.id
                 ));
             }

@@ -84,7 +84,7 @@ pub(crate) fn target_scenario(
     };
     for Fault { from, until, kind, .. } in faults {
         let (from_ms, until_ms) = (shifted_ms(*from), shifted_ms(*until));
-        let is_permanent = matches!(kind, FaultKind::Stranger { .. } | FaultKind::BridgedSites { .. });
+        let is_permanent = matches!(kind, FaultKind::Stranger { .. });
         let overlaps = until_ms > 0 && from_ms < FAULTS_END_MS;
         if let Some(kind) =
             kind.clone().among(&ids).filter(|it| is_permanent || (overlaps && is_repeated(it, nodes)))

@@ -29,6 +29,8 @@ pub enum AdminEvent {
         sessions: BTreeSet<String>,
         retained: BTreeMap<String, Tag>,
     },
+    /// A node has listed `conn` as a candidate for balancing.
+    Movable { conn: ConnId },
 }
 
 impl Tag {
@@ -52,6 +54,7 @@ impl fmt::Display for AdminEvent {
             AdminEvent::Closed { conn, reason } => {
                 write!(f, "the operator closes connection {conn} with 0x{reason:02X}")
             }
+            AdminEvent::Movable { conn } => write!(f, "connection {conn} is a candidate for balancing"),
             AdminEvent::Listed { node, conns, sessions, retained, .. } => write!(
                 f,
                 "node {node} lists {} connections, {} sessions and {} retained messages",

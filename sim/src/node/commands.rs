@@ -47,6 +47,15 @@ impl QueuedCommand {
                 }
                 return None;
             }
+            AdminCommand::Balance => {
+                let candidates = browser.redirectable().filter(|entry| entry.risk.is_none());
+                let candidates: Vec<ConnId> = candidates.map(|entry| entry.conn).collect();
+                events.extend(candidates.iter().map(|&conn| AdminEvent::Movable { conn }));
+                let conn = *candidates.first()?;
+                let reason = close(admin::of_mut(broker)?, now, conn, &command) as u8;
+                events.push(AdminEvent::Closed { conn, reason });
+                return None;
+            }
             AdminCommand::List => {
                 events.push(list(&browser, node));
                 return None;
@@ -78,7 +87,7 @@ fn close(admin: &mut dyn admin::Admin, now: Instant, conn: ConnId, command: &Adm
             admin.refuse_banned(now, conn);
             ReasonCode::NotAuthorized
         }
-        AdminCommand::Redirect(_) => {
+        AdminCommand::Redirect(_) | AdminCommand::Balance => {
             admin.redirect(now, conn, Some("another-node:1883".into()));
             ReasonCode::UseAnotherServer
         }

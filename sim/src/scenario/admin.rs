@@ -34,6 +34,8 @@ pub enum AdminCommand {
     List,
     /// Changes the member's address in the cluster directory. The simulated network ignores addresses.
     SetAddress,
+    /// Redirects the node's oldest connection that a reconnect cannot harm, if it has one.
+    Balance,
 }
 
 impl AdminCommand {
@@ -77,6 +79,7 @@ impl fmt::Display for AdminCommand {
             AdminCommand::Redirect(client) => write!(f, "redirect {client}"),
             AdminCommand::List => f.write_str("list clients, sessions and retained messages"),
             AdminCommand::SetAddress => f.write_str("change the member's address"),
+            AdminCommand::Balance => f.write_str("move a client to another node"),
         }
     }
 }

@@ -23,7 +23,7 @@ impl BrokerSystem<'_> {
             AdminCommand::SetAddress => return,
             // The real runtime forwards these commands to all members.
             AdminCommand::Kick(_) | AdminCommand::Ban(_) | AdminCommand::Redirect(_) | AdminCommand::List => {
-                0..self.processes.len()
+                0..self.first_site_len()
             }
             _ => receiver..receiver + 1,
         };

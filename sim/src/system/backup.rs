@@ -44,7 +44,7 @@ impl BrokerSystem<'_> {
         if matches!(kind, FaultKind::Salvage { .. }) {
             return self.salvage(world, kind);
         }
-        let (seed, nodes) = (self.scenario.seed, self.processes.len());
+        let (seed, nodes) = (self.scenario.seed, self.first_site_len());
         let command = BackupCommand::new(seed, nodes, self.backup.input.take(), settings);
         let step = self.backup.command.insert(command).step();
         self.poll_backup(world, step);
@@ -60,8 +60,8 @@ impl BrokerSystem<'_> {
                 _ => false,
             })
         };
-        let is_member = |node: &Node| self.member_in[node.0].is_some() || self.processes.len() == 1;
-        let members = (0..self.processes.len()).map(Node).filter(is_member);
+        let is_member = |node: &Node| self.member_in[node.0].is_some() || self.first_site_len() == 1;
+        let members = (0..self.first_site_len()).map(Node).filter(is_member);
         let disks = members.map(|node| (self.id(node), world.host(node).disk.clone()));
         let disks = disks.filter(|(id, _)| !is_tampered(*id)).collect();
         let (report, result) = salvage(self.scenario, kind, disks, self.operator_wall(world));

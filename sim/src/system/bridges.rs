@@ -35,6 +35,11 @@ impl BrokerSystem<'_> {
         self.sites.as_ref().map_or(0, |sites| sites.of(self.id(node)))
     }
 
+    /// The number of nodes at the first site, which the operator administers and backs up.
+    pub(super) fn first_site_len(&self) -> usize {
+        self.sites.as_ref().map_or(self.processes.len(), |sites| sites.nodes[0].len())
+    }
+
     fn bridge_port(&mut self, node: Node) -> Option<BridgePort<'_>> {
         BridgePort::of(self.processes[node.0].as_mut()?.broker_mut())
     }

@@ -376,6 +376,7 @@ fn visit_command(fields: &mut Fields<'_>, command: &mut AdminCommand, clients: C
         ("redirect", AdminCommand::Redirect(client)),
         ("list", AdminCommand::List),
         ("set-address", AdminCommand::SetAddress),
+        ("balance", AdminCommand::Balance),
     ];
     fields.variant("command", command, &commands);
     match command {
