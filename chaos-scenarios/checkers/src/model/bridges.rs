@@ -153,8 +153,9 @@ impl<'m, 'a> Bridges<'m, 'a> {
         windows.filter(move |window| *window.kind == FaultKind::AdministerBridges { command })
     }
 
+    /// The site of `client`. The operator, who is none of the scenario's clients, is at the first site.
     pub(crate) fn site(&self, client: ClientNo) -> usize {
-        self.sites[client.index()]
+        self.sites.get(client.index()).copied().unwrap_or(0)
     }
 
     /// Whether `client` is at another site than the publisher of `message`.

@@ -1,13 +1,14 @@
 //! Checks that commands close their connections and deliver their messages.
 
 use crate::checkers::Violation;
-use crate::checkers::cases::is_judged;
+use crate::checkers::cases::{self, is_judged};
 use crate::checkers::delivery::HAS_REASON;
 use crate::model::admin::{AdminRequest, BANNED};
 use crate::model::{Conn, Model, RecordIndex, Window};
 use broker_core::TopicName;
+use broker_core::internal::admin::browse::RECONNECT_TIME_S;
 use broker_core::time::Instant;
-use sim::history::{Qos, What};
+use sim::history::{AdminEvent, Qos, What};
 
 /// The reason code Use Another Server.
 const REDIRECTED: u8 = 0x9C;
@@ -19,6 +20,28 @@ pub(super) fn first_violation(model: &Model<'_>) -> Option<Violation> {
         .find_map(|&(conn, place, at, reason)| not_closed(model, &model.conns[&conn], (place, at), reason))
         .or_else(|| model.conns.values().find_map(|conn| outlives_session(model, conn)))
         .or_else(|| admin.requests.iter().find_map(|request| misdelivered(model, request)))
+        .or_else(|| harmful_candidate(model))
+}
+
+/// Checks that a reconnect would neither end the session of a candidate for balancing, nor publish its will.
+fn harmful_candidate(model: &Model<'_>) -> Option<Violation> {
+    model.history.records.iter().enumerate().find_map(|(place, record)| {
+        let What::Admin(event) = &record.what else { return None };
+        let AdminEvent::Movable { conn } = **event else { return None };
+        let (sent, _, connect) = model.conns.get(&conn)?.connect?;
+        cases::judged("candidates for balancing");
+        let harm = if connect.session_expiry_s < RECONNECT_TIME_S {
+            "end its session"
+        } else {
+            connect
+                .will
+                .as_ref()
+                .filter(|will| will.delay_s < RECONNECT_TIME_S)
+                .map(|_| "publish its will")?
+        };
+        let what = format!("connection {conn} is a candidate for balancing, but a reconnect can {harm}");
+        Some(Violation::at(model, place, what).after([sent]))
+    })
 }
 
 /// Checks a kick, a ban or a redirect of `conn`.

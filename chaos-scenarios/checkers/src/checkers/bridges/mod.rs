@@ -11,7 +11,7 @@ use crate::checkers::messages::{have_equal_properties, without_timestamp};
 use crate::model::bridges::{Bridges, Connection};
 use crate::model::{Delivery, Model, Published, Sub};
 use broker_core::TopicName;
-use sim::history::{Packet, Qos, What};
+use sim::history::{Packet, Publish, Qos, What};
 
 /// Exemptions:
 /// - Will messages, of which only the topic is compared. `$SYS` messages.
@@ -61,6 +61,7 @@ fn mapping(model: &Model<'_>, bridges: &Bridges<'_, '_>) -> Option<Violation> {
             cases::judged(if is_remote { "deliveries at another site" } else { "other deliveries" });
             let problem = match message {
                 Some(message) => alteration(model, bridges, subs, message, delivery),
+                None if is_from_operator(model, bridges, delivery) => None,
                 None => {
                     (!is_deletion(model, bridges, delivery)).then_some("a payload that no client published")
                 }
@@ -73,6 +74,15 @@ fn mapping(model: &Model<'_>, bridges: &Bridges<'_, '_>) -> Option<Violation> {
         }
     }
     None
+}
+
+/// Whether `delivery` is the copy of a message that the operator published.
+fn is_from_operator(model: &Model<'_>, bridges: &Bridges<'_, '_>, delivery: &Delivery<'_>) -> bool {
+    let messages = model.ground.admin.messages().map(|(_, message)| message);
+    messages.filter(|message| message.tag == delivery.tag).any(|message| {
+        let mapped = bridges.map(message.topic, 0, bridges.site(delivery.client));
+        mapped.is_some_and(|mapped| *mapped.text() == delivery.publish.topic)
+    })
 }
 
 /// Whether `delivery` is the copy of a publish that deletes a retained message.
@@ -132,17 +142,23 @@ fn alteration(
 fn dead_letters(model: &Model<'_>, bridges: &Bridges<'_, '_>) -> Option<Violation> {
     let unjustified = bridges.letters.iter().find(|letter| {
         cases::judged("dead letters");
-        !model.history.records.iter().any(|record| match &record.what {
-            What::Sent { client, packet: Packet::Publish(publish), .. } => {
-                publish.topic == letter.topic
-                    && publish.tag() == letter.tag
-                    && bridges.may_reject(publish, bridges.site(*client), record.at)
-            }
-            What::Sent { packet: Packet::Connect(connect), .. } => {
-                connect.will.as_ref().is_some_and(|will| will.topic == letter.topic)
-            }
-            _ => false,
-        })
+        let is_operators = model.ground.admin.messages().any(|(request, message)| {
+            let publish = Publish { topic: message.topic.into(), ..Publish::default() };
+            (message.topic, message.tag) == (letter.topic, letter.tag)
+                && bridges.may_reject(&publish, 0, request.submitted_at)
+        });
+        !is_operators
+            && !model.history.records.iter().any(|record| match &record.what {
+                What::Sent { client, packet: Packet::Publish(publish), .. } => {
+                    publish.topic == letter.topic
+                        && publish.tag() == letter.tag
+                        && bridges.may_reject(publish, bridges.site(*client), record.at)
+                }
+                What::Sent { packet: Packet::Connect(connect), .. } => {
+                    connect.will.as_ref().is_some_and(|will| will.topic == letter.topic)
+                }
+                _ => false,
+            })
     })?;
     let what = format!(
         "a message on '{}' is dead-lettered because \"{}\", but the bridge could forward it",
