@@ -10,7 +10,7 @@ use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::{Duration, Instant};
 use sim::history::{ClientNo, Closer, NodeDown, Packet, Qos, What, group_name};
 use sim::scenario::{Direction, FaultKind};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Exemptions:
 /// - The close may be early or late by 0.5 s, plus the clock error and the normal network and disk delay.
@@ -31,7 +31,7 @@ pub(super) const KEEP_ALIVE: Checker = Checker {
 /// - Runs that were cut short, or in which a node refuses to start from its damaged disk.
 /// - Nodes that left or were replaced. A node that panicked, which fails the run anyway.
 /// - A client with unfinished exchanges, if the run may lose acknowledged data.
-/// - A client whose last CONNECT was refused with 0x87, if it may have lacked the permission for its will
+/// - A client whom some node last refused with 0x87, if it may have lacked the permission for its will
 ///   topic, or its client identifier belongs to another user.
 /// - A client whose session was replaced by a CONNECT without an answer, so that its open exchanges
 ///   never end.
@@ -308,11 +308,22 @@ fn is_taken_over_unseen(model: &Model<'_>, before: &Conn<'_>, last: &Conn<'_>) -
     dismissal.reason == TAKEN_OVER && told < asked && unanswered.into_iter().any(clean)
 }
 
-/// Whether the client's last CONNACK rightly refused it: it may not publish its own will message, or the
+/// The last refusal of `client` by each node, since a node last accepted it. The reasons can differ, because
+/// a node that is at its connection limit does not check permissions.
+pub(super) fn last_refusals<'m, 'a>(
+    model: &'m Model<'a>,
+    client: ClientNo,
+) -> impl Iterator<Item = &'m Conn<'a>> {
+    let answered =
+        model.conns.values().rev().filter(move |conn| conn.client == client && conn.connack.is_some());
+    let mut nodes = BTreeSet::new();
+    answered.take_while(|conn| conn.accepted().is_none()).filter(move |conn| nodes.insert(conn.node))
+}
+
+/// Whether a node's last CONNACK rightly refused the client: it may not publish its own will message, or the
 /// session belongs to another user. The liveness check does not require that such a client connects.
 fn is_shut_out(model: &Model<'_>, client: ClientNo) -> bool {
-    let answered = model.conns.values().rev().find(|conn| conn.client == client && conn.connack.is_some());
-    answered.is_some_and(|conn| {
+    last_refusals(model, client).any(|conn| {
         let refused = conn.connack.is_some_and(|(_, _, connack)| connack.reason == NOT_AUTHORIZED);
         let will = conn.connect.and_then(|(_, _, connect)| connect.will.as_ref());
         let of_another = || {

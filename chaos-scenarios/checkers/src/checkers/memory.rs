@@ -10,7 +10,7 @@ use sim::scenario::{Architecture, Threshold};
 use std::collections::BTreeSet;
 
 /// Exemptions:
-/// - All nodes are assumed to have the limits of the first node.
+/// - All nodes are assumed to have the limits of the first node, except for the connections.
 /// - Packet size counts only topic and payload.
 /// - Subscriptions that were ever removed, or that an unanswered CONNECT may have discarded.
 /// - The queue limit is checked only with messages that were published and acknowledged while the client was
@@ -41,7 +41,7 @@ fn bounded(model: &Model<'_>) -> Verdict {
             .iter()
             .find_map(|life| subscriptions(model, life, limits).or_else(|| queue(model, life, limits)))
     };
-    Verdict::first(by_conn.or_else(by_life).or_else(|| connections(model, limits)))
+    Verdict::first(by_conn.or_else(by_life).or_else(|| connections(model)))
 }
 
 fn in_flight(model: &Model<'_>, conn: &Conn<'_>, limits: &Limits) -> Option<Violation> {
@@ -124,10 +124,11 @@ fn queue(model: &Model<'_>, life: &SessionLifetime<'_>, limits: &Limits) -> Opti
     })
 }
 
-fn connections(model: &Model<'_>, limits: &Limits) -> Option<Violation> {
+fn connections(model: &Model<'_>) -> Option<Violation> {
     let accepted: Vec<&Conn<'_>> = model.conns.values().filter(|conn| conn.accepted().is_some()).collect();
     accepted.iter().find_map(|conn| {
         let place = conn.accepted()?;
+        let limits = &model.scenario.topology.nodes.iter().find(|spec| spec.node == conn.node)?.limits;
         // Count a connection as open only until its client sent the last request that was answered.
         let held = accepted.iter().filter(|other| {
             other.node == conn.node

@@ -37,10 +37,15 @@ pub(super) fn sessions_are_full(cx: &Conditions<'_, '_>, conn: &Conn<'_>, period
     sessions.len() as u64 + peer_slots(cx) >= limit
 }
 
-/// The connections and sessions that a federated node may hold for its peers and for migrations.
+/// The connections and sessions that a federated node may hold for its peers and for migrations. In a
+/// cluster, each bridge has a connection and a session at both of its ends.
 fn peer_slots(cx: &Conditions<'_, '_>) -> u64 {
     let scenario = cx.model.scenario;
-    if cx.is_federated() { (2 * scenario.topology.nodes.len() + scenario.clients.len()) as u64 } else { 0 }
+    if cx.is_federated() {
+        (2 * scenario.topology.nodes.len() + scenario.clients.len()) as u64
+    } else {
+        scenario.bridge_count() as u64
+    }
 }
 
 /// The time by which the broker had certainly removed `conn`, so that it no longer counts against a limit.

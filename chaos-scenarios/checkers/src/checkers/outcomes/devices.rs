@@ -5,6 +5,7 @@
 //! offline, and announces itself with a retained publish, which means online.
 
 use super::readings::{WILL_DELIVERY, may_exceed_retained_limits, queue_limits};
+use crate::checkers::liveness::last_refusals;
 use crate::checkers::{Violation, cases};
 use crate::model::bridges::Bridges;
 use crate::model::{Conn, Model, RecordIndex, SessionLifetime, Sub, Write};
@@ -60,8 +61,8 @@ fn add_trying(model: &Model<'_>, end: RecordIndex, devices: &mut Devices) {
     for client in restless {
         let conns = || model.conns.values().filter(|conn| conn.client == *client);
         let is_connected = conns().any(|conn| conn.accepted().is_some() && conn.closed.is_none());
-        let last_answer = conns().filter_map(|conn| conn.connack).next_back();
-        if !is_connected && last_answer.is_none_or(|(.., connack)| connack.reason != NOT_AUTHORIZED) {
+        let mut refusals = last_refusals(model, *client).filter_map(|conn| conn.connack);
+        if !is_connected && refusals.all(|(.., connack)| connack.reason != NOT_AUTHORIZED) {
             devices.set_state(&client.to_string(), DeviceState::Trying);
         }
     }
