@@ -12,7 +12,7 @@ use broker_core::limits::Limits;
 use broker_core::time::{Duration, Instant};
 use quorate_ledger::{Consumer, Exception, Fate, QueueLimits, Reading, Readings, Subscription};
 use sim::history::{ClientNo, Packet, Publish, Qos, Tag, What};
-use sim::scenario::{BuggifyPoint, FaultKind};
+use sim::scenario::{BuggifyPoint, FaultKind, Threshold};
 use std::collections::{BTreeMap, BTreeSet};
 
 const DELIVERIES: &str = "deliveries";
@@ -76,10 +76,11 @@ pub(super) fn queue_limits(model: &Model<'_>) -> Option<QueueLimits> {
     if (messages, bytes) == (Limits::default().queue_messages_max, Limits::default().queue_bytes_max) {
         return None;
     }
-    // The limit of a queue falls with the free space.
+    // The limit of a queue falls with the free space, on disk or in the memory for the queues' index.
     let is_short =
         |it: &Window<'_>| matches!(it.kind, FaultKind::SmallDisk { .. } | FaultKind::DiskFull { .. });
-    let bytes = if model.ground.windows.iter().any(is_short) { 0 } else { bytes };
+    let has_small_index = model.scenario.threshold(Threshold::BacklogMemoryBytes).is_some();
+    let bytes = if has_small_index || model.ground.windows.iter().any(is_short) { 0 } else { bytes };
     Some(QueueLimits { messages: messages.into(), bytes })
 }
 
