@@ -9,7 +9,7 @@
 use crate::length::{is_full, short_or_full};
 use chaos_scenarios::check::architectures;
 use chaos_scenarios::check::trial::Ending;
-use chaos_scenarios::check::{cases, situations};
+use chaos_scenarios::check::{cases, pairs, situations};
 use chaos_scenarios::generate::families;
 use chaos_scenarios::run::campaign::{self, Summary, Task};
 use chaos_scenarios::run::mutation;
@@ -41,6 +41,12 @@ fn cluster() {
     let swarms: Vec<Task> =
         taken.map(|task| Task { story: families::cluster::turn(task.seed), ..*task }).collect();
     tasks.extend(swarms);
+    // Half of the campaign suffices for the pairs. The rare coverage points need the other families.
+    for task in tasks.iter_mut().filter(|task| task.seed >= 2_500 && !task.regression) {
+        if task.story.name.starts_with("dense-") {
+            task.story = families::cluster::turn(task.seed);
+        }
+    }
     let summary = run("cluster", &tasks);
     if is_full() {
         assert_reach(&summary, |_| true);
@@ -51,6 +57,7 @@ fn cluster() {
         assert!(vacuous.is_empty(), "too few judged cases:\n{}", vacuous.join("\n"));
         let mixed = summary.situations[situations::MIXED];
         assert!(mixed >= 2_000, "only {mixed} seeds had {}", situations::MIXED);
+        assert_pairs(&summary);
     }
 }
 
@@ -113,6 +120,16 @@ fn assert_reach(summary: &Summary, applies: impl Fn(&str) -> bool) {
         .map(|(name, minimum)| format!("{name}: {} runs, expected {minimum}", summary.situations[name]))
         .collect();
     assert!(rare.is_empty(), "too few of {} runs reached:\n{}", summary.seeds, rare.join("\n"));
+}
+
+/// Asserts that all pairs took effect together, except those that the simulator cannot run.
+fn assert_pairs(summary: &Summary) {
+    let mut missing = pairs::missing(&summary.coverage);
+    for feature in pairs::FEATURES.iter().filter(|feature| !feature.is_simulated()) {
+        missing.retain(|pair| !pair.contains(&feature.name));
+    }
+    // The simulator founds a cluster that has older versions without a shard key.
+    assert_eq!(missing, [["shard keys", "rolling upgrades"]], "too few runs have these pairs");
 }
 
 /// Runs `tasks` on all cores, reports progress, and asserts that every invariant holds.

@@ -89,6 +89,8 @@ fn assert_hold(trials: impl Iterator<Item = Trial>) {
 #[test]
 fn cluster_families_hold_and_reach_every_situation_that_needs_no_second_leader() {
     let own = cluster::all().iter().filter(|family| !family.name.starts_with("cluster/"));
+    // The dense swarms give each node and shard its own limits, which a single broker cannot have.
+    let own = own.filter(|family| !family.name.starts_with("dense-"));
     let trials: Vec<Trial> = own
         .take(short_or_full(16, usize::MAX))
         .flat_map(|family| (0..short_or_full(1, SEEDS)).map(move |seed| (family, seed)))

@@ -13,6 +13,7 @@ mod fault_free;
 mod full_disks;
 mod length;
 mod merge;
+mod pairs;
 mod regressions;
 mod scenario_files;
 mod turmoil;

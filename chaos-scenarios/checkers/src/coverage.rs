@@ -66,6 +66,10 @@ pub(crate) const CASES_PREFIX: &str = "cases: ";
 /// The key in [`Coverage::faults`] that counts the exempt losses.
 pub(crate) const LOSSES_KEY: &str = "exempt losses";
 
+/// The prefix of the keys in [`Coverage::faults`] that count the features and faults which took effect.
+#[doc(hidden)]
+pub const EFFECTS_PREFIX: &str = "effects";
+
 /// The coverage of one run, or of many runs together.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Coverage {
@@ -73,7 +77,8 @@ pub struct Coverage {
     pub packets: BTreeMap<String, u64>,
     /// For each fault kind, how often it began in each protocol phase. The map also stores latency histograms
     /// under keys that start with `latency: `, each checker's counts of verified and exempt cases under keys
-    /// that start with `cases: `, and the missing deliveries under `exempt losses`.
+    /// that start with `cases: `, the missing deliveries under `exempt losses`, and the features that took
+    /// effect under keys that start with `effects`.
     pub faults: BTreeMap<String, BTreeMap<String, u64>>,
 }
 
@@ -123,8 +128,11 @@ impl Coverage {
     /// The number of distinct packet types, plus the number of distinct pairs of fault kind and protocol
     /// phase.
     fn breadth(&self) -> usize {
-        let is_fault =
-            |name: &str| ![HISTOGRAM_PREFIX, CASES_PREFIX, LOSSES_KEY].iter().any(|it| name.starts_with(it));
+        let is_fault = |name: &str| {
+            ![HISTOGRAM_PREFIX, CASES_PREFIX, LOSSES_KEY, EFFECTS_PREFIX]
+                .iter()
+                .any(|it| name.starts_with(it))
+        };
         let faults = self.faults.iter().filter(|(name, _)| is_fault(name));
         self.packets.len() + faults.map(|(_, phases)| phases.len()).sum::<usize>()
     }

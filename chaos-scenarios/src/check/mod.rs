@@ -4,7 +4,10 @@
 pub mod case;
 #[doc(hidden)]
 pub mod fault_free;
+pub(crate) mod first_site;
 pub(crate) mod operations;
+#[doc(hidden)]
+pub mod pairs;
 pub mod trial;
 
 #[doc(inline)]

@@ -3,6 +3,7 @@
 #[doc(hidden)]
 pub use crate::compat::names::trial::*;
 
+use super::{first_site, pairs};
 use crate::generate::families::ScenarioFamily;
 use broker_core::time::Instant;
 use chaos_checkers::checkers::{self, CONVERGES, Verdict, Violation, state};
@@ -177,10 +178,12 @@ pub fn run(story: &ScenarioFamily, seed: u64) -> Trial {
     judge_observed(story, &story.run(seed, story.mistake))
 }
 
-/// Like [`judge`], and also counts the markers and buggify points that the run reached as coverage.
+/// Like [`judge`], and also counts the markers, buggify points and features that the run reached as coverage.
 pub(crate) fn judge_observed(family: &ScenarioFamily, run: &ObservedRun) -> Trial {
-    let mut trial = judge(family, &run.scenario, &run.outcome);
+    let model = Model::new(&run.scenario, &run.outcome.history);
+    let mut trial = judge_model(family, &model, &run.outcome);
     trial.situations.extend(situations::markers::reached(run));
+    pairs::record(&model, &trial.situations, &mut trial.coverage);
     trial
 }
 
@@ -191,38 +194,43 @@ pub fn perform(scenario: &Scenario) -> Outcome {
 
 /// Judges a run of `scenario`, which is one of `story`.
 pub fn judge(story: &ScenarioFamily, scenario: &Scenario, outcome: &Outcome) -> Trial {
-    let model = Model::new(scenario, &outcome.history);
+    judge_model(story, &Model::new(scenario, &outcome.history), outcome)
+}
+
+fn judge_model(story: &ScenarioFamily, model: &Model<'_>, outcome: &Outcome) -> Trial {
+    let scenario = model.scenario;
     let mut coverage = Coverage::of(scenario, &outcome.history);
-    let broken =
-        checkers::judge_and_count(&model, &mut coverage).into_iter().filter_map(|(checker, verdict)| {
-            let because = match verdict {
-                Verdict::Holds => return None,
-                // A crash aborts the run, so a missing message or unfinished work proves nothing.
-                Verdict::Violated(_) if outcome.crash.is_some() && needs_complete_run(checker.number) => {
-                    return None;
-                }
-                Verdict::Violated(because) => because,
-                Verdict::Unknown(_) if outcome.crash.is_some() || story.leaves_open(checker.number) => {
-                    return None;
-                }
-                Verdict::Unknown(why) => unjudged(&model, &why),
-            };
-            Some(ViolatedInvariant { number: checker.number, name: checker.name, because })
-        });
-    let mut situations = situations::reached(&model);
+    let mut verdicts = checkers::judge_and_count(model, &mut coverage);
+    first_site::judge(model, &mut verdicts);
+    let broken = verdicts.into_iter().filter_map(|(checker, verdict)| {
+        let because = match verdict {
+            Verdict::Holds => return None,
+            // A crash aborts the run, so a missing message or unfinished work proves nothing.
+            Verdict::Violated(_) if outcome.crash.is_some() && needs_complete_run(checker.number) => {
+                return None;
+            }
+            Verdict::Violated(because) => because,
+            Verdict::Unknown(_) if outcome.crash.is_some() || story.leaves_open(checker.number) => {
+                return None;
+            }
+            Verdict::Unknown(why) => unjudged(model, &why),
+        };
+        Some(ViolatedInvariant { number: checker.number, name: checker.name, because })
+    });
+    let mut situations = situations::reached(model);
     let mut limitations = BTreeMap::new();
     let broken = broken.filter(|broken| {
         let known =
-            story.shortcomings().iter().filter(|known| known.excuses(&model, broken.number, &broken.because));
+            story.shortcomings().iter().filter(|known| known.excuses(model, broken.number, &broken.because));
         let known: Vec<&'static str> = known.map(|known| known.what).collect();
         known.iter().for_each(|what| *situations.entry(*what).or_default() += 1);
         limitations.extend(known.first().map(|what| (broken.name, *what)));
         known.is_empty()
     });
     let mut broken: Vec<ViolatedInvariant> = broken.collect();
-    losses::count(&model, &limitations, &mut coverage);
+    losses::count(model, &limitations, &mut coverage);
     for violated in &mut broken {
-        checkers::add_context(&model, &mut violated.because);
+        checkers::add_context(model, &mut violated.because);
     }
     let mut faults = BTreeMap::new();
     for record in &outcome.history.records {
@@ -233,11 +241,11 @@ pub fn judge(story: &ScenarioFamily, scenario: &Scenario, outcome: &Outcome) -> 
         }
     }
     if scenario.bridge_count() == 0 {
-        chaos_checkers::latency::sample(&model, &mut coverage);
+        chaos_checkers::latency::sample(model, &mut coverage);
     }
     // Sample absolute latencies only for scenario files: built-in seeds vary them by orders of magnitude.
     if story.is_from_file() {
-        chaos_checkers::latency::sample_times(&model, &mut coverage);
+        chaos_checkers::latency::sample_times(model, &mut coverage);
     }
     Trial {
         story: story.name,

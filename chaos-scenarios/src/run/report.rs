@@ -3,6 +3,7 @@
 use crate::check::cases::Cases;
 use crate::check::coverage::{Coverage, PHASES};
 use crate::check::latency::{self, Distribution};
+use crate::check::pairs;
 use crate::check::trial::Trial;
 use crate::explain::labels::label;
 use crate::run::campaign::Summary;
@@ -269,6 +270,7 @@ pub fn full(engine: Engine, summary: &Summary, bug_option: &str) -> String {
         let _ = writeln!(text, "\n{}", checked(summary));
     }
     text += &losses::describe(&summary.coverage);
+    text += &pairs::describe(&summary.coverage);
     text += &latencies(summary, "");
     text.extend(latency::times(&summary.coverage).into_iter().map(|line| line + "\n"));
     let _ = writeln!(text, "\n{} s simulated, {} messages", summary.simulated_ms / 1_000, summary.messages);

@@ -291,7 +291,9 @@ pub fn violates_any(model: &Model<'_>, numbers: &[u8]) -> bool {
     checkers.any(|checker| (checker.check)(model).violation().is_some())
 }
 
-fn applies(model: &Model<'_>, number: u8) -> bool {
+/// Whether the checker with this number can judge the run as a whole.
+#[doc(hidden)]
+pub fn applies(model: &Model<'_>, number: u8) -> bool {
     model.scenario.bridge_count() == 0
         || ACROSS_BRIDGES.contains(&number)
         || state::is_safety(number)

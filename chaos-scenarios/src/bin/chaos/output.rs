@@ -1,6 +1,7 @@
 //! Prints the results of `chaos run` and `chaos merge`, and writes the requested report files.
 
 use super::print::{print, store};
+use chaos_scenarios::check::pairs;
 use chaos_scenarios::run::campaign::Summary;
 use chaos_scenarios::run::campaign::result_file::ResultFile;
 use chaos_scenarios::run::report::{self, Origin};
@@ -23,6 +24,9 @@ pub(crate) struct OutputArgs {
     /// Also print the coverage of faults and packet types, and each invariant's judged cases
     #[arg(long)]
     coverage: bool,
+    /// Also print how often each feature took effect together with each other feature and class of fault
+    #[arg(long)]
+    pairs: bool,
 }
 
 impl OutputArgs {
@@ -38,10 +42,11 @@ impl OutputArgs {
             report::junit(engine, summary, &notes).map_err(|error| error.to_string())
         })?;
         let covered = if self.coverage { report::coverage(&summary.coverage) } else { String::new() };
+        let pairs = if self.pairs { pairs::matrix(&summary.coverage) } else { String::new() };
         // A single scenario reaches few of the coverage points, so their table would be mostly zeros.
         let is_brief = summary.stories.len() == 1 && !self.verbose && !self.coverage;
         let tables = if is_brief { report::brief } else { report::full };
-        print(&format!("{}{covered}{notes}{last}\n", tables(engine, summary, &origin.bug_option)))?;
+        print(&format!("{}{covered}{pairs}{notes}{last}\n", tables(engine, summary, &origin.bug_option)))?;
         Ok(super::status(summary.ending()))
     }
 }

@@ -22,6 +22,7 @@ mod unlogged_publish;
 mod upgrades;
 
 use super::ScenarioFamily;
+use super::general::{DENSE_GUIDED_SWARM, DENSE_SWARM};
 use std::sync::LazyLock;
 
 /// Families that are made for several nodes, the swarm first.
@@ -112,15 +113,16 @@ pub fn all() -> &'static [ScenarioFamily] {
             .chain(endurance::ALL)
             .chain(portable)
             .chain([backup::FAMILY, bridged_sites::FAMILY, recorded_readings::FAMILY, lost_gateway::FAMILY])
+            .chain([DENSE_SWARM, DENSE_GUIDED_SWARM])
             .collect()
     });
     &FAMILIES
 }
 
-/// The families that share the odd seeds: all except the two swarms and the last four,
+/// The families that share the odd seeds: all except the two swarms and the last six,
 /// which get seeds of their own, in the simulator only.
 fn named() -> &'static [ScenarioFamily] {
-    &all()[2..all().len() - 4]
+    &all()[2..all().len() - 6]
 }
 
 /// The family for `seed`. Even seeds get a swarm, and odd seeds get the other families in turn.
@@ -134,7 +136,8 @@ pub fn turn(seed: u64) -> &'static ScenarioFamily {
 /// Like [`turn`], but the guided swarm replaces the targeted families in their second to fourth round. That
 /// finds failures sooner, because a targeted family seldom finds a bug that its first run missed. The
 /// families for backups, bridges, recorded readings and lost gateways each take one seed in 50 from the
-/// swarms.
+/// swarms. The dense swarms take about three seeds in ten, from the guided swarm and from the later rounds
+/// of the targeted families.
 pub(crate) fn campaign_turn(seed: u64) -> &'static ScenarioFamily {
     // The measurements of the seeded bugs depend on the swarms of the first 150 seeds.
     if seed % 50 == 44 && seed >= 150 {
@@ -149,7 +152,22 @@ pub(crate) fn campaign_turn(seed: u64) -> &'static ScenarioFamily {
     if seed % 50 == 48 {
         return &bridged_sites::FAMILY;
     }
-    let round = seed / 2 / named().len() as u64;
+    if seed % 8 == 2 && seed >= 150 {
+        return &DENSE_SWARM;
+    }
+    // The faults of a nemesis keep many features from taking effect, so few dense runs have one.
+    if seed % 32 == 4 && seed >= 150 {
+        return &DENSE_GUIDED_SWARM;
+    }
+    let (round, index) = (seed / 2 / named().len() as u64, seed / 2 % named().len() as u64);
+    let dense_thirds = match round {
+        0 => 0,
+        1..=3 => 2,
+        _ => 1,
+    };
+    if !seed.is_multiple_of(2) && (round + index) % 3 < dense_thirds {
+        return &DENSE_SWARM;
+    }
     if !seed.is_multiple_of(2) && (1..=3).contains(&round) { &all()[1] } else { turn(seed) }
 }
 
@@ -163,12 +181,12 @@ mod tests {
         for family in all() {
             assert!((0..round).any(|seed| campaign_turn(seed).name == family.name), "{}", family.name);
             assert!(
-                (4 * round..5 * round).any(|seed| campaign_turn(seed).name == family.name),
+                (4 * round..6 * round).any(|seed| campaign_turn(seed).name == family.name),
                 "{}",
                 family.name
             );
         }
         let guided = (round..4 * round).filter(|seed| campaign_turn(*seed).is_guided()).count() as u64;
-        assert!(guided > 2 * round, "{guided} of {} seeds are guided", 3 * round);
+        assert!(guided > round, "{guided} of {} seeds are guided", 3 * round);
     }
 }

@@ -29,6 +29,24 @@ pub(super) const CLUSTER_GUIDED_SWARM: ScenarioFamily = ScenarioFamily::new(
 )
 .guided();
 
+/// The generator draws its own upgrades, so the family adds none.
+pub(super) static DENSE_SWARM: ScenarioFamily = ScenarioFamily::new(
+    "dense-swarm",
+    "many features, kinds of clients and faults at once, on a cluster with light workloads",
+    "ours",
+    generator::dense_scenario,
+)
+.of_one_version();
+
+pub(super) static DENSE_GUIDED_SWARM: ScenarioFamily = ScenarioFamily::new(
+    "dense-guided-swarm",
+    "the dense swarm, with buggify points and with faults that are aimed at half-done operations",
+    "ours",
+    generator::dense_scenario,
+)
+.of_one_version()
+.guided();
+
 /// The cluster swarm (random scenarios) without its optional additions (traits), for engines other than the
 /// simulator. The traits add many clients and long idle periods, which are expensive on those engines.
 pub(super) static CLUSTER_BASE_SWARM: ScenarioFamily = ScenarioFamily::new(

@@ -204,7 +204,13 @@ impl ScenarioFamily {
     /// timing of a nemesis's faults, and are too slow for the cluster swarm's extra clients and idle periods.
     #[doc(hidden)]
     pub fn for_other_engines(&'static self) -> &'static Self {
-        if [general::CLUSTER_SWARM.name, general::CLUSTER_GUIDED_SWARM.name].contains(&self.name) {
+        let swarms = [
+            general::CLUSTER_SWARM,
+            general::CLUSTER_GUIDED_SWARM,
+            general::DENSE_SWARM,
+            general::DENSE_GUIDED_SWARM,
+        ];
+        if swarms.iter().any(|swarm| swarm.name == self.name) {
             return &general::CLUSTER_BASE_SWARM;
         }
         let swarm = self.name.strip_suffix("guided-swarm").and_then(|prefix| find(&format!("{prefix}swarm")));

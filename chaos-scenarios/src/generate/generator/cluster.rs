@@ -55,6 +55,35 @@ pub(super) fn base_scenario(seed: u64) -> (Scenario, u64) {
     (scenario, 0)
 }
 
+/// The base scenario of the dense swarm: a small cluster with light workloads, whose faults come from traits.
+pub(super) fn light_scenario(seed: u64) -> Scenario {
+    let mut rng = Rng::from_seed(seed).fork("dense swarm");
+    let mut scenario = super::base_scenario(seed);
+    scenario.faults.clear();
+    // The light workloads queue a fifth as many messages.
+    scenario.phases.liveness_ms =
+        super::LIVENESS_MS + super::drain_ms(super::QUEUED_MAX / 5, scenario.topology.latency_us);
+    stretch(&mut scenario);
+    let pause_ms = Span { min: 20, max: 300 * scenario.clients.len() as u64 };
+    for load in scenario.clients.iter_mut().filter_map(|client| client.workload.as_mut()) {
+        (load.pause_ms, load.payload_bytes) =
+            (pause_ms, Span { min: 0, max: load.payload_bytes.max.min(200) });
+    }
+    found(&mut scenario, &mut rng);
+    scenario.topology.nodes.truncate(*rng.pick(&[3, 4, 4, 5]));
+    scenario.architecture = Architecture::Ownership { shards: *rng.pick(&[1, 2, 2, 3]), replicas: 3 };
+    spread(&mut scenario, &mut rng);
+    shift(&mut scenario);
+    if rng.chance(2, 5) {
+        let nodes: Vec<NodeId> = scenario.topology.nodes.iter().map(|node| node.node).collect();
+        // Most upgrades end early, because the newer features take effect only afterwards.
+        let (mut old, until_ms) = (shuffled(&mut rng, &nodes), START_MS + rng.pick(&[1_500, 3_000, 9_000]));
+        old.truncate(*rng.pick(&[1, 2, 5]));
+        upgrades::roll(&mut scenario, &mut rng, &old, (START_MS, until_ms));
+    }
+    scenario
+}
+
 /// Turns a single-node scenario into one for several nodes. Clients connect to any node, and faults
 /// strike any node.
 pub(crate) fn in_cluster(mut scenario: Scenario) -> Scenario {

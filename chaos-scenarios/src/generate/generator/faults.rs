@@ -28,9 +28,9 @@ pub(super) fn families() -> impl Strategy<Value = Families> {
 
 /// The random inputs of a fault: a client, and a small and a large number for its parameters.
 type Draw = (ClientNo, u32, u64);
-type Make = fn(Draw) -> FaultKind;
+pub(super) type Make = fn(Draw) -> FaultKind;
 
-const CRASHES: [Make; 6] = [
+pub(super) const CRASHES: [Make; 6] = [
     |_| FaultKind::Kill { node: NODE },
     |_| FaultKind::PowerLoss { node: NODE },
     |_| FaultKind::Stop { node: NODE },
@@ -47,13 +47,13 @@ const DISK: [Make; 5] = [
     |_| FaultKind::Pause { node: NODE },
 ];
 
-const CLOCKS: [Make; 3] = [
+pub(super) const CLOCKS: [Make; 3] = [
     |(_, _, by)| FaultKind::WallJump { node: NODE, by_ms: 100 + (by % 3_000) as i64 },
     |(_, _, by)| FaultKind::WallJump { node: NODE, by_ms: -100 - (by % 3_000_000) as i64 },
     |(_, small, _)| FaultKind::ClockRate { node: NODE, ppm: if small % 2 == 0 { 100_000 } else { -100_000 } },
 ];
 
-const NETWORK: [Make; 8] = [
+pub(super) const NETWORK: [Make; 8] = [
     |(client, _, extra)| FaultKind::Latency { client, extra_ms: 1 + extra % 300 },
     |(client, _, _)| FaultKind::Reset { client },
     |(client, _, _)| FaultKind::HalfOpen { client },
@@ -64,7 +64,7 @@ const NETWORK: [Make; 8] = [
     |(client, small, _)| FaultKind::SlowReader { client, bytes_per_10ms: small * 20 },
 ];
 
-const CLIENTS: [Make; 4] = [
+pub(super) const CLIENTS: [Make; 4] = [
     |(client, _, _)| FaultKind::ClientCrash { client },
     |(client, _, _)| FaultKind::ClientStall { client },
     |(client, _, extra)| FaultKind::LateAck { client, extra_ms: extra % 500 },

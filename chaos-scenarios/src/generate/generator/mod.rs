@@ -61,6 +61,13 @@ pub(crate) fn cluster_scenario(seed: u64) -> Scenario {
     scenario
 }
 
+/// The cluster scenario of `seed` with light workloads and many traits.
+pub(crate) fn dense_scenario(seed: u64) -> Scenario {
+    let mut scenario = cluster::light_scenario(seed);
+    traits::apply_densely(&mut scenario, cluster::START_MS);
+    scenario
+}
+
 /// The cluster scenario of `seed`, without traits.
 pub(crate) fn cluster_base_scenario(seed: u64) -> Scenario {
     cluster::base_scenario(seed).0

@@ -1,5 +1,6 @@
 //! The results of a campaign.
 
+use crate::check::pairs;
 use crate::check::trial::{Ending, Trial};
 use crate::input_file;
 use broker_core::internal::base::collect::CollectBTree as _;
@@ -69,6 +70,7 @@ impl Summary {
             *self.situations.entry(name).or_default() += 1;
         }
         self.coverage.join(&trial.coverage);
+        pairs::count(&trial.coverage, &mut self.coverage);
         let story = self.stories.entry(trial.story).or_default();
         story.0 += 1;
         match trial.ending() {

@@ -17,11 +17,11 @@ mod tally;
 
 pub use tally::Tally;
 
+use crate::check::first_site;
 use crate::check::trial::{self, Ending};
 use crate::run::campaign::Task;
 use broker_core::internal::base::rng::Rng;
 use broker_core::time::{Duration, Instant};
-use chaos_checkers::checkers;
 use chaos_checkers::model::Model;
 use edit::Edit;
 use sans_io_sim::search::{Runner, Schedule, Target};
@@ -110,7 +110,7 @@ fn mutate(task: &Task) -> Tally {
         let Some(mut mutant) = (mutation.draw)(&original, &mut rng) else { continue };
         mutant.allowance = mutant.allowance.or(original.ground.forgetful());
         let history = mutant.edit.apply(original.history);
-        let is_rejected = checkers::violates_any(&Model::new(&run.scenario, &history), mutation.invariants);
+        let is_rejected = first_site::violates_any(&Model::new(&run.scenario, &history), mutation.invariants);
         tally.add(task, mutation, &mutant, is_rejected);
     }
     tally

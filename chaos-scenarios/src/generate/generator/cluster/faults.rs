@@ -92,7 +92,7 @@ pub(crate) fn split(rng: &mut Rng, nodes: &[NodeId]) -> FaultKind {
 }
 
 /// Adds latency, a bandwidth limit or resets to a link between nodes.
-fn link(rng: &mut Rng, nodes: &[NodeId]) -> FaultKind {
+pub(crate) fn link(rng: &mut Rng, nodes: &[NodeId]) -> FaultKind {
     let order = shuffled(rng, nodes);
     let (from, to) = (order[0], order[1]);
     match rng.below(5) {

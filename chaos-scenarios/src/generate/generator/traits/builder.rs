@@ -4,6 +4,7 @@ use crate::generate::generator::cluster;
 use broker_core::FeatureLevel;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::internal::base::rng::Rng;
+use broker_core::limits::Limits;
 use broker_core::time::Instant;
 use sim::history::{ClientNo, Disconnect, Qos, Subscription, Version};
 use sim::scenario::{
@@ -15,6 +16,9 @@ const FILTERS: [&str; 7] = ["#", "#", "a/#", "a/b", "a/+", "+/+", "+/c"];
 
 /// The rate of a workload without pauses, which a simulated client runs with one operation every 100 µs.
 const OPERATIONS_PER_MS_MAX: u64 = 10;
+
+/// The factor by which the dense swarm lengthens the pauses of the traits' workloads.
+const DENSE_SLOWDOWN: u64 = 3;
 
 pub(super) struct Builder<'a> {
     pub(super) scenario: &'a mut Scenario,
@@ -32,6 +36,8 @@ pub(super) struct Builder<'a> {
     pub(super) base_clients: usize,
     /// Whether no durable session may subscribe to `topics`, so that publishes bypass the log.
     pub(super) is_clean_only: bool,
+    /// Whether many traits share the run, so that each must add little traffic.
+    pub(super) is_dense: bool,
     /// The period of the steady message stream, once `stream` has added its publishers.
     stream: Option<Span>,
     /// An upper bound on the deliveries that traits have added for one subscriber.
@@ -51,6 +57,7 @@ impl<'a> Builder<'a> {
             busy: Span { min: base.min + 500, max: base.max - 500 },
             base_clients: scenario.clients.len(),
             is_clean_only: false,
+            is_dense: false,
             stream: None,
             added_messages: 0,
             scenario,
@@ -174,6 +181,18 @@ impl<'a> Builder<'a> {
         self.add_client(role, is_durable)
     }
 
+    /// Like [`Builder::add_client`], for a client that needs MQTT 5.0.
+    pub(super) fn add_v5_client(&mut self, role: &str, is_durable: bool) -> ClientNo {
+        let client = self.add_client(role, is_durable);
+        self.spec(client).version = Version::V5;
+        client
+    }
+
+    /// Changes the limits of all nodes.
+    pub(super) fn set_limits(&mut self, change: impl Fn(&mut Limits)) {
+        self.scenario.topology.nodes.iter_mut().for_each(|node| change(&mut node.limits));
+    }
+
     pub(super) fn spec(&mut self, client: ClientNo) -> &mut ClientSpec {
         &mut self.scenario.clients[client.index()]
     }
@@ -238,6 +257,8 @@ impl<'a> Builder<'a> {
         pause_ms: Span,
         weights: Weights,
     ) -> &mut Workload {
+        let slowdown = if self.is_dense { DENSE_SLOWDOWN } else { 1 };
+        let pause_ms = Span { min: pause_ms.min * slowdown, max: pause_ms.max * slowdown };
         self.added_messages += 2 * (period.max - period.min) / (pause_ms.min + pause_ms.max).max(1);
         let workload = Workload {
             from: Instant::from_millis(period.min),

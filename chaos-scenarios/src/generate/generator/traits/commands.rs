@@ -16,7 +16,7 @@ pub(super) fn admin_commands(builder: &mut Builder<'_>) {
         |id: &str| clients().any(|(no, spec)| spec.client_id == id && scenario.is_stranger(no));
     let targets = clients().filter(|(_, spec)| !spec.client_id.is_empty() && !is_contested(&spec.client_id));
     let targets: Vec<ClientNo> = targets.map(|(client, _)| client).collect();
-    for _ in 0..builder.rng.between(4, 16) {
+    for _ in 0..builder.rng.between(if builder.is_dense { 14 } else { 4 }, 16) {
         let client = if builder.rng.chance(1, 3) { managed } else { builder.pick(&targets) };
         let (topic, qos, retain) = (builder.any_topic(), builder.any_qos(), builder.rng.chance(1, 2));
         let command = match builder.rng.below(14) {
@@ -33,6 +33,16 @@ pub(super) fn admin_commands(builder: &mut Builder<'_>) {
         let (at_ms, node) = time_and_node(builder);
         builder.fault(at_ms, 0, FaultKind::Admin { node, command });
     }
+}
+
+/// Lets nodes move the clients that they list as candidates for balancing, and list their state.
+pub(super) fn balancing(builder: &mut Builder<'_>) {
+    for _ in 0..builder.rng.between(2, 5) {
+        let (at_ms, node) = time_and_node(builder);
+        builder.fault(at_ms, 0, FaultKind::Admin { node, command: AdminCommand::Balance });
+    }
+    let (at_ms, node) = time_and_node(builder);
+    builder.fault(at_ms, 0, FaultKind::Admin { node, command: AdminCommand::List });
 }
 
 /// Changes the replicated settings. Members must fetch a large change, which is not broadcast.

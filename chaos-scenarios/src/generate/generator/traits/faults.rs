@@ -5,7 +5,8 @@ use crate::generate::generator::cluster::{self, members};
 use broker_core::membership::Placement;
 use broker_core::time::Instant;
 use broker_core::{FeatureLevel, TopicName};
-use sim::scenario::{Action, Direction, Fault, FaultKind, Span, Weights, When};
+use sim::history::Qos;
+use sim::scenario::{Action, Direction, Fault, FaultKind, PublishSpec, Span, Weights, When};
 
 /// Slows some links by less than any timeout, so that messages on different paths overtake each other.
 pub(super) fn unequal_links(builder: &mut Builder<'_>) {
@@ -151,7 +152,7 @@ pub(super) fn administration(builder: &mut Builder<'_>) {
         return;
     }
     let has_lost_node = builder.has_fault(|kind| matches!(kind, FaultKind::Replace { lost: true, .. }));
-    if !has_lost_node && builder.has_fault(|kind| matches!(kind, FaultKind::PermanentFailure { .. })) {
+    if keeps_failed_member(builder) {
         return;
     }
     let mut at_ms = builder.rng.between(builder.base.min + 500, builder.base.min + 4_000);
@@ -171,12 +172,52 @@ pub(super) fn administration(builder: &mut Builder<'_>) {
     }
 }
 
+/// Drains a member for a while.
+pub(super) fn drain(builder: &mut Builder<'_>) {
+    let (node, at_ms) = (builder.any_node(), builder.rng.between(builder.base.min, builder.base.max - 2_000));
+    if !keeps_failed_member(builder) {
+        add_fourth_member(builder, at_ms - 1_500);
+        builder.fault(at_ms, 2_000, FaultKind::Drain { node });
+    }
+}
+
+/// Raises the replica count to four, if necessary with a new member.
+pub(super) fn replica_count(builder: &mut Builder<'_>) {
+    let at_ms = builder.rng.between(builder.base.min, builder.base.max - 2_000);
+    if keeps_failed_member(builder) {
+        return;
+    }
+    add_fourth_member(builder, at_ms);
+    builder.fault(at_ms + 1_500, 0, FaultKind::SetReplicas { replicas: 4 });
+}
+
+fn add_fourth_member(builder: &mut Builder<'_>, at_ms: u64) {
+    if builder.nodes.len() < 4 && !builder.has_fault(|kind| matches!(kind, FaultKind::Join { .. })) {
+        members::join(builder.scenario, at_ms);
+    }
+}
+
+/// Replaces a healthy member.
+pub(super) fn replacement(builder: &mut Builder<'_>) {
+    let (node, at_ms) = (builder.any_node(), builder.within(builder.base));
+    if !keeps_failed_member(builder) && !builder.has_fault(reduces_redundancy) {
+        members::replace(builder.scenario, at_ms, node, false);
+    }
+}
+
+/// Whether a member fails for good and is not replaced. Replicas cannot move to it.
+fn keeps_failed_member(builder: &Builder<'_>) -> bool {
+    builder.has_fault(|kind| matches!(kind, FaultKind::PermanentFailure { .. }))
+        && !builder.has_fault(|kind| matches!(kind, FaultKind::Replace { lost: true, .. }))
+}
+
 /// Lets some nodes run low on memory.
 pub(super) fn memory_pressure(builder: &mut Builder<'_>) {
     for _ in 0..builder.rng.between(1, 4) {
         let (node, at_ms, exhausted) =
             (builder.any_node(), builder.within(builder.base), builder.rng.chance(2, 3));
-        let length_ms = builder.pick(&[100, 500, 3_000]);
+        let length_ms =
+            builder.pick(if builder.is_dense { &[500, 1_500, 3_000] } else { &[100, 500, 3_000] });
         builder.fault(at_ms, length_ms, FaultKind::MemoryPressure { node, exhausted });
     }
 }
@@ -189,6 +230,13 @@ pub(super) fn rate_limits(builder: &mut Builder<'_>) {
     let Span { min, max } = builder.base;
     for node in builder.nodes.clone() {
         builder.fault(min, max - min, FaultKind::RateLimit { node, publishes_per_s, bytes_per_s });
+    }
+    if builder.is_dense {
+        // The light workloads stay below the rates.
+        let (client, at_ms) = (builder.add_any_client("chatty"), builder.rng.between(min, max - 3_000));
+        for _ in 0..publishes_per_s + 4 {
+            builder.publish(at_ms, client, PublishSpec::new("$chatter", Qos::AtMostOnce));
+        }
     }
 }
 

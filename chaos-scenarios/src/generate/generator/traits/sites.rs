@@ -2,10 +2,13 @@
 //! bridged topics.
 
 use super::builder::Builder;
-use super::{Trait, faults, settings};
+use super::{faults, settings};
 use broker_core::ids::NodeId;
 use broker_core::internal::base::rng::Rng;
 use sim::scenario::Scenario;
+
+/// The name of a trait, the inverse of its probability, and its implementation.
+type Trait = (&'static str, u64, fn(&mut Builder<'_>));
 
 /// The traits that each site draws. Few seeds have bridges, so they are more frequent than in the swarm.
 const OF_EACH_SITE: &[Trait] = &[

@@ -186,19 +186,21 @@ pub(super) fn damage_behind_a_snapshot(builder: &mut Builder<'_>) {
 
 /// Whether a fault may destroy or remove the only intact copy of a damaged segment.
 fn may_lose_copies(builder: &Builder<'_>) -> bool {
-    builder.has_fault(|kind| {
-        matches!(
-            kind,
-            FaultKind::Wipe { .. }
-                | FaultKind::Leave { .. }
-                | FaultKind::Drain { .. }
-                | FaultKind::BitRot { .. }
-                | FaultKind::PermanentFailure { .. }
-                | FaultKind::RestoreCopy { .. }
-                | FaultKind::Replace { lost: true, .. }
-                | FaultKind::SetReplicas { replicas: ..3 }
-        )
-    })
+    // A single drained member leaves at least two replicas, of which one is intact.
+    let drains = builder.scenario.faults.iter().filter(|fault| matches!(fault.kind, FaultKind::Drain { .. }));
+    drains.count() > usize::from(builder.is_dense)
+        || builder.has_fault(|kind| {
+            matches!(
+                kind,
+                FaultKind::Wipe { .. }
+                    | FaultKind::Leave { .. }
+                    | FaultKind::BitRot { .. }
+                    | FaultKind::PermanentFailure { .. }
+                    | FaultKind::RestoreCopy { .. }
+                    | FaultKind::Replace { lost: true, .. }
+                    | FaultKind::SetReplicas { replicas: ..3 }
+            )
+        })
 }
 
 /// Gives all nodes disks whose free space is near the margin, and a low queue limit that applies below it.

@@ -158,6 +158,10 @@ pub(super) fn other_user(builder: &mut Builder<'_>) {
     (spec.client_id, spec.clean_start, spec.connect_at) = (client_id, clean_start, None);
     // With a session expiry of 0, the refused client does not reconnect after all faults have ended.
     (spec.version, spec.session_expiry_s) = (Version::V5, 0);
+    if builder.is_dense {
+        // If faults let the other user come first, a connection that it abandons would lock the owner out.
+        builder.spec(other).keep_alive_s = 2;
+    }
     builder.at(period.max + 1, other, Action::Drop);
     builder.extend_to(period.max + 2);
     builder.fault(0, 0, FaultKind::Stranger { client: other });

@@ -1,6 +1,6 @@
 //! Tests of the swarm traits.
 
-use super::{Builder, Rng, TRAITS, drawn};
+use super::{Builder, NEVER, Rng, TRAITS, drawn};
 use crate::generate::generator::{cluster_scenario, scenario};
 use sim::scenario::{Action, Fault, FaultKind, Span, Weights, When};
 use std::collections::BTreeSet;
@@ -11,7 +11,7 @@ fn seeds_switch_each_trait_on_and_off() {
         drawn(&Rng::from_seed(seed).fork("traits")).map(|(name, ..)| *name).collect()
     };
     let seeds: Vec<BTreeSet<&str>> = (0..600).map(names).collect();
-    for (name, one_in, _) in TRAITS {
+    for (name, one_in, ..) in TRAITS.iter().filter(|(_, one_in, ..)| *one_in != NEVER) {
         let count = seeds.iter().filter(|names| names.contains(name)).count();
         assert!(count > 0, "{name} is never drawn");
         assert_eq!(count == seeds.len(), *one_in == 1, "{name} is drawn in {count} seeds");

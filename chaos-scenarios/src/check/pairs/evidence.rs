@@ -1,0 +1,222 @@
+//! Searches a run for the effects of features.
+
+use broker_core::event::{DropReason, Event};
+use broker_core::ids::NodeId;
+use chaos_checkers::model::{Conn, Model, Published, Sub};
+use sim::history::{AdminEvent, ConnAck, Packet, Publish, Qos, What, Will};
+use sim::scenario::FaultKind;
+use std::collections::BTreeMap;
+
+/// A run, with the coverage points that it reached.
+pub(super) struct Evidence<'a> {
+    pub(super) model: &'a Model<'a>,
+    situations: &'a BTreeMap<&'static str, u32>,
+    events: Vec<&'a Event>,
+    /// Each delivered message, with the connection that received it.
+    deliveries: Vec<(&'a Published<'a>, &'a Conn<'a>)>,
+}
+
+impl<'a> Evidence<'a> {
+    pub(super) fn new(model: &'a Model<'a>, situations: &'a BTreeMap<&'static str, u32>) -> Self {
+        let nodes = model.scenario.topology.nodes.iter().map(|spec| spec.node);
+        let cluster: Vec<NodeId> = nodes.filter(|node| model.scenario.site_of(*node) == 0).collect();
+        let events = model.history.events().filter(|(_, node, _)| cluster.contains(node));
+        let deliveries = model.deliveries.iter().flatten();
+        let deliveries =
+            deliveries.filter_map(|it| Some((model.published.get(&it.tag?)?, &model.conns[&it.conn])));
+        Evidence {
+            model,
+            situations,
+            events: events.map(|(.., event)| event).collect(),
+            deliveries: deliveries.collect(),
+        }
+    }
+
+    pub(super) fn reached(&self, situation: &str) -> bool {
+        self.situations.contains_key(situation)
+    }
+
+    pub(super) fn record(&self, test: impl Fn(&What) -> bool) -> bool {
+        self.model.history.records.iter().any(|record| test(&record.what))
+    }
+
+    pub(super) fn event(&self, test: impl Fn(&Event) -> bool) -> bool {
+        self.events.iter().any(|event| test(event))
+    }
+
+    pub(super) fn admin(&self, test: fn(&AdminEvent) -> bool) -> bool {
+        self.record(|what| matches!(what, What::Admin(event) if test(event)))
+    }
+
+    /// Whether a node reported a limit whose name contains `name`.
+    pub(super) fn limit(&self, name: &str) -> bool {
+        self.event(|event| matches!(event, Event::LimitReached { limit, .. } if limit.contains(name)))
+    }
+
+    pub(super) fn dropped(&self, wanted: DropReason) -> bool {
+        self.event(|event| match event {
+            Event::Dropped { reason, .. } | Event::BacklogDropped { reason, .. } => *reason == wanted,
+            _ => false,
+        })
+    }
+
+    /// Whether a node refused or closed a connection with this reason code.
+    pub(super) fn closed(&self, wanted: u8) -> bool {
+        self.event(|event| match event {
+            Event::Refused { code, .. } | Event::Disconnected { code, .. } => *code == wanted,
+            _ => false,
+        })
+    }
+
+    pub(super) fn received(&self, test: fn(&Packet) -> bool) -> bool {
+        self.record(|what| matches!(what, What::Received { packet, .. } if test(packet)))
+    }
+
+    pub(super) fn connack(&self, test: fn(&ConnAck) -> bool) -> bool {
+        self.model.conns.values().filter_map(|conn| conn.connack).any(|(.., connack)| test(connack))
+    }
+
+    pub(super) fn delivered_packet(&self, test: fn(&Publish) -> bool) -> bool {
+        self.model.deliveries.iter().flatten().any(|delivery| test(delivery.publish))
+    }
+
+    pub(super) fn delivered(&self, test: impl Fn(&Published<'_>, &Conn<'_>) -> bool) -> bool {
+        self.deliveries.iter().any(|(message, conn)| test(message, conn))
+    }
+
+    pub(super) fn delivered_will(&self, test: fn(&Will) -> bool) -> bool {
+        let will = |message: &Published<'_>| self.model.conns[&message.will_of?].connect?.2.will.as_ref();
+        self.delivered(|message, _| will(message).is_some_and(test))
+    }
+
+    /// Whether a session received a PUBLISH for which all its subscriptions pass the `test`.
+    pub(super) fn delivered_for(&self, test: fn(&Sub<'_>, &Publish) -> bool) -> bool {
+        self.model.sessions().any(|(_, subs, deliveries)| {
+            !subs.is_empty() && deliveries.iter().any(|it| subs.iter().all(|sub| test(sub, it.publish)))
+        })
+    }
+
+    /// Whether a message of the site `from` was delivered at another site.
+    pub(super) fn crossed_bridge(&self, from: usize) -> bool {
+        let site = |conn: &Conn<'_>| self.model.scenario.site_of(conn.node);
+        self.model.scenario.bridge_count() > 0
+            && self.delivered(|message, conn| site(conn) != from && site(self.sender(message)) == from)
+    }
+
+    fn sender(&self, message: &Published<'_>) -> &Conn<'_> {
+        &self.model.conns[&message.first().conn]
+    }
+
+    /// Whether a message was delivered that its publisher had sent before its CONNACK.
+    pub(super) fn pipelined(&self) -> bool {
+        self.delivered(|message, _| {
+            message.will_of.is_none()
+                && self.sender(message).accepted().is_none_or(|it| message.first().place < it)
+        })
+    }
+
+    /// Whether a resumed connection received a queued message, published, and disconnected.
+    pub(super) fn woke_and_slept(&self) -> bool {
+        let published = |conn: &Conn<'_>| {
+            self.model.published.values().any(|it| it.first().conn == conn.id && it.acknowledged.is_some())
+        };
+        self.delivered(|message, conn| {
+            conn.left.is_some() && self.was_queued(message, conn) && published(conn)
+        })
+    }
+
+    pub(super) fn queued_qos0(&self) -> bool {
+        self.model.scenario.annotates_messages()
+            && self
+                .delivered(|message, conn| message.qos == Qos::AtMostOnce && self.was_queued(message, conn))
+    }
+
+    /// Whether `message` was published well before `conn` resumed its session.
+    pub(super) fn was_queued(&self, message: &Published<'_>, conn: &Conn<'_>) -> bool {
+        let age = conn.opened_at.saturating_since(self.model.at(message.first().place));
+        conn.resumed() && !message.retain && message.will_of.is_none() && age.as_millis() > 500
+    }
+
+    /// Whether a client had as many unacknowledged deliveries as its node allows.
+    pub(super) fn filled_window(&self) -> bool {
+        let window = self.model.scenario.topology.nodes[0].limits.inflight_max;
+        self.model.conns.values().any(|conn| {
+            let mut open = 0_u16;
+            conn.places.iter().any(|place| {
+                match &self.model.record(*place).what {
+                    What::Received { packet: Packet::Publish(it), .. } if it.qos != Qos::AtMostOnce => {
+                        open += 1;
+                    }
+                    What::Sent { packet: Packet::PubAck(_) | Packet::PubComp(_), .. } => {
+                        open = open.saturating_sub(1);
+                    }
+                    _ => {}
+                }
+                open >= window
+            })
+        })
+    }
+
+    /// Whether a node's successive member lists, the older one first, pass the `test`.
+    pub(super) fn members_changed(&self, test: fn(&[NodeId], &[NodeId]) -> bool) -> bool {
+        let mut lists = BTreeMap::new();
+        self.model.history.records.iter().any(|record| match &record.what {
+            What::Cluster { node, members, .. } if !members.is_empty() => {
+                lists.insert(node, members).is_some_and(|older| test(older, members))
+            }
+            _ => false,
+        })
+    }
+
+    /// Whether a shard dropped a gateway that had not restarted within the 10 s of its lease.
+    pub(super) fn lease_expired(&self) -> bool {
+        self.model.history.events().any(|(at, _, event)| {
+            let Event::GatewayDropped { node, .. } = event else { return false };
+            let starts = self.model.ground.ups.iter().filter(|(_, started)| started == node);
+            starts
+                .map(|(place, _)| self.model.at(*place))
+                .all(|up| up > at || at.saturating_since(up).as_secs() >= 10)
+        })
+    }
+
+    /// Whether a drained node sent a client elsewhere, or gave up a replica.
+    pub(super) fn drained(&self) -> bool {
+        self.model.ground.windows.iter().any(|window| {
+            let FaultKind::Drain { node: drained } = *window.kind else { return false };
+            self.model.history.events().any(|(at, node, event)| {
+                let is_effect =
+                    matches!(event, Event::Disconnected { code: 0x9C, .. } | Event::ReplicaGivenUp { .. });
+                node == drained && at >= window.from && is_effect
+            })
+        })
+    }
+
+    /// Whether a replica was added or removed after a request for another replica count.
+    pub(super) fn changed_replica_count(&self) -> bool {
+        let mut windows = self.model.ground.windows.iter();
+        windows.find(|it| matches!(it.kind, FaultKind::SetReplicas { .. })).is_some_and(|window| {
+            self.model.history.events().any(|(at, _, event)| {
+                at >= window.from
+                    && matches!(event, Event::ReplicaBegun { .. } | Event::ReplicaGivenUp { .. })
+            })
+        })
+    }
+
+    /// Whether a message was delivered whose shard was selected by only a part of its topic.
+    pub(super) fn used_shard_key(&self) -> bool {
+        let levels = usize::from(self.model.scenario.founding_key().levels);
+        levels > 0
+            && self.model.scenario.shards() > 1
+            && self.delivered(|message, _| message.topic.as_str().split('/').count() > levels)
+    }
+
+    /// Whether a client was refused the session of another user.
+    pub(super) fn refused_other_user(&self) -> bool {
+        let mut refused = self
+            .model
+            .conns
+            .values()
+            .filter(|conn| conn.connack.is_some_and(|(.., it)| matches!(it.reason, 0x85 | 0x87)));
+        refused.any(|conn| self.model.scenario.is_stranger(conn.client))
+    }
+}
