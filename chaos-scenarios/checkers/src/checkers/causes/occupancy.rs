@@ -3,6 +3,7 @@
 
 use super::conditions::Conditions;
 use super::period::Period;
+use crate::model::bridges::Bridges;
 use crate::model::{Conn, LATE_DETACH, Model, RecordIndex, Write};
 use broker_core::time::{Duration, Instant};
 use sim::history::{Closer, Qos};
@@ -139,12 +140,32 @@ pub(super) fn retained_store_is_full(
         .iter()
         .filter(|(other, writes)| **other != topic && may_be_retained(cx, writes, (from, until)));
     let others: Vec<&str> = others.map(|(other, _)| *other).collect();
-    let bytes =
-        || others.iter().chain([&topic]).map(|topic| cx.backlogs().retained_bytes(topic)).sum::<u64>();
-    let is_at_count = others.len() as u64 >= cx.limit(|limits| limits.retained_messages_max);
+    let of_bridges = retained_by_bridges(model, until);
+    let bytes = || {
+        let of_clients = others.iter().chain([&topic]).map(|topic| cx.backlogs().retained_bytes(topic));
+        of_clients.chain(of_bridges.iter().copied()).sum::<u64>()
+    };
+    let is_at_count =
+        (others.len() + of_bridges.len()) as u64 >= cx.limit(|limits| limits.retained_messages_max);
     has_reports(model)
         || (is_at_count && !replaces_retained(cx, topic, (from, until)))
         || bytes() > cx.limit(|limits| limits.retained_bytes_max)
+}
+
+/// The greatest sizes of the states and dead letters that bridges may retain by the record `until`.
+fn retained_by_bridges(model: &Model<'_>, until: RecordIndex) -> Vec<u64> {
+    /// An upper bound on the topics, the properties and the reason of a dead letter.
+    const OVERHEAD_BYTES: u64 = 400;
+    let Some(bridges) = Bridges::of(model) else { return Vec::new() };
+    let letters = model.published.values().filter(|message| {
+        let home = bridges.site(message.tag.publisher);
+        message.first().place <= until
+            && bridges.map(message.topic.as_str(), home, usize::from(home == 0)).is_some()
+            && bridges.may_be_rejected(message)
+    });
+    let payloads = letters.map(|message| bridges.original(message).map_or(0, |it| it.payload.len() as u64));
+    let states = std::iter::repeat_n(1, model.scenario.bridge_count());
+    payloads.chain(states).map(|bytes| bytes + OVERHEAD_BYTES).collect()
 }
 
 /// Whether `topic` surely had a retained message between two records, so that a publish only replaces it and

@@ -91,8 +91,8 @@ pub(super) fn may_exceed_retained_limits(model: &Model<'_>) -> bool {
     let (count, default) = (model.writes.len() as u64, Limits::default());
     model.scenario.topology.nodes.iter().any(|node| {
         let Limits { retained_messages_max, retained_bytes_max, .. } = node.limits;
-        // A node's `$SYS` reports are retained too.
-        let has_reports = node.report_every_ms.is_some()
+        // A node's `$SYS` reports are retained too, and so are the states and dead letters of bridges.
+        let has_reports = (node.report_every_ms.is_some() || model.scenario.bridge_count() > 0)
             && (retained_messages_max < default.retained_messages_max
                 || retained_bytes_max < default.retained_bytes_max);
         has_reports || count > retained_messages_max.into() || count * bytes > retained_bytes_max
