@@ -41,8 +41,8 @@ fn cluster() {
     let swarms: Vec<Task> =
         taken.map(|task| Task { story: families::cluster::turn(task.seed), ..*task }).collect();
     tasks.extend(swarms);
-    // Half of the campaign suffices for the pairs. The rare coverage points need the other families.
-    for task in tasks.iter_mut().filter(|task| task.seed >= 2_500 && !task.regression) {
+    // The first 1,500 seeds suffice for the pairs. The rare coverage points need the other families.
+    for task in tasks.iter_mut().filter(|task| task.seed >= 1_500 && !task.regression) {
         if task.story.name.starts_with("dense-") {
             task.story = families::cluster::turn(task.seed);
         }
