@@ -27,6 +27,8 @@ fn every_architecture_matches_the_reference_model() {
     assert_holds("reference", 796..797);
     // A member returns to the backlogs of two groups with a smaller window.
     assert_holds("reference", 1764..1765);
+    // A group's backlog is full in one shard, while the other shards deliver later messages.
+    assert_holds("reference", 300_089..300_090);
 }
 
 #[test]

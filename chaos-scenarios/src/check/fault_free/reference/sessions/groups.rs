@@ -111,12 +111,17 @@ impl Sessions {
             };
             let takers = self.by_client.iter().filter(|(_, it)| it.is_online() && takes(it));
             let may_wait = takers.clone().all(|(_, session)| session.may_be_busy());
-            let takers = takers.filter(|_| !blocked.contains(&owed.group)).map(|(id, _)| Some(id.clone()));
+            // Each shard has its own queue, and only the messages of one topic surely share a shard.
+            let queue = (
+                owed.group.clone(),
+                (self.differences.shards > 1).then(|| owed.message.packet.topic.clone()),
+            );
+            let takers = takers.filter(|_| !blocked.contains(&queue)).map(|(id, _)| Some(id.clone()));
             let candidates: Vec<Option<ByteString>> = takers.chain(may_wait.then_some(None)).collect();
             if let Some(Some(client_id)) = choices.pick(&candidates) {
                 self.assign(&owed, client_id);
             } else {
-                blocked.insert(owed.group.clone());
+                blocked.insert(queue);
                 self.waiting.push(owed);
             }
         }
