@@ -9,10 +9,13 @@ use super::subject::Subject;
 use broker_core::ids::{Incarnation, NodeId, ShardId};
 use broker_core::internal::probe::{FrameView, Probe};
 use broker_core::internal::shard::{Attachment, GatewayId, Op, Verdict};
-use broker_core::time::Instant;
+use broker_core::time::{Duration, Instant};
 use chaos_checkers::model::Model;
 use sim::history::{Tag, What};
 use std::collections::{BTreeMap, BTreeSet};
+
+/// A younger request is still in progress, so its missing answer explains nothing.
+const OVERDUE: Duration = Duration::from_millis(100);
 
 /// The sender, the receiver and the description of a frame.
 type Transfer = (NodeId, NodeId, String);
@@ -211,7 +214,8 @@ impl<'a> Frames<'a> {
     /// The oldest request of a live gateway without a final answer at `until`, and when it was first sent.
     pub(super) fn unanswered(&self, model: &Model<'_>, until: Instant) -> Option<(RequestId, Instant)> {
         let open = self.open.iter().filter(|((shard, gateway, _), sent_at)| {
-            faults::next_stop(model, gateway.node, **sent_at).is_none_or(|stop| stop.at > until)
+            **sent_at + OVERDUE <= until
+                && faults::next_stop(model, gateway.node, **sent_at).is_none_or(|stop| stop.at > until)
                 && self.gateways.get(&(*shard, gateway.node)) == Some(gateway)
         });
         open.map(|(request, sent_at)| (*request, *sent_at)).min_by_key(|(_, sent_at)| *sent_at)
