@@ -6,7 +6,7 @@ use broker_core::TopicName;
 use broker_core::event::{DropReason, Event};
 use broker_core::internal::base::rng::Rng;
 use broker_core::time::{Duration, Instant};
-use chaos_checkers::model::{Copy, Delivery, Model, Published, SessionLifetime, Sub};
+use chaos_checkers::model::{Conn, Copy, Delivery, Model, Published, SessionLifetime, Sub};
 use sim::history::{Ack, Packet, Publish, Qos, What};
 use std::collections::BTreeSet;
 use std::fmt;
@@ -214,6 +214,27 @@ impl<'m, 'a> Arrival<'m, 'a> {
             && bridges.collect::<BTreeSet<_>>().len() < self.model.scenario.bridge_count()
     }
 
+    /// Whether the group of `sub` could have chosen another member, whose connection breaks at that time. If
+    /// that member has QoS 0 or never returns, MQTT needs no second delivery. \[MQTT-4.8.2\]
+    fn may_be_lost_by_member(self, sub: &Sub<'_>) -> bool {
+        let (model, sent) = (self.model, self.message.first().place);
+        let mut others = model.sessions().filter(|(it, ..)| sub.is_shared() && it.no != self.session.no);
+        others.any(|(session, subs, _)| {
+            let breaks = |conn| {
+                let conn: &Conn<'_> = &model.conns[conn];
+                conn.closed.is_some()
+                    && conn.kept_until <= self.at() + TOLERANCE
+                    && model.at(sent) <= conn.kept_until + TOLERANCE
+            };
+            let mut memberships =
+                subs.iter().filter(|it| it.filter == sub.filter && it.perhaps(sent, self.delivery.place));
+            memberships.any(|it| match it.options.qos {
+                Qos::AtMostOnce => session.conns.iter().any(breaks),
+                _ => session.conns.last().is_some_and(breaks),
+            })
+        })
+    }
+
     fn loss(self) -> Mutant {
         let mut edit = Edit::default();
         // Another member of a shared subscription may have received the message too.
@@ -242,6 +263,9 @@ impl<'m, 'a> Arrival<'m, 'a> {
         }
         if self.precedes_bridge() {
             return Some("the bridge had never connected before the publish");
+        }
+        if self.subscriptions().all(|sub| self.may_be_lost_by_member(sub)) {
+            return Some("another member of the group can lose the message");
         }
         let published_at = match message.will_of {
             Some(conn) => {

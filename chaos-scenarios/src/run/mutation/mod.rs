@@ -20,17 +20,19 @@ pub use tally::Tally;
 use crate::check::first_site;
 use crate::check::trial::{self, Ending};
 use crate::run::campaign::Task;
+use broker_core::FeatureLevel;
 use broker_core::internal::base::rng::Rng;
 use broker_core::time::{Duration, Instant};
 use chaos_checkers::model::Model;
 use edit::Edit;
 use sans_io_sim::search::{Runner, Schedule, Target};
+use sim::history::What;
 use sim::scenario::FaultKind;
 
 /// A mutant is allowed if a correct broker could produce it by acting this much earlier or later.
 const TOLERANCE: Duration = Duration::from_secs(2);
 
-const WRONG_CLOCKS: &str = "a majority has restarted with wrong wall clocks";
+const WRONG_CLOCKS: &str = "wrong wall clocks decide the length of an outage";
 
 /// One kind of defect.
 struct Mutation {
@@ -127,7 +129,8 @@ fn allowance(reasons: &[(bool, &'static str)]) -> Option<&'static str> {
 }
 
 /// Whether a majority of the nodes has gone down, and had its wall clocks stepped forward, by the time `at`.
-/// Sessions and messages can then expire early: see `docs/reference/limitations.md`.
+/// Sessions and messages can then expire early: see `docs/reference/limitations.md`. Below feature level 5,
+/// one such node is enough.
 fn may_misjudge_outage(model: &Model<'_>, at: Instant) -> bool {
     let nodes = &model.scenario.topology.nodes;
     let wrong = nodes.iter().filter(|spec| {
@@ -135,5 +138,11 @@ fn may_misjudge_outage(model: &Model<'_>, at: Instant) -> bool {
         faults.any(|it| matches!(it.kind, FaultKind::WallJump { node, by_ms: 1.. } if *node == spec.node))
             && !model.ground.is_up_throughout(spec.node, Instant::ZERO, at)
     });
-    2 * wrong.count() > nodes.len()
+    let mut records = model.history.records.iter().take_while(|record| record.at <= at);
+    let is_unchecked = records.any(|record| {
+        matches!(record.what, What::Cluster { node, level, .. } if level < FeatureLevel::new(5)
+            && !model.ground.is_up_throughout(node, Instant::ZERO, record.at)
+            && wrong.clone().any(|spec| spec.node == node))
+    });
+    is_unchecked || 2 * wrong.count() > nodes.len()
 }
