@@ -256,6 +256,14 @@ pub enum What {
     Bridge(BridgeEvent),
     /// An administrative command of the operator, or its result.
     Admin(Box<AdminEvent>),
+    /// The disk space that a node has for new messages from now on. Only disks with a limited size have such
+    /// records.
+    DiskSpace {
+        /// The node.
+        node: NodeId,
+        /// A lower bound on the space, and at least a quarter of it.
+        bytes: u64,
+    },
 }
 
 /// The party that closed a connection.

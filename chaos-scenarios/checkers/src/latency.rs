@@ -120,10 +120,10 @@ impl fmt::Display for Distribution {
 /// Only simulated runs provide samples.
 #[doc(hidden)]
 pub fn sample(model: &Model<'_>, coverage: &mut Coverage) {
-    let Some(availability) = Availability::new(model) else { return };
+    let Some(availability) = model.availability() else { return };
     for leadership in &availability.shards {
         for pair in leadership.terms.windows(2).filter(|pair| pair[1].from < availability.reconfigured_at) {
-            if let Some((metric, value)) = leader_change(model, &availability, leadership, &pair[0], &pair[1])
+            if let Some((metric, value)) = leader_change(model, availability, leadership, &pair[0], &pair[1])
             {
                 metric.add(coverage, value);
             }
@@ -150,7 +150,7 @@ pub fn sample(model: &Model<'_>, coverage: &mut Coverage) {
     {
         let chosen = waits.iter().step_by(waits.len().div_ceil(RESPONSES_PER_RUN).max(1));
         for (_, from, until) in
-            chosen.filter(|(conn, from, until)| is_healthy(model, &availability, conn, *from, *until))
+            chosen.filter(|(conn, from, until)| is_healthy(model, availability, conn, *from, *until))
         {
             metric.add(coverage, percent(until.saturating_since(*from), unit));
         }

@@ -92,6 +92,7 @@ fn local_records(model: &Model<'_>, site: &Scenario, roots: &[&str]) -> Vec<usiz
         | What::NodeDown { node, .. }
         | What::NodeRefused { node, .. }
         | What::Broker { node, .. }
+        | What::DiskSpace { node, .. }
         | What::Cluster { node, .. } => is_local(node),
         What::PeerUp { node, peer } | What::PeerDown { node, peer } => is_local(node) && is_local(peer),
         What::Health(health) => is_local(&health.node),

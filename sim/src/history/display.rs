@@ -125,6 +125,9 @@ impl fmt::Display for What {
             What::Backup(event) => event.fmt(f),
             What::Bridge(event) => event.fmt(f),
             What::Admin(event) => event.fmt(f),
+            What::DiskSpace { node, bytes } => {
+                write!(f, "node {node} has at least {bytes} bytes of disk space for new messages")
+            }
             What::ExactTiming => write!(f, "the simulator made this run, so all times are exact"),
             What::Health(health) => {
                 let ready = health.why_unready().unwrap_or_else(|| "ready".to_owned());

@@ -1,23 +1,35 @@
-//! Records the health that a member reports, so that a checker can compare it with the actual state
-//! of the cluster.
+//! Records the health that a member reports, and a node's disk space, so that a checker can compare them
+//! with the behaviour of the cluster.
 //!
 //! Sampling schedules nothing and draws no random numbers, so it does not change a run.
 
 use crate::context::{CoreTime, SimContext};
 use crate::history::{HEALTH_SAMPLE_PERIOD, What};
 use broker_core::Broker;
+use broker_core::ids::NodeId;
 use broker_core::time::Instant;
 use broker_core::view::View;
 use broker_core::view::health::Health;
+use broker_core::wal::DiskSpace;
 
 /// Samples the health of one process.
 #[derive(Debug, Default)]
 pub(super) struct HealthSampler {
     next_at: Instant,
     recorded: Option<Health>,
+    recorded_bytes: Option<u64>,
 }
 
 impl HealthSampler {
+    /// Records a lower bound on the space for new messages, unless the previous bound is still close.
+    pub(super) fn on_disk_space(&mut self, node: NodeId, space: DiskSpace, context: &mut SimContext) {
+        let free = space.bytes.saturating_sub(space.reserve);
+        if self.recorded_bytes.is_none_or(|bound| !(free / 4..=free).contains(&bound)) {
+            let bytes = *self.recorded_bytes.insert(free / 2);
+            context.record(What::DiskSpace { node, bytes });
+        }
+    }
+
     /// Records the node's reported health if a sample is due. Called after each event loop iteration. Only
     /// members of Raft clusters are sampled: their heartbeats guarantee several iterations a second.
     pub(super) fn sample(&mut self, broker: &dyn Broker, context: &mut SimContext) {

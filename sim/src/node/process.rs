@@ -370,7 +370,7 @@ impl Process {
         }
         self.record_directory(cx);
         guarded(|| self.health.sample(&*self.broker, cx.context))?;
-        self.report_disk_space(now)?;
+        self.report_disk_space(now, cx)?;
         self.schedule_sync(cx);
         guarded(|| self.schedule_wake(cx))
     }
@@ -464,10 +464,11 @@ impl Process {
         if self.backlog.is_empty() { Ok(()) } else { self.append(cx, false) }
     }
 
-    fn report_disk_space(&mut self, now: Instant) -> Result<(), Exit> {
+    fn report_disk_space(&mut self, now: Instant, cx: &mut NodeContext<'_>) -> Result<(), Exit> {
         self.wal.refresh_free_space();
         let space = self.wal.disk_space().less(self.backlog.bytes());
         if std::mem::replace(&mut self.disk_space, space) != space {
+            self.health.on_disk_space(cx.spec.node, space, cx.context);
             guarded(|| self.broker.set_room(now, space))?;
         }
         Ok(())

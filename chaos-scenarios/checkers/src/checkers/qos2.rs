@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 /// Exemptions:
 /// - Runs that may lose acknowledged data, such as a crash with `async` durability.
-/// - A message that its publisher sent in more than one session, or on a connection that was not
+/// - A message that its publisher sent in more than one session, or repeated after a connection that was not
 ///   accepted: packet identifiers end with their session.
 /// - A retransmission that a member refuses at feature level 1, whose log cannot query a packet identifier
 ///   without releasing it.

@@ -4,12 +4,11 @@ use super::delivery::HAS_REASON;
 use super::messages::has_ordered_topics;
 use super::{Checker, NOT_AT_REST, Verdict, Violation, if_durable};
 use crate::checkers::cases::{self, is_judged};
-use crate::model::availability::{Availability, NEVER, Scope, deadline};
+use crate::model::availability::NEVER;
 use crate::model::{Conn, Copy, Delivery, Model, Published, RecordIndex, SessionLifetime};
 use broker_core::ids::ConnId;
 use broker_core::time::Instant;
 use sim::history::{Packet, Publish, Qos, Tag, What};
-use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Exemptions:
@@ -248,7 +247,6 @@ fn no_other_resend(model: &Model<'_>, conn: &Conn<'_>) -> Option<Violation> {
 /// Finds a first transmission that has DUP set. Checks only messages that no other connection can have been
 /// sent. `concerned` picks the messages.
 fn first_with_dup(model: &Model<'_>, concerned: impl Fn(&Published<'_>) -> bool) -> Option<Violation> {
-    let availability = LazyCell::new(|| Availability::new(model));
     let mut exclusive: BTreeMap<ConnId, Instant> = BTreeMap::new();
     let deliveries = model.deliveries.iter().flatten().filter(|delivery| delivery.copy == Copy::First);
     for delivery in deliveries.filter(|it| it.publish.dup || it.publish.qos != Qos::AtMostOnce) {
@@ -256,7 +254,7 @@ fn first_with_dup(model: &Model<'_>, concerned: impl Fn(&Published<'_>) -> bool)
         let accepted = accepted(model, delivery.conn);
         let mut exclusive_from = || {
             let conn = &model.conns[&delivery.conn];
-            *exclusive.entry(conn.id).or_insert_with(|| exclusive_from(model, &availability, conn))
+            *exclusive.entry(conn.id).or_insert_with(|| exclusive_from(model, conn))
         };
         let is_judged = concerned(message)
             && is_judged!("first deliveries",
@@ -275,11 +273,7 @@ fn first_with_dup(model: &Model<'_>, concerned: impl Fn(&Published<'_>) -> bool)
 }
 
 /// The time from which a new message for the session of `conn` cannot have been sent to another connection.
-fn exclusive_from(
-    model: &Model<'_>,
-    availability: &LazyCell<Option<Availability>, impl FnOnce() -> Option<Availability>>,
-    conn: &Conn<'_>,
-) -> Instant {
+fn exclusive_from(model: &Model<'_>, conn: &Conn<'_>) -> Instant {
     let Some(accepted) = conn.accepted() else { return NEVER };
     let namesakes = conn.client_id().into_iter().flat_map(|id| &model.by_client_id[id]);
     let namesakes = namesakes.map(|id| &model.conns[id]);
@@ -288,12 +282,7 @@ fn exclusive_from(
         return Instant::ZERO;
     }
     let caught_up_at = model.ground.caught_up_at(model.at(accepted)).unwrap_or(NEVER);
-    let Some(availability) = &**availability else { return caught_up_at };
-    // The time by which the other shards have learned of a change that the gateway `node` requested at `at`.
-    let announced_at = |node, at| {
-        let bound = availability.budget.commits(6) + availability.queueing(at);
-        deadline(at, bound, availability.outages(node, Scope::All, at))
-    };
+    let announced_at = |node, at| model.announced_at(node, at).unwrap_or(NEVER);
     let mut detached = earlier.map(|other| other.detached_at(&model.ground, other.closed?.1));
     let offline_at = detached.try_fold(Instant::ZERO, |latest, at| Some(latest.max(at?)));
     let offline_at = offline_at.map_or(NEVER, |at| announced_at(conn.node, at));

@@ -5,7 +5,6 @@ use super::messages::{has_ordered_topics, may_drop_unseen, observed_writes};
 use super::timing::drained_at;
 use super::{Checker, Verdict, Violation, if_durable};
 use crate::checkers::cases::{self, is_judged};
-use crate::model::availability::Availability;
 use crate::model::{Copy, Delivery, Model, Published, RecordIndex, SessionLifetime, Sub, Write};
 use broker_core::TopicName;
 use broker_core::auth::Action;
@@ -47,12 +46,12 @@ pub(super) const RETAINED_LATEST: Checker = Checker {
     check: |model| {
         if_durable(model, || {
             let writes = observed_writes(model);
-            let (mut sessions, availability) =
-                (model.lives.iter(), (!writes.is_empty()).then(|| Availability::new(model)).flatten());
-            sessions
+            model
+                .lives
+                .iter()
                 .find_map(|life| {
                     stale(model, &writes, life)
-                        .or_else(|| absent(model, availability.as_ref(), &writes, life))
+                        .or_else(|| absent(model, &writes, life))
                         .or_else(|| own_message(model, &writes, life))
                 })
                 .or_else(|| disagreement(model, &writes))
@@ -205,12 +204,7 @@ fn asking<'s, 'a>(
 }
 
 /// The first retained message that a new subscription must have been given, and was not.
-fn absent(
-    model: &Model<'_>,
-    availability: Option<&Availability>,
-    all: &Writes<'_>,
-    life: &SessionLifetime<'_>,
-) -> Option<Violation> {
+fn absent(model: &Model<'_>, all: &Writes<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
     // A clean session reads retained messages from a replicated queue, whatever their QoS.
     let gets_qos0 = has_ordered_topics(model) && is_clean(model, life);
     for sub in model.subs_of(life.no) {
@@ -219,7 +213,7 @@ fn absent(
         };
         let stays = sub.unsubscribing.is_none();
         let is_drained = LazyCell::new(|| {
-            let at = availability.and_then(|it| drained_at(model, it, life, model.at(answered)));
+            let at = model.availability().and_then(|it| drained_at(model, it, life, model.at(answered)));
             at.is_some_and(|at| sub.unsubscribing.is_none_or(|place| at < model.at(place)))
         });
         for (topic, writes) in all {
@@ -290,7 +284,7 @@ fn surely_held<'w>(
     let lasts = |write: &Write| {
         write.expiry_s.is_none_or(|expiry_s| {
             let expires_at = model.at(write.first()) + Duration::from_secs(expiry_s.into());
-            let slack = model.ground.clock_slack_between(model.at(write.first()), model.at(answered))
+            let slack = model.ground.clock_skew_between(model.at(write.first()), model.at(answered))
                 + model.ground.corrected_downtime(model.at(write.first()), model.at(answered));
             expires_at > model.at(answered) + slack + Duration::from_secs(1)
         })

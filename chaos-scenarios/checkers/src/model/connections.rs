@@ -147,6 +147,44 @@ impl<'a> Conn<'a> {
         ground.calm(closed_at.min(noticed_at), until.max(detached_at)).then_some(detached_at)
     }
 
+    /// Whether this CONNECT has no outcome, and can have none once `later` is attached. A CONNECT is a
+    /// compare-and-set on the session, which its gateway retries only while it holds the connection.
+    pub(crate) fn is_abandoned_before(&self, later: &Conn<'_>, ground: &FaultTimeline<'_>) -> bool {
+        self.unanswered()
+            && ground.has_single_session_store()
+            && (self.is_unheard(ground) || self.removed_at(ground).is_some_and(|at| at <= later.opened_at))
+    }
+
+    /// Whether no process of the node can have read the CONNECT, because the node was down.
+    pub(crate) fn is_unheard(&self, ground: &FaultTimeline<'_>) -> bool {
+        let Some((closed, ..)) = self.closed.filter(|_| self.connack.is_none() && ground.has_exact_timing())
+        else {
+            return false;
+        };
+        let last_down = ground.downs.iter().rfind(|down| down.node == self.node && down.place < self.opened);
+        last_down.is_some_and(|down| {
+            let up = ground.ups.iter().find(|(index, node)| *node == self.node && *index > down.place);
+            let is_refused = |up| up > closed && self.closed.is_some_and(|(.., by)| by == Closer::Network);
+            up.is_none_or(|(up, _)| is_refused(*up))
+                || self
+                    .noticed_at(ground)
+                    .is_some_and(|at| ground.is_down_throughout(self.node, self.opened_at, at))
+        })
+    }
+
+    /// When the gateway had surely removed the connection. Needs exact times.
+    pub(crate) fn removed_at(&self, ground: &FaultTimeline<'_>) -> Option<Instant> {
+        ground.reported_close(self.id).map(|close| close.at).or_else(|| {
+            // Without a report, only a crash has ended the connection.
+            let noticed_at = self.noticed_at(ground)?;
+            let mut downs =
+                ground.downs.iter().filter(|down| down.node == self.node && down.place > self.opened);
+            // The records of a bare attempt are its opening, its CONNECT and its close.
+            let is_pipelined = self.places.len() > 3;
+            downs.rfind(|down| down.at <= noticed_at).filter(|_| !is_pipelined).map(|down| down.at)
+        })
+    }
+
     /// When the client sent the last PINGREQ that was answered. The broker still held the connection then.
     /// Unlike `alive_at`, this does not say that earlier packets have taken effect.
     pub(super) fn pinged_at(&self, history: &History) -> Option<Instant> {

@@ -5,6 +5,7 @@ mod clocks;
 
 use super::RecordIndex;
 use super::admin::AdminLog;
+use super::availability::Availability;
 use broker_core::event::Event;
 use broker_core::ids::{ConnId, NodeId};
 use broker_core::time::{Duration, Instant};
@@ -13,6 +14,7 @@ use clocks::ClockErrors;
 use sim::history::{ClientNo, History, NodeDown, What};
 use sim::scenario::{Architecture, FaultKind, Scenario};
 use std::collections::BTreeMap;
+use std::sync::OnceLock;
 
 /// After a crash, the broker may record a session's disconnect time up to this much too late, because it
 /// estimates the time of the crash from the last log entry on disk (`docs/internals/shards.md`).
@@ -46,10 +48,14 @@ pub struct FaultTimeline<'a> {
     disturbances: Vec<(Instant, Instant)>,
     /// Each downtime of a node: the node, when it went down, and when it was up again.
     outages: Vec<(NodeId, Instant, Instant)>,
-    /// When the gateway removed each connection. Empty unless the access rules change during the run.
-    pub(super) gateway_closes: BTreeMap<ConnId, Instant>,
+    /// The first report of each connection that its gateway has refused or removed.
+    pub(super) gateway_closes: BTreeMap<ConnId, Close>,
     clock_errors: ClockErrors,
     has_exact_timing: bool,
+    /// The cache of `Model::availability`.
+    pub(super) availability: OnceLock<Option<Availability>>,
+    /// When a node reported that it had won an election.
+    elections: Vec<Instant>,
     /// The record at which all faults ended.
     pub healed: Option<RecordIndex>,
     /// The end of the run, if it has one.
@@ -75,6 +81,16 @@ impl Window<'_> {
     pub(crate) fn changes_membership(&self) -> bool {
         changes_membership(self.kind)
     }
+}
+
+/// The moment at which a node refused or removed a connection, and its MQTT 5 reason code.
+///
+/// A report never justifies a close. It only narrows the search for a cause: a full disk cannot excuse a close
+/// that the node has reported as a takeover, although an MQTT 3.1.1 client sees no difference.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Close {
+    pub(crate) at: Instant,
+    pub(crate) code: u8,
 }
 
 /// A node that went down.
@@ -104,11 +120,12 @@ impl<'a> FaultTimeline<'a> {
             gateway_closes: BTreeMap::new(),
             clock_errors: ClockErrors::default(),
             has_exact_timing: false,
+            availability: OnceLock::new(),
+            elections: Vec::new(),
             healed: None,
             end: None,
             last_at,
         };
-        let rules_change = scenario.acl.iter().any(|list| list.from > Instant::ZERO);
         for (place, record) in history.records.iter().enumerate() {
             match &record.what {
                 What::FaultStarted { fault } => {
@@ -135,9 +152,13 @@ impl<'a> FaultTimeline<'a> {
                     ground.downs.push(Down { place, at: record.at, node: *node, why });
                 }
                 What::NodeUp { node } => ground.ups.push((place, *node)),
-                What::Broker { event: Event::Disconnected { conn, .. }, .. } if rules_change => {
-                    ground.gateway_closes.insert(*conn, record.at);
+                What::Broker {
+                    event: Event::Disconnected { conn, code, .. } | Event::Refused { conn, code, .. },
+                    ..
+                } => {
+                    ground.gateway_closes.entry(*conn).or_insert(Close { at: record.at, code: *code });
                 }
+                What::Broker { event: Event::Leading { .. }, .. } => ground.elections.push(record.at),
                 What::ExactTiming => ground.has_exact_timing = true,
                 What::Healed => ground.healed = Some(place),
                 What::End { .. } => ground.end = Some(place),
@@ -150,6 +171,11 @@ impl<'a> FaultTimeline<'a> {
             ground.disturbances = disturbances(&ground, history);
         }
         ground
+    }
+
+    /// The node's report of the end of `conn`. `None` outside the simulator, where a report can be late.
+    pub(crate) fn reported_close(&self, conn: ConnId) -> Option<Close> {
+        self.gateway_closes.get(&conn).copied().filter(|_| self.has_exact_timing)
     }
 
     /// Whether the nodes are members of one cluster.
@@ -342,6 +368,18 @@ impl<'a> FaultTimeline<'a> {
             Architecture::Centralized => {
                 self.outages.iter().any(|(_, down, up)| *down <= until && from <= *up)
             }
+            Architecture::Ownership { .. } if self.has_exact_timing => {
+                let has_election = self.elections.iter().any(|at| (from..=until).contains(at));
+                let is_read = |node, stepped_at| {
+                    let mut restarts =
+                        self.outages.iter().filter(|(.., up)| (stepped_at..=until).contains(up));
+                    restarts.any(|(restarted, ..)| *restarted == node) || self.may_have_new_replica(until)
+                };
+                if has_election && self.may_have_read_wall_clock(until) {
+                    return self.clock_errors.with_steps(until, is_read);
+                }
+                false
+            }
             Architecture::Ownership { .. } => {
                 self.may_have_read_wall_clock(until) && self.disturbed(from, until)
             }
@@ -363,8 +401,11 @@ impl<'a> FaultTimeline<'a> {
     /// Whether a member has restarted, or a new replica may have been created, by `at`. Such a replica
     /// follows its node's wall clock until it receives a log entry.
     pub(crate) fn may_have_read_wall_clock(&self, at: Instant) -> bool {
-        self.outages.iter().any(|(.., up)| *up <= at)
-            || self.windows.iter().any(|window| window.changes_membership() && window.from <= at)
+        self.outages.iter().any(|(.., up)| *up <= at) || self.may_have_new_replica(at)
+    }
+
+    fn may_have_new_replica(&self, at: Instant) -> bool {
+        self.windows.iter().any(|window| window.changes_membership() && window.from <= at)
     }
 
     /// The drift of the monotonic clocks between two times.
@@ -376,6 +417,10 @@ impl<'a> FaultTimeline<'a> {
     /// scenario.
     pub(crate) fn has_exact_timing(&self) -> bool {
         self.has_exact_timing
+    }
+
+    pub(super) fn is_down_throughout(&self, node: NodeId, from: Instant, until: Instant) -> bool {
+        self.outages.iter().any(|(whose, down, up)| *whose == node && *down <= from && until < *up)
     }
 
     /// Whether a node was up from one time to the other.

@@ -24,6 +24,7 @@ mod writes;
 
 pub use connections::{Conn, TAKEN_OVER};
 pub use deliveries::{Copy, Delivery};
+pub(crate) use fault_timeline::Close;
 pub use fault_timeline::{Down, FaultTimeline, LATE_DETACH, SETTLING, Window};
 pub use owed::{Missing, Owed};
 pub use publishes::{Published, Sending};
@@ -239,7 +240,8 @@ impl<'a> Model<'a> {
     pub(crate) fn may(&self, conn: &Conn<'_>, action: Action, topic: &TopicName) -> Option<bool> {
         let (_, sent_at, _) = conn.connect?;
         let closed_at = conn.closed.map_or(self.ground.last_at, |(_, at, _)| at);
-        let until = self.ground.gateway_closes.get(&conn.id).map_or(closed_at, |at| closed_at.max(*at));
+        let until =
+            self.ground.gateway_closes.get(&conn.id).map_or(closed_at, |close| closed_at.max(close.at));
         self.allowed_on(conn.client, action, topic, (sent_at, until))
     }
 

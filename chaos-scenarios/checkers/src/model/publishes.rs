@@ -72,10 +72,11 @@ impl Model<'_> {
     /// the shard's clock and back.
     pub(crate) fn greatest_age(&self, message: &Published<'_>, at: Instant) -> Duration {
         let sent_at = self.at(message.first().place);
-        at.saturating_since(sent_at)
-            + self.ground.corrected_downtime(sent_at, at)
-            + self.ground.clock_slack() * 2
-            + EXPIRY_MARGIN
+        let error = match self.ground.has_single_session_store() && self.scenario.bridge_count() == 0 {
+            true => self.ground.clock_skew_between(sent_at, at),
+            false => self.ground.clock_slack(),
+        };
+        at.saturating_since(sent_at) + self.ground.corrected_downtime(sent_at, at) + error * 2 + EXPIRY_MARGIN
     }
 
     /// Whether `message` may have expired by `at`.
@@ -96,7 +97,7 @@ impl Model<'_> {
     pub fn sent_in_one_life(&self, message: &Published<'_>) -> bool {
         let mut lives = message.sent.iter().map(|sending| self.life_of.get(&sending.conn));
         let first = lives.next().flatten();
-        first.is_some() && lives.all(|life| life == first)
+        message.sent.len() == 1 || (first.is_some() && lives.all(|life| life == first))
     }
 }
 

@@ -168,8 +168,8 @@ pub(super) fn expectation(
         .filter(|other| other.id != last.id && may_act_between(ground, other, last, conn))
         .collect();
     let (shortest_s, longest_s) = last.expiry_s();
-    let slack = ground.clock_slack_between(last.alive_at, connack_at);
-    if unclear.iter().any(|other| may_reset(other)) {
+    let skew = ground.clock_skew_between(last.alive_at, connack_at);
+    if unclear.iter().any(|other| may_reset(other) && !other.is_abandoned_before(last, ground)) {
         return Expectation::Either;
     }
     if unclear.is_empty() && ground.certain_deletion(last, connect_place).is_some() {
@@ -183,7 +183,7 @@ pub(super) fn expectation(
     let takeover = unclear.is_empty() && last.taken_over_after(connect_place);
     if shortest_s > 0
         && ground.possible_deletion(last, connack_at).is_none()
-        && (takeover || shortest_s == u32::MAX || away + slack < Duration::from_secs(shortest_s.into()))
+        && (takeover || shortest_s == u32::MAX || away + skew < Duration::from_secs(shortest_s.into()))
     {
         return Expectation::Held { by: last.id };
     }
@@ -200,7 +200,7 @@ pub(super) fn expectation(
         return Expectation::Either;
     }
     let late = if detached_at.is_some() { Duration::ZERO } else { LATE_DETACH };
-    let margin = slack + late + Duration::from_secs(1);
+    let margin = ground.clock_slack_between(last.alive_at, connack_at) + late + Duration::from_secs(1);
     match longest_s {
         0 => Expectation::Gone(Gone::EndedWithConnection),
         u32::MAX => Expectation::Either,
@@ -262,7 +262,7 @@ fn may_have_changed(
         .collect();
     let expirable = previous.expiry_s().0 != u32::MAX
         && conn.connack.is_some_and(|(_, at, _)| {
-            at.saturating_since(previous.alive_at) + ground.clock_slack_between(previous.alive_at, at)
+            at.saturating_since(previous.alive_at) + ground.clock_skew_between(previous.alive_at, at)
                 >= Duration::from_secs(previous.expiry_s().0.into())
         });
     // If the CONNECT and CONNACK of two connections overlap, the broker may have processed the two
@@ -270,7 +270,7 @@ fn may_have_changed(
     let crossed =
         conn.connect.is_some_and(|(sent, _, _)| previous.accepted().is_some_and(|place| sent < place));
     let is_deleted = conn.connack.is_some_and(|(_, at, _)| ground.possible_deletion(previous, at).is_some());
-    between.iter().any(|other| may_reset(other))
+    between.iter().any(|other| may_reset(other) && !other.is_abandoned_before(previous, ground))
         || (expirable && !between.is_empty())
         || (is_deleted && (crossed || !between.is_empty()))
         || (crossed && may_reset(conn))
@@ -289,7 +289,9 @@ fn may_end(
     let (requested, ..) = last.connect.expect("an accepted connection has a CONNECT");
     let mut ends: Vec<RecordIndex> = Vec::new();
     // Another connection with this client identifier may end the session, by a clean start or a short expiry.
-    let resetting = list.iter().filter(|other| other.id != last.id && may_reset(other));
+    let resetting = list
+        .iter()
+        .filter(|other| other.id != last.id && may_reset(other) && !other.is_abandoned_before(last, ground));
     for other in resetting {
         let (sent, sent_at, _) = other.connect.expect("only connections with a CONNECT are listed");
         if sent > accepted {
@@ -315,7 +317,7 @@ fn may_end(
         && shortest_s != u32::MAX
     {
         let expires_at = last.alive_at + Duration::from_secs(shortest_s.into());
-        if expires_at <= ground.last_at + ground.clock_slack_between(last.alive_at, ground.last_at) {
+        if expires_at <= ground.last_at + ground.clock_skew_between(last.alive_at, ground.last_at) {
             ends.push(place);
         }
     }

@@ -14,11 +14,10 @@ const ADMINISTRATION: FeatureLevel = FeatureLevel::new(3);
 
 pub(super) fn check(model: &Model<'_>) -> Verdict {
     let requests = &model.ground.admin.requests;
-    let availability = if requests.is_empty() { None } else { Availability::new(model) };
-    Verdict::first(availability.and_then(|availability| {
+    Verdict::first(model.availability().and_then(|availability| {
         requests.iter().find_map(|request| {
             let problem =
-                late(model, &availability, request).or_else(|| failed(model, &availability, request))?;
+                late(model, availability, request).or_else(|| failed(model, availability, request))?;
             let what = format!("the command to {} at node {} {problem}", request.command, request.node);
             let place = request.answer.map_or(request.submitted, |(place, ..)| place);
             Some(Violation::at(model, place, what).after([request.submitted]))

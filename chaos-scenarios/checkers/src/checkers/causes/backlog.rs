@@ -5,7 +5,9 @@
 //! started a new session.
 
 use super::period::Period;
+use crate::model::availability::LEASE;
 use crate::model::{Began, Conn, Model, RecordIndex};
+use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::{Duration, Instant};
 use broker_core::{FeatureLevel, TopicFilter, TopicName};
 use sim::history::{Packet, Publish, Qos, Tag, What};
@@ -49,6 +51,7 @@ impl Load {
 /// A PUBLISH or a will message, as a client sent it.
 struct Sending {
     at: Instant,
+    gateway: NodeId,
     tag: Option<Tag>,
     topic: TopicName,
     bytes: u64,
@@ -56,9 +59,12 @@ struct Sending {
     /// When the broker had surely routed the message, if that is known.
     routed_at: Option<Instant>,
     expiry_s: Option<u32>,
+    /// When the request had surely left its gateway, if that is known.
+    answered_at: Option<Instant>,
 }
 
 /// One copy of a message that the broker may hold in a queue.
+#[derive(Clone)]
 struct HeldCopy {
     added: Instant,
     bytes: u64,
@@ -108,6 +114,10 @@ impl Ledger {
 /// The backlog of every client identifier.
 pub(super) struct Backlogs<'a> {
     by_client_id: BTreeMap<&'a str, Ledger>,
+    /// The part of each backlog in each shard. Empty if the placement is unknown.
+    by_shard: BTreeMap<(&'a str, ShardId), Ledger>,
+    /// The publishes that each gateway may count against the free disk space.
+    unanswered: BTreeMap<NodeId, Ledger>,
     /// The queue of each shared subscription, by its filter.
     by_group: BTreeMap<String, Ledger>,
     /// Every PUBLISH and will message that clients sent. Each counts from its transmission until the broker
@@ -128,10 +138,14 @@ impl<'a> Backlogs<'a> {
             let largest = retained_bytes.entry(sending.topic.clone()).or_default();
             *largest = sending.bytes.max(*largest);
         }
+        let mut by_shard = BTreeMap::new();
         let by_client_id = model.by_client_id.keys().map(|client_id| {
             let mut queue = Queue::fill(model, client_id, &sendings, &retained_bytes);
             queue.release(model, client_id, transit);
             queue.release_expired(model, client_id, transit);
+            by_shard.extend(
+                queue.parts(model).into_iter().map(|(shard, part)| ((*client_id, shard), Ledger::new(&part))),
+            );
             (*client_id, Ledger::new(&queue.copies))
         });
         let by_client_id = by_client_id.collect();
@@ -140,15 +154,21 @@ impl<'a> Backlogs<'a> {
         let by_group =
             groups.map(|group| (group.to_string(), group_ledger(model, group, &sendings, transit)));
         let by_group = by_group.collect();
-        let sent = sendings.iter().map(|sending| HeldCopy {
-            added: sending.at,
-            bytes: sending.bytes,
-            routed_at: None,
-            released: Some(sending.routed_at.unwrap_or(sending.at)),
-        });
-        let sent = Ledger::new(&sent.collect::<Vec<HeldCopy>>());
+        let ledger = |gateway: Option<NodeId>, released: fn(&Sending) -> Option<Instant>| {
+            let copies =
+                sendings.iter().filter(|it| gateway.is_none_or(|node| node == it.gateway)).map(|it| {
+                    HeldCopy { added: it.at, bytes: it.bytes, routed_at: None, released: released(it) }
+                });
+            Ledger::new(&copies.collect::<Vec<_>>())
+        };
+        let sent = ledger(None, |it| it.routed_at.or(Some(it.at)));
+        // A bridge or a federation brings the publishes of other nodes to a gateway too.
+        let nodes = model.scenario.topology.nodes.iter().map(|spec| spec.node);
+        let unanswered = nodes
+            .map(|node| (node, ledger(model.availability().and(Some(node)), |it| it.answered_at)))
+            .collect();
         let requested = Ledger::new(&requested_by_clean_sessions(model, &retained_bytes));
-        Backlogs { by_client_id, by_group, sent, requested, retained_bytes }
+        Backlogs { by_client_id, by_shard, unanswered, by_group, sent, requested, retained_bytes }
     }
 
     /// An upper bound on the messages queued in `period` for `name`, a client identifier or a shared
@@ -156,6 +176,17 @@ impl<'a> Backlogs<'a> {
     /// was lost.
     pub(super) fn of(&self, name: &str, period: Period) -> Option<Load> {
         self.by_client_id.get(name).or_else(|| self.by_group.get(name)).map(|ledger| ledger.load(period))
+    }
+
+    /// Like [`Self::of`], for the messages of a client identifier in one shard.
+    pub(super) fn in_shard(&self, client_id: &'a str, shard: ShardId, period: Period) -> Option<Load> {
+        self.by_shard.get(&(client_id, shard)).map(|ledger| ledger.load(period))
+    }
+
+    /// An upper bound on the disk space for the publishes that await their answers in `period`.
+    pub(super) fn unanswered_bytes(&self, gateway: NodeId, period: Period) -> u64 {
+        let load = self.unanswered[&gateway].load(period);
+        load.bytes + (load.messages + 1) * 2 * ENTRY_BYTES
     }
 
     /// All messages that were sent by `at`.
@@ -187,6 +218,8 @@ impl<'a> Backlogs<'a> {
 #[derive(Default)]
 struct Queue<'s> {
     copies: Vec<HeldCopy>,
+    /// The topic of each copy in a client's queue.
+    topics: Vec<&'s TopicName>,
     /// For each message, the indexes in `copies` that came from its publish (not from the retained store) and
     /// are still queued, oldest first.
     live: BTreeMap<Tag, Vec<usize>>,
@@ -206,11 +239,11 @@ impl<'s> Queue<'s> {
     fn fill(
         model: &Model<'_>,
         client_id: &str,
-        sendings: &[Sending],
+        sendings: &'s [Sending],
         retained_bytes: &'s BTreeMap<TopicName, u64>,
     ) -> Self {
         let mut queue = Queue::default();
-        let mut filters: BTreeMap<&str, TopicFilter> = BTreeMap::new();
+        let mut filters: BTreeMap<&str, (TopicFilter, Instant)> = BTreeMap::new();
         let conns = model.by_client_id[client_id].iter().map(|id| &model.conns[id]);
         for record in conns.flat_map(|conn| &conn.places).map(|place| model.record(*place)) {
             let What::Sent { packet: Packet::Subscribe(subscribe), .. } = &record.what else { continue };
@@ -219,6 +252,7 @@ impl<'s> Queue<'s> {
                 queue.keeps_retain |= options.retain_as_published;
                 for (topic, bytes) in retained_bytes.iter().filter(|(topic, _)| filter.matches(topic)) {
                     queue.retained.entry(topic.as_str()).or_default().push(queue.copies.len());
+                    queue.topics.push(topic);
                     queue.copies.push(HeldCopy {
                         added: record.at,
                         bytes: *bytes,
@@ -226,16 +260,19 @@ impl<'s> Queue<'s> {
                         released: None,
                     });
                 }
-                filters.insert(&options.filter, filter);
+                let (_, first_at) = filters.entry(&options.filter).or_insert((filter, record.at));
+                *first_at = record.at.min(*first_at);
             }
         }
-        let mut copies_by_topic: BTreeMap<&TopicName, (usize, usize)> = BTreeMap::new();
+        let mut by_topic: BTreeMap<&TopicName, (usize, Option<Instant>)> = BTreeMap::new();
         for sending in sendings {
-            let (shared, plain) = *copies_by_topic.entry(&sending.topic).or_insert_with(|| {
-                let mut matching = filters.values().filter(|filter| filter.matches(&sending.topic));
-                let shared = matching.clone().filter(|filter| filter.share().is_some()).count();
-                (shared, usize::from(matching.any(|filter| filter.share().is_none())))
+            let (shared, subscribed_at) = *by_topic.entry(&sending.topic).or_insert_with(|| {
+                let matching = filters.values().filter(|(filter, _)| filter.matches(&sending.topic));
+                let shared = matching.clone().filter(|(filter, _)| filter.share().is_some()).count();
+                (shared, matching.filter(|(filter, _)| filter.share().is_none()).map(|(_, at)| *at).min())
             });
+            let routed_at = sending.routed_at.filter(|_| model.availability().is_some());
+            let plain = usize::from(subscribed_at.is_some_and(|from| routed_at.is_none_or(|at| from <= at)));
             for nth in 0..shared + plain {
                 if let Some(tag) = sending.tag {
                     queue.live.entry(tag).or_default().push(queue.copies.len());
@@ -250,10 +287,21 @@ impl<'s> Queue<'s> {
                         .expiring
                         .push((queue.copies.len(), routed_at + Duration::from_secs(expiry_s.into())));
                 }
+                queue.topics.push(&sending.topic);
                 queue.copies.push(HeldCopy { added: at, bytes, routed_at, released: None });
             }
         }
         queue
+    }
+
+    /// The copies in each shard, if the placement is known.
+    fn parts(&self, model: &Model<'_>) -> BTreeMap<ShardId, Vec<HeldCopy>> {
+        let mut parts: BTreeMap<ShardId, Vec<HeldCopy>> = BTreeMap::new();
+        let Some(availability) = model.availability() else { return parts };
+        for (copy, topic) in self.copies.iter().zip(&self.topics) {
+            parts.entry(availability.placement.topic_shard(topic)).or_default().push(copy.clone());
+        }
+        parts
     }
 
     /// Marks queued messages as removed if they expired while the client was certainly offline.
@@ -330,7 +378,9 @@ impl<'s> Queue<'s> {
             model.lives.iter().filter(|life| life.client_id == client_id && life.began == Began::Anew);
         let starts = lives.filter_map(|life| {
             let first = &model.conns[&life.conns[0]];
-            Some((first.opened_at, ground.caught_up_at(model.at(first.accepted()?))?))
+            let at = model.at(first.accepted()?);
+            let known_at = ground.caught_up_at(at).into_iter().chain(model.announced_at(first.node, at));
+            Some((first.opened_at, known_at.min()?))
         });
         let mut starts: Vec<(Instant, Instant)> = starts.collect();
         starts.sort_unstable();
@@ -438,9 +488,22 @@ fn settled_deliveries<'a>(
         let is_recorded = model.ground.calm(Period::ending(record.at, transit).from, at);
         if was_read && is_recorded {
             settled.push((publish, received_at, at));
+        } else if let Some(at) = recorded_during_faults(model, conn, at) {
+            settled.push((publish, received_at, at));
         }
     }
     settled
+}
+
+/// The time by which the shards have recorded an acknowledgement that a healthy gateway would report at `at`.
+/// `None` if the connection may have ended first, or had faults of its own.
+fn recorded_during_faults(model: &Model<'_>, conn: &Conn<'_>, at: Instant) -> Option<Instant> {
+    let (ground, until) = (&model.ground, model.announced_at(conn.node, at)?);
+    let is_undisturbed = until <= conn.kept_until
+        && ground.is_up_throughout(conn.node, conn.opened_at, until)
+        && !ground.half_open(conn.client, conn.opened_at, until)
+        && ground.delayed_until(conn.client, conn.node, conn.opened_at, until).is_none();
+    is_undisturbed.then_some(until)
 }
 
 /// The size of a message, as queues and the retained store count it.
@@ -450,6 +513,19 @@ fn size(publish: &Publish) -> u64 {
     let response = publish.response_topic.as_ref().map_or(0, |topic| topic.len());
     let correlation = publish.correlation.as_ref().map_or(0, |data| data.len());
     (publish.topic.len() + publish.payload.len() + user.sum::<usize>() + response + correlation) as u64
+}
+
+/// When a shard had surely decided the PUBLISH in the record `sent`, or its gateway had lost it. `None` unless
+/// the run has exact times.
+fn answered_at(model: &Model<'_>, sent: RecordIndex, tag: Option<Tag>) -> Option<Instant> {
+    model.availability()?;
+    let What::Sent { conn, packet: Packet::Publish(_), .. } = &model.record(sent).what else { return None };
+    let message = tag.and_then(|tag| model.published.get(&tag)).filter(|message| message.sent.len() == 1);
+    let answer = message.and_then(|it| it.acknowledged.or(it.refused.map(|(index, _)| index)));
+    answer.map(|index| model.at(index)).or_else(|| {
+        let conn = &model.conns[conn];
+        model.announced_at(conn.node, conn.noticed_at(&model.ground)? + LEASE)
+    })
 }
 
 fn sendings(model: &Model<'_>, transit: Duration) -> Vec<Sending> {
@@ -479,19 +555,34 @@ fn sendings(model: &Model<'_>, transit: Duration) -> Vec<Sending> {
             What::Sent { packet: Packet::Publish(publish), .. } => publish.expiry_s,
             _ => None,
         };
-        Some(Sending { at, tag: Tag::parse(payload), topic, bytes, retain, routed_at, expiry_s })
+        let tag = Tag::parse(payload);
+        let answered_at = answered_at(model, place, tag);
+        let routed_at = routed_at.into_iter().chain(answered_at).min();
+        Some(Sending {
+            at,
+            gateway: model.conns[&what.conn()?].node,
+            tag,
+            topic,
+            bytes,
+            retain,
+            routed_at,
+            expiry_s,
+            answered_at,
+        })
     };
     let commands = model.ground.admin.messages().filter_map(|(request, message)| {
         let (topic, bytes) = (TopicName::parse(message.topic.into()).ok()?, message.bytes());
         let (at, routed_at) = (request.submitted_at, model.ground.decided_at(request));
         Some(Sending {
             at,
+            gateway: request.node,
             tag: message.tag,
             topic,
             bytes,
             retain: message.retain,
             routed_at,
             expiry_s: None,
+            answered_at: routed_at,
         })
     });
     let records = model.history.records.iter().map(|record| &record.what);

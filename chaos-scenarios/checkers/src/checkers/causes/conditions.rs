@@ -4,15 +4,15 @@
 //! its refusals by starting an election or by reporting a full disk.
 
 use super::backlog::Backlogs;
+use super::disks::DiskRecords;
 use super::period::Period;
-use super::reports::{self, Close, Reports};
 use crate::model::availability::{
-    Availability, LEASE, LEASE_SURVIVES, RENEWAL_INTERVAL, Scope, coalesce, deadline,
+    Availability, Effect, Interval, LEASE, RENEWAL_INTERVAL, Scope, Target, coalesce, deadline,
 };
 use crate::model::{Conn, Model, Window};
 use broker_core::auth::{Action, Permissions};
 use broker_core::event::Event;
-use broker_core::ids::NodeId;
+use broker_core::ids::{NodeId, ShardId};
 use broker_core::limits::Limits;
 use broker_core::membership::META;
 use broker_core::time::{Duration, Instant};
@@ -71,9 +71,8 @@ pub(super) struct Conditions<'m, 'a> {
     pub(super) transit: Duration,
     recovery: Duration,
     disruptions: Vec<(Period, Impact)>,
-    reports: OnceCell<Reports>,
     backlogs: OnceCell<Backlogs<'a>>,
-    availability: OnceCell<Option<Availability>>,
+    disks: OnceCell<DiskRecords>,
     /// The availability for lease renewals, which tolerate more faults than requests with a deadline do.
     renewals: OnceCell<Option<Availability>>,
 }
@@ -102,39 +101,46 @@ impl<'m, 'a> Conditions<'m, 'a> {
             });
             disruptions.extend(noise.map(|record| (Period::ending(record.at, RECOVERY), Impact::Outage)));
         }
-        let (reports, backlogs, availability, renewals) = Default::default();
-        Conditions {
-            model,
-            is_simulated,
-            transit,
-            recovery,
-            disruptions,
-            reports,
-            backlogs,
-            availability,
-            renewals,
-        }
+        let (backlogs, disks, renewals) = Default::default();
+        Conditions { model, is_simulated, transit, recovery, disruptions, backlogs, disks, renewals }
     }
 
     pub(super) fn backlogs(&self) -> &Backlogs<'a> {
         self.backlogs.get_or_init(|| Backlogs::new(self.model, self.transit))
     }
 
-    pub(super) fn reported_close(&self, conn: &Conn<'_>) -> Option<Close> {
-        self.reports.get_or_init(|| reports::read(self.model)).get(&(conn.node, conn.id)).copied()
-    }
-
     /// The time by which the requests of the closed connection `conn` had reached their shards, or were lost.
     pub(super) fn requests_end_at(&self, conn: &Conn<'_>) -> Option<Instant> {
         let ground = &self.model.ground;
-        let closed_at = self.reported_close(conn).map(|close| close.at).or_else(|| conn.noticed_at(ground));
-        let exact = closed_at.zip(self.availability()).map(|(at, availability)| {
+        let closed_at =
+            conn.removed_at(ground).filter(|_| self.is_simulated).or_else(|| conn.noticed_at(ground));
+        let exact = closed_at.zip(self.model.availability()).map(|(at, availability)| {
             let length = availability.budget.connack() + availability.queueing(at);
             deadline(at, length, availability.outages(conn.node, Scope::All, at))
         });
         let after_exit =
             closed_at.filter(|_| self.is_simulated).and_then(|at| self.unlinked_at(conn.node, at));
-        exact.into_iter().chain(after_exit).chain(conn.settled_at(ground)).min()
+        let overtaken = closed_at.and_then(|at| self.next_attach_at(conn, at));
+        exact.into_iter().chain(after_exit).chain(overtaken).chain(conn.settled_at(ground)).min()
+    }
+
+    /// The first CONNACK for a CONNECT after `at` that had the node and the shard of `conn`. A link keeps the
+    /// order of its frames, so no earlier request can arrive after that.
+    fn next_attach_at(&self, conn: &Conn<'_>, at: Instant) -> Option<Instant> {
+        let shard = self.session_shard(conn)?;
+        let later = self.model.conns.values().filter(|it| it.node == conn.node && it.opened_at > at);
+        let accepted = later.filter(|it| self.session_shard(it) == Some(shard)).find_map(Conn::accepted);
+        Some(self.model.at(accepted?))
+    }
+
+    /// The shard with the session of `conn`, if the run's placement is known.
+    pub(super) fn session_shard(&self, conn: &Conn<'_>) -> Option<ShardId> {
+        Some(self.model.availability()?.placement.session_shard(conn.client_id()?))
+    }
+
+    /// The shard of a topic, if the run's placement is known.
+    pub(super) fn topic_shard(&self, topic: &str) -> Option<ShardId> {
+        Some(self.model.availability()?.placement.topic_shard(&TopicName::parse(topic.into()).ok()?))
     }
 
     /// The first time from `at` on at which `node` is down, and no peer can still receive its frames.
@@ -161,9 +167,10 @@ impl<'m, 'a> Conditions<'m, 'a> {
     /// The time by which the gateway of `conn` has completed a takeover that a shard began at `at`. That
     /// includes the connection's own handshake, and one retry.
     pub(super) fn takeover_ends_at(&self, conn: &Conn<'_>, at: Instant) -> Option<Instant> {
-        let (availability, from) = (self.availability()?, at.max(conn.connack?.1));
+        let (availability, from) = (self.model.availability()?, at.max(conn.connack?.1));
         let length = availability.budget.connack() + availability.queueing(from) + RENEWAL_INTERVAL;
-        Some(deadline(from, length, availability.outages(conn.node, Scope::All, from)))
+        let end = deadline(from, length, availability.outages(conn.node, Scope::All, from));
+        Some(self.next_attach_at(conn, from + RENEWAL_INTERVAL).map_or(end, |at| at.min(end)))
     }
 
     pub(super) fn is_federated(&self) -> bool {
@@ -214,12 +221,18 @@ impl<'m, 'a> Conditions<'m, 'a> {
     }
 
     /// Whether the gateway of `node` can have been without a quorum for long enough to lose a lease
-    /// in `period`.
-    pub(super) fn may_lose_lease(&self, node: NodeId, period: Period) -> bool {
+    /// with one of the candidate shards in `period`.
+    pub(super) fn may_lose_lease(
+        &self,
+        node: NodeId,
+        is_candidate: impl Fn(ShardId) -> bool,
+        period: Period,
+    ) -> bool {
         let Architecture::Ownership { replicas, .. } = self.model.scenario.architecture else {
             return false;
         };
-        if self.is_in_majority(node, period.since(LEASE)) || !self.has_long_outage(node, period) {
+        if self.is_in_majority(node, period.since(LEASE)) || !self.has_long_outage(node, is_candidate, period)
+        {
             return false;
         }
         let tolerated = self.tolerated_failures(replicas, period.until);
@@ -251,22 +264,16 @@ impl<'m, 'a> Conditions<'m, 'a> {
         })
     }
 
-    /// When each shard had to be available, given the injected faults. `None` outside the simulator, and for
-    /// federated architectures and bridged sites.
-    fn availability(&self) -> Option<&Availability> {
-        self.availability.get_or_init(|| Availability::new(self.model)).as_ref()
-    }
-
     /// Whether `node` was surely in a healthy majority throughout `period`, at feature level 4. Its cluster
     /// must then serve it, whatever happens to the other members.
     pub(super) fn is_in_majority(&self, node: NodeId, period: Period) -> bool {
-        self.availability().is_some_and(|it| it.is_in_majority(node, period.from, period.until))
+        self.model.availability().is_some_and(|it| it.is_in_majority(node, period.from, period.until))
             && self.model.level_reached_at(FeatureLevel::new(4)).is_some_and(|at| at < period.from)
     }
 
     /// Whether the shards may have been unreachable from `node` for long enough to expire its gateway's lease
     /// in `period`. Consecutive outages count as one if no lease renewal fits between them.
-    fn has_long_outage(&self, node: NodeId, period: Period) -> bool {
+    fn has_long_outage(&self, node: NodeId, is_candidate: impl Fn(ShardId) -> bool, period: Period) -> bool {
         // Leases begin with the process.
         let mut starts =
             self.model.ground.ups.iter().filter(|(_, up)| *up == node).map(|it| self.model.at(it.0));
@@ -277,13 +284,25 @@ impl<'m, 'a> Conditions<'m, 'a> {
         let renewals = self.renewals.get_or_init(|| Availability::ignoring(self.model, spares_leases));
         renewals.as_ref().is_none_or(|availability| {
             let gap = RENEWAL_INTERVAL + availability.budget.commits(3);
-            let outages = coalesce(availability.outages(node, Scope::All, Instant::ZERO), gap);
-            let mut outages = outages.into_iter().map(|(from, until)| Period::new(from, until + gap));
-            outages.any(|outage| {
-                let ended_at = outage.until.min(period.until);
-                outage.overlaps(period) && outage.from + LEASE_SURVIVES <= ended_at + self.drift()
+            let is_long = |outages| {
+                coalesce(outages, gap).into_iter().any(|(from, until)| {
+                    let outage = Period::new(from, until + gap);
+                    let ended_at = outage.until.min(period.until);
+                    outage.overlaps(period) && from + GATEWAY_LEASE <= ended_at + gap + self.drift()
+                })
+            };
+            let mut shards = availability.placement.all().filter(|shard| is_candidate(*shard));
+            shards.any(|shard| {
+                is_long(availability.outages(node, Scope::Shards(&[shard]), Instant::ZERO))
+                    && is_long(availability.unrenewed(node, shard, &self.handshakes(shard)))
             })
         })
+    }
+
+    /// The intervals from CONNECT to CONNACK of the connections that `shard` has accepted.
+    fn handshakes(&self, shard: ShardId) -> Vec<Interval> {
+        let conns = self.model.conns.values().filter(|conn| self.session_shard(conn) == Some(shard));
+        conns.filter_map(|conn| Some((conn.opened_at, self.model.at(conn.accepted()?)))).collect()
     }
 
     /// The time of the earliest shard election within one lease renewal interval before `at`. A gateway's
@@ -328,11 +347,39 @@ impl<'m, 'a> Conditions<'m, 'a> {
 
     /// Whether a disk that a request at `node` depends on may have lacked space in `period`.
     pub(super) fn lacks_disk_space_for(&self, node: NodeId, period: Period) -> bool {
-        let mut nodes = self.model.scenario.topology.nodes.iter().map(|spec| spec.node);
-        match self.model.scenario.has_leaders() {
-            true => nodes.any(|member| self.lacks_disk_space(member, period)),
-            false => self.lacks_disk_space(node, period),
-        }
+        let nodes = self.model.scenario.topology.nodes.iter().map(|spec| spec.node);
+        nodes.filter(|member| *member == node || self.model.scenario.has_leaders()).any(|member| {
+            let may_be_full = || {
+                let disks = self.disks.get_or_init(|| DiskRecords::new(self.model));
+                let needed = self.backlogs().unanswered_bytes(node, period.since(self.transit));
+                disks.may_be_full(member, self.with_link_delay(member, node, period), needed)
+            };
+            self.lacks_disk_space(member, period) && (!self.is_simulated || may_be_full())
+        })
+    }
+
+    /// Whether `node` may have refused a CONNECT or a SUBSCRIBE for lack of disk space in `period`. The member
+    /// of a cluster lets both wait instead.
+    pub(super) fn may_refuse_for_space(&self, node: NodeId, period: Period) -> bool {
+        let is_member = self.model.availability().is_some() && self.model.scenario.has_leaders();
+        !is_member && self.lacks_disk_space_for(node, period)
+    }
+
+    /// Extends `period` backwards by the time that a frame from `sender` can take to reach `receiver`.
+    fn with_link_delay(&self, sender: NodeId, receiver: NodeId, period: Period) -> Period {
+        let Some(availability) = self.model.availability() else {
+            return self.with_stale_news(period, Duration::ZERO);
+        };
+        let delays = availability.impairments.iter().filter(|one| {
+            let delays_frames = match one.target {
+                Target::Node(_) => one.effect == Effect::Silent,
+                Target::Link(..) => one.effect != Effect::Down,
+            };
+            delays_frames && one.target.is_on_path(sender, receiver)
+        });
+        let delays = coalesce(delays.map(|one| (one.from, one.until + self.transit)).collect(), self.transit);
+        let current = delays.iter().find(|(from, until)| (*from..=*until).contains(&period.from));
+        Period::new(current.map_or(period.from, |(from, _)| *from), period.until).since(self.transit)
     }
 
     /// Whether the disk of `node` may have lacked space in `period`.

@@ -5,17 +5,16 @@ use super::conditions::Conditions;
 use super::exchanges::{self, Exchange, Exchanges};
 use super::occupancy;
 use super::period::Period;
-use super::reports::Close;
 use crate::checkers::Violation;
 use crate::checkers::cases::is_judged;
 use crate::checkers::messages::Stability;
 use crate::model::availability::LEASE;
-use crate::model::{Conn, RecordIndex};
+use crate::model::{Close, Conn, RecordIndex};
 use broker_core::event::Event;
 use broker_core::ids::ConnId;
 use broker_core::membership::Placement;
 use broker_core::time::{Duration, Instant};
-use broker_core::{Availability, TopicName};
+use broker_core::{Availability, FeatureLevel, TopicName};
 use sim::history::{Closer, Connect, Packet, Qos, Version, What};
 use sim::scenario::{Architecture, FaultKind};
 
@@ -49,7 +48,7 @@ const REFUSALS: [Rule; 9] = [
     }),
     (0x95, "a packet beyond a Maximum Packet Size", |end| end.exceeds_packet_size()),
     (0x97, "a full disk, or as many connections or sessions as the limit", |end| {
-        end.cx.lacks_disk_space_for(end.conn.node, end.period)
+        end.cx.may_refuse_for_space(end.conn.node, end.period)
             || occupancy::connections_are_full(end.cx, end.conn, end.period)
             || occupancy::sessions_are_full(end.cx, end.conn, end.period)
             || end.exceeds_early_bytes()
@@ -68,7 +67,7 @@ const DISCONNECTS: [Rule; 11] = [
         refuses_in_partition(end.cx, end.period)
     }),
     (0x89, "a lost quorum, a stalled disk, or a publish queued behind a refused publish", |end| {
-        end.cx.may_lose_lease(end.conn.node, end.period) || end.has_stalled_log() || end.must_resend()
+        end.may_lose_lease() || end.has_stalled_log() || end.must_resend()
     }),
     (0x8B, "a node that is shutting down", |end| end.cx.is_stopping(end.conn.node, end.decision())),
     (0x8D, "a client that was silent for 1.5 times its keep alive", |end| end.was_silent()),
@@ -175,7 +174,7 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
             return None;
         }
         let period = decision_period(cx, conn, cx.model.at(place));
-        let report = cx.reported_close(conn).filter(|report| report.at <= period.until);
+        let report = cx.model.ground.reported_close(conn.id).filter(|report| report.at <= period.until);
         let period =
             report.map_or(period, |it| Period { from: Period::ending(it.at, cx.transit).from, ..period });
         Some(Ending { cx, conn, connect, exchanges: Exchanges::of(cx.model, conn), place, period, report })
@@ -244,19 +243,37 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
                 && stability.as_ref().is_some_and(|it| !it.holds(other.opened_at, self.period.until))
         };
         let others = occupancy::with_same_client_id(cx.model, self.conn);
-        others.filter(|other| other.opened < self.place).any(|other| {
+        others.filter(|other| other.opened < self.place && !other.is_unheard(&cx.model.ground)).any(|other| {
             let decided_at = match other.connack {
                 // A CONNECT that timed out, or that a draining node redirected, may still cause a takeover:
                 // its request to the session's shard may be in transit.
                 Some((_, at, connack)) if !other.put_off && connack.reason != 0x9C => Some(at),
                 _ => cx.requests_end_at(other),
             };
-            let is_in_time = decided_at.is_none_or(|at| {
-                at + cx.transit * u32::from(!cx.is_simulated) >= self.conn.opened_at
-                    && cx.takeover_ends_at(self.conn, at).is_none_or(|end| self.period.from <= end)
-            });
+            let is_in_time = !self.has_outlived(other)
+                && decided_at.is_none_or(|at| {
+                    at + cx.transit * u32::from(!cx.is_simulated) >= self.conn.opened_at
+                        && cx.takeover_ends_at(self.conn, at).is_none_or(|end| self.period.from <= end)
+                });
             was_partitioned(other) || (is_in_time && !self.has_ended_without_leader(other))
         })
+    }
+
+    /// Whether this connection's request for the session certainly came after that of `other`, which its node
+    /// had closed before. Either both took the same link, or a new leader was elected in between. From feature
+    /// level 3 on, a leader ignores the requests of earlier terms.
+    fn has_outlived(&self, other: &Conn<'_>) -> bool {
+        let (cx, model, conn) = (self.cx, self.cx.model, self.conn);
+        let closed_at = other.removed_at(&model.ground).filter(|at| *at < conn.opened_at);
+        let (Some(closed_at), Some(shard), Some(availability)) =
+            (closed_at, cx.session_shard(conn), model.availability())
+        else {
+            return false;
+        };
+        let mut terms = availability.shards.get(usize::from(shard.0)).into_iter().flat_map(|it| &it.terms);
+        model.reported_level(other.node, other.opened) >= Some(FeatureLevel::new(3))
+            && (other.node == conn.node
+                || terms.any(|term| closed_at + cx.transit < term.from && term.from < conn.opened_at))
     }
 
     /// Whether the CONNECT of `other` never reached the session's shard, and so cannot have caused a
@@ -400,10 +417,28 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
             && backlog().is_none_or(|bytes| bytes >= SHED_BYTES_MIN)
     }
 
+    /// Whether the node may have lost its lease with a shard that this connection needs. That closes all
+    /// of the node's connections with a session in that shard.
+    fn may_lose_lease(&self) -> bool {
+        let (cx, conn, decision) = (self.cx, self.conn, self.decision());
+        let survivors = cx.model.conns.values().filter(|other| {
+            other.node == conn.node
+                && other.alive_at > decision.until
+                && other.accepted().is_some_and(|index| cx.model.at(index) < decision.from)
+        });
+        let kept: Vec<_> = survivors.filter_map(|other| cx.session_shard(other)).collect();
+        let only = cx.session_shard(conn).filter(|_| conn.put_off);
+        cx.may_lose_lease(
+            conn.node,
+            |shard| only.is_none_or(|only| only == shard) && !kept.contains(&shard),
+            self.period,
+        )
+    }
+
     fn cannot_attach(&self) -> bool {
         let (cx, node) = (self.cx, self.conn.node);
         self.has_timed_out()
-            || cx.may_lose_lease(node, self.period)
+            || self.may_lose_lease()
             || (cx.model.ground.is_cluster() && cx.has_lost_data(node, self.period.until))
             || refuses_in_partition(cx, self.lifetime())
             || (cx.is_federated() && self.has_rival())
@@ -466,7 +501,7 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
         };
         let timeout = Duration::from_millis(1_500 * u64::from(granted.unwrap_or(self.connect.keep_alive_s)));
         let slack = cx.transit + cx.drift();
-        if timeout.is_zero() || self.lifetime().length() + slack < timeout {
+        if timeout.is_zero() || Period::new(conn.alive_at, self.period.until).length() + slack < timeout {
             return false;
         }
         let records = conn.places.iter().map(|place| cx.model.record(*place));

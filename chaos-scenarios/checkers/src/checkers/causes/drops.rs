@@ -204,7 +204,9 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
         let reads_reports = || self.all_subs(client_id).any(|sub| sub.options.filter.contains("$SYS"));
         let backlog = || cx.backlogs().of(client_id, self.period).filter(|_| !reads_reports());
         match reason {
-            DropReason::QueueFull => self.fits_budget(backlog()?, Some(client_id)),
+            DropReason::QueueFull => {
+                self.fits_budget(self.backlog_in_shard(client_id).unwrap_or(backlog()?), Some(client_id))
+            }
             DropReason::SlowConsumer => {
                 let is_reliable = |sub: &Sub<'_>| sub.options.qos != Qos::AtMostOnce;
                 let mut subs =
@@ -252,6 +254,18 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
                 Some("that drop reason applies to a whole publish, not to one session".to_owned())
             }
         }
+    }
+
+    /// The backlog of `client_id` in the message's shard, if the limits apply to that part alone. A gateway
+    /// adds up the parts for a clean session, and so does the disk budget.
+    fn backlog_in_shard(&self, client_id: &str) -> Option<Load> {
+        let (cx, model) = (self.cx, self.cx.model);
+        let (client_id, conns) = model.by_client_id.get_key_value(client_id)?;
+        let mut nodes = model.scenario.topology.nodes.iter();
+        let is_separate = conns.iter().all(|conn| model.conns[conn].expiry_s().0 > 0)
+            && nodes.all(|spec| !model.scenario.backlog_options(spec).policy.is_unlimited);
+        let shard = cx.topic_shard(self.message.topic.as_str()).filter(|_| is_separate)?;
+        cx.backlogs().in_shard(client_id, shard, self.period)
     }
 
     /// The subscriptions of `client_id` that match the message.
@@ -313,7 +327,7 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
         let may_expire = shortest_s != u32::MAX
             && expires_at
                 <= self.period.until
-                    + ground.clock_slack_between(conn.alive_at, self.period.until)
+                    + ground.clock_skew_between(conn.alive_at, self.period.until)
                     + Duration::from_secs(1);
         (is_clean_start && started_at.is_none_or(|at| at >= self.period.from))
             || (may_expire && !(is_exact && is_resumed_later))
@@ -329,7 +343,7 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
         let is_forwarded = self.cx.is_federated() || self.cx.model.scenario.bridge_count() > 0;
         let is_exact = ground.has_exact_timing() && !is_forwarded;
         let margin = Duration::from_millis(if is_exact { 250 } else { 1_000 });
-        let slack = ground.clock_slack_between(self.period.from, self.period.until) + margin;
+        let slack = ground.clock_skew_between(self.period.from, self.period.until) + margin;
         let downtime = ground.corrected_downtime(self.period.from, self.period.until);
         let is_early = lasted + downtime + slack < Duration::from_secs(expiry_s.into());
         is_early.then(|| format!("only {:.1} s of its {expiry_s} s expiry had passed", lasted.as_secs_f64()))

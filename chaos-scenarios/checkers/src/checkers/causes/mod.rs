@@ -8,19 +8,19 @@
 //! |---|---|
 //! | `conditions` | faults, outages, disk space and access rules over time |
 //! | `occupancy`, `backlog` | upper bounds on the usage of each limit |
-//! | `reports` | the nodes' own reports, which narrow the possible causes |
+//! | `disks` | the recorded disk space, which narrows the possible causes |
 //! | `exchanges` | the requests of a connection, paired with their responses |
 //! | `connections`, `responses`, `nodes`, `drops` | the rules |
 
 mod backlog;
 mod conditions;
 mod connections;
+mod disks;
 mod drops;
 mod exchanges;
 mod nodes;
 mod occupancy;
 mod period;
-mod reports;
 mod responses;
 
 use super::{Checker, Verdict};
@@ -30,16 +30,18 @@ pub(super) use drops::first_unjustified_drop;
 /// Exemptions:
 /// - A refusal is justified if its cause held at any time between CONNECT and CONNACK.
 /// - Connections, sessions, subscriptions, queued messages and retained messages count against their limit
-///   until the broker has certainly removed them.
+///   until the broker has certainly removed them. In the simulator, each shard counts separately.
 /// - A full disk or a drain remains a cause for 2.5 s after its end, plus any outage during which a node
-///   cannot learn of the end. In a replicated cluster, a full disk of any member is a cause.
-/// - A small disk counts as full if the undelivered, retained and recently sent bytes could fill it.
+///   cannot learn of the end. In a replicated cluster, a full disk of any member is a cause, but in the
+///   simulator only for a PUBLISH.
+/// - A small disk counts as full if the undelivered, retained and recently sent bytes could fill it. In the
+///   simulator, the recorded space must also have been too small for the pending publishes.
 /// - A gateway lease can expire after an outage of 6.3 s. An outage is a fault that may cost the node its
 ///   quorum, plus 4 s of recovery. The failure of a minority of the other nodes is an outage of only 4 s. A
 ///   leader change can lose a lease renewal, so an outage that begins before the next renewal is measured
-///   from that change. In the simulator, the shards must also have been unavailable to the node for 5 s, and
-///   a full disk is an outage only once a write has found it full. Delays of up to 0.2 s are no outage, and the
-///   node must have run for 8 s.
+///   from that change. In the simulator, one shard must also have been without a leader or out of the node's reach
+///   for about 6 s, and the node must have kept no session of that shard. A full disk is an outage only once a
+///   write has found it full. Delays of up to 0.2 s are no outage, and the node must have run for 8 s.
 /// - From feature level 4 on, a node that has been in a healthy majority for 10 s must not lose its lease or
 ///   reach a timeout of 10 s. This is checked only in the simulator, and only if the majority is fully
 ///   connected and has no healthy link to other members, because members do not relay traffic.
@@ -83,7 +85,8 @@ pub(super) const NACK_JUSTIFIED: Checker = Checker {
 /// - A CONNECT that was unanswered, timed out or redirected can cause a takeover until the cluster has
 ///   settled, because its request to the session's shard may be in transit. In the simulator, its node must
 ///   have had a link to a leader of that shard while the connection was open, and the takeover must follow
-///   as soon as the shards are available to both nodes.
+///   as soon as the shards are available to both nodes. A later CONNECT on the same link, or a new leader, ends
+///   that time.
 /// - Below feature level 3, a connection may take over itself, if its own request for the session reaches the
 ///   shard's leader after that node was reelected.
 /// - A client that kept sending may get a keep-alive timeout if another CONNECT of that client was pending

@@ -5,6 +5,8 @@ use super::conditions::Conditions;
 use super::period::Period;
 use crate::model::bridges::Bridges;
 use crate::model::{Conn, LATE_DETACH, Model, RecordIndex, Write};
+use broker_core::ids::ShardId;
+use broker_core::limits::Limits;
 use broker_core::time::{Duration, Instant};
 use sim::history::{Closer, Qos};
 use std::collections::BTreeSet;
@@ -34,8 +36,14 @@ pub(super) fn sessions_are_full(cx: &Conditions<'_, '_>, conn: &Conn<'_>, period
     let holders =
         model.conns.values().filter(|other| other.id != conn.id && may_hold_session(cx, other, period));
     let others = holders.filter(|other| other.client_id().is_none() || other.client_id() != conn.client_id());
+    let others = others.filter(|other| may_be_same(cx.session_shard(other), cx.session_shard(conn)));
     let sessions: BTreeSet<_> = others.map(|other| other.client_id().ok_or(other.id)).collect();
     sessions.len() as u64 + peer_slots(cx) >= limit
+}
+
+/// Whether two shards, which may be unknown, can be the same. Limits apply to each shard.
+fn may_be_same(one: Option<ShardId>, other: Option<ShardId>) -> bool {
+    one.zip(other).is_none_or(|(one, other)| one == other)
 }
 
 /// The connections and sessions that a federated node may hold for its peers and for migrations. In a
@@ -135,9 +143,11 @@ pub(super) fn retained_store_is_full(
     (from, until): (RecordIndex, RecordIndex),
 ) -> bool {
     let model = cx.model;
+    let shard = cx.topic_shard(topic);
     let others = model
         .writes
         .iter()
+        .filter(|(other, _)| may_be_same(cx.topic_shard(other), shard))
         .filter(|(other, writes)| **other != topic && may_be_retained(cx, writes, (from, until)));
     let others: Vec<&str> = others.map(|(other, _)| *other).collect();
     let of_bridges = retained_by_bridges(model, until);
@@ -147,7 +157,7 @@ pub(super) fn retained_store_is_full(
     };
     let is_at_count =
         (others.len() + of_bridges.len()) as u64 >= cx.limit(|limits| limits.retained_messages_max);
-    has_reports(model)
+    (has_reports(model) && has_low_retained_limits(cx))
         || (is_at_count && !replaces_retained(cx, topic, (from, until)))
         || bytes() > cx.limit(|limits| limits.retained_bytes_max)
 }
@@ -195,6 +205,12 @@ fn replaces_retained(
         let mut removals = writes.iter().filter(|write| !is_permanent(write) && write.first() < until);
         removals.all(|removal| removal.sent.len() == 1 && removal.surely_done(stored.first()))
     })
+}
+
+fn has_low_retained_limits(cx: &Conditions<'_, '_>) -> bool {
+    let default = Limits::default();
+    cx.limit(|limits| limits.retained_messages_max) < default.retained_messages_max.into()
+        || cx.limit(|limits| limits.retained_bytes_max) < default.retained_bytes_max
 }
 
 /// Whether nodes publish retained `$SYS` reports, which the history does not list.

@@ -197,7 +197,7 @@ impl<'m, 'a> Judge<'_, 'm, 'a> {
         let filter = exchanges::parse_filter(&options.filter);
         let is_denied =
             filter.is_some_and(|filter| cx.denies(conn.client, period, |rules| rules.allows_filter(&filter)));
-        let is_full = cx.lacks_disk_space_for(conn.node, period)
+        let is_full = cx.may_refuse_for_space(conn.node, period)
             || (!conn.resumed() && cx.is_short_of_memory(conn.node, period))
             || occupancy::subscriptions_are_full(cx, conn, &options.filter, places);
         let causes = [

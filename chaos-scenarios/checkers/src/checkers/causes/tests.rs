@@ -136,11 +136,24 @@ fn a_full_disk_justifies_refusals_only_until_it_has_space() {
     for (after_ms, is_justified) in [(1_000, true), (4_000, false)] {
         let mut run = single_node(Limits::default());
         let client = run.durable("client");
+        run.push(What::DiskSpace { node: NODE, bytes: 0 });
         run.fault(FaultKind::DiskFull { node: NODE }, 1_000);
         run.wait_ms(after_ms);
         answer_publish(&mut run, client, false, 0x97);
         run.push(What::Broker { node: NODE, event: Event::NoRoom });
         assert_eq!([holds(&run, NACKS), holds(&run, NODES)], [is_justified; 2]);
+    }
+}
+
+#[test]
+fn a_full_disk_justifies_no_refusal_while_the_preallocated_space_suffices() {
+    for (bytes, is_justified) in [(100, true), (100_000, false)] {
+        let mut run = single_node(Limits::default());
+        let client = run.durable("client");
+        run.push(What::DiskSpace { node: NODE, bytes });
+        run.fault(FaultKind::DiskFull { node: NODE }, 1_000);
+        answer_publish(&mut run, client, false, 0x97);
+        assert_eq!(holds(&run, NACKS), is_justified);
     }
 }
 

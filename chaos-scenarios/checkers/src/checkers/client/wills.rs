@@ -2,11 +2,11 @@
 
 use crate::checkers::cases::is_judged;
 use crate::checkers::delivery::{QOS0_DELAY_MAX, reachable};
-use crate::checkers::messages::has_ordered_topics;
+use crate::checkers::timing::due_wills::{due_at, rivals};
 use crate::checkers::timing::presence::superseded_wills;
 use crate::checkers::{Checker, Violation, if_durable};
 use crate::model::availability::before;
-use crate::model::{Conn, LATE_DETACH, Model, Published, RecordIndex, SessionLifetime};
+use crate::model::{Conn, Model, Published, RecordIndex, SessionLifetime};
 use broker_core::Availability;
 use broker_core::auth::Action;
 use broker_core::event::Event;
@@ -99,109 +99,6 @@ fn twice(model: &Model<'_>, will: &Published<'_>) -> Option<Violation> {
         }
     }
     None
-}
-
-/// The time by which the broker must have published the will message of `conn`. `None` if the broker is not
-/// required to publish it.
-pub(in crate::checkers) fn due_at(
-    model: &Model<'_>,
-    will: &Published<'_>,
-    conn: &Conn<'_>,
-) -> Option<Instant> {
-    let accepted = conn.accepted()?;
-    let (_, _, connect) = conn.connect?;
-    let delay_s = connect.will.as_ref()?.delay_s;
-    if conn.has_withdrawn_will() || model.ground.admin.is_banned(conn.id) {
-        return None;
-    }
-    if model.may(conn, Action::Publish, &will.topic) != Some(true) {
-        return None;
-    }
-    let delay = Duration::from_secs(delay_s.into());
-    let margin =
-        model.ground.clock_slack_between(conn.alive_at, model.ground.last_at) + Duration::from_secs(1);
-    if let Some(deleted_at) = deleted_at(model, conn).filter(|_| delay_s > 0) {
-        return Some(deleted_at + margin);
-    }
-    let when_calm = || {
-        let soon = conn.closed?.1 + delay + margin;
-        Some(conn.detached_at(&model.ground, soon)? + delay + margin)
-    };
-    let timed = when_calm().or_else(|| due_after_faults(model, conn, delay, margin));
-    // A client that resumes its session before that time may have cancelled the will. Some other brokers also
-    // cancel it at a Clean Start.
-    let is_cancelled = |due_at: Instant| {
-        rivals(model, conn).filter_map(|other| other.connect).any(|(sent, sent_at, connect)| {
-            sent > accepted && sent_at <= due_at && !(connect.clean_start && has_ordered_topics(model))
-        })
-    };
-    let timed = timed.filter(|due_at| delay_s == 0 || !is_cancelled(*due_at));
-    let proven = proven_due(model, conn, delay_s).map(|place| model.at(place) + Duration::from_secs(1));
-    timed.into_iter().chain(proven).min()
-}
-
-/// The other connections with the client identifier of `conn`, in the order of their CONNECT.
-fn rivals<'m, 'a>(model: &'m Model<'a>, conn: &Conn<'_>) -> impl Iterator<Item = &'m Conn<'a>> + use<'m, 'a> {
-    let (list, id) = (conn.client_id().and_then(|client_id| model.by_client_id.get(client_id)), conn.id);
-    list.into_iter().flatten().filter(move |other| **other != id).map(|other| &model.conns[other])
-}
-
-/// A record which proves that the will message of `conn` was due, whatever faults were active. A later
-/// CONNACK shows that `conn` had ended \[MQTT-3.1.4-3\]. Without Session Present, it shows that the session
-/// had ended too, and with it the will delay \[MQTT-3.1.2-8\]. The broker's `WillSent` event names no
-/// connection, so it counts only for a client that connected once.
-fn proven_due(model: &Model<'_>, conn: &Conn<'_>, delay_s: u32) -> Option<RecordIndex> {
-    let accepted = conn.accepted().filter(|_| has_ordered_topics(model))?;
-    let is_later = |other: &&Conn<'_>| other.connect.is_some_and(|(sent, ..)| sent > accepted);
-    if rivals(model, conn).next().is_none() {
-        return (accepted..model.history.records.len()).find(|place| {
-            matches!(&model.record(*place).what, What::Broker { event: Event::WillSent { client_id }, .. }
-                if Some(&**client_id) == conn.client_id())
-        });
-    }
-    if delay_s == 0 {
-        return rivals(model, conn).filter(is_later).find_map(Conn::accepted);
-    }
-    let next =
-        rivals(model, conn).filter(is_later).find(|other| other.accepted().is_some() && !other.resumed())?;
-    // Any other CONNECT before that CONNACK may have resumed the session, and so cancelled the will message.
-    let may_resume = |other: &Conn<'_>| {
-        other.id != next.id
-            && (other.unanswered() || other.accepted() > Some(conn.opened))
-            && Some(other.opened) < next.accepted()
-            && other.connect.is_some_and(|(.., connect)| !connect.clean_start)
-    };
-    next.accepted().filter(|_| !rivals(model, conn).any(may_resume))
-}
-
-/// The time by which all shards knew that the operator had deleted the session of `conn`, which ends the will
-/// delay. `None` if the client may have resumed the session before.
-fn deleted_at(model: &Model<'_>, conn: &Conn<'_>) -> Option<Instant> {
-    let (answered, at) = model.ground.certain_deletion(conn, RecordIndex::MAX)?.acknowledged()?;
-    let mut others = model.by_client_id[conn.client_id()?].iter().map(|id| &model.conns[id]);
-    let may_resume = |other: &Conn<'_>| {
-        let is_earlier = other.accepted().is_some_and(|accepted| accepted < conn.opened);
-        other.id != conn.id && other.opened < answered && !is_earlier
-    };
-    model.ground.caught_up_at(at).filter(|_| !others.any(may_resume))
-}
-
-/// The deadline for publishing the will message of `conn` in a run with faults. A node that is down publishes
-/// nothing. After its restart, it publishes the overdue wills at once.
-fn due_after_faults(
-    model: &Model<'_>,
-    conn: &Conn<'_>,
-    delay: Duration,
-    margin: Duration,
-) -> Option<Instant> {
-    let settled_at = conn.settled_at(&model.ground)?;
-    let last_down = model.ground.downs.last().map(|down| down.place);
-    let up_again =
-        model.ground.ups.iter().rev().find(|(place, _)| last_down.is_none_or(|down| *place > down));
-    let up_at = up_again.map(|(place, _)| model.at(*place))?;
-    let orderly = model.ground.downs.is_empty() && !model.ground.is_cluster();
-    let late = if orderly || delay == Duration::ZERO { Duration::ZERO } else { LATE_DETACH };
-    Some(settled_at.max(up_at) + delay + late + margin)
 }
 
 /// The longest time that a due will message may take to reach an idle subscriber.

@@ -26,8 +26,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(in crate::checkers) const NO_GAP: Checker = Checker {
     number: 65,
     name: "NoGap",
-    statement: "a session that receives a message has received the earlier messages of the same publisher, topic and QoS, even if it ends or unsubscribes later",
-    clause: "MQTT-4.6.0-6, MQTT-4.5.0-1; ours for QoS 0",
+    statement: "a session that receives a message has received the earlier messages of the same publisher, topic and QoS, and the last one that was acknowledged on that topic, even if it ends or unsubscribes later",
+    clause: "MQTT-4.6.0-6, MQTT-4.5.0-1; ours for QoS 0 and other publishers",
     check: |model| if_ordered(model, first_gap),
 };
 
@@ -37,13 +37,17 @@ const BUFFERED_MAX: usize = 200;
 
 fn first_gap(model: &Model<'_>) -> Option<Violation> {
     const MESSAGES: &str = "messages that precede a received one";
-    let previous = predecessors(model);
+    let predecessors = [predecessors(model), predecessors_on_topic(model)];
     let stability = LazyCell::new(|| Stability::new(model));
     model.sessions().find_map(|(session, subs, deliveries)| {
         let received: BTreeSet<Tag> = deliveries.iter().filter_map(|delivery| delivery.tag).collect();
-        let mut live = deliveries.iter().filter(|delivery| delivery.copy == Copy::First && !delivery.retained);
-        live.find_map(|delivery| {
-            let missing = *previous.get(&delivery.tag?)?;
+        let live = deliveries.iter().filter(|delivery| delivery.copy == Copy::First && !delivery.retained);
+        let mut pairs = live.flat_map(|delivery| {
+            let is_reliable = delivery.publish.qos != Qos::AtMostOnce;
+            let orders = predecessors.iter().take(1 + usize::from(is_reliable));
+            orders.filter_map(move |previous| Some((*previous.get(&delivery.tag?)?, delivery)))
+        });
+        pairs.find_map(|(missing, delivery)| {
             if received.contains(&missing.tag) {
                 cases::judged(MESSAGES);
                 return None;
@@ -80,6 +84,22 @@ fn predecessors<'m, 'a>(model: &'m Model<'a>) -> BTreeMap<Tag, &'m Published<'a>
     let pairs = messages.filter_map(|message| {
         let key = (message.tag.publisher, message.topic.as_str(), message.qos);
         Some((message.tag, latest.insert(key, message)?))
+    });
+    pairs.collect()
+}
+
+/// For each message, the last message on its topic that was acknowledged before it was sent, unless both have the
+/// same publisher and QoS. Empty outside the simulator, where the records of two clients can be out of order.
+fn predecessors_on_topic<'m, 'a>(model: &'m Model<'a>) -> BTreeMap<Tag, &'m Published<'a>> {
+    let messages = || model.published.values().filter(|_| model.ground.has_exact_timing());
+    let acknowledged: BTreeMap<_, _> = messages()
+        .filter_map(|message| Some(((message.topic.as_str(), message.acknowledged?), message)))
+        .collect();
+    let pairs = messages().filter_map(|later| {
+        let topic = later.topic.as_str();
+        let (_, earlier) = acknowledged.range((topic, 0)..(topic, later.first().place)).next_back()?;
+        ((earlier.tag.publisher, earlier.qos) != (later.tag.publisher, later.qos))
+            .then_some((later.tag, *earlier))
     });
     pairs.collect()
 }

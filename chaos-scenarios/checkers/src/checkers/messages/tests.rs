@@ -179,3 +179,14 @@ fn readers_agree_on_the_order_of_two_concurrent_writes() {
     reads(&mut builder, "c", second);
     assert_eq!(builder.violation(RETAINED_LATEST).message, Some(second));
 }
+
+#[test]
+fn the_later_message_of_another_publisher_reveals_a_gap() {
+    let (mut builder, publisher, subscriber) = history();
+    builder.subscribes(subscriber, "t", QOS1);
+    let skipped = builder.says(publisher, "t", QOS1);
+    let other = builder.durable("other");
+    let later = builder.says(other, "t", QOS1);
+    builder.takes(subscriber, later, 1);
+    assert_eq!(builder.violation(NO_GAP.number).message, Some(skipped));
+}

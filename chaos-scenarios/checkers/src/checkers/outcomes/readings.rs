@@ -1,6 +1,5 @@
 //! Translates the publishes and sessions of a history into the ledger's readings and consumers.
 
-use crate::checkers::client::wills::due_at;
 use crate::checkers::timing::owed_wills::{OwedWill, owed_wills};
 use crate::checkers::{Violation, cases};
 use crate::model::bridges::Bridges;
@@ -38,12 +37,8 @@ pub(super) fn first_loss(
     bridges: Option<&Bridges<'_, '_>>,
     end: RecordIndex,
 ) -> Option<Violation> {
-    let translator = Translator {
-        model,
-        bridges,
-        supported_from: model.supported_from(LEVEL),
-        wills: owed_wills(model, due_at),
-    };
+    let translator =
+        Translator { model, bridges, supported_from: model.supported_from(LEVEL), wills: owed_wills(model) };
     let messages: Vec<&Published<'_>> = model.published.values().collect();
     let indexes: BTreeMap<Tag, usize> = model.published.keys().copied().zip(0..).collect();
     let mut published: Vec<Reading> = messages.iter().map(|message| translator.reading(message)).collect();

@@ -20,7 +20,7 @@ pub(super) struct Accepted<'m, 'a> {
 
 /// The acknowledged publishes and the owed will messages with QoS 1 or 2, ordered by [`Accepted::until`].
 pub(super) fn accepted<'m, 'a>(model: &'m Model<'a>) -> Vec<Accepted<'m, 'a>> {
-    let wills = owed_wills(model, |_, _, _| None);
+    let wills = owed_wills(model);
     let reliable = model.published.values().filter(|it| it.qos != Qos::AtMostOnce && it.refused.is_none());
     let accepted = reliable.filter_map(|message| {
         let (from, until) = match wills.get(&message.tag) {

@@ -7,6 +7,7 @@
 pub(super) mod deliveries;
 pub(super) mod disk_space;
 pub(super) mod disks;
+pub(super) mod due_wills;
 pub(super) mod elections;
 mod groups;
 mod missing;
@@ -37,11 +38,11 @@ const STREAM_WINDOW_BYTES: u32 = 64 << 10;
 
 /// The verdict of `check`, if the run allows exact deadlines: in the simulator, and not federated.
 fn if_exact(model: &Model<'_>, check: impl FnOnce(&Availability) -> Option<Violation>) -> Verdict {
-    let Some(availability) = Availability::new(model) else {
+    let Some(availability) = model.availability() else {
         cases::exempt_run("another engine than the simulator, or a federated architecture");
         return Verdict::Holds;
     };
-    Verdict::first(check(&availability))
+    Verdict::first(check(availability))
 }
 
 /// The intervals in which a fault delayed the bytes of `conn`.

@@ -1,13 +1,15 @@
 //! Determines whether and when each will message was published. The checkers of deliveries can then treat a
 //! will message like an acknowledged publish.
 
+use super::due_wills::due_at;
 use super::presence::superseded_wills;
 use super::timers::will_deadlines;
 use crate::model::availability::LEASE_SURVIVES;
-use crate::model::{Conn, Model, Published};
+use crate::model::{Conn, Model};
 use broker_core::event::Event;
 use broker_core::time::Instant;
 use sim::history::{Tag, What};
+use sim::scenario::FaultKind;
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
 
@@ -18,11 +20,8 @@ pub(in crate::checkers) struct OwedWill {
     pub(in crate::checkers) latest: Instant,
 }
 
-/// The will messages that some client has received, or that were due. `due_at` can supply a further deadline.
-pub(in crate::checkers) fn owed_wills(
-    model: &Model<'_>,
-    due_at: fn(&Model<'_>, &Published<'_>, &Conn<'_>) -> Option<Instant>,
-) -> BTreeMap<Tag, OwedWill> {
+/// The will messages that some client has received, or that were due.
+pub(in crate::checkers) fn owed_wills(model: &Model<'_>) -> BTreeMap<Tag, OwedWill> {
     let arrivals = LazyCell::new(|| first_arrivals(model));
     let superseded = LazyCell::new(|| superseded_wills(model));
     let deadlines = LazyCell::new(|| will_deadlines(model));
@@ -87,18 +86,24 @@ fn held_until(model: &Model<'_>, conn: &Conn<'_>) -> Instant {
         What::NodeDown { node, .. } => node == conn.node,
         _ => false,
     });
-    // During a fault, a shard can expire the lease of the connection's gateway before that gateway notices.
-    let faults = ground.windows.iter().filter(|it| it.kind.client().is_none());
-    let expiries = faults.map(|window| (window.from + LEASE_SURVIVES).max(conn.alive_at));
+    // A gateway gives up its lease before a shard expires it, unless the gateway's clock falls behind.
+    let ended_at = end.map_or(conn.alive_at, |record| record.at);
+    let faults = ground.windows.iter().filter(|window| match *window.kind {
+        FaultKind::Pause { node } => node == conn.node && ended_at <= window.until + LEASE_SURVIVES,
+        FaultKind::ClockRate { .. } => true,
+        _ => false,
+    });
+    let expiries = faults.map(|window| window.from.max(conn.alive_at));
     // A takeover or a deletion publishes the will while the old connection may still get responses. A CONNECT
     // that was abandoned earlier can only make the gateway close the connection.
     let same_client = conn.client_id().into_iter().flat_map(|client_id| &model.by_client_id[client_id]);
     let rivals = same_client.map(|id| &model.conns[id]).filter(|other| {
-        other.id != conn.id && other.accepted().is_none_or(|accepted| accepted > conn.opened)
+        other.id != conn.id
+            && (other.unanswered() || other.accepted() > Some(conn.opened))
+            && !other.is_abandoned_before(conn, ground)
     });
     let is_abandoned = |other: &Conn<'_>| other.closed.is_some_and(|(closed, ..)| closed < conn.opened);
     let takeovers = rivals.map(|other| if is_abandoned(other) { conn.alive_at } else { other.opened_at });
     let deletion = ground.possible_deletion(conn, ground.last_at).map(|request| request.submitted_at);
-    let ended_at = end.map_or(conn.alive_at, |record| record.at);
     expiries.chain(takeovers).chain(deletion).fold(ended_at, Instant::min).max(conn.opened_at)
 }

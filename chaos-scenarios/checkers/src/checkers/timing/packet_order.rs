@@ -21,7 +21,7 @@ use sim::history::{Packet, Qos, What};
 /// - A response may precede a message if its request was sent before the CONNACK or SUBACK, or if flow
 ///   control may have delayed the message: the connection has received enough messages to fill its in-flight
 ///   window or a quarter of `outbox_bytes_max`, or a message for the session was dropped. The window is 1
-///   if the session's last two connections to the node have both begun with a retransmission, as
+///   if the session's previous connection to the node may have ended at a retransmission, as
 ///   `docs/guide/administration.md` describes for stuck sessions.
 /// - A response may also precede a message of a shared subscription, a retained message that several
 ///   subscriptions match, a QoS 0 message for a resumed session, and queued messages that a single node may
@@ -143,20 +143,22 @@ fn flow_limited_from(model: &Model<'_>, life: &SessionLifetime<'_>, conn: &Conn<
 
 /// Whether the node may suspect that the session is stuck on a message.
 fn may_be_isolated(model: &Model<'_>, life: &SessionLifetime<'_>, conn: &Conn<'_>) -> bool {
-    let begins_with_retransmission = |conn: &Conn<'_>| {
-        let first = conn.places.iter().find_map(|place| match &model.record(*place).what {
-            What::Received { packet: Packet::Publish(publish), .. } if publish.qos != Qos::AtMostOnce => {
-                Some(publish.dup)
-            }
-            _ => None,
-        });
-        // A connection may have ended before the node's CONNACK or retransmission arrived.
-        first.unwrap_or_else(|| conn.resumed() || conn.connack.is_none())
+    let namesakes = || model.by_client_id[life.client_id].iter().map(|id| &model.conns[id]);
+    let mut earlier = namesakes().filter(|other| other.node == conn.node && other.opened < conn.opened);
+    let Some(previous) = earlier.next_back().filter(|it| it.resumed() || it.connack.is_none()) else {
+        return false;
     };
-    let earlier = model.conns.values().filter(|other| other.node == conn.node && other.opened < conn.opened);
-    let previous =
-        earlier.filter(|other| other.client_id() == Some(life.client_id)).max_by_key(|it| it.opened);
-    begins_with_retransmission(conn) && previous.is_some_and(begins_with_retransmission)
+    // The client need not have read the retransmission, but then a later connection repeats it.
+    let ended = previous.closed.map_or(conn.opened, |(index, ..)| index);
+    let later = namesakes().filter(|other| (previous.opened..=conn.opened).contains(&other.opened));
+    later.flat_map(|other| &other.places).any(|index| match &model.record(*index).what {
+        What::Received { packet: Packet::Publish(publish), .. }
+        | What::Ignored { packet: Packet::Publish(publish), .. } => {
+            let message = publish.tag().and_then(|tag| model.published.get(&tag));
+            publish.dup && message.is_none_or(|message| message.first().place < ended)
+        }
+        _ => false,
+    })
 }
 
 fn may_fill_queue(model: &Model<'_>) -> bool {

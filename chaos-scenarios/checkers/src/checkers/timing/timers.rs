@@ -63,8 +63,8 @@ const AFTERMATH: Duration = Duration::from_secs(2);
 
 /// The time by which the will message of each connection had to be published, as in [`WILL_ON_TIME`].
 pub(in crate::checkers) fn will_deadlines(model: &Model<'_>) -> BTreeMap<ConnId, Instant> {
-    let Some(availability) = Availability::new(model) else { return BTreeMap::new() };
-    let timers = Timers::new(model, &availability);
+    let Some(availability) = model.availability() else { return BTreeMap::new() };
+    let timers = Timers::new(model, availability);
     let deadlines = model.conns.values().filter_map(|conn| {
         let ((_, delay), shard) = (timers.length(Timer::Will, conn)?, timers.shard(conn)?);
         let (detached_at, _) = timers.latest_detach(conn, shard)?;
@@ -86,22 +86,16 @@ struct Timers<'m, 'a> {
     /// The history records of the broker's `WillSent` and `SessionEnded` events, by timer and client
     /// identifier.
     fired: BTreeMap<(Timer, &'a str), Vec<RecordIndex>>,
-    /// When each connection's gateway closed it, and with which reason code.
-    closed: BTreeMap<ConnId, (Instant, u8)>,
 }
 
 impl<'m, 'a> Timers<'m, 'a> {
     fn new(model: &'m Model<'a>, availability: &'m Availability) -> Self {
-        let mut timers = Timers { model, availability, fired: BTreeMap::new(), closed: BTreeMap::new() };
+        let mut timers = Timers { model, availability, fired: BTreeMap::new() };
         for (place, record) in model.history.records.iter().enumerate() {
             let What::Broker { event, .. } = &record.what else { continue };
             let key = match event {
                 Event::WillSent { client_id } => (Timer::Will, &**client_id),
                 Event::SessionEnded { client_id, .. } => (Timer::Expiry, &**client_id),
-                Event::Disconnected { conn, code, .. } => {
-                    timers.closed.entry(*conn).or_insert((record.at, *code));
-                    continue;
-                }
                 _ => continue,
             };
             timers.fired.entry(key).or_default().push(place);
@@ -252,7 +246,8 @@ impl<'m, 'a> Timers<'m, 'a> {
     /// The earliest time at which the broker may have considered `conn` closed.
     fn earliest_end(&self, conn: &Conn<'a>) -> Instant {
         let by_client = [conn.left.map(|(place, _)| self.model.at(place)), conn.closed.map(|(_, at, _)| at)];
-        let by_gateway = [self.closed.get(&conn.id).map(|(at, _)| *at), self.gateway_exit(conn)];
+        let by_gateway =
+            [self.model.ground.reported_close(conn.id).map(|close| close.at), self.gateway_exit(conn)];
         let end = by_client.into_iter().chain(by_gateway).flatten().fold(NEVER, Instant::min);
         // A gateway that is paused or slow closes its connections only after its lease has expired.
         let stalls = self.availability.impaired(before(end.min(self.model.ground.last_at), AFTERMATH), end);
@@ -276,10 +271,14 @@ impl<'m, 'a> Timers<'m, 'a> {
                         .delayed_until(other.client, other.node, other.opened_at, conn.opened_at)
                         .is_none()
             };
-            other.id != conn.id && other.opened_at <= until && !is_answered && !is_abandoned()
+            other.id != conn.id
+                && other.opened_at <= until
+                && !is_answered
+                && !is_abandoned()
+                && !other.is_abandoned_before(conn, &model.ground)
         };
         let namesakes = conn.client_id().and_then(|client_id| model.by_client_id.get(client_id));
-        self.closed.get(&conn.id).is_some_and(|(_, code)| *code == TAKEN_OVER)
+        self.model.ground.reported_close(conn.id).is_some_and(|close| close.code == TAKEN_OVER)
             || namesakes.into_iter().flatten().rev().any(|id| is_rival(&model.conns[id]))
     }
 
@@ -289,7 +288,12 @@ impl<'m, 'a> Timers<'m, 'a> {
         let records = conn.places.iter().map(|place| &self.model.record(*place).what);
         let is_pipelined = records.filter(|what| matches!(what, What::Sent { .. })).nth(1).is_some();
         // A connection that is opened just before a restart may reach the next process.
-        let ended_at = self.closed.get(&conn.id).map(|(at, _)| *at).or_else(|| self.gateway_exit(conn));
+        let ended_at = self
+            .model
+            .ground
+            .reported_close(conn.id)
+            .map(|close| close.at)
+            .or_else(|| self.gateway_exit(conn));
         conn.connack.is_none() && is_pipelined && ended_at.is_none_or(|ended_at| ended_at >= at)
     }
 
@@ -345,7 +349,7 @@ impl<'m, 'a> Timers<'m, 'a> {
             let pending = requests::of(self.model, conn).iter().filter(|one| one.answered.is_none()).count();
             deadline(at, self.availability.budget.response() * (1 + pending as u32), excused)
         });
-        by_client.into_iter().chain(self.closed.get(&conn.id).map(|(at, _)| *at)).min()
+        by_client.into_iter().chain(self.model.ground.reported_close(conn.id).map(|close| close.at)).min()
     }
 
     /// The time by which all frames that `node` sent to other nodes before `at` have arrived.

@@ -135,14 +135,18 @@ impl Reader<'_, '_> {
                     self.add(target, Effect::Slow, began_at, down.at);
                 }
                 started_at = start_after(down.place);
-                let effect = match down.why {
-                    NodeDown::PowerLost => Effect::Silent,
-                    NodeDown::Stopped if started_at == NEVER && model.ground.is_gone_for_good(node) => {
-                        Effect::Absent
+                let effect = if *down.why == NodeDown::PowerLost { Effect::Silent } else { Effect::Down };
+                // A stopped node stays a voter until its removal is committed.
+                let is_gone = is_stopped && started_at == NEVER && model.ground.is_gone_for_good(node);
+                match self.removed_at(node).filter(|_| is_gone) {
+                    Some(removed_at) => {
+                        if down.at < removed_at {
+                            self.add(target, effect, down.at, removed_at);
+                        }
+                        self.add(target, Effect::Absent, removed_at.max(down.at), NEVER);
                     }
-                    _ => Effect::Down,
-                };
-                self.add(target, effect, down.at, started_at);
+                    None => self.add(target, effect, down.at, started_at),
+                }
             }
         }
     }
@@ -173,14 +177,22 @@ impl Reader<'_, '_> {
 
     /// Marks a leaving node as slow from the time when any member reports its removal, because it then shuts
     /// down. Until then the node works normally.
-    fn read_removal(&mut self, node: NodeId, requested_at: Instant) {
-        let mut records = self.model.history.records.iter().skip_while(|record| record.at < requested_at);
+    fn read_removal(&mut self, node: NodeId) {
+        if let Some(at) = self.removed_at(node) {
+            self.add(Target::Node(node), Effect::Slow, at, NEVER);
+        }
+    }
+
+    /// When a member first reported the removal of `node` that the operator had requested.
+    fn removed_at(&self, node: NodeId) -> Option<Instant> {
+        let request = self.model.ground.windows.iter().find(|window| {
+            matches!(window.kind, FaultKind::Leave { node: old } | FaultKind::Replace { old, .. } if *old == node)
+        })?;
+        let mut records = self.model.history.records[self.model.index_at(request.from)..].iter();
         let removed = records.find(|record| {
             matches!(&record.what, What::Cluster { members, .. } if !members.is_empty() && !members.contains(&node))
         });
-        if let Some(record) = removed {
-            self.add(Target::Node(node), Effect::Slow, record.at, NEVER);
-        }
+        Some(removed?.at)
     }
 
     /// Marks each link as down for the times during which either of its nodes had no connection to the other.
@@ -252,7 +264,7 @@ impl Reader<'_, '_> {
             FaultKind::BitRot { node, .. }
             | FaultKind::Wipe { node }
             | FaultKind::RestoreCopy { node } => self.add(Target::Node(node), Effect::Slow, from, NEVER),
-            FaultKind::Leave { node } | FaultKind::Replace { old: node, .. } => self.read_removal(node, from),
+            FaultKind::Leave { node } | FaultKind::Replace { old: node, .. } => self.read_removal(node),
             FaultKind::PeerLatency { from: a, to: b, extra_ms } => {
                 self.add(Target::Link(a, b), Effect::Slow, from, after(extra_ms));
             }
@@ -387,6 +399,16 @@ impl Reader<'_, '_> {
     fn cut(&mut self, window: &Window<'_>, is_cut: impl Fn(NodeId, NodeId) -> bool) {
         let timeout_at = window.from + LINK_TIMEOUT + self.budget.commit;
         for (a, b) in self.links().into_iter().filter(|(a, b)| is_cut(*a, *b)) {
+            // A paused node notices the timeout when it resumes.
+            let pauses = self
+                .model
+                .ground
+                .windows
+                .iter()
+                .filter(|it| matches!(*it.kind, FaultKind::Pause { node } if node == a || node == b));
+            let timeout_at = pauses.fold(timeout_at, |at, pause| {
+                if pause.from <= at { at.max(pause.until + self.budget.commit) } else { at }
+            });
             let closed_at = self.closed_between(a, b, window.from, timeout_at);
             self.add(Target::Link(a, b), Effect::Silent, window.from, window.until);
             if let Some(closed_at) = closed_at.filter(|closed_at| *closed_at > window.until) {

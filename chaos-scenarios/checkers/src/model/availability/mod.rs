@@ -103,14 +103,24 @@ pub(crate) struct Availability {
     outside_majority: Vec<Vec<Interval>>,
 }
 
-impl Availability {
+impl Model<'_> {
     /// `None` unless the simulator ran a single node or one replicated cluster. Other engines add delays
     /// that the scenario does not name, and federated nodes have no quorums.
-    pub(crate) fn new(model: &Model<'_>) -> Option<Self> {
-        Self::ignoring(model, |_| false)
+    pub(crate) fn availability(&self) -> Option<&Availability> {
+        self.ground.availability.get_or_init(|| Availability::ignoring(self, |_| false)).as_ref()
     }
 
-    /// Like [`Availability::new`], for an operation that the selected faults do not disturb.
+    /// The time by which all shards have learned of a change that the gateway `node` requested at `at`,
+    /// unless the request was lost.
+    pub(crate) fn announced_at(&self, node: NodeId, at: Instant) -> Option<Instant> {
+        let availability = self.availability()?;
+        let bound = availability.budget.commits(6) + availability.queueing(at);
+        Some(deadline(at, bound, availability.outages(node, Scope::All, at)))
+    }
+}
+
+impl Availability {
+    /// Like [`Model::availability`], for an operation that the selected faults do not disturb.
     pub(crate) fn ignoring(model: &Model<'_>, is_harmless: fn(&FaultKind) -> bool) -> Option<Self> {
         let nodes: Vec<NodeId> = model.scenario.topology.nodes.iter().map(|spec| spec.node).collect();
         let is_supported = match model.scenario.architecture {
@@ -172,6 +182,28 @@ impl Availability {
     /// The intervals in which a shard of a cluster may have been unable to commit.
     pub(crate) fn shard_outages(&self, shard: ShardId) -> &[Interval] {
         self.shards.get(usize::from(shard.0)).map_or(&[], |shard| &shard.outages)
+    }
+
+    /// The intervals in which `gateway` may have been unable to renew its lease with `shard`. A leader confirms
+    /// renewals without a commit, so a slow node only matters if the shard loses its leader. `served` has the
+    /// intervals in which the shard is known to have answered a request.
+    pub(crate) fn unrenewed(&self, gateway: NodeId, shard: ShardId, served: &[Interval]) -> Vec<Interval> {
+        let leadership = &self.shards[usize::from(shard.0)];
+        let (mut intervals, mut led_until) = (Vec::new(), Instant::ZERO);
+        for (index, term) in leadership.terms.iter().enumerate() {
+            intervals.push((led_until, term.from));
+            let next = leadership.successor(Some(index)).map_or(NEVER, |next| next.from);
+            let requests = served.iter().filter(|(_, answered_at)| *answered_at < next);
+            led_until = requests.map(|(sent_at, _)| *sent_at).fold(term.from, Instant::max);
+            let on_path = self.impairments.iter().filter(|one| {
+                let is_harmless =
+                    matches!(one.target, Target::Node(_)) && !one.is_total() && one.until < NEVER;
+                !is_harmless && one.overlaps(term.from, next) && one.target.is_on_path(gateway, term.leader)
+            });
+            intervals.extend(on_path.map(|one| (one.from.max(term.from), one.until.min(next))));
+        }
+        intervals.push((led_until, NEVER));
+        intervals
     }
 
     /// How long a request that is pending at `at` may wait because leaders limit their uncommitted entries.

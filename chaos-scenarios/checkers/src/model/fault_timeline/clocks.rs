@@ -5,7 +5,7 @@ use broker_core::FeatureLevel;
 use broker_core::event::Event;
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
-use sim::history::History;
+use sim::history::{History, What};
 use sim::scenario::{Architecture, FaultKind, Scenario};
 
 /// How long a node must be up after its wall clock was set, so that it surely noticed and recorded
@@ -26,8 +26,10 @@ const AGREEMENT_LEVEL: FeatureLevel = FeatureLevel::new(5);
 pub(super) struct ClockErrors {
     /// The start, the end and the deviation in parts per million of each wrong clock rate.
     drifts: Vec<(Instant, Instant, u32)>,
-    /// When each wall clock jump or initial skew occurred, and by how much it can shift expiry times.
-    steps: Vec<(Instant, Duration)>,
+    /// By how much the initial skew between the wall clocks can shift expiry times.
+    skew: Duration,
+    /// The node and the time of each wall clock jump, and by how much the jump can shift expiry times.
+    steps: Vec<(NodeId, Instant, Duration)>,
     pauses: Vec<(Instant, Instant)>,
     /// The forward jumps on restarted nodes, which may count as corrections of a downtime.
     corrections: Vec<(Instant, Duration)>,
@@ -35,8 +37,8 @@ pub(super) struct ClockErrors {
 
 impl ClockErrors {
     pub(super) fn new(ground: &FaultTimeline<'_>, history: &History, scenario: &Scenario) -> Self {
-        let initial_skew = (Instant::ZERO, Duration::from_millis(apart_ms(ground, history, scenario)));
-        let mut errors = ClockErrors { steps: vec![initial_skew], ..ClockErrors::default() };
+        let skew = Duration::from_millis(apart_ms(ground, history, scenario));
+        let mut errors = ClockErrors { skew, ..ClockErrors::default() };
         for window in &ground.windows {
             match *window.kind {
                 FaultKind::WallJump { node, by_ms } => {
@@ -52,9 +54,11 @@ impl ClockErrors {
                     {
                         errors.corrections.push((window.from, Duration::from_millis(by_ms.unsigned_abs())));
                     }
-                    errors
-                        .steps
-                        .push((window.from, Duration::from_millis(by_ms.unsigned_abs().min(limit_ms))));
+                    errors.steps.push((
+                        node,
+                        window.from,
+                        Duration::from_millis(by_ms.unsigned_abs().min(limit_ms)),
+                    ));
                 }
                 FaultKind::ClockRate { ppm, .. } => {
                     errors.drifts.push((window.from, window.until, ppm.unsigned_abs()));
@@ -77,8 +81,13 @@ impl ClockErrors {
 
     /// The error of a time that is derived from a wall clock at or before `until`.
     pub(super) fn with_wall_clocks(&self, until: Instant) -> Duration {
-        let steps = self.steps.iter().filter(|(at, _)| *at <= until).map(|(_, step)| *step);
-        steps.sum::<Duration>() + self.drift(Instant::ZERO, until)
+        self.with_steps(until, |_, _| true)
+    }
+
+    /// Like [`Self::with_wall_clocks`], but a jump counts only if `is_read` holds for its node and time.
+    pub(super) fn with_steps(&self, until: Instant, is_read: impl Fn(NodeId, Instant) -> bool) -> Duration {
+        let steps = self.steps.iter().filter(|(node, at, _)| *at <= until && is_read(*node, *at));
+        self.skew + steps.map(|(.., step)| *step).sum::<Duration>() + self.drift(Instant::ZERO, until)
     }
 
     /// The sum of the possible corrections of downtimes up to `until`.
@@ -118,22 +127,23 @@ fn is_outvoted(
     node: NodeId,
     at: Instant,
 ) -> bool {
-    let nodes = &scenario.topology.nodes;
+    let nodes: Vec<_> = scenario.topology.nodes.iter().filter(|spec| !spec.joins).collect();
     let is_replicated = matches!(scenario.architecture, Architecture::Ownership { replicas: 3.., .. });
     let weakens_majority = ground.windows.iter().any(|window| match *window.kind {
-        FaultKind::WallJump { node: other, .. } => other != node,
-        FaultKind::Wipe { .. } => true,
-        _ => window.changes_membership(),
+        FaultKind::WallJump { node: other, by_ms } => other != node && by_ms > 0,
+        FaultKind::Wipe { .. } | FaultKind::SetReplicas { .. } => true,
+        _ => false,
     });
-    let has_recorded_offsets = |member| {
-        risen_at(history, member, AGREEMENT_LEVEL).is_some_and(|risen_at| {
-            risen_at + NOTICED_AFTER <= at && is_noticed(ground, history, member, risen_at)
-        })
-    };
+    let mut later = history.records.iter().skip_while(|record| record.at < at);
+    let has_old_member =
+        later.any(|it| matches!(it.what, What::Cluster { level, .. } if level < AGREEMENT_LEVEL));
+    let has_risen =
+        |member| risen_at(history, member, AGREEMENT_LEVEL).is_some_and(|risen_at| risen_at <= at);
     is_replicated
         && nodes.len() >= 3
         && !weakens_majority
-        && nodes.iter().all(|spec| has_recorded_offsets(spec.node))
+        && !has_old_member
+        && nodes.iter().all(|spec| has_risen(spec.node))
 }
 
 /// Whether the node was up and able to write for long enough after `at` to notice that its wall

@@ -24,3 +24,16 @@ fn an_abandoned_connect_outlives_a_restart_only_if_the_network_delays_it() {
         assert_eq!(holds(&run, CLOSES), is_justified, "{direction:?}");
     }
 }
+
+#[test]
+fn a_connect_to_a_stopped_node_takes_nothing_over() {
+    let mut run = single_node(Limits::default());
+    let client = run.scenario.client(ClientSpec::durable("client", Version::V5));
+    run.goes_down(NodeDown::Killed, &[]);
+    run.call(client, run.connect_of(client));
+    run.closes(client, Closer::Network);
+    run.starts();
+    run.join(client);
+    disconnect(&mut run, client, 0x8E);
+    assert!(!holds(&run, CLOSES));
+}

@@ -1,0 +1,56 @@
+//! The simulator's records of the space on small disks.
+//!
+//! Like a node's [report](crate::model::Close), a record never justifies a refusal, but can refute it.
+
+use super::period::Period;
+use crate::model::Model;
+use broker_core::event::Event;
+use broker_core::ids::NodeId;
+use broker_core::time::Instant;
+use sim::history::What;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// For each node, a lower bound on its space for new messages from each time on.
+pub(super) struct DiskRecords(BTreeMap<NodeId, Vec<(Instant, u64)>>);
+
+impl DiskRecords {
+    pub(super) fn new(model: &Model<'_>) -> Self {
+        let mut records: BTreeMap<NodeId, Vec<(Instant, u64)>> = BTreeMap::new();
+        // A full node refuses messages until it has regained a margin.
+        let (mut free, mut full) = (BTreeMap::new(), BTreeSet::new());
+        for record in &model.history.records {
+            let node = match record.what {
+                What::DiskSpace { node, bytes } => {
+                    free.insert(node, bytes);
+                    node
+                }
+                What::Broker { node, event: Event::NoRoom } => {
+                    full.insert(node);
+                    node
+                }
+                What::NodeDown { node, .. } => {
+                    free.remove(&node);
+                    full.remove(&node);
+                    node
+                }
+                What::Broker { node, event: Event::RoomAgain } => {
+                    full.remove(&node);
+                    node
+                }
+                _ => continue,
+            };
+            let bytes = if full.contains(&node) { 0 } else { free.get(&node).copied().unwrap_or(u64::MAX) };
+            records.entry(node).or_default().push((record.at, bytes));
+        }
+        DiskRecords(records)
+    }
+
+    /// Whether `node` may have had less space than the `needed` bytes, at some time in `period`.
+    pub(super) fn may_be_full(&self, node: NodeId, period: Period, needed: u64) -> bool {
+        let records = self.0.get(&node).map_or(&[][..], Vec::as_slice);
+        let first = records.partition_point(|(at, _)| *at < period.from).saturating_sub(1);
+        let least = records[first..].iter().take_while(|(at, _)| *at <= period.until).map(|it| it.1).min();
+        // A member rounds its space down by up to a quarter before it tells the gateways.
+        least.is_some_and(|bytes| bytes / 4 * 3 <= needed)
+    }
+}
