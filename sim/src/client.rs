@@ -111,11 +111,6 @@ impl Client {
         self.rng.reseed(seed);
     }
 
-    /// The node of the current or most recent connection.
-    pub(crate) fn node(&self) -> NodeId {
-        self.node
-    }
-
     /// The time of the next call to [`Client::on_time`].
     pub(crate) fn deadline(&self) -> Option<Instant> {
         if !self.up || self.faults.stalled {

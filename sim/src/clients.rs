@@ -238,7 +238,7 @@ impl Clients {
         let mut deliveries = 0;
         for command in self.commands.drain(..) {
             match command {
-                Command::Open(conn) => transport.open(conn, number, client.node()),
+                Command::Open(conn, node) => transport.open(conn, number, node),
                 Command::Write(conn, bytes) => transport.write(conn, bytes),
                 Command::Close(conn, orderly) => transport.close(conn, orderly),
                 Command::Reached(step, milestone) => {

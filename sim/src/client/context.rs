@@ -5,14 +5,14 @@ use crate::context::{CoreTime, SimContext};
 use crate::history::What;
 use crate::measure::Reading;
 use crate::scenario::{FaultKind, Milestone, StepId};
-use broker_core::ids::ConnId;
+use broker_core::ids::{ConnId, NodeId};
 use broker_core::time::{Duration, Instant};
 use bytes::Bytes;
 
 /// A client's command to the network, or a progress report that may trigger scripted steps.
 #[derive(Debug)]
 pub(crate) enum Command {
-    Open(ConnId),
+    Open(ConnId, NodeId),
     Write(ConnId, Bytes),
     /// Closes a connection: gracefully if the flag is true, otherwise with a reset.
     Close(ConnId, bool),

@@ -39,7 +39,7 @@ impl Client {
         connection.auth = sends_auth.then_some(AuthState::InProgress);
         self.connection = Some(connection);
         cx.record(What::Opened { client: self.number, conn, node: self.node });
-        cx.commands.push(Command::Open(conn));
+        cx.commands.push(Command::Open(conn, self.node));
         self.send(cx, Packet::Connect(packet));
         cx.reached(step, Milestone::Sent);
         if self.pipelines_connect() {
