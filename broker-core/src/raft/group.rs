@@ -259,7 +259,11 @@ impl RaftGroup {
         }
         let wire = Wire::decode(message)
             .map_err(|version| version.map_or(StepError::Malformed, StepError::Version))?;
-        validate::check(&wire, &self.raw)?;
+        match validate::check(&wire, &self.raw) {
+            // A heartbeat for a removed replica can reach its successor, which has acknowledged nothing yet.
+            Err(StepError::LostEntries { last: Index(0), .. }) => return Ok(()),
+            checked => checked?,
+        }
         // After a rollback of the other replicas, these committed entries may be the only copy.
         if let Some(conflict) = self.find_conflict(&wire) {
             return if conflict.is_committed {
