@@ -88,7 +88,6 @@ impl Members {
     /// Returns the number of shards and the state of those that were found, and adds warnings on
     /// the missing and possibly stale ones.
     pub(super) fn merge(mut self, warnings: &mut Vec<String>) -> Result<(Placement, Shards), String> {
-        let has_settings = self.settings().is_some_and(|settings| settings.revision() > 0);
         let directory = self.directory.take().ok_or("no data directory was given")?;
         let count = directory.shape().0;
         if !(1..=crate::api::SHARDS_MAX).contains(&count) {
@@ -129,7 +128,8 @@ impl Members {
         }
         let is_unreadable =
             self.replicas.get(&META).is_some_and(|(replica, _)| replay_meta(replica).is_none());
-        if has_settings && (is_unreadable || !self.has_every_commit(META, &directory)) {
+        // Even empty settings may be stale, because their first change can be the missing one.
+        if is_unreadable || !self.has_every_commit(META, &directory) {
             warnings
                 .push("Possibly stale: the users and access rules may lack their latest changes.".to_owned());
         }

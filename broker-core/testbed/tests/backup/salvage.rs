@@ -32,6 +32,7 @@ fn last_survivor_has_everything_but_cannot_prove_it() {
         warnings.contains("Possibly stale: all 4 shards") && warnings.contains("nodes: 2, 3."),
         "{warnings}"
     );
+    assert!(warnings.contains("access rules may lack their latest changes"), "{warnings}");
     assert_is_populated(&mut target);
     let (mut target, warnings) = rescue(&disks).expect("salvaged");
     assert_eq!(warnings, "", "two of three replicas have every committed entry");
