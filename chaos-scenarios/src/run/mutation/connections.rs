@@ -132,8 +132,16 @@ fn real_cause(model: &Model<'_>, conn: &Conn<'_>, index: RecordIndex, code: u8) 
         let decided_at = it.connack.map(|(_, at, _)| at).or(it.closed.map(|(_, at, _)| at)).unwrap_or(at);
         (it.unanswered() || conn.opened_at <= decided_at) && is_near(it.opened_at, decided_at)
     });
+    let is_at_limit = index == conn.opened
+        && model.history.events().any(|(reached_at, node, event)| {
+            let Event::LimitReached { limit, .. } = event else { return false };
+            (*limit == "sessions_max" || (*limit == "connections_max" && node == conn.node))
+                && reached_at <= at + TOLERANCE
+                && at <= reached_at + TOLERANCE
+        });
     allowance(&[
         (code == 0x8E && is_contested, "another CONNECT with the identifier was pending"),
+        (code == 0x97 && is_at_limit, "the limit on connections or sessions was reached"),
         (code == 0x97 && lacks_space, "a disk was full"),
         ([0x89, 0x97].contains(&code) && lacks_memory, "the node was short of memory"),
     ])

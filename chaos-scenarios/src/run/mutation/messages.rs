@@ -11,6 +11,9 @@ use sim::history::{Ack, Packet, Publish, Qos, What};
 use std::collections::BTreeSet;
 use std::fmt;
 
+/// The bytes that the disk budget adds to the size of each message.
+const BUDGET_OVERHEAD_BYTES: u64 = 64;
+
 /// One session never receives a message.
 pub(super) fn lose(model: &Model<'_>, rng: &mut Rng) -> Option<Mutant> {
     Some(pick(rng, live_arrivals(model))?.loss())
@@ -38,7 +41,10 @@ pub(super) fn lose_with_reason(model: &Model<'_>, rng: &mut Rng) -> Option<Mutan
                 && model.at(arrival.message.first().place) <= at + TOLERANCE
                 && at <= arrival.at() + TOLERANCE
         });
-    mutant.allowance = mutant.allowance.or(is_at_limit.then_some("the queue was full"));
+    mutant.allowance = mutant.allowance.or(allowance(&[
+        (is_at_limit, "the queue was full"),
+        (reason == QueueFull && arrival.is_behind_full_queue(), "a slower broker's queue would be full"),
+    ]));
     mutant.description += &format!(", as {}", reason.name());
     Some(mutant)
 }
@@ -73,6 +79,7 @@ fn allowance_of_unsent(model: &Model<'_>, will: &Published<'_>, at: Instant) -> 
     allowance(&[
         (conn.accepted().is_none(), "the CONNECT with the will was not acknowledged"),
         (conn.left.is_some_and(|(_, left)| left.reason == 0), "the client sent DISCONNECT"),
+        (conn.dismissed.is_some_and(|(_, it)| it.reason == 0x87), "a ban discards the will"),
         (is_delayed && returns, "a reconnect can cancel a delayed will"),
     ])
 }
@@ -200,6 +207,30 @@ impl<'m, 'a> Arrival<'m, 'a> {
                 && it.message.topic == self.message.topic
                 && it.message.will_of.is_none()
                 && !it.delivery.retained
+        })
+    }
+
+    /// Whether the session's queue would exceed a limit with this message, if every delivery were late by
+    /// [`TOLERANCE`].
+    fn is_behind_full_queue(self) -> bool {
+        let (model, sent) = (self.model, self.message.first().place);
+        let queued = arrivals_at(model, self.session)
+            .filter(|it| it.message.first().place <= sent && model.at(sent) <= it.at() + TOLERANCE);
+        let sizes: Vec<u64> = queued
+            .map(|it| (it.delivery.publish.topic.len() + it.delivery.publish.payload.len()) as u64)
+            .collect();
+        model.scenario.topology.nodes.iter().any(|spec| {
+            let budget = model.scenario.backlog_options(spec);
+            let overhead = u64::from(budget.policy.is_unlimited) * BUDGET_OVERHEAD_BYTES;
+            // Under the disk budget, the limit falls with the square of the free part of the margin.
+            let free = model.history.records[..sent].iter().rev().find_map(|record| match record.what {
+                What::DiskSpace { node, bytes } if node == spec.node && overhead > 0 => Some(bytes),
+                _ => None,
+            });
+            let share = free.map_or(1.0, |free| (free as f64 / budget.margin_bytes as f64).min(1.0));
+            let bytes: u64 = sizes.iter().map(|size| size + overhead).sum();
+            sizes.len() > spec.limits.queue_messages_max as usize
+                || bytes as f64 > spec.limits.queue_bytes_max as f64 * share * share
         })
     }
 
