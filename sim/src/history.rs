@@ -261,7 +261,7 @@ pub enum What {
     DiskSpace {
         /// The node.
         node: NodeId,
-        /// A lower bound on the space, and at least a quarter of it.
+        /// A lower bound on the space, which is low by at most an eighth.
         bytes: u64,
     },
 }

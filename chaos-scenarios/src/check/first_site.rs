@@ -10,6 +10,9 @@ use sim::history::{BackupEvent, ClientNo, History, Packet, Tag, What};
 use sim::scenario::{FaultKind, Scenario};
 use std::collections::BTreeSet;
 
+/// This checker judges bridged sites too, but is stricter with one cluster, whose outages it knows.
+const CLOSE_JUSTIFIED: u8 = 52;
+
 /// The first levels of the topics that enter the first site. `None` without a bridge, or if a wildcard can
 /// match these topics.
 pub(super) fn incoming_roots(scenario: &Scenario) -> Option<Vec<&str>> {
@@ -29,20 +32,28 @@ pub(super) fn judge(model: &Model<'_>, verdicts: &mut Vec<(&'static Checker, Ver
     let Some((scenario, history, places)) = project(model) else { return };
     let site = Model::new(&scenario, &history);
     for checker in checkers::ALL {
-        let Err(index) = verdicts.binary_search_by_key(&checker.number, |(it, _)| it.number) else {
+        let found = verdicts.binary_search_by_key(&checker.number, |(it, _)| it.number);
+        if found.is_ok_and(|index| checker.number != CLOSE_JUSTIFIED || verdicts[index].1 != Verdict::Holds) {
             continue;
-        };
+        }
         let mut verdict = (checker.check)(&site);
         if let Verdict::Violated(violation) = &mut verdict {
             violation.causes.iter_mut().for_each(|place| *place = places[*place]);
         }
-        verdicts.insert(index, (checker, verdict));
+        match found {
+            Ok(index) => verdicts[index].1 = verdict,
+            Err(index) => verdicts.insert(index, (checker, verdict)),
+        }
     }
 }
 
 /// Whether the run, or its first site, violates any of the invariants with these `numbers`.
 pub(crate) fn violates_any(model: &Model<'_>, numbers: &[u8]) -> bool {
-    let skipped: Vec<u8> = numbers.iter().copied().filter(|it| !checkers::applies(model, *it)).collect();
+    let skipped: Vec<u8> = numbers
+        .iter()
+        .copied()
+        .filter(|it| *it == CLOSE_JUSTIFIED || !checkers::applies(model, *it))
+        .collect();
     checkers::violates_any(model, numbers)
         || project(model).is_some_and(|(scenario, history, _)| {
             checkers::violates_any(&Model::new(&scenario, &history), &skipped)

@@ -24,8 +24,8 @@ impl HealthSampler {
     /// Records a lower bound on the space for new messages, unless the previous bound is still close.
     pub(super) fn on_disk_space(&mut self, node: NodeId, space: DiskSpace, context: &mut SimContext) {
         let free = space.bytes.saturating_sub(space.reserve);
-        if self.recorded_bytes.is_none_or(|bound| !(free / 4..=free).contains(&bound)) {
-            let bytes = *self.recorded_bytes.insert(free / 2);
+        if self.recorded_bytes.is_none_or(|bound| !(free / 8 * 7..=free).contains(&bound)) {
+            let bytes = *self.recorded_bytes.insert(free - free / 16);
             context.record(What::DiskSpace { node, bytes });
         }
     }

@@ -180,7 +180,7 @@ impl<'a> Conn<'a> {
             let mut downs =
                 ground.downs.iter().filter(|down| down.node == self.node && down.place > self.opened);
             // The records of a bare attempt are its opening, its CONNECT and its close.
-            let is_pipelined = self.places.len() > 3;
+            let is_pipelined = self.connack.is_none() && self.places.len() > 3;
             downs.rfind(|down| down.at <= noticed_at).filter(|_| !is_pipelined).map(|down| down.at)
         })
     }

@@ -281,9 +281,12 @@ impl<'a> Model<'a> {
     }
 
     /// Whether `tag` has a recorded drop reason for `life`, other than the end of the session. That end
-    /// cannot explain why a message was missing earlier.
+    /// cannot explain why a message was missing earlier. A will message that cannot be retained is still delivered.
     pub(crate) fn was_dropped_while_alive(&self, life: &SessionLifetime<'_>, tag: Tag) -> bool {
-        self.reasons(life.client_id, tag).any(|(_, reason)| reason != DropReason::SessionEnded)
+        self.reasons(life.client_id, tag).any(|(_, reason)| match reason {
+            DropReason::RetainedFull => self.published.get(&tag).is_none_or(|it| it.will_of.is_none()),
+            reason => reason != DropReason::SessionEnded,
+        })
     }
 
     /// The client of the scenario that used `life` last.

@@ -5,6 +5,7 @@
 //! started a new session.
 
 use super::period::Period;
+use crate::checkers::timing::owed_wills::held_until;
 use crate::model::availability::LEASE;
 use crate::model::{Began, Conn, Model, RecordIndex};
 use broker_core::ids::{NodeId, ShardId};
@@ -51,6 +52,8 @@ impl Load {
 /// A PUBLISH or a will message, as a client sent it.
 struct Sending {
     at: Instant,
+    /// The earliest time at which the message can enter a queue, if it can.
+    queued_from: Option<Instant>,
     gateway: NodeId,
     tag: Option<Tag>,
     topic: TopicName,
@@ -266,6 +269,7 @@ impl<'s> Queue<'s> {
         }
         let mut by_topic: BTreeMap<&TopicName, (usize, Option<Instant>)> = BTreeMap::new();
         for sending in sendings {
+            let Some(at) = sending.queued_from else { continue };
             let (shared, subscribed_at) = *by_topic.entry(&sending.topic).or_insert_with(|| {
                 let matching = filters.values().filter(|(filter, _)| filter.matches(&sending.topic));
                 let shared = matching.clone().filter(|(filter, _)| filter.share().is_some()).count();
@@ -277,7 +281,7 @@ impl<'s> Queue<'s> {
                 if let Some(tag) = sending.tag {
                     queue.live.entry(tag).or_default().push(queue.copies.len());
                 }
-                let Sending { at, bytes, routed_at, expiry_s, .. } = *sending;
+                let Sending { bytes, routed_at, expiry_s, .. } = *sending;
                 // Leave `routed_at` unset for shared subscriptions, so that the message still counts as
                 // queued after the session ends. The shared queue outlives the session, and can deliver to
                 // the client's next one.
@@ -551,6 +555,16 @@ fn sendings(model: &Model<'_>, transit: Duration) -> Vec<Sending> {
             _ => return None,
         };
         let topic = TopicName::parse(topic.clone()).ok()?;
+        let conn = &model.conns[&what.conn()?];
+        let is_will = matches!(what, What::Sent { packet: Packet::Connect(_), .. });
+        // A will message enters no queue while its connection lasts, or after a DISCONNECT or a refusal.
+        let is_cancelled = (conn.goodbye_heard && conn.left.is_some_and(|(_, left)| left.reason == 0))
+            || (conn.accepted().is_none() && !conn.unanswered());
+        let queued_from =
+            match is_will && model.availability().is_some() && model.ground.forgetful().is_none() {
+                true => (!is_cancelled).then(|| held_until(model, conn)),
+                false => Some(at),
+            };
         let expiry_s = match what {
             What::Sent { packet: Packet::Publish(publish), .. } => publish.expiry_s,
             _ => None,
@@ -560,7 +574,8 @@ fn sendings(model: &Model<'_>, transit: Duration) -> Vec<Sending> {
         let routed_at = routed_at.into_iter().chain(answered_at).min();
         Some(Sending {
             at,
-            gateway: model.conns[&what.conn()?].node,
+            queued_from,
+            gateway: conn.node,
             tag,
             topic,
             bytes,
@@ -575,6 +590,7 @@ fn sendings(model: &Model<'_>, transit: Duration) -> Vec<Sending> {
         let (at, routed_at) = (request.submitted_at, model.ground.decided_at(request));
         Some(Sending {
             at,
+            queued_from: Some(at),
             gateway: request.node,
             tag: message.tag,
             topic,

@@ -14,10 +14,10 @@ use broker_core::auth::{Action, Permissions};
 use broker_core::event::Event;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::limits::Limits;
-use broker_core::membership::META;
+use broker_core::membership::{META, Placement};
 use broker_core::time::{Duration, Instant};
 use broker_core::{FeatureLevel, TopicName};
-use sim::history::{ClientNo, What};
+use sim::history::{ClientNo, HEALTH_SAMPLE_PERIOD, What};
 use sim::scenario::{Architecture, BuggifyPoint, FaultKind};
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
@@ -70,6 +70,9 @@ pub(super) struct Conditions<'m, 'a> {
     /// it.
     pub(super) transit: Duration,
     recovery: Duration,
+    placement: Placement,
+    /// The nodes that have reported their membership in a Raft cluster.
+    members: BTreeSet<NodeId>,
     disruptions: Vec<(Period, Impact)>,
     backlogs: OnceCell<Backlogs<'a>>,
     disks: OnceCell<DiskRecords>,
@@ -102,7 +105,27 @@ impl<'m, 'a> Conditions<'m, 'a> {
             disruptions.extend(noise.map(|record| (Period::ending(record.at, RECOVERY), Impact::Outage)));
         }
         let (backlogs, disks, renewals) = Default::default();
-        Conditions { model, is_simulated, transit, recovery, disruptions, backlogs, disks, renewals }
+        let members = records.iter().filter_map(|record| match record.what {
+            What::Cluster { node, .. } if model.scenario.has_leaders() => Some(node),
+            _ => None,
+        });
+        let (placement, members) = (model.scenario.placement(), members.collect());
+        Conditions {
+            model,
+            is_simulated,
+            transit,
+            recovery,
+            placement,
+            members,
+            disruptions,
+            backlogs,
+            disks,
+            renewals,
+        }
+    }
+
+    fn disks(&self) -> &DiskRecords {
+        self.disks.get_or_init(|| DiskRecords::new(self.model))
     }
 
     pub(super) fn backlogs(&self) -> &Backlogs<'a> {
@@ -135,7 +158,12 @@ impl<'m, 'a> Conditions<'m, 'a> {
 
     /// The shard with the session of `conn`, if the run's placement is known.
     pub(super) fn session_shard(&self, conn: &Conn<'_>) -> Option<ShardId> {
-        Some(self.model.availability()?.placement.session_shard(conn.client_id()?))
+        let scenario = self.model.scenario;
+        let is_known = self.is_simulated && !self.is_federated() && scenario.site_of(conn.node) == 0;
+        let client_id = conn
+            .client_id()
+            .filter(|_| is_known && (scenario.bridge_count() == 0 || self.members.contains(&conn.node)))?;
+        Some(self.placement.session_shard(client_id))
     }
 
     /// The shard of a topic, if the run's placement is known.
@@ -350,9 +378,10 @@ impl<'m, 'a> Conditions<'m, 'a> {
         let nodes = self.model.scenario.topology.nodes.iter().map(|spec| spec.node);
         nodes.filter(|member| *member == node || self.model.scenario.has_leaders()).any(|member| {
             let may_be_full = || {
-                let disks = self.disks.get_or_init(|| DiskRecords::new(self.model));
                 let needed = self.backlogs().unanswered_bytes(node, period.since(self.transit));
-                disks.may_be_full(member, self.with_link_delay(member, node, period), needed)
+                // A member rounds its space down by up to a quarter before it tells the gateways.
+                let least = self.disks().least_space(member, self.with_link_delay(member, node, period));
+                least.is_some_and(|bytes| bytes / 4 * 3 <= needed)
             };
             self.lacks_disk_space(member, period) && (!self.is_simulated || may_be_full())
         })
@@ -361,8 +390,7 @@ impl<'m, 'a> Conditions<'m, 'a> {
     /// Whether `node` may have refused a CONNECT or a SUBSCRIBE for lack of disk space in `period`. The member
     /// of a cluster lets both wait instead.
     pub(super) fn may_refuse_for_space(&self, node: NodeId, period: Period) -> bool {
-        let is_member = self.model.availability().is_some() && self.model.scenario.has_leaders();
-        !is_member && self.lacks_disk_space_for(node, period)
+        !(self.is_simulated && self.members.contains(&node)) && self.lacks_disk_space_for(node, period)
     }
 
     /// Extends `period` backwards by the time that a frame from `sender` can take to reach `receiver`.
@@ -421,6 +449,9 @@ impl<'m, 'a> Conditions<'m, 'a> {
 
     /// Whether `node` may have been draining, or no longer a member, in `period`.
     pub(super) fn is_draining(&self, node: NodeId, period: Period) -> bool {
+        if self.has_reported_service(node, period) {
+            return false;
+        }
         // Use the scenario's fault times. The model's fault timeline would end a drain at the last replica
         // move, not when the operator ends it.
         let retried = self.with_stale_news(period, NEWS + OPERATOR_RETRY);
@@ -436,6 +467,22 @@ impl<'m, 'a> Conditions<'m, 'a> {
             }
             _ => false,
         })
+    }
+
+    /// Whether the health samples of `node` show that it had stopped refusing clients well before `period`.
+    fn has_reported_service(&self, node: NodeId, period: Period) -> bool {
+        let period =
+            Period::new(period.from, period.until + 2 * HEALTH_SAMPLE_PERIOD).since(2 * HEALTH_SAMPLE_PERIOD);
+        let (mut has_refused, mut serves) = (false, false);
+        for record in self.model.history.records.iter().take_while(|record| record.at <= period.until) {
+            if let What::Health(health) = &record.what
+                && health.node == node
+            {
+                has_refused |= health.closed.is_some();
+                serves = health.closed.is_none() && (serves || record.at <= period.from);
+            }
+        }
+        has_refused && serves && self.model.ground.is_up_throughout(node, period.from, period.until)
     }
 
     /// Whether the process that `node` ran in `period` had been told to shut down.

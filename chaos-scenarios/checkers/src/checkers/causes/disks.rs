@@ -45,12 +45,10 @@ impl DiskRecords {
         DiskRecords(records)
     }
 
-    /// Whether `node` may have had less space than the `needed` bytes, at some time in `period`.
-    pub(super) fn may_be_full(&self, node: NodeId, period: Period, needed: u64) -> bool {
+    /// A lower bound on the space of `node` throughout `period`. `None` if its disk had no limit.
+    pub(super) fn least_space(&self, node: NodeId, period: Period) -> Option<u64> {
         let records = self.0.get(&node).map_or(&[][..], Vec::as_slice);
         let first = records.partition_point(|(at, _)| *at < period.from).saturating_sub(1);
-        let least = records[first..].iter().take_while(|(at, _)| *at <= period.until).map(|it| it.1).min();
-        // A member rounds its space down by up to a quarter before it tells the gateways.
-        least.is_some_and(|bytes| bytes / 4 * 3 <= needed)
+        records[first..].iter().take_while(|(at, _)| *at <= period.until).map(|it| it.1).min()
     }
 }

@@ -16,11 +16,16 @@ const EXPIRY_SLACK: Duration = Duration::from_secs(1);
 
 /// Whether the node of `conn` may have had more connections than its limit in `period`.
 pub(super) fn connections_are_full(cx: &Conditions<'_, '_>, conn: &Conn<'_>, period: Period) -> bool {
-    let (model, limit) = (cx.model, cx.limit(|limits| limits.connections_max));
+    let (model, ground) = (cx.model, &cx.model.ground);
+    let node = model.scenario.topology.nodes.iter().find(|spec| spec.node == conn.node);
+    let limit = node.map_or(0, |spec| u64::from(spec.limits.connections_max));
     let open = model.conns.values().filter(|other| {
-        let released = || released_at(model, other).map(|at| at + cx.transit);
+        let removed_at = || other.removed_at(ground).filter(|_| cx.is_simulated);
+        let released =
+            || released_at(model, other).map(|at| at + cx.transit).into_iter().chain(removed_at()).min();
         other.node == conn.node
             && other.opened_at <= period.until
+            && !other.is_unheard(ground)
             && released().is_none_or(|at| at >= period.from)
     });
     model.conns.len() as u64 + peer_slots(cx) > limit && open.count() as u64 + peer_slots(cx) > limit
@@ -33,11 +38,19 @@ pub(super) fn sessions_are_full(cx: &Conditions<'_, '_>, conn: &Conn<'_>, period
         return false;
     }
     // A connection whose client identifier is unknown counts as a separate session.
-    let holders =
-        model.conns.values().filter(|other| other.id != conn.id && may_hold_session(cx, other, period));
-    let others = holders.filter(|other| other.client_id().is_none() || other.client_id() != conn.client_id());
-    let others = others.filter(|other| may_be_same(cx.session_shard(other), cx.session_shard(conn)));
-    let sessions: BTreeSet<_> = others.map(|other| other.client_id().ok_or(other.id)).collect();
+    let others = model.conns.values().filter(|other| {
+        other.id != conn.id
+            && (other.client_id().is_none() || other.client_id() != conn.client_id())
+            && model.scenario.site_of(other.node) == model.scenario.site_of(conn.node)
+            && may_be_same(cx.session_shard(other), cx.session_shard(conn))
+    });
+    let mut sessions = BTreeSet::new();
+    for other in others.rev() {
+        let session = other.client_id().ok_or(other.id);
+        if !sessions.contains(&session) && may_hold_session(cx, other, period) {
+            sessions.insert(session);
+        }
+    }
     sessions.len() as u64 + peer_slots(cx) >= limit
 }
 

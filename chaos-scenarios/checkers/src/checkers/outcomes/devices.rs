@@ -4,8 +4,9 @@
 //! A device is named by its state topic. It connects with a retained will message on that topic, which means
 //! offline, and announces itself with a retained publish, which means online.
 
-use super::readings::{WILL_DELIVERY, may_exceed_retained_limits, queue_limits};
+use super::readings::{may_exceed_retained_limits, queue_limits};
 use crate::checkers::liveness::last_refusals;
+use crate::checkers::timing::owed_wills::WILL_DELIVERY;
 use crate::checkers::{Violation, cases};
 use crate::model::bridges::Bridges;
 use crate::model::{Conn, Model, RecordIndex, SessionLifetime, Sub, Write};

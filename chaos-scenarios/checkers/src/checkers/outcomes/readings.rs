@@ -1,6 +1,6 @@
 //! Translates the publishes and sessions of a history into the ledger's readings and consumers.
 
-use crate::checkers::timing::owed_wills::{OwedWill, owed_wills};
+use crate::checkers::timing::owed_wills::{OwedWill, WILL_DELIVERY, owed_wills};
 use crate::checkers::{Violation, cases};
 use crate::model::bridges::Bridges;
 use crate::model::{Conn, Down, Grant, Model, Published, RecordIndex, SessionLifetime, Sub, Window};
@@ -15,9 +15,6 @@ use sim::scenario::{BuggifyPoint, FaultKind, Threshold};
 use std::collections::{BTreeMap, BTreeSet};
 
 const DELIVERIES: &str = "deliveries";
-
-/// The time for a published will message to reach its subscribers.
-pub(super) const WILL_DELIVERY: Duration = Duration::from_secs(1);
 
 /// The time within which a cluster detects a failed member: a second of silence, and the next tick.
 const DETECTION: Duration = Duration::from_millis(1_200);
@@ -118,7 +115,10 @@ impl Translator<'_, '_> {
         let exceptions = [
             (!is_allowed, Exception::Forbidden),
             (model.may_have_expired(message, model.ground.last_at), Exception::Expired),
-            (message.retain && may_exceed_retained_limits(model), Exception::RetainedFull),
+            (
+                message.retain && message.will_of.is_none() && may_exceed_retained_limits(model),
+                Exception::RetainedFull,
+            ),
         ];
         let bytes = match &model.record(message.first().place).what {
             What::Sent { packet: Packet::Publish(publish), .. } => size(publish),

@@ -28,7 +28,8 @@ use std::collections::{BTreeMap, BTreeSet};
 ///   member requested QoS 0. A message is due at any member, even one that joined later, if the group has
 ///   certainly existed since the publish and no other member can have been connected since then.
 /// - A message need not arrive if it may have expired by the deadline, has a recorded drop reason other than
-///   the end of the session, or may be forbidden. It also need not arrive unless the session was certainly
+///   the end of the session, or may be forbidden. A will that cannot be retained must still arrive.
+/// - A message also need not arrive unless the session was certainly
 ///   subscribed until the deadline, with QoS 1 or 2 and without No Local.
 pub(in crate::checkers) const DELIVERED_IN_TIME: Checker = Checker {
     number: 70,

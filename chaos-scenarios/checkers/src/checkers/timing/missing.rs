@@ -1,7 +1,7 @@
 //! Finds the messages that never arrive, although their subscriber has had time to receive its whole queue.
 //! This is part of the `DeliveredInTime` checker (number 70).
 
-use super::owed_wills::owed_wills;
+use super::owed_wills::{WILL_DELIVERY, owed_wills};
 use super::{drained_at, seconds};
 use crate::checkers::Violation;
 use crate::model::availability::Availability;
@@ -50,7 +50,9 @@ pub(super) fn missing_delivery(
         if !is_owed(model, session, candidate, due_at.max(accepted_at)) {
             continue;
         }
-        due_at = drained_at(model, availability, session, accepted_at)?;
+        let end =
+            Some(model.ground.last_at).filter(|end| session.at_rest && accepted_at + WILL_DELIVERY <= *end);
+        due_at = drained_at(model, availability, session, accepted_at).or(end)?;
         if is_owed(model, session, candidate, due_at) {
             let conn = model.conn_before(session, model.index_at(due_at))?;
             let what = format!(
@@ -96,5 +98,6 @@ fn is_owed(
         && !model.may_have_expired(message, at)
         && !model.was_dropped_while_alive(session, message.tag)
         && session.conns.iter().all(|conn| may(conn, Action::Subscribe))
-        && message.sent.iter().all(|sending| may(&sending.conn, Action::Publish))
+        // An owed will was either permitted throughout, or has reached another client.
+        && (message.will_of.is_some() || message.sent.iter().all(|sending| may(&sending.conn, Action::Publish)))
 }

@@ -6,12 +6,14 @@ use super::presence::superseded_wills;
 use super::timers::will_deadlines;
 use crate::model::availability::LEASE_SURVIVES;
 use crate::model::{Conn, Model};
-use broker_core::event::Event;
-use broker_core::time::Instant;
-use sim::history::{Tag, What};
+use broker_core::time::{Duration, Instant};
+use sim::history::Tag;
 use sim::scenario::FaultKind;
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
+
+/// The time for a published will message to reach its subscribers.
+pub(in crate::checkers) const WILL_DELIVERY: Duration = Duration::from_secs(1);
 
 /// The interval in which the broker has published a will message, or had to publish it.
 #[derive(Clone, Copy)]
@@ -30,38 +32,12 @@ pub(in crate::checkers) fn owed_wills(model: &Model<'_>) -> BTreeMap<Tag, OwedWi
         let latest = match arrivals.get(&will.tag) {
             Some(at) => *at,
             None if conn.accepted().is_none() || superseded.contains_key(&will.tag) => return None,
-            None => {
-                [due_at(model, will, conn), deadlines.get(&conn.id).copied(), session_ended_at(model, conn)]
-                    .into_iter()
-                    .flatten()
-                    .min()?
-            }
+            None => due_at(model, will, conn).into_iter().chain(deadlines.get(&conn.id).copied()).min()?,
         };
         let will = || (will.tag, OwedWill { earliest: held_until(model, conn).min(latest), latest });
         (latest < model.ground.last_at).then(will)
     });
     wills.collect()
-}
-
-/// When the broker reported the end of the session that had the will of `conn`. That makes the will due, whatever
-/// faults are active. \[MQTT-3.1.2-8\]
-fn session_ended_at(model: &Model<'_>, conn: &Conn<'_>) -> Option<Instant> {
-    let (client_id, (closed, ..)) = (conn.client_id()?, conn.closed?);
-    // The report names no session, and replicas repeat it. So only a client's first session and report count.
-    let is_first = model.life(*model.life_of.get(&conn.id)?).previous.is_none();
-    let reported = model.history.records.iter().position(|record| {
-        matches!(&record.what, What::Broker { event: Event::SessionEnded { client_id: id, .. }, .. } if id == client_id)
-    })?;
-    let mut same_client = model.by_client_id[client_id].iter().map(|id| &model.conns[id]);
-    let may_be_cancelled = conn.has_withdrawn_will()
-        || model.ground.admin.is_banned(conn.id)
-        || same_client.any(|it| {
-            it.id != conn.id
-                && it.opened < reported
-                && it.closed.is_none_or(|(index, ..)| index > conn.opened)
-        });
-    (model.ground.has_exact_timing() && is_first && closed < reported && !may_be_cancelled)
-        .then(|| model.at(reported))
 }
 
 fn first_arrivals(model: &Model<'_>) -> BTreeMap<Tag, Instant> {
@@ -74,20 +50,20 @@ fn first_arrivals(model: &Model<'_>) -> BTreeMap<Tag, Instant> {
 }
 
 /// The time until which `conn` certainly held its session.
-fn held_until(model: &Model<'_>, conn: &Conn<'_>) -> Instant {
+pub(in crate::checkers) fn held_until(model: &Model<'_>, conn: &Conn<'_>) -> Instant {
     let ground = &model.ground;
     if !ground.has_exact_timing() || conn.accepted().is_none() {
         return conn.opened_at;
     }
-    let end = model.history.records[conn.opened..].iter().find(|record| match record.what {
-        What::Closed { conn: id, .. } | What::Broker { event: Event::Disconnected { conn: id, .. }, .. } => {
-            id == conn.id
-        }
-        What::NodeDown { node, .. } => node == conn.node,
-        _ => false,
-    });
+    let crash = ground.downs.iter().find(|down| down.node == conn.node && down.place > conn.opened);
+    let ends = [
+        conn.closed.map(|(_, at, _)| at),
+        ground.reported_close(conn.id).map(|close| close.at),
+        crash.map(|down| down.at),
+        conn.left.map(|(index, _)| model.at(index)),
+    ];
     // A gateway gives up its lease before a shard expires it, unless the gateway's clock falls behind.
-    let ended_at = end.map_or(conn.alive_at, |record| record.at);
+    let ended_at = ends.into_iter().flatten().min().unwrap_or(conn.alive_at);
     let faults = ground.windows.iter().filter(|window| match *window.kind {
         FaultKind::Pause { node } => node == conn.node && ended_at <= window.until + LEASE_SURVIVES,
         FaultKind::ClockRate { .. } => true,

@@ -67,9 +67,21 @@ pub(in crate::checkers) fn will_deadlines(model: &Model<'_>) -> BTreeMap<ConnId,
     let timers = Timers::new(model, availability);
     let deadlines = model.conns.values().filter_map(|conn| {
         let ((_, delay), shard) = (timers.length(Timer::Will, conn)?, timers.shard(conn)?);
-        let (detached_at, _) = timers.latest_detach(conn, shard)?;
-        let due_at = timers.fires_by(shard, timers.earliest_end(conn), detached_at + delay);
-        (delay.is_zero() || !timers.has_rival(conn, due_at)).then_some((conn.id, due_at))
+        let is_kept_until = |at| delay.is_zero() || !timers.has_rival(conn, at);
+        let detached_at = timers.latest_detach(conn, shard).map(|(at, _)| at);
+        let timed =
+            detached_at.into_iter().chain(timers.gateway_dropped_at(conn, shard)).min().and_then(|at| {
+                let ended_at = timers.earliest_end(conn).min(at);
+                let due_at = timers.fires_by(shard, ended_at, at + delay);
+                // A CONNECT after the delay cancels nothing, even if an outage has held up the timer.
+                let error =
+                    timers.clock_error(shard, ended_at, due_at) + timers.clock_lag(shard, ended_at, due_at);
+                is_kept_until(due_at.min(at + delay + error + AFTERMATH)).then_some(due_at)
+            });
+        // The end of the session makes the will due, whatever faults are active. [MQTT-3.1.2-8]
+        let ended_at =
+            timers.first_by_leader(conn, shard, timers.events(Timer::Expiry, conn).iter().copied());
+        Some((conn.id, timed.into_iter().chain(ended_at.filter(|at| is_kept_until(*at))).min()?))
     });
     deadlines.collect()
 }
@@ -86,16 +98,22 @@ struct Timers<'m, 'a> {
     /// The history records of the broker's `WillSent` and `SessionEnded` events, by timer and client
     /// identifier.
     fired: BTreeMap<(Timer, &'a str), Vec<RecordIndex>>,
+    /// The records of the `GatewayDropped` events, by shard and gateway.
+    dropped: BTreeMap<(ShardId, NodeId), Vec<RecordIndex>>,
 }
 
 impl<'m, 'a> Timers<'m, 'a> {
     fn new(model: &'m Model<'a>, availability: &'m Availability) -> Self {
-        let mut timers = Timers { model, availability, fired: BTreeMap::new() };
+        let mut timers = Timers { model, availability, fired: BTreeMap::new(), dropped: BTreeMap::new() };
         for (place, record) in model.history.records.iter().enumerate() {
             let What::Broker { event, .. } = &record.what else { continue };
             let key = match event {
                 Event::WillSent { client_id } => (Timer::Will, &**client_id),
                 Event::SessionEnded { client_id, .. } => (Timer::Expiry, &**client_id),
+                Event::GatewayDropped { shard, node } => {
+                    timers.dropped.entry((*shard, *node)).or_default().push(place);
+                    continue;
+                }
                 _ => continue,
             };
             timers.fired.entry(key).or_default().push(place);
@@ -139,6 +157,30 @@ impl<'m, 'a> Timers<'m, 'a> {
     fn events(&self, timer: Timer, conn: &Conn<'a>) -> &[RecordIndex] {
         let all = conn.client_id().and_then(|client_id| self.fired.get(&(timer, client_id)));
         all.map_or(&[], |all| &all[all.partition_point(|place| *place < conn.opened)..])
+    }
+
+    /// The time of the first of these `reports` that the shard's current leader has made after it accepted
+    /// `conn`. Other replicas, and nodes that replay their logs, also report entries that precede `conn`.
+    fn first_by_leader(
+        &self,
+        conn: &Conn<'a>,
+        shard: ShardId,
+        reports: impl Iterator<Item = RecordIndex>,
+    ) -> Option<Instant> {
+        let (model, accepted) = (self.model, conn.accepted()?);
+        let mut records = reports.filter(|index| *index > accepted).map(|index| model.record(index));
+        let first = records.find(|record| {
+            let since = before(record.at, Duration::from_millis(1));
+            matches!(record.what, What::Broker { node, .. }
+                if [since, record.at].map(|at| self.leader_at(shard, at)) == [Some(node); 2]
+                    && model.ground.is_up_throughout(node, since, record.at))
+        });
+        Some(first?.at)
+    }
+
+    /// When the session's shard has reported that it dropped the gateway of `conn`.
+    fn gateway_dropped_at(&self, conn: &Conn<'a>, shard: ShardId) -> Option<Instant> {
+        self.first_by_leader(conn, shard, self.dropped.get(&(shard, conn.node))?.iter().copied())
     }
 
     fn early(&self, timer: Timer, conn: &Conn<'a>, length: Duration) -> Option<Violation> {
@@ -278,8 +320,10 @@ impl<'m, 'a> Timers<'m, 'a> {
                 && !other.is_abandoned_before(conn, &model.ground)
         };
         let namesakes = conn.client_id().and_then(|client_id| model.by_client_id.get(client_id));
-        self.model.ground.reported_close(conn.id).is_some_and(|close| close.code == TAKEN_OVER)
-            || namesakes.into_iter().flatten().rev().any(|id| is_rival(&model.conns[id]))
+        self.model.ground.reported_close(conn.id).is_some_and(|close| {
+            close.code == TAKEN_OVER
+                && (close.at <= until || model.ground.possible_deletion(conn, until).is_none())
+        }) || namesakes.into_iter().flatten().rev().any(|id| is_rival(&model.conns[id]))
     }
 
     /// Whether the gateway may still hold `conn` at `at`, to process the packets that were pipelined after
