@@ -34,8 +34,13 @@ pub(super) fn first_loss(
     bridges: Option<&Bridges<'_, '_>>,
     end: RecordIndex,
 ) -> Option<Violation> {
-    let translator =
-        Translator { model, bridges, supported_from: model.supported_from(LEVEL), wills: owed_wills(model) };
+    let translator = Translator {
+        model,
+        bridges,
+        supported_from: model.supported_from(LEVEL),
+        shares_limit_until: shares_limit_until(model),
+        wills: owed_wills(model),
+    };
     let messages: Vec<&Published<'_>> = model.published.values().collect();
     let indexes: BTreeMap<Tag, usize> = model.published.keys().copied().zip(0..).collect();
     let mut published: Vec<Reading> = messages.iter().map(|message| translator.reading(message)).collect();
@@ -76,6 +81,17 @@ pub(super) fn queue_limits(model: &Model<'_>) -> Option<QueueLimits> {
     Some(QueueLimits { messages: messages.into(), bytes })
 }
 
+/// The time until which the clean sessions of a member can fill one common queue, which is a documented
+/// limitation below feature level 4. `None` if the limits are ample.
+fn shares_limit_until(model: &Model<'_>) -> Option<Instant> {
+    queue_limits(model).filter(|_| model.ground.is_cluster())?;
+    let first = model.scenario.topology.nodes[0].node;
+    let raised_at = model.level_reached_at(FeatureLevel::new(4));
+    let known_at =
+        raised_at.and_then(|at| model.announced_at(first, at).or_else(|| model.ground.caught_up_at(at)));
+    Some(known_at.unwrap_or(model.ground.last_at))
+}
+
 /// Whether the retained messages of the run can exceed the limits of any node.
 pub(super) fn may_exceed_retained_limits(model: &Model<'_>) -> bool {
     let topic_bytes = model.writes.keys().map(|topic| topic.len() as u64).max().unwrap_or(0);
@@ -99,6 +115,7 @@ struct Translator<'m, 'a> {
     model: &'m Model<'a>,
     bridges: Option<&'m Bridges<'m, 'a>>,
     supported_from: Option<Instant>,
+    shares_limit_until: Option<Instant>,
     wills: BTreeMap<Tag, OwedWill>,
 }
 
@@ -115,6 +132,7 @@ impl Translator<'_, '_> {
         let exceptions = [
             (!is_allowed, Exception::Forbidden),
             (model.may_have_expired(message, model.ground.last_at), Exception::Expired),
+            (self.may_meet_shared_limit(message), Exception::QueueFull),
             (
                 message.retain && message.will_of.is_none() && may_exceed_retained_limits(model),
                 Exception::RetainedFull,
@@ -145,6 +163,15 @@ impl Translator<'_, '_> {
                 || (message.acknowledged.is_some() && message.refused.is_none()),
             exception: exceptions.into_iter().find(|(applies, _)| *applies).map(|(_, exception)| exception),
         }
+    }
+
+    /// Whether `message` goes to a clean session while all those of its node share a low queue limit.
+    fn may_meet_shared_limit(&self, message: &Published<'_>) -> bool {
+        let model = self.model;
+        self.shares_limit_until.is_some_and(|until| model.at(message.first().place) <= until)
+            && model.sessions().any(|(life, subs, _)| {
+                !model.is_durable(life) && subs.iter().any(|sub| sub.matches(&message.topic))
+            })
     }
 
     /// The sites at which `message` is due. A bridge need not forward a message that the remote broker
