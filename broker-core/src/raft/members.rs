@@ -107,9 +107,12 @@ impl RaftGroup {
     /// Whether this replica is the leader and the group's members are exactly `wanted`, the nodes
     /// that the shard is assigned to in `epoch`. The configuration must also be synced on this
     /// node, because removed replicas are deleted once this returns true.
+    ///
+    /// The same members in an earlier epoch do not count: this leader may be deposed, and the group may have
+    /// changed since.
     pub fn is_at(&self, wanted: &[NodeId], epoch: u64) -> bool {
         let is_durable = || !self.unsynced.iter().any(|step| step.reconfigures);
-        self.members().epoch <= epoch && self.is_leader() && self.members().is_exactly(wanted) && is_durable()
+        self.members().epoch == epoch && self.is_leader() && self.members().is_exactly(wanted) && is_durable()
     }
 
     /// On the leader, takes the next step towards the membership `wanted`, the shard assignment of
@@ -153,6 +156,10 @@ impl RaftGroup {
         let leaving = next_to_remove(&members.voters);
         let joining = wanted.iter().copied().find(|member| !members.voters.contains(member));
         match (joining, leaving) {
+            // Commit the epoch with a change that keeps the members. A deposed leader cannot do that.
+            (None, None) if members.epoch < epoch => {
+                self.reconfigure(&change(vec![MemberStep::Voter(self.node())]));
+            }
             // The members already match `wanted`; wait until the last change is synced to disk.
             (None, None) => {}
             (Some(joining), _) if !members.learners.contains(&joining) => {

@@ -32,6 +32,10 @@ pub(super) fn check_promotions(
         changes.filter_map(|entry| Reconfigure::decode(&entry.data).ok()).flat_map(|change| change.steps)
     {
         let MemberStep::Voter(promoted) = step else { continue };
+        // The leader is a voter already. It names itself to commit a new epoch with the same members.
+        if promoted == node {
+            continue;
+        }
         let (stored, commit) =
             (history.acknowledged.get(&promoted).copied().unwrap_or_default(), history.commit.index);
         if stored == Index(0) || stored.0 + CAUGHT_UP_ENTRIES < commit.0 {
@@ -134,12 +138,9 @@ fn check_assignment(
             return Err(format!("changes without a new epoch; {before:?} became {assignment:?}"));
         }
     }
-    // The assignment may have been confirmed by a deposed leader, so it may match any committed
-    // configuration.
+    let is_reached = |members: &Configuration| members.epoch == *epoch && members.is_exactly(replicas);
     match history.filter(|_| *settled) {
-        Some(history)
-            if !history.configurations_from(Index(0)).iter().any(|(_, one)| one.is_exactly(replicas)) =>
-        {
+        Some(history) if !history.configurations_from(Index(0)).iter().any(|(_, one)| is_reached(one)) => {
             let members = describe(history.configuration());
             Err(format!(
                 "is settled before the group has reached it; found {assignment:?}, and the group has {members}"

@@ -111,6 +111,18 @@ fn a_group_settles_only_when_its_configuration_is_durable() {
 }
 
 #[test]
+fn unchanged_members_settle_only_when_the_epoch_is_committed() {
+    let mut subject = TestReplica::new(1);
+    elect(&mut subject);
+    acknowledge_all(&mut subject, &[2, 3]);
+    let wanted = nodes([1, 2, 3]);
+    assert!(steps(&mut subject, &wanted));
+    assert!(!steps(&mut subject, &wanted), "the change is pending");
+    acknowledge_all(&mut subject, &[2]);
+    assert!(subject.group.reconfigure_towards(&wanted, EPOCH));
+}
+
+#[test]
 fn a_removed_replica_keeps_only_its_recorded_vote() {
     for (is_recorded, expected) in [(false, (Term(1), None)), (true, (Term(3), Some(NodeId(2))))] {
         let mut subject = TestReplica::new(1);
