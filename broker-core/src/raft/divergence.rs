@@ -41,6 +41,17 @@ impl RaftGroup {
         self.idle_at = None;
     }
 
+    /// Resets the match index of `peer` if it rejects an append because its log is empty. The match index may
+    /// come from a delayed acknowledgement of a replica that the peer has since deleted.
+    pub(super) fn reset_progress_if_empty(&mut self, peer: NodeId, wire: &Wire) {
+        if let Wire::Appended { term, refused: Some(hint), .. } = wire
+            && *term == self.term()
+            && hint.index == Index(0)
+        {
+            self.reset_progress(peer);
+        }
+    }
+
     /// Stops this replica until the node restarts: it ignores all messages, and neither votes nor
     /// campaigns. Its data stays as it is.
     pub(crate) fn quarantine(&mut self) {

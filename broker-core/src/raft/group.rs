@@ -51,6 +51,8 @@ pub struct RaftGroup {
     /// entries.
     appended: Vec<(Index, Index)>,
     applied: Index,
+    /// The index of the last configuration change applied since this replica was opened, or 0.
+    pub(super) reconfigured_at: Index,
     /// The highest commit index that a leader has sent since this replica was opened, or 0.
     leader_commit: Index,
     /// For how many more heartbeats or snapshot pieces [`RaftGroup::awaits_append`] holds.
@@ -143,6 +145,7 @@ impl RaftGroup {
             commits,
             appended: Vec::new(),
             applied,
+            reconfigured_at: Index(0),
             leader_commit: Index(0),
             append_wait: 0,
             sending: SnapshotSender::default(),
@@ -257,13 +260,17 @@ impl RaftGroup {
         if self.is_quarantined {
             return Ok(());
         }
-        let wire = Wire::decode(message)
+        let mut wire = Wire::decode(message)
             .map_err(|version| version.map_or(StepError::Malformed, StepError::Version))?;
-        match validate::check(&wire, &self.raw) {
-            // A heartbeat for a removed replica can reach its successor, which has acknowledged nothing yet.
-            Err(StepError::LostEntries { last: Index(0), .. }) => return Ok(()),
-            checked => checked?,
+        // A heartbeat's commit index may refer to a removed replica. Its empty successor still responds, so
+        // that the leader probes its log.
+        if let Wire::Heartbeat { commit, .. } = &mut wire
+            && self.last() == Index(0)
+        {
+            *commit = Index(0);
         }
+        validate::check(&wire, &self.raw)?;
+        self.reset_progress_if_empty(from, &wire);
         // After a rollback of the other replicas, these committed entries may be the only copy.
         if let Some(conflict) = self.find_conflict(&wire) {
             return if conflict.is_committed {
@@ -402,6 +409,7 @@ impl RaftGroup {
                     let entry = entry_of_raft(&entry);
                     if entry.kind == EntryKind::Members {
                         self.apply_members(&entry.data);
+                        self.reconfigured_at = index;
                     }
                     self.applied = index;
                     self.raw.advance_apply_to(index.0);

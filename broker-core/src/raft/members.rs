@@ -98,6 +98,10 @@ impl RaftGroup {
         // Also require a replicated entry, because raft-rs sets `recent_active` on a newly added
         // member that has not responded yet.
         let answered = progress.filter(|progress| progress.recent_active && progress.matched > 0);
+        // A learner must have the entry that added it. An acknowledgement of an earlier entry may come from
+        // a replica that its node has since deleted.
+        let is_learner = self.members().learners.contains(&peer);
+        let answered = answered.filter(|progress| !is_learner || progress.matched >= self.reconfigured_at.0);
         answered.is_some_and(|progress| {
             progress.matched + threshold!(CaughtUpEntries, CAUGHT_UP_ENTRIES)
                 >= self.raw.raft.raft_log.committed

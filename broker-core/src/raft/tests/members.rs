@@ -123,6 +123,24 @@ fn unchanged_members_settle_only_when_the_epoch_is_committed() {
 }
 
 #[test]
+fn an_acknowledgement_of_a_deleted_replica_does_not_count_for_its_successor() {
+    let mut subject = TestReplica::new(1);
+    let term = elect(&mut subject);
+    acknowledge_all(&mut subject, &[2, 3]);
+    let (wanted, index) = (nodes([1, 2, 3, 4]), subject.group.last());
+    assert!(steps(&mut subject, &wanted));
+    acknowledge_all(&mut subject, &[2, 3]);
+
+    let delayed = Wire::Appended { term, index, commit: Index(1), refused: None };
+    subject.receive(4, &delayed).expect("the response is valid");
+    assert!(!steps(&mut subject, &wanted), "the learner lacks the entry that added it");
+
+    let empty = Wire::Appended { term, index, commit: Index(0), refused: Some(position(0, 0)) };
+    subject.receive(4, &empty).expect("the response is valid");
+    assert_eq!(subject.group.replication_lag()[&NodeId(4)], subject.group.last().0);
+}
+
+#[test]
 fn a_removed_replica_keeps_only_its_recorded_vote() {
     for (is_recorded, expected) in [(false, (Term(1), None)), (true, (Term(3), Some(NodeId(2))))] {
         let mut subject = TestReplica::new(1);
