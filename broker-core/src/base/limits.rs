@@ -140,7 +140,7 @@ pub struct GroupLimits {
     /// Maximum bytes of entries in one Raft append message, unless a single entry is larger.
     pub append_bytes_max: u64,
     /// Maximum bytes of uncommitted proposals; at least `append_bytes_max`. Further proposals are
-    /// temporarily rejected.
+    /// temporarily rejected. While at most half is in use, a proposal of any size is accepted.
     pub uncommitted_bytes_max: u64,
 }
 

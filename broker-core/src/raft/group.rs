@@ -566,9 +566,10 @@ impl RaftGroup {
             return Err(ProposeError::NotLeader { leader: node_of(self.raw.raft.leader_id) });
         }
         self.proposals.begin(Term(self.raw.raft.term));
-        let uncommitted = self.uncommitted_bytes();
-        let fits =
-            uncommitted == 0 || (uncommitted + data.len()) as u64 <= self.setup.limits.uncommitted_bytes_max;
+        let (uncommitted, limit) = (self.uncommitted_bytes() as u64, self.setup.limits.uncommitted_bytes_max);
+        // Refused requests are resent at half of the limit, so an entry of any size must fit then. Otherwise
+        // small entries, such as the leader's own, could starve a large one.
+        let fits = uncommitted <= limit / 2 || uncommitted + data.len() as u64 <= limit;
         if !fits || self.raw.raft.lead_transferee.is_some() {
             return Err(ProposeError::Busy);
         }

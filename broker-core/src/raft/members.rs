@@ -28,7 +28,7 @@ impl RaftGroup {
     }
 
     /// Proposes a configuration change. The proposal is silently dropped if this replica is not the
-    /// leader, if the previous change is not applied yet, or if too much data is uncommitted.
+    /// leader, or if the previous change is not applied yet.
     pub(super) fn reconfigure(&mut self, change: &Reconfigure) {
         let steady = self.is_leader() && !self.raw.raft.has_pending_conf();
         if steady && !buggify!(RefuseInternalProposal) {

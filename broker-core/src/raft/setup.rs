@@ -155,7 +155,8 @@ pub(super) fn config(setup: &GroupSetup, applied: Index) -> Config {
         skip_bcast_commit: true,
         batch_append: false,
         priority: 0,
-        max_uncommitted_size: setup.limits.uncommitted_bytes_max,
+        // `RaftGroup::propose` enforces the limit. raft-rs only counts the bytes, which `NO_LIMIT` disables.
+        max_uncommitted_size: setup.limits.append_bytes_max.max(raft::NO_LIMIT - 1),
         max_committed_size_per_ready: u64::MAX,
     }
 }

@@ -2,7 +2,7 @@
 
 use super::{NodeId, TestReplica, Wire, append, elect, position, sent_entries};
 use crate::base::ids::{Index, Term};
-use crate::raft::Role;
+use crate::raft::{ProposeError, Role};
 use bytes::Bytes;
 
 /// A leader whose followers have its whole log, up to index 2.
@@ -56,6 +56,16 @@ fn proposals_of_one_turn_are_batched_into_one_append() {
         assert_eq!(sent_entries(&sent, follower), [(Index(2), 10)]);
     }
     assert!(!subject.group.needs_advance());
+}
+
+#[test]
+fn small_entry_does_not_block_an_entry_above_the_uncommitted_limit() {
+    let mut subject = leader();
+    propose(&mut subject, 8);
+    propose(&mut subject, 3_000);
+    subject.turn(true);
+    assert_eq!(subject.group.last(), Index(4));
+    assert_eq!(subject.group.propose(Bytes::from_static(b"1")), Err(ProposeError::Busy));
 }
 
 #[test]
