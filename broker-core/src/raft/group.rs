@@ -335,11 +335,17 @@ impl RaftGroup {
         Ok(())
     }
 
-    /// Handles the loss of the link to `peer`, including all messages in flight.
-    pub fn unreachable(&mut self, peer: NodeId) {
+    /// Aborts the snapshot transfer to `peer`, if any. The next heartbeat response starts another. Call this
+    /// for each new link, because a transfer that began without a link has lost its pieces.
+    pub(crate) fn abort_snapshot_transfer(&mut self, peer: NodeId) {
         if self.sending.cancel(peer) {
             self.raw.report_snapshot(raft_id(peer), SnapshotStatus::Failure);
         }
+    }
+
+    /// Handles the loss of the link to `peer`, including all messages in flight.
+    pub fn unreachable(&mut self, peer: NodeId) {
+        self.abort_snapshot_transfer(peer);
         self.raw.report_unreachable(raft_id(peer));
         self.idle_at = None;
         if self.transfer_target() == Some(peer) {

@@ -258,7 +258,7 @@ impl Replicas {
     }
 
     pub(super) fn on_peer_up(&mut self, peer: NodeId) {
-        self.is_meta_dirty = true;
+        self.meta_mut().into_iter().for_each(|meta| meta.group.abort_snapshot_transfer(peer));
         self.all.values_mut().for_each(|replica| replica.on_peer_up(peer));
     }
 

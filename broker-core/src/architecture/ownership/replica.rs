@@ -108,6 +108,7 @@ impl ShardReplica {
 
     /// Handles a new link to `peer`.
     pub(super) fn on_peer_up(&mut self, peer: NodeId) {
+        self.group.get_mut_untracked().abort_snapshot_transfer(peer);
         if let Some(leader) =
             self.leader.as_mut().filter(|_| self.group.followers().any(|follower| follower == peer))
         {
