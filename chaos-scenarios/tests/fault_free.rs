@@ -29,6 +29,8 @@ fn every_architecture_matches_the_reference_model() {
     assert_holds("reference", 1764..1765);
     // A group's backlog is full in one shard, while the other shards deliver later messages.
     assert_holds("reference", 300_089..300_090);
+    // A member returns to one message in the backlogs of two groups, and has room for only one copy.
+    assert_holds("reference", 403_654..403_655);
 }
 
 #[test]

@@ -99,7 +99,10 @@ impl Sessions {
     /// Moves messages from the groups' queues to connected members, and ends the groups without members.
     pub(in crate::check::fault_free::reference) fn refill(&mut self, choices: &mut Choices) {
         let mut blocked = BTreeSet::new();
-        for owed in std::mem::take(&mut self.waiting) {
+        let mut pending = std::mem::take(&mut self.waiting);
+        while !pending.is_empty() {
+            let index = self.pick_next(&pending, choices);
+            let owed = pending.remove(index);
             if !self.by_client.values().any(|session| session.subscriptions.contains_key(&owed.group)) {
                 self.note(|| Note::message(&owed.message.packet, format!("'{}' ended with it", owed.group)));
                 continue;
@@ -125,6 +128,21 @@ impl Sessions {
                 self.waiting.push(owed);
             }
         }
+    }
+
+    /// The index of the next message to assign. The copies of the oldest message for several groups have no
+    /// order, which matters only if a member has room for some of them, but possibly not for all.
+    fn pick_next(&self, pending: &[Owed], choices: &mut Choices) -> usize {
+        let copies = pending.iter().take_while(|it| Rc::ptr_eq(&it.message, &pending[0].message));
+        let may_fill = |session: &Session| {
+            let count = copies.clone().filter(|it| session.queues(&it.group)).count();
+            count > 1 && session.queued + count > session.share.min(SPAN_MIN)
+        };
+        if !self.by_client.values().any(|it| it.is_online() && !it.may_be_busy() && may_fill(it)) {
+            return 0;
+        }
+        let indices: Vec<usize> = (0..copies.count()).collect();
+        *choices.pick(&indices).expect("there are several copies")
     }
 
     /// Redispatches the shared messages that were assigned to a disconnected session but never sent.
