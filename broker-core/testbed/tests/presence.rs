@@ -1,6 +1,7 @@
 //! The presence pattern: a device has the retained will message "offline", and publishes a retained "online"
 //! after each connect.
 
+use broker_core::internal::admin::Command;
 use quorate_testbed::prelude::*;
 use std::collections::BTreeMap;
 
@@ -103,6 +104,29 @@ fn devices_that_move_after_a_kill_stay_online() {
         bed.advance(TICK);
         return_at(&mut bed, 3);
         await_wills(&mut bed, lost_at, Duration::from_secs(12));
+        assert_presence(&mut bed);
+    }
+}
+
+#[test]
+fn devices_stay_online_if_their_old_sessions_end_before_the_lease() {
+    for is_takeover in [false, true] {
+        let mut bed = with_devices(THREE);
+        write_before_loss(&mut bed, Duration::from_millis(300));
+        bed.kill(1);
+        bed.advance(TICK);
+        return_at(&mut bed, 3);
+        bed.advance(Duration::from_millis(500));
+        for device in 0..DEVICES {
+            let client_id = format!("first-{device}");
+            if is_takeover {
+                bed.connect_at(2, clean(&client_id));
+            } else {
+                let command = Command::DeleteSession { client_id: client_id.as_str().into() };
+                bed.execute(command).expect("the session exists");
+            }
+        }
+        bed.advance(Duration::from_secs(2));
         assert_presence(&mut bed);
     }
 }

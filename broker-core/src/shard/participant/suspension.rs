@@ -42,7 +42,7 @@ impl Suspensions {
         !self.pushed_end.is_empty() && self.pushed_end.contains_key(&session)
     }
 
-    fn suspects(&self, gateway: GatewayId) -> bool {
+    pub(in crate::shard) fn suspects(&self, gateway: GatewayId) -> bool {
         self.alive_from.get(&gateway.node).is_some_and(|alive_from| gateway.life < *alive_from)
     }
 

@@ -195,6 +195,7 @@ impl SessionLifecycle<'_> {
         let Some(record) = self.sessions.get_mut(session) else { return };
         if let Some(gateway) = record.gateway.take() {
             let attachment = record.attachment();
+            self.date_eviction(session, gateway);
             self.announce_close(session, presence::KICKED);
             self.unbind_all(attachment, &OldConnection::Unknown);
             self.router.effects.push(Effect::Evicted { session: attachment, gateway });
@@ -343,6 +344,7 @@ impl SessionLifecycle<'_> {
         if let Some(gateway) = record.gateway.take() {
             let attachment = record.attachment();
             let is_delayed = record.will.as_ref().is_some_and(|will| will.delay_s > 0);
+            self.date_eviction(session, gateway);
             marker!(SessionTakenOver);
             self.announce_close(session, presence::TAKEN_OVER);
             self.unbind_all(attachment, &attach.old);
@@ -357,6 +359,17 @@ impl SessionLifecycle<'_> {
             self.end(session, reason);
         }
         is_resumed
+    }
+
+    /// Dates the retained will of a connection that a takeover or an administrator ends. If its gateway is
+    /// suspected, the connection may have been lost long before, so the will is as late as after a lease.
+    /// No gateway is suspected below [`FeatureLevel::SUSPENSIONS`].
+    fn date_eviction(&mut self, session: Incarnation, gateway: GatewayId) {
+        if self.router.topics.participants.suspensions.suspects(gateway)
+            && self.sessions.get(session).is_some_and(SessionRecord::has_retained_will)
+        {
+            self.sessions.will_times.on_orphaned(session, gateway);
+        }
     }
 
     /// Handles the end of a session's connection. The session expiry and the will delay start at

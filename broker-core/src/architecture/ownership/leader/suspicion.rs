@@ -50,6 +50,13 @@ impl ShardLeader {
         clock: ClockReading,
     ) {
         let Some(op) = self.due_suspension(state, group.node(), log, contacts, clock) else { return };
+        // The shard dates the wills of a suspected gateway by the time at which it was last alive.
+        let suspects_gateway = state.gateways().any(|gateway| {
+            op.alive_from.iter().any(|&(node, alive_from)| gateway.node == node && gateway.life < alive_from)
+        });
+        if suspects_gateway {
+            self.log_liveness(state, group, contacts, clock);
+        }
         let entry = Entry { at: clock.time, stamp: None, op: Op::Suspension(Box::new(op.clone())) };
         if self.propose(group, &entry, clock.now) {
             self.suspicions.is_resuming |= !op.resumed.is_empty();
