@@ -124,12 +124,8 @@ fn assert_reach(summary: &Summary, applies: impl Fn(&str) -> bool) {
 
 /// Asserts that all pairs took effect together, except those that the simulator cannot run.
 fn assert_pairs(summary: &Summary) {
-    let mut missing = pairs::missing(&summary.coverage);
-    for feature in pairs::FEATURES.iter().filter(|feature| !feature.is_simulated()) {
-        missing.retain(|pair| !pair.contains(&feature.name));
-    }
-    // The simulator founds a cluster that has older versions without a shard key.
-    assert_eq!(missing, [["shard keys", "rolling upgrades"]], "too few runs have these pairs");
+    let missing = pairs::missing(&summary.coverage);
+    assert!(missing.is_empty(), "too few runs have these pairs: {missing:?}");
 }
 
 /// Runs `tasks` on all cores, reports progress, and asserts that every invariant holds.

@@ -57,6 +57,7 @@ fn needs_others(family: &ScenarioFamily, seed: u64) -> bool {
                     | FaultKind::MemoryPressure { .. }
                     | FaultKind::RateLimit { .. }
                     | FaultKind::AnnotateMessages { .. }
+                    | FaultKind::Configure { .. }
             )
         })
 }

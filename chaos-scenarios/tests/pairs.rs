@@ -15,10 +15,12 @@ const OF_THE_RUNTIME: &str = "listen data allow_anonymous password_file audit_fi
     storage.sync_delay_max_ms storage.queue_bytes_max protection.connections_per_address_max \
     protection.connects_per_second_max cluster.name cluster.node cluster.listen cluster.members \
     cluster.discover cluster.announce cluster.secret_file cluster.ca cluster.in_the_clear \
-    cluster.queue_bytes_max";
+    cluster.queue_bytes_max admin.await_restore";
 
-/// The options of the other architectures, which have their own campaigns.
-const OF_FEDERATIONS: [&str; 3] = ["cluster.architecture", "cluster.forward", "cluster.during_partition"];
+/// The options of the other architectures, which have their own campaigns. A replicated cluster refuses
+/// `durability = "async"`.
+const OF_OTHER_ARCHITECTURES: [&str; 4] =
+    ["durability", "cluster.architecture", "cluster.forward", "cluster.during_partition"];
 
 fn dense_swarm() -> &'static ScenarioFamily {
     families::find("dense-swarm").expect("the family exists")
@@ -27,7 +29,8 @@ fn dense_swarm() -> &'static ScenarioFamily {
 #[test]
 fn every_option_belongs_to_a_feature_or_to_the_runtime() {
     let of_features = FEATURES.iter().flat_map(|feature| feature.options).copied();
-    let known: BTreeSet<&str> = of_features.chain(OF_THE_RUNTIME.split(' ')).chain(OF_FEDERATIONS).collect();
+    let known: BTreeSet<&str> =
+        of_features.chain(OF_THE_RUNTIME.split(' ')).chain(OF_OTHER_ARCHITECTURES).collect();
     let (mut section, mut used) = ("", BTreeSet::new());
     for line in include_str!("../../docs/reference/configuration.md").lines() {
         let quoted = line.split('`').nth(1).unwrap_or_default();

@@ -17,8 +17,10 @@ mod workload;
 
 pub(crate) use store::Store;
 
-use crate::history::{ClientNo, Closer, Publish, Tag, What};
-use crate::scenario::{Action, CleanStart, ClientSpec, Milestone, Scenario, Span, StepId};
+use crate::history::{ClientNo, Closer, Publish, Tag, Version, What};
+use crate::scenario::{
+    Action, BrokerOption, CleanStart, ClientSpec, FaultKind, Milestone, Scenario, Span, StepId,
+};
 use broker_core::ids::{ConnId, NodeId};
 use broker_core::time::Instant;
 use bytestring::ByteString;
@@ -39,6 +41,10 @@ pub(crate) struct Client {
     spec: ClientSpec,
     /// Whether the client logs in as a different user than the other clients with its identifier.
     other_user: bool,
+    /// Whether the client speaks MQTT 3.1 in place of 3.1.1.
+    speaks_mqtt31: bool,
+    /// Whether the client relies on the broker to replace its identifier with its user name.
+    is_named_by_user: bool,
     rng: RngStream,
     faults: ClientFaults,
     /// Whether the client's process is running.
@@ -97,6 +103,11 @@ impl Client {
             received: 0,
             work,
             other_user,
+            speaks_mqtt31: spec.version == Version::V311
+                && scenario
+                    .faults_that_happen()
+                    .any(|fault| fault.kind == FaultKind::Mqtt31 { client: number }),
+            is_named_by_user: scenario.has_option_at(spec.nodes[0], BrokerOption::UserNameAsClientId),
             spec,
         }
     }

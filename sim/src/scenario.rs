@@ -9,6 +9,7 @@ mod admin;
 mod client;
 mod derived;
 mod fault;
+mod options;
 mod sites;
 mod step;
 
@@ -17,6 +18,7 @@ pub use admin::{AdminCommand, BridgeCommand};
 pub use broker_core::internal::markers::{BuggifyPoint, Threshold};
 pub use client::{Backoff, CleanStart, ClientSpec, Conduct, Roams, Span, Weights, WillSpec, Workload};
 pub use fault::{Direction, Fault, FaultKind};
+pub use options::BrokerOption;
 pub use sans_io_sim::world::LinkConfig;
 /// The former name of [`LinkConfig`].
 #[doc(hidden)]

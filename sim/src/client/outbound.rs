@@ -171,7 +171,18 @@ impl Client {
         // Clients that share an identifier log in as one user, unless the scenario overrides that.
         let user = if self.other_user { &number } else { &self.spec.client_id };
         let is_enhanced = self.connection.as_ref().is_some_and(|connection| connection.auth.is_some());
-        let bytes = wire::encode(self.spec.version, &packet, Login { user, password: &number, is_enhanced });
+        let encode = |packet: &Packet| {
+            wire::encode(self.spec.version, packet, Login { user, password: &number, is_enhanced })
+        };
+        let bytes = match &packet {
+            Packet::Connect(connect) if self.is_named_by_user => {
+                let mut connect = connect.clone();
+                connect.client_id = "replaced".into();
+                encode(&Packet::Connect(connect))
+            }
+            packet => encode(packet),
+        };
+        let bytes = if self.speaks_mqtt31 { wire::to_mqtt31(&packet, bytes) } else { bytes };
         self.send_raw(cx, packet, bytes);
     }
 

@@ -34,6 +34,29 @@ pub(crate) fn encode(version: Version, packet: &Packet, login: Login<'_>) -> Byt
     }
 }
 
+/// Converts `frame`, the MQTT 3.1.1 encoding of `packet`, to MQTT 3.1. That version has another protocol name,
+/// and allows DUP on all packets that can be repeated. The flag is always set, because 3.1.1 forbids it.
+pub(crate) fn to_mqtt31(packet: &Packet, frame: Bytes) -> Bytes {
+    match packet {
+        Packet::Connect(_) => {
+            let header_len = 2 + frame[1..].iter().take_while(|byte| **byte >= 0x80).count();
+            let rest = frame[header_len..].strip_prefix(b"\0\x04MQTT\x04").expect("the CONNECT is of 3.1.1");
+            let body = [b"\0\x06MQIsdp\x03", rest].concat();
+            let (mut header, mut len) = (vec![frame[0]], body.len());
+            while len >= 0x80 {
+                header.push(len.to_le_bytes()[0] | 0x80);
+                len >>= 7;
+            }
+            header.push(len.to_le_bytes()[0]);
+            [header, body].concat().into()
+        }
+        Packet::PubRel(_) | Packet::Subscribe(_) | Packet::Unsubscribe(_) => {
+            [&[frame[0] | 0x08], &frame[1..]].concat().into()
+        }
+        _ => frame,
+    }
+}
+
 /// Decodes packets from a byte stream.
 #[derive(Debug)]
 pub(crate) struct Reader {

@@ -16,7 +16,7 @@ use crate::context::NodeEvent;
 use crate::history::What;
 use crate::monitor::{MonitoredDisk, RunningNode};
 use crate::opener::Opener;
-use crate::scenario::{Architecture, FaultKind, NodeSpec};
+use crate::scenario::{Architecture, BrokerOption, FaultKind, NodeSpec};
 use crate::time;
 use broker_core::auth::Credentials;
 use broker_core::event::Event;
@@ -112,11 +112,16 @@ impl Process {
             diagnostics.publish_presence(cx.scenario.annotates_messages());
             diagnostics.record_activity(monitored_setup.seed, ACTIVITY_BYTES_MAX);
         }
-        if let Some(options) = cx.scenario.message_options()
-            && let Some(node) =
-                broker.inspect_mut().and_then(|any| any.downcast_mut::<broker_core::broker::Node>())
+        if let Some(node) =
+            broker.inspect_mut().and_then(|any| any.downcast_mut::<broker_core::broker::Node>())
         {
-            node.annotate_messages(options);
+            if let Some(options) = cx.scenario.message_options(spec.node) {
+                node.annotate_messages(options);
+            }
+            let has = |option| cx.scenario.has_option_at(spec.node, option);
+            node.refuse_control_characters(has(BrokerOption::RefuseControlCharacters));
+            node.accept_wide_subscriptions(has(BrokerOption::WideSubscriptions));
+            node.bind_client_ids(cx.scenario.client_ids(spec.node));
         }
         let mut wal = found.repair().map_err(recovery_error)?;
         if let Some(port) = broker.segment_port() {

@@ -1,15 +1,16 @@
 //! Node settings that are computed from a scenario, because adding fields to its public structs would break
 //! compatibility.
 
-use super::{Action, FaultKind};
+use super::{Action, BrokerOption, FaultKind};
 use super::{NodeSpec, Scenario, Threshold};
-use broker_core::TopicFilter;
+use broker_core::ids::NodeId;
 use broker_core::internal::annotation::MessageOptions;
 use broker_core::internal::architecture::ownership::FoundingKey;
-use broker_core::internal::backlog::BacklogOptions;
+use broker_core::internal::backlog::{BacklogOptions, Overflow};
 use broker_core::limits::Limits;
 use broker_core::membership::Placement;
 use broker_core::wal::WalOptions;
+use broker_core::{FeatureLevel, TopicFilter};
 
 /// The sizes of the files that store queued messages, on nodes with small WAL segments. A few messages fill
 /// such a file.
@@ -32,10 +33,17 @@ impl Scenario {
         self.faults_that_happen().any(|fault| fault.kind == FaultKind::AnnotateMessages { defaults: false })
     }
 
-    /// The nodes' options for annotating messages, if the scenario enables that.
-    pub(crate) fn message_options(&self) -> Option<MessageOptions> {
-        self.faults_that_happen().find(|fault| matches!(fault.kind, FaultKind::AnnotateMessages { .. }))?;
+    /// The node's options for annotating messages, if the scenario enables that.
+    pub(crate) fn message_options(&self, node: NodeId) -> Option<MessageOptions> {
         let mut options = MessageOptions::default();
+        if self.has_option_at(node, BrokerOption::UpgradeQos0) {
+            options
+                .upgrade_qos0
+                .push(TopicFilter::parse(&"$upgraded/#".into()).expect("the filter is valid"));
+        } else {
+            self.faults_that_happen()
+                .find(|fault| matches!(fault.kind, FaultKind::AnnotateMessages { .. }))?;
+        }
         if self.annotates_messages() {
             options.queue_qos0.push(TopicFilter::parse(&"#".into()).expect("the filter is valid"));
             options.arrival_property = true;
@@ -77,16 +85,25 @@ impl Scenario {
             (options.policy.is_unlimited, options.margin_bytes) =
                 (true, options.margin_bytes.min(bytes.into()));
         }
+        if self.has_option_at(node.node, BrokerOption::RefuseWhenFull) {
+            options.policy.overflow = Overflow::Refuse;
+        } else if self.has_option_at(node.node, BrokerOption::DropOldest) {
+            options.policy.overflow = Overflow::DropOldest;
+        }
         options.memory_budget_bytes =
             self.threshold(Threshold::BacklogMemoryBytes).map_or(u64::MAX, u64::from);
         options
     }
 
     /// The topic levels by which the new cluster selects a shard. The whole topic is used if the scenario has
-    /// older versions, which support nothing else, or if no topic has more levels than the default key
-    /// covers. Otherwise the default key is used, so the simulations cover both.
+    /// older versions, or if no topic has more levels than the default key covers. Otherwise, or with
+    /// [`BrokerOption::ShardKey`], the default key is used, so the simulations cover both.
     #[doc(hidden)]
     pub fn founding_key(&self) -> FoundingKey {
+        let mut old_levels = self.faults.iter().filter_map(|fault| fault.kind.upgrades_from());
+        if self.has_option(BrokerOption::ShardKey) && old_levels.all(|level| level >= FeatureLevel::new(3)) {
+            return FoundingKey::DEFAULT;
+        }
         let is_upgrade =
             |kind: &FaultKind| matches!(kind, FaultKind::Upgrade { .. } | FaultKind::UpgradeFrom { .. });
         let workloads = self.clients.iter().flat_map(|client| &client.workload).flat_map(|load| &load.topics);

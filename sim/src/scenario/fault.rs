@@ -10,6 +10,7 @@ mod targets;
 mod tests;
 
 use super::admin::{AdminCommand, BridgeCommand};
+use super::options::BrokerOption;
 use crate::history::{ClientNo, FaultId, Qos};
 use broker_core::FeatureLevel;
 use broker_core::ids::{NodeId, ShardId};
@@ -509,5 +510,15 @@ pub enum FaultKind {
     AnnotateMessages {
         /// Whether the nodes only store arrival times, like `quorate serve` with default options.
         defaults: bool,
+    },
+    /// For the whole run, the nodes have an option. With bridged sites, only those of the first site have it.
+    Configure {
+        /// The option.
+        option: BrokerOption,
+    },
+    /// For the whole run, an MQTT 3.1.1 client speaks MQTT 3.1. The history shows its packets as 3.1.1.
+    Mqtt31 {
+        /// The client.
+        client: ClientNo,
     },
 }

@@ -23,6 +23,7 @@ mod levels;
 mod liveness;
 mod memory;
 mod messages;
+mod options;
 mod order;
 mod outcomes;
 mod qos2;
@@ -229,6 +230,7 @@ pub const ALL: &[Checker] = &[
     messages::QOS0_QUEUED,
     outcomes::OUTCOMES,
     timing::status::HARM_REPORTED,
+    options::OPTIONS_APPLIED,
 ];
 
 /// The checkers that also apply to two bridged clusters, viewed as one broker. The checkers of the internal

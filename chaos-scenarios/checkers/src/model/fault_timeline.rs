@@ -139,6 +139,8 @@ impl<'a> FaultTimeline<'a> {
                             kind.kind,
                             FaultKind::LowThreshold { .. }
                                 | FaultKind::AnnotateMessages { .. }
+                                | FaultKind::Configure { .. }
+                                | FaultKind::Mqtt31 { .. }
                                 | FaultKind::Admin { .. }
                                 | FaultKind::ChangeSettings { .. }
                         )

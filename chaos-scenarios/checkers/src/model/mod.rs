@@ -13,6 +13,7 @@ mod connections;
 mod deletions;
 mod deliveries;
 mod fault_timeline;
+mod options;
 mod owed;
 mod publishes;
 pub(crate) mod requests;
@@ -121,6 +122,8 @@ impl<'a> Model<'a> {
         model.subs = subscriptions::read(&model);
         model.published = publishes::read(&model);
         model.deliveries = deliveries::read(&model);
+        options::upgrade_qos0(&mut model);
+        options::attribute_counted_drops(&mut model);
         model.owed = owed::read(&model);
         model.refuse_unauthorized_writes();
         model.ground.admin.add_writes(&mut model.writes);

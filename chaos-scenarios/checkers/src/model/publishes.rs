@@ -18,7 +18,7 @@ pub struct Published<'a> {
     pub tag: Tag,
     /// The message's topic.
     pub topic: TopicName,
-    /// The QoS with which the message was published.
+    /// The QoS with which the message was published, or to which the broker has upgraded it.
     pub qos: Qos,
     /// The message's RETAIN flag.
     pub retain: bool,

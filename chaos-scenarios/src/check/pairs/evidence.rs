@@ -4,7 +4,7 @@ use broker_core::event::{DropReason, Event};
 use broker_core::ids::NodeId;
 use chaos_checkers::model::{Conn, Model, Published, Sub};
 use sim::history::{AdminEvent, ConnAck, Packet, Publish, Qos, What, Will};
-use sim::scenario::FaultKind;
+use sim::scenario::{BrokerOption, FaultKind};
 use std::collections::BTreeMap;
 
 /// A run, with the coverage points that it reached.
@@ -217,6 +217,56 @@ impl<'a> Evidence<'a> {
             .conns
             .values()
             .filter(|conn| conn.connack.is_some_and(|(.., it)| matches!(it.reason, 0x85 | 0x87)));
-        refused.any(|conn| self.model.scenario.is_stranger(conn.client))
+        refused
+            .any(|conn| self.model.scenario.is_stranger(conn.client) && !self.model.refuses_client_id(conn))
+    }
+
+    pub(super) fn refused_prefix(&self) -> bool {
+        let mut conns = self.model.conns.values().filter(|conn| self.model.refuses_client_id(conn));
+        conns.any(|conn| conn.connack.is_some_and(|(.., it)| it.reason == 0x85))
+    }
+
+    pub(super) fn refused_character(&self) -> bool {
+        self.model.published.values().any(|message| {
+            let conn = self.sender(message);
+            let codes = [
+                message.refused.map(|it| it.1),
+                conn.connack.map(|it| it.2.reason),
+                conn.dismissed.map(|it| it.1.reason),
+            ];
+            codes.contains(&Some(0x90)) && self.model.refuses_characters(conn, message.topic.as_str())
+        })
+    }
+
+    pub(super) fn speaks_mqtt31(&self, conn: &Conn<'_>) -> bool {
+        !conn.is_v5()
+            && self
+                .model
+                .scenario
+                .faults
+                .iter()
+                .any(|it| it.kind == FaultKind::Mqtt31 { client: conn.client })
+    }
+
+    /// Whether a session received a message although the access rules deny all its granted filters.
+    pub(super) fn delivered_for_wide_filter(&self) -> bool {
+        self.model.sessions().any(|(_, subs, deliveries)| {
+            let mut granted = subs.iter().filter(|sub| sub.granted().is_some()).peekable();
+            !deliveries.is_empty() && granted.peek().is_some() && granted.all(|sub| self.model.is_wide(sub))
+        })
+    }
+
+    /// Whether the full queue of a durable session dropped a message after its acknowledgement.
+    pub(super) fn dropped_oldest(&self) -> bool {
+        let model = self.model;
+        model.scenario.has_option(BrokerOption::DropOldest)
+            && model.drops.iter().any(|((client_id, tag), drops)| {
+                let (place, reason) = drops[0];
+                let message = model.published.get(tag).filter(|it| !it.retain && it.sent.len() == 1);
+                let conns = client_id.and_then(|it| model.by_client_id.get(it));
+                reason == DropReason::QueueFull
+                    && conns.is_some_and(|conns| conns.iter().all(|it| model.conns[it].expiry_s().0 > 0))
+                    && message.and_then(|it| it.acknowledged).is_some_and(|it| it < place)
+            })
     }
 }

@@ -108,6 +108,8 @@ fn class(run: &Evidence<'_>, kind: &FaultKind) -> Option<&'static str> {
         | F::ChangeSettings { .. }
         | F::Admin { .. }
         | F::AnnotateMessages { .. }
+        | F::Configure { .. }
+        | F::Mqtt31 { .. }
         | F::Buggify { .. }
         | F::LowThreshold { .. } => None,
     }

@@ -7,6 +7,7 @@ use broker_core::event::{DropReason, Event};
 use broker_core::internal::annotation::ARRIVAL_PROPERTY;
 use chaos_checkers::situations::MIXED;
 use sim::history::{AdminEvent, BackupEvent, Packet, Qos, What};
+use sim::scenario::BrokerOption;
 
 /// A behaviour of the broker core that clients or operators can observe.
 #[derive(Debug)]
@@ -15,33 +16,24 @@ pub struct Feature {
     pub name: &'static str,
     /// The options that control the feature.
     pub options: &'static [&'static str],
-    /// `None` if the cluster campaign cannot show the feature. All its pairs are then reported as missing.
-    pub(super) took_effect: Option<fn(&Evidence<'_>) -> bool>,
+    pub(super) took_effect: fn(&Evidence<'_>) -> bool,
 }
 
 impl Feature {
-    /// Whether the cluster campaign can show the feature.
-    pub fn is_simulated(&self) -> bool {
-        self.took_effect.is_some()
-    }
-
     const fn with(self, options: &'static [&'static str]) -> Self {
         Feature { options, ..self }
     }
 }
 
 const fn row(name: &'static str, took_effect: fn(&Evidence<'_>) -> bool) -> Feature {
-    Feature { name, options: &[], took_effect: Some(took_effect) }
-}
-
-const fn missing(name: &'static str, options: &'static [&'static str]) -> Feature {
-    Feature { name, options, took_effect: None }
+    Feature { name, options: &[], took_effect }
 }
 
 /// All features.
 pub const FEATURES: &[Feature] = &[
     // Messages and subscriptions.
-    row("MQTT 3.1.1", |run| run.delivered(|_, conn| !conn.is_v5())),
+    row("MQTT 3.1", |run| run.delivered(|_, conn| run.speaks_mqtt31(conn))),
+    row("MQTT 3.1.1", |run| run.delivered(|_, conn| !conn.is_v5() && !run.speaks_mqtt31(conn))),
     row("MQTT 5.0", |run| run.delivered(|_, conn| conn.is_v5())),
     row("QoS 0", |run| run.delivered_packet(|it| it.qos == Qos::AtMostOnce)),
     row("QoS 1", |run| run.delivered_packet(|it| it.qos == Qos::AtLeastOnce)),
@@ -60,6 +52,10 @@ pub const FEATURES: &[Feature] = &[
     row("unsubscribing", |run| run.received(|it| matches!(it, Packet::UnsubAck(_)))),
     row("unlogged publishes", |run| run.reached("marker: unlogged-publish-accepted")),
     row("queued QoS 0", |run| run.queued_qos0()).with(&["messages.queue_qos0"]),
+    row("upgraded QoS 0", |run| run.delivered(|message, _| message.is_upgraded()))
+        .with(&["messages.upgrade_qos0"]),
+    row("control character check", |run| run.refused_character())
+        .with(&["validation.refuse_control_characters"]),
     row("arrival times", |run| {
         run.delivered_packet(|it| it.user_properties.iter().any(|(name, _)| name == ARRIVAL_PROPERTY))
     })
@@ -85,10 +81,23 @@ pub const FEATURES: &[Feature] = &[
     // Access.
     row("access rules", |run| run.dropped(DropReason::NotAuthorized)).with(&["acl"]),
     row("session owners", |run| run.refused_other_user()),
+    row("wide subscriptions", |run| run.delivered_for_wide_filter()).with(&["wide_subscriptions"]),
+    row("identifier prefixes", |run| run.refused_prefix()).with(&["client_id_prefixes"]),
+    // All clients send the same identifier, so two sessions exist only if it is replaced.
+    row("user names as identifiers", |run| {
+        run.model.scenario.has_option(BrokerOption::UserNameAsClientId)
+            && run.delivered(|message, conn| conn.resumed() && message.client_id != conn.client_id())
+    })
+    .with(&["user_name_as_client_id"]),
     row("enhanced authentication", |run| run.received(|it| matches!(it, Packet::Auth { .. }))),
     // Limits.
     row("queue limits", |run| run.dropped(DropReason::QueueFull))
         .with(&["limits.queue_messages_max", "limits.queue_bytes_max"]),
+    row("dropping the oldest", |run| run.dropped_oldest()).with(&["backlog.when_full"]),
+    row("refusing when full", |run| {
+        run.model.scenario.has_option(BrokerOption::RefuseWhenFull)
+            && run.limit("queue_messages_max or queue_bytes_max")
+    }),
     row("retained limits", |run| run.dropped(DropReason::RetainedFull) || run.limit("retained_"))
         .with(&["limits.retained_messages_max", "limits.retained_bytes_max"]),
     row("subscription limit", |run| {
@@ -152,14 +161,15 @@ pub const FEATURES: &[Feature] = &[
     row("outgoing bridges", |run| run.crossed_bridge(0)).with(&["bridge"]),
     row("incoming bridges", |run| run.crossed_bridge(1)),
     row("dead letters", |run| run.reached("marker: bridge-dead-letter-writing")),
-    // The checkers reach no verdict after a crash.
-    missing("async durability", &["durability"]),
-    // Neither the simulated nodes and clients nor the checkers support these.
-    missing("MQTT 3.1", &[]),
-    missing("drop_oldest and refuse", &["backlog.when_full"]),
-    missing("upgraded QoS 0", &["messages.upgrade_qos0"]),
-    missing("control character check", &["validation.refuse_control_characters"]),
-    missing("wide subscriptions", &["wide_subscriptions"]),
-    missing("identifier rules", &["user_name_as_client_id", "client_id_prefixes"]),
-    missing("awaiting a restore", &["admin.await_restore"]),
+];
+
+/// The pairs that no cluster can have, each in the order of [`FEATURES`].
+pub(super) const EXCLUSIVE: [[&str; 2]; 4] = [
+    // A session that is named after its user has no assigned identifier, and no other user can ask for it.
+    ["assigned identifiers", "user names as identifiers"],
+    ["session owners", "user names as identifiers"],
+    // A node refuses a configuration with both.
+    ["identifier prefixes", "user names as identifiers"],
+    // These are values of one option.
+    ["dropping the oldest", "refusing when full"],
 ];

@@ -35,7 +35,7 @@ pub(super) fn record(model: &Model<'_>, situations: &BTreeMap<&'static str, u32>
         return;
     }
     let run = Evidence::new(model, situations);
-    let features = FEATURES.iter().filter(|feature| feature.took_effect.is_some_and(|test| test(&run)));
+    let features = FEATURES.iter().filter(|feature| (feature.took_effect)(&run));
     let names = features.map(|feature| feature.name).chain(faults::effective(&run));
     coverage.faults.insert(EFFECTS_PREFIX.to_owned(), names.map(|name| (name.to_owned(), 1)).collect());
 }
@@ -66,10 +66,12 @@ fn names() -> impl Iterator<Item = &'static str> {
     FEATURES.iter().map(|feature| feature.name).chain(faults::CLASSES)
 }
 
-/// Each feature with each later feature, and with each fault class.
+/// Each feature with each later feature that it can be combined with, and with each fault class.
 fn all() -> impl Iterator<Item = [&'static str; 2]> {
     let features = FEATURES.iter().enumerate();
-    features.flat_map(|(index, feature)| names().skip(index + 1).map(|other| [feature.name, other]))
+    features
+        .flat_map(|(index, feature)| names().skip(index + 1).map(|other| [feature.name, other]))
+        .filter(|pair| !features::EXCLUSIVE.contains(pair))
 }
 
 /// The pairs that fewer than [`RUNS_MIN`] runs reached.
@@ -121,6 +123,7 @@ pub fn matrix(coverage: &Coverage) -> String {
             let _ = write!(text, "{number:>3} {name:<26}");
             for (_, other) in columns.iter().filter(|(column, _)| column <= number) {
                 let _ = match runs(coverage, name, other) {
+                    0 if features::EXCLUSIVE.contains(&[*other, *name]) => write!(text, "    -"),
                     count @ ..RUNS_MIN => write!(text, "   *{count}"),
                     count @ ..10_000 => write!(text, " {count:>4}"),
                     count => write!(text, " {:>3}k", count / 1_000),

@@ -252,6 +252,8 @@ const fn is_permanent(kind: &FaultKind) -> bool {
         kind,
         FaultKind::LowThreshold { .. }
             | FaultKind::AnnotateMessages { .. }
+            | FaultKind::Configure { .. }
+            | FaultKind::Mqtt31 { .. }
             | FaultKind::BridgedSites { .. }
             | FaultKind::BridgeRules { .. }
             | FaultKind::Stranger { .. }

@@ -9,7 +9,8 @@ use broker_core::time::Instant;
 use broker_core::{FeatureLevel, SHARDS_MAX};
 use sim::history::{ClientNo, FaultId, Qos};
 use sim::scenario::{
-    AdminCommand, BridgeCommand, BuggifyPoint, Direction, Fault, FaultKind, Scenario, Span, Threshold,
+    AdminCommand, BridgeCommand, BrokerOption, BuggifyPoint, Direction, Fault, FaultKind, Scenario, Span,
+    Threshold,
 };
 use std::collections::BTreeSet;
 
@@ -27,6 +28,17 @@ const BRIDGE_COMMANDS: [(&str, BridgeCommand); 5] = [
     ("limit-packets", BridgeCommand::LimitPackets),
     ("resend", BridgeCommand::Resend),
     ("discard", BridgeCommand::Discard),
+];
+
+const BROKER_OPTIONS: [(&str, BrokerOption); 8] = [
+    ("drop-oldest", BrokerOption::DropOldest),
+    ("refuse-when-full", BrokerOption::RefuseWhenFull),
+    ("upgrade-qos0", BrokerOption::UpgradeQos0),
+    ("refuse-control-characters", BrokerOption::RefuseControlCharacters),
+    ("wide-subscriptions", BrokerOption::WideSubscriptions),
+    ("client-id-prefixes", BrokerOption::ClientIdPrefixes),
+    ("user-name-as-client-id", BrokerOption::UserNameAsClientId),
+    ("shard-key", BrokerOption::ShardKey),
 ];
 
 /// The ranges from which each seed draws the start and the length of a fault, in nanoseconds.
@@ -272,6 +284,7 @@ pub(super) fn visit_kind(fields: &mut Fields<'_>, kind: &mut FaultKind, targets:
         | FaultKind::ClientStall { client }
         | FaultKind::NoAck { client }
         | FaultKind::EnhancedAuth { client }
+        | FaultKind::Mqtt31 { client }
         | FaultKind::Stranger { client } => visit_client(fields, client, targets),
         FaultKind::Latency { client, extra_ms } | FaultKind::LateAck { client, extra_ms } => {
             visit_client(fields, client, targets);
@@ -303,6 +316,7 @@ pub(super) fn visit_kind(fields: &mut Fields<'_>, kind: &mut FaultKind, targets:
             fields.optional("one_in", one_in, 1, &POSITIVE);
         }
         FaultKind::AnnotateMessages { defaults } => fields.optional("defaults", defaults, false, &Flag),
+        FaultKind::Configure { option } => fields.required("option", option, &Choice(&BROKER_OPTIONS)),
         FaultKind::LowThreshold { threshold, value } => {
             let names: Vec<_> = Threshold::ALL.iter().map(|known| (known.name(), *known)).collect();
             fields.required("threshold", threshold, &Choice(&names));

@@ -57,6 +57,8 @@ const fn engines(kind: &FaultKind) -> &'static [Engine] {
         FaultKind::Buggify { .. }
         | FaultKind::LowThreshold { .. }
         | FaultKind::AnnotateMessages { .. }
+        | FaultKind::Configure { .. }
+        | FaultKind::Mqtt31 { .. }
         | FaultKind::SegmentRot { .. }
         | FaultKind::ClockRate { .. }
         | FaultKind::MemoryPressure { .. }

@@ -110,6 +110,8 @@ impl FaultKind {
             | FaultKind::Buggify { .. }
             | FaultKind::LowThreshold { .. }
             | FaultKind::AnnotateMessages { .. }
+            | FaultKind::Configure { .. }
+            | FaultKind::Mqtt31 { .. }
             | FaultKind::SegmentRot { .. }
             | FaultKind::MemoryPressure { .. }
             | FaultKind::RateLimit { .. }

@@ -21,6 +21,7 @@ use super::row::{Flags, NodeField as _, Row, fault_table};
 use super::{Direction, FaultKind};
 use crate::history::{ClientNo, Qos};
 use crate::scenario::admin::{AdminCommand, BridgeCommand};
+use crate::scenario::options::BrokerOption;
 use broker_core::FeatureLevel;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::internal::markers::{BuggifyPoint, Threshold};
@@ -314,6 +315,13 @@ fault_table! {
         about: "a client withholds its acknowledgements",
         client: client,
     }
+    Mqtt31 { client: CLIENT } => {
+        keyword: "mqtt-31",
+        name: "MQTT 3.1 client",
+        about: "an MQTT 3.1.1 client speaks MQTT 3.1 for the whole run",
+        client: client,
+        flags: [instantaneous],
+    }
     EnhancedAuth { client: CLIENT } => {
         keyword: "enhanced-auth",
         name: "enhanced authentication",
@@ -424,6 +432,12 @@ fault_table! {
         keyword: "annotate-messages",
         name: "annotated messages",
         about: "arrival times are recorded, and QoS 0 may be queued",
+        flags: [instantaneous],
+    }
+    Configure { option: BrokerOption::DropOldest } => {
+        keyword: "configure",
+        name: "broker option",
+        about: "an option of the broker is set for the whole run",
         flags: [instantaneous],
     }
     LowThreshold { threshold: Threshold::ExpiryGap, value: 1 } => {

@@ -526,6 +526,11 @@ impl<'m, 'a> Conditions<'m, 'a> {
         [period.from].into_iter().chain(changes).any(|at| !allows(&scenario.permissions(client, at)))
     }
 
+    /// Whether the node of `conn` refuses messages on `topic` as invalid.
+    pub(super) fn refuses_topic(&self, conn: &Conn<'_>, topic: &str) -> bool {
+        self.exceeds_topic_limits(topic) || self.model.refuses_characters(conn, topic)
+    }
+
     /// Whether `client` may have lacked the right to publish to `topic` in `period`.
     pub(super) fn denies_publish(&self, client: ClientNo, topic: &str, period: Period) -> bool {
         let Ok(name) = TopicName::parse(topic.into()) else { return false };

@@ -3,6 +3,7 @@
 
 use super::conditions::Conditions;
 use super::exchanges::{self, Exchange, Exchanges};
+use super::full_queues;
 use super::occupancy;
 use super::period::Period;
 use crate::checkers::Violation;
@@ -43,8 +44,8 @@ const REFUSALS: [Rule; 9] = [
             || (end.cx.is_short_of_memory(end.conn.node, end.period) && end.may_need_new_session())
     }),
     (0x8B, "a node that is shutting down", |end| end.cx.is_stopping(end.conn.node, end.decision())),
-    (0x90, "a will topic beyond the topic limits", |end| {
-        end.connect.will.as_ref().is_some_and(|will| end.cx.exceeds_topic_limits(&will.topic))
+    (0x90, "a will topic beyond the topic limits, or with a forbidden character", |end| {
+        end.connect.will.as_ref().is_some_and(|will| end.cx.refuses_topic(end.conn, &will.topic))
     }),
     (0x95, "a packet beyond a Maximum Packet Size", |end| end.exceeds_packet_size()),
     (0x97, "a full disk, or as many connections or sessions as the limit", |end| {
@@ -71,8 +72,10 @@ const DISCONNECTS: [Rule; 11] = [
     }),
     (0x8B, "a node that is shutting down", |end| end.cx.is_stopping(end.conn.node, end.decision())),
     (0x8D, "a client that was silent for 1.5 times its keep alive", |end| end.was_silent()),
-    (0x90, "a publish beyond the topic limits", |end| {
-        end.exchanges.unanswered_publishes().any(|(_, publish)| end.cx.exceeds_topic_limits(&publish.topic))
+    (0x90, "a publish beyond the topic limits, or with a forbidden character", |end| {
+        end.exchanges
+            .unanswered_publishes()
+            .any(|(_, publish)| end.cx.refuses_topic(end.conn, &publish.topic))
     }),
     (0x93, "more publishes in flight than Receive Maximum", |end| {
         let receive_max = end.cx.limit(|limits| limits.receive_max);
@@ -344,6 +347,7 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
             keep_alive_limits.any(|max| max > 0 && !(1..=max).contains(&connect.keep_alive_s));
         let needs_identifier = connect.client_id.is_empty() && !connect.clean_start;
         connect.client_id.len() as u64 > cx.limit(|limits| limits.client_id_bytes_max)
+            || cx.model.refuses_client_id(self.conn)
             || (connect.version == Version::V311 && (exceeds_keep_alive || needs_identifier))
     }
 
@@ -401,7 +405,12 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
         let (cx, node, period) = (self.cx, self.conn.node, self.since_request());
         !self.conn.is_v5()
             && self.has_unanswered_publish()
-            && (cx.lacks_disk_space_for(node, period) || cx.is_out_of_memory(node, period))
+            && (cx.lacks_disk_space_for(node, period)
+                || cx.is_out_of_memory(node, period)
+                || self
+                    .exchanges
+                    .unanswered_publishes()
+                    .any(|(_, it)| full_queues::may_refuse(cx, it, period)))
     }
 
     /// Whether the node was out of memory, and may have buffered enough bytes for the client to disconnect it
@@ -473,6 +482,7 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
                 || (is_hidden
                     && (cx.lacks_disk_space_for(self.conn.node, period)
                         || cx.is_out_of_memory(self.conn.node, period)
+                        || exchange.publish().is_some_and(|it| full_queues::may_refuse(cx, it, period))
                         || refuses_in_partition(cx, period)))
         };
         list.iter().enumerate().filter(|(_, exchange)| may_be_refused(exchange)).any(|(index, exchange)| {

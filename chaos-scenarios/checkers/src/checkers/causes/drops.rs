@@ -4,7 +4,7 @@ use super::backlog::Load;
 use super::conditions::Conditions;
 use super::connections::refuses_in_partition;
 use super::period::Period;
-use super::{exchanges, occupancy};
+use super::{exchanges, full_queues, occupancy};
 use crate::checkers::Violation;
 use crate::checkers::cases;
 use crate::model::bridges::Bridges;
@@ -29,6 +29,9 @@ pub(in crate::checkers) fn first_unjustified_drop(model: &Model<'_>) -> Option<V
     // repeats the event much later.
     let mut judged = BTreeSet::new();
     model.history.records.iter().enumerate().find_map(|(place, record)| {
+        if let Some(violation) = full_queues::unjustified_count(&cx, place) {
+            return Some(violation);
+        }
         let What::Broker { node, event: Event::Dropped { client_id, payload, reason, .. } } = &record.what
         else {
             return None;

@@ -10,7 +10,7 @@
 //! | `occupancy`, `backlog` | upper bounds on the usage of each limit |
 //! | `disks` | the recorded disk space, which narrows the possible causes |
 //! | `exchanges` | the requests of a connection, paired with their responses |
-//! | `connections`, `responses`, `nodes`, `drops` | the rules |
+//! | `connections`, `responses`, `nodes`, `drops`, `full_queues` | the rules |
 
 mod backlog;
 mod conditions;
@@ -18,6 +18,7 @@ mod connections;
 mod disks;
 mod drops;
 mod exchanges;
+mod full_queues;
 mod nodes;
 mod occupancy;
 mod period;

@@ -3,6 +3,7 @@
 use super::conditions::Conditions;
 use super::connections::refuses_in_partition;
 use super::exchanges::{self, Exchange, Exchanges};
+use super::full_queues;
 use super::occupancy;
 use super::period::Period;
 use crate::checkers::Violation;
@@ -12,6 +13,7 @@ use crate::model::{Conn, Model, RecordIndex, SessionLifetime, Sub};
 use broker_core::time::Instant;
 use broker_core::{FeatureLevel, TopicName};
 use sim::history::{Packet, Publish, Qos, Subscription, What};
+use sim::scenario::BrokerOption;
 use std::collections::BTreeMap;
 
 const NO_MATCHING_SUBSCRIBERS: u8 = 0x10;
@@ -168,11 +170,12 @@ impl<'m, 'a> Judge<'_, 'm, 'a> {
             }
             IMPLEMENTATION_SPECIFIC_ERROR => (refuses_in_partition(cx, period), NO_PARTITION),
             NOT_AUTHORIZED => (cx.denies_publish(conn.client, &publish.topic, period), ALLOWED),
-            TOPIC_NAME_INVALID => (cx.exceeds_topic_limits(&publish.topic), WITHIN_TOPIC_LIMITS),
+            TOPIC_NAME_INVALID => (cx.refuses_topic(conn, &publish.topic), WITHIN_TOPIC_LIMITS),
             QUOTA_EXCEEDED => {
                 let is_retained = publish.retain && !publish.payload.is_empty();
                 let is_full = cx.lacks_disk_space_for(conn.node, period)
                     || ((publish.retain || !publish.dup) && cx.is_out_of_memory(conn.node, period))
+                    || full_queues::may_refuse(cx, publish, period)
                     || (is_retained && occupancy::retained_store_is_full(cx, &publish.topic, places));
                 (is_full, "no lack of disk space, memory or retained capacity justifies that")
             }
@@ -194,7 +197,9 @@ impl<'m, 'a> Judge<'_, 'm, 'a> {
             return (code != requested)
                 .then(|| format!("the client asked for QoS {requested}, which the broker supports"));
         }
-        let filter = exchanges::parse_filter(&options.filter);
+        let may_be_wide = cx.model.scenario.has_option_at(conn.node, BrokerOption::WideSubscriptions);
+        let filter =
+            exchanges::parse_filter(&options.filter).filter(|it| !may_be_wide || it.share().is_some());
         let is_denied =
             filter.is_some_and(|filter| cx.denies(conn.client, period, |rules| rules.allows_filter(&filter)));
         let is_full = cx.may_refuse_for_space(conn.node, period)

@@ -4,7 +4,7 @@
 use super::builder::Builder;
 use broker_core::ids::NodeId;
 use broker_core::time::Instant;
-use sim::history::{ClientNo, Disconnect, Qos, Subscription};
+use sim::history::{ClientNo, Disconnect, Qos, Subscription, Version};
 use sim::scenario::{Action, Direction, FaultKind, Milestone, Misdeed, PublishSpec, When, WillSpec};
 
 /// Takes down the node of devices that show their presence with retained wills. All but one return at another
@@ -123,5 +123,15 @@ pub(super) fn faulty_device(builder: &mut Builder<'_>) {
     for misdeed in [Misdeed::SecondConnect, Misdeed::WildcardTopic] {
         let at_ms = builder.within(builder.busy);
         builder.at(at_ms, client, Action::Misdeed(misdeed));
+    }
+}
+
+/// Lets about half of the MQTT 3.1.1 clients speak MQTT 3.1, which requires a client identifier.
+pub(super) fn mqtt31_devices(builder: &mut Builder<'_>) {
+    for client in (0..u32::MAX).map(ClientNo).take(builder.scenario.clients.len()) {
+        let spec = builder.spec(client);
+        if spec.version == Version::V311 && !spec.client_id.is_empty() && builder.rng.chance(1, 2) {
+            builder.fault(0, 0, FaultKind::Mqtt31 { client });
+        }
     }
 }

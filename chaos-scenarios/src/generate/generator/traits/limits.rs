@@ -2,7 +2,7 @@
 
 use super::builder::Builder;
 use broker_core::time::Instant;
-use sim::history::{Qos, Subscription, Version};
+use sim::history::{ClientNo, Qos, Subscription, Version};
 use sim::scenario::{
     AccessAction, AccessList, AccessRule, Action, Direction, FaultKind, Misdeed, PublishSpec,
 };
@@ -132,10 +132,11 @@ pub(super) fn access_rules(builder: &mut Builder<'_>) {
 
 /// Adds a client that tries to connect for a moment, and then gives up. With MQTT 3.1.1, it would return
 /// when the faults end, and be refused forever.
-fn add_visitor(builder: &mut Builder<'_>, client_id: String, at_ms: u64) {
+pub(super) fn add_visitor(builder: &mut Builder<'_>, client_id: String, at_ms: u64) -> ClientNo {
     let client = builder.add_v5_client("", false);
     let spec = builder.spec(client);
     (spec.client_id, spec.keep_alive_s, spec.connect_at) = (client_id, 2, Some(Instant::from_millis(at_ms)));
     spec.conduct.backoff.first_ms = 500;
     builder.at(at_ms + 400, client, Action::Drop);
+    client
 }

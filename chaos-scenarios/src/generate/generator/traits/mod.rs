@@ -18,6 +18,7 @@ mod handovers;
 mod lifetimes;
 mod limits;
 mod link_outages;
+mod options;
 mod settings;
 mod single_faults;
 pub(super) mod sites;
@@ -42,6 +43,7 @@ const TRAITS: &[Trait] = &[
     ("clean sessions only", 7, 1, settings::clean_sessions_only),
     ("many topics", 4, 25, settings::many_topics),
     ("many shards", 40, 1, settings::many_shards),
+    ("shard key", NEVER, 75, options::shard_key),
     ("crash", NEVER, 20, single_faults::crash),
     ("pause", NEVER, 30, single_faults::pause),
     ("disk error", NEVER, 38, single_faults::disk_error),
@@ -120,6 +122,13 @@ const TRAITS: &[Trait] = &[
     ("damaged segments", 4, 90, sizes::damaged_segments),
     ("damage behind a snapshot", 2, 1, sizes::damage_behind_a_snapshot),
     ("access rules", NEVER, 33, limits::access_rules),
+    ("wide subscriptions", NEVER, 85, options::wide_subscriptions),
+    ("upgraded QoS 0", NEVER, 35, options::upgraded_qos0),
+    ("control characters", NEVER, 35, options::control_characters),
+    ("user names as identifiers", NEVER, 65, options::user_names_as_ids),
+    ("identifier prefixes", NEVER, 48, options::client_id_prefixes),
+    ("full queue", NEVER, 60, options::full_queue),
+    ("MQTT 3.1 devices", NEVER, 35, devices::mqtt31_devices),
     ("topic limits", NEVER, 33, limits::topic_limits),
     ("client id limit", NEVER, 35, limits::client_id_limit),
     ("subscription limit", NEVER, 42, limits::subscription_limit),

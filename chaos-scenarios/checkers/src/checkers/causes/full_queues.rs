@@ -1,0 +1,64 @@
+//! The causes of the refusals and counted drops that `backlog.when_full` adds.
+
+use super::conditions::Conditions;
+use super::period::Period;
+use crate::checkers::Violation;
+use crate::model::RecordIndex;
+use crate::model::bridges::Bridges;
+use broker_core::TopicName;
+use broker_core::event::{DropReason, Event};
+use broker_core::time::{Duration, Instant};
+use sim::history::{Publish, Qos, What};
+use sim::scenario::{BrokerOption, Threshold};
+
+/// Whether the nodes refuse publishes for a full queue, and `publish` may have met one in `period`.
+pub(super) fn may_refuse(cx: &Conditions<'_, '_>, publish: &Publish, period: Period) -> bool {
+    let model = cx.model;
+    if publish.qos == Qos::AtMostOnce || !model.scenario.has_option(BrokerOption::RefuseWhenFull) {
+        return false;
+    }
+    let Ok(topic) = TopicName::parse(publish.topic.clone()) else { return false };
+    let is_bridged = || Bridges::of(model).is_some_and(|it| it.map(topic.as_str(), 0, 1).is_some());
+    model.sessions().any(|(life, subs, _)| {
+        let reliable = subs.iter().filter(|sub| sub.options.qos != Qos::AtMostOnce);
+        reliable.filter(|sub| sub.matches(&topic) && model.at(sub.requested) <= period.until).any(|sub| {
+            match sub.is_shared() {
+                true => may_be_full(cx, Some(&sub.options.filter), period),
+                false => {
+                    life.conns.iter().any(|it| model.conns[it].expiry_s().1 > 0)
+                        && may_be_full(cx, Some(life.client_id), period)
+                }
+            }
+        })
+    }) || (is_bridged() && may_be_full(cx, None, period))
+}
+
+/// Checks the record `place`, if it reports that a full queue has dropped messages that were on disk.
+pub(super) fn unjustified_count(cx: &Conditions<'_, '_>, place: RecordIndex) -> Option<Violation> {
+    let record = cx.model.record(place);
+    let What::Broker {
+        event: Event::BacklogDropped { client_id, reason: DropReason::QueueFull, .. }, ..
+    } = &record.what
+    else {
+        return None;
+    };
+    // A node that replays its log repeats the report much later.
+    let is_justified = cx.model.scenario.has_option(BrokerOption::DropOldest)
+        && may_be_full(cx, Some(client_id), Period::new(Instant::ZERO, record.at));
+    (!is_justified).then(|| {
+        let what = format!("'{client_id}' lost stored messages, which needs `drop_oldest` and a full queue");
+        Violation::at(cx.model, place, what)
+    })
+}
+
+/// Whether the queue of a client or group may have reached its limits or the disk budget. For a bridge's
+/// queue, everything sent so far counts.
+fn may_be_full(cx: &Conditions<'_, '_>, name: Option<&str>, period: Period) -> bool {
+    let (backlogs, bytes_max) = (cx.backlogs(), cx.limit(|limits| limits.queue_bytes_max));
+    let load =
+        name.and_then(|name| backlogs.of(name, period)).unwrap_or_else(|| backlogs.sent_by(period.until));
+    load.messages > cx.limit(|limits| limits.queue_messages_max)
+        || load.bytes > bytes_max
+        || (cx.model.scenario.threshold(Threshold::BacklogMarginBytes).is_some()
+            && backlogs.stored_bytes(cx.with_stale_news(period, Duration::from_secs(1))) >= bytes_max)
+}

@@ -1,0 +1,142 @@
+//! The effects of the broker's options on the model.
+
+use super::bridges::Bridges;
+use super::{Conn, Model, Published, RecordIndex, Sub};
+use broker_core::FeatureLevel;
+use broker_core::event::{DropReason, Event};
+use sim::history::{Qos, Tag, What};
+use sim::scenario::BrokerOption;
+use std::collections::BTreeSet;
+
+/// The feature level from which a gateway upgrades QoS 0.
+const UPGRADES: FeatureLevel = FeatureLevel::new(5);
+
+impl Model<'_> {
+    /// Whether the node of `conn` must refuse `topic` for a control character or a Unicode noncharacter.
+    #[doc(hidden)]
+    pub fn refuses_characters(&self, conn: &Conn<'_>, topic: &str) -> bool {
+        let is_noncharacter = |code: u32| code & 0xFFFE == 0xFFFE || (0xFDD0..=0xFDEF).contains(&code);
+        topic.chars().any(|it| it.is_control() || is_noncharacter(it.into()))
+            && self.scenario.has_option_at(conn.node, BrokerOption::RefuseControlCharacters)
+    }
+
+    /// Whether the rules for client identifiers refuse `conn`. A client's user name is its identifier, unless
+    /// it logs in as another user.
+    #[doc(hidden)]
+    pub fn refuses_client_id(&self, conn: &Conn<'_>) -> bool {
+        let has = |option| self.scenario.has_option_at(conn.node, option);
+        conn.connect.is_some_and(|(.., connect)| match connect.client_id.chars().next() {
+            None => has(BrokerOption::UserNameAsClientId),
+            Some(first) => {
+                !first.is_ascii_lowercase()
+                    && has(BrokerOption::ClientIdPrefixes)
+                    && self.scenario.is_stranger(conn.client)
+            }
+        })
+    }
+
+    /// Whether the access rules denied the filter of `sub` from the CONNECT until a SUBACK granted it.
+    #[doc(hidden)]
+    pub fn is_wide(&self, sub: &Sub<'_>) -> bool {
+        let Some((granted, _)) = sub.granted().filter(|_| !self.scenario.acl.is_empty()) else {
+            return false;
+        };
+        let conn = &self.conns[&sub.conn];
+        let changes = self.scenario.acl.iter().map(|list| list.from);
+        let mut times =
+            changes.filter(|at| (conn.opened_at..=self.at(granted)).contains(at)).chain([conn.opened_at]);
+        times.all(|at| !self.scenario.permissions(conn.client, at).allows_filter(&sub.filter))
+    }
+}
+
+impl Published<'_> {
+    /// Whether the broker has raised the QoS of this PUBLISH from 0 to 1.
+    #[doc(hidden)]
+    pub fn is_upgraded(&self) -> bool {
+        self.qos == Qos::AtLeastOnce
+            && self.first().id == 0
+            && self.will_of.is_none()
+            && self.may_be_upgraded()
+    }
+
+    fn may_be_upgraded(&self) -> bool {
+        self.topic.as_str().split('/').next() == Some("$upgraded")
+    }
+}
+
+/// Gives QoS 1 to the messages that `messages.upgrade_qos0` selects. If the gateway lacked the feature level
+/// when a message was sent, and the cluster reached it later, the deliveries decide.
+pub(super) fn upgrade_qos0(model: &mut Model<'_>) {
+    if !model.scenario.has_option(BrokerOption::UpgradeQos0) {
+        return;
+    }
+    let is_upgraded = |message: &&Published<'_>| {
+        let (sent, node) = (message.first().place, model.conns[&message.first().conn].node);
+        let level = model
+            .reported_level(node, sent)
+            .or_else(|| (!model.ground.is_cluster()).then(|| model.ground.program(node, model.at(sent))));
+        let mut copies = model.deliveries.iter().flatten().filter(|it| it.tag == Some(message.tag));
+        model.scenario.site_of(node) == 0
+            && (level >= Some(UPGRADES)
+                || model.level_reached_at(UPGRADES).is_some_and(|from| {
+                    copies.any(|it| it.publish.qos != Qos::AtMostOnce && from <= model.at(it.place))
+                }))
+    };
+    let selected = model.published.values().filter(|it| it.qos == Qos::AtMostOnce && it.may_be_upgraded());
+    let tags: BTreeSet<Tag> = selected.filter(is_upgraded).map(|it| it.tag).collect();
+    model.published.values_mut().filter(|it| tags.contains(&it.tag)).for_each(|it| it.qos = Qos::AtLeastOnce);
+}
+
+/// Names the messages that `drop_oldest` removed while they were on disk. The broker reports only their
+/// number, so each report stands for that many of the oldest messages that the queue never delivered.
+pub(super) fn attribute_counted_drops(model: &mut Model<'_>) {
+    if !model.scenario.has_option(BrokerOption::DropOldest) {
+        return;
+    }
+    for (place, record) in model.history.records.iter().enumerate() {
+        if let What::Broker {
+            event: Event::BacklogDropped { client_id, count, reason: DropReason::QueueFull },
+            ..
+        } = &record.what
+        {
+            for tag in missing(model, client_id, place).into_iter().take(*count as usize) {
+                model.drops.insert((Some(&client_id[..]), tag), vec![(place, DropReason::QueueFull)]);
+            }
+        }
+    }
+}
+
+/// The messages that may have entered the queue `name` before the record `until`, and that were neither
+/// delivered nor dropped. The acknowledged ones come first, and the oldest among them.
+fn missing<'a>(model: &Model<'a>, name: &'a str, until: RecordIndex) -> Vec<Tag> {
+    let (mut subs, mut received) = (Vec::new(), BTreeSet::new());
+    for (life, own, deliveries) in model.sessions() {
+        let known = subs.len();
+        subs.extend(own.iter().filter(|sub| life.client_id == name || sub.options.filter == name));
+        if subs.len() > known {
+            received.extend(deliveries.iter().filter(|it| !it.retained).filter_map(|it| it.tag));
+        }
+    }
+    let is_bridge = name.starts_with("$bridge/");
+    if is_bridge {
+        let remote = model
+            .deliveries
+            .iter()
+            .flatten()
+            .filter(|it| model.scenario.site_of(model.conns[&it.conn].node) > 0);
+        received.extend(remote.filter_map(|it| it.tag));
+    }
+    let bridges = Bridges::of(model).filter(|_| is_bridge);
+    let is_missing = |it: &&Published<'_>| {
+        it.first().place < until
+            && it.refused.is_none()
+            && !received.contains(&it.tag)
+            && !model.drops.contains_key(&(Some(name), it.tag))
+            && (subs.iter().any(|sub| {
+                sub.matches(&it.topic) && sub.perhaps(it.first().place, it.acknowledged.unwrap_or(until))
+            }) || bridges.as_ref().is_some_and(|bridges| bridges.map(it.topic.as_str(), 0, 1).is_some()))
+    };
+    let mut messages: Vec<_> = model.published.values().filter(is_missing).collect();
+    messages.sort_by_key(|it| (it.acknowledged.is_none(), it.first().place));
+    messages.into_iter().map(|it| it.tag).collect()
+}

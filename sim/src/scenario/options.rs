@@ -1,0 +1,55 @@
+//! The broker options that a scenario can set with [`FaultKind::Configure`].
+
+use super::{FaultKind, Scenario};
+use broker_core::auth::ClientIds;
+use broker_core::ids::NodeId;
+use serde::{Deserialize, Serialize};
+
+/// An option of the broker, with a value other than its default.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum BrokerOption {
+    /// `backlog.when_full = "drop_oldest"`.
+    DropOldest,
+    /// `backlog.when_full = "refuse"`.
+    RefuseWhenFull,
+    /// `messages.upgrade_qos0 = ["$upgraded/#"]`.
+    UpgradeQos0,
+    /// `validation.refuse_control_characters = true`.
+    RefuseControlCharacters,
+    /// `wide_subscriptions = true`.
+    WideSubscriptions,
+    /// `client_id_prefixes`, with each lowercase ASCII letter and `%u`.
+    ClientIdPrefixes,
+    /// `user_name_as_client_id = true`. All clients then send the same identifier. The history shows their
+    /// own identifiers, which are also their user names.
+    UserNameAsClientId,
+    /// `sharding.key_levels = 2`, unless a node starts with a version that has no shard keys.
+    ShardKey,
+}
+
+impl Scenario {
+    /// Whether the nodes of the first site have `option`.
+    #[doc(hidden)]
+    pub fn has_option(&self, option: BrokerOption) -> bool {
+        self.faults_that_happen()
+            .any(|fault| matches!(fault.kind, FaultKind::Configure { option: it } if it == option))
+    }
+
+    /// Whether `node` has `option`.
+    #[doc(hidden)]
+    pub fn has_option_at(&self, node: NodeId, option: BrokerOption) -> bool {
+        self.has_option(option) && self.site_of(node) == 0
+    }
+
+    /// The client identifiers that `node` accepts.
+    pub(crate) fn client_ids(&self, node: NodeId) -> ClientIds {
+        if self.has_option_at(node, BrokerOption::UserNameAsClientId) {
+            ClientIds::UserName
+        } else if self.has_option_at(node, BrokerOption::ClientIdPrefixes) {
+            ClientIds::Prefixed(('a'..='z').map(String::from).chain(["%u".to_owned()]).collect())
+        } else {
+            ClientIds::Any
+        }
+    }
+}
