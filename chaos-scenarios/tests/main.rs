@@ -2,6 +2,7 @@
 
 #![cfg(not(madsim))]
 
+mod broker_options;
 mod campaign;
 mod client;
 mod cluster_families;

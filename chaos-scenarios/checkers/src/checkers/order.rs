@@ -24,6 +24,7 @@ use std::collections::BTreeMap;
 ///   with five exceptions: the message expires, the broker recorded its drop (including a refusal by access
 ///   rules or retained limits), the subscription was not surely in force, Retain As Published delivered an
 ///   earlier copy, or the message has QoS 1 in a federated architecture.
+/// - With `backlog.when_full = "refuse"`, a resent message that a full queue may have refused.
 /// - Below feature level 3, a QoS 0 publish without RETAIN whose shard leader was re-elected before the
 ///   delivery. The frames of those levels carry no Raft term, which is a documented limitation.
 pub(super) const ORDER: Checker = Checker {
@@ -71,7 +72,8 @@ fn order(model: &Model<'_>) -> Option<Violation> {
             match last.get(&key) {
                 Some((other, later)) if message.tag.number < later.tag.number => {
                     let is_ordered = entirely_before(model, message, later)
-                        || first_sending_counts(model, life, delivery, message, later);
+                        || (first_sending_counts(model, life, delivery, message, later)
+                            && !super::causes::may_have_refused(model, message.first().place, other.place));
                     let is_earlier =
                         |sub: &Sub<'_>| sub.granted().is_some_and(|it| it.0 < message.first().place);
                     let may_be_dropped = || {

@@ -10,6 +10,7 @@ pub(crate) mod availability;
 pub(crate) mod bridges;
 mod claims;
 mod connections;
+mod counted_drops;
 mod deletions;
 mod deliveries;
 mod fault_timeline;
@@ -123,8 +124,8 @@ impl<'a> Model<'a> {
         model.published = publishes::read(&model);
         model.deliveries = deliveries::read(&model);
         options::upgrade_qos0(&mut model);
-        options::attribute_counted_drops(&mut model);
         model.owed = owed::read(&model);
+        counted_drops::attribute(&mut model);
         model.refuse_unauthorized_writes();
         model.ground.admin.add_writes(&mut model.writes);
         model

@@ -1,10 +1,8 @@
 //! The effects of the broker's options on the model.
 
-use super::bridges::Bridges;
-use super::{Conn, Model, Published, RecordIndex, Sub};
+use super::{Conn, Model, Published, Sub};
 use broker_core::FeatureLevel;
-use broker_core::event::{DropReason, Event};
-use sim::history::{Qos, Tag, What};
+use sim::history::{Qos, Tag};
 use sim::scenario::BrokerOption;
 use std::collections::BTreeSet;
 
@@ -85,58 +83,4 @@ pub(super) fn upgrade_qos0(model: &mut Model<'_>) {
     let selected = model.published.values().filter(|it| it.qos == Qos::AtMostOnce && it.may_be_upgraded());
     let tags: BTreeSet<Tag> = selected.filter(is_upgraded).map(|it| it.tag).collect();
     model.published.values_mut().filter(|it| tags.contains(&it.tag)).for_each(|it| it.qos = Qos::AtLeastOnce);
-}
-
-/// Names the messages that `drop_oldest` removed while they were on disk. The broker reports only their
-/// number, so each report stands for that many of the oldest messages that the queue never delivered.
-pub(super) fn attribute_counted_drops(model: &mut Model<'_>) {
-    if !model.scenario.has_option(BrokerOption::DropOldest) {
-        return;
-    }
-    for (place, record) in model.history.records.iter().enumerate() {
-        if let What::Broker {
-            event: Event::BacklogDropped { client_id, count, reason: DropReason::QueueFull },
-            ..
-        } = &record.what
-        {
-            for tag in missing(model, client_id, place).into_iter().take(*count as usize) {
-                model.drops.insert((Some(&client_id[..]), tag), vec![(place, DropReason::QueueFull)]);
-            }
-        }
-    }
-}
-
-/// The messages that may have entered the queue `name` before the record `until`, and that were neither
-/// delivered nor dropped. The acknowledged ones come first, and the oldest among them.
-fn missing<'a>(model: &Model<'a>, name: &'a str, until: RecordIndex) -> Vec<Tag> {
-    let (mut subs, mut received) = (Vec::new(), BTreeSet::new());
-    for (life, own, deliveries) in model.sessions() {
-        let known = subs.len();
-        subs.extend(own.iter().filter(|sub| life.client_id == name || sub.options.filter == name));
-        if subs.len() > known {
-            received.extend(deliveries.iter().filter(|it| !it.retained).filter_map(|it| it.tag));
-        }
-    }
-    let is_bridge = name.starts_with("$bridge/");
-    if is_bridge {
-        let remote = model
-            .deliveries
-            .iter()
-            .flatten()
-            .filter(|it| model.scenario.site_of(model.conns[&it.conn].node) > 0);
-        received.extend(remote.filter_map(|it| it.tag));
-    }
-    let bridges = Bridges::of(model).filter(|_| is_bridge);
-    let is_missing = |it: &&Published<'_>| {
-        it.first().place < until
-            && it.refused.is_none()
-            && !received.contains(&it.tag)
-            && !model.drops.contains_key(&(Some(name), it.tag))
-            && (subs.iter().any(|sub| {
-                sub.matches(&it.topic) && sub.perhaps(it.first().place, it.acknowledged.unwrap_or(until))
-            }) || bridges.as_ref().is_some_and(|bridges| bridges.map(it.topic.as_str(), 0, 1).is_some()))
-    };
-    let mut messages: Vec<_> = model.published.values().filter(is_missing).collect();
-    messages.sort_by_key(|it| (it.acknowledged.is_none(), it.first().place));
-    messages.into_iter().map(|it| it.tag).collect()
 }

@@ -94,10 +94,7 @@ pub const FEATURES: &[Feature] = &[
     row("queue limits", |run| run.dropped(DropReason::QueueFull))
         .with(&["limits.queue_messages_max", "limits.queue_bytes_max"]),
     row("dropping the oldest", |run| run.dropped_oldest()).with(&["backlog.when_full"]),
-    row("refusing when full", |run| {
-        run.model.scenario.has_option(BrokerOption::RefuseWhenFull)
-            && run.limit("queue_messages_max or queue_bytes_max")
-    }),
+    row("refusing when full", |run| run.refused_for_full_queue()),
     row("retained limits", |run| run.dropped(DropReason::RetainedFull) || run.limit("retained_"))
         .with(&["limits.retained_messages_max", "limits.retained_bytes_max"]),
     row("subscription limit", |run| {

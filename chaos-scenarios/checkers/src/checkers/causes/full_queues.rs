@@ -3,12 +3,12 @@
 use super::conditions::Conditions;
 use super::period::Period;
 use crate::checkers::Violation;
-use crate::model::RecordIndex;
 use crate::model::bridges::Bridges;
+use crate::model::{Model, RecordIndex};
 use broker_core::TopicName;
 use broker_core::event::{DropReason, Event};
 use broker_core::time::{Duration, Instant};
-use sim::history::{Publish, Qos, What};
+use sim::history::{Packet, Publish, Qos, What};
 use sim::scenario::{BrokerOption, Threshold};
 
 /// Whether the nodes refuse publishes for a full queue, and `publish` may have met one in `period`.
@@ -31,6 +31,17 @@ pub(super) fn may_refuse(cx: &Conditions<'_, '_>, publish: &Publish, period: Per
             }
         })
     }) || (is_bridged() && may_be_full(cx, None, period))
+}
+
+/// Whether a full queue may have refused the PUBLISH of the record `sent` before the record `until`.
+pub(in crate::checkers) fn may_have_refused(
+    model: &Model<'_>,
+    sent: RecordIndex,
+    until: RecordIndex,
+) -> bool {
+    let What::Sent { packet: Packet::Publish(publish), .. } = &model.record(sent).what else { return false };
+    model.scenario.has_option(BrokerOption::RefuseWhenFull)
+        && may_refuse(&Conditions::new(model), publish, Period::new(model.at(sent), model.at(until)))
 }
 
 /// Checks the record `place`, if it reports that a full queue has dropped messages that were on disk.

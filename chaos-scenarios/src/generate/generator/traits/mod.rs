@@ -126,7 +126,7 @@ const TRAITS: &[Trait] = &[
     ("upgraded QoS 0", NEVER, 35, options::upgraded_qos0),
     ("control characters", NEVER, 35, options::control_characters),
     ("user names as identifiers", NEVER, 65, options::user_names_as_ids),
-    ("identifier prefixes", NEVER, 48, options::client_id_prefixes),
+    ("identifier prefixes", NEVER, 54, options::client_id_prefixes),
     ("full queue", NEVER, 60, options::full_queue),
     ("MQTT 3.1 devices", NEVER, 35, devices::mqtt31_devices),
     ("topic limits", NEVER, 33, limits::topic_limits),
