@@ -99,11 +99,14 @@ fn candidates(model: &Model<'_>, name: &str) -> BTreeSet<Candidate> {
     }));
     for (life, subs, _) in sessions() {
         for (tag, topic, sent, is_stored) in &messages {
-            let mut own = subs.iter().filter(|sub| life.client_id == name || sub.options.filter == name);
-            if !latest.contains_key(&(*tag, false))
-                && own.any(|sub| sub.matches(topic) && sub.perhaps(*sent, RecordIndex::MAX))
-            {
-                let is_likely = *is_stored && life.at_rest && !latest.contains_key(&(*tag, true));
+            let own = subs.iter().filter(|sub| life.client_id == name || sub.options.filter == name);
+            let mut own =
+                own.filter(|sub| sub.matches(topic) && sub.perhaps(*sent, RecordIndex::MAX)).peekable();
+            if !latest.contains_key(&(*tag, false)) && own.peek().is_some() {
+                let is_likely = *is_stored
+                    && life.at_rest
+                    && !latest.contains_key(&(*tag, true))
+                    && own.any(|sub| !sub.is_shared() || sub.options.filter == name);
                 found.insert((if is_likely { Certainty::Likely } else { Certainty::Possible }, *sent, *tag));
             }
         }
