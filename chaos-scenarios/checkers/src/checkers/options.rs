@@ -135,9 +135,10 @@ fn wrong_overflow(model: &Model<'_>) -> Option<Violation> {
             let applied_at = model.announced_at(model.conns[&first.conn].node, model.at(acknowledged))?;
             (applied_at < model.at(place)).then(|| "only `drop_oldest` removes queued messages".to_owned())?
         } else {
-            let may_keep_oldest = subs().any(|sub| sub.options.qos == Qos::ExactlyOnce)
-                || conns.filter(|conn| conn.opened < place).any(|conn| left_at(model, conn).is_none_or(|at| sent_at < at));
-            if !is_judged!("drops under drop_oldest", may_keep_oldest => "the oldest message may be in flight") {
+            let mut earlier = conns.filter(|conn| conn.opened < place);
+            let may_keep = subs().any(|sub| sub.options.qos == Qos::ExactlyOnce)
+                || earlier.any(|conn| left_at(model, conn).is_none_or(|at| sent_at < at));
+            if !is_judged!("drops under drop_oldest", may_keep => "the oldest message may be in flight") {
                 return None;
             }
             let later = sessions().flat_map(|(.., deliveries)| deliveries).filter(|it| it.place > place);

@@ -117,7 +117,9 @@ fn candidates(model: &Model<'_>, name: &str) -> BTreeSet<Candidate> {
 /// Whether `delivery` has QoS 1 and no PUBACK. `drop_oldest` never removes a QoS 2 message in flight.
 fn is_unacknowledged(model: &Model<'_>, delivery: &Delivery<'_>) -> bool {
     let mut later = model.conns[&delivery.conn].places.iter().filter(|place| **place > delivery.place);
-    delivery.publish.qos == Qos::AtLeastOnce && !later.any(|place| {
-        matches!(&model.record(*place).what, What::Sent { packet: Packet::PubAck(ack), .. } if ack.id == delivery.publish.id)
-    })
+    delivery.publish.qos == Qos::AtLeastOnce
+        && !later.any(|place| {
+            let what = &model.record(*place).what;
+            matches!(what, What::Sent { packet: Packet::PubAck(ack), .. } if ack.id == delivery.publish.id)
+        })
 }

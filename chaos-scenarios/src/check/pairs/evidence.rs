@@ -256,7 +256,7 @@ impl<'a> Evidence<'a> {
         })
     }
 
-    /// Whether a queue limit was reported for a publisher that has no subscription, and so no queue of its own.
+    /// Whether a queue limit was reported for a publisher that has no subscription, and so no queue.
     pub(super) fn refused_for_full_queue(&self) -> bool {
         let model = self.model;
         model.scenario.has_option(BrokerOption::RefuseWhenFull)

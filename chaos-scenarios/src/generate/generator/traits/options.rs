@@ -123,8 +123,8 @@ pub(super) fn full_queue(builder: &mut Builder<'_>) {
     }
 }
 
-/// Gives MQTT 5.0 to the publishers of larger payloads than `bytes`. With MQTT 3.1.1, they would forever resend
-/// a message that fits no queue. A configuration file cannot set a queue limit below the packet limit.
+/// Gives MQTT 5.0 to the publishers of larger payloads than `bytes`. With MQTT 3.1.1, they would
+/// forever resend a message that fits no queue. A real node refuses a queue limit below the packet limit.
 fn use_v5_above(builder: &mut Builder<'_>, bytes: u64) {
     let scenario = &mut *builder.scenario;
     for step in &scenario.steps {
