@@ -29,6 +29,9 @@ const RESPONSE_BYTES_MAX: u32 = 64;
 /// client.
 const SHED_BYTES_MIN: u64 = 64 << 10;
 
+/// An upper bound on the memory of a buffered message that is not encoded yet, beside its topic and payload.
+const HELD_MESSAGE_BYTES: u64 = 256;
+
 /// A reason code, the cause that it requires, and the test for that cause.
 type Rule = (u8, &'static str, fn(&Ending<'_, '_, '_>) -> bool);
 
@@ -420,7 +423,7 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
             let load = self.cx.backlogs().of(self.conn.client_id()?, self.period)?;
             let unread =
                 self.exchanges.unanswered_publishes().map(|(_, publish)| exchanges::packet_bytes(publish));
-            Some(load.wire_bytes() + unread.sum::<u64>())
+            Some(load.wire_bytes() + load.messages * HELD_MESSAGE_BYTES + unread.sum::<u64>())
         };
         self.cx.is_out_of_memory(self.conn.node, self.period)
             && backlog().is_none_or(|bytes| bytes >= SHED_BYTES_MIN)

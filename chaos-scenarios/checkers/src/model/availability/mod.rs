@@ -198,7 +198,12 @@ impl Availability {
             let on_path = self.impairments.iter().filter(|one| {
                 let is_harmless =
                     matches!(one.target, Target::Node(_)) && !one.is_total() && one.until < NEVER;
-                !is_harmless && one.overlaps(term.from, next) && one.target.is_on_path(gateway, term.leader)
+                // A starting node joins no shard before its first sync.
+                let delays_start =
+                    || self.impaired(one.from, one.until).any(|it| it.target == one.target && it.is_total());
+                one.overlaps(term.from, next)
+                    && one.target.is_on_path(gateway, term.leader)
+                    && (!is_harmless || delays_start())
             });
             intervals.extend(on_path.map(|one| (one.from.max(term.from), one.until.min(next))));
         }
