@@ -53,6 +53,8 @@ pub struct RaftGroup {
     applied: Index,
     /// The index of the last configuration change applied since this replica was opened, or 0.
     pub(super) reconfigured_at: Index,
+    /// The term and target of the last leadership transfer that this replica started in order to leave.
+    pub(super) last_successor: Option<(Term, NodeId)>,
     /// The highest commit index that a leader has sent since this replica was opened, or 0.
     leader_commit: Index,
     /// For how many more heartbeats or snapshot pieces [`RaftGroup::awaits_append`] holds.
@@ -146,6 +148,7 @@ impl RaftGroup {
             appended: Vec::new(),
             applied,
             reconfigured_at: Index(0),
+            last_successor: None,
             leader_commit: Index(0),
             append_wait: 0,
             sending: SnapshotSender::default(),

@@ -197,12 +197,15 @@ impl RaftGroup {
         Configuration::of(&remaining).is_majority(|voter| self.is_responsive(voter, stalled))
     }
 
-    /// Transfers leadership to a caught-up voter that stays in the group.
+    /// Transfers leadership to a caught-up voter that stays in the group. The voters are tried in turn,
+    /// because one with a full disk or slow links declines for as long as that lasts.
     fn transfer_to_remaining_voter(&mut self, voters: &[NodeId], wanted: &[NodeId], stalled: &[NodeId]) {
         let stays = |member: &&NodeId| **member != self.node() && wanted.contains(member);
-        let candidate =
-            voters.iter().filter(stays).copied().find(|member| self.is_responsive(*member, stalled));
+        let failed = self.last_successor.filter(|(term, _)| *term == self.term()).map(|(_, to)| to);
+        let eligible = voters.iter().filter(stays).copied().filter(|to| self.is_responsive(*to, stalled));
+        let candidate = eligible.min_by_key(|to| (Some(*to) <= failed, *to));
         if let Some(to) = candidate.filter(|_| self.transfer_target().is_none()) {
+            self.last_successor = Some((self.term(), to));
             self.transfer_leader(to);
         }
     }

@@ -174,6 +174,18 @@ fn no_step_relies_on_a_stalled_follower() {
 }
 
 #[test]
+fn departing_leader_tries_remaining_voters_in_turn() {
+    let mut subject = TestReplica::new(1);
+    elect(&mut subject);
+    acknowledge_all(&mut subject, &[2, 3]);
+    for target in [2, 3, 2] {
+        assert!(!steps(&mut subject, &nodes([2, 3])));
+        assert_eq!(subject.group.transfer_target(), Some(NodeId(target)));
+        subject.receive(target, &Wire::Declined { term: Term(2) }).expect("the decline is valid");
+    }
+}
+
+#[test]
 fn departing_leader_transfers_to_remaining_voter() {
     let mut subject = TestReplica::new(1);
     elect(&mut subject);
