@@ -74,7 +74,7 @@ impl<'m, 'a> Evidence<'m, 'a> {
         let [(began, _), .., (ended, _), (restored, BackupEvent::Restored(target))] = events[..] else {
             return None;
         };
-        if super::target_failure(&target.history).is_some() {
+        if super::target_failure(source, target).is_some() {
             return None;
         }
         let sent = target.history.records.iter().filter_map(|record| match &record.what {

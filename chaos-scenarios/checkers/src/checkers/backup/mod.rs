@@ -9,12 +9,15 @@ mod salvage;
 use super::{Checker, Verdict, Violation, if_durable};
 use crate::checkers::cases;
 use crate::model::{Model, RecordIndex};
+use broker_core::event::Event;
 use evidence::Evidence;
-use sim::history::{BackupEvent, History, NodeDown, SalvageReport, What};
+use sim::history::{BackupEvent, ClientNo, History, NodeDown, RestoreRun, SalvageReport, What};
 
 /// Exemptions:
 /// - A run that ends before all faults have ended.
 /// - A salvage without a usable directory, if the directories are damaged or have no log yet.
+/// - A client whose session was replaced by a CONNECT that was unanswered when the backup ended, so that its
+///   open exchanges never end.
 pub(super) const RESTORE_COMPLETES: Checker = Checker {
     number: 73,
     name: "RestoreCompletes",
@@ -93,7 +96,7 @@ fn incomplete(model: &Model<'_>) -> Option<Violation> {
     let (index, last) = events(model.history).last()?;
     cases::judged("backups");
     let message = match last {
-        BackupEvent::Restored(run) => target_failure(&run.history)?,
+        BackupEvent::Restored(run) => target_failure(model, run)?,
         // `unjustified_report` judges each refusal.
         BackupEvent::Failed(_)
             if salvage_report(model.history)
@@ -110,9 +113,9 @@ fn incomplete(model: &Model<'_>) -> Option<Violation> {
     Some(Violation::at(model, index, message))
 }
 
-fn target_failure(history: &History) -> Option<String> {
+fn target_failure(source: &Model<'_>, target: &RestoreRun) -> Option<String> {
     let mut is_restored = false;
-    history.records.iter().find_map(|record| match &record.what {
+    target.history.records.iter().find_map(|record| match &record.what {
         What::Backup(BackupEvent::Completed) => {
             is_restored = true;
             None
@@ -130,8 +133,33 @@ fn target_failure(history: &History) -> Option<String> {
             Some(format!("the restored cluster sent {client} invalid bytes: {why}"))
         }
         What::End { restless } => {
-            restless.first().map(|client| format!("{client} has unfinished work at the restored cluster"))
+            let is_exempt =
+                |client: ClientNo| target.clients_keep_state && is_replaced_unseen(source, client);
+            let unfinished = restless.iter().find(|client| !is_exempt(**client));
+            unfinished.map(|client| format!("{client} has unfinished work at the restored cluster"))
         }
         _ => None,
+    })
+}
+
+/// Whether the backup may hold a newer session than the client knows: after the client's last CONNACK, its
+/// session ended, and it sent a CONNECT that was unanswered when the backup ended. The restored cluster then
+/// sets Session Present, so the client keeps the exchanges of the old session.
+fn is_replaced_unseen(source: &Model<'_>, client: ClientNo) -> bool {
+    let completed = events(source.history).find(|(_, event)| matches!(event, BackupEvent::Completed));
+    let Some((until, _)) = completed else { return false };
+    let own = || source.conns.values().filter(move |conn| conn.client == client);
+    let accepted = own().filter_map(|conn| conn.accepted()).filter(|index| *index < until).max();
+    let Some(from) = accepted else { return false };
+    own().any(|conn| {
+        let Some((sent, _, connect)) = conn.connect else { return false };
+        let is_unanswered = conn.unanswered() || conn.connack.is_some_and(|(index, ..)| index > until);
+        let has_ended = source.history.records[from..until].iter().any(|record| match &record.what {
+            What::Broker { event: Event::SessionEnded { client_id, .. }, .. } => {
+                conn.client_id() == Some(client_id.as_ref())
+            }
+            _ => false,
+        });
+        (from..until).contains(&sent) && is_unanswered && (connect.clean_start || has_ended)
     })
 }
