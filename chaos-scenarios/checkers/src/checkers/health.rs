@@ -27,7 +27,8 @@ use std::collections::{BTreeMap, BTreeSet};
 ///   stalled disk or slow links ends with its cause: within 4 s, or 14 s for links.
 /// - A partial partition below feature level 3, where nodes infer leaders from their own links.
 /// - Below feature level 3, a restarted node outside a Raft group may count the destination of a replica move
-///   as a voter, because no frame of those levels lists the current voters.
+///   as a voter, because no frame of those levels lists the current voters. If the voters that it counts
+///   have a quorum, it may also report the last leader of a group that has lost its quorum.
 pub(super) const TRUE_HEALTH: Checker = Checker {
     number: 48,
     name: "TrueHealth",
@@ -240,7 +241,7 @@ impl<'a> Truth<'a> {
         for group in &report.groups {
             let led = self.leader_of(group.group).filter(|(leader, _)| self.is_linked(node, *leader));
             let leader = led.map(|(leader, _)| leader);
-            if group.leader != leader {
+            if group.leader != leader && !self.miscounts_quorum(node, group) {
                 let name = |leader: Option<NodeId>| {
                     leader.map_or_else(|| "nobody".to_owned(), |node| format!("node {node}"))
                 };
@@ -251,7 +252,7 @@ impl<'a> Truth<'a> {
                     name(leader)
                 ));
             }
-            leaderless += usize::from(leader.is_none() && group.group != META);
+            leaderless += usize::from(group.leader.is_none() && group.group != META);
             let (center, actual) = led.unwrap_or((node, group));
             let group = if self.cannot_know_voters(node, actual) { group } else { actual };
             configured = configured.min(survived_failures(group, |_| true));
@@ -277,6 +278,19 @@ impl<'a> Truth<'a> {
             && self.restarted.contains(&node)
             && !group.voters.contains(&node)
             && !group.outgoing.contains(&node)
+    }
+
+    /// Whether `node` reports the winner of the latest election as the leader, because it cannot know the
+    /// current voters. They have no quorum, but the voters that it assumes have one.
+    fn miscounts_quorum(&self, node: NodeId, reported: &GroupHealth) -> bool {
+        let Some(&(_, Some(winner))) = self.elected.get(&reported.group) else { return false };
+        let Some(report) = self.reports.get(&winner) else { return false };
+        let Some(actual) = report.groups.iter().find(|own| own.group == reported.group) else { return false };
+        reported.leader == Some(winner)
+            && self.is_linked(node, winner)
+            && self.cannot_know_voters(node, actual)
+            && has_majority(reported, |voter| self.is_linked(node, voter))
+            && !has_majority(actual, |voter| self.is_linked(node, voter))
     }
 
     /// The leader of a Raft group, if it reaches a quorum, and the group's health as that leader reports it.
