@@ -2,7 +2,6 @@
 //!
 //! **Not covered by the compatibility promise:** anything here may change in any commit.
 
-#[cfg(not(madsim))]
 pub mod commands {
     pub use crate::commands::*;
 }

@@ -108,7 +108,9 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
-#[cfg(not(madsim))]
+#[cfg(madsim)]
+extern crate quorate_madsim as tokio;
+
 mod commands;
 #[doc(hidden)]
 mod compat;
@@ -116,7 +118,6 @@ pub mod config;
 #[doc(hidden)]
 pub mod internal;
 
-#[cfg(not(madsim))]
 pub use commands::run as run_cli;
 #[doc(inline)]
 pub use quorate_common::{address::Address, error::Failure};

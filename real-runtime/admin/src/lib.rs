@@ -4,6 +4,9 @@
 
 #![allow(missing_docs, reason = "most items are public only for the other crates of the workspace")]
 
+#[cfg(madsim)]
+extern crate quorate_madsim as tokio;
+
 pub mod admin_api;
 pub mod admin_client;
 pub mod alerts;

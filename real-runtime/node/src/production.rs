@@ -4,9 +4,10 @@
 
 use crate::node::SharedNode;
 use crate::node::run::{NodeHandles, RunError, run_with_policies};
-use crate::os::signals::StopSignals;
+use crate::os::shutdown::ShutdownSignal;
+use crate::simulation;
 use crate::storage::file_disk::FileDisk;
-use crate::storage::{DiskQueue, DiskQueueLimits, DiskThread};
+use crate::storage::{DiskQueueLimits, DiskThread, Storage, TimedStorage};
 use crate::transport::io_threads::IoThreads;
 use crate::transport::{Net, SecureNet, TokioNet};
 use broker_core::wal::{Recovered, ScannedWal, Wal, WalError, WalOptions};
@@ -25,14 +26,18 @@ pub fn read_wal(disk: FileDisk, options: WalOptions) -> Result<(ScannedWal<FileD
     Wal::read(disk, options)
 }
 
-/// [`DiskThread::start`] on a data directory.
+/// [`DiskThread::start`] on a data directory. A simulated host has no disk thread.
 #[inline(never)]
-pub fn start_disk_thread(
+pub fn start_storage(
     mut wal: Wal<FileDisk>,
     limits: DiskQueueLimits,
-) -> io::Result<(DiskQueue, DiskThread)> {
+) -> io::Result<(Box<dyn Storage>, Option<DiskThread>)> {
+    if let Some(host) = simulation::host() {
+        return Ok((Box::new(TimedStorage::new(wal, limits, move || host.sync_latency())), None));
+    }
     let inventory = wal.disk_mut().start_inventory()?;
-    DiskThread::start_in(wal, limits, Some(inventory))
+    let (queue, thread) = DiskThread::start_in(wal, limits, Some(inventory))?;
+    Ok((Box::new(queue), Some(thread)))
 }
 
 /// Offloads busy sockets to I/O threads if the host has spare cores, and parks idle sockets.
@@ -57,7 +62,7 @@ pub fn run<'a>(
     net: &'a ProductionNet,
     handles: NodeHandles<ProductionNet>,
     logins: &'a [LoginPolicy],
-    signals: &'a mut StopSignals,
+    signals: &'a mut dyn ShutdownSignal,
 ) -> LocalBoxFuture<'a, Result<(), RunError>> {
     Box::pin(run_with_policies(net, handles, logins, signals))
 }

@@ -4,9 +4,7 @@
 //! earlier release still compile. No other code in the workspace uses it. `tests/released-api`
 //! checks that it is complete; see `docs/compatibility.md`.
 
-#[cfg(not(madsim))]
 mod cli;
 pub(crate) mod modules;
 pub(crate) mod names;
-#[cfg(not(madsim))]
 mod reload;

@@ -34,23 +34,19 @@ pub mod belongs {
     pub use quorate_node::storage::data_dir_identity::{PendingIdentity as Mark, check, verify as judge};
 }
 
-#[cfg(not(madsim))]
 pub mod certs {
     pub use crate::commands::certs::run;
     pub use quorate_node::certs::{DAYS, DAYS_MAX, Progress as Tell, issue as make};
 }
 
-#[cfg(not(madsim))]
 pub mod check {
     pub use crate::commands::check::run;
 }
 
-#[cfg(not(madsim))]
 pub mod child {
     pub use quorate_node::os::child::{Child, ChildEvent as News};
 }
 
-#[cfg(not(madsim))]
 pub mod cli {
     pub use crate::compat::cli::{CertsArgs, DevArgs, MembersArgs, PasswdArgs, Request, ServeArgs, parse};
 }
@@ -59,7 +55,6 @@ pub mod clock {
     pub use quorate_node::util::clock::{Clock, wall};
 }
 
-#[cfg(not(madsim))]
 pub mod dev {
     pub use crate::commands::dev::run;
 }
@@ -76,7 +71,6 @@ pub mod files {
     pub use quorate_node::os::fd_budget::FdBudget as ClientFiles;
 }
 
-#[cfg(not(madsim))]
 pub mod import_acl {
     pub use crate::commands::import_acl::run;
 
@@ -86,13 +80,11 @@ pub mod import_acl {
     }
 }
 
-#[cfg(not(madsim))]
 pub mod invitation {
     pub use crate::commands::invite::{InviteArgs, run as invite};
     pub use crate::commands::join::{JoinArgs, run as join};
 }
 
-#[cfg(not(madsim))]
 pub mod io_threads {
     pub use quorate_node::transport::io_threads::{IoThreads, OffloadedSocket as Distant};
 }
@@ -105,17 +97,14 @@ pub mod log {
     pub use quorate_node::observability::log::{EventLog, Line, Recent, change, recent, start};
 }
 
-#[cfg(not(madsim))]
 pub mod measure {
     pub use quorate_loadgen::{BenchClient, Endpoint as Door, cpu, peak, resident};
 }
 
-#[cfg(not(madsim))]
 pub mod members {
     pub use crate::commands::members::run;
 }
 
-#[cfg(not(madsim))]
 pub mod memory {
     pub use quorate_node::node::memory_monitor::{limit_bytes as bound, watch};
 }
@@ -126,7 +115,6 @@ pub mod net {
     };
 }
 
-#[cfg(not(madsim))]
 pub mod passwd {
     pub use crate::commands::passwd::{run, run_for_scram};
 }
@@ -157,17 +145,14 @@ pub mod peers {
     }
 }
 
-#[cfg(not(madsim))]
 pub mod prepare {
     pub use crate::commands::prepare::{PrepareArgs, run};
 }
 
-#[cfg(not(madsim))]
 pub mod process {
     pub use quorate_node::os::limits::{open_files, raise_open_files};
 }
 
-#[cfg(not(madsim))]
 pub mod reload {
     pub use crate::commands::serve::reload::{
         AccessFiles, log_nothing_to_reload as say_nothing_is_reloaded, reload_access, reload_log,
@@ -176,17 +161,14 @@ pub mod reload {
     pub use crate::compat::reload::reload_certificates;
 }
 
-#[cfg(not(madsim))]
 pub mod serve {
     pub use crate::commands::serve::run;
 }
 
-#[cfg(not(madsim))]
 pub mod signals {
     pub use quorate_node::os::signals::{ReloadSignal, StopSignals};
 }
 
-#[cfg(not(madsim))]
 pub mod systemd {
     pub use quorate_node::os::systemd::{Reload, ready, run_watchdog as reassure, status, stopping};
 }
@@ -195,7 +177,6 @@ pub mod text_file {
     pub use quorate_common::text_file::{is_utf16, read, replace};
 }
 
-#[cfg(not(madsim))]
 pub mod tls {
     pub use quorate_node::transport::tls::{Accepted, KeyFiles, Keys};
     pub use quorate_node::transport::{

@@ -11,7 +11,7 @@ use broker_core::time::{Duration, Instant};
 use madsim::net::NetSim;
 use madsim::runtime::{Handle, NodeHandle, Runtime};
 use madsim::time::TimeHandle;
-use quorate_node::transport::TokioNet;
+use quorate_node::transport::madsim::MadsimNet;
 use sim::Outcome;
 use sim::conductor::PeerWeather;
 use sim::history::ClientNo;
@@ -106,7 +106,7 @@ fn host(handle: &Handle, node: NodeId) -> NodeHandle {
             let participants = participants.as_ref().expect("a run is in progress");
             participants.sim_nodes[&node].clone().run(
                 participants.run_context.clone(),
-                participants.socket_faults.wrap(TokioNet, node_ip(node)),
+                participants.socket_faults.wrap(MadsimNet, node_ip(node)),
                 participants.addresses.clone(),
             )
         })
@@ -122,7 +122,7 @@ fn client_host(handle: &Handle, client: ClientNo) -> NodeHandle {
             let participants = participants.as_ref().expect("a run is in progress");
             let addresses = participants.addresses.clone();
             let address_of: Rc<dyn Fn(NodeId) -> SocketAddr> = Rc::new(move |node| addresses[&node].clients);
-            connect_client(participants.run_context.clone(), TokioNet, client, address_of, Duration::ZERO)
+            connect_client(participants.run_context.clone(), MadsimNet, client, address_of, Duration::ZERO)
         })
     };
     handle.create_node().name(client.to_string()).ip(ip(1, client.0)).init(process).build()

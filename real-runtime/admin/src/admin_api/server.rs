@@ -19,6 +19,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use quorate_common::config::Config;
 use quorate_common::secret::Secret;
 use quorate_node::production::{ProductionNet, ProductionNode};
+use quorate_node::simulation;
 use quorate_node::transport::connection_slots::{ConnectionSlots, Protection};
 use quorate_node::transport::{Listener, Stream};
 use std::convert::Infallible;
@@ -91,6 +92,9 @@ pub fn start<L: Listener<Stream: Stream> + 'static>(
 }
 
 fn serve_socket(server: Rc<Server>, router: Rc<Router>) -> Option<SocketFile> {
+    if simulation::is_active() {
+        return None;
+    }
     let (listener, file) = socket::bind(&server.config.data)
         .inspect_err(|error| {
             tracing::warn!(
@@ -150,7 +154,8 @@ async fn serve_connection<S: Stream>(
     let mut connection = pin!(
         http1::Builder::new()
             .timer(TokioTimer::new())
-            .header_read_timeout(HEADER_READ_TIMEOUT)
+            // This timer needs tokio's own runtime.
+            .header_read_timeout(cfg!(not(madsim)).then_some(HEADER_READ_TIMEOUT))
             .max_buf_size(BUFFER_BYTES_MAX)
             .serve_connection(TokioIo::new(stream), service)
     );

@@ -6,8 +6,9 @@ use super::webhook::{Format, Webhook, WebhookError};
 use quorate_common::admin_types::node::Alert;
 use quorate_common::config::Config;
 use quorate_common::config::definitions::{DestinationKind, DestinationOptions};
+use quorate_node::util::tasks::spawn_blocking;
 use std::sync::Arc;
-use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::task::JoinHandle;
 
 /// A webhook or an SMTP server. Cheap to clone.
 #[derive(Clone)]

@@ -1,29 +1,28 @@
-//! The file `alert-history` in the data directory. A node works without it.
+//! A file of alert records in the data directory. A node works without it.
 
 use futures_util::FutureExt as _;
 use quorate_common::text_file;
 use quorate_node::observability::alert_history::{AlertHistory, HISTORY_BYTES_MAX};
+use quorate_node::util::tasks::spawn_blocking;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::Mutex;
-use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::sync::RwLock;
+use tokio::task::JoinHandle;
 use tokio::time::timeout;
-
-const NAME: &str = "alert-history";
 
 /// The longest time that a stopping node waits for the file.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// A lock that is held while the history is being saved.
+/// A lock that each save in progress shares.
 #[derive(Clone, Debug, Default)]
-pub struct HistoryLock(Arc<Mutex<()>>);
+pub struct HistoryLock(Arc<RwLock<()>>);
 
 impl HistoryLock {
     /// Waits for a save in progress, which the end of the process would abort.
     pub async fn wait(&self) {
-        if let Err(error) = timeout(CLOSE_TIMEOUT, self.0.lock()).await {
+        if let Err(error) = timeout(CLOSE_TIMEOUT, self.0.write()).await {
             warn_not_saved(&error.into());
         }
     }
@@ -40,9 +39,9 @@ pub(super) struct HistoryFile {
 
 impl HistoryFile {
     /// Loads the intact records. The caller must hold the lock on the directory `data`.
-    pub(super) fn load(data: &Path) -> (Self, AlertHistory) {
-        let path = data.join(NAME);
-        let bytes = text_file::remove_temporaries(data, NAME)
+    pub(super) fn load(data: &Path, name: &str) -> (Self, AlertHistory) {
+        let path = data.join(name);
+        let bytes = text_file::remove_temporaries(data, name)
             .and_then(|()| text_file::read_bytes(&path, HISTORY_BYTES_MAX as u64));
         let (history, error) = match bytes.map(|bytes| AlertHistory::decode(&bytes)) {
             Ok((history, damaged)) => (history, (damaged > 0).then(|| format!("damaged lines: {damaged}"))),
@@ -74,7 +73,7 @@ impl HistoryFile {
         let newest = history.last_sequence();
         if self.saving.is_none()
             && newest != self.saved
-            && let Ok(guard) = lock.0.clone().try_lock_owned()
+            && let Ok(guard) = lock.0.clone().try_read_owned()
         {
             let (path, text) = (self.path.clone(), history.encode());
             self.saving = Some(spawn_blocking(move || {

@@ -16,9 +16,11 @@ pub(super) struct InheritedAlerts(Vec<(Alert, Instant)>);
 
 impl InheritedAlerts {
     pub(super) fn new(unresolved: Vec<Alert>, now: Instant) -> Self {
-        // The members store and resolve the alerts of single topics themselves.
-        let alerts = unresolved.into_iter().filter(|alert| alert.alert != "topic_silent");
-        InheritedAlerts(alerts.map(|alert| (alert, now)).collect())
+        InheritedAlerts(unresolved.into_iter().map(|alert| (alert, now)).collect())
+    }
+
+    pub(super) fn alerts(&self) -> impl Iterator<Item = Alert> {
+        self.0.iter().map(|(alert, _)| alert.clone())
     }
 
     /// Returns the resolutions that are due. An alert that this process has `notified` belongs to its
@@ -48,7 +50,7 @@ mod tests {
 
     #[test]
     fn an_alert_is_resolved_once_after_its_condition_has_ended_everywhere() {
-        let alerts = ["fires_again", "ended", "moved", "topic_silent"]
+        let alerts = ["fires_again", "ended", "moved"]
             .map(|name| Alert { alert: name.to_owned(), ..Alert::default() });
         let mut inherited = InheritedAlerts::new(alerts.to_vec(), Instant::ZERO);
         let mut resolved = Vec::new();

@@ -16,6 +16,7 @@ mod host;
 mod inherited;
 mod notification;
 mod notifiers;
+mod open_alerts;
 mod relay;
 mod rules;
 mod silence;

@@ -6,18 +6,20 @@ use super::destination::Destination;
 use super::notification::Origin;
 use super::relay::Relay;
 use broker_core::ids::NodeId;
-use quorate_common::admin_types::node::Alert;
+use quorate_common::admin_types::node::{Alert, AlertState};
 use quorate_common::admin_types::v1::access::SettingSource;
 use quorate_common::config::definitions::DestinationOptions;
 use quorate_common::escape::plain;
 use quorate_node::access::definitions::Effective;
 use quorate_node::observability::alert_routing::MemberAlerts;
+use quorate_node::util::tasks::spawn_blocking;
 use std::rc::Rc;
-use tokio::task::spawn_blocking;
 
 pub(super) struct Notifiers {
     origin: Origin,
     entries: Vec<Entry>,
+    /// The active silence alerts that this node has sent. Another member can resolve them.
+    silent: Vec<Alert>,
 }
 
 struct Entry {
@@ -29,7 +31,7 @@ struct Entry {
 
 impl Notifiers {
     pub(super) fn new(origin: Origin) -> Self {
-        Notifiers { origin, entries: Vec::new() }
+        Notifiers { origin, entries: Vec::new(), silent: Vec::new() }
     }
 
     /// Updates the notifiers to match `destinations`. A new or changed destination is notified of the
@@ -84,11 +86,36 @@ impl Notifiers {
             .map(|entry| entry.destination.name.clone())
     }
 
-    pub(super) fn notify(&self, alert: &Alert) {
+    pub(super) fn notify(&mut self, alert: &Alert) {
+        if alert.alert == "topic_silent" {
+            self.silent.retain(|other| !other.is_same(alert));
+            self.silent.extend((alert.state == AlertState::Active).then(|| alert.clone()));
+        }
         self.entries
             .iter()
             .filter_map(|entry| entry.notifier.as_ref())
             .for_each(|notifier| notifier.notify(alert));
+    }
+
+    /// Repeats another member's resolution of a silence alert that this node has sent: at a destination that some
+    /// member lacks, and at one where the resolution has overtaken this node's notification.
+    pub(super) fn repeat_resolutions(
+        &mut self,
+        active: &[Alert],
+        members: &[(NodeId, Option<MemberAlerts>)],
+    ) {
+        for alert in self.silent.extract_if(.., |alert| !active.iter().any(|other| other.is_same(alert))) {
+            for Entry { destination, notifier, .. } in &self.entries {
+                let Some(notifier) = notifier else { continue };
+                let mut responding = members.iter().filter_map(|(_, member)| member.as_ref());
+                if notifier.is_queued(&alert)
+                    || (destination.source == SettingSource::File
+                        && responding.any(|member| !member.destinations.contains(&destination.name)))
+                {
+                    notifier.notify(&alert.clone().resolved());
+                }
+            }
+        }
     }
 
     /// Whether a destination awaits a notification of `alert`.
@@ -97,6 +124,13 @@ impl Notifiers {
             .iter()
             .filter_map(|entry| entry.notifier.as_ref())
             .any(|notifier| notifier.is_queued(alert))
+    }
+
+    /// The active alerts that this node relays, and all undelivered notifications.
+    pub(super) fn relayed_and_queued(&self) -> impl Iterator<Item = Alert> {
+        self.entries.iter().flat_map(|Entry { notifier, relay, .. }| {
+            relay.active().cloned().chain(notifier.iter().flat_map(|notifier| notifier.queued()))
+        })
     }
 
     /// Relays the alerts of other `members` to the destinations that this node's configuration file has and

@@ -209,10 +209,10 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
              `quorate config reload`",
             input.member_differences.join(" and in ")
         );
-        add("settings_differ", String::new(), text, DIFFERENCE_ALERT_DELAY, Scope::Cluster);
+        add("settings_differ", String::new(), text, DIFFERENCE_ALERT_DELAY, Scope::Comparison);
     }
     for TableDifference { about, text } in &input.table_differences {
-        add("settings_differ", about.clone(), text.clone(), DIFFERENCE_ALERT_DELAY, Scope::Cluster);
+        add("settings_differ", about.clone(), text.clone(), DIFFERENCE_ALERT_DELAY, Scope::Comparison);
     }
     if input.quota_refusals > 0 {
         let text = format!(

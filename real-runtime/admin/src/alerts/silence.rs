@@ -16,6 +16,8 @@ use quorate_node::observability::alert_tracker::{AlertHost, Condition};
 const SCAN_INTERVAL: Duration = Duration::from_secs(600);
 /// The time in which the members exchange the records of recent messages.
 const EXCHANGE_TIME: Duration = Duration::from_secs(10);
+/// The longest time after its start in which a node fires no alert for a silent topic.
+const STARTUP_GRACE_MAX: Duration = Duration::from_secs(120);
 /// Stands for the time of a retained message that no member has a record of. Any recorded time replaces it.
 const UNKNOWN_MS: u64 = 0;
 
@@ -53,7 +55,7 @@ impl RetainedScan {
 /// condition for the topics beyond the limit of alerts.
 pub(super) fn update(
     node: &mut dyn AlertHost,
-    notifiers: &Notifiers,
+    notifiers: &mut Notifiers,
     uptime: Duration,
 ) -> (Vec<Alert>, Option<Condition>) {
     let known_ms = node.alert_routing().silence_known_ms;
@@ -79,6 +81,17 @@ pub(super) fn update(
         Condition { stage: latest.fired_ms, ..Condition::new("many_topics_silent", String::new(), text) }
     });
     (fired.into_iter().map(alert).chain(resolved).collect(), overflow)
+}
+
+/// Whether the alert for `topic` is active, or the node has not run for long enough to fire it again.
+pub(super) fn may_hold(node: &mut dyn AlertHost, topic: &str) -> bool {
+    let uptime = node.now().saturating_since(Instant::ZERO);
+    node.silence().is_some_and(|silence| {
+        silence.active().any(|silent| *silent.topic == *topic)
+            || silence
+                .rules()
+                .any(|(rule, _)| uptime < Duration::from_millis(rule.after_ms).min(STARTUP_GRACE_MAX))
+    })
 }
 
 fn alert(SilentTopic { topic, last_ms, fired_ms, after_ms }: SilentTopic) -> Alert {

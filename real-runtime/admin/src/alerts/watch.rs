@@ -6,6 +6,7 @@ use super::host::{self, BackupWatch, BridgeCertificateWatch, HostInput};
 use super::inherited::InheritedAlerts;
 use super::notification::Origin;
 use super::notifiers::Notifiers;
+use super::open_alerts::OpenAlerts;
 use super::rules::{RecentDrops, RuleInput, evaluate};
 use super::silence::{self, RetainedScan};
 use broker_core::codec::ReasonCode;
@@ -17,7 +18,7 @@ use quorate_common::admin_types::node::{Alert, AlertState};
 use quorate_common::admin_types::to_json;
 use quorate_common::config::Config;
 use quorate_common::config::definitions::DestinationOptions;
-use quorate_node::observability::alert_tracker::{AlertHost, Condition};
+use quorate_node::observability::alert_tracker::{AlertHost, Condition, Scope};
 use quorate_node::os::host_stats::HostStats;
 use quorate_node::transport::tls::Keys;
 use quorate_node::util::clock;
@@ -55,8 +56,12 @@ pub fn watch<H: AlertHost>(
         let started = node.borrow().now();
         let mut refreshed = started;
         let mut quota_refusals = RecentCount::new();
-        let (mut history_file, history) = HistoryFile::load(&data);
-        let mut inherited = InheritedAlerts::new(history.unresolved(), started);
+        let (mut history_file, history) = HistoryFile::load(&data, "alert-history");
+        let mut unresolved = history.unresolved();
+        // Any member can have recorded the end of a single topic's silence.
+        unresolved.retain(|alert| alert.alert != "topic_silent");
+        let mut open_alerts = OpenAlerts::load(&data, &unresolved, started);
+        let mut inherited = InheritedAlerts::new(unresolved, started);
         *node.borrow_mut().alert_history() = history;
         let (mut refusals, mut drops, mut bridge_drops) =
             (RecentCount::new(), BTreeMap::new(), RecentCount::new());
@@ -106,13 +111,14 @@ pub fn watch<H: AlertHost>(
             let times = (now, clock::wall().as_millis());
             retained_scan.advance(&mut *node, &input.health);
             let (mut changes, overflow) =
-                silence::update(&mut *node, &notifiers, now.saturating_since(started));
+                silence::update(&mut *node, &mut notifiers, now.saturating_since(started));
             let mut conditions = evaluate(own, &input, &options);
             conditions
                 .extend(host.conditions(own, &options).into_iter().chain(backups.poll(own)).chain(overflow));
             conditions.extend(bridge_certificates.poll(own, node.bridge_options(), &options));
             keep_moved_alerts(&mut *node, &input.health);
             changes.extend(node.alert_tracker().update(conditions, own, up, times));
+            changes.extend(adopt_unsent_alerts(&mut *node, own));
             changes.extend(inherited.update(
                 &changes,
                 &mut |alert| may_hold(&mut *node, &input.health, alert),
@@ -125,6 +131,13 @@ pub fn watch<H: AlertHost>(
                 node.announce(&format!("$SYS/alerts/{}", alert.alert), to_json(alert).to_string());
                 notifiers.notify(alert);
             }
+            let may_hold = &mut |alert: &Alert| may_hold(&mut *node, &input.health, alert);
+            let owed = open_alerts.inherited.update(&changes, may_hold, now);
+            owed.iter().for_each(|alert| notifiers.notify(alert));
+            changes.iter().chain(&owed).for_each(|alert| node.alert_tracker().on_notified(alert, now));
+            let active = Vec::from_iter(node.alert_tracker().active());
+            notifiers.repeat_resolutions(&active, &node.alert_routing().members);
+            open_alerts.save(own, node.alert_tracker(), &notifiers, &inherited, &history_lock);
             if now.saturating_since(refreshed) >= MINUTE {
                 refreshed = now;
                 notifiers.refresh(&node.alert_tracker().reported_by(own).collect::<Vec<_>>());
@@ -162,7 +175,11 @@ fn keep_moved_alerts(node: &mut dyn AlertHost, health: &Health) {
     let others = node.alert_routing().members.iter().filter(|(member, _)| *member != health.node);
     let holding: Vec<_> =
         others.filter_map(|(_, alerts)| alerts.as_ref()).flat_map(|alerts| alerts.holding.clone()).collect();
-    let may_hold = |Condition { alert, about, .. }: &Condition| {
+    let may_hold = |Condition { alert, about, scope, .. }: &Condition| {
+        // A comparison of all members is conclusive.
+        if *scope == Scope::Comparison && health.unreachable().next().is_none() {
+            return false;
+        }
         health.shards_without_leader() > 0
             || holding.iter().any(|other| other.0 == *alert && other.1 == *about)
     };
@@ -170,8 +187,21 @@ fn keep_moved_alerts(node: &mut dyn AlertHost, health: &Health) {
     node.alert_tracker().keep_moved(&may_hold, now);
 }
 
+/// Returns the active alerts that this node must send, because no other member has.
+fn adopt_unsent_alerts(node: &mut dyn AlertHost, own: NodeId) -> Vec<Alert> {
+    let others = node.alert_routing().members.iter().filter(|(member, _)| *member != own);
+    let reported = Vec::from_iter(
+        others.filter_map(|(_, alerts)| alerts.as_ref()).flat_map(|alerts| alerts.reported.clone()),
+    );
+    let now = node.now();
+    node.alert_tracker().adopt_unsent(&reported, own, now)
+}
+
 /// Whether this node or another member has the condition of `alert`, or a shard has no leader to tell.
 fn may_hold(node: &mut dyn AlertHost, health: &Health, alert: &Alert) -> bool {
+    if alert.alert == "topic_silent" && silence::may_hold(node, &alert.about) {
+        return true;
+    }
     let (is_tracked, key) = (node.alert_tracker().tracks(alert), (alert.alert.clone(), alert.about.clone()));
     let mut members = node.alert_routing().members.iter().filter_map(|(_, alerts)| alerts.as_ref());
     is_tracked

@@ -3,6 +3,7 @@
 
 use super::argon2_memory::hash_into;
 use super::scram::{METHOD, Verifier};
+use crate::simulation;
 use argon2::password_hash::phc::{Output, ParamsString, PasswordHash, Salt};
 use argon2::{Algorithm, Argon2, Params, Version};
 use base64::Engine as _;
@@ -103,7 +104,11 @@ impl StoredHash {
 pub(super) fn new_argon2(password: &[u8]) -> Result<PasswordHash, Box<dyn Error>> {
     let (mut salt, mut output) = ([0; Salt::RECOMMENDED_LENGTH], [0; Params::DEFAULT_OUTPUT_LEN]);
     getrandom::fill(&mut salt)?;
-    let argon2 = Argon2::default();
+    // A simulation models the duration of a password check, and need not spend it.
+    let argon2 = match simulation::is_active() {
+        true => Params::new(Params::MIN_M_COST, Params::MIN_T_COST, Params::MIN_P_COST, None)?.into(),
+        false => Argon2::default(),
+    };
     hash_into(&argon2, password, &salt, &mut output)?;
     Ok(PasswordHash {
         algorithm: Algorithm::default().ident(),

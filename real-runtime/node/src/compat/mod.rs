@@ -8,6 +8,5 @@ mod audit_methods;
 pub(crate) mod names;
 #[deprecated(note = "renamed or replaced; the source of this wrapper shows the current method")]
 mod node_methods;
-#[cfg(not(madsim))]
 #[deprecated(note = "renamed or replaced; the source of this wrapper shows the current method")]
 mod process_methods;

@@ -1,5 +1,4 @@
-//! Released methods of the process, TLS and WebSocket types that have a new name or error type. These
-//! types do not exist under madsim.
+//! Released methods of the process, TLS and WebSocket types that have a new name or error type.
 
 use crate::os::child::{Child, ChildEvent};
 use crate::os::signals::{ReloadSignal, StopSignals};

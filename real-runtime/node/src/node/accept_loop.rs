@@ -30,7 +30,6 @@ pub(super) async fn accept_with_policy<L>(
 {
     // Wait for the bridges to subscribe. A standalone node could otherwise acknowledge messages that a new
     // bridge does not queue.
-    #[cfg(not(madsim))]
     if node.borrow().directory().is_none() {
         Node::await_bridge_subscriptions(&node).await;
     }

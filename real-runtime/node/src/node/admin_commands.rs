@@ -53,7 +53,6 @@ impl<S: Stream> Node<S> {
     }
 
     /// Closes a client's connection with 0x98 (administrative action). Its session remains.
-    #[cfg(not(madsim))]
     pub(crate) fn disconnect(&mut self, conn: broker_core::ids::ConnId) {
         if let Some(admin) = admin::of_mut(&mut *self.broker) {
             admin.disconnect(self.clock.now(), conn);
@@ -62,7 +61,6 @@ impl<S: Stream> Node<S> {
     }
 
     /// Closes a client's connection with 0x9C (use another server), once its packets are answered.
-    #[cfg(not(madsim))]
     #[doc(hidden)]
     pub fn redirect(&mut self, conn: broker_core::ids::ConnId, server_reference: Option<&str>) {
         if let Some(admin) = admin::of_mut(&mut *self.broker) {
@@ -72,7 +70,6 @@ impl<S: Stream> Node<S> {
     }
 
     /// Sets whether all clients are refused because a restore is expected.
-    #[cfg(not(madsim))]
     #[doc(hidden)]
     pub fn set_awaiting_restore(&mut self, is_awaiting: bool) {
         if let Some(admin) = admin::of_mut(&mut *self.broker) {

@@ -41,6 +41,15 @@ type Handler = Rc<dyn Fn(String) -> PendingResponse>;
 #[derive(Clone, Default)]
 pub struct MemberCalls(Rc<RefCell<BTreeMap<&'static str, Handler>>>);
 
+/// Removes all handlers when it is dropped. Many refer to their node, which would otherwise never be freed.
+pub struct HandlersGuard(pub MemberCalls);
+
+impl Drop for HandlersGuard {
+    fn drop(&mut self) {
+        self.0.0.take();
+    }
+}
+
 impl MemberCalls {
     /// Sets the handler of the call `C`. The node is not borrowed while a handler runs. A handler's
     /// error is a sentence for the operator.

@@ -18,14 +18,12 @@ pub mod accept_loop;
 mod admin_commands;
 mod admin_connection;
 mod auth;
-#[cfg(not(madsim))]
 mod bridges;
 mod client;
 mod idle_socket_parking;
 mod incidents;
 pub mod inspect;
 pub mod member_calls;
-#[cfg(not(madsim))]
 pub mod memory_monitor;
 mod offload;
 mod outbox;
@@ -122,7 +120,6 @@ pub struct Node<S> {
     /// Connections with output to flush at the end of the current turn.
     to_flush: Vec<Rc<ClientConnection<S>>>,
     peers: Peers<S>,
-    #[cfg(not(madsim))]
     bridges: bridges::BridgeSockets,
     admin: AdminState,
     commands: admin_commands::Commands,
@@ -162,7 +159,6 @@ impl<S: Stream> Node<S> {
             outputs: Vec::new(),
             to_flush: Vec::new(),
             peers: Peers::default(),
-            #[cfg(not(madsim))]
             bridges: bridges::BridgeSockets::default(),
             admin: AdminState::default(),
             commands: admin_commands::Commands::default(),
@@ -336,7 +332,6 @@ impl<S: Stream> Node<S> {
         if !self.storage.is_full() {
             self.stalled.drain(..).for_each(|client| client.resume());
             self.peers.resume();
-            #[cfg(not(madsim))]
             self.resume_bridges();
         }
         let now = self.clock.now();
@@ -391,7 +386,6 @@ impl<S: Stream> Node<S> {
         // Flush peers first, so that they process their frames while this node writes to clients.
         self.flush_peers();
         self.flush_clients();
-        #[cfg(not(madsim))]
         self.execute_bridge_commands();
         if self.stopping && !self.idle {
             // Schedule another event-loop turn, because shutdown completes only after a turn in

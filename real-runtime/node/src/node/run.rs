@@ -64,7 +64,7 @@ pub(crate) async fn run_with_policies<N: Net + Clone + 'static>(
     net: &N,
     handles: NodeHandles<N>,
     logins: &[LoginPolicy],
-    stop: &mut impl ShutdownSignal,
+    stop: &mut dyn ShutdownSignal,
 ) -> Result<(), RunError> {
     let NodeHandles { node, listeners, peers, shutdown_timeout } = handles;
     let accept = |(index, listener): (usize, _)| {
@@ -96,7 +96,7 @@ async fn until_stopped<S: Stream>(
     node: &SharedNode<S>,
     mut turns: JoinHandle<Result<(), StorageError>>,
     timeout: Duration,
-    stop: &mut impl ShutdownSignal,
+    stop: &mut dyn ShutdownSignal,
 ) -> Result<(), RunError> {
     let mut deadline = pin!(tokio::time::sleep(timeout));
     poll_fn(|context| {

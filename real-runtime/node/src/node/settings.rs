@@ -293,7 +293,6 @@ impl<S: Stream> Node<S> {
     pub(super) fn on_settings_changed(&mut self) {
         self.apply_access(Origin::Settings);
         self.apply_monitoring_settings();
-        #[cfg(not(madsim))]
         self.apply_replicated_bridges();
     }
 

@@ -5,6 +5,7 @@ use quorate_common::admin_types::node::Alert;
 use quorate_common::config::definitions::DestinationOptions;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 #[derive(Debug, Default)]
 pub struct AlertRouting {
@@ -31,8 +32,10 @@ pub struct MemberAlerts {
     pub reported: Vec<Alert>,
     /// See [`AlertTracker::stages`](super::alert_tracker::AlertTracker::stages).
     pub stages: Vec<(String, String, u64)>,
-    /// The name and the subject of each [movable](super::alert_tracker::Scope::Movable) condition that holds.
+    /// See [`AlertTracker::holding`](super::alert_tracker::AlertTracker::holding).
     pub holding: BTreeSet<(String, String)>,
+    /// See [`AlertTracker::resolutions`](super::alert_tracker::AlertTracker::resolutions).
+    pub resolutions: Vec<(String, String, Duration)>,
     /// The member's Unix time in milliseconds.
     pub wall_ms: Option<u64>,
 }

@@ -24,6 +24,12 @@ const RESOLVE_DELAY: Duration = Duration::from_secs(10);
 /// The same for a [movable](Scope::Movable) condition in a cluster. It covers an evaluation at the member that
 /// has taken the condition over, and this node's next poll of that member.
 const MOVABLE_RESOLVE_DELAY: Duration = Duration::from_secs(15);
+/// The time in which a reporter finds a difference that this node has found, and this node learns of the alert.
+const REPORT_TIME: Duration = Duration::from_secs(20);
+/// The number of resolutions that a node remembers for the other members.
+const RESOLUTIONS_MAX: usize = 32;
+/// Notifications of two members can arrive in either order if they are sent within this time.
+const OVERTAKING_TIME: Duration = Duration::from_secs(2);
 /// The shortest time between two reminders of one alert.
 const REMINDER_INTERVAL_MIN: Duration = Duration::from_secs(60);
 
@@ -90,6 +96,15 @@ pub enum Scope {
     Cluster,
     /// The member that leads a shard or runs a bridge. The condition outlasts a change of that member.
     Movable,
+    /// Like `Cluster`, but found by comparing the members, so a member with a broken link can miss it.
+    Comparison,
+}
+
+impl Scope {
+    /// Whether the condition can clear at one member while it holds at another.
+    fn may_hold_elsewhere(self) -> bool {
+        matches!(self, Scope::Movable | Scope::Comparison)
+    }
 }
 
 impl Condition {
@@ -107,6 +122,8 @@ pub struct AlertTracker {
     /// The active alerts whose state the members replicate.
     replicated: Vec<Alert>,
     reports_replicated: bool,
+    /// The name, the subject and the time of the latest resolutions that this node has sent, oldest first.
+    resolutions: Vec<(String, String, Instant)>,
 }
 
 #[derive(Debug)]
@@ -116,6 +133,8 @@ struct Entry {
     since_ms: u64,
     /// The node that reports this alert. `None` until the alert is active.
     reporter: Option<NodeId>,
+    /// When this node has last sent the alert, or has learned that another member reports it.
+    sent_at: Option<Instant>,
     /// When the alert's condition stopped holding. `None` while it holds.
     cleared_at: Option<Instant>,
     /// The stage of the last notification, or a lower one that the condition has fallen to since.
@@ -156,21 +175,76 @@ impl AlertTracker {
         self.entries.keys().any(|(name, about)| *name == alert.alert && *about == alert.about)
     }
 
-    /// The name and the subject of each movable condition that held at this node's last evaluation.
+    /// The name and the subject of each movable or compared condition that held at this node's last evaluation.
     pub fn holding(&self) -> BTreeSet<(String, String)> {
         let holding = self
             .entries
             .iter()
-            .filter(|(_, entry)| entry.condition.scope == Scope::Movable && entry.cleared_at.is_none());
+            .filter(|(_, entry)| entry.condition.scope.may_hold_elsewhere() && entry.cleared_at.is_none());
         holding.map(|((alert, about), _)| ((*alert).to_owned(), about.clone())).collect_btree()
     }
 
-    /// Postpones the resolution of each movable condition that has cleared here, but `may_hold_elsewhere`.
+    /// Postpones the resolution of each such condition that has cleared here, but `may_hold_elsewhere`.
     /// Call this before [`AlertTracker::update`].
     pub fn keep_moved(&mut self, may_hold_elsewhere: &dyn Fn(&Condition) -> bool, now: Instant) {
         for Entry { condition, cleared_at, .. } in self.entries.values_mut() {
-            if cleared_at.is_some() && condition.scope == Scope::Movable && may_hold_elsewhere(condition) {
+            if cleared_at.is_some() && condition.scope.may_hold_elsewhere() && may_hold_elsewhere(condition) {
                 *cleared_at = Some(now);
+            }
+        }
+    }
+
+    /// Returns the active alerts that node `own` must send, because their reporter has failed before it sent
+    /// them, or cannot see their condition. `reported` has the other members' active alerts. Call this after
+    /// [`AlertTracker::update`].
+    pub fn adopt_unsent(&mut self, reported: &[Alert], own: NodeId, now: Instant) -> Vec<Alert> {
+        let mut adopted = Vec::new();
+        for entry in
+            self.entries.values_mut().filter(|entry| entry.reporter.is_some() && entry.sent_at.is_none())
+        {
+            let (alert, Condition { scope, delay, .. }) = (entry.alert(AlertState::Active), &entry.condition);
+            let is_overdue = *scope == Scope::Comparison && now >= entry.since + *delay + REPORT_TIME;
+            // Of two reporters, each would otherwise leave a repetition to the other.
+            entry.sent_at = (entry.reporter != Some(own)
+                && reported.iter().any(|other| other.is_same(&alert)))
+            .then_some(now);
+            if entry.sent_at.is_none()
+                && entry.cleared_at.is_none()
+                && (entry.reporter == Some(own) || is_overdue)
+            {
+                (entry.reporter, entry.sent_at) = (Some(own), Some(now));
+                adopted.push(alert);
+            }
+        }
+        adopted
+    }
+
+    /// Records a notification that this node sends.
+    pub fn on_notified(&mut self, alert: &Alert, now: Instant) {
+        self.resolutions.retain(|(name, about, _)| (name, about) != (&alert.alert, &alert.about));
+        // The members agree on the state of a silent topic through its record.
+        if alert.state == AlertState::Resolved && alert.alert != "topic_silent" {
+            self.resolutions.push((alert.alert.clone(), alert.about.clone(), now));
+            self.resolutions.drain(..self.resolutions.len().saturating_sub(RESOLUTIONS_MAX));
+        }
+    }
+
+    /// The name, the subject and the age of this node's latest resolutions.
+    pub fn resolutions(&self, now: Instant) -> Vec<(String, String, Duration)> {
+        self.resolutions
+            .iter()
+            .map(|(name, about, at)| (name.clone(), about.clone(), now.saturating_since(*at)))
+            .collect()
+    }
+
+    /// Takes another member's [`AlertTracker::resolutions`]. An alert that node `own` has sent before such a
+    /// resolution counts as unsent, because the destinations now show it as resolved.
+    pub fn on_resolutions(&mut self, resolutions: &[(String, String, Duration)], own: NodeId, now: Instant) {
+        for (key, entry) in self.entries.iter_mut().filter(|(_, entry)| entry.reporter == Some(own)) {
+            if let Some((.., age)) =
+                resolutions.iter().find(|(name, about, _)| name == key.0 && *about == key.1)
+            {
+                entry.sent_at.take_if(|at| *age < now.saturating_since(*at) + OVERTAKING_TIME);
             }
         }
     }
@@ -202,6 +276,7 @@ impl AlertTracker {
                 since: now,
                 since_ms: now_ms,
                 reporter: None,
+                sent_at: None,
                 cleared_at: None,
                 notified_stage: 0,
                 remind_from: now,
@@ -210,13 +285,17 @@ impl AlertTracker {
             let Condition { delay, scope, stage, .. } = entry.condition;
             entry.notified_stage = entry.notified_stage.min(stage);
             if entry.reporter.is_none() && now.saturating_since(entry.since) >= delay {
-                entry.reporter = Some(if scope == Scope::Cluster { lowest } else { own });
+                entry.reporter =
+                    Some(if matches!(scope, Scope::Cluster | Scope::Comparison) { lowest } else { own });
             } else if entry.reporter.is_some() && stage > entry.notified_stage && now >= entry.remind_from {
                 entry.remind_from = now + REMINDER_INTERVAL_MIN;
             } else {
                 continue;
             }
             entry.notified_stage = stage;
+            if entry.reporter == Some(own) {
+                entry.sent_at = Some(now);
+            }
             changes.push((entry.alert(AlertState::Active), entry.reporter));
         }
         self.entries.retain(|_, entry| {
@@ -291,6 +370,39 @@ mod tests {
             assert!(tracker.holding().is_empty(), "two members must not keep each other's alerts active");
         }
         assert_eq!(evaluate(&mut tracker, 115, None), [AlertState::Resolved]);
+    }
+
+    #[test]
+    fn an_alert_is_adopted_unless_its_reporter_has_sent_it() {
+        let adoptions = |scope, reporter_fails_s, is_reported: bool| {
+            let (mut tracker, own) = (AlertTracker::default(), NodeId(2));
+            Vec::from_iter((0..60).step_by(5).filter(|seconds| {
+                let up = [if *seconds < reporter_fails_s { NodeId(1) } else { own }, own].into();
+                let now = Instant::from_millis(seconds * 1_000);
+                assert!(tracker.update(vec![Condition { scope, ..down(3) }], own, &up, (now, 0)).is_empty());
+                let reported = Vec::from_iter(tracker.active().filter(|_| is_reported && *seconds == 10));
+                !tracker.adopt_unsent(&reported, own, now).is_empty()
+            }))
+        };
+        assert_eq!(adoptions(Scope::Cluster, 15, false), [15]);
+        assert_eq!(adoptions(Scope::Comparison, 60, false), [30]);
+        assert!(
+            adoptions(Scope::Cluster, 15, true).is_empty()
+                && adoptions(Scope::Comparison, 60, true).is_empty()
+        );
+    }
+
+    #[test]
+    fn an_alert_is_repeated_once_after_another_member_has_resolved_it() {
+        let (mut tracker, mut other) = (AlertTracker::default(), AlertTracker::default());
+        evaluate(&mut tracker, 0, Some(down(3)));
+        assert_eq!(evaluate(&mut tracker, 10, Some(down(3))), [AlertState::Active]);
+        tracker.active().for_each(|alert| other.on_notified(&alert.resolved(), Instant::from_millis(11_000)));
+        let repeated = [15_000, 20_000].map(Instant::from_millis).map(|now| {
+            tracker.on_resolutions(&other.resolutions(now), NodeId(1), now);
+            tracker.adopt_unsent(&[], NodeId(1), now).len()
+        });
+        assert_eq!(repeated, [1, 0]);
     }
 
     fn summarize(alerts: &[Alert]) -> Vec<(&str, AlertState)> {

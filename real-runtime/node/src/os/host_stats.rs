@@ -1,5 +1,6 @@
 //! Host statistics: the memory, CPU time and disk space of this process.
 
+use crate::simulation;
 use rustix::time::{ClockId, clock_gettime};
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -39,6 +40,13 @@ impl HostStats {
 
     /// Samples only the free space and total size of the data directory's file system.
     pub fn sample_disk(data: &Path) -> Self {
+        if let Some(host) = simulation::host() {
+            return HostStats {
+                disk_free_bytes: Some(host.disk_free_bytes()),
+                disk_total_bytes: Some(simulation::DISK_BYTES),
+                ..HostStats::default()
+            };
+        }
         let disk = rustix::fs::statvfs(data).ok();
         HostStats {
             disk_free_bytes: disk.as_ref().map(|disk| disk.f_bavail * disk.f_frsize),

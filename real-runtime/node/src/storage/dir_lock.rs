@@ -72,7 +72,6 @@ impl DirLock {
 
     /// Returns a `DirLock` that holds no lock, for read-only use. [`DirLock::claim`] then fails if
     /// any process has ever used the directory.
-    #[cfg(not(madsim))]
     pub(crate) fn unlocked(folder: &Path) -> DirLock {
         DirLock { folder: folder.to_owned(), file: None, is_claimed: false }
     }

@@ -92,7 +92,6 @@ impl Admission {
     }
 
     /// The limit on the connections of this group of listeners, if there is one.
-    #[cfg(not(madsim))]
     pub(super) fn listener_max(&self) -> Option<usize> {
         usize::try_from(self.listener_max).ok().filter(|limit| *limit > 0)
     }

@@ -2,12 +2,12 @@
 
 use super::tls::bridge as tls;
 use super::{Net as _, Stream, TokioNet, connect_to_any};
+use crate::util::tasks::spawn_blocking;
 use broker_core::internal::base::password::Password;
 use quorate_common::address::{Address, Host};
 use quorate_common::config::{self, BridgeOptions};
 use std::path::Path;
 use std::sync::Arc;
-use tokio::task::spawn_blocking;
 use tokio_rustls::TlsConnector;
 
 /// The longest password in MQTT.

@@ -10,6 +10,7 @@ use super::stream::SecureStream;
 use super::tls::{self, Accepted, Keys, PeerKind};
 use super::websocket::{ConnectionSecurity, UpgradeError, WebSocketLimits, WebSocketTransport};
 use super::{Listener, RejectedConnection, Stream};
+use crate::simulation::Acceptor;
 use std::fmt;
 use std::io;
 use std::net::SocketAddr;
@@ -31,6 +32,9 @@ where
     /// Another listener, which follows the address of its host name.
     #[doc(hidden)]
     Named(Box<Rebinding<Self>>),
+    /// A listener of a simulated host.
+    #[doc(hidden)]
+    Simulated(Box<SecureListener<Box<dyn Acceptor>>>),
 }
 
 impl<L> Listener for SecureListener<L>
@@ -46,6 +50,7 @@ where
             SecureListener::Tls(handshakes) => handshakes.local_addr(),
             SecureListener::Web(sockets) => sockets.local_addr(),
             SecureListener::Named(named) => named.current.local_addr(),
+            SecureListener::Simulated(listener) => listener.local_addr(),
         }
     }
 
@@ -63,6 +68,10 @@ where
             // Boxed because the future is recursive: a WebSocket listener wraps another listener.
             SecureListener::Web(sockets) => Box::pin(sockets.next()).await,
             SecureListener::Named(named) => Box::pin(named.next()).await,
+            SecureListener::Simulated(listener) => {
+                let (stream, peer) = Box::pin(listener.accept()).await?;
+                Ok((SecureStream::Simulated(Box::new(stream)), peer))
+            }
         }
     }
 
@@ -116,6 +125,7 @@ where
             SecureListener::Tls(handshakes) => Some(handshakes.keys()),
             SecureListener::Web(sockets) => sockets.get_ref().keys(),
             SecureListener::Named(named) => named.current.keys(),
+            SecureListener::Simulated(listener) => listener.keys(),
         }
     }
 }

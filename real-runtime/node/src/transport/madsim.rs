@@ -8,18 +8,18 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::simulated_net::{TcpListener, TcpStream};
 
 /// The simulated host's TCP stack.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct TokioNet;
+pub struct MadsimNet;
 
 /// A simulated connection. It is never half closed: a shutdown closes both directions. The peer can
 /// still read the bytes written before.
 #[derive(Debug)]
 pub struct Connection(Option<TcpStream>);
 
-impl Net for TokioNet {
+impl Net for MadsimNet {
     type Stream = Connection;
     type Listener = TcpListener;
 

@@ -4,44 +4,31 @@
 
 pub mod admission;
 pub(crate) mod idle_sockets;
+#[cfg(madsim)]
+pub mod madsim;
 mod offload;
-#[cfg_attr(madsim, path = "madsim.rs")]
 mod tcp;
 
-#[cfg(not(madsim))]
 pub mod bridge_dialer;
-#[cfg(not(madsim))]
 pub mod connection_slots;
-#[cfg(not(madsim))]
 mod handshake_pool;
-#[cfg(not(madsim))]
 pub mod host_header;
-#[cfg(not(madsim))]
 pub mod io_threads;
-#[cfg(not(madsim))]
 mod listener;
-#[cfg(not(madsim))]
 pub mod proxy_protocol;
-#[cfg(not(madsim))]
 mod read_quota;
-#[cfg(not(madsim))]
 #[doc(hidden)]
 pub mod rebinding;
-#[cfg(not(madsim))]
 mod secure_net;
-#[cfg(not(madsim))]
+mod simulated;
 mod stream;
-#[cfg(not(madsim))]
 pub mod tls;
-#[cfg(not(madsim))]
 mod unanswered_handshakes;
-#[cfg(not(madsim))]
 pub mod websocket;
 
 pub use idle_sockets::{IdleSockets, ParkOutcome};
 pub use offload::OffloadPool;
 pub use tcp::TokioNet;
-#[cfg(not(madsim))]
 pub use {
     handshake_pool::{HANDSHAKES_MAX, client_handshakes_max},
     listener::{Handshakes, SecureListener, WebSockets},

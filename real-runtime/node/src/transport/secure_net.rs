@@ -17,9 +17,11 @@ use super::admission::Admission;
 use super::handshake_pool::{HANDSHAKES_MAX, HandshakeLimits};
 use super::listener::{Handshakes, SecureListener, WebSockets};
 use super::proxy_protocol::listener::ProxyListener;
+use super::simulated::SimulatedNet;
 use super::stream::SecureStream;
 use super::tls::{self, Keys, PeerKind};
 use super::websocket::WebSocketLimits;
+use crate::simulation;
 use quorate_common::address::Address;
 use quorate_common::config::{ListenerConfig, ListenerSource, LoginPolicy, Network};
 use std::io;
@@ -51,6 +53,8 @@ pub struct SecureNet<N> {
     proxy_login: LoginPolicy,
     /// Selects the certificates of TLS listeners for clients.
     source: ListenerSource,
+    /// Whether `net` is the network of a simulated host.
+    is_simulated: bool,
 }
 
 impl<N: Net> SecureNet<N> {
@@ -66,6 +70,7 @@ impl<N: Net> SecureNet<N> {
             proxies: Rc::default(),
             proxy_login: LoginPolicy::default(),
             source: ListenerSource::Shorthand,
+            is_simulated: false,
         }
     }
 
@@ -143,6 +148,10 @@ impl<N: Net> SecureNet<N> {
         address: SocketAddr,
         handshake_timeout: Duration,
     ) -> io::Result<SecureListener<N::Listener>> {
+        if let Some(net) = self.simulated() {
+            let listener = Box::pin(net.bind_for_clients(address, handshake_timeout)).await?;
+            return Ok(SecureListener::Simulated(Box::new(listener)));
+        }
         let listener = self.bind_with_proxies(address, handshake_timeout).await?;
         Ok(self.tls_listener(listener, PeerKind::Clients(self.source), handshake_timeout))
     }
@@ -180,6 +189,10 @@ impl<N: Net> SecureNet<N> {
         address: SocketAddr,
         handshake_timeout: Duration,
     ) -> io::Result<SecureListener<N::Listener>> {
+        if let Some(net) = self.simulated() {
+            let listener = Box::pin(net.bind_for_members(address, handshake_timeout)).await?;
+            return Ok(SecureListener::Simulated(Box::new(listener)));
+        }
         let listener = ProxyListener::Direct(self.net.bind(address).await?);
         if self.keys.member_connector().is_none() {
             return Ok(SecureListener::Plain(listener, None));
@@ -187,11 +200,32 @@ impl<N: Net> SecureNet<N> {
         Ok(self.tls_listener(listener, PeerKind::Members, handshake_timeout))
     }
 
+    /// The network that replaces this one on a simulated host. Its streams are wrapped in this network's type, so
+    /// that the admin API, which is not generic, runs unchanged.
+    fn simulated(&self) -> Option<Box<SecureNet<SimulatedNet>>> {
+        Some(Box::new(SecureNet {
+            net: SimulatedNet(simulation::host().filter(|_| !self.is_simulated)?),
+            keys: self.keys.clone(),
+            handshakes_max: self.handshakes_max,
+            client_handshakes_max: self.client_handshakes_max,
+            evicts_handshakes: self.evicts_handshakes,
+            admissions: self.admissions.clone(),
+            proxies: self.proxies.clone(),
+            proxy_login: self.proxy_login,
+            source: self.source,
+            is_simulated: true,
+        }))
+    }
+
     async fn bind_plaintext(
         &self,
         address: SocketAddr,
         handshake_timeout: Duration,
     ) -> io::Result<SecureListener<N::Listener>> {
+        if let Some(net) = self.simulated() {
+            let listener = Box::pin(net.bind_plaintext(address, handshake_timeout)).await?;
+            return Ok(SecureListener::Simulated(Box::new(listener)));
+        }
         let listener = self.bind_with_proxies(address, handshake_timeout).await?;
         Ok(SecureListener::Plain(listener, Some(self.admissions.0.clone())))
     }
@@ -258,6 +292,10 @@ impl<N: Net> Net for SecureNet<N> {
     /// Connects to another member, with TLS if the cluster uses it. The member's certificate is
     /// verified against `address`, not the resolved `socket_addr`.
     async fn connect_to(&self, address: &Address, socket_addr: SocketAddr) -> io::Result<Self::Stream> {
+        if let Some(net) = self.simulated() {
+            let stream = Box::pin(net.connect_to(address, socket_addr)).await?;
+            return Ok(SecureStream::Simulated(Box::new(stream)));
+        }
         let stream = self.net.connect_to(address, socket_addr).await?;
         let Some(connector) = self.keys.member_connector() else {
             return Ok(SecureStream::Plain(stream, None));

@@ -1,5 +1,6 @@
 //! The stream type that covers all transports.
 
+use crate::simulation::Socket;
 use crate::transport::Stream;
 use crate::transport::admission::Permit;
 use crate::transport::offload::proxy::SocketProxy;
@@ -27,6 +28,9 @@ pub enum SecureStream<S> {
     Distant(OffloadedSocket, Option<Permit>),
     /// Plaintext from a proxy that terminates TLS, with the user in the client's certificate.
     Certified(Box<SecureStream<S>>, Box<str>),
+    /// A connection of a simulated host.
+    #[doc(hidden)]
+    Simulated(Box<SecureStream<Box<dyn Socket>>>),
 }
 
 /// The proxy stream for a TCP or TLS socket that is offloaded to an I/O thread.
@@ -39,6 +43,7 @@ impl<S: Stream> SecureStream<S> {
             SecureStream::Accepted(accepted) => accepted.user.as_deref(),
             SecureStream::Web(socket) => socket.get_ref().user(),
             SecureStream::Certified(_, user) => Some(user),
+            SecureStream::Simulated(stream) => stream.user(),
             SecureStream::Plain(..) | SecureStream::Dialled(_) | SecureStream::Distant(..) => None,
         }
     }
@@ -48,6 +53,7 @@ impl<S: Stream> SecureStream<S> {
         match self {
             SecureStream::Accepted(accepted) => accepted.peer_certificate.as_deref(),
             SecureStream::Web(socket) => socket.get_ref().peer_certificate(),
+            SecureStream::Simulated(stream) => stream.peer_certificate(),
             SecureStream::Plain(..)
             | SecureStream::Certified(..)
             | SecureStream::Dialled(_)
@@ -78,6 +84,10 @@ macro_rules! delegate {
                 $call
             }
             SecureStream::Certified(stream, _) => {
+                let $stream = Pin::new(&mut **stream);
+                $call
+            }
+            SecureStream::Simulated(stream) => {
                 let $stream = Pin::new(&mut **stream);
                 $call
             }
@@ -126,6 +136,7 @@ impl<S: Stream> AsyncWrite for SecureStream<S> {
         match self {
             SecureStream::Plain(stream, _) => stream.is_write_vectored(),
             SecureStream::Certified(stream, _) => stream.is_write_vectored(),
+            SecureStream::Simulated(stream) => stream.is_write_vectored(),
             SecureStream::Accepted(_)
             | SecureStream::Web(_)
             | SecureStream::Dialled(_)

@@ -1,5 +1,6 @@
 //! The clocks of a node: the monotonic clock that drives the core, and the wall clock.
 
+use crate::simulation;
 use broker_core::time::{Instant, WallTime};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -26,7 +27,7 @@ impl Clock {
     /// clock. Expiry then stays on time, and a resumed cluster member knows how long its peers have
     /// had no contact with it.
     pub fn start_with_system() -> Self {
-        Clock { system_start: system::time(), ..Clock::start() }
+        Clock { system_start: system::time().filter(|_| !simulation::is_active()), ..Clock::start() }
     }
 
     /// The current time.
@@ -55,9 +56,18 @@ impl Clock {
     }
 }
 
+/// The time on tokio's clock, which is virtual in simulations.
+#[cfg_attr(madsim, expect(clippy::useless_conversion, reason = "madsim uses the type of std"))]
+pub fn instant() -> std::time::Instant {
+    tokio::time::Instant::now().into()
+}
+
 /// The wall clock, for [`broker_core::Setup`] and [`broker_core::Broker::set_wall`].
 pub fn wall() -> WallTime {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let since = match simulation::host() {
+        Some(host) => host.wall(),
+        None => SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default(),
+    };
     WallTime::from_millis(whole_millis(since))
 }
 

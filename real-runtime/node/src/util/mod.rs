@@ -2,4 +2,4 @@
 
 pub mod clock;
 pub mod deadline_timer;
-pub(crate) mod tasks;
+pub mod tasks;

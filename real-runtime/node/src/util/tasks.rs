@@ -2,10 +2,25 @@
 //! simulations (`ci/madsim.toml`). The network and the clock differ too. All other code that a
 //! simulation runs is the same under both.
 
-pub(crate) use imp::{spawn_blocking, unconstrained};
+use crate::simulation;
+use tokio::task::{JoinHandle, spawn_local};
+use tokio::time::sleep;
+
+pub(crate) use imp::unconstrained;
 
 #[cfg(test)]
 pub(crate) use imp::{run, run_in_virtual_time};
+
+/// Runs `work` on a blocking thread. A simulated host runs it in a task, between two random delays.
+pub fn spawn_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
+    let Some(host) = simulation::host() else { return imp::spawn_blocking(work) };
+    spawn_local(async move {
+        sleep(host.blocking_latency()).await;
+        let result = work();
+        sleep(host.blocking_latency()).await;
+        result
+    })
+}
 
 #[cfg(not(madsim))]
 mod imp {

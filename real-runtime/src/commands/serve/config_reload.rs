@@ -18,12 +18,13 @@ use quorate_node::node::SharedNode;
 use quorate_node::os::signals::ReloadSignal;
 use quorate_node::transport::Stream;
 use quorate_node::transport::tls::Keys;
+use quorate_node::util::tasks::spawn_blocking;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 use tokio::sync::Mutex;
-use tokio::task::{spawn_blocking, spawn_local};
+use tokio::task::spawn_local;
 use tokio::time::sleep;
 
 /// The value of every option, by its name.
@@ -76,7 +77,7 @@ struct Reloader<S> {
 
 /// Reloads on every `signal` and on every [`ReloadFiles`] call. `values` are the options at startup.
 pub(super) fn start<S: Stream>(
-    mut signal: ReloadSignal,
+    signal: Option<ReloadSignal>,
     (args, config, values): (&ServeArgs, &Config, OptionValues),
     listeners: &Listeners,
     node: &SharedNode<S>,
@@ -98,6 +99,7 @@ pub(super) fn start<S: Stream>(
     }
     let (calls, shared) = (node.borrow().member_calls(), reloader.clone());
     calls.register(async move |ReloadFiles| Ok(shared.reload().await));
+    let Some(mut signal) = signal else { return };
     // Only one task may listen for the signal, because each listener reports a reload to systemd.
     if config.password_file.is_none() && args.config.is_none() {
         spawn_local(log_nothing_to_reload(signal));

@@ -50,7 +50,7 @@ pub(super) async fn bind_all<N: Net + Clone + 'static>(
     net: &SecureNet<N>,
     config: &Config,
     listeners: &Listeners,
-    stop: &mut impl ShutdownSignal,
+    stop: &mut dyn ShutdownSignal,
 ) -> Result<Option<BoundListeners<N::Listener>>, Failure> {
     unless_stopped(bind_with_retry(async || try_bind_all(net, config, listeners).await), stop).await
 }
@@ -66,7 +66,7 @@ pub(super) async fn bind_cluster_port<N: Net + Clone + 'static>(
 /// Runs a `step` of the startup. Returns `None` if `stop` fires first.
 pub(super) async fn unless_stopped<T>(
     step: impl Future<Output = Result<T, Failure>>,
-    stop: &mut impl ShutdownSignal,
+    stop: &mut dyn ShutdownSignal,
 ) -> Result<Option<T>, Failure> {
     let mut step = pin!(step);
     // Poll `stop` throughout, so that a slow DNS lookup can be interrupted too.

@@ -26,6 +26,7 @@ use crate::commands::output::{self, print_line};
 use crate::commands::runtime::{signals_failure, start_failure};
 use broker_core::ids::NodeId;
 use config_reload::OptionValues;
+use futures_util::future::LocalBoxFuture;
 use listen::BoundListeners;
 use open::{Opened, open, random_u64};
 use quorate_admin::admin_api;
@@ -37,7 +38,8 @@ use quorate_common::config::{ClusterOptions, Config, DurabilityOption, ListenerC
 use quorate_common::error::Failure;
 use quorate_common::secret::Secret;
 use quorate_node::access::users;
-use quorate_node::node::run::{NodeHandles, RunError};
+use quorate_node::node::member_calls::HandlersGuard;
+use quorate_node::node::run::{NodeHandles, RunError, ShutdownSignal};
 use quorate_node::node::{JoinBundleSource, Membership, Node, SharedNode, memory_monitor};
 use quorate_node::observability::alert_tracker::AlertHost as _;
 use quorate_node::observability::audit::Audit;
@@ -47,9 +49,10 @@ use quorate_node::os::limits;
 use quorate_node::os::signals::{ReloadSignal, StopSignals};
 use quorate_node::os::systemd;
 use quorate_node::peer::handshake::Identity;
-use quorate_node::production;
-use quorate_node::storage::StorageError;
+use quorate_node::production::{self, ProductionNode};
+use quorate_node::simulation;
 use quorate_node::storage::data_dir_identity::adopt_rejoined_id;
+use quorate_node::storage::{DiskThread, StorageError};
 use quorate_node::transport::tls::Keys;
 use quorate_node::transport::{HANDSHAKES_MAX, client_handshakes_max};
 use quorate_node::transport::{Stream, TokioNet};
@@ -86,9 +89,8 @@ pub fn run(args: &ServeArgs) -> Result<(), Failure> {
     log::start(&config.log);
     // Joining nodes must inherit the configured limits, so copy the configuration before the limits
     // are lowered to fit this process's file descriptor limit.
-    let bundle_source = join_bundle::source(&config, args.config.as_deref());
-    let mut in_file = config.clone();
-    let ReservedDescriptors { refused, handshakes } = reserve_file_descriptors(&mut config);
+    let in_file = config.clone();
+    let descriptors = reserve_file_descriptors(&mut config);
     let runtime = runtime(&config)?;
     let serving = async {
         let mut signals = StopSignals::install().map_err(|error| signals_failure(&error))?;
@@ -99,22 +101,49 @@ pub fn run(args: &ServeArgs) -> Result<(), Failure> {
                 ))
             })?;
         }
-        if config.recovery.rejoin {
-            if listen::unless_stopped(rejoin::run(&config), &mut signals).await?.is_none() {
-                return Ok(());
-            }
-            adopt_rejoined_id(&mut config);
-            in_file.cluster.clone_from(&config.cluster);
-        }
-        let options = OptionValues::of(&in_file);
-        let prepared = startup::prepare(TokioNet, &config, handshakes, Mode::Serve(&mut signals)).await?;
-        serve(prepared, &config, (args, options), bundle_source, refused, signals).await
+        start(args, config, in_file, descriptors, &mut signals).await
     };
     let result = runtime.block_on(serving);
     // Do not wait for running password checks, whose results are no longer needed.
     runtime.shutdown_background();
     systemd::flush();
     result
+}
+
+/// Like [`run`], on a [simulated host](simulation). Serves until `stop` fires.
+///
+/// # Errors
+/// As for [`run`].
+pub fn run_simulated(
+    args: ServeArgs,
+    mut stop: Box<dyn ShutdownSignal>,
+) -> LocalBoxFuture<'static, Result<(), Failure>> {
+    Box::pin(async move {
+        let config = load_config(&args)?;
+        let descriptors = ReservedDescriptors { refused: None, handshakes: HANDSHAKES_MAX };
+        start(&args, config.clone(), config, descriptors, &mut *stop).await
+    })
+}
+
+/// Starts the node and runs it. `in_file` is `config` without the limits that this process has lowered.
+async fn start(
+    args: &ServeArgs,
+    mut config: Config,
+    mut in_file: Config,
+    ReservedDescriptors { refused, handshakes }: ReservedDescriptors,
+    signals: &mut dyn ShutdownSignal,
+) -> Result<(), Failure> {
+    let bundle_source = join_bundle::source(&in_file, args.config.as_deref());
+    if config.recovery.rejoin {
+        if listen::unless_stopped(rejoin::run(&config), signals).await?.is_none() {
+            return Ok(());
+        }
+        adopt_rejoined_id(&mut config);
+        in_file.cluster.clone_from(&config.cluster);
+    }
+    let options = OptionValues::of(&in_file);
+    let prepared = startup::prepare(TokioNet, &config, handshakes, Mode::Serve(signals)).await?;
+    serve(prepared, &config, (args, options), bundle_source, refused, signals).await
 }
 
 fn report_dropped_lines(dropped: u64) {
@@ -243,7 +272,7 @@ async fn serve(
     (args, options): (&ServeArgs, OptionValues),
     bundle_source: Option<JoinBundleSource>,
     refused: Option<u32>,
-    mut signals: StopSignals,
+    signals: &mut dyn ShutdownSignal,
 ) -> Result<(), Failure> {
     let Prepared { net, secret, passwords, monitoring, watch_alerts, history_lock, listeners, data } =
         prepared;
@@ -256,6 +285,8 @@ async fn serve(
     let damaged_snapshots = data.damaged_snapshots();
     let configured = Listeners::new(config);
     let Opened { node, disk, boot_epoch } = open(config, &configured, data, passwords)?;
+    // A real process frees its sockets and files faster by exiting.
+    let _handlers = simulation::is_active().then(|| HandlersGuard(node.borrow().member_calls()));
     let (admission, keys) = (net.admission().clone(), net.keys().clone());
     let apply_to_listeners = move |limits, revoked_keys| {
         admission.set_limits(limits);
@@ -285,9 +316,6 @@ async fn serve(
     }
     refused.into_iter().for_each(|count| node.borrow_mut().limit_refusal_slots(count));
     reload_on_sighup((args, config, options), &configured, &node, net.keys(), guard)?;
-    if let Some(limit) = memory_monitor::limit_bytes(config.protection.memory_max_mib) {
-        spawn_local(memory_monitor::watch(node.clone(), limit));
-    }
     let needs_passwords = users::are_required(node.borrow().file_access(), &node.borrow().settings());
     if !needs_passwords && !configured.require_certificates() {
         tracing::warn!(
@@ -331,14 +359,12 @@ async fn serve(
         spawn_local(announce_ready(node.clone(), password_tags));
     }
     lines.extend(dashboard_lines);
-    lines.iter().try_for_each(|line| print_line(line))?;
-    output::flush()?;
-    systemd::ready(if config.cluster.is_some() { "waiting for the other members" } else { SERVING });
-    spawn_local(systemd::run_watchdog());
-    production::start_socket_tasks(&node, config.net.io_threads_max.into());
+    if !simulation::is_active() {
+        attach_to_process(&node, config, &lines)?;
+    }
     let shutdown_timeout = Duration::from_millis(u64::from(config.net.shutdown_timeout_ms));
     let handles = NodeHandles { node: node.clone(), listeners, peers, shutdown_timeout };
-    let outcome = production::run(net, handles, &logins, &mut signals).await;
+    let outcome = production::run(net, handles, &logins, signals).await;
     drop(announcement);
     // Remove the socket while this process still holds the lock on the data directory.
     drop(admin_socket);
@@ -346,11 +372,24 @@ async fn serve(
     outcome.map_err(|error| run_failure(config, &error))?;
     activity_file.close().await;
     history_lock.wait().await;
-    disk.close().map_err(|error| disk_failure(config, &error))?;
+    disk.map_or(Ok(()), DiskThread::close).map_err(|error| disk_failure(config, &error))?;
     tracing::info!(
         name: "stopped", target: "node",
         "stopped"
     );
+    Ok(())
+}
+
+/// Prints the `lines` for scripts, notifies systemd, and starts the tasks that need a real process.
+fn attach_to_process(node: &ProductionNode, config: &Config, lines: &[String]) -> Result<(), Failure> {
+    if let Some(limit) = memory_monitor::limit_bytes(config.protection.memory_max_mib) {
+        spawn_local(memory_monitor::watch(node.clone(), limit));
+    }
+    lines.iter().try_for_each(|line| print_line(line))?;
+    output::flush()?;
+    systemd::ready(if config.cluster.is_some() { "waiting for the other members" } else { SERVING });
+    spawn_local(systemd::run_watchdog());
+    production::start_socket_tasks(node, config.net.io_threads_max.into());
     Ok(())
 }
 
@@ -363,7 +402,8 @@ fn reload_on_sighup<S: Stream>(
     keys: &Keys,
     guard: admin_api::SharedGuard,
 ) -> Result<(), Failure> {
-    let signal = ReloadSignal::install().map_err(|error| signals_failure(&error))?;
+    let signal = (!simulation::is_active()).then(ReloadSignal::install).transpose();
+    let signal = signal.map_err(|error| signals_failure(&error))?;
     config_reload::start(signal, (args, config, options), listeners, node, keys, guard);
     Ok(())
 }
@@ -394,6 +434,9 @@ async fn announce_ready<S: Stream>(node: SharedNode<S>, password_tags: Rc<admin_
     // Copy the password caches before reporting ready: a rolling restart then stops the next member, whose
     // devices reconnect here.
     password_tags.catch_up().await;
+    if simulation::is_active() {
+        return;
+    }
     systemd::status(SERVING);
     if let Err(error) = print_line("cluster ready") {
         tracing::warn!(

@@ -16,6 +16,7 @@ use quorate_node::auth::{Anonymous, PasswordGate, Passwords, SCRAM};
 use quorate_node::node::memory_monitor;
 use quorate_node::node::{AuthLimits, Authenticator, EventLoopLimits, Node, NodeParts, SharedNode};
 use quorate_node::production;
+use quorate_node::simulation;
 use quorate_node::storage::data_dir_identity;
 use quorate_node::storage::data_dir_identity::PendingIdentity;
 use quorate_node::storage::file_disk::FileDisk;
@@ -33,7 +34,8 @@ const STANDALONE_NODE: NodeId = NodeId(1);
 /// A node whose data directory is open and whose disk thread is running.
 pub(super) struct Opened<S> {
     pub(super) node: SharedNode<S>,
-    pub(super) disk: DiskThread,
+    /// `None` on a simulated host.
+    pub(super) disk: Option<DiskThread>,
     /// The node's boot epoch, a number that increases at each start on the same data. 0 for a
     /// standalone node.
     pub(super) boot_epoch: u64,
@@ -167,12 +169,12 @@ pub(super) fn open<S: Stream>(
         queue_bytes_max: config.storage.queue_bytes_max,
         sync_delay_max: Duration::from_millis(u64::from(config.storage.sync_delay_max_ms)),
     };
-    let (queue, disk) = production::start_disk_thread(wal, queue_limits).map_err(|error| {
+    let (storage, disk) = production::start_storage(wal, queue_limits).map_err(|error| {
         Failure::run(format!("cannot start the disk thread: {error}; check the resource limits (ulimit -a)"))
     })?;
     let parts = NodeParts {
         broker: Box::new(broker),
-        storage: Box::new(queue),
+        storage,
         authenticator: authenticator(config, listeners, passwords),
         clock,
         bounds: EventLoopLimits {
@@ -206,6 +208,9 @@ fn report_every(seconds: u32) -> Option<Duration> {
 
 /// A random number from the operating system.
 pub(super) fn random_u64() -> Result<u64, Failure> {
+    if let Some(host) = simulation::host() {
+        return Ok(host.random_u64());
+    }
     getrandom::u64().map_err(|error| {
         Failure::run(format!("cannot get random numbers from the operating system: {error}"))
     })

@@ -12,6 +12,7 @@ use quorate_node::observability::log;
 use quorate_node::os::signals::ReloadSignal;
 use quorate_node::transport::Stream;
 use quorate_node::transport::tls::{KeyFiles, Keys};
+use quorate_node::util::tasks::spawn_blocking;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -51,7 +52,7 @@ pub(super) struct AccessReload {
 /// One reload of [`reload_access`].
 pub(super) async fn apply_access_files<S: Stream>(files: AccessFiles, node: &SharedNode<S>) -> AccessReload {
     // Read on the blocking pool, because the disk may be slow and the files large.
-    let read = tokio::task::spawn_blocking(move || {
+    let read = spawn_blocking(move || {
         let rules = files.config.as_deref().map(access_rules).transpose();
         let users = files.passwords.as_deref().map(Passwords::read).transpose();
         (rules, users)
@@ -165,7 +166,7 @@ pub(super) async fn apply_certificates(
     listeners: Listeners,
     keys: &Keys,
 ) -> Result<(), Failure> {
-    let read = tokio::task::spawn_blocking(move || KeyFiles::load_for(&config, &listeners)).await;
+    let read = spawn_blocking(move || KeyFiles::load_for(&config, &listeners)).await;
     let read = read.map_err(|error| Failure::run(format!("the task that reads the files failed: {error}")));
     let files = read.and_then(|files| Ok(files?)).inspect_err(|why| {
         tracing::error!(
@@ -200,7 +201,7 @@ pub async fn reload_log(mut signal: ReloadSignal, path: PathBuf, mut current: Lo
 
 /// One reload of [`reload_log`]. Logs the result.
 pub(super) async fn apply_log_options(path: PathBuf, current: &mut LogOptions) -> Result<(), Failure> {
-    let read = tokio::task::spawn_blocking(move || Source::read(&path)?.parse()).await;
+    let read = spawn_blocking(move || Source::read(&path)?.parse()).await;
     let read = read
         .unwrap_or_else(|error| Err(Failure::run(format!("the task that reads the file failed: {error}"))));
     let Config { log: options, .. } = read.inspect_err(|why| {

@@ -14,7 +14,7 @@ use quorate_common::error::Failure;
 use quorate_common::secret::Secret;
 use quorate_node::auth::Passwords;
 use quorate_node::node::SharedNode;
-use quorate_node::os::signals::StopSignals;
+use quorate_node::os::shutdown::ShutdownSignal;
 use quorate_node::storage::file_disk::FileDisk;
 use quorate_node::transport::Net;
 use quorate_node::transport::admission::Admission;
@@ -27,7 +27,7 @@ use tokio::task::spawn_local;
 pub(super) enum Mode<'a> {
     /// `quorate serve`: waits until the host has all listen addresses or a stop signal arrives, and
     /// locks the data directory.
-    Serve(&'a mut StopSignals),
+    Serve(&'a mut dyn ShutdownSignal),
     /// `quorate check`: neither waits for missing listen addresses nor locks the data directory.
     Check {
         /// Whether a running node holds the data directory. Its log is changing, so it is not read.

@@ -9,9 +9,9 @@ use quorate_node::node::{Node, SharedNode};
 use quorate_node::observability::alert_tracker::AlertHost as _;
 use quorate_node::transport::Stream;
 use quorate_node::transport::bridge_dialer::Credentials;
+use quorate_node::util::tasks::spawn_blocking;
 use serde_json::json;
 use std::sync::Arc;
-use tokio::task::spawn_blocking;
 
 /// Whether a reload has applied the configuration file's bridges, and its alert destinations.
 #[derive(Clone, Copy)]

@@ -18,8 +18,8 @@ use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
-use std::time::{Duration, Instant};
-use tokio::time::sleep;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
 
 const COMPARISON_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -62,6 +62,8 @@ fn list(server: &Server) -> FileTables {
     let bridges = bridges.collect_btree();
     let reported = node.alert_tracker().reported_by(server.cluster.own_id()).collect();
     let stages = node.alert_tracker().stages();
+    let now = node.now();
+    let resolutions = node.alert_tracker().resolutions(now);
     let holding = node.alert_tracker().holding();
     let routing = node.alert_routing();
     let destinations = routing.file.iter().map(|options| {
@@ -76,6 +78,7 @@ fn list(server: &Server) -> FileTables {
         reported,
         stages,
         holding,
+        resolutions,
         wall_ms: Some(clock::wall().as_millis()),
     };
     FileTables { bridges, destinations: destinations.collect_btree(), alerts }
@@ -97,6 +100,10 @@ pub(super) async fn watch(server: Rc<Server>) {
         let is_federated = server.cluster.is_federated();
         let mut node = server.cluster.node().borrow_mut();
         node.alert_routing().clock_offsets = offsets;
+        let now = node.now();
+        for tables in responses.values().flatten() {
+            node.alert_tracker().on_resolutions(&tables.alerts.resolutions, server.cluster.own_id(), now);
+        }
         let settings = node.settings();
         let mut found = Vec::new();
         let mut compare = |kind, command, prefix, digests: fn(&FileTables) -> &Digests| {

@@ -70,6 +70,7 @@ impl AntiEntropy {
             let page = export(&node, &mut cursor);
             Ok((cursor, page, last_ballot.get()))
         });
+        let mut earlier_links = 0;
         let (mut earlier_peers, mut failed_rounds) = (Vec::new(), 0_u32);
         loop {
             let peers = cluster.connected_peers();
@@ -91,6 +92,13 @@ impl AntiEntropy {
                     (records(node).silence.rule_count(), Vec::from_iter(results.into_iter().flatten()));
                 let (next, is_reporter) = elect(cluster.own_id(), rules, cluster.member_count(), &responses);
                 ballot.set(next);
+                // The same holds if the others lose a member to which this node already had no link.
+                let links: usize = responses.iter().map(|ballot| ballot.peers).sum();
+                if links < earlier_links && peers == earlier_peers && peers.len() + 1 < cluster.member_count()
+                {
+                    self.0.borrow_mut().clear();
+                }
+                earlier_links = links;
                 node.borrow_mut().alert_routing().silence_known_ms = is_reporter.then_some(started_ms);
             }
             earlier_peers = peers;

@@ -6,12 +6,13 @@ use quorate_common::text_file;
 use quorate_node::observability::alert_tracker::AlertHost as _;
 use quorate_node::os::host_stats::HostStats;
 use quorate_node::production::ProductionNode;
+use quorate_node::util::tasks::spawn_blocking;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::sync::Mutex;
-use tokio::task::{spawn_blocking, spawn_local, yield_now};
+use tokio::task::{spawn_local, yield_now};
 use tokio::time::{sleep, timeout};
 
 const NAME: &str = "activity";
@@ -46,13 +47,31 @@ impl ActivityFile {
         let file = Rc::new(ActivityFile { node: node.clone(), data: data.to_owned(), saved });
         let periodic = file.clone();
         spawn_local(async move {
-            let mut bytes = 0;
+            let (mut bytes, mut silent) = (0, Vec::new());
             loop {
-                sleep(INTERVAL.mul_f64(1.0 + bytes as f64 / 1e6)).await;
+                sleep(INTERVAL.mul_f64(bytes as f64 / 1e6)).await;
+                // Save a changed alert early. If a crash of all members revived a resolved alert, it would hide the
+                // topic's next silence.
+                for _ in 0..INTERVAL.as_secs() {
+                    sleep(Duration::from_secs(1)).await;
+                    if periodic.silent_topics() != silent {
+                        break;
+                    }
+                }
+                silent = periodic.silent_topics();
                 bytes = periodic.save().await.inspect_err(warn_not_saved).unwrap_or(bytes);
             }
         });
         file
+    }
+
+    fn silent_topics(&self) -> Vec<String> {
+        let mut node = self.node.borrow_mut();
+        node.alert_tracker()
+            .active()
+            .filter(|alert| alert.alert == "topic_silent")
+            .map(|alert| alert.about)
+            .collect()
     }
 
     /// Saves the records before the node stops.

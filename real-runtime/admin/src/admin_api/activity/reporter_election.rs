@@ -16,6 +16,9 @@ pub(super) struct Ballot {
     own: Option<Candidate>,
     /// The best candidate that the member reaches directly. Both ends of a broken link thus agree.
     best: Option<Candidate>,
+    /// The number of members that have responded to it. Earlier releases send none.
+    #[serde(default)]
+    pub(super) peers: usize,
 }
 
 /// Returns the ballot of the member `own`, and whether it is the reporter.
@@ -24,7 +27,7 @@ pub(super) fn elect(own: NodeId, rules: usize, members: usize, responses: &[Ball
     let best = responses.iter().filter_map(|ballot| ballot.own).chain(candidate).min();
     let mut rivals = responses.iter().flat_map(|ballot| [ballot.own, ballot.best]).flatten();
     let has_won = candidate.is_some_and(|candidate| rivals.all(|rival| rival.1 == own || candidate < rival));
-    (Ballot { own: candidate, best }, has_won)
+    (Ballot { own: candidate, best, peers: responses.len() }, has_won)
 }
 
 #[cfg(test)]

@@ -9,10 +9,10 @@ use broker_core::internal::admin::browse::{ReconnectRisk, RedirectEntry};
 use broker_core::internal::base::collect::CollectBTree as _;
 use quorate_common::admin_types::v1::balancing::{NodeBalance, PinReason};
 use quorate_common::escape::plain;
+use quorate_node::util::clock;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
-use std::time::Instant;
 
 pub(super) struct Member {
     pub(super) server: Rc<Server>,
@@ -58,7 +58,7 @@ impl Member {
     pub(super) async fn observe_moves(&self) {
         let pending = self.tracker.borrow().pending();
         let sessions = self.find_sessions(pending).await;
-        let (now, mut tracker) = (Instant::now(), self.tracker.borrow_mut());
+        let (now, mut tracker) = (clock::instant(), self.tracker.borrow_mut());
         for (client, session) in sessions {
             // Ignore a session that still shows as connected to this node: its shard lists the old connection
             // until the disconnect commits, so the client may not have reconnected.
@@ -81,7 +81,7 @@ impl Member {
 
     pub(super) async fn move_batch(&self, batch: MoveBatch) -> u64 {
         let batch_max = self.server.config.balancing.moves_per_second_max.into();
-        let count = self.tracker.borrow_mut().start_batch(Instant::now(), batch_max);
+        let count = self.tracker.borrow_mut().start_batch(clock::instant(), batch_max);
         let own = batch.plan.iter().filter(|moves| moves.from == self.own);
         let targets: Vec<u32> =
             own.flat_map(|moves| (0..moves.clients).map(|_| moves.to)).take(count).collect();
@@ -89,7 +89,7 @@ impl Member {
         let sessions = self.find_sessions(candidates.into_values().collect()).await;
         // Select again: during the lookup, a client may have left, or become unmovable by using QoS 0.
         let candidates = self.candidates(&batch.declaration, targets.len());
-        let (now, mut tracker, mut moved) = (Instant::now(), self.tracker.borrow_mut(), 0);
+        let (now, mut tracker, mut moved) = (clock::instant(), self.tracker.borrow_mut(), 0);
         for ((conn, client), target) in candidates.into_iter().zip(targets) {
             match sessions.get(&client) {
                 Some(session) if session.has_qos0_subscription => tracker.pin(now, &client, PinReason::Qos0),
@@ -129,7 +129,7 @@ impl Member {
             Some(ReconnectRisk::Will) => Some(PinReason::Will),
             Some(ReconnectRisk::Qos0) => Some(PinReason::Qos0),
             None => {
-                let (now, mut tracker) = (Instant::now(), self.tracker.borrow_mut());
+                let (now, mut tracker) = (clock::instant(), self.tracker.borrow_mut());
                 tracker.on_seen(now, entry.client, self.own);
                 tracker.check_pin(now, entry.client)
             }

@@ -63,6 +63,10 @@ impl Notifier {
         self.queue.borrow().contains(&key(alert, None).alert)
     }
 
+    pub(super) fn queued(&self) -> Vec<Alert> {
+        self.queue.borrow().bodies()
+    }
+
     /// Discards the undelivered notifications, because the destination has been removed or changed.
     pub(super) fn discard_queue(&self) {
         self.queue.replace(Queue::new());

@@ -57,6 +57,10 @@ impl<T: Clone> Queue<T> {
         self.0.iter().any(|queued| queued.key.alert == alert)
     }
 
+    pub(super) fn bodies(&self) -> Vec<T> {
+        self.0.iter().map(|queued| queued.body.clone()).collect()
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

@@ -5,9 +5,10 @@ use futures_util::FutureExt as _;
 use quorate_common::backup_directory::{self, FAILURE_MARKER};
 use quorate_common::config::BackupSection;
 use quorate_node::observability::alert_tracker::Condition;
+use quorate_node::util::tasks::spawn_blocking;
 use std::io::ErrorKind;
 use std::time::{Duration, SystemTime};
-use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::task::JoinHandle;
 
 const HOUR: Duration = Duration::from_secs(60 * 60);
 

@@ -6,9 +6,10 @@ use futures_util::FutureExt as _;
 use quorate_common::config::{AlertOptions, BridgeOptions};
 use quorate_node::observability::alert_tracker::Condition;
 use quorate_node::transport::tls::bridge_expiries;
+use quorate_node::util::tasks::spawn_blocking;
 use std::sync::Arc;
 use std::time::SystemTime;
-use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::task::JoinHandle;
 
 /// Reads the files on the blocking pool.
 #[derive(Default)]

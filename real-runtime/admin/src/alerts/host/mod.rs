@@ -98,7 +98,7 @@ impl HostInput {
         for (node, offset_s) in &self.clock_offsets {
             let condition =
                 Condition::new("clock_differs", format!("node {node}"), clocks::describe(*node, *offset_s));
-            conditions.push(Condition { delay: OUTAGE_ALERT_DELAY, scope: Scope::Cluster, ..condition });
+            conditions.push(Condition { delay: OUTAGE_ALERT_DELAY, scope: Scope::Comparison, ..condition });
         }
         conditions
     }

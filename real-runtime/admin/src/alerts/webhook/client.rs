@@ -6,6 +6,7 @@ use crate::alerts::notification::SendError;
 use http::header::{AUTHORIZATION, LOCATION, RETRY_AFTER};
 use http::{Response, StatusCode};
 use quorate_common::config::webhook_url::{UrlError, WebhookUrl};
+use quorate_node::simulation;
 use quorate_node::transport::tls::{TlsConfigError, provider, trust};
 use std::time::{Duration, Instant};
 use ureq::tls::{Certificate, TlsConfig};
@@ -91,6 +92,11 @@ fn send(
     proxy: Option<Proxy>,
     timeout: Duration,
 ) -> Result<Response<Body>, AttemptError> {
+    if let Some(host) = simulation::host() {
+        let (status, retry_after_s) = host.post(&url.uri().to_string(), &content.body);
+        let response = Response::builder().status(status).header(RETRY_AFTER, retry_after_s);
+        return Ok(response.body(Body::builder().data("")).expect("the simulated status is valid"));
+    }
     let needs_tls =
         url.is_encrypted() || proxy.as_ref().is_some_and(|proxy| proxy.uri().scheme_str() == Some("https"));
     let roots =

@@ -5,14 +5,10 @@ pub mod request;
 mod trace_buffers;
 
 use super::Node;
-#[cfg(not(madsim))]
 use crate::access::definitions::{self, Effective};
 use crate::access::monitoring;
-#[cfg(not(madsim))]
 use crate::observability::alert_history::AlertHistory;
-#[cfg(not(madsim))]
 use crate::observability::alert_routing::AlertRouting;
-#[cfg(not(madsim))]
 use crate::observability::alert_tracker::{AlertHost, AlertTracker};
 use crate::observability::host_state::HostState;
 use crate::observability::log::{Line, recent};
@@ -22,7 +18,6 @@ use crate::transport::Stream;
 use crate::util::clock;
 use broker_core::ids::NodeId;
 use broker_core::internal::activity::{Activity, Diagnostics, Silence, TraceEntries};
-#[cfg(not(madsim))]
 use broker_core::internal::admin::browse::Browser;
 use broker_core::time::Instant;
 use broker_core::view::health::Health;
@@ -31,7 +26,6 @@ use quorate_common::admin_types::node::{
     Alert, Client, Events, Latencies, LogEvent, NodeStatus, Page, Report, SessionHome, SessionPart, Topics,
 };
 use quorate_common::admin_types::{Verbatim, to_json};
-#[cfg(not(madsim))]
 use quorate_common::config::definitions::DestinationOptions;
 use request::{ApiRequest, RequestError};
 use serde_json::Value;
@@ -46,11 +40,8 @@ pub(super) struct InspectState {
     dashboards: Vec<String>,
     traces: Traces,
     host: HostState,
-    #[cfg(not(madsim))]
     alerts: AlertTracker,
-    #[cfg(not(madsim))]
     alert_history: AlertHistory,
-    #[cfg(not(madsim))]
     alert_routing: AlertRouting,
 }
 
@@ -85,7 +76,6 @@ impl<S: Stream> Node<S> {
     }
 
     /// Like [`Self::metrics`], without the shards and the disk, whose figures need a scan.
-    #[cfg(not(madsim))]
     #[doc(hidden)]
     pub fn traffic_metrics(&self) -> NodeMetrics {
         NodeMetrics {
@@ -100,7 +90,6 @@ impl<S: Stream> Node<S> {
     ///
     /// # Errors
     /// If the core provides none.
-    #[cfg(not(madsim))]
     #[doc(hidden)]
     pub fn browse(&self) -> Result<Browser<'_>, RequestError> {
         Browser::of(&*self.broker, self.clock.now()).ok_or(RequestError::NoView)
@@ -208,14 +197,8 @@ impl<S: Stream> Node<S> {
         }
     }
 
-    #[cfg(not(madsim))]
     fn active_alerts(&self) -> Vec<Verbatim<Alert>> {
         self.inspect_state.alerts.active().map(Verbatim::from).collect()
-    }
-
-    #[cfg(madsim)]
-    fn active_alerts(&self) -> Vec<Verbatim<Alert>> {
-        Vec::new()
     }
 
     /// The current time on the core's clock.
@@ -246,7 +229,6 @@ impl<S: Stream> Node<S> {
     }
 }
 
-#[cfg(not(madsim))]
 impl<S: Stream> AlertHost for Node<S> {
     fn alert_metrics(&self) -> (broker_core::view::NodeView, Health) {
         (self.broker.view().map(View::concerns).unwrap_or_default(), self.health())

@@ -5,7 +5,11 @@ use crate::auth::Anonymous;
 use crate::node::{Authenticator, EventLoopLimits, Node, NodeParts, SharedNode};
 use crate::storage::memory::Memory;
 use crate::storage::{DiskQueueLimits, TimedStorage};
-use crate::transport::{Net, Stream, TokioNet};
+#[cfg(not(madsim))]
+use crate::transport::TokioNet;
+#[cfg(madsim)]
+use crate::transport::madsim::MadsimNet as TokioNet;
+use crate::transport::{Net, Stream};
 use crate::util::clock;
 use crate::util::clock::Clock;
 use crate::util::tasks::run;

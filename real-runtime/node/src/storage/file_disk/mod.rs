@@ -2,6 +2,7 @@
 
 mod handles;
 
+use crate::simulation;
 use crate::storage::dir_lock;
 use crate::storage::dir_lock::{DataDirError, DirLock};
 use crate::storage::inventory::Inventory;
@@ -68,7 +69,6 @@ impl FileDisk {
     }
 
     /// Like [`FileDisk::open_lazily`], but does not take the lock. For read-only use.
-    #[cfg(not(madsim))]
     #[doc(hidden)]
     pub fn open_unlocked(folder: &Path) -> Result<FileDisk, DataDirError> {
         Self::open_with(folder, |folder| Ok(DirLock::unlocked(folder)))
@@ -216,7 +216,10 @@ impl Disk for FileDisk {
     }
 
     fn sync(&mut self, name: &str) -> Result<(), DiskError> {
-        self.file("sync", name)?.sync_data().map_err(|error| failed("sync", name, &error))?;
+        // The page cache survives the crash of a simulated host.
+        if !simulation::is_active() {
+            self.file("sync", name)?.sync_data().map_err(|error| failed("sync", name, &error))?;
+        }
         self.open.set_dirty(name, false);
         Ok(())
     }
@@ -253,6 +256,9 @@ impl Disk for FileDisk {
     }
 
     fn free_bytes(&mut self) -> Option<u64> {
+        if let Some(host) = simulation::host() {
+            return Some(host.disk_free_bytes());
+        }
         // Ignore errors, such as a missing directory or an unsupported file system. A real problem
         // is reported by the next call that needs disk space.
         let found = rustix::fs::statvfs(&self.folder).ok()?;

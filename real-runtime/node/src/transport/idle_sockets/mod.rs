@@ -1,7 +1,7 @@
 //! The interface of a store for parked idle sockets, and its implementation on epoll. The node
 //! decides when to park a socket (`node/idle_socket_parking.rs`).
 
-#[cfg(all(not(madsim), any(target_os = "linux", target_os = "android")))]
+#[cfg(any(target_os = "linux", target_os = "android"))]
 pub(crate) mod epoll;
 
 use broker_core::ids::ConnId;

@@ -89,7 +89,10 @@ impl IoThreads {
                     self.threads.iter_mut().find(|io_thread| proxy.is_served_by(&io_thread.wake_queue))?;
                 Some(&mut io_thread.picker)
             }
-            SecureStream::Web(_) | SecureStream::Certified(..) | SecureStream::Dialled(_) => None,
+            SecureStream::Web(_)
+            | SecureStream::Certified(..)
+            | SecureStream::Dialled(_)
+            | SecureStream::Simulated(_) => None,
         }
     }
 

@@ -44,6 +44,7 @@ pub(super) fn pack(
         SecureStream::Web(_)
         | SecureStream::Certified(..)
         | SecureStream::Dialled(_)
+        | SecureStream::Simulated(_)
         | SecureStream::Distant(..) => Err(stream),
     }
 }
@@ -79,6 +80,7 @@ pub(crate) fn restore_returned_socket(stream: &mut SecureStream<TcpStream>) {
         SecureStream::Web(_)
         | SecureStream::Certified(..)
         | SecureStream::Dialled(_)
+        | SecureStream::Simulated(_)
         | SecureStream::Distant(..) => {
             unreachable!("only TCP and accepted TLS sockets are offloaded")
         }

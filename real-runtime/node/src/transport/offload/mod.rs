@@ -1,11 +1,8 @@
 //! Socket offloading: the interface of a pool of I/O threads, and the pipe that connects an
 //! offloaded socket to its connection. The pool itself is in `io_threads`.
 
-#[cfg(not(madsim))]
 pub(super) mod pipe;
-#[cfg(not(madsim))]
 pub(super) mod proxy;
-#[cfg(not(madsim))]
 pub(super) mod wake_queue;
 
 use broker_core::time::Instant;

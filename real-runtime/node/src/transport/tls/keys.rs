@@ -9,6 +9,7 @@ use super::pem::{certificates, certified_key, pem, private_key};
 use super::server_verifier::ServerVerifier;
 use super::verifier::Verifier;
 use super::{PeerKind, certificate, provider};
+use crate::util::tasks::spawn_blocking;
 use broker_core::internal::base::collect::CollectBTree as _;
 use quorate_common::config::{Config, ListenerSource, Listeners, TlsFiles};
 use rustls::client::{ClientConfig, ClientConnection, Resumption};
@@ -25,7 +26,7 @@ use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
-use tokio::task::{JoinError, spawn_blocking, spawn_local};
+use tokio::task::{JoinError, spawn_local};
 use tokio_rustls::TlsConnector;
 
 /// A warning is logged if the certificate expires within this time.

@@ -29,8 +29,8 @@ use quorate_node::queries::page::Pager;
 use quorate_node::queries::search::Search;
 use quorate_node::queries::sessions::deleted_sessions;
 use quorate_node::transport::bridge_dialer::Credentials;
+use quorate_node::util::tasks::spawn_blocking;
 use serde_json::json;
-use tokio::task::spawn_blocking;
 
 pub(in crate::admin_api::v1) async fn show_bridge(
     call: Call,

@@ -14,9 +14,9 @@ use quorate_common::admin_types::v1::access::SettingsChanged;
 use quorate_common::config::bridge_configs;
 use quorate_node::access::definitions::{self, BRIDGE_PREFIX, DESTINATION_PREFIX};
 use quorate_node::access::{revocations, transfer};
+use quorate_node::util::tasks::spawn_blocking;
 use serde_json::json;
 use std::cell::Cell;
-use tokio::task::spawn_blocking;
 
 pub(in crate::admin_api::v1) async fn export(call: Call, (): (), (): ()) -> Result<Bytes, ApiError> {
     let node = call.node().borrow();

@@ -19,9 +19,9 @@ use quorate_node::access::users::{self, User as Stored};
 use quorate_node::auth::{PasswordFileError, Passwords, SCRAM, check_name, password_line};
 use quorate_node::queries::page::Pager;
 use quorate_node::queries::search::Search;
+use quorate_node::util::tasks::spawn_blocking;
 use serde_json::json;
 use std::collections::BTreeSet;
-use tokio::task::spawn_blocking;
 
 /// Maximum size of an import. A larger change of the settings is committed in batches, and is not atomic.
 pub(in crate::admin_api::v1) const IMPORT_BYTES_MAX: usize = SETTINGS_BYTES_MAX;
