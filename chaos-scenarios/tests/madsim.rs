@@ -17,6 +17,11 @@ fn three_hundred_seeds_of_clusters() {
 }
 
 #[test]
+fn operations_hold() {
+    engine::operations_hold(Engine::Madsim, 2);
+}
+
+#[test]
 fn twenty_seeds_are_deterministic() {
     engine::runs_repeat(Engine::Madsim, 20);
 }

@@ -12,6 +12,11 @@ fn cluster_seeds_hold() {
 }
 
 #[test]
+fn operations_hold() {
+    engine::operations_hold(Engine::Turmoil, short_or_full(2, 10));
+}
+
+#[test]
 fn seeds_are_deterministic() {
     engine::runs_repeat(Engine::Turmoil, short_or_full(3, 20));
 }

@@ -3,7 +3,9 @@
 use chaos_scenarios::generate::families::{ScenarioFamily, cluster};
 use chaos_scenarios::run::campaign::{self, Task};
 use chaos_scenarios::run::engines::conformance::{SCRIPTS, difference};
+use chaos_scenarios::run::engines::operations::{self, Case};
 use chaos_scenarios::run::engines::{Engine, subprocess};
+use std::collections::BTreeMap;
 use std::path::Path;
 
 /// The `chaos` of this build.
@@ -29,6 +31,28 @@ pub(crate) fn seeds_hold(engine: Engine, count: usize) {
     println!("{}: {}", engine.name(), summary.line());
     assert!(summary.failures.is_empty(), "{:#?}", summary.failures);
     assert!(summary.messages > 100 * count as u64, "{} messages in {count} runs", summary.messages);
+}
+
+/// Checks that `count` seeds of the scenario `operations` hold, that they judge each case often enough, and that
+/// the first seed gives the same run again.
+pub(crate) fn operations_hold(engine: Engine, count: u32) {
+    let tasks = Vec::from_iter((0..count.into()).map(|seed| Task {
+        story: &operations::FAMILY,
+        seed,
+        regression: false,
+    }));
+    let (perform, mut trials) = (|task: &Task| subprocess::trial(program(), engine, task, &[]), Vec::new());
+    let summary = campaign::run_by(&tasks, cores(), perform, |trial| trials.push(trial.clone()));
+    assert!(summary.failures.is_empty(), "{:#?}", summary.failures);
+    let mut judged = BTreeMap::<_, u32>::new();
+    for (case, times) in trials.iter().flat_map(|trial| &trial.situations) {
+        *judged.entry(*case).or_default() += times;
+    }
+    println!("{}: {}\n{judged:#?}", engine.name(), summary.line());
+    for (case, minimum) in Case::MINIMUMS {
+        assert!(judged.get(case.statement()) >= Some(&(minimum * count)), "{case:?} is judged too rarely");
+    }
+    assert!(trials.contains(&perform(&tasks[0])), "seed 0 is not deterministic");
 }
 
 /// Checks that a seed gives the same run, event by event, in another process.

@@ -7,6 +7,7 @@ use chaos_scenarios::generate::families::{self, ScenarioFamily};
 use chaos_scenarios::generate::seeded_bugs::SeededBug;
 use chaos_scenarios::run::engines::Engine;
 use chaos_scenarios::run::engines::conformance::SCRIPTS;
+use chaos_scenarios::run::engines::operations;
 #[cfg(not(madsim))]
 use chaos_scenarios::run::engines::process::{self, AbortOn, ProcessOptions};
 use clap::Args;
@@ -26,6 +27,7 @@ pub(crate) struct CaseArgs {
 impl CaseArgs {
     /// The run that the arguments name: a seed of a scenario, or a file. `bug` overrides a file's seeded bug.
     pub(crate) fn load(&self, bug: Option<SeededBug>) -> Result<Case, String> {
+        operations::check_engine(&self.scenario, Engine::Des)?;
         let mut case = match (self.seed, self.file()) {
             (seed, Some(path)) => file::case(path, seed)?,
             (None, None) => return Err(format!("a seed is required after {}", self.scenario)),
@@ -46,7 +48,9 @@ impl CaseArgs {
 /// The built-in scenario family with this name.
 pub(crate) fn family(name: &str) -> Result<&'static ScenarioFamily, String> {
     let found = families::find(name).or_else(|| SCRIPTS.iter().find(|script| script.name == name));
-    found.ok_or_else(|| format!("unknown scenario '{name}'; `chaos list` lists the scenarios"))
+    found
+        .or((name == operations::FAMILY.name).then_some(&operations::FAMILY))
+        .ok_or_else(|| format!("unknown scenario '{name}'; `chaos list` lists the scenarios"))
 }
 
 #[derive(Args)]

@@ -9,6 +9,7 @@ use chaos_scenarios::check::trial;
 use chaos_scenarios::explain::account::Account;
 use chaos_scenarios::explain::report::{self, Report};
 use chaos_scenarios::generate::scenario_file::shell_argument;
+use chaos_scenarios::run::engines::operations;
 use chaos_scenarios::run::engines::{Engine, subprocess};
 use clap::Args;
 use sim::{Outcome, RunOptions, TraceEvent, TraceHash};
@@ -38,6 +39,9 @@ pub(crate) struct ReplayArgs {
 }
 
 pub(crate) fn replay(args: &ReplayArgs) -> Result<u8, String> {
+    if let Some(seed) = args.case.seed.filter(|_| args.case.scenario == operations::FAMILY.name) {
+        return replay_operations(args, seed);
+    }
     let case = args.case.load(args.seeded.bug)?;
     let engine = args.runner.available_engine()?;
     if args.inspect.is_requested() {
@@ -83,6 +87,34 @@ pub(crate) fn replay(args: &ReplayArgs) -> Result<u8, String> {
     };
     print(&format!("trace {}\n", first.trace))?;
     Ok(status)
+}
+
+/// Replays a seed of the scenario `operations`, which has a trace in place of a history.
+fn replay_operations(args: &ReplayArgs, seed: u64) -> Result<u8, String> {
+    let (engine, name) = (args.runner.available_engine()?, operations::FAMILY.name);
+    operations::check_engine(name, engine)?;
+    if args.inspect.is_requested() || args.timeline.is_some() || args.seeded.bug.is_some() {
+        return Err(format!("{name} supports only --engine and --history; remove the other options"));
+    }
+    let run = || subprocess::run(&super::program()?, engine, &operations::FAMILY, seed, true);
+    let (first, again) = (run()?, run()?);
+    let (trial, lines) = (first.trial, first.lines.unwrap_or_default());
+    if args.history {
+        print(&(lines.join("\n") + "\n"))?;
+    }
+    let verdict = match (&trial.crash, trial.finding()) {
+        (Some(panic), _) => format!("a task panicked\n{panic}"),
+        (None, Some(trial::ViolatedInvariant { number, name, because })) => {
+            format!("{number} {name} is broken\nat {} ms, {}", trial.simulated_ms, because.what)
+        }
+        (None, None) => "all promises hold".to_owned(),
+    };
+    print(&format!("story {name}, seed {seed}: {verdict}\njudged cases:\n"))?;
+    trial.situations.iter().try_for_each(|(case, count)| print(&format!("{count:7}  {case}\n")))?;
+    let difference = subprocess::first_difference(&lines, &again.lines.unwrap_or_default());
+    difference.iter().try_for_each(|difference| print(&format!("{difference}\n")))?;
+    print(&format!("trace {}\n", trial.trace))?;
+    Ok(if difference.is_some() { super::NOT_DETERMINISTIC } else { super::status(trial.ending()) })
 }
 
 /// The trace hash and trace lines of the second run; `None` if the engine is not deterministic.

@@ -12,6 +12,7 @@ use chaos_scenarios::check::architectures::{self, Architecture};
 use chaos_scenarios::check::trial::{Ending, Trial};
 use chaos_scenarios::explain::account;
 use chaos_scenarios::run::campaign::{self, Summary, Task};
+use chaos_scenarios::run::engines::operations;
 #[cfg(not(madsim))]
 use chaos_scenarios::run::engines::process::{self, AbortOn};
 use chaos_scenarios::run::engines::{Engine, subprocess};
@@ -69,6 +70,7 @@ fn tasks(args: &RunArgs, engine: Engine, jobs: usize) -> Result<Vec<Task>, Strin
         Some(path) => Some(file::family(path, engine)?),
         None => args.scenario.as_deref().map(family).transpose()?,
     };
+    operations::check_engine(args.scenario.as_deref().unwrap_or_default(), engine)?;
     if args.minutes.is_some() && engine == Engine::Des {
         return Err("--minutes does not work with the simulator; use --seeds".to_owned());
     }

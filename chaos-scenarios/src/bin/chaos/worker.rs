@@ -3,6 +3,7 @@
 use super::args::{EngineArgs, family};
 use super::file;
 use chaos_scenarios::run::engines::Engine;
+use chaos_scenarios::run::engines::operations;
 use chaos_scenarios::run::engines::subprocess::RunReport;
 use clap::Args;
 use rustix::time::{ClockId, clock_gettime};
@@ -52,8 +53,10 @@ pub(crate) fn run(args: &WorkerArgs) -> Result<u8, String> {
         eprintln!("the run timed out: a task may be waking itself in a loop");
         std::process::exit(super::CRASHED.into());
     });
-    let outcome = args.runner.perform(&scenario, args.lines, true)?;
-    let report = RunReport::of(family, &scenario, outcome);
+    let report = match args.file.is_none() && family.name == operations::FAMILY.name {
+        true => operations::run(args.seed),
+        false => RunReport::of(family, &scenario, args.runner.perform(&scenario, args.lines, true)?),
+    };
     let text = report.to_line().map_err(|error| error.to_string())?;
     writeln!(std::io::stdout().lock(), "{text}").map_err(|error| error.to_string())?;
     Ok(0)

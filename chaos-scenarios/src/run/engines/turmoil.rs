@@ -4,7 +4,7 @@
 //! Each run needs a process of its own: after crashes, two runs in one process differ, while runs
 //! in separate processes do not.
 
-mod net;
+pub(super) mod net;
 
 use super::clients::connect_client;
 use super::run_context::{RunContext, SharedRunContext};

@@ -54,14 +54,19 @@ pub(super) fn run(args: &[String]) -> Result<()> {
     options.report(&outcomes, &commit)
 }
 
-/// Runs cluster seeds and then single-node seeds under `engine`, until one fails. Returns the last summary.
+/// Runs cluster, single-node and `operations` seeds under `engine`, until one fails. Returns the last summary.
 fn search(sandbox: &Sandbox, engine: &str, seeds: u64) -> Result<Option<Summary>> {
     let madsim = engine == "madsim";
     let build = cargo::chaos_with_unoptimised_runtime(madsim);
     let chaos = if madsim { sandbox.build_into(build, "madsim")? } else { sandbox.build(build)? };
-    let (seeds, mut last) = (seeds.to_string(), None);
-    for kind in [Kind::Cluster, Kind::SingleNode] {
-        let options = [kind.campaign_options(), vec!["--engine", engine, "--seeds", &seeds]].concat();
+    let mut last = None;
+    // A run of `operations` is much longer than the others.
+    let operations = (vec!["--scenario", "operations"], seeds.div_ceil(4));
+    for (options, seeds) in
+        [(Kind::Cluster.campaign_options(), seeds), (Kind::SingleNode.campaign_options(), seeds), operations]
+    {
+        let seeds = seeds.to_string();
+        let options = [options, vec!["--engine", engine, "--seeds", &seeds]].concat();
         match campaign::until_failure(&chaos, &options, &sandbox.file(engine)) {
             Ok(summary) if summary.failure.is_some() => return Ok(Some(summary)),
             Ok(summary) => last = Some(summary),

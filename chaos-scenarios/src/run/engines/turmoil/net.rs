@@ -14,9 +14,9 @@ use turmoil::net::{TcpListener, TcpStream};
 
 /// The network of a run.
 #[derive(Clone, Debug, Default)]
-pub(super) struct TurmoilNet {
+pub(crate) struct TurmoilNet {
     /// Hosts without a running process. They refuse connections immediately.
-    pub(super) without_process: Rc<RefCell<BTreeSet<IpAddr>>>,
+    pub(crate) without_process: Rc<RefCell<BTreeSet<IpAddr>>>,
 }
 
 impl Net for TurmoilNet {
@@ -41,7 +41,7 @@ impl Net for TurmoilNet {
 }
 
 /// Accepts connections.
-pub(super) struct TurmoilListener(TcpListener);
+pub(crate) struct TurmoilListener(TcpListener);
 
 impl Listener for TurmoilListener {
     type Stream = TurmoilStream;
@@ -56,7 +56,7 @@ impl Listener for TurmoilListener {
 }
 
 /// A connection.
-pub(super) struct TurmoilStream {
+pub(crate) struct TurmoilStream {
     stream: TcpStream,
     /// Whether a write has already hit the peer's closed socket.
     is_reset: bool,

@@ -1,0 +1,178 @@
+//! A fleet of clients that crowd onto one node, and the checks of their moves.
+
+use super::cases::Case;
+use super::client::{Connection, api, durable, get, items, login};
+use super::files::{AUTOMATIC_BALANCING, MOVES_PER_SECOND_MAX};
+use super::topology::{JOINER, MQTT_PORT, address};
+use super::world::{World, pause};
+use broker_core::codec::packet::{Will, WillProperties};
+use broker_core::codec::{Packet, QoS};
+use broker_core::topic::TopicName;
+use serde_json::json;
+use std::cell::RefCell;
+use std::rc::Rc;
+use tokio::task::spawn_local;
+
+/// The time after which a node must have noticed that a moved client is missing.
+const MISSING_MS: u64 = 35_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    /// Follows the Server Reference.
+    Follows,
+    /// Follows it, but too late.
+    Late,
+    /// Reconnects to the same node.
+    Returns,
+    Undeclared,
+    CleanSession,
+    Will,
+    Qos0,
+}
+
+struct Move {
+    client: String,
+    from: usize,
+    at: u64,
+    is_pending: bool,
+}
+
+pub(super) struct Fleet {
+    world: Rc<World>,
+    moves: RefCell<Vec<Move>>,
+}
+
+impl Fleet {
+    pub(super) fn start(world: &Rc<World>) -> Rc<Self> {
+        let (fleet, home) =
+            (Rc::new(Fleet { world: world.clone(), moves: RefCell::default() }), world.any_node());
+        let kinds = [Kind::Undeclared, Kind::CleanSession, Kind::Will, Kind::Qos0, Kind::Returns, Kind::Late];
+        for (number, kind) in kinds.into_iter().chain([Kind::Follows; 6]).enumerate() {
+            let prefix = if kind == Kind::Undeclared { "other" } else { "fleet" };
+            spawn_local(fleet.clone().client(format!("{prefix}-{number}"), kind, home));
+        }
+        if !world.has(AUTOMATIC_BALANCING) {
+            let world = world.clone();
+            spawn_local(async move {
+                loop {
+                    pause(if world.is_ending.get() { 1_000 } else { world.pick(&[100, 3_000, 10_000]) })
+                        .await;
+                    api(world.any_node(), "POST", "/clients/balance", &json!({})).await;
+                }
+            });
+        }
+        fleet
+    }
+
+    async fn client(self: Rc<Self>, client: String, kind: Kind, home: usize) {
+        let (world, mut node) = (&*self.world, home);
+        let mut connect = durable(login(&client, "device", 0));
+        connect.clean_start = kind == Kind::CleanSession;
+        connect.will = (kind == Kind::Will).then(|| Will {
+            qos: QoS::AtLeastOnce,
+            retain: false,
+            topic: TopicName::parse("will".into()).expect("the topic is valid"),
+            payload: "gone".into(),
+            properties: WillProperties::default(),
+        });
+        let mut movable_until =
+            if matches!(kind, Kind::Undeclared | Kind::CleanSession | Kind::Will) { 0 } else { u64::MAX };
+        loop {
+            let Ok(mut connection) = Connection::open(world, node, MQTT_PORT, connect.clone()).await else {
+                // The node may have seen the client, although the client has not seen the answer.
+                self.on_reconnect(&client);
+                pause(world.between(1_000, 4_000)).await;
+                node = if kind == Kind::Returns { home } else { world.any_node() };
+                continue;
+            };
+            self.on_reconnect(&client);
+            if kind == Kind::Qos0
+                && movable_until == u64::MAX
+                && connection.subscribe("commands", QoS::AtMostOnce).await.is_some()
+            {
+                // A move can have been decided before the subscription.
+                movable_until = world.now() + 500;
+            }
+            let Some(Packet::Disconnect(packet)) = connection.next().await else { continue };
+            drop(connection);
+            let Some(reference) = packet.properties.server_reference else { continue };
+            let target = (1..=JOINER)
+                .find(|node| address(*node, MQTT_PORT).to_string() == *reference)
+                .expect("the reference is configured");
+            self.on_move(&client, kind, world.now() < movable_until, node, target);
+            let end = world.now() + if kind == Kind::Late { 2 * MISSING_MS } else { 0 };
+            while world.continues_after(50, 1_500).await && world.now() < end {}
+            node = if kind == Kind::Returns { home } else { target };
+        }
+    }
+
+    fn on_reconnect(&self, client: &str) {
+        self.moves
+            .borrow_mut()
+            .iter_mut()
+            .filter(|moved| moved.client == client)
+            .for_each(|moved| moved.is_pending = false);
+    }
+
+    fn on_move(&self, client: &str, kind: Kind, is_movable: bool, from: usize, to: usize) {
+        let (world, mut moves) = (&self.world, self.moves.borrow_mut());
+        let (topology, now) = (world.topology.borrow(), world.now());
+        let earlier =
+            || moves.iter().filter(|moved| moved.from == from && moved.at > topology.hosts[from].started_at);
+        let is_calm = world.is_undisturbed(world.probe(from));
+        let objections = [
+            (!is_movable, "it must stay"),
+            (
+                kind == Kind::Returns && earlier().any(|moved| moved.client == client),
+                "it has come back before",
+            ),
+            (to == from || (is_calm && !topology.has_quorum(to)), "that node cannot take it"),
+            (
+                is_calm && earlier().filter(|moved| moved.at + 600 > now).count() >= MOVES_PER_SECOND_MAX,
+                "that exceeds the rate",
+            ),
+            (
+                is_calm && earlier().any(|moved| moved.is_pending && moved.at + MISSING_MS < now),
+                "a moved client is missing",
+            ),
+        ];
+        let observed = format!("node {from} moves {client} ({kind:?}) to node {to}");
+        world.note(&observed);
+        let objection = objections.into_iter().find_map(|(applies, why)| applies.then_some(why));
+        world.check(
+            Case::Moved,
+            objection.is_none(),
+            &format!("{observed}, although {}", objection.unwrap_or_default()),
+        );
+        moves.push(Move { client: client.to_owned(), from, at: now, is_pending: true });
+    }
+
+    /// Connects a crowd to one node while the other clients stay put. It must spread out, and then rest.
+    pub(super) async fn check_convergence(self: Rc<Self>) {
+        let (world, home) = (&self.world, self.world.any_node());
+        pause(12_000).await;
+        for number in 0..12 {
+            spawn_local(self.clone().client(format!("fleet-crowd-{number}"), Kind::Follows, home));
+        }
+        pause(34_000).await;
+        let moves = self.moves.borrow().len();
+        pause(13_000).await;
+        let listed = get(home, "/clients").await.unwrap_or_default();
+        let at = |node: usize| {
+            let id = world.topology.borrow().hosts[node].id;
+            items(&listed["items"]).iter().filter(move |client| client["node"] == id)
+        };
+        let counts = Vec::from_iter(world.members().into_iter().map(|node| at(node).count()));
+        let fewest = counts.iter().copied().min().unwrap_or(0);
+        let is_overloaded = |node| {
+            at(node).count() > fewest + 1 && at(node).any(|client| client.to_string().contains("fleet-crowd"))
+        };
+        let late_moves = self.moves.borrow().len() - moves;
+        let holds = fewest > 0 && late_moves == 0 && !world.members().into_iter().any(is_overloaded);
+        world.check(
+            Case::Balanced,
+            holds,
+            &format!("the nodes have {counts:?} clients, after {late_moves} late moves"),
+        );
+    }
+}

@@ -1,0 +1,195 @@
+//! Minimal MQTT 5.0 and HTTP clients on the simulated network.
+
+use super::files::{self, ADMIN_TOKEN};
+use super::model::Files;
+use super::topology::{HTTP_PORT, address};
+use super::world::World;
+use broker_core::auth::Password;
+use broker_core::codec::packet::{Connect, Publish, SubscriptionOptions};
+use broker_core::codec::{Packet, QoS, ReasonCode, Version};
+use broker_core::ids::PacketId;
+use quorate_common::config::Source;
+use quorate_node::mqtt_client::{MqttClient, subscribe_packet};
+use quorate_node::production::ProductionNet;
+use quorate_node::simulation::{self, Socket};
+use quorate_node::transport::tls::Keys;
+use quorate_node::transport::{SecureNet, TokioNet};
+use serde_json::Value;
+use std::time::Duration;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::time::timeout;
+
+pub(super) const RESPONSE_MS: u64 = 4_000;
+/// Longer than a node works on a request, so that an abandoned request has no later effect.
+const HTTP_MS: u64 = 45_000;
+
+pub(super) async fn within<T>(ms: u64, future: impl Future<Output = T>) -> Option<T> {
+    timeout(Duration::from_millis(ms), future).await.ok()
+}
+
+async fn dial(node: usize, port: u16) -> Option<Box<dyn Socket>> {
+    within(1_000, simulation::host()?.connect(address(node, port))).await?.ok()
+}
+
+/// A network whose connections use TLS with this client certificate.
+pub(super) fn tls_net(world: &World, certificate: &str) -> ProductionNet {
+    let text = files::configuration(world, 1, &Files::default(), certificate, true);
+    let config = Source::from_text("client.toml".as_ref(), text).parse().expect("the configuration is valid");
+    SecureNet::new(TokioNet, Keys::load(&config).expect("the certificate is valid"))
+}
+
+/// Returns the status and the body of the response to `request`, which is a method and a path.
+pub(super) async fn http(
+    node: usize,
+    token: &str,
+    request: &str,
+    media_type: &str,
+    body: &[u8],
+) -> Option<(u16, Vec<u8>)> {
+    let mut stream = dial(node, HTTP_PORT).await?;
+    let head = format!(
+        "{request} HTTP/1.1\r\nHost: node\r\nConnection: close\r\nAuthorization: Bearer {token}\r\n\
+         Content-Type: application/{media_type}\r\nContent-Length: {}\r\n\r\n",
+        body.len()
+    );
+    stream.write_all(&[head.as_bytes(), body].concat()).await.ok()?;
+    let mut response = Vec::new();
+    within(HTTP_MS, stream.read_to_end(&mut response)).await?.ok()?;
+    let mut headers = [httparse::EMPTY_HEADER; 32];
+    let mut parsed = httparse::Response::new(&mut headers);
+    let httparse::Status::Complete(length) = parsed.parse(&response).ok()? else { return None };
+    Some((parsed.code?, response[length..].to_vec()))
+}
+
+/// Calls a route below `/api/v1` as the administrator.
+pub(super) async fn api(node: usize, method: &str, route: &str, body: &Value) -> Option<(u16, Value)> {
+    let body = if body.is_null() { String::new() } else { body.to_string() };
+    let (status, body) =
+        http(node, ADMIN_TOKEN, &format!("{method} /api/v1{route}"), "json", body.as_bytes()).await?;
+    Some((status, serde_json::from_slice(&body).ok()?))
+}
+
+pub(super) async fn get(node: usize, route: &str) -> Option<Value> {
+    api(node, "GET", route, &Value::Null).await.filter(|(status, _)| *status == 200).map(|(_, body)| body)
+}
+
+pub(super) fn items(array: &Value) -> &[Value] {
+    array.as_array().map_or(&[], Vec::as_slice)
+}
+
+pub(super) fn login(client: &str, user: &str, password: u64) -> Connect {
+    let (user_name, password) = (Some(user.into()), Some(Password::new(password.to_string())));
+    Connect { user_name, password, clean_start: true, keep_alive_s: 0, ..Connect::new(Version::V5, client) }
+}
+
+pub(super) fn durable(mut connect: Connect) -> Connect {
+    (connect.clean_start, connect.properties.session_expiry_s) = (false, Some(3_600));
+    connect
+}
+
+pub(super) struct Connection {
+    pub(super) client: MqttClient<Box<dyn Socket>>,
+    /// The messages that have arrived while this client waited for a response.
+    pub(super) received: Vec<Publish>,
+    pub(super) is_closed: bool,
+}
+
+/// A connection, or the reason code of its refusal if there was one.
+pub(super) type Attempt = Result<Connection, Option<ReasonCode>>;
+
+impl Connection {
+    pub(super) async fn open(world: &World, node: usize, port: u16, connect: Connect) -> Attempt {
+        Self::over(world, node, dial(node, port).await.ok_or(None)?, connect).await
+    }
+
+    pub(super) async fn over(
+        world: &World,
+        node: usize,
+        stream: Box<dyn Socket>,
+        connect: Connect,
+    ) -> Attempt {
+        world.log.borrow_mut().connections += 1;
+        world.traffic.borrow_mut().logins[node].0 += 1;
+        let client = connect.client_id.clone();
+        let mut connection = Connection {
+            client: MqttClient::new(stream, Version::V5),
+            received: Vec::new(),
+            is_closed: false,
+        };
+        let reason = match connection.request(Packet::Connect(Box::new(connect))).await {
+            Some(Packet::ConnAck(ack)) => Some(ack.reason),
+            _ => None,
+        };
+        world.traffic.borrow_mut().logins[node].1 += 1;
+        world.note(&format!("{client} connects to node {node}: {reason:?}"));
+        if reason == Some(ReasonCode::Success) {
+            return Ok(connection);
+        }
+        let is_refused =
+            matches!(reason, Some(ReasonCode::BadUserNameOrPassword | ReasonCode::NotAuthorized));
+        if is_refused || reason.is_none() {
+            world.traffic.borrow_mut().failed_logins.push((node, world.now(), is_refused));
+        }
+        Err(reason)
+    }
+
+    /// The next packet, or `None` at the end of the connection. Cancel safe.
+    pub(super) async fn next(&mut self) -> Option<Packet> {
+        while !self.is_closed {
+            if let Some(packet) = self.client.next_buffered().expect("the node sends valid MQTT") {
+                self.is_closed = matches!(packet, Packet::Disconnect(_));
+                return Some(packet);
+            }
+            self.is_closed = self.client.read().await.is_err();
+        }
+        None
+    }
+
+    /// Sends `packet`, and returns the next packet other than a PUBLISH.
+    pub(super) async fn request(&mut self, packet: Packet) -> Option<Packet> {
+        self.client.queue(&packet);
+        self.is_closed |= self.client.flush().await.is_err();
+        loop {
+            match within(RESPONSE_MS, self.next()).await?? {
+                Packet::Publish(publish) => self.received.push(publish),
+                response => return Some(response),
+            }
+        }
+    }
+
+    /// Whether the node answers a PINGREQ.
+    pub(super) async fn ping(&mut self) -> bool {
+        matches!(self.request(Packet::PingReq).await, Some(Packet::PingResp))
+    }
+
+    /// Whether the subscription is authorized. `None` after any other failure.
+    pub(super) async fn subscribe(&mut self, filter: &str, qos: QoS) -> Option<bool> {
+        let packet =
+            subscribe_packet([filter], SubscriptionOptions { qos, ..SubscriptionOptions::default() });
+        let Packet::SubAck(ack) = self.request(packet).await? else { return None };
+        is_authorized(ack.reasons[0])
+    }
+
+    /// Whether the message is authorized. `None` after any other failure.
+    pub(super) async fn publish(&mut self, world: &World, topic: &str, retain: bool) -> Option<bool> {
+        world.log.borrow_mut().published += 1;
+        let publish = Publish {
+            qos: QoS::AtLeastOnce,
+            id: PacketId::new(1),
+            retain,
+            ..Publish::new(topic, world.now().to_string())
+        };
+        let Packet::PubAck(ack) = self.request(Packet::Publish(publish)).await? else { return None };
+        is_authorized(ack.reason)
+    }
+
+    pub(super) async fn close(mut self) {
+        if !self.is_closed && self.client.send_disconnect().await.is_ok() {
+            within(RESPONSE_MS, self.client.wait_until_closed()).await;
+        }
+    }
+}
+
+fn is_authorized(reason: ReasonCode) -> Option<bool> {
+    (reason.code() < 0x80 || reason == ReasonCode::NotAuthorized).then_some(reason.code() < 0x80)
+}

@@ -1,0 +1,110 @@
+//! The scenario `operations`: runs `quorate serve` on simulated hosts, with logins, administration and alerts.
+//!
+//! Each workload is a task that uses only MQTT, HTTP and the nodes' files, and judges its own observations.
+//! See `docs/internals/operations-campaign.md`.
+
+mod access;
+mod alert_causes;
+mod alerts;
+mod balancing;
+mod cases;
+mod client;
+mod devices;
+mod files;
+mod host;
+mod model;
+mod nemesis;
+mod operator;
+#[cfg_attr(madsim, path = "madsim.rs")]
+#[cfg_attr(not(madsim), path = "turmoil.rs")]
+mod simulator;
+mod topology;
+mod webhook;
+mod world;
+
+pub use cases::Case;
+
+use super::subprocess::RunReport;
+use super::{Engine, panics};
+use crate::check::trial::Trial;
+use crate::generate::families::ScenarioFamily;
+use sim::TraceHash;
+use sim::scenario::Scenario;
+use std::rc::Rc;
+use tokio::task::spawn_local;
+use world::{World, pause};
+
+/// Names the runs for `chaos run` and `chaos replay`. Its [`Scenario`] only describes the founding cluster,
+/// because the workloads draw their operations as they go.
+pub const FAMILY: ScenarioFamily = ScenarioFamily::new(
+    "operations",
+    "a removed user gets in, or an alert is lost or repeated; needs --engine turmoil or madsim",
+    "ours",
+    |seed| Scenario::cluster("operations", seed, 3, files::SHARDS, 3),
+)
+.of_one_version();
+
+/// The time after which no fault or change begins.
+const FAULTS_END_MS: u64 = 240_000;
+/// The time that everything has to converge after the last fault.
+const QUIET_MS: u64 = 70_000;
+
+/// Checks that `engine` can run `scenario`, if that names this one.
+///
+/// # Errors
+/// If it cannot.
+pub fn check_engine(scenario: &str, engine: Engine) -> Result<(), String> {
+    match engine {
+        Engine::Turmoil | Engine::Madsim => Ok(()),
+        _ if scenario != FAMILY.name => Ok(()),
+        _ => Err(format!("the scenario {} needs --engine turmoil or madsim", FAMILY.name)),
+    }
+}
+
+/// Runs `seed` until its end or its first violation. The situations of the trial count the judged [`Case`]s.
+///
+/// # Panics
+/// If the temporary directory is not writable.
+pub fn run(seed: u64) -> RunReport {
+    panics::install_hook();
+    let world = Rc::new(World::new(seed));
+    let crash = simulator::run(&world, drive);
+    // Abandoned tasks can still hold the world.
+    std::fs::remove_dir_all(world.folder.path()).expect("the temporary directory is writable");
+    let log = world.log.take();
+    let trial = Trial {
+        trace: TraceHash(xxhash_rust::xxh64::xxh64(log.lines.join("\n").as_bytes(), 0)),
+        simulated_ms: world.now(),
+        messages: log.published,
+        published: log.published,
+        connections: log.connections,
+        faults: log.faults,
+        broken: log.violation.into_iter().collect(),
+        situations: log.cases,
+        crash,
+        ..Trial::broken_off(&FAMILY, seed, String::new())
+    };
+    RunReport { trial, promised: Vec::new(), lines: Some(log.lines) }
+}
+
+/// The main task on the host of the clients.
+async fn drive(world: Rc<World>) {
+    files::issue_certificates(&world);
+    topology::FOUNDERS.for_each(|node| nemesis::start(&world, node));
+    operator::set_up(&world).await;
+    spawn_local(operator::run(world.clone()));
+    spawn_local(alerts::run(world.clone()));
+    access::start(&world);
+    alert_causes::start(&world);
+    devices::start(&world);
+    let fleet = balancing::Fleet::start(&world);
+    nemesis::run(&world, FAULTS_END_MS).await;
+    world.note("the faults and changes end");
+    world.is_ending.set(true);
+    nemesis::restart_some(&world).await;
+    let end = world.now() + QUIET_MS;
+    fleet.check_convergence().await;
+    pause(end.saturating_sub(world.now())).await;
+    alerts::check_history(&world).await;
+    world.is_over.set(true);
+}

@@ -1,0 +1,167 @@
+//! The reference model of access control.
+//!
+//! The operator appends a version before each change. A node has some version between the last one that it is
+//! known to have applied and the newest. A statement is judged only if all those versions agree on it.
+
+use super::topology::JOINER;
+use std::collections::{BTreeMap, BTreeSet};
+
+pub(super) const USERS: usize = 5;
+/// The operator changes only the first users through the API, so that the files decide about the others.
+pub(super) const API_USERS: usize = 3;
+pub(super) const TOPICS: usize = 2;
+pub(super) const CERTIFICATES: usize = 2;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Rule {
+    pub(super) user: Option<usize>,
+    pub(super) topic: usize,
+    pub(super) action: &'static str,
+    pub(super) access: &'static str,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum BanTarget {
+    User(usize),
+    /// The client identifier with which the first login task logs in as this user.
+    Client(usize),
+    Guests,
+}
+
+/// The replicated settings. Passwords are numbers, and are never reused.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Settings {
+    /// `None` marks a removed user.
+    pub(super) users: BTreeMap<usize, Option<u64>>,
+    pub(super) rules: [Vec<Rule>; TOPICS],
+    /// Each ban's index in [`Model::ban_ends`].
+    pub(super) bans: BTreeMap<BanTarget, usize>,
+    pub(super) revoked: BTreeSet<usize>,
+    pub(super) address_limit: Option<u64>,
+    pub(super) has_temporary_webhook: bool,
+}
+
+/// The reloadable content of one node's files.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Files {
+    pub(super) users: BTreeMap<usize, u64>,
+    pub(super) rules: Vec<Rule>,
+    pub(super) address_limit: u64,
+    pub(super) token: u64,
+    pub(super) has_chat: bool,
+}
+
+/// The oldest versions that a node can have.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Applied {
+    pub(super) settings: usize,
+    pub(super) files: usize,
+    /// Like `settings`, but kept across restarts: a node that is catching up may refuse too much, but must not
+    /// admit a client whose removal it has confirmed.
+    pub(super) confirmed: usize,
+}
+
+pub(super) struct Model {
+    pub(super) settings: Vec<Settings>,
+    /// The newest version of the settings that is known to be committed.
+    pub(super) committed: usize,
+    pub(super) files: [Vec<Files>; JOINER + 1],
+    pub(super) applied: [Applied; JOINER + 1],
+    /// The earliest and the latest time at which each ban can end.
+    pub(super) ban_ends: Vec<(u64, u64)>,
+    /// All passwords that each user has had.
+    pub(super) passwords: [Vec<u64>; USERS],
+}
+
+/// One state in which a node can be.
+pub(super) struct View<'a> {
+    pub(super) settings: &'a Settings,
+    pub(super) files: &'a Files,
+    is_ban_active: &'a dyn Fn(usize) -> bool,
+}
+
+impl View<'_> {
+    pub(super) fn password(&self, user: usize) -> Option<u64> {
+        self.settings.users.get(&user).copied().unwrap_or_else(|| self.files.users.get(&user).copied())
+    }
+
+    pub(super) fn bans_any(&self, targets: &[BanTarget]) -> bool {
+        targets
+            .iter()
+            .filter_map(|target| self.settings.bans.get(target))
+            .any(|ban| (self.is_ban_active)(*ban))
+    }
+
+    pub(super) fn allows(&self, user: usize, action: &str, topic: usize) -> bool {
+        let matches = |rule: &&Rule| {
+            rule.topic == topic
+                && rule.user.is_none_or(|only| only == user)
+                && [action, "all"].contains(&rule.action)
+        };
+        self.settings.rules[topic]
+            .iter()
+            .chain(&self.files.rules)
+            .find(matches)
+            .is_some_and(|rule| rule.access == "allow")
+    }
+}
+
+impl Model {
+    pub(super) fn new() -> Self {
+        let files = Files {
+            users: (1..USERS).map(|user| (user, 0)).collect(),
+            rules: (0..TOPICS)
+                .map(|topic| Rule { user: None, topic, action: "all", access: "allow" })
+                .collect(),
+            ..Files::default()
+        };
+        Model {
+            settings: vec![Settings::default()],
+            committed: 0,
+            files: std::array::from_fn(|_| vec![files.clone()]),
+            applied: Default::default(),
+            ban_ends: Vec::new(),
+            passwords: std::array::from_fn(|_| vec![0]),
+        }
+    }
+
+    pub(super) fn new_password(&mut self, user: usize) -> u64 {
+        let password = self.passwords[user].len() as u64;
+        self.passwords[user].push(password);
+        password
+    }
+
+    pub(super) fn newest_files(&self, node: usize) -> &Files {
+        self.files[node].last().expect("a node starts with files")
+    }
+
+    /// Records that `node` has applied this version of the settings.
+    pub(super) fn confirm(&mut self, node: usize, version: usize) {
+        let Applied { settings, confirmed, .. } = &mut self.applied[node];
+        (*settings, *confirmed) = (version.max(*settings), version.max(*confirmed));
+    }
+
+    /// The values of `read` in all states that `node` can have had between the times `from` and `until`.
+    pub(super) fn possible<T: PartialEq>(
+        &self,
+        node: usize,
+        applied: Applied,
+        (from, until): (u64, u64),
+        read: &dyn Fn(&View<'_>) -> T,
+    ) -> Vec<T> {
+        let bounds: [&dyn Fn(usize) -> bool; 2] =
+            [&|ban| until < self.ban_ends[ban].0, &|ban| from < self.ban_ends[ban].1];
+        let mut values = Vec::new();
+        for settings in &self.settings[applied.settings..] {
+            for files in &self.files[node][applied.files..] {
+                for is_ban_active in bounds {
+                    let value = read(&View { settings, files, is_ban_active });
+                    if !values.contains(&value) {
+                        values.push(value);
+                    }
+                }
+            }
+        }
+        values
+    }
+}
