@@ -1,7 +1,8 @@
 //! Stands in for tokio in the runtime's crates when they are built for madsim (`ci/madsim.toml`).
 //!
-//! Tasks and timers are madsim's. Everything else is tokio's own, so that code for signals, processes and real
-//! sockets compiles, although a simulation must not call it. The crate `madsim-tokio` lacks much of that.
+//! Tasks and timers are madsim's. Everything else is tokio's own, so that code for signals, processes and
+//! real sockets compiles, although a simulation must not call it. The crate `madsim-tokio` lacks much of
+//! that.
 //!
 //! **Internal to Quorate,** and empty in all other builds.
 

@@ -54,7 +54,8 @@ pub(super) fn run(args: &[String]) -> Result<()> {
     options.report(&outcomes, &commit)
 }
 
-/// Runs cluster, single-node and `operations` seeds under `engine`, until one fails. Returns the last summary.
+/// Runs cluster, single-node and `operations` seeds under `engine`, until one fails. Returns the last
+/// summary.
 fn search(sandbox: &Sandbox, engine: &str, seeds: u64) -> Result<Option<Summary>> {
     let madsim = engine == "madsim";
     let build = cargo::chaos_with_unoptimised_runtime(madsim);

@@ -97,8 +97,8 @@ impl Notifiers {
             .for_each(|notifier| notifier.notify(alert));
     }
 
-    /// Repeats another member's resolution of a silence alert that this node has sent: at a destination that some
-    /// member lacks, and at one where the resolution has overtaken this node's notification.
+    /// Repeats another member's resolution of a silence alert that this node has sent: at a destination
+    /// that some member lacks, and at one where the resolution has overtaken this node's notification.
     pub(super) fn repeat_resolutions(
         &mut self,
         active: &[Alert],

@@ -1,7 +1,8 @@
 //! The file `open-alerts`: the alerts whose resolution this node still owes to a destination.
 //!
 //! The history does not show all of them. It lacks the alerts that this node relays or has taken over, and
-//! records a resolution while that is still queued. A crash of all members can also lose a silence alert's state.
+//! records a resolution while that is still queued. A crash of all members can also lose a silence alert's
+//! state.
 
 use super::history_file::{HistoryFile, HistoryLock};
 use super::inherited::InheritedAlerts;

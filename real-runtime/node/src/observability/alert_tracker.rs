@@ -24,7 +24,8 @@ const RESOLVE_DELAY: Duration = Duration::from_secs(10);
 /// The same for a [movable](Scope::Movable) condition in a cluster. It covers an evaluation at the member that
 /// has taken the condition over, and this node's next poll of that member.
 const MOVABLE_RESOLVE_DELAY: Duration = Duration::from_secs(15);
-/// The time in which a reporter finds a difference that this node has found, and this node learns of the alert.
+/// The time in which a reporter finds a difference that this node has found, and this node learns of the
+/// alert.
 const REPORT_TIME: Duration = Duration::from_secs(20);
 /// The number of resolutions that a node remembers for the other members.
 const RESOLUTIONS_MAX: usize = 32;
@@ -175,7 +176,8 @@ impl AlertTracker {
         self.entries.keys().any(|(name, about)| *name == alert.alert && *about == alert.about)
     }
 
-    /// The name and the subject of each movable or compared condition that held at this node's last evaluation.
+    /// The name and the subject of each movable or compared condition that held at this node's last
+    /// evaluation.
     pub fn holding(&self) -> BTreeSet<(String, String)> {
         let holding = self
             .entries

@@ -200,8 +200,8 @@ impl<N: Net> SecureNet<N> {
         Ok(self.tls_listener(listener, PeerKind::Members, handshake_timeout))
     }
 
-    /// The network that replaces this one on a simulated host. Its streams are wrapped in this network's type, so
-    /// that the admin API, which is not generic, runs unchanged.
+    /// The network that replaces this one on a simulated host. Its streams are wrapped in this network's
+    /// type, so that the admin API, which is not generic, runs unchanged.
     fn simulated(&self) -> Option<Box<SecureNet<SimulatedNet>>> {
         Some(Box::new(SecureNet {
             net: SimulatedNet(simulation::host().filter(|_| !self.is_simulated)?),

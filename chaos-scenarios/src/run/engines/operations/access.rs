@@ -367,7 +367,8 @@ async fn check_cache(world: &Rc<World>, probe: Probe) {
         let Some(Login { user, password, .. }) = login.await.expect("a login does not panic") else {
             continue;
         };
-        // A tag ends when its password changes, even if only this node's file has changed and is then restored.
+        // A tag ends when its password changes, even if only this node's file has changed and is then
+        // restored.
         let mut in_file = Vec::from_iter(
             world.model.borrow().files[probe.node]
                 .iter()
@@ -433,7 +434,8 @@ async fn check_invitation(world: &World, probe: Probe) {
     let rules = |text: &str| text.matches("topic-").count();
     if world.is_undisturbed(probe) && read() == [&*passwords, &*config] && rules(&config) > 0 {
         let is_current = matches!(response, Ok(AdminResponse::Papers(bundle))
-            if bundle.passwords == Some(passwords) && bundle.rules.lines().next().map(rules) == Some(rules(&config)));
+            if bundle.passwords == Some(passwords)
+                && bundle.rules.lines().next().map(rules) == Some(rules(&config)));
         world.check(Case::Invitation, is_current, &format!("node {} sends other files or none", probe.node));
     }
 }

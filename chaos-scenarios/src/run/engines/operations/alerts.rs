@@ -213,8 +213,8 @@ impl Judge {
         }
     }
 
-    /// Extends the `usual` deadline for firing `alert`, which has these `posts` at one destination. `None` if no
-    /// node can know that a notification is due.
+    /// Extends the `usual` deadline for firing `alert`, which has these `posts` at one destination. `None`
+    /// if no node can know that a notification is due.
     fn firing_due(&self, alert: &str, posts: &[&Post], usual: u64) -> Option<u64> {
         let topology = self.world.topology.borrow();
         let last = posts.last().filter(|last| !last.is_active);
@@ -245,8 +245,8 @@ impl Judge {
         }
     }
 
-    /// The time that a successor needs to resolve the alert of `last`, whose cause ended at `ended`. `None` if no running
-    /// node has to resolve it.
+    /// The time that a successor needs to resolve the alert of `last`, whose cause ended at `ended`. `None`
+    /// if no running node has to resolve it.
     fn handover_time(&self, last: &Post, ended: u64) -> Option<u64> {
         let topology = self.world.topology.borrow();
         let (sender, members) = (&topology.hosts[last.node], topology.members());
@@ -254,7 +254,8 @@ impl Judge {
         let has_witnessed =
             |node: &usize| topology.has_quorum(*node) && topology.hosts[*node].started_at < last.at;
         let is_owed = match last.alert.starts_with("topic_silent") {
-            // Any member resolves it, unless a reporter stops with the only copy of its state or its resolution.
+            // Any member resolves it, unless a reporter stops with the only copy of its state or its
+            // resolution.
             true => {
                 members.iter().any(has_witnessed)
                     && !crashed_within(DETECTION_MS)
@@ -327,7 +328,14 @@ impl Judge {
             };
             let holds = last.is_some_and(|last| last.is_active) == (case == Case::Active);
             if now >= due && (self.counted.insert((destination, alert.clone(), since)) || !holds) {
-                world.check(case, holds, &format!("the cause of {alert} is {cause:?} since {since} ms, and {destination} has last got {last:?}"));
+                world.check(
+                    case,
+                    holds,
+                    &format!(
+                        "the cause of {alert} is {cause:?} since {since} ms, \
+                         and {destination} has last got {last:?}"
+                    ),
+                );
             }
         }
     }

@@ -141,7 +141,8 @@ async fn check_records(world: Rc<World>, devices: Devices) {
     }
 }
 
-/// Checks that another node knows as much about the last devices of a lost node as the one that has `listed` them.
+/// Checks that another node knows as much about the last devices of a lost node as the one that has
+/// `listed` them.
 async fn compare_survivors(world: &World, probe: Probe, listed: &Value, devices: &BTreeMap<String, Device>) {
     if world.topology.borrow().is_whole() {
         return;

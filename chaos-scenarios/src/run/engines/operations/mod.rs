@@ -1,4 +1,5 @@
-//! The scenario `operations`: runs `quorate serve` on simulated hosts, with logins, administration and alerts.
+//! The scenario `operations`: runs `quorate serve` on simulated hosts, with logins, administration and
+//! alerts.
 //!
 //! Each workload is a task that uses only MQTT, HTTP and the nodes' files, and judges its own observations.
 //! See `docs/internals/operations-campaign.md`.

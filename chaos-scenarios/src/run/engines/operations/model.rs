@@ -56,8 +56,8 @@ pub(super) struct Files {
 pub(super) struct Applied {
     pub(super) settings: usize,
     pub(super) files: usize,
-    /// Like `settings`, but kept across restarts: a node that is catching up may refuse too much, but must not
-    /// admit a client whose removal it has confirmed.
+    /// Like `settings`, but kept across restarts: a node that is catching up may refuse too much, but must
+    /// not admit a client whose removal it has confirmed.
     pub(super) confirmed: usize,
 }
 

@@ -135,7 +135,8 @@ impl Change {
                         let (user, position) =
                             (user.map(|user| format!("user-{user}")), is_first.then_some(1));
                         let body = json!({
-                            "user": user, "action": action, "access": access, "filter": filter, "position": position
+                            "user": user, "action": action, "access": access, "filter": filter,
+                            "position": position
                         });
                         ("POST", "/acl".into(), body)
                     }
@@ -199,7 +200,9 @@ impl Change {
             let observed = format!("node {node} answers {self:?} with {status}");
             world.note(&observed);
             let may_be_done = is_retry
-                || matches!(self, Change::Unban(target) if world.certain(probe, &|view| view.bans_any(&[target]) || !view.settings.bans.contains_key(&target)) != Some(true));
+                || matches!(self, Change::Unban(target)
+                    if world.certain(probe, &|view| view.bans_any(&[target])
+                        || !view.settings.bans.contains_key(&target)) != Some(true));
             let is_done = status == 200 || (status == 404 && may_be_done);
             if is_done || world.is_undisturbed(probe) {
                 world.check(Case::Change, is_done, &format!("{observed} {body}"));
@@ -345,7 +348,8 @@ async fn edit_files(world: &World) -> bool {
     nodes.len() == 1
 }
 
-/// Gives one node the users and rules of `new`, with an error in one of the two files. Neither may take effect.
+/// Gives one node the users and rules of `new`, with an error in one of the two files. Neither may take
+/// effect.
 async fn reload_invalid(world: &World, new: &Files) {
     let node = world.any_node();
     // A node that is still starting would exit.

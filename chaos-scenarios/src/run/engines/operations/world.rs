@@ -35,7 +35,8 @@ pub(super) struct Log {
 /// The clients' actions that can cause an alert.
 #[derive(Default)]
 pub(super) struct Traffic {
-    /// When the last message on each watched topic can have arrived, and when the last acknowledged one was sent.
+    /// When the last message on each watched topic can have arrived, and when the last acknowledged one was
+    /// sent.
     pub(super) topics: BTreeMap<String, (u64, u64)>,
     /// The node and the time of each failed login, and whether the client saw it refused for its credentials.
     pub(super) failed_logins: Vec<(usize, u64, bool)>,

@@ -50,8 +50,8 @@ impl ActivityFile {
             let (mut bytes, mut silent) = (0, Vec::new());
             loop {
                 sleep(INTERVAL.mul_f64(bytes as f64 / 1e6)).await;
-                // Save a changed alert early. If a crash of all members revived a resolved alert, it would hide the
-                // topic's next silence.
+                // Save a changed alert early. If a crash of all members revived a resolved alert, it would
+                // hide the topic's next silence.
                 for _ in 0..INTERVAL.as_secs() {
                     sleep(Duration::from_secs(1)).await;
                     if periodic.silent_topics() != silent {
