@@ -5,7 +5,7 @@ use super::cases::{self, is_judged};
 use super::{Checker, NOT_AT_REST, Violation, if_durable};
 use crate::model::{Conn, Model, Published, RecordIndex};
 use broker_core::FeatureLevel;
-use broker_core::event::DropReason;
+use broker_core::event::{DropReason, Event};
 use broker_core::time::{Duration, Instant};
 use sim::history::{Packet, Qos, What};
 use sim::scenario::BrokerOption;
@@ -16,7 +16,8 @@ use sim::scenario::BrokerOption;
 /// - An upgraded message that nobody received, may have expired or has a recorded drop reason, and a session
 ///   that is not connected and idle at the end.
 /// - `backlog.when_full` is judged only for acknowledged messages that were sent once, without RETAIN and at
-///   feature level 4, and for durable sessions without a shared or QoS 0 subscription.
+///   feature level 4, and for durable sessions without a shared or QoS 0 subscription. If the broker
+///   reports only a count, the message must not be able to expire.
 /// - `drop_oldest` may drop the newest message if the client may be connected or has a QoS 2 subscription, or
 ///   if the older messages of its publisher and topic are smaller.
 pub(super) const OPTIONS_APPLIED: Checker = Checker {
@@ -118,8 +119,11 @@ fn wrong_overflow(model: &Model<'_>) -> Option<Violation> {
         let sessions = || model.sessions().filter(|(life, ..)| life.client_id == client_id);
         let subs = || sessions().flat_map(|(_, subs, _)| subs);
         let sent_at = model.at(first.place);
+        // A report with only a count does not say which of the missing messages it means.
+        let is_counted = matches!(model.record(place).what, What::Broker { event: Event::BacklogDropped { .. }, .. });
         let is_plain = is_judged!("drops from full queues",
             message.retain || message.sent.len() > 1 => "the message is retained or was resent",
+            is_counted && model.may_have_expired(message, model.ground.last_at) => "the message may have expired instead",
             conns.clone().any(|conn| conn.expiry_s().0 == 0) => "the session may be clean",
             subs().any(|sub| sub.is_shared() || sub.options.qos == Qos::AtMostOnce)
                 => "a subscription is shared or has QoS 0",

@@ -371,7 +371,9 @@ impl<'a> FaultTimeline<'a> {
                 self.outages.iter().any(|(_, down, up)| *down <= until && from <= *up)
             }
             Architecture::Ownership { .. } if self.has_exact_timing => {
-                let has_election = self.elections.iter().any(|at| (from..=until).contains(at));
+                // A bridged site can be a single node, which has no elections.
+                let has_election = self.scenario.bridge_count() > 0
+                    || self.elections.iter().any(|at| (from..=until).contains(at));
                 let is_read = |node, stepped_at| {
                     let mut restarts =
                         self.outages.iter().filter(|(.., up)| (stepped_at..=until).contains(up));

@@ -17,7 +17,7 @@ use broker_core::limits::Limits;
 use broker_core::membership::{META, Placement};
 use broker_core::time::{Duration, Instant};
 use broker_core::{FeatureLevel, TopicName};
-use sim::history::{ClientNo, HEALTH_SAMPLE_PERIOD, What};
+use sim::history::{ClientNo, What};
 use sim::scenario::{Architecture, BuggifyPoint, FaultKind};
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
@@ -449,9 +449,6 @@ impl<'m, 'a> Conditions<'m, 'a> {
 
     /// Whether `node` may have been draining, or no longer a member, in `period`.
     pub(super) fn is_draining(&self, node: NodeId, period: Period) -> bool {
-        if self.has_reported_service(node, period) {
-            return false;
-        }
         // Use the scenario's fault times. The model's fault timeline would end a drain at the last replica
         // move, not when the operator ends it.
         let retried = self.with_stale_news(period, NEWS + OPERATOR_RETRY);
@@ -467,22 +464,6 @@ impl<'m, 'a> Conditions<'m, 'a> {
             }
             _ => false,
         })
-    }
-
-    /// Whether the health samples of `node` show that it had stopped refusing clients well before `period`.
-    fn has_reported_service(&self, node: NodeId, period: Period) -> bool {
-        let period =
-            Period::new(period.from, period.until + 2 * HEALTH_SAMPLE_PERIOD).since(2 * HEALTH_SAMPLE_PERIOD);
-        let (mut has_refused, mut serves) = (false, false);
-        for record in self.model.history.records.iter().take_while(|record| record.at <= period.until) {
-            if let What::Health(health) = &record.what
-                && health.node == node
-            {
-                has_refused |= health.closed.is_some();
-                serves = health.closed.is_none() && (serves || record.at <= period.from);
-            }
-        }
-        has_refused && serves && self.model.ground.is_up_throughout(node, period.from, period.until)
     }
 
     /// Whether the process that `node` ran in `period` had been told to shut down.

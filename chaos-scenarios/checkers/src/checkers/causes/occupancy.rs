@@ -20,7 +20,11 @@ pub(super) fn connections_are_full(cx: &Conditions<'_, '_>, conn: &Conn<'_>, per
     let node = model.scenario.topology.nodes.iter().find(|spec| spec.node == conn.node);
     let limit = node.map_or(0, |spec| u64::from(spec.limits.connections_max));
     let open = model.conns.values().filter(|other| {
-        let removed_at = || other.removed_at(ground).filter(|_| cx.is_simulated);
+        let removed_at = || {
+            let at = other.removed_at(ground).filter(|_| cx.is_simulated)?;
+            // A connection that ends with DISCONNECT can keep its socket until that is committed.
+            if other.left.is_some() { model.announced_at(other.node, at) } else { Some(at) }
+        };
         let released =
             || released_at(model, other).map(|at| at + cx.transit).into_iter().chain(removed_at()).min();
         other.node == conn.node
