@@ -22,6 +22,7 @@ use tokio::time::timeout;
 pub(super) const RESPONSE_MS: u64 = 4_000;
 /// Longer than a node works on a request, so that an abandoned request has no later effect.
 const HTTP_MS: u64 = 45_000;
+const RESPONSE_BYTES_MAX: u64 = 16 << 20;
 
 pub(super) async fn within<T>(ms: u64, future: impl Future<Output = T>) -> Option<T> {
     timeout(Duration::from_millis(ms), future).await.ok()
@@ -54,7 +55,7 @@ pub(super) async fn http(
     );
     stream.write_all(&[head.as_bytes(), body].concat()).await.ok()?;
     let mut response = Vec::new();
-    within(HTTP_MS, stream.read_to_end(&mut response)).await?.ok()?;
+    within(HTTP_MS, stream.take(RESPONSE_BYTES_MAX).read_to_end(&mut response)).await?.ok()?;
     let mut headers = [httparse::EMPTY_HEADER; 32];
     let mut parsed = httparse::Response::new(&mut headers);
     let httparse::Status::Complete(length) = parsed.parse(&response).ok()? else { return None };
