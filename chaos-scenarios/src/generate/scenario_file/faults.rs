@@ -7,10 +7,10 @@ use super::values::{ClientRef, Flag, List, NodeRef, Optional, Pair, Text, are_di
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::Instant;
 use broker_core::{FeatureLevel, SHARDS_MAX};
-use sim::history::{ClientNo, FaultId, Qos};
+use sim::history::{ClientNo, FaultId, Qos, Version};
 use sim::scenario::{
-    AdminCommand, BridgeCommand, BrokerOption, BuggifyPoint, Direction, Fault, FaultKind, Scenario, Span,
-    Threshold,
+    AdminCommand, BridgeCommand, BrokerOption, BuggifyPoint, ClientSpec, Direction, Fault, FaultKind,
+    Scenario, Span, Threshold,
 };
 use std::collections::BTreeSet;
 
@@ -140,6 +140,9 @@ pub(super) fn visit(
                 );
                 lost_disks.push((node, fields.diagnostic("kind", message)));
             }
+            if let Some(message) = conflict(&kind, &faults, &scenario.clients) {
+                fields.warn(fields.diagnostic("kind", message.to_owned()));
+            }
             faults.push(Fault { id: next_id, kind, ..*fault });
             next_id = FaultId(next_id.0.saturating_add(1));
         }
@@ -152,6 +155,23 @@ pub(super) fn visit(
         }
     }
     timings
+}
+
+/// Explains how `kind` contradicts an `earlier` fault or its client's settings, if it does.
+fn conflict(kind: &FaultKind, earlier: &[Fault], clients: &[ClientSpec]) -> Option<&'static str> {
+    use BrokerOption::{ClientIdPrefixes, DropOldest, RefuseWhenFull, UserNameAsClientId};
+    let option = match *kind {
+        FaultKind::Mqtt31 { client } if clients.get(client.index())?.version == Version::V5 => {
+            return Some("this fault has no effect on an MQTT 5.0 client; set its `version` to \"3.1.1\"");
+        }
+        FaultKind::Configure { option: DropOldest } => RefuseWhenFull,
+        FaultKind::Configure { option: RefuseWhenFull } => DropOldest,
+        FaultKind::Configure { option: ClientIdPrefixes } => UserNameAsClientId,
+        FaultKind::Configure { option: UserNameAsClientId } => ClientIdPrefixes,
+        _ => return None,
+    };
+    let is_set = earlier.iter().any(|fault| fault.kind == FaultKind::Configure { option });
+    is_set.then_some("a real node cannot combine this option with that of an earlier fault; remove one")
 }
 
 /// The largest value that a change of the settings may store.

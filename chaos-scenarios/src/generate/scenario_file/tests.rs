@@ -272,6 +272,12 @@ fn settings_without_an_effect_are_warnings() {
         ("fault = [{ kind = 'kill', at = '10s' }]", "never happens"),
         ("fault = [{ kind = 'isolate' }]", "no effect without links"),
         ("fault = [{ kind = 'crash-leader', shard = 1 }]", "there is no shard 1"),
+        ("fault = [{ kind = 'mqtt-31', client = 'a' }]", "no effect on an MQTT 5.0 client"),
+        (
+            "fault = [{ kind = 'configure', option = 'drop-oldest' }, \
+             { kind = 'configure', option = 'refuse-when-full' }]",
+            "cannot combine this option",
+        ),
         ("fault = [{ kind = 'wipe' }]", "node 1 loses its data"),
         ("step = [{ client = 'a', at = '11s', action = 'ping' }]", "never happens"),
         ("step = [{ client = 'a', after = 7, action = 'ping' }]", "no other step has the id 7"),
