@@ -14,6 +14,7 @@ pub mod conformance;
 pub mod loopback;
 #[cfg(madsim)]
 mod madsim;
+#[doc(hidden)]
 pub mod operations;
 mod panics;
 #[cfg(not(madsim))]

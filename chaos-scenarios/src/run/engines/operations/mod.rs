@@ -58,7 +58,10 @@ pub fn check_engine(scenario: &str, engine: Engine) -> Result<(), String> {
     match engine {
         Engine::Turmoil | Engine::Madsim => Ok(()),
         _ if scenario != FAMILY.name => Ok(()),
-        _ => Err(format!("the scenario {} needs --engine turmoil or madsim", FAMILY.name)),
+        _ => Err(format!(
+            "the scenario {} works only with `run` and `replay`, and needs --engine turmoil or madsim",
+            FAMILY.name
+        )),
     }
 }
 

@@ -29,7 +29,7 @@ enum Fault {
     Wipe,
     StepClock,
     /// A node loses a link, and then crashes.
-    Decay,
+    BreakLinkThenCrash,
     /// The sensors and a webhook become unreachable, and then the reporter fails.
     LoseUplink,
 }
@@ -42,7 +42,7 @@ pub(super) async fn run(world: &World, end: u64) {
     while world.now() < end {
         if faults.is_empty() {
             faults = vec![
-                Fault::Decay,
+                Fault::BreakLinkThenCrash,
                 Fault::LoseUplink,
                 Crash,
                 Stop,
@@ -99,7 +99,7 @@ async fn inject(world: &World, fault: Fault, node: usize) {
         Fault::RestartAll => outage(world, &members, world.one_in(2), world.between(500, 15_000)).await,
         Fault::Isolate => partition(world, node, &others).await,
         Fault::BreakLink => partition(world, node, &[world.pick(&others)]).await,
-        Fault::Decay => {
+        Fault::BreakLinkThenCrash => {
             partition(world, node, &[world.pick(&others)]).await;
             outage(world, &[node], true, LONG_MS).await;
         }
