@@ -177,6 +177,10 @@ impl<'a> Conn<'a> {
         ground.reported_close(self.id).map(|close| close.at).or_else(|| {
             // Without a report, only a crash has ended the connection.
             let noticed_at = self.noticed_at(ground)?;
+            // A delayed CONNECT may reach the node's next process.
+            if self.connack.is_none() && self.was_delayed_in_transit(ground, noticed_at) {
+                return None;
+            }
             let mut downs =
                 ground.downs.iter().filter(|down| down.node == self.node && down.place > self.opened);
             // The records of a bare attempt are its opening, its CONNECT and its close.
