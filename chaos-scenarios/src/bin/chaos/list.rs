@@ -10,7 +10,6 @@ use chaos_scenarios::check::checkers::{self, Checker};
 use chaos_scenarios::explain::labels::label;
 use chaos_scenarios::generate::seeded_bugs::SeededBug;
 use chaos_scenarios::generate::{families, scenario_file};
-use chaos_scenarios::run::engines::operations;
 use clap::{Args, ValueEnum};
 use serde_json::{Value, json};
 use sim::scenario::FaultKind;
@@ -97,7 +96,7 @@ fn entries(topic: Topic) -> serde_json::Result<Vec<Value>> {
             let built_in = SeededBug::ALL.into_iter().filter_map(built_in_bug).map(Ok);
             built_in.chain(SEEDED_BUGS.lines().map(serde_json::from_str)).collect::<Result<_, _>>()?
         }
-        Topic::Scenarios => (families::ALL.iter().chain(families::cluster::all()).chain([&operations::FAMILY]))
+        Topic::Scenarios => (families::ALL.iter().chain(families::cluster::all()))
             .map(|family| json!({ "name": family.name, "failure": family.about, "origin": family.source }))
             .collect(),
     })
