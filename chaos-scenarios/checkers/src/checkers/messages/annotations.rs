@@ -3,7 +3,7 @@
 use super::if_ordered;
 use crate::checkers::cases::{self, is_judged};
 use crate::checkers::{Checker, Verdict, Violation};
-use crate::model::{Delivery, Model, Published, RecordIndex, SessionLifetime};
+use crate::model::{Conn, Delivery, Model, Published, RecordIndex, SessionLifetime};
 use broker_core::FeatureLevel;
 use broker_core::internal::annotation::ARRIVAL_PROPERTY;
 use broker_core::time::Instant;
@@ -18,6 +18,8 @@ use std::ops::RangeInclusive;
 /// - A missing time, if the subscriber has a Maximum Packet Size or the message may predate feature level 4.
 /// - The value of a time, in a run with clock faults.
 /// - Different times of a message that its publisher sent again.
+/// - A will may date from the deletion of its session, even if the connection was served later: its gateway
+///   learns of the deletion only afterwards.
 pub(in crate::checkers) const ARRIVAL_TIME: Checker = Checker {
     number: 93,
     name: "ArrivalTime",
@@ -111,12 +113,18 @@ fn arrival_times<'a>(delivery: &Delivery<'a>) -> Vec<&'a str> {
 /// The readings of the nodes' wall clocks from the publication of `message` to `accepted_at`.
 fn possible_times(model: &Model<'_>, message: &Published<'_>, accepted_at: Instant) -> RangeInclusive<u64> {
     let (from, error_ms) = match message.will_of {
-        Some(conn) => (model.conns[&conn].alive_at, WILL_ERROR_MS),
+        Some(conn) => (earliest_will_at(model, &model.conns[&conn]), WILL_ERROR_MS),
         None => (model.at(message.first().place), ROUNDING_MS),
     };
     let clocks = model.scenario.topology.nodes.iter().map(|node| node.wall_ms);
     let (slowest, fastest) = (clocks.clone().min().unwrap_or(0), clocks.max().unwrap_or(0));
     (slowest + from.as_millis()).saturating_sub(error_ms)..=fastest + accepted_at.as_millis() + error_ms
+}
+
+/// The earliest time at which a shard can have published the will of `conn`.
+fn earliest_will_at(model: &Model<'_>, conn: &Conn<'_>) -> Instant {
+    let deletion = model.ground.possible_deletion(conn, conn.alive_at);
+    deletion.map_or(conn.alive_at, |deletion| deletion.submitted_at.max(conn.opened_at))
 }
 
 fn first_unqueued(model: &Model<'_>) -> Option<Violation> {
