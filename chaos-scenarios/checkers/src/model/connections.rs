@@ -172,6 +172,12 @@ impl<'a> Conn<'a> {
         })
     }
 
+    /// Whether the client sent further packets after a CONNECT that was never answered.
+    pub(crate) fn is_pipelined(&self) -> bool {
+        // The records of a bare attempt are its opening, its CONNECT and its close.
+        self.connack.is_none() && self.places.len() > 3
+    }
+
     /// When the gateway had surely removed the connection. Needs exact times.
     pub(crate) fn removed_at(&self, ground: &FaultTimeline<'_>) -> Option<Instant> {
         ground.reported_close(self.id).map(|close| close.at).or_else(|| {
@@ -183,9 +189,7 @@ impl<'a> Conn<'a> {
             }
             let mut downs =
                 ground.downs.iter().filter(|down| down.node == self.node && down.place > self.opened);
-            // The records of a bare attempt are its opening, its CONNECT and its close.
-            let is_pipelined = self.connack.is_none() && self.places.len() > 3;
-            downs.rfind(|down| down.at <= noticed_at).filter(|_| !is_pipelined).map(|down| down.at)
+            downs.rfind(|down| down.at <= noticed_at).filter(|_| !self.is_pipelined()).map(|down| down.at)
         })
     }
 

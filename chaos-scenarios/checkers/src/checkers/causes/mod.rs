@@ -88,7 +88,7 @@ pub(super) const NACK_JUSTIFIED: Checker = Checker {
 ///   settled, because its request to the session's shard may be in transit. In the simulator, its node must
 ///   have had a link to a leader of that shard while the connection was open, and the takeover must follow
 ///   as soon as the shards are available to both nodes. A later CONNECT on the same link, or a new leader, ends
-///   that time.
+///   that time. If packets follow the CONNECT, the connection counts as open until its node ends it.
 /// - Below feature level 3, a connection may take over itself, if its own request for the session reaches the
 ///   shard's leader after that node was reelected.
 /// - A client that kept sending may get a keep-alive timeout if another CONNECT of that client was pending
