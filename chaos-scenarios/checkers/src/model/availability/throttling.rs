@@ -10,12 +10,16 @@ use sim::history::{Packet, What};
 const AMPLE_BYTES: u64 = 1 << 20;
 /// An upper bound on the size of the entries for one packet, without its payload.
 const ENTRY_BYTES: u64 = 128;
+/// The number of retained `$SYS` messages in one report of a node's statistics.
+const REPORT_MESSAGES: u64 = 11;
 
-/// The client load of a run whose leaders have a low limit on uncommitted bytes.
+/// The load of a run whose leaders have a low limit on uncommitted bytes.
 #[derive(Debug)]
 pub(super) struct Throttling {
     /// A leader at its limit accepts at least this many bytes in each replication round.
     bytes_per_round: u64,
+    /// The size of the log entries for one `$SYS` report of every node. All nodes may report at once.
+    report_bytes: u64,
     /// For each packet that a client sent: its time, and the cumulative size of the log entries for all
     /// packets up to it.
     load: Vec<(Instant, u64)>,
@@ -33,7 +37,9 @@ impl Throttling {
             total += ENTRY_BYTES + payload as u64;
             Some((record.at, total))
         });
-        Some(Throttling { bytes_per_round: limit.max(1), load: load.collect() })
+        let reporters = model.scenario.topology.nodes.iter().filter(|spec| spec.report_every_ms.is_some());
+        let report_bytes = reporters.count() as u64 * REPORT_MESSAGES * ENTRY_BYTES;
+        Some(Throttling { bytes_per_round: limit.max(1), report_bytes, load: load.collect() })
     }
 
     /// The time to commit the requests that may be queued at `at`. No request stays queued for longer than a
@@ -43,7 +49,7 @@ impl Throttling {
             let sent = &self.load[..self.load.partition_point(|(at, _)| *at <= until)];
             sent.last().map_or(0, |(_, total)| *total)
         };
-        let rounds = (total(at) - total(before(at, LEASE))) / self.bytes_per_round;
+        let rounds = (total(at) - total(before(at, LEASE)) + self.report_bytes) / self.bytes_per_round;
         (budget.commit + budget.timeout(Duration::ZERO)) * u32::try_from(rounds).unwrap_or(u32::MAX)
     }
 }
