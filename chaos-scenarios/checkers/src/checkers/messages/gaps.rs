@@ -22,7 +22,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// - A QoS 0 delivery, unless both messages used the same two connections, and leaders, links and nodes were
 ///   stable in between: QoS 0 is never resent. Only simulated runs are timed exactly enough for this check.
 /// - A QoS 0 delivery followed by 200 messages for the same session, within a second and before the later
-///   message arrived: a leader buffers only 256 for a session that changes gateways.
+///   message arrived: a leader buffers only 256 for a session that changes gateways. An earlier message of
+///   another publisher counts too, if no client had received it yet and the session then got it with QoS 0.
 pub(in crate::checkers) const NO_GAP: Checker = Checker {
     number: 65,
     name: "NoGap",
@@ -58,7 +59,7 @@ fn first_gap(model: &Model<'_>) -> Option<Violation> {
                 !is_accepted_before(model, missing, later) => "the acceptance order is unknown",
                 is_excused(model, session, missing, delivery.place)
                     => "the message was dropped, or may have expired",
-                qos == Qos::AtMostOnce && !is_qos0_due(model, &stability, subs, missing, later, delivery)
+                qos == Qos::AtMostOnce && !is_qos0_due(model, &stability, session, missing, later, delivery)
                     => "a QoS 0 message may be lost in a fault or a reconnect",
             );
             is_due.then(|| {
@@ -162,12 +163,13 @@ fn is_excused(
 fn is_qos0_due(
     model: &Model<'_>,
     stability: &Stability,
-    subs: &[Sub<'_>],
+    session: &SessionLifetime<'_>,
     message: &Published<'_>,
     later: &Published<'_>,
     delivery: &Delivery<'_>,
 ) -> bool {
     let (sent, sent_at) = (message.first().place, model.at(message.first().place));
+    let subs = model.subs_of(session.no);
     let is_buffered = |other: &&Published<'_>| {
         (sent + 1..delivery.place).contains(&other.first().place)
             && model.at(other.first().place) < sent_at + Duration::from_secs(1)
@@ -176,5 +178,20 @@ fn is_qos0_due(
     share_one_connection(message, later)
         && model.conns[&delivery.conn].accepted().is_some_and(|accepted| accepted < sent)
         && stability.holds(sent_at, model.at(delivery.place))
-        && model.published.values().filter(is_buffered).count() < BUFFERED_MAX
+        && model.published.values().filter(is_buffered).count() + overtaken(model, message, delivery)
+            < BUFFERED_MAX
+}
+
+/// The number of other publishers' earlier messages that the leader may have buffered after `message`, and
+/// that arrived with QoS 0 on the connection of `delivery`.
+fn overtaken(model: &Model<'_>, message: &Published<'_>, delivery: &Delivery<'_>) -> usize {
+    let sent = message.first().place;
+    let all = || model.sessions().flat_map(|(_, _, deliveries)| deliveries);
+    let routed: BTreeSet<Tag> = all().filter(|it| it.place < sent).filter_map(|it| it.tag).collect();
+    all()
+        .filter(|it| it.conn == delivery.conn && it.publish.qos == Qos::AtMostOnce && !it.retained)
+        .filter_map(|it| model.published.get(&it.tag?))
+        .filter(|other| other.tag.publisher != message.tag.publisher)
+        .filter(|other| other.first().place < sent && !routed.contains(&other.tag))
+        .count()
 }
