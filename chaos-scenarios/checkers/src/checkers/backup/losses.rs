@@ -37,6 +37,10 @@ pub(super) fn owed<'e, 'm, 'a>(
         });
         let messages = messages.filter_map(move |owed| {
             let (sub, qos) = (&source.subs_of(owed.life)[owed.sub], source.published[&owed.tag].qos);
+            // A member can receive a message through another subscription although its group dropped it.
+            if sub.is_shared() && source.reasons(&sub.options.filter, owed.tag).next().is_some() {
+                return None;
+            }
             Some((receivers(evidence, session, sub, qos)?, owed.tag))
         });
         let wills = source.published.values().filter(move |will| is_owed_will(evidence, session, will));

@@ -32,7 +32,7 @@ pub(super) const RESTORE_COMPLETES: Checker = Checker {
 /// Exemptions:
 /// - Sessions that may have ended, expire within an hour, or share their client identifier.
 /// - Messages that the subscriber acknowledged before the backup ended, that may have expired, or that the
-///   original cluster dropped with a recorded drop reason.
+///   original cluster dropped with a recorded drop reason, for the session or its shared subscription.
 /// - Shared messages that may wait for an absent member, or may have gone with QoS 2 to a member that is not
 ///   restored. \[MQTT-4.8.2-5\]
 /// - The shards that a salvage reports, and as many items as it reports lost.
