@@ -16,11 +16,14 @@ use crate::shard::ShardState;
 use crate::topic::{TopicFilter, TopicName};
 use bytes::Bytes;
 use bytestring::ByteString;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The delay before a forwarded retained message is compared with the local one. Long enough for the local
 /// replica to catch up, and for a QoS 2 exchange to end.
 const CHECK_DELAY: Duration = Duration::from_secs(1);
+
+/// A message can expire this much earlier than its PUBLISH says: the interval is rounded up, and clocks differ.
+const EXPIRY_MARGIN_S: u32 = 2;
 
 /// Maximum memory for topics. Further topics are not corrected.
 const BYTES_MAX: usize = 16 << 20;
@@ -29,6 +32,8 @@ const BYTES_MAX: usize = 16 << 20;
 pub(super) struct RetainedRepair {
     /// The topics that have had a retained QoS 0 message or an echo, each with the time of its pending check.
     topics: BTreeMap<ByteString, Option<Instant>>,
+    /// The keys of `topics` whose latest retained QoS 0 message was a deletion.
+    deleted: BTreeSet<ByteString>,
     /// The pending checks by due time and topic.
     checks: BTreeMap<(Instant, ByteString), Check>,
     bytes: usize,
@@ -38,7 +43,11 @@ pub(super) struct RetainedRepair {
 #[derive(Clone, Copy, Debug)]
 enum Suspicion {
     /// A forwarded message may have replaced a newer one.
-    Overtaken { is_deletion: bool },
+    Overtaken {
+        /// From this time on, the forwarded message itself explains an empty topic: it is a deletion, or it
+        /// may have expired.
+        empty_from: Option<Instant>,
+    },
     /// A subscription has fetched a payload with this checksum.
     Echo(u32),
 }
@@ -62,13 +71,28 @@ impl RetainedRepair {
             if is_queued && let Some(backend) = cx.routing.admin() {
                 let shard = backend.placement().topic_shard(&TopicName::of_parsed(publish.topic.clone()));
                 let queued_upto = cx.gateway.conns.sent_upto(conn, shard).unwrap_or_default();
-                let suspicion = Suspicion::Overtaken { is_deletion: publish.payload.is_empty() };
+                let empty_from = match publish.properties.message_expiry_s {
+                    _ if publish.payload.is_empty() => Some(cx.now),
+                    // A client's deletion is still repeated, because a copy sent with MQTT 3.1.1 never expires.
+                    Some(left_s) if !self.deleted.contains(&publish.topic) => {
+                        Some(cx.now + Duration::from_secs(u64::from(left_s.saturating_sub(EXPIRY_MARGIN_S))))
+                    }
+                    _ => None,
+                };
+                let suspicion = Suspicion::Overtaken { empty_from };
                 let check = Check { suspicion, shard, queued_upto };
                 self.checks.insert((*check_at.insert(cx.now + CHECK_DELAY), topic()), check);
             }
         } else if !is_queued && self.bytes < BYTES_MAX {
             self.bytes += publish.topic.len() + size_of::<(ByteString, Option<Instant>)>();
             self.topics.insert(topic(), None);
+        }
+        if !is_queued && let Some((key, _)) = self.topics.get_key_value(&publish.topic) {
+            if publish.payload.is_empty() {
+                self.deleted.insert(key.clone());
+            } else {
+                self.deleted.remove(key);
+            }
         }
     }
 
@@ -156,10 +180,10 @@ fn correction(
 ) -> Option<Publish> {
     let message = current(&topic, state, cx)?;
     let is_needed = match suspicion {
-        Suspicion::Overtaken { is_deletion } => {
+        Suspicion::Overtaken { empty_from } => {
             let is_queued = message.qos > QoS::AtMostOnce
                 || (message.queues_qos0() && state.level() >= FeatureLevel::QOS0_FOR_ALL_QUEUES);
-            !(is_queued || (is_deletion && message.payload.is_empty()))
+            !(is_queued || (message.payload.is_empty() && empty_from.is_some_and(|at| at <= cx.now)))
         }
         // Without a message, this replica may just not have applied the echo yet. QoS 2 must not be repeated.
         Suspicion::Echo(checksum) => {
