@@ -31,7 +31,7 @@ impl HistoryLock {
 /// Saves the history on the blocking pool, so that a hung disk cannot delay its own alert.
 pub(super) struct HistoryFile {
     path: PathBuf,
-    /// The number of the newest record in the file.
+    /// The version of the file's content. For a history, it is the number of the newest record.
     saved: u64,
     saving: Option<JoinHandle<io::Result<u64>>>,
     is_failing: bool,
@@ -40,13 +40,23 @@ pub(super) struct HistoryFile {
 impl HistoryFile {
     /// Loads the intact records. The caller must hold the lock on the directory `data`.
     pub(super) fn load(data: &Path, name: &str) -> (Self, AlertHistory) {
+        let (file, history) = Self::load_with(data, name, AlertHistory::decode);
+        (HistoryFile { saved: history.last_sequence(), ..file }, history)
+    }
+
+    /// Loads a file of any format as version 0. `decode` also returns the number of damaged lines.
+    pub(super) fn load_with<T: Default>(
+        data: &Path,
+        name: &str,
+        decode: fn(&[u8]) -> (T, usize),
+    ) -> (Self, T) {
         let path = data.join(name);
         let bytes = text_file::remove_temporaries(data, name)
             .and_then(|()| text_file::read_bytes(&path, HISTORY_BYTES_MAX as u64));
-        let (history, error) = match bytes.map(|bytes| AlertHistory::decode(&bytes)) {
+        let (history, error) = match bytes.map(|bytes| decode(&bytes)) {
             Ok((history, damaged)) => (history, (damaged > 0).then(|| format!("damaged lines: {damaged}"))),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => (AlertHistory::default(), None),
-            Err(error) => (AlertHistory::default(), Some(error.to_string())),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => (T::default(), None),
+            Err(error) => (T::default(), Some(error.to_string())),
         };
         if let Some(error) = error {
             tracing::warn!(
@@ -54,11 +64,16 @@ impl HistoryFile {
                 path = %path.display(), %error, "cannot load some past alerts; check the disk"
             );
         }
-        (HistoryFile { path, saved: history.last_sequence(), saving: None, is_failing: false }, history)
+        (HistoryFile { path, saved: 0, saving: None, is_failing: false }, history)
     }
 
     /// Starts to replace the file if it lacks records of `history`. The next call retries a failed save.
     pub(super) fn save(&mut self, history: &AlertHistory, lock: &HistoryLock) {
+        self.save_with(history.last_sequence(), &|| history.encode(), lock);
+    }
+
+    /// Starts to replace the file with the result of `encode`, unless it has the version `newest`.
+    pub(super) fn save_with(&mut self, newest: u64, encode: &dyn Fn() -> String, lock: &HistoryLock) {
         if let Some(result) = self.saving.as_mut().and_then(|saving| saving.now_or_never()) {
             self.saving = None;
             match result.expect("saving the history does not panic") {
@@ -70,12 +85,11 @@ impl HistoryFile {
                 }
             }
         }
-        let newest = history.last_sequence();
         if self.saving.is_none()
             && newest != self.saved
             && let Ok(guard) = lock.0.clone().try_read_owned()
         {
-            let (path, text) = (self.path.clone(), history.encode());
+            let (path, text) = (self.path.clone(), encode());
             self.saving = Some(spawn_blocking(move || {
                 let _guard = guard;
                 text_file::replace(&path, &text, 0o600).map(|()| newest)

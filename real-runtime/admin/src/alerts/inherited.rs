@@ -23,6 +23,11 @@ impl InheritedAlerts {
         self.0.iter().map(|(alert, _)| alert.clone())
     }
 
+    /// Drops an alert that another member has resolved.
+    pub(super) fn remove(&mut self, alert: &Alert) {
+        self.0.retain(|(other, _)| !other.is_same(alert));
+    }
+
     /// Returns the resolutions that are due. An alert that this process has `notified` belongs to its
     /// tracker.
     pub(super) fn update(

@@ -7,12 +7,14 @@ use super::notification::Origin;
 use super::relay::Relay;
 use broker_core::ids::NodeId;
 use quorate_common::admin_types::node::{Alert, AlertState};
+use quorate_common::admin_types::to_json;
 use quorate_common::admin_types::v1::access::SettingSource;
 use quorate_common::config::definitions::DestinationOptions;
 use quorate_common::escape::plain;
 use quorate_node::access::definitions::Effective;
 use quorate_node::observability::alert_routing::MemberAlerts;
 use quorate_node::util::tasks::spawn_blocking;
+use sha2::{Digest as _, Sha256};
 use std::rc::Rc;
 
 pub(super) struct Notifiers {
@@ -124,6 +126,29 @@ impl Notifiers {
             .iter()
             .filter_map(|entry| entry.notifier.as_ref())
             .any(|notifier| notifier.is_queued(alert))
+    }
+
+    /// Whether every notification of `alert` has certainly arrived at every usable destination.
+    pub(super) fn has_delivered(&self, alert: &Alert) -> bool {
+        self.entries
+            .iter()
+            .filter_map(|entry| entry.notifier.as_ref())
+            .all(|notifier| notifier.has_delivered(alert))
+    }
+
+    /// A digest of the addresses of the usable destinations, which can contain secrets.
+    pub(super) fn digest(&self) -> String {
+        let usable = self.entries.iter().filter(|entry| entry.notifier.is_some());
+        let addresses =
+            usable.filter_map(|entry| entry.destination.options.as_ref().ok()).map(|options| match options {
+                DestinationOptions::Webhook(_, url) => to_json(url).to_string(),
+                DestinationOptions::Email(email) => to_json(&email.to).to_string(),
+            });
+        Sha256::digest(String::from_iter(addresses))
+            .iter()
+            .take(8)
+            .map(|byte| format!("{byte:02x}"))
+            .collect()
     }
 
     /// The active alerts that this node relays, and all undelivered notifications.

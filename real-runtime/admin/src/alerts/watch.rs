@@ -60,7 +60,7 @@ pub fn watch<H: AlertHost>(
         let mut unresolved = history.unresolved();
         // Any member can have recorded the end of a single topic's silence.
         unresolved.retain(|alert| alert.alert != "topic_silent");
-        let mut open_alerts = OpenAlerts::load(&data, &unresolved, started);
+        let mut open_alerts = OpenAlerts::load(&data, &mut unresolved, started);
         let mut inherited = InheritedAlerts::new(unresolved, started);
         *node.borrow_mut().alert_history() = history;
         let (mut refusals, mut drops, mut bridge_drops) =
@@ -116,6 +116,9 @@ pub fn watch<H: AlertHost>(
             conditions
                 .extend(host.conditions(own, &options).into_iter().chain(backups.poll(own)).chain(overflow));
             conditions.extend(bridge_certificates.poll(own, node.bridge_options(), &options));
+            open_alerts.drop_resolved(node.alert_routing(), &mut inherited);
+            let priors = open_alerts.priors(node.alert_routing(), &input.health, &notifiers);
+            node.alert_tracker().set_priors(priors);
             keep_moved_alerts(&mut *node, &input.health);
             changes.extend(node.alert_tracker().update(conditions, own, up, times));
             changes.extend(adopt_unsent_alerts(&mut *node, own));

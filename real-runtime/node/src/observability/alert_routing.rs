@@ -35,7 +35,9 @@ pub struct MemberAlerts {
     /// See [`AlertTracker::holding`](super::alert_tracker::AlertTracker::holding).
     pub holding: BTreeSet<(String, String)>,
     /// See [`AlertTracker::resolutions`](super::alert_tracker::AlertTracker::resolutions).
-    pub resolutions: Vec<(String, String, Duration)>,
+    pub resolutions: Vec<(Alert, Duration)>,
+    /// See [`AlertTracker::observed`](super::alert_tracker::AlertTracker::observed).
+    pub observed: Vec<Alert>,
     /// The member's Unix time in milliseconds.
     pub wall_ms: Option<u64>,
 }

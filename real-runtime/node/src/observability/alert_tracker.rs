@@ -115,6 +115,18 @@ impl Condition {
     }
 }
 
+/// How another process has notified an alert that has not fired in this one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Prior {
+    /// Another member reports the alert.
+    ReportedBy(NodeId),
+    /// This node's previous process has delivered the alert at `stage`. It `is_confirmed` if no other member
+    /// can have taken it over and resolved it.
+    Delivered { stage: u64, is_confirmed: bool },
+    /// This node's previous process had the alert, but a destination may lack it.
+    Uncertain,
+}
+
 /// The alerts of a node.
 #[derive(Debug, Default)]
 pub struct AlertTracker {
@@ -123,8 +135,9 @@ pub struct AlertTracker {
     /// The active alerts whose state the members replicate.
     replicated: Vec<Alert>,
     reports_replicated: bool,
-    /// The name, the subject and the time of the latest resolutions that this node has sent, oldest first.
-    resolutions: Vec<(String, String, Instant)>,
+    /// The latest resolutions that this node has sent, with their times, oldest first.
+    resolutions: Vec<(Alert, Instant)>,
+    priors: Vec<(Alert, Prior)>,
 }
 
 #[derive(Debug)]
@@ -142,6 +155,8 @@ struct Entry {
     notified_stage: u64,
     /// The earliest time of the next reminder.
     remind_from: Instant,
+    /// Set while this node relies on another process's notification, in place of its own.
+    relies_on: Option<Prior>,
 }
 
 impl AlertTracker {
@@ -169,6 +184,18 @@ impl AlertTracker {
         raised
             .map(|((alert, about), entry)| ((*alert).to_owned(), about.clone(), entry.notified_stage))
             .collect()
+    }
+
+    /// The active alerts whose conditions held at the last evaluation, each with its last notified stage.
+    pub fn observed(&self) -> impl Iterator<Item = (Alert, u64)> {
+        let holding =
+            self.entries.values().filter(|entry| entry.reporter.is_some() && entry.cleared_at.is_none());
+        holding.map(|entry| (entry.alert(AlertState::Active), entry.notified_stage))
+    }
+
+    /// Sets the alerts that [`AlertTracker::update`] continues when they fire. The first match counts.
+    pub fn set_priors(&mut self, priors: Vec<(Alert, Prior)>) {
+        self.priors = priors;
     }
 
     /// Whether the condition of `alert` holds or has recently cleared, even if its alert has not fired.
@@ -200,6 +227,7 @@ impl AlertTracker {
     /// them, or cannot see their condition. `reported` has the other members' active alerts. Call this after
     /// [`AlertTracker::update`].
     pub fn adopt_unsent(&mut self, reported: &[Alert], own: NodeId, now: Instant) -> Vec<Alert> {
+        self.entries.values_mut().for_each(|entry| entry.follow_reporter(reported, own));
         let mut adopted = Vec::new();
         for entry in
             self.entries.values_mut().filter(|entry| entry.reporter.is_some() && entry.sent_at.is_none())
@@ -223,30 +251,27 @@ impl AlertTracker {
 
     /// Records a notification that this node sends.
     pub fn on_notified(&mut self, alert: &Alert, now: Instant) {
-        self.resolutions.retain(|(name, about, _)| (name, about) != (&alert.alert, &alert.about));
+        self.resolutions.retain(|(other, _)| !other.is_same(alert));
         // The members agree on the state of a silent topic through its record.
         if alert.state == AlertState::Resolved && alert.alert != "topic_silent" {
-            self.resolutions.push((alert.alert.clone(), alert.about.clone(), now));
+            self.resolutions.push((alert.clone(), now));
             self.resolutions.drain(..self.resolutions.len().saturating_sub(RESOLUTIONS_MAX));
         }
     }
 
-    /// The name, the subject and the age of this node's latest resolutions.
-    pub fn resolutions(&self, now: Instant) -> Vec<(String, String, Duration)> {
-        self.resolutions
-            .iter()
-            .map(|(name, about, at)| (name.clone(), about.clone(), now.saturating_since(*at)))
-            .collect()
+    /// This node's latest resolutions, with their ages.
+    pub fn resolutions(&self, now: Instant) -> Vec<(Alert, Duration)> {
+        self.resolutions.iter().map(|(alert, at)| (alert.clone(), now.saturating_since(*at))).collect()
     }
 
     /// Takes another member's [`AlertTracker::resolutions`]. An alert that node `own` has sent before such a
     /// resolution counts as unsent, because the destinations now show it as resolved.
-    pub fn on_resolutions(&mut self, resolutions: &[(String, String, Duration)], own: NodeId, now: Instant) {
-        for (key, entry) in self.entries.iter_mut().filter(|(_, entry)| entry.reporter == Some(own)) {
-            if let Some((.., age)) =
-                resolutions.iter().find(|(name, about, _)| name == key.0 && *about == key.1)
-            {
-                entry.sent_at.take_if(|at| *age < now.saturating_since(*at) + OVERTAKING_TIME);
+    pub fn on_resolutions(&mut self, resolutions: &[(Alert, Duration)], own: NodeId, now: Instant) {
+        for entry in self.entries.values_mut().filter(|entry| entry.reporter == Some(own)) {
+            if let Some((alert, age)) = resolutions.iter().find(|(alert, _)| entry.is_for(alert)) {
+                // The time of another process's notification is unknown.
+                let ends_prior = alert.since_ms == entry.since_ms && entry.relies_on.take().is_some();
+                entry.sent_at.take_if(|at| ends_prior || *age < now.saturating_since(*at) + OVERTAKING_TIME);
             }
         }
     }
@@ -282,6 +307,7 @@ impl AlertTracker {
                 cleared_at: None,
                 notified_stage: 0,
                 remind_from: now,
+                relies_on: None,
             });
             (entry.condition, entry.cleared_at) = (condition, None);
             let Condition { delay, scope, stage, .. } = entry.condition;
@@ -289,6 +315,9 @@ impl AlertTracker {
             if entry.reporter.is_none() && now.saturating_since(entry.since) >= delay {
                 entry.reporter =
                     Some(if matches!(scope, Scope::Cluster | Scope::Comparison) { lowest } else { own });
+                if entry.continue_prior(&self.priors, own, now) {
+                    continue;
+                }
             } else if entry.reporter.is_some() && stage > entry.notified_stage && now >= entry.remind_from {
                 entry.remind_from = now + REMINDER_INTERVAL_MIN;
             } else {
@@ -320,6 +349,44 @@ impl AlertTracker {
 }
 
 impl Entry {
+    fn is_for(&self, alert: &Alert) -> bool {
+        self.condition.alert == alert.alert && self.condition.about == alert.about
+    }
+
+    /// Continues another process's alert as this one fires. Returns whether no notification is needed.
+    fn continue_prior(&mut self, priors: &[(Alert, Prior)], own: NodeId, now: Instant) -> bool {
+        let is_local = self.condition.scope == Scope::Node;
+        let mut matching = priors.iter().filter(|(alert, _)| self.is_for(alert));
+        let found = matching.find(|(_, prior)| !is_local || !matches!(prior, Prior::ReportedBy(_)));
+        let Some((alert, prior)) = found else { return false };
+        self.since_ms = alert.since_ms;
+        self.reporter = match *prior {
+            Prior::ReportedBy(member) if self.reporter == Some(own) => Some(member),
+            Prior::Delivered { stage, is_confirmed }
+                if (is_local || is_confirmed) && stage >= self.condition.stage =>
+            {
+                Some(own)
+            }
+            _ => return false,
+        };
+        (self.sent_at, self.relies_on, self.notified_stage) = (Some(now), Some(*prior), self.condition.stage);
+        true
+    }
+
+    /// Copies the start time from the reporter's alert, so that it survives a change of the reporter. Takes
+    /// back an alert that node `own` has left to a member that no longer reports it.
+    fn follow_reporter(&mut self, reported: &[Alert], own: NodeId) {
+        match reported.iter().find(|alert| self.is_for(alert)) {
+            Some(alert) if self.reporter.is_some_and(|reporter| reporter != own) => {
+                self.since_ms = alert.since_ms;
+            }
+            None if self.cleared_at.is_none() && matches!(self.relies_on, Some(Prior::ReportedBy(_))) => {
+                (self.reporter, self.sent_at, self.relies_on) = (Some(own), None, None);
+            }
+            _ => {}
+        }
+    }
+
     fn alert(&self, state: AlertState) -> Alert {
         let Condition { alert, about, text, .. } = &self.condition;
         let text = match state {
@@ -332,7 +399,7 @@ impl Entry {
 
 #[cfg(test)]
 mod tests {
-    use super::{Alert, AlertState, AlertTracker, Condition, Duration, Instant, NodeId, Scope};
+    use super::{Alert, AlertState, AlertTracker, Condition, Duration, Instant, NodeId, Prior, Scope};
 
     fn down(node: u32) -> Condition {
         let about = format!("node {node}");
@@ -405,6 +472,42 @@ mod tests {
             tracker.adopt_unsent(&[], NodeId(1), now).len()
         });
         assert_eq!(repeated, [1, 0]);
+    }
+
+    /// The alert for `down(3)`, as another process has sent it.
+    fn earlier() -> Alert {
+        Alert { alert: "node_down".to_owned(), about: "node 3".to_owned(), since_ms: 7, ..Alert::default() }
+    }
+
+    #[test]
+    fn a_continued_alert_keeps_its_start_and_fires_only_if_a_destination_may_lack_it() {
+        let delivered = |stage, is_confirmed| Prior::Delivered { stage, is_confirmed };
+        for (scope, prior, expected) in [
+            (Scope::Node, delivered(1, false), (0, 1)),
+            (Scope::Node, delivered(0, true), (1, 1)),
+            (Scope::Node, Prior::Uncertain, (1, 1)),
+            (Scope::Cluster, delivered(1, true), (0, 1)),
+            (Scope::Cluster, delivered(1, false), (1, 1)),
+            (Scope::Cluster, Prior::ReportedBy(NodeId(2)), (0, 0)),
+        ] {
+            let mut tracker = AlertTracker::default();
+            tracker.set_priors(vec![(earlier(), prior)]);
+            let condition = Condition { scope, stage: 1, delay: Duration::ZERO, ..down(3) };
+            let fired = evaluate(&mut tracker, 0, Some(condition)).len();
+            assert_eq!(Vec::from_iter(tracker.active().map(|alert| alert.since_ms)), [7]);
+            evaluate(&mut tracker, 5, None);
+            assert_eq!((fired, evaluate(&mut tracker, 15, None).len()), expected, "{scope:?}, {prior:?}");
+        }
+    }
+
+    #[test]
+    fn an_alert_is_left_to_another_member_only_while_that_member_reports_it() {
+        let (mut tracker, now) = (AlertTracker::default(), Instant::from_millis(10_000));
+        tracker.set_priors(vec![(earlier(), Prior::ReportedBy(NodeId(2)))]);
+        evaluate(&mut tracker, 0, Some(down(3)));
+        evaluate(&mut tracker, 10, Some(down(3)));
+        let polls = [vec![earlier()], vec![], vec![]];
+        assert_eq!(polls.map(|reported| tracker.adopt_unsent(&reported, NodeId(1), now).len()), [0, 1, 0]);
     }
 
     fn summarize(alerts: &[Alert]) -> Vec<(&str, AlertState)> {

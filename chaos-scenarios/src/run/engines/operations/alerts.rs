@@ -164,6 +164,18 @@ impl Judge {
                 self.was_always(alert, Cause::Certain, at.saturating_sub(resolve), lag + EVALUATION_MS);
             world.check(Case::Resolved, !has_cause, &observed);
         }
+        // A node's own alert keeps its start across a restart, if the node had the time to save it.
+        if let Some(previous) = previous.filter(|previous| previous.is_active && previous.node == *node)
+            && destination == STEADY
+            && (alert.starts_with("disk_nearly_full") || alert.starts_with("failed_logins"))
+            && !world.topology.borrow().hosts[*node].crashes.iter().any(|at| at.abs_diff(previous.at) < 1_000)
+        {
+            world.check(
+                Case::Once,
+                post.since_ms == previous.since_ms,
+                &format!("{observed}, with another start"),
+            );
+        }
         // Another process may repeat a notification, but only if a fault has overlapped the alert.
         let absent_until = |(index, _): (usize, _)| self.causes[alert].get(index + 1).map(|(at, _)| *at);
         let began = self

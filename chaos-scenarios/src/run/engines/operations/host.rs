@@ -60,15 +60,24 @@ impl<N: Net> Host for SimulatedHost<N> {
             return (200, 0);
         }
         let (world, node) = (&self.world, (self.current)());
-        let (alert, is_active) =
-            webhook::parse(&serde_json::from_slice(body.as_bytes()).expect("the body is JSON"));
+        let body: serde_json::Value = serde_json::from_slice(body.as_bytes()).expect("the body is JSON");
+        let ((alert, is_active), since_ms) = (webhook::parse(&body), body["since_ms"].as_u64());
         let destination = url.rsplit('/').next().unwrap_or(url).to_owned();
         let text = format!(
             "node {node} posts to {destination}: {alert} is {}",
             if is_active { "active" } else { "over" }
         );
         let started_at = world.topology.borrow().hosts[node].started_at;
-        let post = Post { at: world.now(), node, started_at, destination, alert, is_active, retry_at: None };
+        let post = Post {
+            at: world.now(),
+            node,
+            started_at,
+            destination,
+            alert,
+            is_active,
+            since_ms,
+            retry_at: None,
+        };
         let response = world.webhook.borrow_mut().receive(post);
         world.note(&format!("{text}: {}", response.0));
         world.busy_node.set(Some(node));

@@ -33,6 +33,7 @@ pub(super) struct Post {
     /// The name and the subject of the alert.
     pub(super) alert: String,
     pub(super) is_active: bool,
+    pub(super) since_ms: Option<u64>,
     /// When the next attempt is due. `None` if this one has succeeded.
     pub(super) retry_at: Option<u64>,
 }

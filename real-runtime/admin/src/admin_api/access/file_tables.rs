@@ -65,6 +65,7 @@ fn list(server: &Server) -> FileTables {
     let now = node.now();
     let resolutions = node.alert_tracker().resolutions(now);
     let holding = node.alert_tracker().holding();
+    let observed = node.alert_tracker().observed().map(|(alert, _)| alert).collect();
     let routing = node.alert_routing();
     let destinations = routing.file.iter().map(|options| {
         let value = match options {
@@ -79,6 +80,7 @@ fn list(server: &Server) -> FileTables {
         stages,
         holding,
         resolutions,
+        observed,
         wall_ms: Some(clock::wall().as_millis()),
     };
     FileTables { bridges, destinations: destinations.collect_btree(), alerts }

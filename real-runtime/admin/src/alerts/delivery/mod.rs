@@ -7,7 +7,7 @@ use super::notification::SendError;
 use queue::{Delivery, Key, Queue};
 use quorate_common::admin_types::node::Alert;
 use quorate_common::admin_types::to_json;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use tokio::sync::Notify;
 use tokio::task::spawn_local;
@@ -19,12 +19,19 @@ pub(super) struct Notifier {
     queue: RefCell<Queue<Alert>>,
     /// Wakes the delivery task while it waits for a retry.
     enqueued: Notify,
+    /// Whether any notification was dropped.
+    has_dropped: Cell<bool>,
 }
 
 impl Notifier {
     /// Creates a notifier with an empty queue. Starts no task and opens no connection.
     pub(super) fn new(destination: Destination) -> Rc<Self> {
-        Rc::new(Notifier { destination, queue: RefCell::new(Queue::new()), enqueued: Notify::new() })
+        Rc::new(Notifier {
+            destination,
+            queue: RefCell::new(Queue::new()),
+            enqueued: Notify::new(),
+            has_dropped: Cell::new(false),
+        })
     }
 
     /// Queues a notification for each recipient.
@@ -39,6 +46,7 @@ impl Notifier {
             let Some(dropped) = queue.push(key(alert, recipient), alert.clone(), Instant::now()) else {
                 continue;
             };
+            self.has_dropped.set(true);
             let destination = &self.destination.name;
             tracing::error!(
                 name: "alert_not_posted", target: "alerts",
@@ -61,6 +69,11 @@ impl Notifier {
 
     pub(super) fn is_queued(&self, alert: &Alert) -> bool {
         self.queue.borrow().contains(&key(alert, None).alert)
+    }
+
+    /// Whether every notification of `alert` has certainly arrived.
+    pub(super) fn has_delivered(&self, alert: &Alert) -> bool {
+        !self.has_dropped.get() && !self.is_queued(alert)
     }
 
     pub(super) fn queued(&self) -> Vec<Alert> {
@@ -112,6 +125,7 @@ impl Notifier {
             }
         };
         queue.remove(delivery);
+        self.has_dropped.set(true);
         tracing::error!(
             name: "alert_not_posted", target: "alerts",
             alert = to_json(&delivery.body).to_string(), "dropped an alert notification that cannot be delivered to `{destination}`: {cause}"
