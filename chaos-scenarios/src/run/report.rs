@@ -244,6 +244,15 @@ fn checked(summary: &Summary) -> String {
 
 /// All summary tables, without the last line.
 pub fn full(engine: Engine, summary: &Summary, bug_option: &str) -> String {
+    all_tables(engine, summary, bug_option, false)
+}
+
+/// Like [`full`], but lists every pair of features and faults that has too few runs.
+pub fn full_with_pairs(engine: Engine, summary: &Summary, bug_option: &str) -> String {
+    all_tables(engine, summary, bug_option, true)
+}
+
+fn all_tables(engine: Engine, summary: &Summary, bug_option: &str, lists_all_pairs: bool) -> String {
     let mut text = String::new();
     // Writing to a string cannot fail.
     let _ = writeln!(text, "{:<26}{:>8}{:>8}", "scenario", "seeds", "failed");
@@ -270,7 +279,7 @@ pub fn full(engine: Engine, summary: &Summary, bug_option: &str) -> String {
         let _ = writeln!(text, "\n{}", checked(summary));
     }
     text += &losses::describe(&summary.coverage);
-    text += &pairs::describe(&summary.coverage);
+    text += &pairs::describe(&summary.coverage, lists_all_pairs);
     text += &latencies(summary, "");
     text.extend(latency::times(&summary.coverage).into_iter().map(|line| line + "\n"));
     let _ = writeln!(text, "\n{} s simulated, {} messages", summary.simulated_ms / 1_000, summary.messages);

@@ -78,8 +78,11 @@ fn entries(topic: Topic) -> serde_json::Result<Vec<Value>> {
             // List `replace` a second time, because reports name it differently if the old node is lost.
             let lost = ("replace", FaultKind::Replace { old: NodeId(1), new: NodeId(2), lost: true });
             let entry = |(kind, fault): (&str, FaultKind)| {
-                let key = fault.name();
-                json!({ "kind": kind, "name": label(key), "key": key, "effect": fault.about() })
+                let (key, mut effect) = (fault.name(), fault.about().to_owned());
+if matches!(fault, FaultKind::Configure { .. }) {
+effect += &format!("; `option` is one of {}", scenario_file::broker_options().join(", "));
+}
+                json!({ "kind": kind, "name": label(key), "key": key, "effect": effect })
             };
             let mut kinds = [scenario_file::fault_kinds(), vec![lost]].concat();
             kinds.sort_by_key(|(kind, _)| *kind);

@@ -45,7 +45,13 @@ impl OutputArgs {
         let pairs = if self.pairs { pairs::matrix(&summary.coverage) } else { String::new() };
         // A single scenario reaches few of the coverage points, so their table would be mostly zeros.
         let is_brief = summary.stories.len() == 1 && !self.verbose && !self.coverage;
-        let tables = if is_brief { report::brief } else { report::full };
+        let tables = if is_brief {
+            report::brief
+        } else if self.pairs {
+            report::full_with_pairs
+        } else {
+            report::full
+        };
         print(&format!("{}{covered}{pairs}{notes}{last}\n", tables(engine, summary, &origin.bug_option)))?;
         Ok(super::status(summary.ending()))
     }

@@ -79,8 +79,9 @@ pub fn missing(coverage: &Coverage) -> Vec<[&'static str; 2]> {
     all().filter(|[one, other]| runs(coverage, one, other) < RUNS_MIN).collect()
 }
 
-/// The number of pairs that have enough runs, and a list of the others. Empty if no run counts.
-pub(crate) fn describe(coverage: &Coverage) -> String {
+/// The number of pairs that have enough runs, and a list of the others, which is shortened unless
+/// `lists_all`. Empty if no run counts.
+pub(crate) fn describe(coverage: &Coverage, lists_all: bool) -> String {
     if !coverage.faults.contains_key(EFFECTS_PREFIX) {
         return String::new();
     }
@@ -96,10 +97,10 @@ pub(crate) fn describe(coverage: &Coverage) -> String {
     }
     lines.extend(missing.iter().map(|[one, other]| (runs(coverage, one, other), format!("{one} + {other}"))));
     // Writing to a string cannot fail.
-    for (count, pair) in lines.iter().take(LISTED_MAX) {
+    for (count, pair) in lines.iter().take(if lists_all { lines.len() } else { LISTED_MAX }) {
         let _ = writeln!(text, "{count:>8}  {pair}");
     }
-    if lines.len() > LISTED_MAX {
+    if !lists_all && lines.len() > LISTED_MAX {
         let _ = writeln!(text, "and {} more; --pairs prints all counts", lines.len() - LISTED_MAX);
     }
     text

@@ -89,6 +89,11 @@ pub fn kinds() -> Vec<(&'static str, FaultKind)> {
     FaultKind::placeholders().into_iter().map(|kind| (kind.keyword(), kind)).collect()
 }
 
+/// The values of the key `option` of the fault `configure`.
+pub fn broker_options() -> Vec<&'static str> {
+    BROKER_OPTIONS.iter().map(|(name, _)| *name).collect()
+}
+
 /// Visits all faults, and returns the timing of each table. `groups` are the client tables with a `count`.
 pub(super) fn visit(
     fields: &mut Fields<'_>,
@@ -119,7 +124,19 @@ pub(super) fn visit(
         fields.ensure(faults.len() + expanded.len() <= FAULTS_MAX, "kind", || {
             format!("counting each node and client, there are more than {FAULTS_MAX} faults; remove some")
         });
-        if timing.start.min >= end {
+        if matches!(fault.kind, FaultKind::Configure { .. }) {
+            // A file that `chaos` has written states zero times.
+            let times = [
+                ("at", timing.start.max),
+                ("for", timing.length.map_or(0, |length| length.max)),
+                ("until", fault.until.as_nanos()),
+            ];
+            if let Some((key, _)) = times.into_iter().find(|(key, time)| *time > 0 && fields.contains(key)) {
+                let message =
+                    format!("`{key}` has no effect, because the option is set for the whole run; remove it");
+                fields.warn(fields.diagnostic(key, message));
+            }
+        } else if timing.start.min >= end {
             let message = "this fault does not begin before the end of `duration`, so it never happens";
             fields.warn(fields.diagnostic("at", message.to_owned()));
         }

@@ -34,7 +34,7 @@ mod topology;
 mod values;
 
 #[doc(hidden)]
-pub use faults::kinds as fault_kinds;
+pub use faults::{broker_options, kinds as fault_kinds};
 #[doc(inline)]
 pub use quorate_common::escape::shell_argument;
 

@@ -278,6 +278,7 @@ fn settings_without_an_effect_are_warnings() {
              { kind = 'configure', option = 'refuse-when-full' }]",
             "cannot combine this option",
         ),
+        ("fault = [{ kind = 'configure', option = 'shard-key', at = '3s' }]", "`at` has no effect"),
         ("fault = [{ kind = 'wipe' }]", "node 1 loses its data"),
         ("step = [{ client = 'a', at = '11s', action = 'ping' }]", "never happens"),
         ("step = [{ client = 'a', after = 7, action = 'ping' }]", "no other step has the id 7"),

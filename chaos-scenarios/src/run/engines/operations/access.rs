@@ -197,6 +197,7 @@ async fn use_topic(
         pause(500).await;
         connection.ping().await.then_some(())?;
         let has_arrived = connection.received.drain(..).any(|message| message.payload == payload);
+        world.log.borrow_mut().delivered += u64::from(has_arrived);
         if allows(probe, "subscribe") == Some(false) {
             world.check(Case::Delivery, !has_arrived, &format!("node {node} delivers {name}"));
         } else if allows(since, "subscribe") == Some(true) && world.is_undisturbed(since) {

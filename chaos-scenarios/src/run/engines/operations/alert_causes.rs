@@ -7,6 +7,7 @@ use super::topology::{MQTT_PORT, SETTLE_MS};
 use super::world::{World, pause};
 use broker_core::codec::packet::Ack;
 use broker_core::codec::{Packet, QoS, ReasonCode};
+use std::fmt;
 use std::rc::Rc;
 use tokio::task::spawn_local;
 
@@ -17,6 +18,16 @@ pub(super) enum Cause {
     Possible,
     /// The node that must report the cause can see it.
     Certain,
+}
+
+impl fmt::Display for Cause {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Cause::Absent => "absent",
+            Cause::Possible => "possible",
+            Cause::Certain => "certain",
+        })
+    }
 }
 
 pub(super) fn start(world: &Rc<World>) {

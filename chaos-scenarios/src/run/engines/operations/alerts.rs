@@ -89,7 +89,7 @@ impl Judge {
         for (alert, cause) in current {
             let changes = self.causes.entry(alert.clone()).or_insert_with(|| vec![(0, Cause::Absent)]);
             if changes.last().is_some_and(|(_, last)| *last != cause) {
-                world.note(&format!("the cause of {alert} is {cause:?}"));
+                world.note(&format!("the cause of {alert} is {cause}"));
                 changes.push((now, cause));
             }
         }
@@ -344,7 +344,7 @@ impl Judge {
                     case,
                     holds,
                     &format!(
-                        "the cause of {alert} is {cause:?} since {since} ms, \
+                        "the cause of {alert} is {cause} since {since} ms, \
                          and {destination} has last got {last:?}"
                     ),
                 );

@@ -10,6 +10,7 @@ use broker_core::codec::packet::{Will, WillProperties};
 use broker_core::codec::{Packet, QoS};
 use serde_json::json;
 use std::cell::RefCell;
+use std::fmt;
 use std::rc::Rc;
 use tokio::task::spawn_local;
 
@@ -28,6 +29,20 @@ enum Kind {
     CleanSession,
     Will,
     Qos0,
+}
+
+impl fmt::Display for Kind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Kind::Follows => "follows the reference",
+            Kind::Late => "follows it late",
+            Kind::Returns => "returns to its node",
+            Kind::Undeclared => "not declared movable",
+            Kind::CleanSession => "has a clean session",
+            Kind::Will => "has a will",
+            Kind::Qos0 => "uses QoS 0",
+        })
+    }
 }
 
 struct Move {
@@ -136,7 +151,7 @@ impl Fleet {
                 "a moved client is missing",
             ),
         ];
-        let observed = format!("node {from} moves {client} ({kind:?}) to node {to}");
+        let observed = format!("node {from} moves {client} ({kind}) to node {to}");
         world.note(&observed);
         let objection = objections.into_iter().find_map(|(applies, why)| applies.then_some(why));
         world.check(

@@ -122,7 +122,8 @@ impl Connection {
             _ => None,
         };
         world.traffic.borrow_mut().logins[node].1 += 1;
-        world.note(&format!("{client} connects to node {node}: {reason:?}"));
+        let answer = reason.map_or_else(|| "no answer".to_owned(), |reason| reason.to_string());
+        world.note(&format!("{client} connects to node {node}: {answer}"));
         if reason == Some(ReasonCode::Success) {
             return Ok(connection);
         }

@@ -79,7 +79,7 @@ pub fn run(seed: u64) -> RunReport {
     let trial = Trial {
         trace: TraceHash(xxhash_rust::xxh64::xxh64(log.lines.join("\n").as_bytes(), 0)),
         simulated_ms: world.now(),
-        messages: log.published,
+        messages: log.published + log.delivered,
         published: log.published,
         connections: log.connections,
         faults: log.faults,

@@ -5,6 +5,7 @@
 
 use super::topology::JOINER;
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 
 pub(super) const USERS: usize = 5;
 /// The operator changes only the first users through the API, so that the files decide about the others.
@@ -49,6 +50,26 @@ pub(super) struct Files {
     pub(super) address_limit: u64,
     pub(super) token: u64,
     pub(super) has_chat: bool,
+}
+
+impl fmt::Display for Rule {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let user = self.user.map_or_else(|| "everyone".to_owned(), |user| format!("user-{user}"));
+        write!(f, "{} {} on topic-{}/# for {user}", self.access, self.action, self.topic)
+    }
+}
+
+impl fmt::Display for Files {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (user, password) in &self.users {
+            write!(f, "user-{user} with password {password}, ")?;
+        }
+        for rule in &self.rules {
+            write!(f, "{rule}, ")?;
+        }
+        let chat = if self.has_chat { "a" } else { "no" };
+        write!(f, "address limit {}, token {}, {chat} chat webhook", self.address_limit, self.token)
+    }
 }
 
 /// The oldest versions that a node can have.

@@ -4,7 +4,7 @@ use super::cases::Case;
 use super::client::{get, http, items};
 use super::files::{self, ADMIN_TOKEN};
 use super::topology::{JOINER, PEERS_PORT, SETTLE_MS, address};
-use super::world::{Command, World, pause};
+use super::world::{Command, World, node_list, pause};
 use broker_core::ids::NodeId;
 use broker_core::membership::{Change, Member};
 use quorate_common::config::REJOIN_ID_STEP;
@@ -188,7 +188,7 @@ async fn outage(world: &World, nodes: &[usize], is_crash: bool, lasts_ms: u64) {
 
 async fn partition(world: &World, node: usize, others: &[usize]) {
     record(world, if others.len() > 1 { "isolation" } else { "broken link" }, node);
-    world.note(&format!("fault: node {node} loses its links to {others:?}"));
+    world.note(&format!("fault: node {node} loses its links to nodes {}", node_list(others)));
     disturb(world);
     world.topology.borrow_mut().cuts.extend(others.iter().map(|other| (node.min(*other), node.max(*other))));
     world.commands.borrow_mut().extend(others.iter().map(|other| Command::Cut(node, *other)));

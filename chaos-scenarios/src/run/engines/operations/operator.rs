@@ -5,9 +5,10 @@ use super::client::{api, get, items};
 use super::devices::SILENCE_MS;
 use super::model::{API_USERS, BanTarget, CERTIFICATES, Files, Rule, Settings, TOPICS, USERS};
 use super::topology::{GUEST_NETWORK, JOINER};
-use super::world::{World, pause};
+use super::world::{World, node_list, pause};
 use super::{files, webhook};
 use serde_json::{Value, json};
+use std::fmt;
 use std::rc::Rc;
 use tokio::task::spawn_local;
 
@@ -29,6 +30,31 @@ enum Change {
     AddWebhook(&'static str),
     RemoveWebhook,
     WatchSensors,
+}
+
+impl fmt::Display for Change {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Change::SetPassword { user, password } => write!(f, "give user-{user} password {password}"),
+            Change::RemoveUser(user) => write!(f, "remove user-{user}"),
+            Change::UnsetUser(user) => write!(f, "remove the override of user-{user}"),
+            Change::AddRule { rule, is_first: true } => write!(f, "prepend the rule \"{rule}\""),
+            Change::AddRule { rule, is_first: false } => write!(f, "append the rule \"{rule}\""),
+            Change::RemoveRule { topic, index } => write!(f, "remove rule {} of topic-{topic}/#", index + 1),
+            Change::Ban { target, seconds: None, .. } => write!(f, "ban {}", ban_field(target).1),
+            Change::Ban { target, seconds: Some(seconds), .. } => {
+                write!(f, "ban {} for {seconds} s", ban_field(target).1)
+            }
+            Change::Unban(target) => write!(f, "unban {}", ban_field(target).1),
+            Change::Revoke(number) => write!(f, "revoke cert-{number}"),
+            Change::Unrevoke(number) => write!(f, "remove the revocation of cert-{number}"),
+            Change::AddressLimit(Some(limit)) => write!(f, "set the address limit to {limit}"),
+            Change::AddressLimit(None) => f.write_str("unset the address limit"),
+            Change::AddWebhook(name) => write!(f, "add the webhook {name}"),
+            Change::RemoveWebhook => write!(f, "remove the webhook {}", webhook::TEMPORARY),
+            Change::WatchSensors => f.write_str("watch the sensors"),
+        }
+    }
 }
 
 /// The number of independent parts of the settings. Changes of different parts commute.
@@ -197,7 +223,7 @@ impl Change {
                 );
             let response = if is_current { self.attempt(&world, node, &before).await } else { None };
             let (status, body) = response.unwrap_or_default();
-            let observed = format!("node {node} answers {self:?} with {status}");
+            let observed = format!("node {node} answers the request to {self} with {status}");
             world.note(&observed);
             let may_be_done = is_retry
                 || matches!(self, Change::Unban(target)
@@ -247,7 +273,7 @@ async fn change_settings(world: &Rc<World>, changes: &[Change]) {
     let (first, began) = (world.model.borrow().committed, world.now());
     let mut tasks = Vec::new();
     for change in changes {
-        world.note(&format!("the operator begins {change:?}"));
+        world.note(&format!("the operator begins to {change}"));
         let versions = &mut world.model.borrow_mut().settings;
         // A node can have any subset of the changes. The last version has them all.
         for index in first..versions.len() {
@@ -339,7 +365,7 @@ async fn edit_files(world: &World) -> bool {
         1 => (1..=JOINER).collect(),
         _ => (1..=JOINER).filter(is_reachable).collect(),
     };
-    world.note(&format!("the operator writes {new:?} to nodes {nodes:?}"));
+    world.note(&format!("the operator writes to nodes {}: {new}", node_list(&nodes)));
     for node in &nodes {
         files::write(world, *node, &new);
         world.model.borrow_mut().files[*node].push(new.clone());

@@ -30,6 +30,8 @@ pub(super) struct Log {
     pub(super) violation: Option<ViolatedInvariant>,
     pub(super) connections: u64,
     pub(super) published: u64,
+    /// The deliveries that were compared with the access rules.
+    pub(super) delivered: u64,
 }
 
 /// The clients' actions that can cause an alert.
@@ -186,4 +188,9 @@ impl World {
         let (number, name) = case.invariant();
         self.log.borrow_mut().violation = Some(ViolatedInvariant { number, name, because });
     }
+}
+
+/// Formats `nodes` for the history.
+pub(super) fn node_list(nodes: &[usize]) -> String {
+    Vec::from_iter(nodes.iter().map(usize::to_string)).join(", ")
 }
