@@ -386,7 +386,9 @@ impl<'m, 'a> Conditions<'m, 'a> {
     /// Whether a disk that a request at `node` depends on may have lacked space in `period`.
     pub(super) fn lacks_disk_space_for(&self, node: NodeId, period: Period) -> bool {
         let nodes = self.model.scenario.topology.nodes.iter().map(|spec| spec.node);
-        nodes.filter(|member| *member == node || self.model.scenario.has_leaders()).any(|member| {
+        let scenario = self.model.scenario;
+        let nodes = nodes.filter(|member| scenario.site_of(*member) == scenario.site_of(node));
+        nodes.filter(|member| *member == node || scenario.has_leaders()).any(|member| {
             let may_be_full = || {
                 let needed = self.backlogs().unanswered_bytes(node, period.since(self.transit));
                 // A member rounds its space down by up to a quarter before it tells the gateways.
