@@ -172,11 +172,15 @@ pub(super) fn retained_store_is_full(
         let of_clients = others.iter().chain([&topic]).map(|topic| cx.backlogs().retained_bytes(topic));
         of_clients.chain(of_bridges.iter().copied()).sum::<u64>()
     };
-    let is_at_count =
-        (others.len() + of_bridges.len()) as u64 >= cx.limit(|limits| limits.retained_messages_max);
-    (has_reports(model) && has_low_retained_limits(cx))
+    let (count_max, bytes_max) =
+        (cx.limit(|limits| limits.retained_messages_max), cx.limit(|limits| limits.retained_bytes_max));
+    // The reports can reach any limit that is below its default.
+    let default = Limits::default();
+    let is_at_count = (others.len() + of_bridges.len()) as u64 >= count_max
+        || (has_reports(model) && count_max < u64::from(default.retained_messages_max));
+    (has_reports(model) && bytes_max < default.retained_bytes_max)
         || (is_at_count && !replaces_retained(cx, topic, (from, until)))
-        || bytes() > cx.limit(|limits| limits.retained_bytes_max)
+        || bytes() > bytes_max
 }
 
 /// The greatest sizes of the states and dead letters that bridges may retain by the record `until`.
@@ -222,12 +226,6 @@ fn replaces_retained(
         let mut removals = writes.iter().filter(|write| !is_permanent(write) && write.first() < until);
         removals.all(|removal| removal.sent.len() == 1 && removal.surely_done(stored.first()))
     })
-}
-
-fn has_low_retained_limits(cx: &Conditions<'_, '_>) -> bool {
-    let default = Limits::default();
-    cx.limit(|limits| limits.retained_messages_max) < default.retained_messages_max.into()
-        || cx.limit(|limits| limits.retained_bytes_max) < default.retained_bytes_max
 }
 
 /// Whether nodes publish retained `$SYS` reports, which the history does not list.
