@@ -5,6 +5,7 @@
 //! started a new session.
 
 use super::period::Period;
+use super::responses::QUOTA_EXCEEDED;
 use crate::checkers::timing::owed_wills::held_until;
 use crate::model::availability::LEASE;
 use crate::model::{Began, Conn, Model, RecordIndex};
@@ -64,6 +65,8 @@ struct Sending {
     expiry_s: Option<u32>,
     /// When the request had surely left its gateway, if that is known.
     answered_at: Option<Instant>,
+    /// When the message's only transmission was refused for a quota, which leaves it in no queue.
+    refused_at: Option<Instant>,
 }
 
 /// One copy of a message that the broker may hold in a queue.
@@ -292,7 +295,7 @@ impl<'s> Queue<'s> {
                         .push((queue.copies.len(), routed_at + Duration::from_secs(expiry_s.into())));
                 }
                 queue.topics.push(&sending.topic);
-                queue.copies.push(HeldCopy { added: at, bytes, routed_at, released: None });
+                queue.copies.push(HeldCopy { added: at, bytes, routed_at, released: sending.refused_at });
             }
         }
         queue
@@ -410,7 +413,7 @@ fn group_ledger(model: &Model<'_>, group: &TopicFilter, sendings: &[Sending], tr
             added: sending.at,
             bytes: sending.bytes,
             routed_at: None,
-            released: None,
+            released: sending.refused_at,
         });
     }
     let mut released = BTreeSet::new();
@@ -572,6 +575,8 @@ fn sendings(model: &Model<'_>, transit: Duration) -> Vec<Sending> {
         let tag = Tag::parse(payload);
         let answered_at = answered_at(model, place, tag);
         let routed_at = routed_at.into_iter().chain(answered_at).min();
+        let message = tag.and_then(|tag| model.published.get(&tag)).filter(|it| it.sent.len() == 1);
+        let refusal = message.and_then(|it| it.refused).filter(|(_, code)| *code == QUOTA_EXCEEDED);
         Some(Sending {
             at,
             queued_from,
@@ -583,6 +588,7 @@ fn sendings(model: &Model<'_>, transit: Duration) -> Vec<Sending> {
             routed_at,
             expiry_s,
             answered_at,
+            refused_at: refusal.map(|(index, _)| model.at(index)),
         })
     };
     let commands = model.ground.admin.messages().filter_map(|(request, message)| {
@@ -599,6 +605,7 @@ fn sendings(model: &Model<'_>, transit: Duration) -> Vec<Sending> {
             routed_at,
             expiry_s: None,
             answered_at: routed_at,
+            refused_at: None,
         })
     });
     let records = model.history.records.iter().map(|record| &record.what);

@@ -24,7 +24,7 @@ const NOT_AUTHORIZED: u8 = 0x87;
 const TOPIC_FILTER_INVALID: u8 = 0x8F;
 const TOPIC_NAME_INVALID: u8 = 0x90;
 const IDENTIFIER_NOT_FOUND: u8 = 0x92;
-const QUOTA_EXCEEDED: u8 = 0x97;
+pub(super) const QUOTA_EXCEEDED: u8 = 0x97;
 
 const UNKNOWN_REASON: &str = "no cause is known for that reason code";
 const NO_PARTITION: &str = "no partition policy refused requests at that time";
