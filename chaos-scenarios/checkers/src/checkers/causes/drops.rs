@@ -16,7 +16,7 @@ use broker_core::ids::NodeId;
 use broker_core::internal::message::is_node;
 use broker_core::time::{Duration, Instant};
 use sim::history::{Packet, Qos, Tag, What};
-use sim::scenario::Threshold;
+use sim::scenario::{BrokerOption, Threshold};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The first recorded drop whose cause did not hold at that time.
@@ -208,7 +208,10 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
         let backlog = || cx.backlogs().of(client_id, self.period).filter(|_| !reads_reports());
         match reason {
             DropReason::QueueFull => {
-                self.fits_budget(self.backlog_in_shard(client_id).unwrap_or(backlog()?), Some(client_id))
+                let period = self.overflow_period(client_id);
+                let total = cx.backlogs().of(client_id, period).filter(|_| !reads_reports())?;
+                let dropped = Dropped { period, ..*self };
+                dropped.fits_budget(dropped.backlog_in_shard(client_id).unwrap_or(total), Some(client_id))
             }
             DropReason::SlowConsumer => {
                 let is_reliable = |sub: &Sub<'_>| sub.options.qos != Qos::AtMostOnce;
@@ -257,6 +260,24 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
                 Some("that drop reason applies to a whole publish, not to one session".to_owned())
             }
         }
+    }
+
+    /// The period in which a full queue of `client_id` can have dropped the message. A persistent session takes
+    /// or drops a message before the publisher's acknowledgement, unless a later message can displace it, or it
+    /// comes from the retained store or a group's queue.
+    fn overflow_period(&self, client_id: &str) -> Period {
+        let (model, message) = (self.cx.model, self.message);
+        let mut conns = model.by_client_id.get(client_id).into_iter().flatten();
+        let is_decided_once = model.availability().is_some()
+            && model.ground.forgetful().is_none()
+            && !model.scenario.has_option(BrokerOption::DropOldest)
+            && message.sent.len() == 1
+            && message.will_of.is_none()
+            && !message.retain
+            && conns.all(|conn| model.conns[conn].expiry_s().0 > 0)
+            && !self.subs(client_id).any(Sub::is_shared);
+        let decided = message.acknowledged.filter(|_| is_decided_once).unwrap_or(self.place);
+        Period::new(self.period.from, model.at(decided.min(self.place)))
     }
 
     /// The backlog of `client_id` in the message's shard, if the limits apply to that part alone. A gateway
