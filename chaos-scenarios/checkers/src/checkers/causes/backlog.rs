@@ -105,6 +105,17 @@ impl Ledger {
         }
     }
 
+    /// The greatest load at a single instant of `period`.
+    fn peak(&self, period: Period) -> Load {
+        let times =
+            self.added.iter().map(|(at, _)| *at).filter(|at| (period.from..=period.until).contains(at));
+        let loads = times.chain([period.from]).map(|at| self.load(Period::new(at, at)));
+        loads.fold(Load::default(), |peak, load| Load {
+            messages: peak.messages.max(load.messages),
+            bytes: peak.bytes.max(load.bytes),
+        })
+    }
+
     /// An upper bound on the number and size of the messages in the queue at any time in `period`.
     fn load(&self, period: Period) -> Load {
         let added = self.added.partition_point(|(at, _)| *at <= period.until);
@@ -187,6 +198,15 @@ impl<'a> Backlogs<'a> {
     /// Like [`Self::of`], for the messages of a client identifier in one shard.
     pub(super) fn in_shard(&self, client_id: &'a str, shard: ShardId, period: Period) -> Option<Load> {
         self.by_shard.get(&(client_id, shard)).map(|ledger| ledger.load(period))
+    }
+
+    /// The sum of the longest queues that each shard had for `client_id` in `period`, if the placement is known.
+    pub(super) fn sum_of_peaks(&self, client_id: &str, period: Period) -> Option<Load> {
+        let parts = self.by_shard.iter().filter(|((owner, _), _)| *owner == client_id);
+        parts.map(|(_, ledger)| ledger.peak(period)).reduce(|sum, part| Load {
+            messages: sum.messages + part.messages,
+            bytes: sum.bytes + part.bytes,
+        })
     }
 
     /// An upper bound on the disk space for the publishes that await their answers in `period`.

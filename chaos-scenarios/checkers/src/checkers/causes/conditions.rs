@@ -124,7 +124,7 @@ impl<'m, 'a> Conditions<'m, 'a> {
         }
     }
 
-    fn disks(&self) -> &DiskRecords {
+    pub(super) fn disks(&self) -> &DiskRecords {
         self.disks.get_or_init(|| DiskRecords::new(self.model))
     }
 

@@ -4,7 +4,7 @@ use super::backlog::Load;
 use super::conditions::Conditions;
 use super::connections::refuses_in_partition;
 use super::period::Period;
-use super::{exchanges, full_queues, occupancy};
+use super::{budget, exchanges, full_queues, occupancy};
 use crate::checkers::Violation;
 use crate::checkers::cases;
 use crate::model::bridges::Bridges;
@@ -16,7 +16,7 @@ use broker_core::ids::NodeId;
 use broker_core::internal::message::is_node;
 use broker_core::time::{Duration, Instant};
 use sim::history::{Packet, Qos, Tag, What};
-use sim::scenario::{BrokerOption, Threshold};
+use sim::scenario::BrokerOption;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The first recorded drop whose cause did not hold at that time.
@@ -382,19 +382,9 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
         })
     }
 
-    /// Like [`Self::fits_queue`], for a queue under the disk budget. If the disks are near their margin, and
-    /// all queues together have the size of one queue's limit, the budget stops smaller queues too, but no
-    /// empty one. `name` is the queue's client identifier or shared subscription, if its backlog is known.
+    /// Like [`Self::fits_queue`], for a queue that a [budget](budget::may_stop) can stop earlier.
     fn fits_budget(&self, load: Load, name: Option<&str>) -> Option<String> {
-        let (cx, period) = (self.cx, self.cx.with_stale_news(self.period, Duration::from_secs(1)));
-        let may_exceed_budget = cx.model.scenario.threshold(Threshold::BacklogMarginBytes).is_some()
-            && cx.backlogs().stored_bytes(period) >= cx.limit(|limits| limits.queue_bytes_max);
-        // A leader measures the queues in its node's replicas, which may lag.
-        let is_current = !cx.is_disrupted(period) && !cx.model.scenario.is_throttled();
-        // The backlog includes the dropped message.
-        let was_empty =
-            name.and_then(|name| cx.backlogs().of(name, period)).is_some_and(|it| it.messages <= 1);
-        self.fits_queue(load).filter(|_| !may_exceed_budget || (is_current && was_empty))
+        self.fits_queue(load).filter(|_| !budget::may_stop(self.cx, name, self.period))
     }
 
     /// Describes why the drop reason `SlowConsumer` is false, if `load` is below a quarter of the send

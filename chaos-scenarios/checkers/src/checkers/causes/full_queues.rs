@@ -1,5 +1,6 @@
 //! The causes of the refusals and counted drops that `backlog.when_full` adds.
 
+use super::budget;
 use super::conditions::Conditions;
 use super::period::Period;
 use crate::checkers::Violation;
@@ -7,9 +8,9 @@ use crate::model::bridges::Bridges;
 use crate::model::{Model, RecordIndex};
 use broker_core::TopicName;
 use broker_core::event::{DropReason, Event};
-use broker_core::time::{Duration, Instant};
+use broker_core::time::Instant;
 use sim::history::{Packet, Publish, Qos, What};
-use sim::scenario::{BrokerOption, Threshold};
+use sim::scenario::BrokerOption;
 
 /// Whether the nodes refuse publishes for a full queue, and `publish` may have met one in `period`.
 pub(super) fn may_refuse(cx: &Conditions<'_, '_>, publish: &Publish, period: Period) -> bool {
@@ -70,6 +71,5 @@ fn may_be_full(cx: &Conditions<'_, '_>, name: Option<&str>, period: Period) -> b
         name.and_then(|name| backlogs.of(name, period)).unwrap_or_else(|| backlogs.sent_by(period.until));
     load.messages > cx.limit(|limits| limits.queue_messages_max)
         || load.bytes > bytes_max
-        || (cx.model.scenario.threshold(Threshold::BacklogMarginBytes).is_some()
-            && backlogs.stored_bytes(cx.with_stale_news(period, Duration::from_secs(1))) >= bytes_max)
+        || budget::may_stop(cx, name, period)
 }

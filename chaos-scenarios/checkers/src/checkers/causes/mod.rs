@@ -13,6 +13,7 @@
 //! | `connections`, `responses`, `nodes`, `drops`, `full_queues` | the rules |
 
 mod backlog;
+mod budget;
 mod conditions;
 mod connections;
 mod disks;
@@ -33,6 +34,8 @@ pub(super) use full_queues::may_have_refused;
 /// - A refusal is justified if its cause held at any time between CONNECT and CONNACK.
 /// - Connections, sessions, subscriptions, queued messages and retained messages count against their limit
 ///   until the broker has certainly removed them. In the simulator, each shard counts separately.
+/// - A disk or memory budget is a cause if the queue can have reached the size that the recorded free space
+///   allows. Any size counts for a queue that can hold messages from a bridge or from the broker itself.
 /// - A full disk or a drain remains a cause for 2.5 s after its end, plus any outage during which a node
 ///   cannot learn of the end. In a replicated cluster, a full disk of any member is a cause, but in the
 ///   simulator only for a PUBLISH.

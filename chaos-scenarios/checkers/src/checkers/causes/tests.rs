@@ -438,6 +438,7 @@ fn the_disk_budget_stops_no_empty_queue() {
         let mut run = single_node(Limits { queue_bytes_max: 200, ..Limits::default() });
         let margin = FaultKind::LowThreshold { threshold: Threshold::BacklogMarginBytes, value: 4 << 20 };
         run.scenario.fault(0, 0, margin);
+        run.push(What::DiskSpace { node: NODE, bytes: 1_000 });
         let (publisher, subscriber) = (run.durable("publisher"), run.durable("subscriber"));
         run.subscribes(subscriber, "t", QOS1);
         let first = run.says(publisher, "t", QOS1);
@@ -449,6 +450,23 @@ fn the_disk_budget_stops_no_empty_queue() {
         let second = run.says(publisher, "t", QOS1);
         run.drops(subscriber, second, DropReason::QueueFull);
         assert_eq!(holds(&run, DROPS), !is_empty);
+    }
+}
+
+#[test]
+fn the_disk_budget_stops_a_short_queue_only_if_little_space_is_left() {
+    for (bytes, is_justified) in [(1_000, true), (4 << 20, false)] {
+        let mut run = single_node(Limits { queue_bytes_max: 500, ..Limits::default() });
+        let margin = FaultKind::LowThreshold { threshold: Threshold::BacklogMarginBytes, value: 4 << 20 };
+        run.scenario.fault(0, 0, margin);
+        run.push(What::DiskSpace { node: NODE, bytes });
+        let (publisher, subscriber) = (run.durable("publisher"), run.durable("subscriber"));
+        run.subscribes(subscriber, "t", QOS1);
+        let first = run.says(publisher, "t", QOS1);
+        run.hears(subscriber, first, 1);
+        let second = run.says(publisher, "t", QOS1);
+        run.drops(subscriber, second, DropReason::QueueFull);
+        assert_eq!(holds(&run, DROPS), is_justified);
     }
 }
 
