@@ -28,6 +28,7 @@ pub(super) fn may_refuse(cx: &Conditions<'_, '_>, publish: &Publish, period: Per
                 false => {
                     life.conns.iter().any(|it| model.conns[it].expiry_s().1 > 0)
                         && may_be_full(cx, Some(life.client_id), period)
+                        && !fits_in_shard(cx, life.client_id, &topic, period)
                 }
             }
         })
@@ -72,4 +73,17 @@ fn may_be_full(cx: &Conditions<'_, '_>, name: Option<&str>, period: Period) -> b
     load.messages > cx.limit(|limits| limits.queue_messages_max)
         || load.bytes > bytes_max
         || budget::may_stop(cx, name, period)
+}
+
+/// Whether the queue of `client_id` in the shard of `topic` was within the limits, and no budget adds the
+/// other shards' queues to it.
+fn fits_in_shard<'a>(cx: &Conditions<'_, 'a>, client_id: &'a str, topic: &TopicName, period: Period) -> bool {
+    let scenario = cx.model.scenario;
+    let load =
+        cx.topic_shard(topic.as_str()).and_then(|shard| cx.backlogs().in_shard(client_id, shard, period));
+    let Some(load) = load else { return false };
+    load.messages <= cx.limit(|limits| limits.queue_messages_max)
+        && load.bytes <= cx.limit(|limits| limits.queue_bytes_max)
+        && scenario.topology.nodes.iter().all(|spec| !scenario.backlog_options(spec).policy.is_unlimited)
+        && !budget::reads_broker_topics(cx.model, client_id)
 }
