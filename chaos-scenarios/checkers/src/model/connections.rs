@@ -195,7 +195,7 @@ impl<'a> Conn<'a> {
 
     /// When the client sent the last PINGREQ that was answered. The broker still held the connection then.
     /// Unlike `alive_at`, this does not say that earlier packets have taken effect.
-    pub(super) fn pinged_at(&self, history: &History) -> Option<Instant> {
+    pub(crate) fn pinged_at(&self, history: &History) -> Option<Instant> {
         let records = self.places.iter().map(|place| &history.records[*place]);
         let pings = records
             .clone()

@@ -269,7 +269,9 @@ impl<'m, 'a> Conditions<'m, 'a> {
         let Architecture::Ownership { replicas, .. } = self.model.scenario.architecture else {
             return false;
         };
-        if self.is_in_majority(node, period.since(LEASE)) || !self.has_long_outage(node, is_candidate, period)
+        if !self.placement.all().any(&is_candidate)
+            || self.is_in_majority(node, period.since(LEASE))
+            || !self.has_long_outage(node, is_candidate, period)
         {
             return false;
         }

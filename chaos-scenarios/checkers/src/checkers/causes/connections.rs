@@ -433,10 +433,16 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
     /// of the node's connections with a session in that shard.
     fn may_lose_lease(&self) -> bool {
         let (cx, conn, decision) = (self.cx, self.conn, self.decision());
+        let is_open_later = |other: &Conn<'_>| {
+            other.alive_at > decision.until
+                || other.pinged_at(cx.model.history).is_some_and(|at| at > decision.until)
+                || (cx.model.ground.reported_close(other.id).is_none()
+                    && cx.model.lives.iter().any(|life| life.at_rest && life.conns.last() == Some(&other.id)))
+        };
         let survivors = cx.model.conns.values().filter(|other| {
             other.node == conn.node
-                && other.alive_at > decision.until
                 && other.accepted().is_some_and(|index| cx.model.at(index) < decision.from)
+                && is_open_later(other)
         });
         let kept: Vec<_> = survivors.filter_map(|other| cx.session_shard(other)).collect();
         let only = cx.session_shard(conn).filter(|_| conn.put_off);

@@ -4,7 +4,7 @@ use super::{CLOSES, cluster, disconnect, holds};
 use broker_core::event::Event;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::membership::META;
-use sim::history::{NodeDown, What};
+use sim::history::{NodeDown, Packet, What};
 use sim::scenario::FaultKind;
 
 #[test]
@@ -17,6 +17,25 @@ fn a_lease_expires_only_in_a_long_outage_of_its_own_node() {
         run.wait_ms(after_ms);
         disconnect(&mut run, client, 0x89);
         assert_eq!(holds(&run, CLOSES), is_justified, "{isolated} {lasts_ms} {after_ms}");
+    }
+}
+
+#[test]
+fn an_expired_lease_closes_idle_connections_too() {
+    for is_answered in [false, true] {
+        let mut run = cluster();
+        let client = run.durable("client");
+        // Enough sessions to have one in each shard.
+        let idle: Vec<_> = (0..40).map(|number| run.durable(&format!("idle{number}"))).collect();
+        run.fault(FaultKind::Isolate { node: NodeId(1) }, 8_000);
+        disconnect(&mut run, client, 0x89);
+        for other in idle {
+            run.sends(other, Packet::PingReq);
+            if is_answered {
+                run.got(other, Packet::PingResp);
+            }
+        }
+        assert_eq!(holds(&run, CLOSES), !is_answered);
     }
 }
 
