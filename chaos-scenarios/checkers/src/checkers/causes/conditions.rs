@@ -314,6 +314,16 @@ impl<'m, 'a> Conditions<'m, 'a> {
     /// Whether the shards may have been unreachable from `node` for long enough to expire its gateway's lease
     /// in `period`. Consecutive outages count as one if no lease renewal fits between them.
     fn has_long_outage(&self, node: NodeId, is_candidate: impl Fn(ShardId) -> bool, period: Period) -> bool {
+        // A standalone node has no leases.
+        let scenario = self.model.scenario;
+        if scenario
+            .topology
+            .nodes
+            .iter()
+            .any(|spec| spec.node == node && scenario.cluster_setup(spec).is_none())
+        {
+            return false;
+        }
         // Leases begin with the process.
         let mut starts =
             self.model.ground.ups.iter().filter(|(_, up)| *up == node).map(|it| self.model.at(it.0));

@@ -52,6 +52,7 @@ pub(super) use full_queues::may_have_refused;
 ///   connected and has no healthy link to other members, because members do not relay traffic.
 /// - Outside the simulator (`des`), a lost link or an election counts as an outage, and times have 2 s of
 ///   slack.
+/// - With bridges, the outages of each shard are known only if the other sites are standalone nodes.
 /// - A connection is not checked once it has sent malformed bytes.
 pub(super) const REFUSAL_JUSTIFIED: Checker = Checker {
     number: 50,

@@ -107,7 +107,11 @@ impl Model<'_> {
     /// `None` unless the simulator ran a single node or one replicated cluster. Other engines add delays
     /// that the scenario does not name, and federated nodes have no quorums.
     pub(crate) fn availability(&self) -> Option<&Availability> {
-        self.ground.availability.get_or_init(|| Availability::ignoring(self, |_| false)).as_ref()
+        let analyze = || match self.scenario.bridge_count() {
+            0 => Availability::ignoring(self, |_| false),
+            _ => None,
+        };
+        self.ground.availability.get_or_init(analyze).as_ref()
     }
 
     /// The time by which all shards have learned of a change that the gateway `node` requested at `at`,
@@ -120,13 +124,17 @@ impl Model<'_> {
 }
 
 impl Availability {
-    /// Like [`Model::availability`], for an operation that the selected faults do not disturb.
+    /// Like [`Model::availability`], for an operation that the selected faults do not disturb. It also
+    /// describes the first of several bridged sites, if all other sites are standalone nodes.
     pub(crate) fn ignoring(model: &Model<'_>, is_harmless: fn(&FaultKind) -> bool) -> Option<Self> {
         let nodes: Vec<NodeId> = model.scenario.topology.nodes.iter().map(|spec| spec.node).collect();
         let is_supported = match model.scenario.architecture {
             Architecture::Centralized => true,
             Architecture::Ownership { .. } => {
-                model.scenario.bridge_count() == 0
+                let scenario = model.scenario;
+                let mut remote =
+                    scenario.topology.nodes.iter().filter(|spec| scenario.site_of(spec.node) > 0);
+                remote.all(|spec| scenario.cluster_setup(spec).is_none())
                     && model.history.records.iter().any(|record| matches!(record.what, What::Health(_)))
             }
             Architecture::Federated(_) => false,
@@ -240,7 +248,9 @@ impl Availability {
                 .map(|(index, _)| 1 << index)
                 .sum()
         };
-        let everyone: NodeSet = set_of(nodes);
+        let local: Vec<NodeId> =
+            nodes.iter().copied().filter(|node| model.scenario.site_of(*node) == 0).collect();
+        let everyone: NodeSet = set_of(&local);
         let mut voter_sets = BTreeSet::new();
         self.outside_majority = vec![Vec::new(); nodes.len()];
         for (shard, leadership) in self.placement.all().zip(&mut self.shards) {
