@@ -7,7 +7,7 @@ use super::backlog::Backlogs;
 use super::disks::DiskRecords;
 use super::period::Period;
 use crate::model::availability::{
-    Availability, Effect, Interval, LEASE, RENEWAL_INTERVAL, Scope, Target, coalesce, deadline,
+    Availability, Effect, Interval, LEASE, NEVER, RENEWAL_INTERVAL, Scope, Target, coalesce, deadline,
 };
 use crate::model::{Conn, Model, Window};
 use broker_core::auth::{Action, Permissions};
@@ -343,10 +343,32 @@ impl<'m, 'a> Conditions<'m, 'a> {
             };
             let mut shards = availability.placement.all().filter(|shard| is_candidate(*shard));
             shards.any(|shard| {
+                let served = self.handshakes(shard);
+                let ready_at = self.ready_to_renew_at(node, &served, period.until).unwrap_or(NEVER);
                 is_long(availability.outages(node, Scope::Shards(&[shard]), Instant::ZERO))
-                    && is_long(availability.unrenewed(node, shard, &self.handshakes(shard)))
+                    && is_long(availability.unrenewed(node, shard, &served, ready_at))
             })
         })
+    }
+
+    /// The time from which the process that `node` runs at `at` needs no disk write to renew its lease with the
+    /// shard that has `served` these handshakes. The process must have accepted a client, which needs its first
+    /// sync. The shard must be at feature level 4, where it confirms renewals before a gateway's first commit.
+    /// `None` also if a member may have been fenced or removed.
+    fn ready_to_renew_at(&self, node: NodeId, served: &[Interval], at: Instant) -> Option<Instant> {
+        let model = self.model;
+        if self.had_fault(at, |kind| {
+            damaged_node(kind).is_some()
+                || matches!(kind, FaultKind::Leave { .. } | FaultKind::Replace { .. })
+        }) {
+            return None;
+        }
+        let started = model.ground.ups.iter().rfind(|(place, up)| *up == node && model.at(*place) <= at)?.0;
+        let conns = model.conns.values().filter(|conn| conn.node == node && conn.opened > started);
+        let synced_at = model.at(conns.filter_map(Conn::accepted).min()?);
+        let announced_at = model.level_reached_at(FeatureLevel::new(4))? + RENEWAL_INTERVAL;
+        let later = served.iter().filter(|(sent_at, _)| *sent_at > announced_at);
+        later.map(|(_, answered_at)| synced_at.max(*answered_at)).min()
     }
 
     /// The intervals from CONNECT to CONNACK of the connections that `shard` has accepted.

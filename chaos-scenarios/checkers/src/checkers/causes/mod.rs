@@ -47,6 +47,8 @@ pub(super) use full_queues::may_have_refused;
 ///   from that change. In the simulator, one shard must also have been without a leader or out of the node's reach
 ///   for about 6 s, and the node must have kept no session of that shard. A full disk is an outage only once a
 ///   write has found it full. Delays of up to 0.2 s are no outage, and the node must have run for 8 s.
+/// - From feature level 4 on, a full disk or a low throughput limit explains an expired lease only if the shard
+///   may have lost its leader, the node had not served a client yet, or a member was removed or lost its data.
 /// - From feature level 4 on, a node that has been in a healthy majority for 10 s must not lose its lease or
 ///   reach a timeout of 10 s. This is checked only in the simulator, and only if the majority is fully
 ///   connected and has no healthy link to other members, because members do not relay traffic.

@@ -73,6 +73,10 @@ impl Impairment {
     pub(crate) fn is_total(&self) -> bool {
         self.effect != Effect::Slow
     }
+
+    pub(super) fn is_slow_node(&self) -> bool {
+        matches!(self.target, Target::Node(_)) && !self.is_total()
+    }
 }
 
 /// All impairments of a run, unordered.

@@ -194,8 +194,15 @@ impl Availability {
 
     /// The intervals in which `gateway` may have been unable to renew its lease with `shard`. A leader confirms
     /// renewals without a commit, so a slow node only matters if the shard loses its leader. `served` has the
-    /// intervals in which the shard is known to have answered a request.
-    pub(crate) fn unrenewed(&self, gateway: NodeId, shard: ShardId, served: &[Interval]) -> Vec<Interval> {
+    /// intervals in which the shard is known to have answered a request. From `ready_at` on, the gateway has
+    /// completed its start and is a member, so even a permanently slow node is harmless.
+    pub(crate) fn unrenewed(
+        &self,
+        gateway: NodeId,
+        shard: ShardId,
+        served: &[Interval],
+        ready_at: Instant,
+    ) -> Vec<Interval> {
         let leadership = &self.shards[usize::from(shard.0)];
         let (mut intervals, mut led_until) = (Vec::new(), Instant::ZERO);
         for (index, term) in leadership.terms.iter().enumerate() {
@@ -204,8 +211,7 @@ impl Availability {
             let requests = served.iter().filter(|(_, answered_at)| *answered_at < next);
             led_until = requests.map(|(sent_at, _)| *sent_at).fold(term.from, Instant::max);
             let on_path = self.impairments.iter().filter(|one| {
-                let is_harmless =
-                    matches!(one.target, Target::Node(_)) && !one.is_total() && one.until < NEVER;
+                let is_harmless = one.is_slow_node() && one.until < NEVER;
                 // A starting node joins no shard before its first sync.
                 let delays_start =
                     || self.impaired(one.from, one.until).any(|it| it.target == one.target && it.is_total());
@@ -213,7 +219,11 @@ impl Availability {
                     && one.target.is_on_path(gateway, term.leader)
                     && (!is_harmless || delays_start())
             });
-            intervals.extend(on_path.map(|one| (one.from.max(term.from), one.until.min(next))));
+            intervals.extend(on_path.filter_map(|one| {
+                let limit = if one.is_slow_node() { next.min(ready_at) } else { next };
+                let from = one.from.max(term.from);
+                (from <= limit).then_some((from, one.until.min(limit)))
+            }));
         }
         intervals.push((led_until, NEVER));
         intervals
