@@ -328,7 +328,7 @@ impl<'m, 'a> Conditions<'m, 'a> {
         let mut starts =
             self.model.ground.ups.iter().filter(|(_, up)| *up == node).map(|it| self.model.at(it.0));
         let started_at = starts.rfind(|at| *at <= period.from + self.transit).unwrap_or_default();
-        if self.is_simulated && period.until + self.drift() < started_at + GATEWAY_LEASE {
+        if self.is_simulated && period.until + self.drift_until(period.until) < started_at + GATEWAY_LEASE {
             return false;
         }
         let renewals = self.renewals.get_or_init(|| Availability::ignoring(self.model, spares_leases));
@@ -338,7 +338,8 @@ impl<'m, 'a> Conditions<'m, 'a> {
                 coalesce(outages, gap).into_iter().any(|(from, until)| {
                     let outage = Period::new(from, until + gap);
                     let ended_at = outage.until.min(period.until);
-                    outage.overlaps(period) && from + GATEWAY_LEASE <= ended_at + gap + self.drift()
+                    outage.overlaps(period)
+                        && from + GATEWAY_LEASE <= ended_at + gap + self.drift_until(period.until)
                 })
             };
             let mut shards = availability.placement.all().filter(|shard| is_candidate(*shard));
@@ -410,8 +411,15 @@ impl<'m, 'a> Conditions<'m, 'a> {
 
     /// The largest error of a duration that a node measures with its monotonic clock.
     pub(super) fn drift(&self) -> Duration {
+        self.drift_until(NEVER)
+    }
+
+    /// Like [`Conditions::drift`], for a duration that ends by `at`.
+    fn drift_until(&self, at: Instant) -> Duration {
         let drifts = self.model.ground.windows.iter().map(|window| match window.kind {
-            FaultKind::ClockRate { ppm, .. } => Period::of(window).length() * ppm.unsigned_abs() / 1_000_000,
+            FaultKind::ClockRate { ppm, .. } => {
+                Period::new(window.from, window.until.min(at)).length() * ppm.unsigned_abs() / 1_000_000
+            }
             _ => Duration::ZERO,
         });
         drifts.sum()
