@@ -32,6 +32,8 @@ use std::collections::BTreeMap;
 /// - The client's own message despite No Local, in other brokers and federated architectures; for a session
 ///   with Retain As Published on the topic or with subscriptions of an earlier session; and for a durable
 ///   session in a cluster or an upgrade, whose shard may be below feature level 3.
+/// - A live copy in place of the retained message, if its write was not complete before the SUBSCRIBE, if the
+///   retained message may be in transit or lost, and in other brokers and federated architectures.
 /// - A missing message that may have been deleted, or have expired by 1 s plus the clock error
 ///   after SUBACK.
 /// - A missing message that may be in transit (the session is not connected and idle at the end) or lost
@@ -233,7 +235,12 @@ fn absent(model: &Model<'_>, all: &Writes<'_>, life: &SessionLifetime<'_>) -> Op
                 !(exact || (stays && calm_around(model, life, sub, answered))) => "the message may be lost or in transit",
                 has_reason(model, life, &later) => HAS_REASON,
             );
-            if is_judged && !was_given(model, life, writes, sub, answered) {
+            // The live copy of a write that preceded the SUBSCRIBE belongs to an earlier subscription.
+            let counts = |write: &Write, delivery: &Delivery<'_>| {
+                let needs_flag = exact && write.surely_done(sub.requested);
+                write.first() < answered && (delivery.retained || !needs_flag || !has_ordered_topics(model))
+            };
+            if is_judged && !was_given(model, life, writes, sub, counts) {
                 let tag = write.tag;
                 let name = tag.map_or("a retained message".to_owned(), |tag| tag.to_string());
                 let what = format!(
@@ -298,18 +305,19 @@ fn surely_held<'w>(
     })
 }
 
-/// Whether the session, after its SUBSCRIBE, received any of the retained publishes in `writes` that were
-/// sent before the history record `answered`.
+/// Whether the session, after its SUBSCRIBE, received any of the retained publishes in `writes`, in a
+/// delivery that `counts` accepts.
 fn was_given(
     model: &Model<'_>,
     life: &SessionLifetime<'_>,
     writes: &[Write],
     sub: &Sub<'_>,
-    answered: RecordIndex,
+    counts: impl Fn(&Write, &Delivery<'_>) -> bool,
 ) -> bool {
-    let early = |tag: Tag| writes.iter().any(|write| write.tag == Some(tag) && write.first() < answered);
     let since = model.deliveries_of(life.no).iter().filter(|delivery| delivery.place > sub.requested);
-    since.filter_map(|delivery| delivery.tag).any(early)
+    since
+        .filter(|delivery| delivery.tag.is_some())
+        .any(|delivery| writes.iter().any(|write| write.tag == delivery.tag && counts(write, delivery)))
 }
 
 /// Whether the broker recorded a reason for not delivering one of the retained publishes in `writes` to the
@@ -459,7 +467,7 @@ fn gap(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
                         has_reason(model, life, &[write]) => HAS_REASON,
                         publisher.is_some_and(may_be_denied) => "the publish may be unauthorized",
                     );
-                if is_judged && !was_given(model, life, std::slice::from_ref(write), sub, usize::MAX) {
+                if is_judged && !was_given(model, life, std::slice::from_ref(write), sub, |_, _| true) {
                     let what = format!(
                         "{tag} was published with RETAIN while '{}' subscribed, and was delivered \
                          neither as a retained nor as a live message",

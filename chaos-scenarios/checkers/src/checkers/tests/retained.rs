@@ -324,3 +324,22 @@ fn qos_0_that_may_be_the_retained_message_may_be_lost_with_the_connection() {
         }
     }
 }
+
+#[test]
+fn a_queued_live_copy_does_not_replace_the_retained_message() {
+    for is_given in [true, false] {
+        let mut builder = HistoryBuilder::new();
+        let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
+        builder.subscribes(bob, "t", QOS1);
+        let tag = builder.retains(alice, "t");
+        // The rule applies only to histories with the broker's events.
+        builder.drops(alice, tag, DropReason::QueueFull);
+        builder.subscribes(bob, "t", QOS1);
+        builder.takes(bob, tag, 1);
+        if is_given {
+            given(&mut builder, bob, tag, 2);
+        }
+        builder.ends();
+        assert_eq!(builder.verdict(27).violation().is_none(), is_given);
+    }
+}
