@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 /// - One further copy for each matching shared subscription, which MQTT requires. Copies with RETAIN, which
 ///   `RetainHandling` (checker 28) counts.
 /// - At another site: a message that the bridge forwards with a lower QoS, a resent dead letter, and a
-///   retained message that a new filter or an MQTT 3 bridge copies.
+///   retained message that a new filter copies, or that an MQTT 3 bridge fetches from the remote broker.
 pub(super) const QOS2_NO_DUPLICATE: Checker = Checker {
     number: 3,
     name: "Qos2NoDuplicate",

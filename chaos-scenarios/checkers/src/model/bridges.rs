@@ -217,7 +217,9 @@ impl<'m, 'a> Bridges<'m, 'a> {
 
     /// Whether the QoS 2 `message` may arrive more than once at another site.
     pub(crate) fn may_repeat(&self, message: &Published<'_>) -> bool {
-        let may_be_copied = message.retain && !(self.is_v5 && self.must_queue(message));
+        // A bridge subscribes at its own site with MQTT 5.0, whatever the protocol of the remote broker.
+        let may_be_fetched = !self.is_v5 && self.site(message.tag.publisher) != 0;
+        let may_be_copied = message.retain && (may_be_fetched || !self.must_queue(message));
         self.qos != Qos::ExactlyOnce || may_be_copied || self.was_resent(message)
     }
 
