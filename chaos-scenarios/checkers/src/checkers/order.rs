@@ -11,9 +11,10 @@ use std::collections::BTreeMap;
 /// Exemptions:
 /// - Runs that may lose acknowledged data, such as a crash with `async` durability.
 /// - Will messages, whose publish time the broker chooses, and duplicates.
-/// - At another site: a message that was too large, forbidden or unmatched for some time. Later ones pass
-///   it, and it may still be forwarded after a crash or a resend. A message while that site refused the
-///   bridge for lack of memory. A repeated message, if its first copy preceded a subscription or was dropped.
+/// - At another site: a message that was too large, forbidden or unmatched for some time before its
+///   delivery. Later ones pass it, and it may still be forwarded after a crash. A resent dead letter.
+/// - At another site: a message while that site refused the bridge for lack of memory.
+/// - At another site: a repeated message, if its first copy preceded a subscription or was dropped.
 /// - Messages that a shared subscription of the session may have matched: a group may reassign a message late.
 /// - Messages that differ in the QoS of their publish or of their delivery: MQTT orders only within
 ///   a QoS.
@@ -53,10 +54,6 @@ fn order(model: &Model<'_>) -> Option<Violation> {
                 continue;
             }
             let bridges = bridges.as_ref().filter(|bridges| bridges.crosses(message, delivery.client));
-            if bridges.is_some_and(|bridges| bridges.may_be_rejected(message)) {
-                cases::exempt(DELIVERIES, "the bridge or the other site may have rejected the message");
-                continue;
-            }
             let topic = message.topic.as_str();
             let qos = (message.qos, delivery.publish.qos);
             let all = Ordered { publisher: message.tag.publisher, topic, qos, only_retained: false };
@@ -82,6 +79,10 @@ fn order(model: &Model<'_>) -> Option<Violation> {
                     };
                     let is_judged = is_judged!(DELIVERIES,
                         !is_ordered => "the message was resent after the later one",
+                        bridges.is_some_and(|it| it.was_resent(message) || it.was_resent(later))
+                            => "a dead letter was resent",
+                        bridges.is_some_and(|it| it.may_be_rejected_before(message, model.at(delivery.place)))
+                            => "the bridge or the other site may have rejected the message",
                         may_be_stale_qos0(model, message, other, delivery)
                             => "feature levels below 3 may reorder QoS 0",
                         bridges.is_some_and(|it| it.was_refused(message.first().place..other.place))

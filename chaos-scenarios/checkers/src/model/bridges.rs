@@ -211,7 +211,8 @@ impl<'m, 'a> Bridges<'m, 'a> {
         })
     }
 
-    fn was_resent(&self, message: &Published<'_>) -> bool {
+    /// Whether the operator has resent `message` as a dead letter.
+    pub(crate) fn was_resent(&self, message: &Published<'_>) -> bool {
         self.letters.iter().any(|it| it.tag == Some(message.tag) && it.fate == DeadLetterFate::Resent)
     }
 
@@ -243,14 +244,13 @@ impl<'m, 'a> Bridges<'m, 'a> {
         self.may_forbid(
             message.topic.as_str(),
             self.site(message.tag.publisher),
-            self.model.at(message.first().place),
+            (self.model.at(message.first().place), self.model.ground.last_at),
         )
     }
 
-    fn may_forbid(&self, topic: &str, site: usize, since: Instant) -> bool {
+    fn may_forbid(&self, topic: &str, site: usize, period: (Instant, Instant)) -> bool {
         let (model, target) = (self.model, self.map(topic, site, usize::from(site == 0)));
         target.is_some_and(|topic| {
-            let period = (since, model.ground.last_at);
             self.links
                 .iter()
                 .any(|link| model.allowed_on(*link, Action::Publish, &topic, period) != Some(true))
@@ -266,8 +266,30 @@ impl<'m, 'a> Bridges<'m, 'a> {
 
     /// Whether `publish`, sent at `site`, was too large, forbidden or unmatched at some time after `since`.
     pub(crate) fn may_reject(&self, publish: &Publish, site: usize, since: Instant) -> bool {
+        self.may_be_undeliverable(publish, site, |window| window.until >= since)
+            || self.may_forbid(&publish.topic, site, (since, self.model.ground.last_at))
+    }
+
+    /// Whether a bridge may have rejected `message`, although it reached another site at `delivered_at`. The
+    /// delivery shows that the message satisfies the settings that have applied ever since its publish.
+    pub(crate) fn may_be_rejected_before(&self, message: &Published<'_>, delivered_at: Instant) -> bool {
+        let (site, sent_at) = (self.site(message.tag.publisher), self.model.at(message.first().place));
+        let changes = |window: &Window<'_>| {
+            [window.from, window.until].iter().any(|at| (sent_at..=delivered_at).contains(at))
+        };
+        self.original(message).is_none_or(|publish| self.may_be_undeliverable(publish, site, changes))
+            || self.may_forbid(message.topic.as_str(), site, (sent_at, delivered_at))
+    }
+
+    /// Whether `publish`, sent at `site`, may be too large or unmatched under the selected operator commands.
+    fn may_be_undeliverable(
+        &self,
+        publish: &Publish,
+        site: usize,
+        is_selected: impl Fn(&Window<'_>) -> bool,
+    ) -> bool {
         let scenario = self.model.scenario;
-        let applied = |command| self.windows(command).any(|window| window.until >= since);
+        let applied = |command| self.windows(command).any(&is_selected);
         let remote = scenario.topology.nodes.iter().filter(|spec| scenario.site_of(spec.node) != site);
         let limits = remote
             .map(|spec| spec.limits.packet_bytes_max)
@@ -278,7 +300,6 @@ impl<'m, 'a> Bridges<'m, 'a> {
         let is_narrowed = TopicName::parse(publish.topic.clone()).is_ok_and(|it| self.is_narrowed(&it, site));
         limits.min().is_some_and(|limit| bytes > limit as usize)
             || (is_narrowed && applied(BridgeCommand::Narrow))
-            || self.may_forbid(&publish.topic, site, since)
     }
 
     /// The time from which only the network between the sites has faults. `None` if a disk may stay full.

@@ -2,6 +2,7 @@ use super::retained::BRIDGE_RETAINED;
 use super::{BRIDGE_MAPPING, BRIDGE_STATE, DEAD_LETTER_JUSTIFIED};
 use crate::checkers::delivery::ACK_OWNED;
 use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1, QOS2};
+use crate::checkers::order::ORDER;
 use broker_core::ids::NodeId;
 use broker_core::internal::bridge::connection_event;
 use sim::history::{BridgeEvent, ClientNo, DeadLetterFate, Packet, Publish, Tag, What};
@@ -101,6 +102,26 @@ fn a_dead_letter_needs_a_cause_and_is_owed_once_it_is_resent() {
     dead_letter(&mut builder, tag, DeadLetterFate::Resent);
     builder.ends();
     assert_eq!(builder.violation(ACK_OWNED.number).message, Some(tag));
+}
+
+#[test]
+fn only_a_rejection_before_the_delivery_excuses_the_order() {
+    for is_narrowed_first in [true, false] {
+        let (mut builder, local, remote) = sites();
+        let narrow = FaultKind::AdministerBridges { command: BridgeCommand::Narrow };
+        let [first, second] = [(); 2].map(|()| builder.says(local, "up/a", QOS1));
+        if is_narrowed_first {
+            builder.fault(narrow.clone(), 10);
+        }
+        builder.wait_ms(100);
+        for (tag, id) in [(second, 1), (first, 2)] {
+            builder.takes_as(remote, Publish { topic: "north/up/a".into(), ..builder.copy(tag, id) });
+        }
+        builder.wait_ms(100);
+        builder.fault(narrow, 10);
+        builder.ends();
+        assert_eq!(builder.verdict(ORDER.number).violation().is_none(), is_narrowed_first);
+    }
 }
 
 #[test]
