@@ -74,7 +74,10 @@ fn order(model: &Model<'_>) -> Option<Violation> {
                     let is_earlier =
                         |sub: &Sub<'_>| sub.granted().is_some_and(|it| it.0 < message.first().place);
                     let may_be_dropped = || {
-                        model.may_have_expired(message, model.at(delivery.place))
+                        // The first copy expires before the later message is sent. Bridges run only in the
+                        // simulator, where half of the age's margin of 2 s covers the rounding.
+                        let age_s = model.greatest_age(message, model.at(other.place)).as_secs();
+                        message.expiry_s.is_some_and(|expiry_s| age_s > u64::from(expiry_s))
                             || model.drops.contains_key(&(Some(life.client_id), message.tag))
                     };
                     let is_judged = is_judged!(DELIVERIES,
