@@ -173,7 +173,11 @@ fn first_sending_counts(
         sub.matches(&message.topic) && !is_local && granted.is_some_and(|qos| qos > Qos::AtMostOnce)
     });
     let is_federated = matches!(model.scenario.architecture, Architecture::Federated(_));
-    let is_forwarded = is_federated || model.scenario.bridge_count() > 0;
+    let may_forward = |holder: Option<&str>| {
+        is_federated
+            || (model.scenario.bridge_count() > 0
+                && holder.is_none_or(|id| !model.by_client_id.contains_key(id)))
+    };
     first.conn == later.first().conn
         && first.place < later.first().place
         && model.sent_in_one_life(message)
@@ -182,7 +186,7 @@ fn first_sending_counts(
         && message.expiry_s.is_none()
         && (message.qos == Qos::ExactlyOnce || !is_federated)
         && model.reasons(life.client_id, message.tag).next().is_none()
-        && !(is_forwarded && model.drops.keys().any(|(_, tag)| *tag == message.tag))
+        && !model.drops.keys().any(|(holder, tag)| *tag == message.tag && may_forward(*holder))
         && !was_delivered_as_published(model, life, delivery, message)
 }
 
