@@ -88,7 +88,9 @@ fn order(model: &Model<'_>) -> Option<Violation> {
                             => "the bridge or the other site may have rejected the message",
                         may_be_stale_qos0(model, message, other, delivery)
                             => "feature levels below 3 may reorder QoS 0",
-                        bridges.is_some_and(|it| it.was_refused(message.first().place..other.place))
+                        bridges.is_some_and(|it| {
+                            it.was_refused(it.site(message.tag.publisher), message.first().place..other.place)
+                        })
                             => "the other site refused a message of the bridge",
                         bridges.is_some_and(|it| message.sent.len() > 1 && !it.must_queue(message))
                             => "the first copy may have preceded the bridge's subscription",

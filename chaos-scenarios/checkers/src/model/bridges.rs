@@ -203,11 +203,12 @@ impl<'m, 'a> Bridges<'m, 'a> {
             && message.first().place >= if is_narrowed { self.resubscribed } else { self.subscribed }
     }
 
-    /// Whether a node has refused a bridge's publish for lack of memory, within these records.
-    pub(crate) fn was_refused(&self, places: Range<RecordIndex>) -> bool {
+    /// Whether a node outside the site `home` has refused a bridge's publish for lack of memory, within these
+    /// records.
+    pub(crate) fn was_refused(&self, home: usize, places: Range<RecordIndex>) -> bool {
         self.model.history.records.get(places).unwrap_or_default().iter().any(|record| {
-            matches!(&record.what, What::Broker { event: Event::LimitReached { limit, client_id: Some(id) }, .. }
-                if *limit == "memory_max_mib" && self.is_session(id))
+            matches!(&record.what, What::Broker { node, event: Event::LimitReached { limit, client_id: Some(id) } }
+                if *limit == "memory_max_mib" && self.is_session(id) && self.model.scenario.site_of(*node) != home)
         })
     }
 
