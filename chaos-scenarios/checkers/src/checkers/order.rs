@@ -71,8 +71,6 @@ fn order(model: &Model<'_>) -> Option<Violation> {
                     let is_ordered = entirely_before(model, message, later)
                         || (first_sending_counts(model, life, delivery, message, later)
                             && !super::causes::may_have_refused(model, message.first().place, other.place));
-                    let is_earlier =
-                        |sub: &Sub<'_>| sub.granted().is_some_and(|it| it.0 < message.first().place);
                     let may_be_dropped = || {
                         // The first copy expires before the later message is sent. Bridges run only in the
                         // simulator, where half of the age's margin of 2 s covers the rounding.
@@ -94,8 +92,8 @@ fn order(model: &Model<'_>) -> Option<Violation> {
                             => "the other site refused a message of the bridge",
                         bridges.is_some_and(|it| message.sent.len() > 1 && !it.must_queue(message))
                             => "the first copy may have preceded the bridge's subscription",
-                        bridges.is_some_and(|it| message.qos == Qos::AtLeastOnce || it.may_repeat(message))
-                            && (!subs.iter().any(is_earlier) || may_be_dropped())
+                        bridges.is_some_and(|it| (message.qos == Qos::AtLeastOnce || it.may_repeat(message))
+                            && (!was_subscribed(model, it, life, message, other) || may_be_dropped()))
                             => "the first copy may have preceded the subscription, or been dropped",
                     );
                     if !is_judged {
@@ -127,6 +125,28 @@ struct Ordered<'a> {
     qos: (Qos, Qos),
     /// Whether this ordering key covers only the messages that were published with RETAIN.
     only_retained: bool,
+}
+
+/// Whether the session had subscribed when a bridge last forwarded `message` before `overtaking`. A bridge
+/// retransmits in order, so the delivery of a predecessor in its queue proves that too.
+fn was_subscribed(
+    model: &Model<'_>,
+    bridges: &Bridges<'_, '_>,
+    life: &SessionLifetime<'_>,
+    message: &Published<'_>,
+    overtaking: &Delivery<'_>,
+) -> bool {
+    let is_earlier = |sub: &Sub<'_>| sub.granted().is_some_and(|it| it.0 < message.first().place);
+    // Retained and rejected messages can enter the queue again, at its end.
+    let is_predecessor = |it: &Published<'_>| {
+        (it.tag.publisher, &it.topic, it.qos) == (message.tag.publisher, &message.topic, message.qos)
+            && entirely_before(model, it, message)
+            && !it.retain
+            && !bridges.may_be_rejected(it)
+    };
+    let received = model.deliveries_of(life.no).iter().take_while(|it| it.place < overtaking.place);
+    model.subs_of(life.no).iter().any(is_earlier)
+        || (!message.retain && received.filter_map(|it| model.published.get(&it.tag?)).any(is_predecessor))
 }
 
 /// Whether the QoS 0 `message` may have been delayed on its way to a leader, and accepted after that leader's
