@@ -66,7 +66,7 @@ pub(super) const ACK_OWNED: Checker = Checker {
 ///   matching subscription that may have had QoS 0.
 /// - `NotAuthorized` follows the access rules of the last second or, for a member of a shared
 ///   subscription, of any earlier time. `PacketTooLarge` may be recorded about 20 bytes early.
-/// - For a shared subscription, a drop reason recorded for any client is accepted, with two limits.
+/// - For a shared subscription, a drop reason recorded for any member is accepted, with two limits.
 ///   `SessionEnded` is accepted only for a QoS 2 message in a group with a QoS 2 member. If some member is
 ///   always authorized, `NotAuthorized` is accepted only for such a message at a client that connected more
 ///   than once, or at a node below feature level 3. For messages on disk the broker records only the number

@@ -11,7 +11,7 @@ use broker_core::event::{DropReason, Event};
 use broker_core::ids::ConnId;
 use broker_core::internal::message::is_node;
 use broker_core::{FeatureLevel, TopicName};
-use sim::history::{Qos, Tag, What};
+use sim::history::{Packet, Qos, Tag, What};
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -340,9 +340,24 @@ fn any_reason(
         }
         _ => true,
     };
-    let mut recorded = model.drops.iter().filter(|((_, dropped), _)| *dropped == message.tag);
+    let mut recorded = model.drops.iter().filter(|((holder, dropped), _)| {
+        *dropped == message.tag && holder.is_none_or(|holder| may_queue_for_group(model, holder, sub))
+    });
     recorded.find_map(|((client_id, _), list)| {
         list.iter().copied().find(|(place, reason)| counts(*client_id, *place, *reason))
+    })
+}
+
+/// Whether the queue named `holder` can contain messages of the shared subscription `sub`. Other groups, and
+/// clients that never asked to join, have their own copies. Any other name may be a link or a bridge.
+fn may_queue_for_group(model: &Model<'_>, holder: &str, sub: &Sub<'_>) -> bool {
+    let Some(conns) = model.by_client_id.get(holder) else {
+        return !holder.starts_with("$share/") || holder == sub.filter.to_string();
+    };
+    // A SUBSCRIBE on a connection without a CONNACK belongs to no session lifetime, but may take effect.
+    conns.iter().flat_map(|conn| &model.conns[conn].places).any(|place| {
+        matches!(&model.record(*place).what, What::Sent { packet: Packet::Subscribe(subscribe), .. }
+            if subscribe.filters.iter().any(|options| options.filter == sub.options.filter))
     })
 }
 

@@ -1,6 +1,6 @@
 use crate::checkers::Verdict;
 use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1, QOS2};
-use crate::model::Model;
+use crate::model::{Missing, Model};
 use broker_core::Durability;
 use broker_core::event::{DropReason, Event};
 use broker_core::ids::{NodeId, WriteId};
@@ -270,6 +270,22 @@ fn the_queue_of_an_ended_session_needs_a_drop_record() {
         builder.ends();
         let lost = builder.verdict(2).violation().and_then(|violation| violation.message);
         assert_eq!(lost, (record == "none").then_some(message), "{record}");
+    }
+}
+
+#[test]
+fn only_a_drop_within_the_group_excuses_its_message() {
+    for (filter, is_lost) in [("$share/g/u", false), ("$share/h/u", true), ("u", true)] {
+        let (mut builder, bob, first) = undelivered();
+        builder.takes(bob, first, 1);
+        let carol = builder.durable("carol");
+        builder.subscribes(bob, "$share/g/u", QOS1);
+        builder.subscribes(carol, filter, QOS1);
+        let message = builder.says(ClientNo(0), "u", QOS1);
+        builder.drops(carol, message, DropReason::QueueFull);
+        builder.ends();
+        let model = Model::new(&builder.scenario, &builder.history);
+        assert_eq!(model.owed.iter().any(|owed| owed.missing == Missing::Silently), is_lost, "{filter}");
     }
 }
 
