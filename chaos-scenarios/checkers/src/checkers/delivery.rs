@@ -41,7 +41,8 @@ pub(super) const ACK_OWNED: Checker = Checker {
 /// - Messages that the session need not receive (see `AckOwned`).
 /// - When a session ends, the broker records only the number of its messages on disk. Each replica's record
 ///   excuses that many messages.
-/// - The same holds for the messages on disk that `drop_oldest` removes.
+/// - The same holds for the messages on disk that `drop_oldest` removes, except for those behind an older
+///   message of their topic that was still queued.
 /// - Only the first record of a drop reason for each message and client is checked. The reason may have
 ///   applied at any time since the publish, with the tolerances of `RefusalJustified` (checker 50).
 /// - `Expired` may be recorded 1 s (0.25 s in the simulator, unless nodes are federated or bridged) plus

@@ -2,11 +2,14 @@
 //!
 //! The broker reports only their number. Each report therefore stands for at most that many earlier messages
 //! that its queue did not deliver. Those that were certainly queued come first, and the oldest among them.
+//! Every replica repeats the report, so the numbers are only upper bounds. However, a report never stands for
+//! a message that was queued behind one that the broker kept.
 
 use super::bridges::Bridges;
 use super::{Delivery, Missing, Model, RecordIndex, owed};
 use broker_core::TopicName;
 use broker_core::event::{DropReason, Event};
+use broker_core::ids::ConnId;
 use sim::history::{Packet, Qos, Tag, What};
 use sim::scenario::BrokerOption;
 use std::collections::{BTreeMap, BTreeSet};
@@ -41,6 +44,7 @@ pub(super) fn attribute(model: &mut Model<'_>) {
     }
     for (name, mut reports) in reports {
         for (_, since, tag) in candidates(model, name) {
+            let since = since.max(behind_older_until(model, name, tag).unwrap_or(0));
             let Some((place, count)) = reports.iter_mut().find(|(place, count)| since < *place && *count > 0)
             else {
                 continue;
@@ -112,6 +116,30 @@ fn candidates(model: &Model<'_>, name: &str) -> BTreeSet<Candidate> {
         }
     }
     found
+}
+
+/// The record until which the message `tag` cannot have been the oldest in the queue of `client_id`. An older
+/// message of its topic was still queued when the client opened the connection that received that message.
+fn behind_older_until(model: &Model<'_>, client_id: &str, tag: Tag) -> Option<RecordIndex> {
+    let message = model.published.get(&tag).filter(|_| model.ground.has_single_session_store())?;
+    let sessions = || model.sessions().filter(|(life, ..)| life.client_id == client_id);
+    // Groups, retained messages, retransmissions and bridges can put an older message behind a newer one.
+    if sessions().flat_map(|(_, subs, _)| subs).any(|sub| sub.is_shared() && sub.matches(&message.topic)) {
+        return None;
+    }
+    let site = |conn: ConnId| model.scenario.site_of(model.conns[&conn].node);
+    let is_ahead = |delivery: &&Delivery<'_>| {
+        delivery.tag.and_then(|tag| model.published.get(&tag)).is_some_and(|older| {
+            older.topic == message.topic
+                && older.acknowledged.is_some_and(|place| place < message.first().place)
+                && !older.retain
+                && older.sent.len() == 1
+                && [older.first().conn, message.first().conn].map(site) == [site(delivery.conn); 2]
+        })
+    };
+    let deliveries = sessions().flat_map(|(.., deliveries)| deliveries);
+    let queued = deliveries.filter(|it| it.copy == super::Copy::First && it.publish.qos != Qos::AtMostOnce);
+    queued.filter(is_ahead).map(|delivery| model.conns[&delivery.conn].opened).max()
 }
 
 /// Whether `delivery` has QoS 1 and no PUBACK. `drop_oldest` never removes a QoS 2 message in flight.

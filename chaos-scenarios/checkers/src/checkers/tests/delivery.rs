@@ -5,7 +5,7 @@ use broker_core::Durability;
 use broker_core::event::{DropReason, Event};
 use broker_core::ids::{NodeId, WriteId};
 use sim::history::{ClientNo, Closer, Connect, NodeDown, Publish, Subscription, Tag, What};
-use sim::scenario::FaultKind;
+use sim::scenario::{BrokerOption, FaultKind};
 
 #[test]
 fn a_message_lost_for_a_connected_subscriber_is_found() {
@@ -244,6 +244,24 @@ fn undelivered() -> (HistoryBuilder, ClientNo, Tag) {
     builder.subscribes(bob, "t", QOS1);
     let message = builder.says(alice, "t", QOS1);
     (builder, bob, message)
+}
+
+#[test]
+fn a_counted_drop_excuses_no_message_behind_one_that_was_kept() {
+    for keeps_older in [false, true] {
+        let (mut builder, bob, older) = undelivered();
+        builder.fault(FaultKind::Configure { option: BrokerOption::DropOldest }, 1);
+        builder.leaves(bob, 0);
+        let newer = builder.says(ClientNo(0), "t", QOS1);
+        let event =
+            Event::BacklogDropped { client_id: "bob".into(), count: 1, reason: DropReason::QueueFull };
+        builder.push(What::Broker { node: NodeId(1), event });
+        builder.join(bob);
+        builder.takes(bob, if keeps_older { older } else { newer }, 1);
+        builder.ends();
+        let lost = builder.verdict(2).violation().and_then(|violation| violation.message);
+        assert_eq!(lost, keeps_older.then_some(newer));
+    }
 }
 
 #[test]
