@@ -2,6 +2,7 @@
 
 use crate::checkers::cases::is_judged;
 use crate::checkers::delivery::{QOS0_DELAY_MAX, reachable};
+use crate::checkers::messages::has_ordered_topics;
 use crate::checkers::timing::due_wills::{due_at, rivals};
 use crate::checkers::timing::presence::superseded_wills;
 use crate::checkers::{Checker, Violation, if_durable};
@@ -30,9 +31,10 @@ use sim::scenario::Architecture;
 /// - A missing delivery with QoS 0, which is never resent, unless the subscriber was connected and no fault
 ///   was active from 2 s before the last answered request of the closed connection to 2 s after the will
 ///   message was due, and no disk ever filled up.
-/// - A subscriber that is not connected and idle at the end, set a Maximum Packet Size or may have lacked the
-///   permission. A subscription that is shared, has No Local, was ever removed, or was made after the CONNECT
-///   that carried the will message.
+/// - A subscriber that is not connected and idle at the end. Outside the simulator and in a federation, also
+///   one that set a Maximum Packet Size or may have lacked the permission.
+/// - A subscription that is shared, has No Local, was ever removed, or was made after the CONNECT that
+///   carried the will message.
 /// - A will message may arrive 2 s late. It may be later during a fault, or if the subscriber connected late,
 ///   was busy, or had a half-open or delayed connection.
 /// - One further copy for each matching shared subscription. Copies with RETAIN.
@@ -238,15 +240,16 @@ fn is_qos0_due(
         && !model.history.records.iter().any(|record| is_full_disk(&record.what))
 }
 
-/// Whether the session is eligible for the will message: it may always read the topic, it sets no Maximum
-/// Packet Size, and the broker recorded no drop.
+/// Whether the session is eligible for the will message: the broker recorded no drop. If a drop may lack a
+/// record, the session must also be allowed to read the topic throughout, and set no Maximum Packet Size.
 fn may_receive(model: &Model<'_>, lifetime: &SessionLifetime<'_>, will: &Published<'_>) -> bool {
     let allowed = lifetime.conns.iter().all(|conn| {
         let conn = &model.conns[conn];
         let limited = conn.connect.is_some_and(|(_, _, connect)| connect.packet_bytes_max.is_some());
         !limited && model.may(conn, Action::Subscribe, &will.topic) == Some(true)
     });
-    allowed && model.reasons(lifetime.client_id, will.tag).next().is_none()
+    let records_drops = model.ground.has_exact_timing() && has_ordered_topics(model);
+    (allowed || records_drops) && model.reasons(lifetime.client_id, will.tag).next().is_none()
 }
 
 fn got(model: &Model<'_>, lifetime: &SessionLifetime<'_>, will: &Published<'_>) -> Option<RecordIndex> {

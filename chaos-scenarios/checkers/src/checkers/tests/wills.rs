@@ -1,6 +1,6 @@
 use crate::architectures;
 use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1};
-use broker_core::event::Event;
+use broker_core::event::{DropReason, Event};
 use broker_core::ids::{NodeId, WriteId};
 use broker_core::time::Duration;
 use sim::history::{ClientNo, Closer, ConnAck, Connect, NodeDown, Packet, Tag, What};
@@ -31,6 +31,24 @@ fn a_will_that_is_never_sent_is_found() {
     builder.leaves(alice, 4);
     builder.ends();
     assert_eq!(builder.violation(29).message, Some(will));
+}
+
+#[test]
+fn a_will_that_its_subscriber_may_not_read_needs_a_drop_record() {
+    let (mut builder, alice, _, will) = alice_has_a_will(0);
+    builder.push(What::Broker { node: NodeId(1), event: Event::Durable { write: WriteId(1) } });
+    builder.push(What::ExactTiming);
+    let from = builder.history.records.last().unwrap().at;
+    let rule =
+        AccessRule { client: None, allow: false, action: AccessAction::Subscribe, filter: "w".to_owned() };
+    builder.scenario.acl.push(AccessList { from, rules: vec![rule], otherwise: true });
+    builder.closes(alice, Closer::Client);
+    builder.ends();
+    assert_eq!(builder.violation(29).message, Some(will));
+    let (client_id, reason) = (Some("bob".into()), DropReason::NotAuthorized);
+    let event = Event::Dropped { client_id, topic: "w".into(), payload: will.payload(0), reason };
+    builder.push(What::Broker { node: NodeId(1), event });
+    builder.holds(&[29]);
 }
 
 #[test]
