@@ -24,7 +24,7 @@ use sim::scenario::Architecture;
 /// - A will message is due 1 s plus the clock error after its delay. After a fault, the delay counts from
 ///   when all nodes had restarted and recovered. A nonzero delay then gets 10 s more in a cluster, or if a
 ///   node went down. Except in a federation, it is due earlier if a later CONNECT with its client identifier
-///   is accepted, or if the broker reports the client's only will as sent.
+///   is accepted, or if the broker reports the will or the session's end before the client's second CONNECT.
 /// - A missing will message that has a recorded drop reason, may have expired, or was not due before the run
 ///   ended.
 /// - A retained will message that was recorded as superseded, which `PresenceCurrent` (checker 78) covers.

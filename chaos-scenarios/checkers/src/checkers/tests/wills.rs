@@ -1,6 +1,6 @@
 use crate::architectures;
 use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1};
-use broker_core::event::{DropReason, Event};
+use broker_core::event::{DropReason, Event, SessionEnd};
 use broker_core::ids::{NodeId, WriteId};
 use broker_core::time::Duration;
 use sim::history::{ClientNo, Closer, ConnAck, Connect, NodeDown, Packet, Tag, What};
@@ -280,5 +280,27 @@ fn a_later_connack_makes_a_will_due_unless_it_resumes_the_session_within_the_del
         builder.ends();
         let missing = builder.verdict(29).violation().and_then(|violation| violation.message);
         assert_eq!(missing, is_due.then_some(will), "{delay_s} {resumes}");
+    }
+}
+
+#[test]
+fn the_reported_end_of_a_session_makes_its_will_due() {
+    for has_ended in [false, true] {
+        let mut builder = HistoryBuilder::new();
+        builder.starts();
+        let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
+        builder.subscribes(bob, "w", QOS1);
+        builder.leaves(alice, 0);
+        let (tag, will) = builder.will(alice, "w", 3_600);
+        let connect = Connect { client_id: "once".into(), will: Some(will), ..builder.connect_of(alice) };
+        builder.join_as(alice, connect, false);
+        builder.closes(alice, Closer::Network);
+        if has_ended {
+            let event = Event::SessionEnded { client_id: "once".into(), why: SessionEnd::Expired };
+            builder.push(What::Broker { node: NodeId(1), event });
+        }
+        builder.ends();
+        let missing = builder.verdict(29).violation().and_then(|violation| violation.message);
+        assert_eq!(missing, has_ended.then_some(tag));
     }
 }

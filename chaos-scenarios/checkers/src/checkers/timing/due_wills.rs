@@ -5,7 +5,7 @@ use crate::checkers::messages::has_ordered_topics;
 use crate::model::availability::Impairment;
 use crate::model::{Conn, LATE_DETACH, Model, Published, RecordIndex};
 use broker_core::auth::Action;
-use broker_core::event::Event;
+use broker_core::event::{Event, SessionEnd};
 use broker_core::time::{Duration, Instant};
 use sim::history::What;
 
@@ -59,16 +59,25 @@ pub(in crate::checkers) fn rivals<'m, 'a>(
 
 /// A record which proves that the will message of `conn` was due, whatever faults were active. A later
 /// CONNACK shows that `conn` had ended \[MQTT-3.1.4-3\]. Without Session Present, it shows that the session
-/// had ended too, and with it the will delay \[MQTT-3.1.2-8\]. The broker's `WillSent` event names no
-/// connection, so it counts only for a client that connected once.
+/// had ended too, and with it the will delay \[MQTT-3.1.2-8\]. The broker's `WillSent` and `SessionEnded`
+/// events name no connection, so they count only until the client opens a second one.
 fn proven_due(model: &Model<'_>, conn: &Conn<'_>, delay_s: u32) -> Option<RecordIndex> {
     let accepted = conn.accepted().filter(|_| has_ordered_topics(model))?;
     let is_later = |other: &&Conn<'_>| other.connect.is_some_and(|(sent, ..)| sent > accepted);
-    if rivals(model, conn).next().is_none() {
-        return (accepted..model.history.records.len()).find(|place| {
-            matches!(&model.record(*place).what, What::Broker { event: Event::WillSent { client_id }, .. }
-                if Some(&**client_id) == conn.client_id())
-        });
+    let alone_until =
+        rivals(model, conn).map(|other| other.opened).min().unwrap_or(model.history.records.len());
+    let report = (accepted..alone_until).find(|place| {
+        let What::Broker { event, .. } = &model.record(*place).what else { return false };
+        match event {
+            Event::WillSent { client_id }
+            | Event::SessionEnded { client_id, why: SessionEnd::Expired | SessionEnd::ConnectionClosed } => {
+                Some(&**client_id) == conn.client_id()
+            }
+            _ => false,
+        }
+    });
+    if report.is_some() {
+        return report;
     }
     if delay_s == 0 {
         return rivals(model, conn).filter(is_later).find_map(Conn::accepted);
