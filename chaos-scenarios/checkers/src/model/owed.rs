@@ -155,7 +155,7 @@ struct Subscriber<'m, 'a> {
     sub: &'m Sub<'a>,
     /// The queue of a durable session. `None` for a member that stays in its group until the end.
     queue: Option<&'m SettledQueue>,
-    /// Whether the session ever subscribed to the filter with No Local.
+    /// Whether the subscription may have had No Local at any time since its SUBACK.
     no_local: bool,
     /// Whether a connection of the session may have lacked read access to the topic, or set a Maximum Packet
     /// Size.
@@ -191,7 +191,10 @@ fn subscribed<'m, 'a>(
             if queue.is_none() && !stays(life, sub) {
                 continue;
             }
-            let no_local = subs.iter().any(|other| other.options.no_local && other.filter == sub.filter);
+            let no_local = subs.iter().any(|other| {
+                let is_replaced = other.granted().is_some_and(|(granted, _)| granted < sub.requested);
+                other.options.no_local && other.filter == sub.filter && !is_replaced
+            });
             let may_always_read = sub.is_shared() && model.may_always_read(life.client_id, topic);
             found.push(Subscriber {
                 life,
