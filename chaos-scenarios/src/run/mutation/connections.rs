@@ -6,7 +6,7 @@ use broker_core::event::Event;
 use broker_core::ids::ConnId;
 use broker_core::internal::base::rng::Rng;
 use broker_core::time::{Duration, Instant};
-use chaos_checkers::model::{Conn, Model, RecordIndex};
+use chaos_checkers::model::{Conn, Model, Published, RecordIndex};
 use sim::history::{Ack, Closer, ConnAck, Disconnect, Packet, Qos, What};
 use sim::scenario::FaultKind;
 
@@ -20,6 +20,7 @@ const NACKS: [u8; 4] = [0x83, 0x87, 0x91, 0x97];
 const DISCONNECTS: [u8; 8] = [0x82, 0x89, 0x8B, 0x8D, 0x8E, 0x93, 0x97, 0x9C];
 
 const SLOW: &str = "the broker could not serve the request at once";
+const OVER_QUOTA: &str = "the node was refusing that topic for a quota";
 
 /// A returning client gets a new session.
 pub(super) fn lose_session(model: &Model<'_>, rng: &mut Rng) -> Option<Mutant> {
@@ -84,7 +85,8 @@ pub(super) fn refuse_publish(model: &Model<'_>, rng: &mut Rng) -> Option<Mutant>
         edit.remove_deliveries(model, session, |delivery| delivery.tag == Some(message.tag));
     }
     let allowance = allowance(&[(model.at(index) > model.at(message.first().place) + TOLERANCE, SLOW)])
-        .or_else(|| real_cause(model, conn, index, nack.reason));
+        .or_else(|| real_cause(model, conn, index, nack.reason))
+        .or_else(|| allowance(&[(nack.reason == 0x97 && is_over_quota(model, message, index), OVER_QUOTA)]));
     Some(Mutant { edit, description: describe(model, conn, index, Some(nack.reason)), allowance })
 }
 
@@ -145,6 +147,18 @@ fn real_cause(model: &Model<'_>, conn: &Conn<'_>, index: RecordIndex, code: u8) 
         (code == 0x97 && lacks_space, "a disk was full"),
         ([0x89, 0x97].contains(&code) && lacks_memory, "the node was short of memory"),
     ])
+}
+
+/// Whether the node that acknowledged `message` in the record `index` really refused the same topic for a quota,
+/// within [`TOLERANCE`]. The original run has passed, so that refusal had a cause, such as a full queue.
+fn is_over_quota(model: &Model<'_>, message: &Published<'_>, index: RecordIndex) -> bool {
+    let node = |message: &Published<'_>| model.conns[&message.first().conn].node;
+    let is_near = |at: Instant| at <= model.at(index) + TOLERANCE && model.at(index) <= at + TOLERANCE;
+    model.published.values().any(|other| {
+        other.refused.is_some_and(|(refusal, code)| code == 0x97 && is_near(model.at(refusal)))
+            && (&other.topic, node(other)) == (&message.topic, node(message))
+            && (message.retain || !other.retain)
+    })
 }
 
 fn received(conn: &Conn<'_>, packet: Packet) -> What {
