@@ -152,7 +152,25 @@ impl<'a> Conn<'a> {
     pub(crate) fn is_abandoned_before(&self, later: &Conn<'_>, ground: &FaultTimeline<'_>) -> bool {
         self.unanswered()
             && ground.has_single_session_store()
-            && (self.is_unheard(ground) || self.removed_at(ground).is_some_and(|at| at <= later.opened_at))
+            && (self.is_unheard(ground)
+                || self.has_lost_process_by(ground, later.opened_at)
+                || self.removed_at(ground).is_some_and(|at| at <= later.opened_at))
+    }
+
+    /// Whether the node was down at some time between the arrival of the TCP handshake and `at`. The simulator
+    /// never repeats a handshake, so no later process can have accepted the connection.
+    fn has_lost_process_by(&self, ground: &FaultTimeline<'_>, at: Instant) -> bool {
+        let arrived_at = self.opened_at + ground.handshake_delay();
+        // A fault that has ended counts too, because a handshake waits for the close of the previous connection.
+        let is_delayed = || {
+            ground.windows.iter().any(|window| match *window.kind {
+                FaultKind::Latency { client, .. }
+                | FaultKind::Stall { client, .. }
+                | FaultKind::HalfOpen { client } => client == self.client && window.from <= arrived_at,
+                _ => false,
+            })
+        };
+        arrived_at <= at && !ground.is_up_throughout(self.node, arrived_at, at) && !is_delayed()
     }
 
     /// Whether no process of the node can have read the CONNECT, because the node was down.

@@ -320,6 +320,11 @@ impl<'a> FaultTimeline<'a> {
         delaying.map(|window| window.until).max()
     }
 
+    /// How long a TCP handshake may take to reach a node over a healthy link, with a margin.
+    pub(super) fn handshake_delay(&self) -> Duration {
+        Duration::from_micros(2 * self.scenario.topology.latency_us.max) + Duration::from_millis(10)
+    }
+
     /// How long a healthy link, authentication and disk sync may take at most, with a margin.
     pub fn healthy_delay(&self) -> Duration {
         let node = self.scenario.topology.nodes.first();
