@@ -400,6 +400,20 @@ impl<'a> FaultTimeline<'a> {
         }
     }
 
+    /// The longest absence that the broker may have measured by `until` for a session that existed at `from`,
+    /// however far wall clocks were set back since. Shard time never decreases, so such a step can only hide
+    /// time that has passed in the run.
+    pub(super) fn longest_absence(&self, from: Instant, until: Instant) -> Duration {
+        let may_advance = |node: NodeId, at: Instant| {
+            let is_forward = self.windows.iter().any(|window| {
+                window.from == at
+                    && matches!(*window.kind, FaultKind::WallJump { node: whose, by_ms: 1.. } if whose == node)
+            });
+            is_forward || at <= from
+        };
+        until.saturating_since(Instant::ZERO) + self.clock_errors.with_steps(until, may_advance)
+    }
+
     /// The lifetime that a message from `from` may have lost by `until`, if it was stored before an outage
     /// and the clocks were stepped forward after it. This never applies to sessions and wills.
     pub(crate) fn corrected_downtime(&self, from: Instant, until: Instant) -> Duration {

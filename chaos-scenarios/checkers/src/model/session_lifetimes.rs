@@ -176,14 +176,19 @@ pub(super) fn expectation(
         return Expectation::Gone(Gone::Deleted);
     }
     let held_at = last.pinged_at(history).map_or(last.alive_at, |at| at.max(last.alive_at));
-    let away = connack_at.saturating_since(held_at);
+    let mut away = connack_at.saturating_since(held_at) + skew;
+    if let Some((_, attached_at, _)) = last.connack
+        && ground.has_single_session_store()
+    {
+        away = away.min(ground.longest_absence(attached_at, connack_at));
+    }
     // If the client has not seen the last connection end, the broker may have closed it for its
     // silence, and the session may have ended with it. If the broker reported a takeover instead,
     // the session still existed at that time.
     let takeover = unclear.is_empty() && last.taken_over_after(connect_place);
     if shortest_s > 0
         && ground.possible_deletion(last, connack_at).is_none()
-        && (takeover || shortest_s == u32::MAX || away + skew < Duration::from_secs(shortest_s.into()))
+        && (takeover || shortest_s == u32::MAX || away < Duration::from_secs(shortest_s.into()))
     {
         return Expectation::Held { by: last.id };
     }
