@@ -61,7 +61,10 @@ pub(super) fn read(model: &Model<'_>) -> Vec<Owed> {
     let mut owed = Vec::new();
     for message in model.published.values().filter(|message| is_accepted(message)) {
         let is_allowed = is_allowed(model, message);
-        if !is_allowed && !model.records_all_drops() {
+        // The simulator records each denied publish, also in a federation or with a bridge.
+        let may_be_denied =
+            !model.ground.has_exact_timing() || model.drops.contains_key(&(None, message.tag));
+        if !is_allowed && may_be_denied && !model.records_all_drops() {
             continue;
         }
         let receivers = received.get(&message.tag).unwrap_or(&nobody);
