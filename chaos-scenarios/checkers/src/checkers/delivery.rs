@@ -67,6 +67,8 @@ pub(super) const ACK_OWNED: Checker = Checker {
 ///   matching subscription that may have had QoS 0.
 /// - `NotAuthorized` follows the access rules of the last second or, for a member of a shared
 ///   subscription, of any earlier time. `PacketTooLarge` may be recorded about 20 bytes early.
+/// - A denied transmission does not excuse a message that was acknowledged with MQTT 5.0, except outside the
+///   simulator, in a federation, with a bridge, or for a shared subscription.
 /// - For a shared subscription, a drop reason recorded for any member is accepted, with two limits.
 ///   `SessionEnded` is accepted only for a QoS 2 message in a group with a QoS 2 member. If some member is
 ///   always authorized, `NotAuthorized` is accepted only for such a message at a client that connected more

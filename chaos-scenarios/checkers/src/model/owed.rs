@@ -266,7 +266,9 @@ fn debt(
         receivers.range(no..=queue.map_or(no, |queue| queue.last_lifetime)).next().is_some()
     };
     let excuse = || {
-        let own = model.reasons(life.client_id, message.tag).next();
+        let own = model
+            .reasons(life.client_id, message.tag)
+            .find(|(place, _)| !is_superseded_denial(model, message, *place));
         // The message may also have expired in the queue of the shared subscription, of another member, or of
         // a link to another node.
         let may_hold = |holder: &str| holder == life.client_id || sub.is_shared() || is_node(holder);
@@ -289,6 +291,15 @@ fn debt(
     };
     let group = sub.is_shared().then(|| sub.filter.to_string());
     Some(Owed { tag: message.tag, life: no, sub: place, group, sent, acknowledged, excusable, missing })
+}
+
+/// Whether the record `place` denies one transmission of the acknowledged `message`, although the broker
+/// accepted another. MQTT 5.0 reports success only for an accepted message.
+fn is_superseded_denial(model: &Model<'_>, message: &Published<'_>, place: RecordIndex) -> bool {
+    let What::Broker { event, .. } = &model.record(place).what else { return false };
+    matches!(event, Event::Dropped { client_id: None, reason: DropReason::NotAuthorized, .. })
+        && model.records_all_drops()
+        && message.sent.iter().all(|sending| model.conns[&sending.conn].is_v5())
 }
 
 /// Whether the shared subscription `sub` may have had a member with QoS 0 after the record `sent`. That
