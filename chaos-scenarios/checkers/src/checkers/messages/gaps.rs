@@ -27,7 +27,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(in crate::checkers) const NO_GAP: Checker = Checker {
     number: 65,
     name: "NoGap",
-    statement: "a session that receives a message has received the earlier messages of the same publisher, topic and QoS, and the last one that was acknowledged on that topic, even if it ends or unsubscribes later",
+    statement: "a session that receives a message has received the earlier messages of the same publisher, topic and QoS, and all that were acknowledged on that topic before it was sent, even if it ends or unsubscribes later",
     clause: "MQTT-4.6.0-6, MQTT-4.5.0-1; ours for QoS 0 and other publishers",
     check: |model| if_ordered(model, first_gap),
 };
@@ -38,22 +38,29 @@ const BUFFERED_MAX: usize = 200;
 
 fn first_gap(model: &Model<'_>) -> Option<Violation> {
     const MESSAGES: &str = "messages that precede a received one";
-    let predecessors = [predecessors(model), predecessors_on_topic(model)];
+    let (predecessors, acknowledged) = (predecessors(model), acknowledged(model));
     let stability = LazyCell::new(|| Stability::new(model));
     model.sessions().find_map(|(session, subs, deliveries)| {
         let received: BTreeSet<Tag> = deliveries.iter().filter_map(|delivery| delivery.tag).collect();
         let live = deliveries.iter().filter(|delivery| delivery.copy == Copy::First && !delivery.retained);
-        let mut pairs = live.flat_map(|delivery| {
+        // For each topic, the record up to which the acknowledged messages have been checked.
+        let mut checked: BTreeMap<&str, RecordIndex> = BTreeMap::new();
+        let known = live.filter_map(|delivery| Some((model.published.get(&delivery.tag?)?, delivery)));
+        let mut pairs = known.flat_map(|(later, delivery)| {
+            let topic = later.topic.as_str();
+            let from = checked.get(topic).copied().unwrap_or(0);
             let is_reliable = delivery.publish.qos != Qos::AtMostOnce;
-            let orders = predecessors.iter().take(1 + usize::from(is_reliable));
-            orders.filter_map(move |previous| Some((*previous.get(&delivery.tag?)?, delivery)))
+            let until = if is_reliable { from.max(later.first().place) } else { from };
+            checked.insert(topic, until);
+            let on_topic = acknowledged.range((topic, from)..(topic, until)).map(|(_, earlier)| *earlier);
+            let previous = predecessors.get(&later.tag).copied();
+            previous.into_iter().chain(on_topic).map(move |earlier| (earlier, later, delivery))
         });
-        pairs.find_map(|(missing, delivery)| {
+        pairs.find_map(|(missing, later, delivery)| {
             if received.contains(&missing.tag) {
                 cases::judged(MESSAGES);
                 return None;
             }
-            let later = &model.published[&delivery.tag?];
             let (sub, qos) = claim(model, session, subs, missing, delivery.place)?;
             let is_due = is_judged!(MESSAGES,
                 !is_accepted_before(model, missing, later) => "the acceptance order is unknown",
@@ -89,20 +96,11 @@ fn predecessors<'m, 'a>(model: &'m Model<'a>) -> BTreeMap<Tag, &'m Published<'a>
     pairs.collect()
 }
 
-/// For each message, the last message on its topic that was acknowledged before it was sent, unless both have the
-/// same publisher and QoS. Empty outside the simulator, where the records of two clients can be out of order.
-fn predecessors_on_topic<'m, 'a>(model: &'m Model<'a>) -> BTreeMap<Tag, &'m Published<'a>> {
-    let messages = || model.published.values().filter(|_| model.ground.has_exact_timing());
-    let acknowledged: BTreeMap<_, _> = messages()
-        .filter_map(|message| Some(((message.topic.as_str(), message.acknowledged?), message)))
-        .collect();
-    let pairs = messages().filter_map(|later| {
-        let topic = later.topic.as_str();
-        let (_, earlier) = acknowledged.range((topic, 0)..(topic, later.first().place)).next_back()?;
-        ((earlier.tag.publisher, earlier.qos) != (later.tag.publisher, later.qos))
-            .then_some((later.tag, *earlier))
-    });
-    pairs.collect()
+/// The acknowledged messages, by topic and by the record of the acknowledgement. Empty outside the simulator,
+/// where the records of two clients can be out of order.
+fn acknowledged<'m, 'a>(model: &'m Model<'a>) -> BTreeMap<(&'m str, RecordIndex), &'m Published<'a>> {
+    let messages = model.published.values().filter(|_| model.ground.has_exact_timing());
+    messages.filter_map(|message| Some(((message.topic.as_str(), message.acknowledged?), message))).collect()
 }
 
 /// The subscription with the highest QoS that matches `message`, and the QoS of the delivery. `None` unless

@@ -190,3 +190,12 @@ fn the_later_message_of_another_publisher_reveals_a_gap() {
     builder.takes(subscriber, later, 1);
     assert_eq!(builder.violation(NO_GAP.number).message, Some(skipped));
 }
+
+#[test]
+fn a_dropped_message_does_not_hide_an_earlier_gap() {
+    let (builder, skipped) = skip_one(QOS1, |builder, subscriber, skipped| {
+        let dropped = builder.says(skipped.publisher, "t", QOS1);
+        builder.drops(subscriber, dropped, DropReason::QueueFull);
+    });
+    assert_eq!(builder.violation(NO_GAP.number).message, Some(skipped));
+}
