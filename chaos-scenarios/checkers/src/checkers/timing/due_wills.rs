@@ -89,11 +89,23 @@ fn proven_due(model: &Model<'_>, conn: &Conn<'_>, delay_s: u32) -> Option<Record
         other.id != next.id
             && (other.unanswered() || other.accepted() > Some(conn.opened))
             && !other.is_abandoned_before(conn, &model.ground)
-            && !(conn.taken_over_after(next.opened) && was_attached_before(model, other, conn))
+            && !((conn.taken_over_after(next.opened) || has_created_session(model, other, accepted))
+                && was_attached_before(model, other, conn))
             && Some(other.opened) < next.accepted()
             && other.connect.is_some_and(|(.., connect)| !connect.clean_start)
     };
     next.accepted().filter(|_| !rivals(model, conn).any(may_resume))
+}
+
+/// Whether the gateway has reported a new session for `conn` before the record `until`. The client may have
+/// missed that CONNACK.
+fn has_created_session(model: &Model<'_>, conn: &Conn<'_>, until: RecordIndex) -> bool {
+    (conn.opened..until).any(|index| match model.record(index).what {
+        What::Broker { event: Event::Connected { conn: id, session_present, .. }, .. } => {
+            id == conn.id && !session_present
+        }
+        _ => false,
+    })
 }
 
 /// Whether the nodes have reported `earlier` as connected before `later`, while no node or link had failed. A
