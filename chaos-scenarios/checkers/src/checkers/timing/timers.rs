@@ -61,12 +61,21 @@ const LEASE_GRACE: Duration = Duration::from_secs(1);
 /// timer, or make a follower's clock lag.
 const AFTERMATH: Duration = Duration::from_secs(2);
 
-/// The time by which the will message of each connection had to be published, as in [`WILL_ON_TIME`].
+/// The time by which the will message of each connection had to be published, as in [`WILL_ON_TIME`]. Of
+/// several bridged sites, only the first has deadlines.
 pub(in crate::checkers) fn will_deadlines(model: &Model<'_>) -> BTreeMap<ConnId, Instant> {
-    let Some(availability) = model.availability() else { return BTreeMap::new() };
+    let first_site = match model.scenario.bridge_count() {
+        0 => None,
+        _ => Availability::ignoring(model, |_| false),
+    };
+    let Some(availability) = model.availability().or(first_site.as_ref()) else { return BTreeMap::new() };
+    let is_remote = |id: &ConnId| model.scenario.site_of(model.conns[id].node) > 0;
     let timers = Timers::new(model, availability);
     let deadlines = model.conns.values().filter_map(|conn| {
         let ((_, delay), shard) = (timers.length(Timer::Will, conn)?, timers.shard(conn)?);
+        if first_site.is_some() && model.by_client_id[conn.client_id()?].iter().any(is_remote) {
+            return None;
+        }
         let is_kept_until = |at| delay.is_zero() || !timers.has_rival(conn, at);
         let detached_at = timers.latest_detach(conn, shard).map(|(at, _)| at);
         let timed =
