@@ -14,16 +14,12 @@ impl Gateway {
     /// Lists the authenticated clients, excluding peer nodes and bridges, which have no permissions to update.
     pub fn connected(&self) -> Vec<Connected> {
         let clients = self.conns.iter().filter(|(_, conn)| conn.is_client()).filter_map(|(id, conn)| {
-            let (client_id, user) = match &conn.state {
-                ConnState::Open(connected) | ConnState::Frozen(connected) => {
-                    (&connected.client_id, connected.user_name().cloned())
-                }
-                ConnState::Attaching(attaching) => {
-                    (&attaching.connect.client_id, attaching.connect.user_name.clone())
-                }
+            let user = match &conn.state {
+                ConnState::Open(connected) | ConnState::Frozen(connected) => connected.user_name().cloned(),
+                ConnState::Attaching(attaching) => attaching.connect.user_name.clone(),
                 // The client is authenticated, and is waiting for its earlier connection to finish.
                 ConnState::Authenticating(connect) if self.successors.is_waiting(id) => {
-                    (&connect.client_id, connect.user_name.clone())
+                    connect.user_name.clone()
                 }
                 ConnState::AwaitingConnect | ConnState::Authenticating(_) | ConnState::Closing => {
                     return None;
@@ -31,7 +27,7 @@ impl Gateway {
             };
             Some(Connected {
                 conn: id,
-                client_id: client_id.clone(),
+                client_id: self.admission.session_client_id(conn, &self.limits)?,
                 user: login_name(user.as_ref()).cloned(),
             })
         });

@@ -8,7 +8,7 @@ use crate::base::rng::Rng;
 use crate::base::text;
 use crate::codec::packet::{Connect, PublishProperties, Version, Will as ConnectWill};
 use crate::codec::{Dialect, ReasonCode};
-use crate::gateway::connection::Attaching;
+use crate::gateway::connection::{Attaching, Conn, ConnState};
 use crate::gateway::inbound::publish::{TOPIC_LIMITS, describe_invalid_message, validate_message};
 use crate::message::{BRIDGE_ID_PREFIX, Message, is_node, remove_sites};
 use crate::shard::entry::Will;
@@ -162,6 +162,16 @@ impl Admission {
             permissions,
         };
         Ok((attaching, will))
+    }
+
+    /// The client identifier of the session that `conn` has or asks for. The per-user policy can make it
+    /// differ from the identifier in CONNECT.
+    pub(crate) fn session_client_id(&self, conn: &Conn, limits: &Limits) -> Option<ByteString> {
+        let ConnState::Authenticating(connect) = &conn.state else { return conn.client_id().cloned() };
+        match self.resolve_client_id(connect, limits) {
+            Ok(ResolvedId::Given(client_id)) if conn.is_client() => Some(client_id),
+            _ => Some(connect.client_id.clone()),
+        }
     }
 
     /// Resolves the client identifier under the per-user policy, and checks its length.

@@ -28,11 +28,9 @@ impl Gateway {
             _ if conn.awaits_client_auth() => self.remove_lost(id),
             ConnState::Authenticating(_) | ConnState::Attaching(_) if conn.framer.held_bytes() > 0 => {
                 conn.has_hung_up = true;
-                let client_id = match &conn.state {
-                    ConnState::Authenticating(connect) => Some(&connect.client_id),
-                    _ => conn.client_id(),
-                };
-                client_id.into_iter().for_each(|client_id| self.successors.on_hung_up(id, client_id));
+                if let Some(client_id) = self.admission.session_client_id(conn, &self.limits) {
+                    self.successors.on_hung_up(id, &client_id);
+                }
             }
             // The buffered packets are processed when the rate limit allows.
             ConnState::Open(_)

@@ -245,7 +245,8 @@ impl Gateway {
 
     /// Handles the driver's authentication result.
     pub fn authenticated(&mut self, id: ConnId, decision: Decision) {
-        let Some(decision) = self.successors.defer(&self.conns, id, decision) else { return };
+        let client_id_of = |conn: &Conn| self.admission.session_client_id(conn, &self.limits);
+        let Some(decision) = self.successors.defer(&self.conns, id, decision, client_id_of) else { return };
         let Some(connect) = self.conns.get_mut(id).and_then(Conn::take_connect) else { return };
         let name = ClientName::of(&connect);
         let refusal = match decision {

@@ -7,7 +7,7 @@
 
 use crate::auth::Decision;
 use crate::base::ids::ConnId;
-use crate::gateway::connection::ConnState;
+use crate::gateway::connection::{Conn, ConnState};
 use crate::gateway::connection_table::ConnectionTable;
 use bytestring::ByteString;
 use std::collections::{BTreeMap, VecDeque};
@@ -31,30 +31,26 @@ pub(crate) struct Successors {
 
 impl Successors {
     /// Defers a new connection while an earlier connection of the same client has ended but still
-    /// has pending packets. Returns `decision` back if the connection need not wait.
+    /// has pending packets. Returns `decision` back if the connection need not wait. `client_id_of`
+    /// returns the client identifier of a connection's session.
     pub(crate) fn defer(
         &mut self,
         conns: &ConnectionTable,
         id: ConnId,
         decision: Decision,
+        client_id_of: impl Fn(&Conn) -> Option<ByteString>,
     ) -> Option<Decision> {
-        let Some(ConnState::Authenticating(connect)) = conns.state(id) else {
-            return Some(decision);
-        };
-        let is_predecessor = |other: &ConnId| match conns.state(*other) {
-            Some(ConnState::Authenticating(earlier)) => earlier.client_id == connect.client_id,
-            Some(ConnState::Attaching(earlier)) => earlier.connect.client_id == connect.client_id,
-            Some(ConnState::Open(earlier)) if earlier.order.is_closing() => {
-                earlier.client_id == connect.client_id
-            }
-            _ => false,
+        let conn = conns.get(id).filter(|conn| matches!(conn.state, ConnState::Authenticating(_)));
+        let Some(client_id) = conn.and_then(&client_id_of) else { return Some(decision) };
+        let is_predecessor = |other: &ConnId| {
+            !is_finished(conns, *other)
+                && conns.get(*other).and_then(&client_id_of).is_some_and(|earlier| earlier == client_id)
         };
         // Consider only the client's connections that hung up before connection `id` did. Two
         // connections could otherwise wait for each other forever.
-        let hung_up = self.hung_up_of(&connect.client_id).take_while(|other| *other != id);
-        let earlier =
-            conns.of_client_id(&connect.client_id).into_iter().chain(hung_up).filter(is_predecessor).last();
-        let Some(earlier) = earlier.filter(|_| !connect.client_id.is_empty()) else { return Some(decision) };
+        let hung_up = self.hung_up_of(&client_id).take_while(|other| *other != id);
+        let earlier = conns.of_client_id(&client_id).into_iter().chain(hung_up).filter(is_predecessor).last();
+        let Some(earlier) = earlier.filter(|_| !client_id.is_empty()) else { return Some(decision) };
         self.wait(id, earlier, decision);
         None
     }
@@ -62,11 +58,7 @@ impl Successors {
     /// Takes a connection that was waiting for the same client's earlier connection, which has now
     /// finished. Also returns the stored authentication result.
     pub(crate) fn take_unblocked(&mut self, conns: &ConnectionTable) -> Option<(ConnId, Decision)> {
-        self.take_ready(|id| match conns.state(id) {
-            Some(ConnState::Authenticating(_) | ConnState::Attaching(_)) => false,
-            Some(ConnState::Open(connected)) => !connected.order.is_closing(),
-            _ => true,
-        })
+        self.take_ready(|id| is_finished(conns, id))
     }
 
     /// Records that connection `id` hung up before CONNACK.
@@ -145,6 +137,15 @@ impl Successors {
             self.changed.pop_front();
         }
         None
+    }
+}
+
+/// Whether connection `id` has neither a handshake nor a close in progress.
+fn is_finished(conns: &ConnectionTable, id: ConnId) -> bool {
+    match conns.state(id) {
+        Some(ConnState::Authenticating(_) | ConnState::Attaching(_)) => false,
+        Some(ConnState::Open(connected)) => !connected.order.is_closing(),
+        _ => true,
     }
 }
 
