@@ -3,13 +3,14 @@
 use super::client::owners;
 use super::{CONVERGES, Checker, Verdict, Violation, levels};
 use crate::checkers::cases::{self, is_judged};
+use crate::model::requests::{self, RequestKind};
 use crate::model::{Conn, Model, RecordIndex, Window};
 use broker_core::auth::Action;
 use broker_core::event::Event;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::{Duration, Instant};
 use sim::history::{ClientNo, Closer, NodeDown, Packet, Qos, What, group_name};
-use sim::scenario::{Direction, FaultKind};
+use sim::scenario::{Direction, FaultKind, Threshold};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Exemptions:
@@ -18,6 +19,8 @@ use std::collections::{BTreeMap, BTreeSet};
 ///   keep alive has run out, unless its connection had latency or fragmentation or was half-open, or any node
 ///   had a pause, clock drift or slow fsyncs.
 /// - Idle periods during or just after a fault in the cluster, or during which any node went down.
+/// - The time until a PINGREQ is answered, while the broker may not read the connection: enough earlier
+///   requests are unanswered to keep a lowered backpressure threshold in effect.
 /// - An early close is detected only by its reason code 0x8D, which MQTT 3.1.1 lacks.
 pub(super) const KEEP_ALIVE: Checker = Checker {
     number: 37,
@@ -110,6 +113,7 @@ fn keep_alive(model: &Model<'_>, conn: &Conn<'_>) -> Option<Violation> {
             && up_from(model, *from, *until)
             && !waits
             && is_held
+            && until.saturating_since(read_at(model, conn, *from)) > limit + slack
     });
     let (from, until) = silent?;
     let silent_s = until.saturating_since(model.at(from)).as_secs_f64();
@@ -117,6 +121,24 @@ fn keep_alive(model: &Model<'_>, conn: &Conn<'_>) -> Option<Violation> {
         "a client was silent for {silent_s:.1} s and stayed connected; its keep alive is {keep_alive_s} s"
     );
     Some(Violation::at(model, from, what).after([accepted]))
+}
+
+/// The latest time at which the broker reads the packet `sent`. Backpressure pauses reading and the
+/// keep-alive timeout, but simulated clients reach its thresholds only if the scenario lowers them.
+fn read_at(model: &Model<'_>, conn: &Conn<'_>, sent: RecordIndex) -> Instant {
+    // The fewest pending packets at which reading stays paused.
+    let uncommitted = model.scenario.threshold(Threshold::UncommittedPackets).map(|max| max / 2 + 1);
+    let held = model.scenario.threshold(Threshold::HeldPackets);
+    let Some(pending_min) = uncommitted.into_iter().chain(held).min() else { return model.at(sent) };
+    let requests = requests::of(model, conn);
+    let ping = requests.iter().find(|request| request.sent == sent && request.kind == RequestKind::Ping);
+    let Some(ping) = ping else { return model.at(sent) };
+    let time_of = |answer: Option<RecordIndex>| answer.map_or(model.ground.last_at, |place| model.at(place));
+    let earlier = requests.iter().filter(|request| request.sent < sent);
+    let mut answers: Vec<Instant> = earlier.map(|request| time_of(request.answered)).collect();
+    answers.sort_unstable();
+    let resumed_at = answers.into_iter().nth_back(pending_min.saturating_sub(1) as usize);
+    resumed_at.map_or(model.at(sent), |at| at.min(time_of(ping.answered)).max(model.at(sent)))
 }
 
 /// Finds a client that sent nothing for longer than `limit` and still got a response, which proves that the
@@ -152,7 +174,9 @@ fn served_after_silence(
     let stalls =
         model.ground.windows.iter().filter(holds_up).filter(|window| window.from > model.at(accepted));
     let stalls = stalls.map(|window| (window.from, window.until));
-    let pauses = sent.windows(2).map(|pair| (model.at(pair[0]), model.at(pair[1])));
+    let pauses = sent.windows(2).map(|pair| (pair[0], model.at(pair[1])));
+    let pauses = pauses.filter(|(from, until)| until.saturating_since(model.at(*from)) > limit);
+    let pauses = pauses.map(|(from, until)| (read_at(model, conn, from), until));
     let no_stall = model.ground.windows.iter().all(|window| !holds_up(&window));
     let pauses = pauses.filter(|(from, _)| no_stall && *from >= model.at(accepted));
     let kept = stalls.chain(pauses).find(|(from, until)| {
