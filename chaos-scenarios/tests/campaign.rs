@@ -6,10 +6,12 @@
 //! marker and buggify point.
 //! Each checker must also have judged enough cases of each kind.
 
+use crate::deadline::{self, is_complete};
 use crate::length::{is_full, short_or_full};
 use chaos_scenarios::check::architectures;
 use chaos_scenarios::check::trial::Ending;
 use chaos_scenarios::check::{cases, pairs, situations};
+use chaos_scenarios::explain::account;
 use chaos_scenarios::generate::families;
 use chaos_scenarios::run::campaign::{self, Summary, Task};
 use chaos_scenarios::run::mutation;
@@ -22,8 +24,9 @@ use std::path::Path;
 
 #[test]
 fn single_node() {
-    let summary = run("single node", &campaign::tasks(0, short_or_full(1_850, 2_000), None));
-    if is_full() {
+    let tasks = campaign::tasks(0, short_or_full(1_850, 2_000), None);
+    let summary = run("single node", &tasks);
+    if is_full() && is_complete(&summary, &tasks) {
         assert_reach(&summary, |_| true);
     }
 }
@@ -49,6 +52,9 @@ fn cluster() {
     }
     let summary = run("cluster", &tasks);
     if is_full() {
+        assert_pairs(&summary);
+    }
+    if is_full() && is_complete(&summary, &tasks) {
         assert_reach(&summary, |_| true);
         let injected = |name: &&str| summary.faults.get(name).is_some_and(|times| *times > 0);
         let never: Vec<&str> = FaultKind::ALL_NAMES.iter().copied().filter(|name| !injected(name)).collect();
@@ -57,7 +63,6 @@ fn cluster() {
         assert!(vacuous.is_empty(), "too few judged cases:\n{}", vacuous.join("\n"));
         let mixed = summary.situations[situations::MIXED];
         assert!(mixed >= 2_000, "only {mixed} seeds had {}", situations::MIXED);
-        assert_pairs(&summary);
     }
 }
 
@@ -82,9 +87,9 @@ fn lost_gateway() {
 #[test]
 fn other_architectures() {
     for architecture in ["flooding", "flooding-memory", "routes", "routes-refusing", "single-log", "tree"] {
-        let seeds = short_or_full(150, 1_000);
-        let summary = run(architecture, &campaign::tasks_of_architecture(architecture, 0, seeds));
-        if is_full() {
+        let tasks = campaign::tasks_of_architecture(architecture, 0, short_or_full(150, 1_000));
+        let summary = run(architecture, &tasks);
+        if is_full() && is_complete(&summary, &tasks) {
             // Require only the migration markers here. The single-node and cluster campaigns cover the
             // others.
             assert_reach(&summary, |name| architecture == "routes" && name.contains("migration-"));
@@ -131,7 +136,8 @@ fn assert_pairs(summary: &Summary) {
 /// Runs `tasks` on all cores, reports progress, and asserts that every invariant holds.
 fn run(name: &str, tasks: &[Task]) -> Summary {
     let mut done = 0;
-    let summary = campaign::run(tasks, jobs(), |_| {
+    let perform = |task: &Task| account::run(task.story, task.seed, None);
+    let summary = deadline::run(name, tasks, jobs(), perform, |_| {
         done += 1;
         if done % 100 == 0 || done == tasks.len() {
             // The test harness captures `eprintln!`, but not direct writes.

@@ -2,6 +2,8 @@
 
 #![cfg(madsim)]
 
+#[path = "support/deadline.rs"]
+mod deadline;
 #[path = "support/engine.rs"]
 mod engine;
 

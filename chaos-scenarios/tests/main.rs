@@ -7,6 +7,8 @@ mod campaign;
 mod client;
 mod cluster_families;
 mod command;
+#[path = "support/deadline.rs"]
+mod deadline;
 mod determinism;
 mod documents;
 mod farm;

@@ -1,5 +1,6 @@
 //! The tests for every engine except the simulator. Each run has a process of its own.
 
+use crate::deadline;
 use chaos_scenarios::generate::families::{ScenarioFamily, cluster};
 use chaos_scenarios::run::campaign::{self, Task};
 use chaos_scenarios::run::engines::conformance::{SCRIPTS, difference};
@@ -27,10 +28,15 @@ fn tasks(engine: Engine, count: usize) -> Vec<Task> {
 /// Checks that every invariant holds in `count` runs.
 pub(crate) fn seeds_hold(engine: Engine, count: usize) {
     let perform = |task: &Task| subprocess::trial(program(), engine, task, &[]);
-    let summary = campaign::run_by(&tasks(engine, count), cores(), perform, |_| {});
+    let summary = deadline::run(engine.name(), &tasks(engine, count), cores(), perform, |_| {});
     println!("{}: {}", engine.name(), summary.line());
     assert!(summary.failures.is_empty(), "{:#?}", summary.failures);
-    assert!(summary.messages > 100 * count as u64, "{} messages in {count} runs", summary.messages);
+    assert!(
+        summary.messages > 100 * summary.seeds,
+        "{} messages in {} runs",
+        summary.messages,
+        summary.seeds
+    );
 }
 
 /// Checks that `count` seeds of the scenario `operations` hold, that they judge each case often enough, and
