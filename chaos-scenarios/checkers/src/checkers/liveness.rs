@@ -231,7 +231,7 @@ fn converges(model: &Model<'_>) -> Verdict {
     if let Some(client) = unfinished.find(|client| {
         is_judged!("clients",
             is_shut_out(model, **client) => "the client is rightly refused",
-            is_replaced_unseen(model, **client) => "an unanswered CONNECT replaced the session",
+            is_replaced_unseen(model, **client, end) => "an unanswered CONNECT replaced the session",
         )
     }) {
         if let Some(why) = model.ground.forgetful() {
@@ -281,9 +281,11 @@ fn wrong_leader(model: &Model<'_>, end: RecordIndex) -> Option<Violation> {
 /// Whether the broker replaced the client's session between two of its connections, because of a CONNECT
 /// whose CONNACK never arrived. The client cannot know that its open exchanges ended with the old session,
 /// because each CONNACK that it sees has Session Present. \[MQTT-3.1.2-4\]
-fn is_replaced_unseen(model: &Model<'_>, client: ClientNo) -> bool {
-    let own = model.conns.values().filter(|conn| conn.client == client && conn.accepted().is_some());
-    let own: Vec<&Conn<'_>> = own.collect();
+///
+/// Only the CONNACKs before the record `until` count.
+pub(super) fn is_replaced_unseen(model: &Model<'_>, client: ClientNo, until: RecordIndex) -> bool {
+    let own = model.conns.values().filter(|conn| conn.client == client);
+    let own: Vec<&Conn<'_>> = own.filter(|conn| conn.accepted().is_some_and(|index| index < until)).collect();
     let mut pairs = own.windows(2).rev().take_while(|pair| pair[1].resumed());
     pairs.any(|pair| is_replaced_between(model, pair[0], pair[1]))
 }

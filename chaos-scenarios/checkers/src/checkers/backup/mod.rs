@@ -7,7 +7,7 @@ mod losses;
 mod salvage;
 
 use super::{Checker, Verdict, Violation, if_durable};
-use crate::checkers::cases;
+use crate::checkers::{cases, liveness};
 use crate::model::{Model, RecordIndex};
 use broker_core::event::Event;
 use evidence::Evidence;
@@ -144,10 +144,14 @@ fn target_failure(source: &Model<'_>, target: &RestoreRun) -> Option<String> {
 
 /// Whether the backup may hold a newer session than the client knows: after the client's last CONNACK, its
 /// session ended, and it sent a CONNECT that was unanswered when the backup ended. The restored cluster then
-/// sets Session Present, so the client keeps the exchanges of the old session.
+/// sets Session Present, so the client keeps the exchanges of the old session. The original cluster may
+/// already have sent such a CONNACK.
 fn is_replaced_unseen(source: &Model<'_>, client: ClientNo) -> bool {
     let completed = events(source.history).find(|(_, event)| matches!(event, BackupEvent::Completed));
     let Some((until, _)) = completed else { return false };
+    if liveness::is_replaced_unseen(source, client, until) {
+        return true;
+    }
     let own = || source.conns.values().filter(move |conn| conn.client == client);
     let accepted = own().filter_map(|conn| conn.accepted()).filter(|index| *index < until).max();
     let Some(from) = accepted else { return false };
