@@ -3,6 +3,7 @@
 use super::evidence::{Evidence, Session};
 use crate::checkers::Violation;
 use crate::checkers::cases::{self, is_judged};
+use crate::checkers::causes::may_have_refused;
 use crate::checkers::messages::have_equal_properties;
 use crate::model::{Published, RecordIndex, Sub};
 use broker_core::TopicName;
@@ -185,7 +186,7 @@ fn is_committed(evidence: &Evidence<'_, '_>, ack: RecordIndex) -> bool {
 
 /// The messages of one publisher, topic and QoS keep their order. \[MQTT-4.6.0-5\]
 fn reordering(evidence: &Evidence<'_, '_>, session: &Session<'_, '_>) -> Option<(Tag, &'static str)> {
-    let mut latest = BTreeMap::new();
+    let mut latest: BTreeMap<_, &Published<'_>> = BTreeMap::new();
     session.deliveries.iter().find_map(|(tag, _)| {
         let message = evidence.source.published.get(tag).filter(|it| {
             // An abandoned publish can arrive late, and a shared message can come from another member.
@@ -195,9 +196,31 @@ fn reordering(evidence: &Evidence<'_, '_>, session: &Session<'_, '_>) -> Option<
                 && it.acknowledged.is_some()
                 && !is_shared
         })?;
-        let previous = latest.insert((tag.publisher, &message.topic, message.qos), tag.number)?;
-        (previous > tag.number).then_some((*tag, "after a later message of the same publisher and topic"))
+        let previous = latest.entry((tag.publisher, &message.topic, message.qos)).or_insert(message);
+        if previous.tag.number <= tag.number {
+            *previous = message;
+            return None;
+        }
+        let is_wrong = !may_be_resent_after_refusal(evidence, message, previous.first().place);
+        is_wrong.then_some((*tag, "after a later message of the same publisher and topic"))
     })
+}
+
+/// Whether a full queue of the original cluster may have refused `message`, and its publisher resent it after
+/// the record `later`. Such a refusal does not hold back later messages.
+fn may_be_resent_after_refusal(
+    evidence: &Evidence<'_, '_>,
+    message: &Published<'_>,
+    later: RecordIndex,
+) -> bool {
+    let first = message.first().place;
+    let is_resent =
+        message.sent.iter().skip(1).any(|sending| (later..evidence.ended).contains(&sending.place))
+            || evidence.sent_to_target.contains_key(&message.tag);
+    is_resent
+        && first < later
+        && later < evidence.ended
+        && may_have_refused(evidence.source, first, evidence.ended)
 }
 
 /// Finds a session that outlived its expiry interval in the restored cluster.
