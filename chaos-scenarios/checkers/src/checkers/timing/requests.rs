@@ -3,7 +3,7 @@
 use super::{client_delays, if_exact, seconds, served_until, transfer_time};
 use crate::checkers::cases::{self, is_judged};
 use crate::checkers::{Checker, Violation};
-use crate::model::availability::{Availability, Effect, Interval, Scope, before, deadline};
+use crate::model::availability::{Availability, Effect, Interval, Scope, Target, before, deadline};
 use crate::model::requests::{self, Request, RequestKind};
 use crate::model::{Conn, Model};
 use broker_core::TopicName;
@@ -24,6 +24,7 @@ use sim::history::{Packet, What};
 /// - If a node or link fails or is slow, a PUBLISH to a clean session may wait 2 s for a delivery that
 ///   bypasses the Raft log to time out. Any other PUBLISH may then wait 0.25 s for its leader to ask further
 ///   voters.
+/// - A link counts as failing until both of its nodes have noticed that it is down.
 /// - For 1 s after a resumed session's CONNACK or a SUBACK, a PUBLISH needs all shards, because its
 ///   acknowledgement must follow the queued or retained messages of every shard.
 /// - No response is due after a DISCONNECT, malformed bytes, the client's next connection, or the end of the
@@ -246,8 +247,17 @@ fn may_lose_confirmation(
 ) -> bool {
     let mut impairments = availability.impaired(from, until);
     let is_clean = |conn| model.conns[conn].expiry_s().0 == 0;
-    impairments.any(|one| one.effect != Effect::Down || one.from >= before(from, availability.budget.commit))
-        && model.sessions().any(|(session, subscriptions, _)| {
-            session.conns.iter().any(is_clean) && subscriptions.iter().any(|one| one.matches(topic))
-        })
+    // A partition can hide a crash or a close from the other node, which then keeps using the link.
+    let is_half_open = |target: Target| {
+        let Target::Link(node, peer) = target else { return false };
+        let mut current = availability.impaired(from, from);
+        !current.any(|one| one.effect == Effect::Down && one.target == Target::Link(peer, node))
+    };
+    impairments.any(|one| {
+        one.effect != Effect::Down
+            || one.from >= before(from, availability.budget.commit)
+            || is_half_open(one.target)
+    }) && model.sessions().any(|(session, subscriptions, _)| {
+        session.conns.iter().any(is_clean) && subscriptions.iter().any(|one| one.matches(topic))
+    })
 }
