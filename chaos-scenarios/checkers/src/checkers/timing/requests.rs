@@ -25,6 +25,8 @@ use sim::history::{Packet, What};
 ///   bypasses the Raft log to time out. Any other PUBLISH may then wait 0.25 s for its leader to ask further
 ///   voters.
 /// - A link counts as failing until both of its nodes have noticed that it is down.
+/// - In a cluster, a clean session's SUBSCRIBE may wait for the hub queue to drain if its node delivers at
+///   least 4,096 retained messages to clean sessions at that time: one commit for every 1,024 of them.
 /// - For 1 s after a resumed session's CONNACK or a SUBACK, a PUBLISH needs all shards, because its
 ///   acknowledgement must follow the queued or retained messages of every shard.
 /// - No response is due after a DISCONNECT, malformed bytes, the client's next connection, or the end of the
@@ -54,6 +56,10 @@ const BARRIER_TIMEOUT: Duration = Duration::from_millis(1_100);
 /// A gateway retries a publish that bypassed the Raft log through the log, if it is unconfirmed after this
 /// time.
 const UNLOGGED_TIMEOUT: Duration = Duration::from_secs(2);
+/// A subscription may be deferred while its gateway's hub queue holds this many retained messages.
+const HUB_RETAINED_MAX: u32 = 4_096;
+/// A leader pushes this many messages of a hub queue beyond the gateway's committed progress.
+const HUB_WINDOW: u32 = 1_024;
 
 fn late_request(model: &Model<'_>, availability: &Availability, conn: &Conn<'_>) -> Option<Violation> {
     let (budget, end) = (&availability.budget, served_until(model, conn));
@@ -71,6 +77,9 @@ fn late_request(model: &Model<'_>, availability: &Availability, conn: &Conn<'_>)
         let queueing = if request.kind == RequestKind::Connect {
             budget.commit * 4 * competing_connects(model, conn, answered_at)
                 + predecessor_backlog(model, availability, conn, &request)
+        } else if matches!(request.kind, RequestKind::Subscribe(_)) {
+            // The subscriber's own retained messages follow its SUBACK.
+            budget.commit * retained_windows(model, conn, (before(from, bound), answered_at + bound))
         } else {
             Duration::ZERO
         };
@@ -187,6 +196,24 @@ fn predecessor_backlog(
         ended_at.saturating_since(model.at(connect.sent)).min(availability.budget.commit * 3 * barriers)
     };
     closed.map(wait).max().unwrap_or(Duration::ZERO)
+}
+
+/// The number of hub queue windows of retained messages that a SUBSCRIBE on `conn` may wait for, judging by the
+/// deliveries of its node in an interval.
+fn retained_windows(model: &Model<'_>, conn: &Conn<'_>, (from, until): Interval) -> u32 {
+    let uses_hub = |other: &Conn<'_>| other.node == conn.node && other.expiry_s().0 == 0;
+    if !model.ground.is_cluster() || !uses_hub(conn) {
+        return 0;
+    }
+    let records = model.history.records[model.index_at(from)..].iter();
+    let retained = records.take_while(|record| record.at <= until).filter(|record| match &record.what {
+        What::Received { conn: id, packet: Packet::Publish(publish), .. } => {
+            publish.retain && model.conns.get(id).is_some_and(uses_hub)
+        }
+        _ => false,
+    });
+    let count = retained.count() as u32;
+    if count < HUB_RETAINED_MAX { 0 } else { count / HUB_WINDOW }
 }
 
 fn published_topic(model: &Model<'_>, place: usize) -> Option<TopicName> {
