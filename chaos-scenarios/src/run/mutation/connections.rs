@@ -1,6 +1,7 @@
 //! Mutations that deny service to a client. The original run proves that the broker could serve that client.
 
 use super::edit::Edit;
+use super::messages::{SLOW_QUEUE, meets_full_durable_queue};
 use super::{Mutant, TOLERANCE, WRONG_CLOCKS, allowance, may_misjudge_outage, pick};
 use broker_core::event::Event;
 use broker_core::ids::ConnId;
@@ -8,7 +9,7 @@ use broker_core::internal::base::rng::Rng;
 use broker_core::time::{Duration, Instant};
 use chaos_checkers::model::{Conn, Model, Published, RecordIndex};
 use sim::history::{Ack, Closer, ConnAck, Disconnect, Packet, Qos, What};
-use sim::scenario::FaultKind;
+use sim::scenario::{BrokerOption, FaultKind};
 
 /// The reason codes with which the broker refuses a valid CONNECT. MQTT 3.1.1 shows the last five as 0x88.
 const REFUSALS: [u8; 7] = [0x85, 0x87, 0x88, 0x89, 0x8B, 0x97, 0x9C];
@@ -20,7 +21,6 @@ const NACKS: [u8; 4] = [0x83, 0x87, 0x91, 0x97];
 const DISCONNECTS: [u8; 8] = [0x82, 0x89, 0x8B, 0x8D, 0x8E, 0x93, 0x97, 0x9C];
 
 const SLOW: &str = "the broker could not serve the request at once";
-const OVER_QUOTA: &str = "the node was refusing that topic for a quota";
 
 /// A returning client gets a new session.
 pub(super) fn lose_session(model: &Model<'_>, rng: &mut Rng) -> Option<Mutant> {
@@ -86,7 +86,7 @@ pub(super) fn refuse_publish(model: &Model<'_>, rng: &mut Rng) -> Option<Mutant>
     }
     let allowance = allowance(&[(model.at(index) > model.at(message.first().place) + TOLERANCE, SLOW)])
         .or_else(|| real_cause(model, conn, index, nack.reason))
-        .or_else(|| allowance(&[(nack.reason == 0x97 && is_over_quota(model, message, index), OVER_QUOTA)]));
+        .or_else(|| (nack.reason == 0x97).then(|| exhausted_quota(model, message, index))?);
     Some(Mutant { edit, description: describe(model, conn, index, Some(nack.reason)), allowance })
 }
 
@@ -149,16 +149,28 @@ fn real_cause(model: &Model<'_>, conn: &Conn<'_>, index: RecordIndex, code: u8) 
     ])
 }
 
-/// Whether the node that acknowledged `message` in the record `index` really refused the same topic for a quota,
-/// within [`TOLERANCE`]. The original run has passed, so that refusal had a cause, such as a full queue.
-fn is_over_quota(model: &Model<'_>, message: &Published<'_>, index: RecordIndex) -> bool {
+/// The quota for which a correct broker could refuse `message`, within [`TOLERANCE`] of its acknowledgement in the
+/// record `index`.
+fn exhausted_quota(model: &Model<'_>, message: &Published<'_>, index: RecordIndex) -> Option<&'static str> {
     let node = |message: &Published<'_>| model.conns[&message.first().conn].node;
     let is_near = |at: Instant| at <= model.at(index) + TOLERANCE && model.at(index) <= at + TOLERANCE;
-    model.published.values().any(|other| {
+    // The original run has passed, so each of its refusals had a cause.
+    let is_refusing = model.published.values().any(|other| {
         other.refused.is_some_and(|(refusal, code)| code == 0x97 && is_near(model.at(refusal)))
             && (&other.topic, node(other)) == (&message.topic, node(message))
             && (message.retain || !other.retain)
-    })
+    });
+    let fills_disk = model.history.events().any(|(at, full, event)| {
+        matches!(event, Event::NoRoom)
+            && is_near(at)
+            && model.scenario.site_of(full) == model.scenario.site_of(node(message))
+    });
+    let refuses_when_full = model.scenario.has_option(BrokerOption::RefuseWhenFull);
+    allowance(&[
+        (is_refusing, "the node was refusing that topic for a quota"),
+        (fills_disk, "a small disk filled up"),
+        (refuses_when_full && meets_full_durable_queue(model, message), SLOW_QUEUE),
+    ])
 }
 
 fn received(conn: &Conn<'_>, packet: Packet) -> What {

@@ -14,6 +14,8 @@ use std::fmt;
 /// The bytes that the disk budget adds to the size of each message.
 const BUDGET_OVERHEAD_BYTES: u64 = 64;
 
+pub(super) const SLOW_QUEUE: &str = "a slower broker's queue would be full";
+
 /// One session never receives a message.
 pub(super) fn lose(model: &Model<'_>, rng: &mut Rng) -> Option<Mutant> {
     Some(pick(rng, live_arrivals(model))?.loss())
@@ -43,10 +45,21 @@ pub(super) fn lose_with_reason(model: &Model<'_>, rng: &mut Rng) -> Option<Mutan
         });
     mutant.allowance = mutant.allowance.or(allowance(&[
         (is_at_limit, "the queue was full"),
-        (reason == QueueFull && arrival.is_behind_full_queue(), "a slower broker's queue would be full"),
+        (reason == QueueFull && arrival.is_behind_full_queue(), SLOW_QUEUE),
     ]));
     mutant.description += &format!(", as {}", reason.name());
     Some(mutant)
+}
+
+/// Whether a slower broker would find a durable subscriber's queue full when `message` arrives.
+pub(super) fn meets_full_durable_queue(model: &Model<'_>, message: &Published<'_>) -> bool {
+    let site = |conn| model.scenario.site_of(model.conns[&conn].node);
+    live_arrivals(model).any(|it| {
+        it.message.tag == message.tag
+            && site(it.delivery.conn) == site(message.first().conn)
+            && model.conns[&it.delivery.conn].expiry_s().0 > 0
+            && it.is_behind_full_queue()
+    })
 }
 
 /// The broker never publishes a will message.
