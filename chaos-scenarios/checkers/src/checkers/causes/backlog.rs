@@ -4,8 +4,8 @@
 //! acknowledged it, its drop is on record, it has expired while the client was away, or the client has
 //! started a new session.
 
+use super::exchanges::QUOTA_EXCEEDED;
 use super::period::Period;
-use super::responses::QUOTA_EXCEEDED;
 use crate::checkers::timing::owed_wills::held_until;
 use crate::model::availability::LEASE;
 use crate::model::{Began, Conn, Model, RecordIndex};

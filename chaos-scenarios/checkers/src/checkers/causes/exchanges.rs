@@ -7,6 +7,8 @@ use bytestring::ByteString;
 use sim::history::{Packet, Publish, Qos, What};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+pub(super) const QUOTA_EXCEEDED: u8 = 0x97;
+
 /// A PUBLISH, PUBREL, SUBSCRIBE or UNSUBSCRIBE of the client.
 pub(super) struct Exchange<'a> {
     pub(super) sent: RecordIndex,

@@ -2,7 +2,7 @@
 
 use super::conditions::Conditions;
 use super::connections::refuses_in_partition;
-use super::exchanges::{self, Exchange, Exchanges};
+use super::exchanges::{self, Exchange, Exchanges, QUOTA_EXCEEDED};
 use super::full_queues;
 use super::occupancy;
 use super::period::Period;
@@ -24,7 +24,6 @@ const NOT_AUTHORIZED: u8 = 0x87;
 const TOPIC_FILTER_INVALID: u8 = 0x8F;
 const TOPIC_NAME_INVALID: u8 = 0x90;
 const IDENTIFIER_NOT_FOUND: u8 = 0x92;
-pub(super) const QUOTA_EXCEEDED: u8 = 0x97;
 
 const UNKNOWN_REASON: &str = "no cause is known for that reason code";
 const NO_PARTITION: &str = "no partition policy refused requests at that time";
