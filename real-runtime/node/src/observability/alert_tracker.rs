@@ -252,10 +252,15 @@ impl AlertTracker {
     /// Records a notification that this node sends.
     pub fn on_notified(&mut self, alert: &Alert, now: Instant) {
         self.resolutions.retain(|(other, _)| !other.is_same(alert));
-        // The members agree on the state of a silent topic through its record.
-        if alert.state == AlertState::Resolved && alert.alert != "topic_silent" {
+        if alert.state == AlertState::Resolved {
+            // Silent topics have a limit of their own, so that many of them displace no other alert.
+            let is_silence = |alert: &Alert| alert.alert == "topic_silent";
+            let mut alike =
+                self.resolutions.iter().enumerate().filter(|(_, it)| is_silence(&it.0) == is_silence(alert));
+            if let Some((oldest, _)) = alike.nth_back(RESOLUTIONS_MAX - 1) {
+                self.resolutions.remove(oldest);
+            }
             self.resolutions.push((alert.clone(), now));
-            self.resolutions.drain(..self.resolutions.len().saturating_sub(RESOLUTIONS_MAX));
         }
     }
 
