@@ -3,10 +3,12 @@
 use super::{Checker, Violation, if_durable};
 use crate::checkers::cases::{self, is_judged};
 use crate::model::bridges::Bridges;
-use crate::model::{Copy, Delivery, Model, Published, SessionLifetime, Sub};
-use sim::history::{ClientNo, Qos};
+use crate::model::{Copy, Delivery, Model, Published, RecordIndex, SessionLifetime, Sub};
+use broker_core::event::{DropReason, Event};
+use sim::history::{ClientNo, Qos, What};
 use sim::scenario::Architecture;
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 /// Exemptions:
 /// - Runs that may lose acknowledged data, such as a crash with `async` durability.
@@ -26,6 +28,7 @@ use std::collections::BTreeMap;
 ///   rules or retained limits), the subscription was not surely in force, Retain As Published delivered an
 ///   earlier copy, or the message has QoS 1 in a federated architecture.
 /// - With `backlog.when_full = "refuse"`, a resent message that a full queue may have refused.
+/// - With `"drop_oldest"`, a resent QoS 1 message whose first copy a full queue may have dropped.
 /// - Below feature level 3, a QoS 0 publish without RETAIN whose shard leader was re-elected before the
 ///   delivery. The frames of those levels carry no Raft term, which is a documented limitation.
 pub(super) const ORDER: Checker = Checker {
@@ -80,6 +83,9 @@ fn order(model: &Model<'_>) -> Option<Violation> {
                     };
                     let is_judged = is_judged!(DELIVERIES,
                         !is_ordered => "the message was resent after the later one",
+                        message.qos == Qos::AtLeastOnce && !entirely_before(model, message, later)
+                            && has_dropped_oldest(model, life, message.first().place..other.place)
+                            => "a full queue may have dropped the first copy",
                         bridges.is_some_and(|it| it.was_resent(message) || it.was_resent(later))
                             => "a dead letter was resent",
                         bridges.is_some_and(|it| it.may_be_rejected_before(message, model.at(delivery.place)))
@@ -125,6 +131,16 @@ struct Ordered<'a> {
     qos: (Qos, Qos),
     /// Whether this ordering key covers only the messages that were published with RETAIN.
     only_retained: bool,
+}
+
+/// Whether the session's full queue dropped stored messages within these records. The broker reports only their
+/// number.
+fn has_dropped_oldest(model: &Model<'_>, life: &SessionLifetime<'_>, mut places: Range<RecordIndex>) -> bool {
+    places.any(|place| {
+        matches!(&model.record(place).what,
+            What::Broker { event: Event::BacklogDropped { client_id, reason: DropReason::QueueFull, .. }, .. }
+                if &**client_id == life.client_id)
+    })
 }
 
 /// Whether the session had subscribed when a bridge last forwarded `message` before `overtaking`. A bridge
