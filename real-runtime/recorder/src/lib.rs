@@ -1,0 +1,1 @@
+//! Records MQTT messages in an SQLite database, and exports them.
