@@ -275,6 +275,12 @@ impl Node {
         self.gateway.turn().annotator.options = Some(options);
     }
 
+    /// Replaces the filters that extend [`MessageOptions::upgrade_qos0`] while the node runs.
+    #[doc(hidden)]
+    pub fn set_qos0_upgrades(&mut self, filters: Vec<crate::topic::TopicFilter>) {
+        self.gateway.turn().annotator.added_upgrades = filters;
+    }
+
     /// Sets the enhanced authentication methods that clients may use. \[MQTT-4.12\]
     pub fn offer_auth_methods(&mut self, methods: &[&'static str]) {
         self.gateway.offer_auth_methods(methods.iter().copied().map(ByteString::from_static).collect());

@@ -123,7 +123,8 @@ impl FeatureLevel {
     /// A subscription that matches many retained messages gets them in batches, through a cursor.
     pub(crate) const RETAINED_CURSORS: FeatureLevel = FeatureLevel::FIFTH;
     /// Gateways mark the copies of old retained messages, and the messages whose QoS they have raised.
-    pub(crate) const MESSAGE_MARKS: FeatureLevel = FeatureLevel::FIFTH;
+    #[doc(hidden)]
+    pub const MESSAGE_MARKS: FeatureLevel = FeatureLevel::FIFTH;
     /// QoS 0 is also queued for bridges, and for groups whose members all subscribe with QoS 0.
     pub(crate) const QOS0_FOR_ALL_QUEUES: FeatureLevel = FeatureLevel::FIFTH;
     /// Shards publish the presence events, and record the messages on which sessions are stuck.

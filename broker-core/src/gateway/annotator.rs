@@ -6,7 +6,7 @@ use super::connection::Conn;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::time::{ClockOffset, Duration, WallTime};
 use crate::codec::USER_PROPERTIES_MAX;
-use crate::codec::packet::{PublishProperties, QoS, Version};
+use crate::codec::packet::{ConnAck, Connect, PublishProperties, QoS, Version};
 use crate::message::Message;
 use crate::message::annotation::{ARRIVAL_PROPERTY, Annotation};
 use crate::topic::TopicFilter;
@@ -26,7 +26,7 @@ pub struct MessageOptions {
     pub queue_qos0: Vec<TopicFilter>,
     /// The topics whose QoS 0 messages are delivered as if they had been published with QoS 1.
     pub upgrade_qos0: Vec<TopicFilter>,
-    /// Whether MQTT 5.0 subscribers get [`ARRIVAL_PROPERTY`].
+    /// Whether MQTT 5.0 subscribers get [`ARRIVAL_PROPERTY`] without asking for it.
     pub arrival_property: bool,
 }
 
@@ -35,6 +35,8 @@ pub struct MessageOptions {
 pub(crate) struct Annotator {
     /// `None` unless the driver has enabled annotations.
     pub(crate) options: Option<MessageOptions>,
+    /// Extends [`MessageOptions::upgrade_qos0`].
+    pub(crate) added_upgrades: Vec<TopicFilter>,
     /// The feature level of the cluster.
     pub(crate) level: FeatureLevel,
     system_clock: ClockOffset,
@@ -68,6 +70,15 @@ impl Annotator {
     #[inline]
     pub(crate) fn system_time(&self, wall: WallTime) -> WallTime {
         self.system_clock.wall(wall)
+    }
+
+    /// Grants and confirms a client's request for arrival times: [`ARRIVAL_PROPERTY`] in its CONNECT.
+    pub(super) fn on_connect(&self, connect: &Connect, conn: &mut Conn, connack: &mut ConnAck) {
+        if self.options.is_some() && connect.properties.user.iter().any(|(name, _)| *name == ARRIVAL_PROPERTY)
+        {
+            conn.supports_annotations = true;
+            connack.properties.user.push((ARRIVAL_PROPERTY.into(), "on".into()));
+        }
     }
 
     /// Annotates a message that arrives now.
@@ -155,7 +166,11 @@ impl Annotator {
     fn upgrade(&self, message: &mut Message) {
         if message.qos == QoS::AtMostOnce
             && let Some(options) = &self.options
-            && options.upgrade_qos0.iter().any(|filter| filter.matches(&message.topic))
+            && options
+                .upgrade_qos0
+                .iter()
+                .chain(&self.added_upgrades)
+                .any(|filter| filter.matches(&message.topic))
             && self.level >= FeatureLevel::MESSAGE_MARKS
         {
             message.qos = QoS::AtLeastOnce;

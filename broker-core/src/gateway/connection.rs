@@ -79,7 +79,8 @@ pub(crate) struct Conn {
     pub(crate) is_peer: bool,
     /// Whether the other end is a node that understands the [`audience`] of a message.
     pub(crate) supports_audience: bool,
-    /// Whether the other end is a node that exchanges arrival times with this node.
+    /// Whether the other end is a node that exchanges arrival times with this node, or a client that has
+    /// asked for them.
     pub(crate) supports_annotations: bool,
     pub(crate) bridge: Option<BridgeRole>,
     pub(crate) framer: Framer,

@@ -439,3 +439,39 @@ fn a_full_queue_does_not_refuse_an_upgraded_message_for_other_subscribers() {
         assert_eq!(bed.payloads_of("other"), readings(8..9));
     }
 }
+
+#[test]
+fn only_a_client_that_asks_gets_arrival_times_and_it_cannot_forge_them() {
+    for shape in [SINGLE, THREE] {
+        let mut bed = Testbed::with(shape, |config| config.messages = Some(MessageOptions::default()));
+        add_logger(&mut bed, 1, "lab/#", QOS1);
+        let mut connect = durable("recorder");
+        connect.properties.user.push((ARRIVAL_PROPERTY.into(), "".into()));
+        let recorder = bed.connect_at(1, connect);
+        bed.send(recorder, subscribe("lab/#", QOS1));
+        assert_eq!(bed.drain(recorder), []);
+        let time = bed.wall().as_millis();
+        bed.send(
+            recorder,
+            Packet::Publish(Publish { properties: timestamped(1), ..retained("lab/heat", "21.5") }),
+        );
+        let properties = |all: Vec<Publish>| all.into_iter().map(|it| it.properties).collect::<Vec<_>>();
+        assert_eq!(properties(bed.drain(recorder)), [timestamped(time)]);
+        assert_eq!(properties(resume(&mut bed, 1)), [PublishProperties::default()]);
+    }
+}
+
+#[test]
+fn upgrades_can_be_added_and_removed_while_a_node_runs() {
+    for shape in [SINGLE, THREE] {
+        let mut bed = Testbed::with(shape, |config| config.messages = Some(MessageOptions::default()));
+        add_logger(&mut bed, 1, "lab/#", QOS1);
+        measure(&mut bed, 0..1);
+        bed.node_mut(1).set_qos0_upgrades(vec![topic_filter("lab/#")]);
+        measure(&mut bed, 1..3);
+        bed.node_mut(1).set_qos0_upgrades(Vec::new());
+        measure(&mut bed, 3..7);
+        bed.advance(WAIT);
+        assert_eq!(resume(&mut bed, 1).iter().map(|it| it.qos).collect::<Vec<_>>(), [QOS1; 2]);
+    }
+}

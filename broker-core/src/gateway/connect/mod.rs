@@ -336,6 +336,7 @@ impl Gateway {
         if conn.bridge == Some(BridgeRole::Remote) && self.admission.has_site() {
             connack.properties.user.push((SITE_PROPERTY.into(), self.admission.site()));
         }
+        self.shared.turn.annotator.on_connect(&attaching.connect, conn, &mut connack);
         let mut client = Client { id, conn, limits: &self.limits, shared: &mut self.shared };
         client.mark_dirty();
         if !client.conn.write(attaching.connect.version, Packet::ConnAck(connack)) {

@@ -7,6 +7,7 @@ pub mod bans;
 pub mod definitions;
 pub mod limits;
 pub mod monitoring;
+pub mod qos0_upgrades;
 pub mod revocations;
 pub mod rules;
 mod stored;

@@ -2,7 +2,7 @@
 
 use super::{Node, SharedNode};
 use crate::access::bans::{self, BanIndex};
-use crate::access::{Entry, FileAccess, limits, revocations, rules, users};
+use crate::access::{Entry, FileAccess, limits, qos0_upgrades, revocations, rules, users};
 use crate::auth::{Passwords, SCRAM};
 use crate::transport::Stream;
 use crate::util::tasks::spawn_blocking;
@@ -293,7 +293,17 @@ impl<S: Stream> Node<S> {
     pub(super) fn on_settings_changed(&mut self) {
         self.apply_access(Origin::Settings);
         self.apply_monitoring_settings();
+        self.apply_qos0_upgrades();
         self.apply_replicated_bridges();
+    }
+
+    fn apply_qos0_upgrades(&mut self) {
+        let filters = qos0_upgrades::filters(&self.settings());
+        if let Some(core) =
+            self.broker.inspect_mut().and_then(|core| core.downcast_mut::<broker_core::Node>())
+        {
+            core.set_qos0_upgrades(filters);
+        }
     }
 
     /// Updates the state that depends on the changed keys.

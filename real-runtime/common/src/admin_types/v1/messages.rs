@@ -99,3 +99,10 @@ pub struct Published {
     /// The length of the payload.
     pub bytes: u64,
 }
+
+/// Selects topics whose QoS 0 messages are delivered as if they had been published with QoS 1.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Qos0Upgrade {
+    pub filter: String,
+}

@@ -1,4 +1,4 @@
-//! `quorate topics`: browses the topic tree, and manages the silence rules.
+//! `quorate topics`: browses the topic tree, and manages the silence rules and the upgrades of QoS 0.
 
 use super::listing::{INCOMPLETE, ListLimit, counted, or_dash, print_list};
 use crate::commands::admin::access::shared::print_change;
@@ -9,6 +9,7 @@ use quorate_common::admin_types::v1::List;
 use quorate_common::admin_types::v1::devices::{
     Forgotten, NewSilenceRule, SilenceQuery, SilenceRuleStatus, TopicNode,
 };
+use quorate_common::admin_types::v1::messages::Qos0Upgrade;
 use quorate_common::duration;
 use quorate_common::error::Failure;
 
@@ -54,6 +55,14 @@ enum Action {
         /// A topic filter, such as 'lab/+/freezer'
         filter: String,
     },
+    /// Deliver QoS 0 messages with QoS 1, so that a logger loses none while it is away
+    UpgradeQos0 {
+        /// A topic filter, such as 'lab/#' [default: list the filters that this command has added]
+        filter: Option<String>,
+        /// Remove the filter
+        #[arg(long, requires = "filter")]
+        remove: bool,
+    },
 }
 
 /// Runs the subcommand with its parsed arguments.
@@ -80,6 +89,27 @@ pub(in crate::commands) fn execute(Options { admin, action }: &Options) -> Resul
                 format!("forgot {}", counted(result.forgotten, "topic"))
             })
         }
+        Action::UpgradeQos0 { filter, remove } => upgrade_qos0(admin, filter.clone(), *remove),
+    }
+}
+
+fn upgrade_qos0(admin: &AdminOptions, filter: Option<String>, remove: bool) -> Result<(), Failure> {
+    const PATH: &str = "/qos0-upgrades";
+    let Some(upgrade) = filter.map(|filter| Qos0Upgrade { filter }) else {
+        let upgrades: List<Qos0Upgrade> = admin.connect()?.get(PATH)?;
+        return print_result(admin.format, &upgrades, |upgrades| {
+            table(["filter"], upgrades.items.iter().map(|upgrade| [upgrade.filter.clone()]))
+        });
+    };
+    if remove {
+        print_change(
+            admin.format,
+            &admin.connect()?.delete(&with_query(PATH, &upgrade))?,
+            "removed the filter",
+        )
+    } else {
+        let summary = format!("QoS 0 messages on {} are now delivered with QoS 1", upgrade.filter);
+        print_change(admin.format, &admin.connect()?.put(PATH, &upgrade)?, &summary)
     }
 }
 

@@ -3,10 +3,12 @@
 use crate::admin_api::access::calls::{AwaitRevision, REVISION_TIMEOUT};
 use crate::admin_api::v1::call::Call;
 use crate::admin_api::v1::error::ApiError;
+use broker_core::TopicFilter;
 use broker_core::internal::admin::Settings;
 use quorate_common::admin_types::v1::access::SettingsChanged;
 use quorate_node::access::{Entry, FileAccess};
 use quorate_node::node::Node;
+use serde_json::json;
 
 /// Commits the changes to the replicated settings that `plan` returns, and waits until the connected members
 /// have applied them. `plan` can add details to the response, and is called again if the settings change
@@ -47,4 +49,16 @@ pub(super) fn check_string(field: &str, value: &str) -> Result<(), ApiError> {
         return Err(ApiError::bad_request(format!("`{field}` must have 1 to 65535 bytes, and no U+0000")));
     }
     Ok(())
+}
+
+/// Parses the field `filter`, and adds it to the audit record.
+pub(super) fn parse_filter(call: &Call, text: &str) -> Result<TopicFilter, ApiError> {
+    check_string("filter", text)?;
+    let filter = TopicFilter::parse(&text.into())
+        .map_err(|error| ApiError::bad_request(format!("`filter` is invalid: {error}")))?;
+    if filter.share().is_some() {
+        return Err(ApiError::bad_request("`filter` is a shared subscription; give only its topic filter"));
+    }
+    call.audit(json!({ "filter": text }));
+    Ok(filter)
 }

@@ -7,6 +7,7 @@ mod commit;
 pub(in crate::admin_api::v1) mod definitions;
 pub(in crate::admin_api::v1) mod limits;
 pub(in crate::admin_api::v1) mod monitoring;
+pub(in crate::admin_api::v1) mod qos0_upgrades;
 pub(in crate::admin_api::v1) mod reload;
 pub(in crate::admin_api::v1) mod revocations;
 pub(in crate::admin_api::v1) mod transfer;

@@ -1,13 +1,13 @@
 //! The routes for silence rules and the presence topics.
 
-use super::commit::{check_string, commit};
+use super::commit::{commit, parse_filter};
 use crate::admin_api::activity::anti_entropy::Flush;
 use crate::admin_api::activity::{cluster_time_ms, records};
 use crate::admin_api::v1::body::Json;
 use crate::admin_api::v1::call::Call;
 use crate::admin_api::v1::error::ApiError;
+use broker_core::TopicName;
 use broker_core::internal::activity::RULES_MAX;
-use broker_core::{TopicFilter, TopicName};
 use quorate_common::admin_types::to_json;
 use quorate_common::admin_types::v1::List;
 use quorate_common::admin_types::v1::access::SettingsChanged;
@@ -45,7 +45,7 @@ pub(in crate::admin_api::v1) async fn set_rule(
     (): (),
     Json(rule): Json<NewSilenceRule>,
 ) -> Changed {
-    let (filter, after_s) = (parse(&call, &rule.filter)?, rule.after_s);
+    let (filter, after_s) = (parse_filter(&call, &rule.filter)?, rule.after_s);
     if after_s == 0 {
         return Err(ApiError::bad_request("`after_s` must be at least 1"));
     }
@@ -67,7 +67,7 @@ pub(in crate::admin_api::v1) async fn set_rule(
 }
 
 pub(in crate::admin_api::v1) async fn remove_rule(call: Call, query: SilenceQuery, (): ()) -> Changed {
-    let filter = parse(&call, &query.filter)?;
+    let filter = parse_filter(&call, &query.filter)?;
     let changed = commit(&call, |_, settings, _| {
         match monitoring::silence_rules(settings).iter().any(|rule| rule.filter == filter) {
             true => Ok(vec![monitoring::silence_entry(&filter, None)]),
@@ -84,7 +84,7 @@ pub(in crate::admin_api::v1) async fn forget(
     query: SilenceQuery,
     (): (),
 ) -> Result<Json<Forgotten>, ApiError> {
-    let filter = parse(&call, &query.filter)?;
+    let filter = parse_filter(&call, &query.filter)?;
     let is_complete = call.server.activity.refresh(call.cluster(), Flush::Nothing).await;
     let count = records(call.node()).silence.forget(&filter);
     if count == 0 {
@@ -109,15 +109,4 @@ pub(in crate::admin_api::v1) async fn set_presence(
 ) -> Changed {
     call.audit(to_json(&presence));
     commit(&call, |_, _, _| Ok(vec![monitoring::presence_entry(presence.enabled)])).await.map(Json)
-}
-
-fn parse(call: &Call, text: &str) -> Result<TopicFilter, ApiError> {
-    check_string("filter", text)?;
-    let filter = TopicFilter::parse(&text.into())
-        .map_err(|error| ApiError::bad_request(format!("`filter` is invalid: {error}")))?;
-    if filter.share().is_some() {
-        return Err(ApiError::bad_request("`filter` is a shared subscription; give only its topic filter"));
-    }
-    call.audit(json!({ "filter": text }));
-    Ok(filter)
 }
