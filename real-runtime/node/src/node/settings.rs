@@ -300,7 +300,7 @@ impl<S: Stream> Node<S> {
     fn apply_qos0_upgrades(&mut self) {
         let filters = qos0_upgrades::filters(&self.settings());
         if let Some(core) =
-            self.broker.inspect_mut().and_then(|core| core.downcast_mut::<broker_core::Node>())
+            self.broker.inspect_mut().and_then(|core| core.downcast_mut::<broker_core::broker::Node>())
         {
             core.set_qos0_upgrades(filters);
         }

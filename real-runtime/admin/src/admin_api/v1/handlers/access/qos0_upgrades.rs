@@ -9,6 +9,7 @@ use quorate_common::admin_types::v1::List;
 use quorate_common::admin_types::v1::access::SettingsChanged;
 use quorate_common::admin_types::v1::messages::Qos0Upgrade;
 use quorate_node::access::qos0_upgrades::{entry, filters};
+use quorate_node::node::Node;
 
 /// Each QoS 0 message is compared with every filter.
 const FILTERS_MAX: usize = 64;
