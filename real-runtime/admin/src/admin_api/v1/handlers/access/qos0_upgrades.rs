@@ -39,6 +39,7 @@ pub(in crate::admin_api::v1) async fn add(call: Call, (): (), Json(upgrade): Jso
         Ok(vec![entry(&filter, true)])
     })
     .await?;
+    Node::await_level_raise(call.node()).await;
     if call
         .node()
         .borrow()
