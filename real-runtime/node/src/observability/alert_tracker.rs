@@ -479,6 +479,19 @@ mod tests {
         assert_eq!(repeated, [1, 0]);
     }
 
+    #[test]
+    fn resolved_silences_are_remembered_without_displacing_other_alerts() {
+        let (mut tracker, now) = (AlertTracker::default(), Instant::ZERO);
+        tracker.on_notified(&earlier().resolved(), now);
+        for topic in 0..=super::RESOLUTIONS_MAX {
+            let alert = Alert { alert: "topic_silent".to_owned(), about: topic.to_string(), ..earlier() };
+            tracker.on_notified(&alert.resolved(), now);
+        }
+        let kept = Vec::from_iter(tracker.resolutions(now).into_iter().map(|(alert, _)| alert.about));
+        assert_eq!(kept.len(), 1 + super::RESOLUTIONS_MAX);
+        assert_eq!(kept[..2], ["node 3", "1"]);
+    }
+
     /// The alert for `down(3)`, as another process has sent it.
     fn earlier() -> Alert {
         Alert { alert: "node_down".to_owned(), about: "node 3".to_owned(), since_ms: 7, ..Alert::default() }
