@@ -3,7 +3,9 @@
 //! A reader scans a member's tables in pages. Its first scan returns all records, and each further scan the
 //! records that have changed since the previous one began. Pages may be lost, repeated or reordered.
 //!
-//! A page is a version byte, a [`Page`] in postcard, and the little-endian CRC-32C of both.
+//! A page is a version byte, a [`Page`] in postcard, the optional history of each of its devices in postcard,
+//! and the little-endian CRC-32C of all that. Members of feature level 4 write no histories, and ignore the
+//! bytes after the [`Page`].
 
 use super::Activity;
 use super::bounded_table::{BoundedTable, Record};
@@ -73,6 +75,9 @@ impl Activity {
             watched: watched.into_iter().map(|(name, one)| (name, one.state)).collect(),
         };
         let mut bytes = postcard::to_extend(&page, vec![VERSION]).expect("a vector accepts any page");
+        for (_, record) in &page.devices {
+            bytes = postcard::to_extend(&record.history, bytes).expect("a vector accepts any history");
+        }
         bytes.extend(crc32c::crc32c(&bytes).to_le_bytes());
         bytes
     }
@@ -85,7 +90,13 @@ impl Activity {
         let (body, checksum) = page.split_last_chunk().ok_or(InvalidPage)?;
         let is_intact = crc32c::crc32c(body).to_le_bytes() == *checksum;
         let body = body.strip_prefix(&[VERSION]).filter(|_| is_intact).ok_or(InvalidPage)?;
-        let Page { devices, watched } = postcard::from_bytes(body).map_err(|_| InvalidPage)?;
+        let (Page { mut devices, watched }, mut rest) =
+            postcard::take_from_bytes(body).map_err(|_| InvalidPage)?;
+        if !rest.is_empty() {
+            for (_, record) in &mut devices {
+                (record.to_mut().history, rest) = postcard::take_from_bytes(rest).map_err(|_| InvalidPage)?;
+            }
+        }
         devices.into_iter().for_each(|(name, record)| self.devices.merge(name, record.into_owned()));
         watched.into_iter().for_each(|(name, state)| self.silence.merge(name, state));
         Ok(())

@@ -1,6 +1,7 @@
 //! The record of one client identifier. It is a state-based CRDT: [`DeviceRecord::merge`] is commutative,
 //! associative and idempotent, so the members converge in any order of exchange.
 
+use super::device_history::DeviceHistory;
 use crate::base::ids::NodeId;
 use serde::{Deserialize, Serialize};
 use std::rc::Rc;
@@ -19,22 +20,28 @@ pub struct DeviceRecord {
     pub last_publish: Option<LastPublish>,
     /// The end of the last connection.
     pub last_disconnect: Option<Box<Incident>>,
-    pub(super) last_refused_login: Option<Box<Incident>>,
-    pub(super) last_denial: Option<Box<Incident>>,
+    /// The last refused login.
+    pub last_refused_login: Option<Box<Incident>>,
+    /// The last denied publish or subscription.
+    pub last_denial: Option<Box<Incident>>,
     /// The last message for the device that a limit has dropped.
-    pub(super) last_drop: Option<Box<Incident>>,
+    pub last_drop: Option<Box<Incident>>,
     /// The times of the last session takeovers, newest first; 0 if there were fewer.
-    pub(super) takeovers_ms: [u64; 3],
+    pub takeovers_ms: [u64; 3],
     /// Ordered by node.
     pub(super) nodes: Vec<NodePart>,
+    /// A page has the histories after all records, where earlier releases ignore them.
+    #[serde(skip)]
+    pub(super) history: Option<Box<DeviceHistory>>,
 }
 
 /// A connection attempt.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Login {
     /// Sorts first, so that an unauthenticated client cannot replace the address and user of a device.
-    pub(super) is_accepted: bool,
-    pub(super) time_ms: u64,
+    pub is_accepted: bool,
+    /// The time.
+    pub time_ms: u64,
     /// The member that the device has dialled.
     pub node: u32,
     /// The address of the device.
@@ -50,9 +57,10 @@ pub struct LastPublish {
     pub time_ms: u64,
     /// The topic.
     pub topic: Rc<str>,
-    pub(super) first_ms: u64,
+    /// The time of the first message.
+    pub first_ms: u64,
     /// The longest recent pause between two messages. Unlike a mean, it is right for periodic bursts.
-    pub(super) interval_ms: u64,
+    pub interval_ms: u64,
     /// The last pause that was far longer than the interval.
     pub(super) outlier_ms: u64,
 }
@@ -63,7 +71,7 @@ pub struct Incident {
     /// The time.
     pub time_ms: u64,
     /// The MQTT 5.0 reason code.
-    pub(super) code: u8,
+    pub code: u8,
     /// The cause.
     pub why: Box<str>,
 }
@@ -110,6 +118,42 @@ impl DeviceRecord {
         self.last_refused_login.as_deref().max(self.last_denial.as_deref())
     }
 
+    /// The recent connections and errors.
+    pub fn history(&self) -> &DeviceHistory {
+        self.history.as_deref().unwrap_or(DeviceHistory::EMPTY)
+    }
+
+    pub(super) fn history_mut(&mut self) -> &mut DeviceHistory {
+        self.history.get_or_insert_default()
+    }
+
+    /// Removes the incidents up to `now_ms`. The time remains as a tombstone, so no merge restores them.
+    pub(super) fn forget(&mut self, now_ms: u64) {
+        let forgotten_ms = now_ms.max(self.last_seen_ms);
+        self.history_mut().merge(DeviceHistory { forgotten_ms, ..DeviceHistory::default() });
+        self.remove_forgotten();
+    }
+
+    fn remove_forgotten(&mut self) {
+        let forgotten = 1..=self.history().forgotten_ms;
+        for last in [
+            &mut self.last_disconnect,
+            &mut self.last_refused_login,
+            &mut self.last_denial,
+            &mut self.last_drop,
+        ] {
+            last.take_if(|incident| forgotten.contains(&incident.time_ms));
+        }
+        self.takeovers_ms =
+            self.takeovers_ms.map(|time_ms| if forgotten.contains(&time_ms) { 0 } else { time_ms });
+    }
+
+    /// Empties the lists of takeovers and of closed connections.
+    pub(super) fn clear_closes(&mut self) {
+        self.takeovers_ms.fill(0);
+        self.history.iter_mut().for_each(|history| history.connections.clear());
+    }
+
     pub(super) fn merge(&mut self, other: DeviceRecord) {
         keep_greater(&mut self.login, other.login);
         keep_greater(&mut self.last_seen_ms, other.last_seen_ms);
@@ -124,9 +168,14 @@ impl DeviceRecord {
             keep_greater(&mut part.transitions, theirs.transitions);
             part.counts = part.counts.combine(theirs.counts, u64::max);
         }
+        if let Some(history) = other.history {
+            self.history_mut().merge(*history);
+        }
+        self.remove_forgotten();
     }
 
     pub(super) fn for_each_time(&mut self, visit: &mut dyn FnMut(&mut u64)) {
+        self.history.iter_mut().for_each(|history| history.for_each_time(visit));
         let incidents = [
             &mut self.last_disconnect,
             &mut self.last_refused_login,
@@ -170,19 +219,25 @@ impl DeviceRecord {
     pub(super) fn heap_bytes(&self) -> usize {
         let incidents = [&self.last_disconnect, &self.last_refused_login, &self.last_denial, &self.last_drop];
         let incidents = incidents.into_iter().flatten().map(|one| size_of::<Incident>() + one.why.len());
-        let login = self.login.address.len() + self.login.user.as_deref().map_or(0, str::len);
-        incidents.sum::<usize>() + login + size_of_val(&*self.nodes)
+        let history = self.history.as_deref().map_or(0, DeviceHistory::bytes);
+        incidents.sum::<usize>() + self.login.heap_bytes() + history + size_of_val(&*self.nodes)
+    }
+}
+
+impl Login {
+    pub(super) fn heap_bytes(&self) -> usize {
+        self.address.len() + self.user.as_deref().map_or(0, str::len)
     }
 }
 
 impl LastPublish {
     /// Whether the messages span enough intervals to expect further ones.
-    pub(super) fn is_regular(&self) -> bool {
+    pub fn is_regular(&self) -> bool {
         self.time_ms.saturating_sub(self.first_ms) >= (2 * self.interval_ms).max(2_000)
     }
 
     /// The pause after which a regular device counts as silent.
-    pub(super) fn pause_max_ms(&self) -> u64 {
+    pub fn pause_max_ms(&self) -> u64 {
         (5 * self.interval_ms).max(10_000)
     }
 
@@ -223,6 +278,11 @@ impl Incident {
     pub(super) fn record(last: &mut Option<Box<Incident>>, time_ms: u64, code: u8, why: &str) {
         keep_greater(last, Some(Box::new(Incident { time_ms, code, why: truncated(why) })));
     }
+}
+
+/// A client's address without its port.
+pub fn host_of(address: &str) -> &str {
+    address.rsplit_once(':').map_or(address, |(host, _)| host)
 }
 
 pub(super) fn truncated(text: &str) -> Box<str> {

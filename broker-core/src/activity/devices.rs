@@ -4,7 +4,8 @@
 //! for longer than usual, so that the last message of a failed sensor survives the loss of its node.
 
 use super::bounded_table::{BoundedTable, Record};
-use super::device_record::{DeviceRecord, Incident, LastPublish, Login, keep_greater, truncated};
+use super::device_history::{ClosedConnection, Usage};
+use super::device_record::{DeviceRecord, Incident, LastPublish, Login, host_of, keep_greater, truncated};
 use crate::base::ids::{ConnId, NodeId};
 use crate::codec::ReasonCode;
 use crate::event::{ClientIdentity, DropReason, Event, IncidentKind};
@@ -14,6 +15,8 @@ use std::rc::Rc;
 const TRAFFIC_DELAY_MAX_MS: u64 = 600_000;
 /// A record is charged for a topic of at least this length, so that most messages need no accounting.
 const TOPIC_BYTES_MIN: usize = 64;
+/// The beginning of each [`handshake_record_name`].
+pub const HANDSHAKE_RECORD_PREFIX: &str = "(handshake from ";
 
 /// The records of the devices of all members.
 #[derive(Debug)]
@@ -37,6 +40,19 @@ pub(super) struct Device {
     conn: Option<ConnId>,
     /// The time of the oldest traffic that has no change number yet.
     dirty_since_ms: Option<u64>,
+}
+
+/// The end of a connection, as the gateway reports it.
+#[derive(Clone, Copy, Debug)]
+pub struct Close<'a> {
+    /// The client's address.
+    pub address: &'a str,
+    /// The reason code.
+    pub reason: ReasonCode,
+    /// The cause.
+    pub why: &'a str,
+    /// The connection's traffic.
+    pub usage: Usage,
 }
 
 impl Devices {
@@ -76,7 +92,15 @@ impl Devices {
         }
     }
 
-    pub(crate) fn on_connected(&mut self, conn: ConnId, identity: &ClientIdentity, now_ms: u64) {
+    /// Clears the incidents of a device on all members, if it has a record.
+    pub fn forget(&mut self, client_id: &str, now_ms: u64) {
+        if self.table.get(client_id).is_some() {
+            self.update(client_id, |device| device.record.forget(now_ms));
+        }
+    }
+
+    /// Records an accepted login.
+    pub fn on_connected(&mut self, conn: ConnId, identity: &ClientIdentity, now_ms: u64) {
         let Some(client_id) = &identity.client_id else { return };
         let (own, login) = (self.own, self.login(identity, true, now_ms));
         self.update(client_id, |device| {
@@ -89,20 +113,27 @@ impl Devices {
         });
     }
 
-    pub(crate) fn on_closed(
-        &mut self,
-        conn: ConnId,
-        client_id: &str,
-        reason: ReasonCode,
-        why: &str,
-        now_ms: u64,
-    ) {
-        let own = self.own;
+    /// Records the end of an established connection.
+    pub fn on_closed(&mut self, conn: ConnId, client_id: &str, close: Close<'_>, now_ms: u64) {
+        let (own, Close { address, reason, why, usage }) = (self.own, close);
+        let host_hash = crc32c::crc32c(host_of(address).as_bytes());
         self.update(client_id, |device| {
             if device.conn.take_if(|current| *current == conn).is_some() {
                 device.record.part(own).set_connected(false);
             }
+            let history = device.record.history_mut();
+            history.add_connection(ClosedConnection {
+                time_ms: now_ms,
+                code: reason.code(),
+                host_hash,
+                usage,
+            });
+            keep_greater(&mut history.busiest, usage);
+            if is_client_error(reason.code()) {
+                history.errors.advance(now_ms);
+            }
             if reason == ReasonCode::SessionTakenOver {
+                keep_greater(&mut history.taken_over, Some((now_ms, truncated(address))));
                 device.record.add_takeover(now_ms);
             }
             Incident::record(&mut device.record.last_disconnect, now_ms, reason.code(), why);
@@ -121,7 +152,7 @@ impl Devices {
     }
 
     /// Records that an open connection has received bytes.
-    pub(crate) fn on_bytes(&mut self, conn: ConnId, client_id: &str, now_ms: u64) {
+    pub fn on_bytes(&mut self, conn: ConnId, client_id: &str, now_ms: u64) {
         let device = self.connected(conn, client_id);
         keep_greater(&mut device.record.last_seen_ms, now_ms);
         device.dirty_since_ms.get_or_insert(now_ms);
@@ -159,16 +190,12 @@ impl Devices {
     }
 
     /// Records an event that reports a refusal or a dropped message.
-    pub(crate) fn on_event(&mut self, event: &Event, now_ms: u64) {
+    pub fn on_event(&mut self, event: &Event, now_ms: u64) {
         match event {
             Event::ClientTrouble { who: identity, trouble: IncidentKind::Refused, code, why, .. } => {
-                let Some(name) = record_name(identity) else { return };
-                let login = self.login(identity, false, now_ms);
-                self.update(&name, |Device { record, .. }| {
-                    keep_greater(&mut record.login, login);
-                    keep_greater(&mut record.last_seen_ms, now_ms);
-                    Incident::record(&mut record.last_refused_login, now_ms, *code, why);
-                });
+                record_name(identity)
+                    .iter()
+                    .for_each(|name| self.on_refused(name, identity, *code, why, now_ms));
             }
             Event::ClientTrouble { who: identity, trouble: IncidentKind::Denied, code, why, .. } => {
                 identity.client_id.iter().for_each(|client_id| self.on_denied(client_id, *code, why, now_ms));
@@ -183,10 +210,35 @@ impl Devices {
         }
     }
 
-    pub(crate) fn on_denied(&mut self, client_id: &str, code: u8, why: &str, now_ms: u64) {
+    /// Records a refused login in the record `name`.
+    pub fn on_refused(&mut self, name: &str, identity: &ClientIdentity, code: u8, why: &str, now_ms: u64) {
+        let login = self.login(identity, false, now_ms);
+        self.update(name, |Device { record, .. }| {
+            let history = record.history_mut();
+            history.errors.advance(now_ms);
+            keep_greater(&mut history.refused, Some(Box::new(login.clone())));
+            keep_greater(&mut record.login, login);
+            keep_greater(&mut record.last_seen_ms, now_ms);
+            Incident::record(&mut record.last_refused_login, now_ms, code, why);
+        });
+    }
+
+    /// Records in the record `name` that a client has closed its connection before the login.
+    pub fn on_aborted(&mut self, name: &str, identity: &ClientIdentity, why: &str, now_ms: u64) {
+        let login = self.login(identity, false, now_ms);
+        self.update(name, |Device { record, .. }| {
+            keep_greater(&mut record.login, login);
+            keep_greater(&mut record.last_seen_ms, now_ms);
+            Incident::record(&mut record.last_disconnect, now_ms, ReasonCode::UnspecifiedError.code(), why);
+        });
+    }
+
+    /// Records a denied publish or subscription.
+    pub fn on_denied(&mut self, client_id: &str, code: u8, why: &str, now_ms: u64) {
         let own = self.own;
         self.update(client_id, |Device { record, .. }| {
             record.part(own).counts.denied += 1;
+            record.history_mut().errors.advance(now_ms);
             Incident::record(&mut record.last_denial, now_ms, code, why);
         });
     }
@@ -289,9 +341,32 @@ impl Devices {
     }
 }
 
+/// Whether the reason code of a close or refusal shows an error of the client.
+pub fn is_client_error(code: u8) -> bool {
+    const ROUTINE: [ReasonCode; 10] = [
+        ReasonCode::NORMAL_DISCONNECTION,
+        ReasonCode::DisconnectWithWill,
+        // The connection of a device that sleeps without DISCONNECT ends in one of these three ways.
+        ReasonCode::UnspecifiedError,
+        ReasonCode::KeepAliveTimeout,
+        ReasonCode::SessionTakenOver,
+        ReasonCode::ServerBusy,
+        ReasonCode::ServerUnavailable,
+        ReasonCode::ServerShuttingDown,
+        ReasonCode::UseAnotherServer,
+        ReasonCode::AdministrativeAction,
+    ];
+    !ROUTINE.iter().any(|reason| reason.code() == code)
+}
+
+/// The name of the record for the failed handshakes from the host of `address`.
+pub fn handshake_record_name(address: &str) -> String {
+    format!("{HANDSHAKE_RECORD_PREFIX}{})", host_of(address))
+}
+
 /// The client identifier, or a name for all refused clients of one host that have sent an empty one.
 fn record_name(identity: &ClientIdentity) -> Option<String> {
-    let host = identity.peer.rsplit_once(':').map_or(&*identity.peer, |(host, _)| host);
+    let host = host_of(&identity.peer);
     let client_id = identity.client_id.as_deref()?;
     Some(if client_id.is_empty() { format!("(no identifier at {host})") } else { client_id.to_owned() })
 }

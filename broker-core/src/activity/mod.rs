@@ -7,9 +7,9 @@
 mod anti_entropy;
 mod bounded_table;
 mod cluster_clock;
+mod device_history;
 mod device_record;
 mod devices;
-mod diagnosis;
 mod silence;
 mod topics;
 
@@ -18,9 +18,9 @@ mod tests;
 
 pub use anti_entropy::{Cursor, InvalidPage};
 pub use cluster_clock::{ClockSample, ClusterClock};
-pub use device_record::{Counts, DeviceRecord, Incident, LastPublish, Login};
-pub use devices::Devices;
-pub use diagnosis::Problem;
+pub use device_history::{CONNECTIONS_MAX, ClosedConnection, DeviceHistory, ErrorStreak, Usage};
+pub use device_record::{Counts, DeviceRecord, Incident, LastPublish, Login, host_of};
+pub use devices::{Close, Devices, HANDSHAKE_RECORD_PREFIX, handshake_record_name, is_client_error};
 pub use silence::{RULES_MAX, SILENCE_ALERTS_MAX, Silence, SilenceChanges, SilenceRule, SilentTopic};
 pub use topics::{Subtree, TopicRecord, Topics, VALUE_BYTES_MAX};
 
@@ -85,8 +85,8 @@ impl Activity {
         }
         let step = step?;
         self.for_each_time(&mut |time_ms| step.apply(time_ms));
-        // The members' steps differ by milliseconds, so a merge would count each takeover several times.
-        self.devices.table.entries_mut().for_each(|entry| entry.record.record.takeovers_ms.fill(0));
+        // The members' steps differ by milliseconds, so a merge would count each close several times.
+        self.devices.table.entries_mut().for_each(|entry| entry.record.record.clear_closes());
         Some(step.by_ms)
     }
 
@@ -98,13 +98,7 @@ impl Activity {
 
     /// Records an accepted PUBLISH. `device` is `None` for a bridge.
     #[inline]
-    pub(crate) fn on_publish(
-        &mut self,
-        device: Option<(ConnId, &str)>,
-        topic: &str,
-        payload: &[u8],
-        now_ms: u64,
-    ) {
+    pub fn on_publish(&mut self, device: Option<(ConnId, &str)>, topic: &str, payload: &[u8], now_ms: u64) {
         let topic = self.topics.on_publish(topic, payload, now_ms, &mut self.silence);
         if let Some((conn, client_id)) = device {
             self.devices.on_publish(conn, client_id, topic, now_ms);

@@ -1,7 +1,7 @@
-//! Tests of the tables, their replication and the diagnosis.
+//! Tests of the tables and their replication.
 
 use super::{
-    Activity, Cursor, DeviceRecord, InvalidPage, Problem, SilenceChanges, SilenceRule, TABLE_BYTES_MAX,
+    Activity, Close, Cursor, DeviceRecord, InvalidPage, SilenceChanges, SilenceRule, TABLE_BYTES_MAX, Usage,
 };
 use crate::base::ids::{ConnId, NodeId};
 use crate::base::rng::Rng;
@@ -27,6 +27,22 @@ fn identity(client: &str, user: &str) -> ClientIdentity {
 fn refusal(client: &str) -> Event {
     let (who, why) = (Box::new(identity(client, "intruder")), "wrong password".to_owned());
     Event::ClientTrouble { conn: ConnId(0), who, trouble: IncidentKind::Refused, code: 0x86, why }
+}
+
+fn close(reason: ReasonCode, why: &str) -> Close<'_> {
+    Close {
+        address: "192.0.2.7:4000",
+        reason,
+        why,
+        usage: Usage { publishes: 1, active_ms: 2, idle_ms: 3, may_receive: false },
+    }
+}
+
+fn is_overdue(record: &DeviceRecord, now_ms: u64) -> bool {
+    record
+        .last_publish
+        .as_ref()
+        .is_some_and(|last| last.is_regular() && now_ms - last.time_ms >= last.pause_max_ms())
 }
 
 fn filter(text: &str) -> TopicFilter {
@@ -80,8 +96,7 @@ fn members_converge_despite_skewed_clocks_and_delayed_or_repeated_pages() {
                     members[node].devices.on_closed(
                         conn,
                         "a",
-                        ReasonCode::SessionTakenOver,
-                        "taken",
+                        close(ReasonCode::SessionTakenOver, "taken"),
                         clock(node),
                     );
                     open = None;
@@ -141,7 +156,7 @@ fn traffic_is_replicated_when_it_pauses_and_survives_the_crash_of_its_node() {
         assert_eq!(replicated_at(&mut first, now_ms + 9_000), 1, "steady traffic is not replicated");
     }
     assert_eq!(replicated_at(&mut first, 221_000), 20);
-    assert_eq!(record(&second, "a").problem(&ALL[1..], 222_000), Some(Problem::NodeUnreachable(NodeId(1))));
+    assert_eq!(record(&second, "a").connected_to(&ALL), Some(NodeId(1)));
 
     let mut restarted = Activity::new(NodeId(1), 2, TABLE_BYTES_MAX);
     copy(&second, &mut restarted);
@@ -149,10 +164,7 @@ fn traffic_is_replicated_when_it_pauses_and_survives_the_crash_of_its_node() {
     let device = record(&second, "a");
     assert_eq!(device.connected_to(&ALL), None);
     assert_eq!(device.last_disconnect.as_ref().map(|close| &*close.why), Some("node 1 has crashed"));
-    assert_eq!(
-        device.problem(&ALL, 250_000),
-        Some(Problem::Silent { last_ms: 200_000, interval_ms: 10_000 })
-    );
+    assert_eq!([249_999, 250_000].map(|now_ms| is_overdue(device, now_ms)), [false, true]);
 }
 
 #[test]
@@ -160,15 +172,28 @@ fn periodic_bursts_are_not_silence_and_a_refusal_does_not_change_the_user() {
     let mut node = member(1);
     node.devices.on_connected(CONN, &identity("a", "alice"), 1);
     for start_ms in (1..=5).map(|minute| minute * 60_000) {
-        assert_eq!(record(&node, "a").problem(&ALL, start_ms), None);
+        assert!(!is_overdue(record(&node, "a"), start_ms));
         (0..50).for_each(|nth| node.on_publish(Some((CONN, "a")), "t", b"", start_ms + nth * 5));
     }
-    assert!(matches!(record(&node, "a").problem(&ALL, 610_000), Some(Problem::Silent { .. })));
+    assert!(is_overdue(record(&node, "a"), 610_000));
     node.devices.on_event(&refusal("a"), 620_000);
     assert_eq!(record(&node, "a").login.user.as_deref(), Some("alice"));
-    assert!(matches!(record(&node, "a").problem(&ALL, 620_000), Some(Problem::Refused(_))));
-    node.devices.on_connected(ConnId(2), &identity("a", "alice"), 630_000);
-    assert_eq!(record(&node, "a").problem(&ALL, 630_000), None);
+    let refused = record(&node, "a").history().refused.as_ref();
+    assert_eq!(refused.and_then(|login| login.user.as_deref()), Some("intruder"));
+}
+
+#[test]
+fn an_old_copy_does_not_restore_forgotten_incidents() {
+    let [mut first, mut second] = [1, 2].map(member);
+    first.devices.on_event(&refusal("a"), 1);
+    copy(&first, &mut second);
+    second.devices.forget("a", 2);
+    copy(&first, &mut second);
+    copy(&second, &mut first);
+    assert_eq!([&first, &second].map(|node| record(node, "a").last_refusal()), [None, None]);
+    first.devices.on_event(&refusal("a"), 3);
+    copy(&first, &mut second);
+    assert!(record(&second, "a").last_refusal().is_some());
 }
 
 #[test]
@@ -177,13 +202,13 @@ fn a_flood_of_new_names_is_bounded_and_spares_established_records() {
     let mut node = watching(Activity::new(NodeId(1), 1, BUDGET), "#");
     node.devices.on_connected(CONN, &identity("sensor", "alice"), 1);
     (2..4).for_each(|now_ms| node.on_publish(Some((CONN, "sensor")), "freezer", b"-80", now_ms));
-    node.devices.on_closed(CONN, "sensor", ReasonCode::UnspecifiedError, "lost", 4);
+    node.devices.on_closed(CONN, "sensor", close(ReasonCode::UnspecifiedError, "lost"), 4);
     for number in 10..3_000 {
         let (conn, name) = (ConnId(number), format!("{number:0200}"));
         node.devices.on_event(&refusal(&format!("r{name}")), number);
         node.devices.on_connected(conn, &identity(&name, "bob"), number);
         node.on_publish(Some((conn, &name)), &name, &[0; 5_000], number);
-        node.devices.on_closed(conn, &name, ReasonCode::Success, "left", number);
+        node.devices.on_closed(conn, &name, close(ReasonCode::Success, "left"), number);
     }
     assert!(node.devices.iter().count() < BUDGET / 600);
     assert!(node.topics.subtrees("", &Some, usize::MAX, 0).len() < BUDGET / 1_200);
@@ -263,7 +288,7 @@ fn a_long_pause_becomes_the_usual_interval_only_if_it_repeats() {
     let is_silent_after_day = [1, 2, 3].map(|day| {
         let start_ms = day * 86_400_000;
         (0..10).for_each(|nth| node.on_publish(Some((CONN, "a")), "t", b"", start_ms + nth * 10_000));
-        record(&node, "a").problem(&ALL, start_ms + 200_000).is_some()
+        is_overdue(record(&node, "a"), start_ms + 200_000)
     });
     assert_eq!(is_silent_after_day, [true, true, false]);
 }
@@ -286,10 +311,19 @@ fn a_page_keeps_its_encoding_and_any_damage_is_detected() {
     node.devices.on_event(&refusal("a"), 1);
     node.devices.on_connected(CONN, &identity("a", "alice"), 2);
     node.on_publish(Some((CONN, "a")), "t", b"", 3);
-    node.devices.on_closed(CONN, "a", ReasonCode::SessionTakenOver, "taken", 4);
+    node.devices.on_closed(CONN, "a", close(ReasonCode::SessionTakenOver, "taken"), 4);
     evaluate(&mut node, 2_000);
     let page = node.export(&mut Cursor::default());
-    insta::assert_snapshot!(page.escape_ascii());
+    let history =
+        b"\x01\x01\x04\x8e\x01\xad\xbe\x96\xfb\x06\x01\x02\x03\x00\x01\x02\x03\x00\x01\x04\x0e192.0.2.7:4000\
+        \x01\x00\x01\x01\x0e192.0.2.7:4000\x01\x08intruder\x01\x01\x00\x00";
+    {
+        // Without the history, this is the page of feature level 4.
+        let mut page = page[..page.len() - 4].strip_suffix(history).expect("the history is last").to_vec();
+        page.extend(crc32c::crc32c(&page).to_le_bytes());
+        insta::assert_snapshot!(page.escape_ascii());
+        assert_eq!(member(2).import(&page), Ok(()));
+    }
     for index in 0..page.len() {
         let mut damaged = page.clone();
         damaged[index] ^= 1;

@@ -3,6 +3,8 @@
 use super::{ADMIN, get, start};
 use broker_core::codec::Packet;
 use serde_json::{Value, json};
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
 use tests::{Client, Cluster, ConnectExt as _, Workdir, eventually, http, poll_until, qos1, return_code, v3};
 
 const PASSWORD: &str = "correct-horse";
@@ -83,6 +85,44 @@ fn five_causes_are_found_and_outlive_their_node() {
     {
         assert!(text.contains(cause), "{text}");
     }
+}
+
+#[test]
+fn random_identifiers_have_one_row_that_all_nodes_forget() {
+    let nodes = secured(3);
+    let mut denied = login(&nodes, 1, "sensor", "denied");
+    denied.publish("Lab/t", "1");
+    for (node, client) in [(1, "board-3fa2"), (2, "board-91c0"), (3, "board-77de")] {
+        assert_eq!(return_code(nodes.address(node), v3(client).login(("sensor", "wrong"))), Some(4));
+    }
+    let await_rows = |node, identifiers: Value| {
+        poll_until(
+            || ask(&nodes, node, "devices problems"),
+            |list| column(list, "/problem/identifiers") == identifiers,
+        )
+    };
+    assert_eq!(await_rows(2, json!([3, 1]))["unused_users"]["items"], json!(["operator"]));
+    assert_eq!(column(&ask(&nodes, 2, "users list --logins"), "/last_login/detail"), json!([null, "denied"]));
+    let clients = ask(&nodes, 2, "clients list");
+    assert_eq!(["/published", "/denied"].map(|field| column(&clients, field)), [json!([0]), json!([1])]);
+
+    assert_eq!(nodes.succeed("devices forget board-3fa2 --config 2.toml"), "forgot 3 records\n");
+    await_rows(3, json!([1]));
+    nodes.run("devices forget --search board --config 3.toml").assert_error(1, "no device matches");
+}
+
+#[test]
+fn tls_on_a_plaintext_port_is_a_problem_but_an_idle_health_check_is_not() {
+    let nodes =
+        Cluster::builder(1).standalone_if_single().config("[limits]\nconnect_timeout_ms = 2000\n").start();
+    let kinds_after = |bytes: &[u8]| {
+        let mut socket = TcpStream::connect(nodes.address(1)).expect("the node listens");
+        socket.write_all(bytes).expect("the socket is open");
+        socket.read_to_end(&mut Vec::new()).expect("the node closes the connection");
+        column(&ask(&nodes, 1, "devices problems"), "/problem/kind")
+    };
+    assert_eq!(kinds_after(b""), json!([]));
+    assert_eq!(kinds_after(b"\x16\x03\x01\x02\x00\x01"), json!(["handshake"]));
 }
 
 #[test]

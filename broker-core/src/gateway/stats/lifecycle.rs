@@ -1,6 +1,7 @@
 //! Reports logins, closes and refusals to the trace, the device records and the shards.
 
 use super::presence::Presence;
+use crate::activity::{Close, Usage};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{ConnId, ShardId};
 use crate::codec::ReasonCode;
@@ -65,8 +66,19 @@ impl Gateway {
         tracer.on_lifecycle(conn, "CLOSE", reason, why);
         let closed = presence.on_closed(id, conn, reason, turn);
         let Some(connected) = conn.established().filter(|_| conn.is_client()) else { return };
+        let now = turn.now;
         if let Some((activity, now_ms)) = turn.recorder() {
-            activity.devices.on_closed(id, &connected.client_id, reason, why, now_ms);
+            let saturated = |number| u32::try_from(number).unwrap_or(u32::MAX);
+            let open_ms = now.saturating_since(conn.counters.since).as_millis();
+            let idle_ms = connected.keep_alive.idle_time(now).as_millis();
+            let usage = Usage {
+                publishes: saturated(u128::from(conn.counters.messages_received)),
+                active_ms: saturated(open_ms.saturating_sub(idle_ms)),
+                idle_ms: saturated(idle_ms),
+                may_receive: connected.durable || !connected.subscriptions.is_empty(),
+            };
+            let close = Close { address: &conn.peer, reason, why, usage };
+            activity.devices.on_closed(id, &connected.client_id, close, now_ms);
         }
         let session = connected.session.incarnation;
         closed.into_iter().for_each(|op| report(intents, session.shard(), op));

@@ -3,7 +3,7 @@
 use super::harness::Harness;
 use broker_core::Broker as _;
 use broker_core::auth::{Action, Rule};
-use broker_core::internal::activity::{DeviceRecord, Diagnostics, Problem, TABLE_BYTES_MAX, TraceEntry};
+use broker_core::internal::activity::{DeviceRecord, Diagnostics, TABLE_BYTES_MAX, TraceEntry};
 use broker_core::view::TraceFilter;
 use insta::assert_snapshot;
 use quorate_testbed::prelude::*;
@@ -64,12 +64,13 @@ fn records_count_drops_and_keep_the_cause_of_a_timeout() {
     let (probe, logger) = (record(&mut harness, "probe"), record(&mut harness, "logger"));
     assert_eq!((probe.counts().published, logger.counts().dropped), (5, 3));
     assert_eq!(probe.last_publish.as_ref().map(|last| (probe.last_seen_ms - last.time_ms) / 1_000), Some(5));
-    let [probe, logger] = [&probe, &logger].map(|one| one.problem(&[], harness.bed.wall().as_millis()));
     assert!(
-        matches!(probe, Some(Problem::Disconnected(close)) if close.why.contains("keep alive")),
+        probe.last_disconnect.as_ref().is_some_and(|close| close.why.contains("keep alive")),
         "{probe:?}"
     );
-    assert!(matches!(logger, Some(Problem::Dropped(_))), "{logger:?}");
+    let usage = probe.history().connections[0].usage;
+    assert!(usage.publishes == 5 && usage.active_ms / 1_000 == 5 && usage.idle_ms >= 15_000, "{usage:?}");
+    assert!(logger.last_drop.is_some() && logger.history().connections[0].usage.may_receive, "{logger:?}");
 }
 
 #[test]

@@ -68,6 +68,7 @@ pub fn start<L: Listener<Stream: Stream> + 'static>(
         cluster,
         activity: AntiEntropy::default(),
         activity_file: activity_file.clone(),
+        device_summary: None.into(),
         guard,
         keys,
         config,

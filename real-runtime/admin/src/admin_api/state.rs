@@ -4,16 +4,21 @@ use super::access_control::SharedGuard;
 use super::activity::anti_entropy::AntiEntropy;
 use super::activity::file::ActivityFile;
 use super::cluster::Cluster;
+use quorate_common::admin_types::v1::devices::DeviceSummary;
 use quorate_common::config::{Config, Listeners};
 use quorate_node::production::ProductionNet;
 use quorate_node::transport::tls::Keys;
+use std::cell::Cell;
 use std::rc::Rc;
+use tokio::time::Instant;
 
 /// The state shared by all HTTP connections of a node.
 pub(super) struct Server {
     pub(super) cluster: Cluster<ProductionNet>,
     pub(super) activity: AntiEntropy,
     pub(super) activity_file: Rc<ActivityFile>,
+    /// The last summary of the devices, and when it expires.
+    pub(super) device_summary: Cell<Option<(DeviceSummary, Instant)>>,
     pub(super) guard: SharedGuard,
     /// The TLS certificates in use.
     pub(super) keys: Keys,

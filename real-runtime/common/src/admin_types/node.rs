@@ -60,6 +60,9 @@ pub struct Counters {
     pub messages_received: u64,
     pub messages_sent: u64,
     pub messages_dropped: u64,
+    /// The dropped messages by reason. Absent if there are none.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub messages_dropped_by_reason: BTreeMap<String, u64>,
     pub bytes_received: u64,
     pub bytes_sent: u64,
     pub packets_received: u64,
@@ -74,6 +77,11 @@ impl From<&view::Counters> for Counters {
             messages_received: counters.messages_received,
             messages_sent: counters.messages_sent,
             messages_dropped: counters.messages_dropped.values().sum(),
+            messages_dropped_by_reason: counters
+                .messages_dropped
+                .iter()
+                .map(|(reason, count)| (reason.name().to_owned(), *count))
+                .collect(),
             bytes_received: counters.bytes_received,
             bytes_sent: counters.bytes_sent,
             packets_received: counters.packets_received,

@@ -51,6 +51,7 @@ pub(super) async fn accept_with_policy<L>(
             // The peer closed the connection before this node accepted it.
             Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
             Err(error) => {
+                node.borrow_mut().record_failed_handshake(&error);
                 if node.borrow_mut().on_accept_error("clients", error) {
                     tokio::time::sleep(ACCEPT_BACKOFF).await;
                 }

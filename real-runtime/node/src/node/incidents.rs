@@ -1,16 +1,19 @@
-//! Logs the causes of client incidents that the core does not know: those in the users, the access
-//! rules and the transport. Clients are not told these causes.
+//! Logs and records the causes of client incidents that the core does not know: those in the users, the
+//! access rules and the transport. Clients are not told these causes.
 
 use super::Node;
-use crate::transport::Stream;
+use crate::transport::{RejectedConnection, Stream};
 use broker_core::codec::ReasonCode;
 use broker_core::event::{ClientIdentity, Event, IncidentKind};
 use broker_core::ids::ConnId;
-use broker_core::internal::activity::Diagnostics;
+use broker_core::internal::activity::{Diagnostics, handshake_record_name, is_client_error};
 use broker_core::internal::admin;
 use broker_core::internal::gateway::connect::{BAD_CREDENTIALS, NOT_AUTHORIZED};
 use quorate_common::config::explain_names;
 use std::io;
+
+/// The beginning of the core's reason for closing a connection that has sent no CONNECT.
+const CONNECT_TIMED_OUT: &str = "timed out waiting for CONNECT";
 
 impl<S: Stream> Node<S> {
     /// Appends the cause to an event that reports a failed login or a denied request.
@@ -35,6 +38,38 @@ impl<S: Stream> Node<S> {
                 diagnostics.explain(who, why, &explained);
             }
             *why = explained;
+        }
+    }
+
+    /// Records a failed TLS or WebSocket handshake under the client's address.
+    pub(super) fn record_failed_handshake(&mut self, error: &io::Error) {
+        let Some(RejectedConnection { peer, why }) = error.get_ref().and_then(|cause| cause.downcast_ref())
+        else {
+            return;
+        };
+        let identity = ClientIdentity { peer: peer.to_string(), client_id: None, user: None };
+        let (name, now_ms) = (handshake_record_name(&identity.peer), self.cluster_time_ms());
+        let Some(activity) = self.activity() else { return };
+        match error.kind() {
+            io::ErrorKind::InvalidData => {
+                activity.devices.on_refused(&name, &identity, ReasonCode::ProtocolError.code(), why, now_ms);
+            }
+            io::ErrorKind::UnexpectedEof => activity.devices.on_aborted(&name, &identity, why, now_ms),
+            _ => {}
+        }
+    }
+
+    /// Records a refusal that precedes the client identifier, such as for TLS on a plaintext port.
+    pub(super) fn record_invalid_connect(&mut self, event: &Event) {
+        let Event::ClientTrouble { who, trouble: IncidentKind::Refused, code, why, .. } = event else {
+            return;
+        };
+        // A health check may stay connected without sending anything.
+        if who.client_id.is_none() && is_client_error(*code) && !why.starts_with(CONNECT_TIMED_OUT) {
+            let now_ms = self.cluster_time_ms();
+            if let Some(activity) = self.activity() {
+                activity.devices.on_refused(&handshake_record_name(&who.peer), who, *code, why, now_ms);
+            }
         }
     }
 

@@ -453,6 +453,7 @@ impl<S: Stream> Node<S> {
             Output::MembersChanged { request, result } => self.admin.decided(request, result),
             Output::Event(mut event) => {
                 self.add_cause(&mut event);
+                self.record_invalid_connect(&event);
                 if let Event::LeaderKnown { shard, .. } = event {
                     self.peers.leader_known(shard);
                 }

@@ -5,6 +5,7 @@ use super::search::Search;
 use crate::node::member_calls::MemberCall;
 use crate::production::ProductionNode;
 use broker_core::ids::ConnId;
+use broker_core::internal::activity::DeviceRecord;
 use broker_core::internal::admin::browse::Browser;
 use broker_core::view::ClientView;
 use quorate_common::admin_types::node::Client;
@@ -66,12 +67,29 @@ impl MemberCall for ListClients {
 }
 
 impl ListClients {
-    pub fn run(self, browser: &Browser<'_>, node: u32) -> Result<PartialPage<Connection>, String> {
+    pub fn run(self, node: &ProductionNode, own: u32) -> Result<PartialPage<Connection>, String> {
+        let mut node = node.borrow_mut();
+        let mut page = self.page(&node.browse().map_err(|error| error.to_string())?, own)?;
+        for connection in &mut page.items {
+            let record = node.activity().and_then(|activity| activity.devices.get(&connection.client.client));
+            let counts = record.map(DeviceRecord::counts);
+            (connection.published, connection.denied) =
+                counts.map(|counts| (counts.published, counts.denied)).unzip();
+        }
+        Ok(page)
+    }
+
+    fn page(self, browser: &Browser<'_>, node: u32) -> Result<PartialPage<Connection>, String> {
         let search = self.search.into_matcher();
         let found = select(browser, &self.selector)?.filter(|(_, view)| {
             search.includes([&*view.client, view.user.as_deref().unwrap_or_default(), &view.address])
         });
-        let connections = found.map(|(_, view)| Connection { node, client: Client::from(view) });
+        let connections = found.map(|(_, view)| Connection {
+            node,
+            client: Client::from(view),
+            published: None,
+            denied: None,
+        });
         Ok(self.pager.partial(connections, |connection| sort_key(self.sort, connection)))
     }
 }

@@ -181,7 +181,7 @@ impl Lookup {
     pub fn run(self, browser: &Browser<'_>, node: u32) -> Found {
         let connection = browser.client(&self.client).map(|entry| ConnectionDetails {
             device: None,
-            connection: Connection { node, client: entry.view.into() },
+            connection: Connection { node, client: entry.view.into(), published: None, denied: None },
             keep_alive_s: entry.keep_alive_s,
             will_topic: entry.will_topic.map(ToString::to_string),
             filters: subscriptions(&entry.subscriptions),

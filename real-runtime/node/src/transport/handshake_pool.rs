@@ -65,6 +65,15 @@ pub(crate) struct HandshakeSlot {
     pub(crate) quota: ReadQuota,
 }
 
+/// The error of a handshake.
+pub(super) trait HandshakeError: fmt::Display {
+    /// `InvalidData` if the peer is misconfigured, and `UnexpectedEof` if it has left after its first message.
+    /// `Other` says nothing about a device: a TCP or HTTP health check can be the cause.
+    fn rejection_kind(&self) -> io::ErrorKind {
+        io::ErrorKind::Other
+    }
+}
+
 pub(super) type HandshakeResult<T> = io::Result<(T, SocketAddr)>;
 
 /// A listener and its accepted connections whose handshake is still in progress.
@@ -124,7 +133,7 @@ impl<L: Listener, T: 'static> HandshakePool<L, T> {
     ) -> HandshakeResult<T>
     where
         F: Future<Output = Result<(T, SocketAddr), E>> + 'static,
-        E: fmt::Display + 'static,
+        E: HandshakeError + 'static,
     {
         loop {
             match self.poll_next().await {
@@ -147,7 +156,13 @@ impl<L: Listener, T: 'static> HandshakePool<L, T> {
                         let done = run(handshake, handshake_timeout, eviction).await;
                         candidate.withdraw();
                         done.map_err(|error| {
-                            io::Error::other(RejectedConnection { peer, why: error.to_string() })
+                            let kind = match &error {
+                                HandshakeFailure::Failed(error) => error.rejection_kind(),
+                                HandshakeFailure::TimedOut | HandshakeFailure::Evicted => {
+                                    io::ErrorKind::Other
+                                }
+                            };
+                            io::Error::new(kind, RejectedConnection { peer, why: error.to_string() })
                         })
                     });
                     if let Some(slots) = &mut self.slots {
@@ -207,6 +222,8 @@ mod tests {
     use tokio::io::{Empty, empty};
     use tokio::runtime::{Builder, LocalOptions};
     use tokio::time::sleep;
+
+    impl super::HandshakeError for io::Error {}
 
     /// A listen backlog whose connections come from descending ports, down to 0.
     struct Backlog(u16);

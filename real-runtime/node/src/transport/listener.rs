@@ -3,7 +3,7 @@
 //! optional.
 
 use super::admission::{Admission, Permit};
-use super::handshake_pool::{HandshakeLimits, HandshakePool, HandshakeResult, HandshakeSlot};
+use super::handshake_pool::{HandshakeError, HandshakeLimits, HandshakePool, HandshakeResult, HandshakeSlot};
 use super::proxy_protocol::listener::{Forwarded, ProxyListener};
 use super::rebinding::Rebinding;
 use super::stream::SecureStream;
@@ -237,6 +237,18 @@ where
             })
         };
         pool.next(begin).await
+    }
+}
+
+impl HandshakeError for UpgradeError {
+    fn rejection_kind(&self) -> io::ErrorKind {
+        match self {
+            UpgradeError::Handshake(_) => io::ErrorKind::Other,
+            UpgradeError::ForbiddenOrigin(_)
+            | UpgradeError::MissingSubprotocol
+            | UpgradeError::UnsupportedVersion(_)
+            | UpgradeError::TooLarge => io::ErrorKind::InvalidData,
+        }
     }
 }
 

@@ -28,6 +28,9 @@ pub(super) fn routes() -> Vec<Route> {
         Route::new(Method::POST, "/clients/balance", "Run a round of balancing", handlers::clients::balance)
             .bulk(),
         Route::new(Method::GET, "/devices", "List the devices, connected or not; those with a problem come first", handlers::devices::list),
+        Route::new(Method::DELETE, "/devices", "Forget devices and their incidents until their next activity", handlers::devices::forget),
+        Route::new(Method::GET, "/devices/problems", "List the problems, grouped by the user and address of the failed attempts", handlers::devices::problems),
+        Route::new(Method::GET, "/devices/summary", "Count the problems and the unused users", handlers::devices::summary),
         Route::new(Method::GET, "/device", "Get the record of a device", handlers::devices::show),
         Route::new(Method::GET, "/topics", "List one level of the topic tree; `total` is a lower bound", handlers::devices::list_topics),
         Route::new(Method::GET, "/topic", "Get the last value of a topic; the admin role gets up to 1 KiB", handlers::devices::show_topic),
@@ -59,6 +62,7 @@ pub(super) fn routes() -> Vec<Route> {
             .bulk()
             .with_body_limit(|_| handlers::backup::RESTORE_BYTES_MAX),
         Route::new(Method::GET, "/users", "List the users with passwords", handlers::access::users::list),
+        Route::new(Method::GET, "/users/unused", "List the users without a recorded login", handlers::devices::unused_users),
         Route::new(Method::POST, "/users", "Add a user", handlers::access::users::add),
         Route::new(Method::POST, "/users/import", "Add many users, or none", handlers::access::users::import)
             .with_body_limit(|_| handlers::access::users::IMPORT_BYTES_MAX),

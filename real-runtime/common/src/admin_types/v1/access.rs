@@ -1,6 +1,7 @@
 //! Users, access rules, bans, revoked certificates, run-time limits and configuration reloads.
 
 use super::List;
+use super::devices::Occurrence;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -39,6 +40,23 @@ pub struct User {
     /// Whether the user was removed. A removed user is listed only while the password file still has
     /// an entry, which has no effect.
     pub is_removed: bool,
+    /// With `logins=true`, the last accepted login, if one is recorded. The detail is the client identifier.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_login: Option<Occurrence>,
+}
+
+/// Selects a page of users.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct UsersQuery {
+    /// A part of the name, in any case.
+    pub search: Option<String>,
+    /// Adds each user's last login, for which the node asks all members.
+    pub logins: Option<bool>,
+    /// The maximum number of items: 1 to 1000, by default 100.
+    pub limit: Option<usize>,
+    /// The `next_cursor` of the previous page.
+    pub cursor: Option<String>,
 }
 
 /// One page of users.

@@ -55,6 +55,10 @@ pub struct Connection {
     pub node: u32,
     #[serde(flatten)]
     pub client: Client,
+    /// The valid and authorized publishes of all connections with this client identifier.
+    pub published: Option<u64>,
+    /// The refused publishes and subscriptions of all connections with this client identifier.
+    pub denied: Option<u64>,
 }
 
 /// A connected client with its settings and subscriptions.

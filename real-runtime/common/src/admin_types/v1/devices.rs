@@ -44,6 +44,8 @@ pub struct Device {
     pub last_disconnect: Option<Occurrence>,
     /// The last refused login, publish or subscription.
     pub last_refusal: Option<Occurrence>,
+    /// The last failed handshake from the device's IP address, which other clients may share.
+    pub last_failed_handshake: Option<Occurrence>,
     /// Accepted logins.
     pub connects: u64,
     /// Valid and authorized publishes.
@@ -56,7 +58,7 @@ pub struct Device {
 }
 
 /// An event in the history of a device.
-#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Occurrence {
     /// Unix time.
     pub time_ms: u64,
@@ -67,10 +69,33 @@ pub struct Occurrence {
 /// The most probable reason why a device does not work.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct DeviceProblem {
-    /// `refused`, `duplicate_id`, `disconnected`, `denied`, `dropped` or `silent`. Further kinds may be
-    /// added.
+    /// `handshake`, `refused`, `duplicate_id`, `disconnected`, `denied`, `reboot_loop`, `dropped` or
+    /// `silent`. Further kinds may be added.
     pub kind: String,
     pub detail: String,
+    /// The age of the last incident or, for `silent`, of the last message.
+    pub age_s: Option<u64>,
+    /// The number of client identifiers in this row of `/devices/problems`; 1 in other routes.
+    pub identifiers: Option<u64>,
+}
+
+/// The lengths of two lists. They can be some seconds old.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct DeviceSummary {
+    /// The number of rows of `/devices/problems`.
+    pub problems: u64,
+    /// The number of users without a recorded login.
+    pub unused_users: u64,
+}
+
+/// Selects the devices to forget. Exactly one field is required.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ForgetQuery {
+    /// A client identifier. It also selects the others in its row of `/devices/problems`.
+    pub id: Option<String>,
+    /// A part of the client identifier, user, address or last topic, in any case.
+    pub search: Option<String>,
 }
 
 /// Selects a page of the topic tree.
@@ -140,7 +165,7 @@ pub struct SilenceQuery {
     pub filter: String,
 }
 
-/// The number of topics that are no longer watched.
+/// The number of forgotten topics or device records.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Forgotten {
     pub forgotten: u64,

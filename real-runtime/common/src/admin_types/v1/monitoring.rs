@@ -3,6 +3,7 @@
 use crate::admin_types::node::Alert;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// Selects log events.
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -65,6 +66,8 @@ pub struct Sample {
     pub sent: f64,
     /// Messages dropped per second.
     pub dropped: f64,
+    /// The same by reason, such as `queue_full`, or `not_authorized` for denied publishes.
+    pub dropped_by_reason: BTreeMap<String, f64>,
     /// Publishes acknowledged per second.
     pub acknowledgements: f64,
     pub connections: u64,

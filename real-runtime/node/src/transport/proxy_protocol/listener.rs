@@ -2,7 +2,7 @@
 //! the real client's address.
 
 use super::{Header, ProxyHeaderError, read_header, tlv};
-use crate::transport::handshake_pool::{HandshakeLimits, HandshakePool};
+use crate::transport::handshake_pool::{HandshakeError, HandshakeLimits, HandshakePool};
 use crate::transport::{Listener, RejectedConnection, Stream};
 use quorate_common::config::{LoginPolicy, Network};
 use std::fmt;
@@ -106,6 +106,8 @@ where
         }
     }
 }
+
+impl HandshakeError for ProxyHeaderError {}
 
 impl<L> Listener for ProxyListener<L>
 where

@@ -7,7 +7,7 @@ use super::peer_certificates::PeerCertificate;
 use super::{PeerKind, certificate, handshake_errors};
 use crate::transport::Stream;
 use crate::transport::admission::Permit;
-use crate::transport::handshake_pool::HandshakeSlot;
+use crate::transport::handshake_pool::{HandshakeError, HandshakeSlot};
 use crate::transport::read_quota::Metered;
 use rustls::server::Acceptor;
 use std::fmt;
@@ -29,7 +29,10 @@ pub struct Accepted<S> {
 /// The reason why an inbound TLS connection was not accepted.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum AcceptError {
-    /// The handshake failed.
+    /// The peer sent no valid `ClientHello`.
+    #[error("{}", handshake_errors::describe_inbound(*.0, .1))]
+    Hello(PeerKind, io::Error),
+    /// The handshake failed later.
     #[error("{}", handshake_errors::describe_inbound(*.0, .1))]
     Handshake(PeerKind, io::Error),
     /// None of the peer's cipher suites is usable. Holds the explanation.
@@ -43,6 +46,17 @@ pub(crate) enum AcceptError {
     Certificate(#[from] InvalidCertificate),
 }
 
+impl HandshakeError for AcceptError {
+    fn rejection_kind(&self) -> io::ErrorKind {
+        let is_abort = |error| handshake_errors::tls_error(error).is_none();
+        match self {
+            AcceptError::Hello(_, error) if is_abort(error) => io::ErrorKind::Other,
+            AcceptError::Handshake(_, error) if is_abort(error) => io::ErrorKind::UnexpectedEof,
+            _ => io::ErrorKind::InvalidData,
+        }
+    }
+}
+
 /// Performs the server side of the handshake, and verifies the peer's certificate if there is one.
 pub(crate) async fn accept<S: Stream>(
     stream: S,
@@ -53,7 +67,9 @@ pub(crate) async fn accept<S: Stream>(
 ) -> Result<Accepted<S>, AcceptError> {
     let failed = |error| AcceptError::Handshake(peer_kind, error);
     let stream = Metered::new(stream, slot.quota);
-    let start = LazyConfigAcceptor::new(Acceptor::default(), stream).await.map_err(failed)?;
+    let start = LazyConfigAcceptor::new(Acceptor::default(), stream)
+        .await
+        .map_err(|error| AcceptError::Hello(peer_kind, error))?;
     slot.candidate.withdraw();
     let config = keys.config_for(peer_kind, start.client_hello().named_groups().unwrap_or_default());
     let offered = OfferedSuites::of(start.client_hello().cipher_suites(), config.crypto_provider());

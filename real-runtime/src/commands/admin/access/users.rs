@@ -5,6 +5,7 @@ use super::user_import;
 use crate::commands::admin::api::{AdminOptions, Api, with_query};
 use crate::commands::admin::confirm::Confirmation;
 use crate::commands::admin::render::{print_result, table};
+use crate::commands::admin::traffic::listing::{ago, list_table};
 use crate::commands::passwd::read_password;
 use clap::{Args, Subcommand};
 use quorate_common::admin_types::v1::access::{SettingsChanged, User, UserPage, UserPassword};
@@ -23,7 +24,11 @@ pub(crate) struct Options {
 #[derive(Subcommand)]
 enum Action {
     /// List the users with passwords
-    List,
+    List {
+        /// Show each user's last login
+        #[arg(long)]
+        logins: bool,
+    },
     /// Add a user
     Add {
         #[command(flatten)]
@@ -68,7 +73,8 @@ struct PasswordOptions {
 /// Runs the subcommand with its parsed arguments.
 pub(in crate::commands) fn execute(Options { admin, action }: &Options) -> Result<(), Failure> {
     match action {
-        Action::List => list(&mut admin.connect()?, admin),
+        Action::List { logins: false } => list(&mut admin.connect()?, admin),
+        Action::List { logins: true } => list_logins(&mut admin.connect()?, admin),
         Action::Import(options) => user_import::execute(admin, options),
         Action::Add { user, confirmation } => {
             let mut api = admin.connect()?;
@@ -116,6 +122,16 @@ fn list(api: &mut Api, admin: &AdminOptions) -> Result<(), Failure> {
         };
         let users = table(["user", "source", "scram", "remark"], page.list.items.iter().map(row));
         if passwords_required { users } else { users + &notes(&["passwords are not checked"]) }
+    })
+}
+
+fn list_logins(api: &mut Api, admin: &AdminOptions) -> Result<(), Failure> {
+    let list = api.list::<User>("/users?logins=true", None)?;
+    print_result(admin.format, &list, |list| {
+        list_table(list, true, ["user", "last login", "client"], |user| match &user.last_login {
+            Some(login) => [user.name.clone(), ago(Some(login.age_s)), login.detail.clone()],
+            None => [user.name.clone(), "never".to_owned(), "-".to_owned()],
+        })
     })
 }
 

@@ -80,7 +80,7 @@ pub(in crate::commands) fn execute(Options { admin, action }: &Options) -> Resul
 
 fn list(admin: &AdminOptions, path: &str, limit: ListLimit) -> Result<(), Failure> {
     let header = ["client", "user", "node", "address", "connected", "received", "sent"];
-    print_list(admin, path, limit, header, |Connection { node, client }| {
+    print_list(admin, path, limit, header, |Connection { node, client, .. }| {
         [
             client.client.clone(),
             or_dash(client.user.as_ref()),

@@ -1,13 +1,20 @@
 //! `quorate devices`: shows the record of each client identifier, connected or not.
 
-use super::listing::{ClientId, ListLimit, counted, duration, or_dash, print_list};
-use crate::commands::admin::access::shared::print_change;
+use super::listing::{ClientId, ListLimit, ago, counted, list_table, or_dash, print_list};
+use crate::commands::admin::access::shared::{notes, print_change};
 use crate::commands::admin::api::{AdminOptions, with_query};
 use crate::commands::admin::render::{fields, print_result};
 use crate::commands::args::one_of;
+use broker_core::internal::activity::host_of;
 use clap::{Args, Subcommand};
-use quorate_common::admin_types::v1::devices::{Device, Occurrence, PresenceTopics};
+use hyper::{Method, StatusCode};
+use quorate_common::admin_types::v1::List;
+use quorate_common::admin_types::v1::devices::{Device, Forgotten, Occurrence, PresenceTopics};
 use quorate_common::error::Failure;
+use serde::Serialize;
+
+/// The number of unused users that are named below the table of problems.
+const UNUSED_NAMES_MAX: usize = 20;
 
 /// Find out when a device last published, and why it stopped
 #[derive(Args)]
@@ -42,6 +49,15 @@ enum Action {
     },
     /// Show the record of a device
     Show(ClientId),
+    /// Remove devices and their problems from the lists, until their next activity
+    Forget {
+        /// A client identifier, which stands for its whole row of `devices problems`
+        #[arg(value_name = "CLIENT", required_unless_present = "search")]
+        id: Option<String>,
+        /// All devices with this text in the client identifier, user, address or last topic
+        #[arg(long, value_name = "TEXT", conflicts_with = "id")]
+        search: Option<String>,
+    },
     /// Publish connects and disconnects as $SYS topics, on all nodes
     Presence {
         /// The new state [default: show it]
@@ -50,26 +66,71 @@ enum Action {
     },
 }
 
+/// The result of `devices problems`.
+#[derive(Serialize)]
+struct ProblemReport {
+    #[serde(flatten)]
+    list: List<Device>,
+    unused_users: Option<List<String>>,
+}
+
 /// Runs the subcommand with its parsed arguments.
 pub(in crate::commands) fn execute(Options { admin, action }: &Options) -> Result<(), Failure> {
     match action {
-        Action::Problems { search, limit } => {
-            problems(admin, &with_query("/devices?state=problem", &[("search", search)]), *limit)
-        }
+        Action::Problems { search, limit } => problems(admin, search.as_deref(), *limit),
         Action::List { search, state, limit } => {
             list(admin, &with_query("/devices", &[("search", search), ("state", state)]), *limit)
         }
         Action::Show(client) => show(admin, client),
+        Action::Forget { id, search } => {
+            let path = with_query("/devices", &[("id", id), ("search", search)]);
+            let result: Forgotten = admin.connect()?.delete(&path)?;
+            print_result(admin.format, &result, |result| {
+                format!("forgot {}", counted(result.forgotten, "record"))
+            })
+        }
         Action::Presence { switch } => presence(admin, *switch),
     }
 }
 
-fn problems(admin: &AdminOptions, path: &str, limit: ListLimit) -> Result<(), Failure> {
-    let header = ["client", "last seen", "problem", "cause"];
-    print_list(admin, path, limit, header, |device: &Device| {
-        let (kind, cause) = device.problem.as_ref().map(|problem| (&problem.kind, &problem.detail)).unzip();
-        [device.client.clone(), ago(device.last_seen_age_s), or_dash(kind), or_dash(cause)]
+fn problems(admin: &AdminOptions, search: Option<&str>, limit: ListLimit) -> Result<(), Failure> {
+    let mut api = admin.connect()?;
+    let path = |route| with_query(route, &[("search", search)]);
+    // A node of an earlier release has neither groups nor unused users. The empty page is refused at no cost.
+    let is_older = api.send(Method::GET, "/devices/problems?limit=0", None)?.status == StatusCode::NOT_FOUND;
+    let route = if is_older { "/devices?state=problem" } else { "/devices/problems" };
+    let report = ProblemReport {
+        list: api.list(&path(route), limit.get())?,
+        unused_users: (!is_older).then(|| api.list(&path("/users/unused"), limit.get())).transpose()?,
+    };
+    print_result(admin.format, &report, |ProblemReport { list, unused_users }| {
+        let header = ["client", "last seen", "problem", "last incident", "user", "address", "cause"];
+        list_table(list, true, header, problem_row)
+            + &notes(unused_users.as_ref().and_then(describe_unused).as_slice())
     })
+}
+
+fn problem_row(device: &Device) -> [String; 7] {
+    let problem = device.problem.as_ref();
+    let cause = problem.map(|problem| match problem.identifiers {
+        Some(count @ 2..) => format!("{} ({count} client identifiers)", problem.detail),
+        _ => problem.detail.clone(),
+    });
+    [
+        device.client.clone(),
+        ago(device.last_seen_age_s),
+        or_dash(problem.map(|problem| &problem.kind)),
+        ago(problem.and_then(|problem| problem.age_s)),
+        or_dash(device.user.as_ref()),
+        host_of(&device.address).to_owned(),
+        or_dash(cause),
+    ]
+}
+
+fn describe_unused(users: &List<String>) -> Option<String> {
+    let names = users.items.chunks(UNUSED_NAMES_MAX).next()?;
+    let rest = if users.total > names.len() as u64 { ", ...; see `quorate users list --logins`" } else { "" };
+    Some(format!("{} never connected: {}{rest}", counted(users.total, "user"), names.join(", ")))
 }
 
 fn list(admin: &AdminOptions, path: &str, limit: ListLimit) -> Result<(), Failure> {
@@ -106,7 +167,7 @@ fn show(admin: &AdminOptions, client: &ClientId) -> Result<(), Failure> {
 }
 
 /// The fields that `quorate clients show` prints too.
-pub(super) fn history(device: &Device) -> [(&'static str, String); 8] {
+pub(super) fn history(device: &Device) -> [(&'static str, String); 9] {
     let last = |last: &Option<Occurrence>| {
         or_dash(last.as_ref().map(|last| format!("{}: {}", ago(Some(last.age_s)), last.detail)))
     };
@@ -114,6 +175,7 @@ pub(super) fn history(device: &Device) -> [(&'static str, String); 8] {
         ("last publish", last(&device.last_publish)),
         ("last close", last(&device.last_disconnect)),
         ("last refusal", last(&device.last_refusal)),
+        ("handshake", last(&device.last_failed_handshake)),
         ("logins", device.connects.to_string()),
         ("published", counted(device.published, "message")),
         ("denied", counted(device.denied, "request")),
@@ -135,8 +197,4 @@ fn presence(admin: &AdminOptions, switch: Option<bool>) -> Result<(), Failure> {
     };
     let presence = PresenceTopics { enabled };
     print_change(admin.format, &api.put("/presence", &presence)?, &describe(&presence))
-}
-
-fn ago(seconds: Option<u64>) -> String {
-    or_dash(seconds.map(|seconds| format!("{} ago", duration(seconds))))
 }

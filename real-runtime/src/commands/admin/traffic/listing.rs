@@ -38,25 +38,42 @@ pub(in crate::commands::admin) struct ListLimit {
     limit: Option<u32>,
 }
 
+impl ListLimit {
+    pub(super) fn get(self) -> Option<usize> {
+        self.limit.map(|limit| limit as usize)
+    }
+}
+
 /// Prints the list at `path` as a table.
 pub(in crate::commands::admin) fn print_list<T: Serialize + DeserializeOwned, const N: usize>(
     admin: &AdminOptions,
     path: &str,
-    ListLimit { limit }: ListLimit,
+    limit: ListLimit,
     header: [&str; N],
     row: impl Fn(&T) -> [String; N],
 ) -> Result<(), Failure> {
-    let list: List<T> = admin.connect()?.list(path, limit.map(|limit| limit as usize))?;
-    print_result(admin.format, &list, |list| {
-        let mut text = table(header, list.items.iter().map(row));
-        if list.next_cursor.is_some() {
-            // The topic tree does not count the items of other pages.
-            let total =
-                if path.starts_with("/topics") { String::new() } else { format!(" of {}", list.total) };
-            text += &format!("the first {}{total}\n", list.items.len());
-        }
-        text + if list.is_complete { "" } else { INCOMPLETE }
-    })
+    let list: List<T> = admin.connect()?.list(path, limit.get())?;
+    // The topic tree does not count the items of other pages.
+    print_result(admin.format, &list, |list| list_table(list, !path.starts_with("/topics"), header, row))
+}
+
+/// The table of a list, and a line for any items that it lacks.
+pub(in crate::commands::admin) fn list_table<T, const N: usize>(
+    list: &List<T>,
+    has_total: bool,
+    header: [&str; N],
+    row: impl Fn(&T) -> [String; N],
+) -> String {
+    let mut text = table(header, list.items.iter().map(row));
+    if list.next_cursor.is_some() {
+        let total = if has_total { format!(" of {}", list.total) } else { String::new() };
+        text += &format!("the first {}{total}\n", list.items.len());
+    }
+    text + if list.is_complete { "" } else { INCOMPLETE }
+}
+
+pub(in crate::commands::admin) fn ago(seconds: Option<u64>) -> String {
+    or_dash(seconds.map(|seconds| format!("{} ago", duration(seconds))))
 }
 
 pub(in crate::commands::admin) fn or_dash(value: Option<impl ToString>) -> String {

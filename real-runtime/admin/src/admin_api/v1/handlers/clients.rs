@@ -58,6 +58,8 @@ pub(in crate::admin_api::v1) async fn show(
         .refresh(call.cluster(), Flush::Device(details.connection.client.client.clone()))
         .await;
     details.device = super::devices::with_view(&call, |view| view.get(&details.connection.client.client));
+    (details.connection.published, details.connection.denied) =
+        details.device.as_ref().map(|device| (device.published, device.denied)).unzip();
     Ok(Json(ConnectionDetails { is_complete: members.has_all_shards, ..details }))
 }
 

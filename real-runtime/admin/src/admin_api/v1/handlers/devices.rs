@@ -5,14 +5,22 @@ use crate::admin_api::activity::{cluster_time_ms, records};
 use crate::admin_api::v1::body::Json;
 use crate::admin_api::v1::call::Call;
 use crate::admin_api::v1::error::ApiError;
+use quorate_common::admin_types::to_json;
 use quorate_common::admin_types::v1::clients::IdQuery;
-use quorate_common::admin_types::v1::devices::{Device, DevicesQuery, TopicNode, TopicTreeQuery, TopicValue};
+use quorate_common::admin_types::v1::devices::{
+    Device, DeviceSummary, DevicesQuery, ForgetQuery, Forgotten, TopicNode, TopicTreeQuery, TopicValue,
+};
 use quorate_common::admin_types::v1::messages::TopicQuery;
-use quorate_common::admin_types::v1::{List, Role};
+use quorate_common::admin_types::v1::{List, PageQuery, Role};
 use quorate_node::queries::devices::DeviceView;
 use quorate_node::queries::page::Pager;
 use quorate_node::queries::search::Search;
 use quorate_node::queries::topic_tree::{ListTopicLevel, ReadTopicValue};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// The time for which a summary is reused. Each record adds a millisecond, which bounds the cost of polling.
+const SUMMARY_LIFETIME: Duration = Duration::from_secs(3);
 
 pub(in crate::admin_api::v1) async fn list(
     call: Call,
@@ -23,6 +31,74 @@ pub(in crate::admin_api::v1) async fn list(
     let flush = if pager.after.is_none() { Flush::All } else { Flush::Nothing };
     let is_complete = call.server.activity.refresh(call.cluster(), flush).await;
     Ok(Json(List { is_complete, ..with_view(&call, |view| view.list(search, query.state, &pager)) }))
+}
+
+pub(in crate::admin_api::v1) async fn problems(
+    call: Call,
+    query: PageQuery,
+    (): (),
+) -> Result<Json<List<Device>>, ApiError> {
+    let (search, pager) = (Search::parse(query.search)?, Pager::new(query.limit, query.cursor.as_deref())?);
+    let flush = if pager.after.is_none() { Flush::All } else { Flush::Nothing };
+    let is_complete = call.server.activity.refresh(call.cluster(), flush).await;
+    Ok(Json(List { is_complete, ..with_view(&call, |view| view.problems(search, &pager)) }))
+}
+
+pub(in crate::admin_api::v1) async fn summary(
+    call: Call,
+    (): (),
+    (): (),
+) -> Result<Json<DeviceSummary>, ApiError> {
+    let cache = &call.server.device_summary;
+    if let Some((summary, _)) = cache.get().filter(|(_, expiry)| Instant::now() < *expiry) {
+        return Ok(Json(summary));
+    }
+    // Without their latest traffic, the devices of other members would seem silent.
+    call.server.activity.refresh(call.cluster(), Flush::All).await;
+    let (users, pager) = (call.node().borrow().password_users(), Pager { limit: 1, after: None });
+    Ok(Json(with_view(&call, |view| {
+        let unused_users = view.unused_users(&users, Search::default(), &pager).total;
+        let summary = DeviceSummary { problems: view.problem_count() as u64, unused_users };
+        let lifetime = SUMMARY_LIFETIME + Duration::from_millis(view.devices.iter().count() as u64);
+        cache.set(Some((summary, Instant::now() + lifetime)));
+        summary
+    })))
+}
+
+pub(in crate::admin_api::v1) async fn unused_users(
+    call: Call,
+    query: PageQuery,
+    (): (),
+) -> Result<Json<List<String>>, ApiError> {
+    let (search, pager) = (Search::parse(query.search)?, Pager::new(query.limit, query.cursor.as_deref())?);
+    let is_complete = call.server.activity.refresh(call.cluster(), Flush::Nothing).await;
+    let users = call.node().borrow().password_users();
+    Ok(Json(List { is_complete, ..with_view(&call, |view| view.unused_users(&users, search, &pager)) }))
+}
+
+pub(in crate::admin_api::v1) async fn forget(
+    call: Call,
+    query: ForgetQuery,
+    (): (),
+) -> Result<Json<Forgotten>, ApiError> {
+    call.audit(to_json(&query));
+    if query.id.is_some() == query.search.as_ref().is_some_and(|text| !text.is_empty()) {
+        return Err(ApiError::bad_request("select the devices by either `id` or a non-empty `search`"));
+    }
+    let search = Search::parse(query.search)?;
+    let is_complete = call.server.activity.refresh(call.cluster(), Flush::All).await;
+    let names =
+        with_view(&call, |view| query.id.map_or_else(|| view.matching(search), |id| view.group_of(&id)));
+    if names.is_empty() {
+        return Err(ApiError::missing("device matches", is_complete));
+    }
+    let now_ms = cluster_time_ms(call.node());
+    for name in &names {
+        records(call.node()).devices.forget(name, now_ms);
+    }
+    call.server.device_summary.set(None);
+    call.server.activity_file.save_now().await;
+    Ok(Json(Forgotten { forgotten: names.len() as u64 }))
 }
 
 pub(in crate::admin_api::v1) async fn show(

@@ -37,6 +37,7 @@ pub(in crate::admin_api::v1) struct Interval {
     received: u64,
     sent: u64,
     dropped: u64,
+    dropped_by_reason: Vec<(String, u64)>,
     connections: u64,
     cpu_ms: u64,
     memory_bytes: Option<u64>,
@@ -97,10 +98,15 @@ fn difference(before: &NodeMetrics, after: &NodeMetrics) -> Interval {
         let bounds = LATENCY_BOUNDS_US.into_iter().chain([u64::MAX]);
         bounds.zip(counts.map(|(new, old)| new.saturating_sub(old))).filter(|(_, count)| *count > 0).collect()
     };
+    let drops = after.view.counters.messages_dropped.iter().filter_map(|(reason, count)| {
+        let earlier = before.view.counters.messages_dropped.get(reason).unwrap_or(&0);
+        (count > earlier).then(|| (reason.name().to_owned(), count - earlier))
+    });
     Interval {
         received: growth(|metrics| metrics.view.counters.messages_received),
         sent: growth(|metrics| metrics.view.counters.messages_sent),
         dropped: growth(|metrics| metrics.view.counters.messages_dropped.values().sum()),
+        dropped_by_reason: drops.collect(),
         connections: after.view.connections,
         cpu_ms: growth(|metrics| metrics.host.cpu_ms),
         memory_bytes: after.host.memory_bytes,
@@ -147,11 +153,19 @@ fn sample(time_ms: u64, intervals: &[(NodeId, Interval)]) -> Sample {
         cpu: rounded(rate(interval.cpu_ms, interval) / 1e3),
         memory_bytes: interval.memory_bytes,
     });
+    let mut dropped_by_reason = BTreeMap::new();
+    for interval in all() {
+        for (reason, count) in &interval.dropped_by_reason {
+            let sum = dropped_by_reason.entry(reason.clone()).or_insert(0.0);
+            *sum = rounded(*sum + rate(*count, interval));
+        }
+    }
     Sample {
         time_ms,
         received: total(|interval| interval.received),
         sent: total(|interval| interval.sent),
         dropped: total(|interval| interval.dropped),
+        dropped_by_reason,
         acknowledgements: total(|interval| interval.latencies[0].iter().map(|(_, count)| count).sum()),
         connections: all().map(|interval| interval.connections).sum(),
         acknowledged,
@@ -196,6 +210,7 @@ mod tests {
             time_ms,
             elapsed_ms,
             received: 100,
+            dropped_by_reason: vec![("queue_full".to_owned(), 10)],
             cpu_ms: 500,
             latencies: [vec![bucket], vec![], vec![(u64::MAX, 1)], vec![]],
             ..Interval::default()
@@ -205,6 +220,7 @@ mod tests {
         let samples = merge([(NodeId(1), first), (NodeId(2), second)], 9_999);
         let [sample] = &samples[..] else { panic!("{samples:?}") };
         assert_eq!((sample.received, sample.acknowledgements, sample.nodes[1].cpu), (70.0, 35.0, 0.25));
+        assert_eq!(sample.dropped_by_reason, [("queue_full".to_owned(), 7.0)].into());
         assert_eq!(sample.acknowledged, Percentiles { p50: Some(100), p99: Some(990) });
         assert_eq!((sample.delivered.p50, sample.replicated.p99), (None, Some(10_000_000)));
     }

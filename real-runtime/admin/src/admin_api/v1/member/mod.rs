@@ -13,7 +13,7 @@ use quorate_node::queries::{clients, dead_letters, sessions, stuck, topic_tree, 
 /// Registers the RPC handlers on `node`, whose ID is `own`, and starts to record the node's statistics
 /// history.
 pub(in crate::admin_api) fn start(node: &ProductionNode, own: u32) {
-    register_read(node, move |call: clients::ListClients, browser| call.run(browser, own));
+    register(node, async move |call: clients::ListClients, node| call.run(&node, own));
     register_shard_read(node, move |call: sessions::Lookup, browser| Ok(call.run(browser, own)));
     register_shard_read(node, move |call: sessions::ListSessions, browser| Ok(call.run(browser, own)));
     register_shard_read(node, |call: sessions::QueueSizes, browser| Ok(call.run(browser)));

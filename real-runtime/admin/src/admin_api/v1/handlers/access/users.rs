@@ -3,15 +3,16 @@
 use super::commit::{check_string, commit};
 use crate::admin_api::access::calls::FindUsers;
 use crate::admin_api::access::session_cleanup;
+use crate::admin_api::activity::anti_entropy::Flush;
 use crate::admin_api::v1::body::Json;
 use crate::admin_api::v1::call::Call;
 use crate::admin_api::v1::error::ApiError;
+use crate::admin_api::v1::handlers::devices::with_view;
 use broker_core::internal::admin::{SETTINGS_BYTES_MAX, Settings};
 use hyper::StatusCode;
-use quorate_common::admin_types::v1::PageQuery;
 use quorate_common::admin_types::v1::access::{
     HashedUser, IMPORTED_USERS_MAX, SettingSource, SettingsChanged, User, UserImport, UserPage, UserPassword,
-    UserQuery,
+    UserQuery, UsersQuery,
 };
 use quorate_common::config::Config;
 use quorate_node::access::FileAccess;
@@ -30,11 +31,20 @@ type Changed = Result<Json<SettingsChanged>, ApiError>;
 
 pub(in crate::admin_api::v1) async fn list(
     call: Call,
-    query: PageQuery,
+    query: UsersQuery,
     (): (),
 ) -> Result<Json<UserPage>, ApiError> {
     let pager = Pager::<String>::new(query.limit, query.cursor.as_deref())?;
-    let search = Search::parse(query.search)?.into_matcher();
+    let mut page = read_page(&call, Search::parse(query.search)?, &pager);
+    if query.logins == Some(true) {
+        page.list.is_complete = call.server.activity.refresh(call.cluster(), Flush::Nothing).await;
+        with_view(&call, |view| view.add_last_logins(&mut page.list.items));
+    }
+    Ok(Json(page))
+}
+
+fn read_page(call: &Call, search: Search, pager: &Pager<String>) -> UserPage {
+    let search = search.into_matcher();
     let node = call.node().borrow();
     let (files, settings) = (node.file_access(), node.settings());
     let user = |name: &str, source, hash: Option<&str>| User {
@@ -43,6 +53,7 @@ pub(in crate::admin_api::v1) async fn list(
         scram: hash.is_some_and(is_scram),
         overrides_file: source == SettingSource::Cluster && files.hash_of(name).is_some(),
         is_removed: hash.is_none(),
+        last_login: None,
     };
     let (names, total) =
         node.user_names(&search, pager.after.as_deref().unwrap_or_default(), pager.limit + 1);
@@ -52,7 +63,7 @@ pub(in crate::admin_api::v1) async fn list(
     });
     let mut list = pager.page(page.collect(), |user| user.name.clone());
     list.total = total as u64;
-    Ok(Json(UserPage { list, passwords_required: users::are_required(files, &settings) }))
+    UserPage { list, passwords_required: users::are_required(files, &settings) }
 }
 
 pub(in crate::admin_api::v1) async fn add(call: Call, (): (), Json(request): Json<UserPassword>) -> Changed {

@@ -1,0 +1,106 @@
+//! Attributes failed attempts that do not name their device: handshakes, and logins with the identifier of
+//! another device. The address identifies the device, unless several devices share it.
+
+use super::DeviceView;
+use super::diagnosis::{Kind, ONE_OFF_RETIREMENT_MS, Problem, RECOVERY_MS, is_repeated};
+use super::entry::Entry;
+use broker_core::internal::activity::{DeviceRecord, HANDSHAKE_RECORD_PREFIX, Incident, host_of};
+use std::collections::HashMap;
+
+pub(super) fn is_handshake_record(name: &str, record: &DeviceRecord) -> bool {
+    !record.login.is_accepted && name.starts_with(HANDSHAKE_RECORD_PREFIX)
+}
+
+/// The last failure in a record of handshakes. An error explains more than a slightly later abort.
+pub(super) fn last_failure(record: &DeviceRecord) -> Option<&Incident> {
+    let error = record.last_refused_login.as_deref();
+    error
+        .filter(|error| record.last_seen_ms.saturating_sub(error.time_ms) < RECOVERY_MS)
+        .or(record.last_disconnect.as_deref())
+}
+
+/// The attempt in a record that may belong to another device.
+pub(super) fn find<'r>(view: &DeviceView<'r>, client: &str, record: &'r DeviceRecord) -> Option<Problem<'r>> {
+    if is_handshake_record(client, record) {
+        return Some(Problem::of_incident(Kind::Handshake, last_failure(record)?, &record.login));
+    }
+    let (login, refusal) = (view.foreign_attempt(record)?, record.last_refused_login.as_ref()?);
+    let owner = host_of(&record.login.address);
+    let detail =
+        format!("{}; it used the client identifier {client:?} of the device at {owner}", refusal.why);
+    Some(Problem { kind: Kind::Refused, detail: detail.into(), time_ms: refusal.time_ms, login })
+}
+
+/// Moves each of the `attempts` to its device. Those that remain are unresolved, and have no known device.
+pub(super) fn attribute<'r>(view: &DeviceView<'r>, attempts: &mut Vec<Entry<'r>>, devices: &mut [Entry<'r>]) {
+    if attempts.is_empty() {
+        return;
+    }
+    // All members must reach the same result, although their tables have different orders.
+    attempts.sort_by_key(|attempt| attempt.client);
+    let mut by_host: HashMap<&str, Vec<&mut Entry<'r>>> =
+        attempts.iter().map(|attempt| (attempt.host(), Vec::new())).collect();
+    for device in devices.iter_mut().filter(|device| !device.is_replaced) {
+        if let Some(neighbours) = by_host.get_mut(device.host()) {
+            neighbours.push(device);
+        }
+    }
+    by_host.values_mut().for_each(|neighbours| neighbours.sort_by_key(|device| device.user()));
+    attempts.retain(|attempt| {
+        let (Some(problem), Some(neighbours)) = (&attempt.problem, by_host.get_mut(attempt.host())) else {
+            return false;
+        };
+        let candidates = match problem.kind {
+            Kind::Handshake => 0..neighbours.len(),
+            _ => {
+                neighbours.partition_point(|device| device.user() < attempt.user())
+                    ..neighbours.partition_point(|device| device.user() <= attempt.user())
+            }
+        };
+        !explain(view, attempt.record, problem, &mut neighbours[candidates])
+    });
+}
+
+/// Joins the `problem` in `record` to the `candidates`. Returns whether it needs no row of its own.
+fn explain<'r>(
+    view: &DeviceView<'r>,
+    record: &DeviceRecord,
+    problem: &Problem<'r>,
+    candidates: &mut [&mut Entry<'r>],
+) -> bool {
+    let (errors, time_ms) = (record.history().errors, problem.time_ms);
+    // Some health checks abort a handshake, so an abort only explains the absence of a device.
+    let is_error = record.last_refused_login.as_ref().is_some_and(|error| error.time_ms == time_ms);
+    let is_missing = |device: &Entry<'_>| {
+        device.record.last_seen_ms < time_ms
+            && device.problem.as_ref().is_some_and(|own| own.kind.is_absence())
+    };
+    let has_ceased = view.has_ceased(time_ms, errors.interval_ms);
+    let is_repaired = match candidates {
+        [device] => {
+            let has_only_failed = is_error
+                && device.record.last_seen_ms < errors.first_ms
+                && !view.is_connected(device.record)
+                && !view.is_retired(device.client, device.record);
+            if is_missing(device) || has_only_failed {
+                device.problem = Some(Problem { login: &device.record.login, ..problem.clone() });
+                return true;
+            }
+            has_ceased && device.record.login.time_ms > time_ms
+        }
+        _ if problem.kind == Kind::Handshake => {
+            let is_repaired = has_ceased
+                && is_repeated(errors)
+                && candidates.iter().any(|device| device.record.login.time_ms > time_ms);
+            for device in candidates.iter_mut().filter(|device| !is_repaired && is_missing(device)) {
+                if let Some(own) = &mut device.problem {
+                    own.detail =
+                        format!("{}; a later handshake from its shared address failed", own.detail).into();
+                }
+            }
+            is_repaired
+        }
+        _ => has_ceased && is_repeated(errors),
+    };
+    !is_error || is_repaired || view.elapsed_ms(time_ms) > ONE_OFF_RETIREMENT_MS
+}

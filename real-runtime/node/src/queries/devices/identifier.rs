@@ -1,0 +1,40 @@
+//! Recognises client identifiers that a program has generated, such as `ESP32Client-3fa2`.
+
+/// A suffix of this length is longer than a MAC address or a serial number.
+const RANDOM_CHARS_MIN: usize = 16;
+
+/// A client identifier, split before the part that a program may have generated.
+#[derive(Clone, Copy)]
+pub(super) struct Identifier<'a> {
+    pub(super) prefix: &'a str,
+    suffix: &'a str,
+}
+
+impl<'a> Identifier<'a> {
+    pub(super) fn parse(client: &'a str) -> Self {
+        let stem = client.trim_end_matches(|c: char| c.is_ascii_alphanumeric());
+        let word = &client[stem.len()..];
+        let is_generated = match stem {
+            "" => word.len() >= 20,
+            _ => word.len() >= RANDOM_CHARS_MIN || word.contains(|c: char| c.is_ascii_digit()),
+        };
+        let fixed = if is_generated { stem } else { client };
+        // A UUID has several words. If this also takes letters of the fixed part, it always takes the same.
+        let prefix = fixed.trim_end_matches(|c: char| c.is_ascii_hexdigit() || c == '-');
+        let suffix = &client[prefix.len()..];
+        Identifier { prefix, suffix: suffix.split_once('-').map_or(suffix, |(_, rest)| rest) }
+    }
+
+    /// Whether the suffix is more than a short number, as in `freezer-12`.
+    pub(super) fn may_be_random(self) -> bool {
+        self.suffix_chars() >= 4
+    }
+
+    pub(super) fn is_random(self) -> bool {
+        self.suffix_chars() >= RANDOM_CHARS_MIN
+    }
+
+    fn suffix_chars(self) -> usize {
+        self.suffix.bytes().filter(u8::is_ascii_alphanumeric).count()
+    }
+}

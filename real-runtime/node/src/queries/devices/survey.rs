@@ -1,0 +1,54 @@
+//! Diagnoses all devices together, and groups their problems.
+
+use super::diagnosis::is_forgotten;
+use super::entry::Entry;
+use super::{DeviceView, attempts, succession};
+use std::collections::HashMap;
+
+/// The diagnosis of all records.
+pub(super) struct Survey<'r> {
+    pub(super) devices: Vec<Entry<'r>>,
+    /// The failed attempts of unknown devices.
+    pub(super) attempts: Vec<Entry<'r>>,
+}
+
+impl<'r> Survey<'r> {
+    pub(super) fn new(view: &DeviceView<'r>) -> Self {
+        let (mut devices, mut attempts) = (Vec::new(), Vec::new());
+        for (client, record) in view.devices.iter() {
+            let entry = |problem| Entry { client, record, problem, is_replaced: false };
+            attempts.extend(attempts::find(view, client, record).map(|problem| entry(Some(problem))));
+            if !attempts::is_handshake_record(client, record) {
+                devices.push(entry(view.diagnose(client, record)));
+            }
+        }
+        // A forgotten identifier still replaces its predecessors.
+        succession::apply(view, &mut devices);
+        devices.retain(|device| !is_forgotten(device.record) || view.is_connected(device.record));
+        attempts::attribute(view, &mut attempts, &mut devices);
+        Survey { devices, attempts }
+    }
+
+    pub(super) fn entries(&self) -> impl Iterator<Item = &Entry<'r>> {
+        self.devices.iter().chain(&self.attempts)
+    }
+
+    /// The entries with a problem, in unordered groups. Identifiers with at most one login form a group if
+    /// they have the same user, host and rejection.
+    pub(super) fn problems(&self) -> Vec<Vec<&Entry<'r>>> {
+        let (mut single, mut groups) = (Vec::new(), HashMap::<_, Vec<_>>::new());
+        for entry in self.entries() {
+            match &entry.problem {
+                Some(problem) if problem.kind.is_rejection() && entry.record.counts().connects <= 1 => {
+                    // A denied topic can contain the identifier.
+                    let cause = problem.detail.split_once(entry.client).unwrap_or((&problem.detail, ""));
+                    groups.entry((entry.user(), entry.host(), problem.kind, cause)).or_default().push(entry);
+                }
+                Some(_) => single.push(vec![entry]),
+                None => {}
+            }
+        }
+        single.extend(groups.into_values());
+        single
+    }
+}
