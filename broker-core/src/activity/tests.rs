@@ -315,7 +315,7 @@ fn a_page_keeps_its_encoding_and_any_damage_is_detected() {
     evaluate(&mut node, 2_000);
     let page = node.export(&mut Cursor::default());
     let history =
-        b"\x01\x01\x04\x8e\x01\xad\xbe\x96\xfb\x06\x01\x02\x03\x00\x01\x02\x03\x00\x01\x04\x0e192.0.2.7:4000\
+        b"\x01\x01\x04\x8e\xad\xbe\x96\xfb\x06\x01\x02\x03\x00\x01\x02\x03\x00\x01\x04\x0e192.0.2.7:4000\
         \x01\x00\x01\x01\x0e192.0.2.7:4000\x01\x08intruder\x01\x01\x00\x00";
     {
         // Without the history, this is the page of feature level 4.

@@ -67,7 +67,7 @@ pub(crate) struct HandshakeSlot {
 
 /// The error of a handshake.
 pub(super) trait HandshakeError: fmt::Display {
-    /// `InvalidData` if the peer is misconfigured, and `UnexpectedEof` if it has left after its first message.
+    /// `InvalidData` if the peer is misconfigured, and `UnexpectedEof` if it left after its first message.
     /// `Other` says nothing about a device: a TCP or HTTP health check can be the cause.
     fn rejection_kind(&self) -> io::ErrorKind {
         io::ErrorKind::Other

@@ -223,12 +223,13 @@ impl<'r> DeviceView<'r> {
             hosts_alternate || takeovers().filter(was_alive).count() >= 3 || history.connections.is_empty();
         is_duplicate.then(|| {
             let host = host_of(&record.login.address);
-            let detail = match history.taken_over.as_ref().map(|(_, address)| host_of(address)) {
+            let place = match history.taken_over.as_ref().map(|(_, address)| host_of(address)) {
                 Some(other) if other != host => {
-                    format!("two devices use this client identifier, at {} and {}", host.min(other), host.max(other))
+                    format!("at {} and {}", host.min(other), host.max(other))
                 }
-                _ => format!("two devices use this client identifier, or one reconnects without disconnecting, at {host}"),
+                _ => format!("or one reconnects without disconnecting, at {host}"),
             };
+            let detail = format!("two devices use this client identifier, {place}");
             Problem::new(Kind::DuplicateId, record, last_ms, detail)
         })
     }

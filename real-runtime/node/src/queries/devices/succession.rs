@@ -58,10 +58,12 @@ fn for_each_group<'e, 'r>(
     entries.chunk_by_mut(|a, b| key(a) == key(b)).filter(|group| group.len() > 1).for_each(visit);
 }
 
-/// Ends the rejections that precede a new identifier without a problem. If they were those of another
+/// Ends the rejections that precede a new identifier without one. If they were those of another
 /// device, its next attempt lists it again.
 fn resolve_rejections(view: &DeviceView<'_>, group: &mut Group<'_, '_>) {
-    let working = group.iter().rfind(|entry| entry.record.login.is_accepted && entry.problem.is_none());
+    let working = group.iter().rfind(|entry| {
+        entry.record.login.is_accepted && entry.problem.as_ref().is_none_or(|own| !own.kind.is_rejection())
+    });
     let Some(repaired_ms) = working.filter(|_| may_be_random(group)).map(|entry| first_ms(entry.record))
     else {
         return;
