@@ -2,6 +2,7 @@
 
 use super::diagnosis::is_forgotten;
 use super::entry::Entry;
+use super::identifier::Identifier;
 use super::{DeviceView, attempts, succession};
 use std::collections::HashMap;
 
@@ -34,9 +35,9 @@ impl<'r> Survey<'r> {
     }
 
     /// The entries with a problem, in unordered groups. Identifiers with at most one login form a group if
-    /// they have the same user, host and rejection.
+    /// they may be random, and have the same user, host and rejection.
     pub(super) fn problems(&self) -> Vec<Vec<&Entry<'r>>> {
-        let (mut single, mut groups) = (Vec::new(), HashMap::<_, Vec<_>>::new());
+        let (mut rows, mut groups) = (Vec::new(), HashMap::<_, Vec<_>>::new());
         for entry in self.entries() {
             match &entry.problem {
                 Some(problem) if problem.kind.is_rejection() && entry.record.counts().connects <= 1 => {
@@ -44,11 +45,16 @@ impl<'r> Survey<'r> {
                     let cause = problem.detail.split_once(entry.client).unwrap_or((&problem.detail, ""));
                     groups.entry((entry.user(), entry.host(), problem.kind, cause)).or_default().push(entry);
                 }
-                Some(_) => single.push(vec![entry]),
+                Some(_) => rows.push(vec![entry]),
                 None => {}
             }
         }
-        single.extend(groups.into_values());
-        single
+        for group in groups.into_values() {
+            match group.iter().any(|entry| Identifier::parse(entry.client).may_be_random()) {
+                true => rows.push(group),
+                false => rows.extend(group.into_iter().map(|entry| vec![entry])),
+            }
+        }
+        rows
     }
 }

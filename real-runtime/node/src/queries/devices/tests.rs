@@ -160,6 +160,8 @@ fn numbered_devices_with_one_user_and_address_do_not_hide_each_other() {
     lab.session(("probe-3", "lab", 1), 20, 0, UnspecifiedError);
     lab.fail_handshake(1);
     assert_eq!(lab.rows(), "(handshake from 192.0.2.1) handshake 1, probe-1 silent 1, probe-2 refused 1");
+    lab.refuse(("probe-4", "lab", 1));
+    assert_eq!(lab.view().problem_count(), 4);
 }
 
 #[test]
