@@ -58,7 +58,14 @@ const TESTS = {
     await page.doesNotList(LAB.username);
     await page.shows("1 user", user.username);
     await page.search("");
+    await page.lists(user.username, /never/);
+    await page.lists(LAB.username);
+    await page.click("1 user never logged in");
+    await page.doesNotList(LAB.username);
+    await page.lists(user.username);
     const first = await cluster.accepted("a", user);
+    await page.click("All");
+    await page.lists(user.username, /now|ago/);
 
     await page.click("Add user");
     await page.fill({ name: user.username, password: "other" });
@@ -99,6 +106,20 @@ const TESTS = {
     await page.submit("Kick");
     await client.closes();
     await page.doesNotList(id);
+  },
+
+  async "subscriptions: name the connected and the offline subscribers of a filter"() {
+    const [filter, clean, offline] = [`${html("named")}/+`, html("viewer"), html("archive")];
+    assert.equal(await (await cluster.accepted("another")).subscribe("unrelated"), GRANTED);
+    assert.equal(await (await cluster.accepted(clean, { node: 3 })).subscribe(filter), GRANTED);
+    const durable = await cluster.accepted(offline, PERSISTENT);
+    assert.equal(await durable.subscribe(filter), GRANTED);
+    await durable.end();
+    await eventually("the session is offline", async () => (await read("sessions?search=archive")).items[0].connected_to === null);
+    await page.click("Subscriptions");
+    await page.lists(filter, /\+2/);
+    await page.click("Subscribers", filter);
+    await page.shows("2 subscribers", clean, "node 3", offline, "offline");
   },
 
   async "clients: kick and ban by identifier, user and address, and lift each ban"() {
@@ -171,6 +192,10 @@ const TESTS = {
     const readGroup = async () => (await read("sessions")).items.find(session => session.client === group);
     await eventually("the worker is offline", async () => (await readGroup())?.group.connected === 0);
     assert.ok(await (await cluster.accepted("publisher")).publish("jobs/1", PAYLOAD));
+    await page.click("Subscriptions");
+    await page.click("Subscribers", "jobs/#");
+    await page.shows("1 subscriber", id, "store");
+    await page.escape();
     await page.click("Sessions");
     await page.click(id, id);
     await page.shows(id, "Queues of its shared subscriptions", "0 of 1 member");
@@ -193,6 +218,7 @@ const TESTS = {
     const { payload, qos } = await subscriber.receives(topic);
     assert.deepEqual([payload.toString(), qos], [PAYLOAD, 1]);
     await page.lists(PAYLOAD, /now|ago/);
+    await page.click("Topics");
     await page.click("Publish");
     await page.submit("Publish", { topic: "sent/binary", payload: "AP8Q", encoding: "base64" });
     assert.deepEqual([...(await subscriber.receives("sent/binary")).payload], [0x00, 0xff, 0x10]);
@@ -249,6 +275,7 @@ const TESTS = {
     await page.click("Add rule");
     await page.submit("Add rule", { access: "deny", filter: topic, user: LAB.username, client: id, position: "1" });
     await page.lists(topic);
+    await assertReadableOnPhone();
     await assertSearchFindsOne("acl", "ruled");
     await eventually("the publish is denied", async () => !(await client.publish(topic, "")));
     assert.equal(await client.subscribe(topic), NOT_AUTHORIZED);
@@ -281,6 +308,7 @@ const TESTS = {
     (await cluster.accepted(oversized)).mqtt.stream.write(Buffer.from([0x30, 0xff, 0xff, 0xff, 0x7f]));
 
     await page.click("Devices");
+    await page.click("Problems");
     await page.lists(mistyped, /login refused.*password/);
     await page.lists(denied, /denied.*forbidden/);
     await page.lists(twin, /duplicate ID/);
@@ -302,7 +330,56 @@ const TESTS = {
     await page.click("Stop");
   },
 
-  async "topics: open the tree, and plot a JSON field"() {
+  async "devices: random identifiers are one problem, which can be forgotten"() {
+    const options = { username: html("esp"), from: "127.0.0.79" };
+    for (let i = 0; i < 12; i++) await cluster.refused(`ESP32Client-${1000 + i}`, options);
+    await page.click("Devices");
+    await page.click("Problems");
+    await page.lists(options.username, /12 identifiers.*127.0.0.79.*last incident/);
+    await tab.until(`parseInt(document.querySelector("#problems").textContent) === document.querySelector(".devices tbody").rows.length`);
+    await page.click("ESP32Client-1011");
+    await page.click("Forget");
+    assert.match(await page.submit("Forget device"), /\b12 device records/);
+    await page.doesNotList(options.username);
+  },
+
+  async "a denied publish does not count as published, and explains the dropped messages"() {
+    const client = await cluster.accepted("only-denied");
+    assert.ok(!(await client.publish("forbidden", "")));
+    await page.click("Clients");
+    await page.search("only-denied");
+    const cells = ["Attempts", "Published", "Denied"].map(name => `.clients [data-label=${name}]`);
+    await tab.until(`[...document.querySelectorAll("${cells}")].map(cell => cell.textContent).join() === "1,0,1"`);
+    await page.search("");
+    await page.click("Nodes");
+    await page.lists("not_authorized", /access rules/);
+  },
+
+  async "silence rules: add, find the alert in the history, change, forget a topic, remove"() {
+    const [filter, topic] = [`${html("quiet")}/+`, `${html("quiet")}/1`];
+    assert.ok(await (await cluster.accepted("quiet")).publish(topic, "1"));
+    await page.click("Alerts");
+    await page.click("Add silence rule");
+    await page.fill({ filter: "a/#/b" });
+    await page.click("Save rule");
+    await page.shows("is invalid");
+    await page.submit("Save rule", { filter, amount: "1", unit: "1" });
+    await page.lists(filter, /1 second/);
+    await page.lists("topic_silent", /fired.*quiet/);
+    await assertReadableOnPhone();
+    await page.click("Change", filter);
+    await page.submit("Save rule", { amount: "90", unit: "60" });
+    await page.lists(filter, /90 minutes/);
+    assert.deepEqual((await read("silence/rules")).items.map(rule => [rule.filter, rule.after_s]), [[filter, 5400]]);
+    await page.click("Forget topics");
+    assert.equal(await page.submit("Forget topics", { filter: topic }), "Forgot 1 topic.");
+    await page.click("Remove", filter);
+    await page.submit("Remove rule");
+    await page.shows("There are no silence rules");
+    await page.lists("topic_silent", /resolved/);
+  },
+
+  async "topics: open the tree, plot a JSON field, and list and download its samples"() {
     const [root, field] = [html("tree"), html("celsius")];
     const publish = async (node, value) =>
       (await cluster.accepted("sensor", { node })).publish(`${root}//freezer`, JSON.stringify({ id: 1, [field]: value }));
@@ -314,6 +391,21 @@ const TESTS = {
     await page.shows("min -80.5 · max -79");
     await page.search("//FREEZER");
     await page.lists(`${root}//freezer`, /-79/);
+    const client = await cluster.accepted("sensor");
+    assert.ok(await client.publish(`${root}//freezer`, "=1+1"));
+    await page.shows("3 sampled values");
+    await tab.value(`document.querySelector(".samples summary").click()`);
+    await page.shows(":-80.5}");
+    const { name, text } = await page.download("Download CSV");
+    assert.match(name, /^tree[\w-]+freezer\.csv$/);
+    const [header, first, , last] = text.split("\r\n");
+    assert.equal(header, "\ufefftime,topic,field,value,payload,bytes,truncated");
+    assert.match(first, /^[\d-]+T[\d:.]+Z,"tree.*,-80\.5,"\{""id"":1,/);
+    assert.match(last, /,,'=1\+1,4,false$/);
+    assert.equal(await client.subscribe(`${root}/#`), GRANTED);
+    await page.click("Publish here");
+    await page.submit("Publish", { payload: "defrost" });
+    assert.equal(`${(await client.receives(`${root}//freezer`)).payload}`, "defrost");
     await page.click("Close");
   },
 
@@ -450,6 +542,19 @@ async function fallSilent() {
 async function assertSearchFindsOne(path, text) {
   assert.equal((await read(`${path}?search=${text}`)).total, 1);
   assert.equal((await read(`${path}?search=${text}-absent`)).total, 0);
+}
+
+/** Fails if a phone would clip a text of the selected view, or cover it with buttons. */
+async function assertReadableOnPhone() {
+  await tab.resize(390, 2000);
+  const unreadable = await tab.value(`[...document.querySelectorAll("[role=tabpanel]:not([hidden]) td > .foreign")]
+    .filter(text => {
+      const { right, top } = text.getBoundingClientRect();
+      return text.scrollWidth > text.clientWidth || document.elementFromPoint(right - 2, top + 2) !== text;
+    })
+    .map(text => text.textContent)`);
+  assert.deepEqual(unreadable, []);
+  await tab.resize(1400, 1000);
 }
 
 async function addUser({ username, password }) {

@@ -127,6 +127,16 @@ class Tab {
     throw new Error(`not within ${PATIENCE_MS / 1000} s: ${what}${fault}`);
   }
 
+  /** Waits for a new event of the protocol whose parameters satisfy `isWanted`. */
+  async event(name, isWanted) {
+    const start = this.events.length;
+    for (const end = Date.now() + PATIENCE_MS; Date.now() < end;) {
+      if (this.events.slice(start).some(([method, parameters]) => method === name && isWanted(parameters))) return;
+      await new Promise(done => setTimeout(done, 50));
+    }
+    throw new Error(`not within ${PATIENCE_MS / 1000} s: ${name}`);
+  }
+
   /** Replaces the contents of an input field. */
   async type(selector, text) {
     await this.value(`document.querySelector(${JSON.stringify(selector)}).select()`);

@@ -24,7 +24,7 @@ export class Lab {
     this.payloads = new Map([["lab/room1/camera", null], ...hostile.map(text => [text, text])]);
     const rooms = range(9, i => `lab/room${i + 1}`);
     this.children = new Map([
-      [null, ["", "lab", "tags", ...hostile]],
+      [null, ["", "lab", "tags", "weather", ...hostile]],
       ["", ["/legacy"]],
       ["lab", rooms],
       ...rooms.map(room => [room, SENSORS.toSorted().map(name => `${room}/${name}`)]),
@@ -76,6 +76,6 @@ function device(i, hostile) {
     published: 360 + i,
     denied: kind === "denied" ? 57 : 0,
     dropped: 0,
-    problem: kind && { kind, detail: hostile ?? detail },
+    problem: kind && { kind, detail: hostile ?? detail, age_s: 180, identifiers: kind === "refused" ? 80 : 1 },
   };
 }

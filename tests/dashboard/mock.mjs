@@ -57,7 +57,7 @@ async function answer(scene, request, response) {
   };
   const answers = {
     "/api/v1/whoami": () => ({ role: "monitor" }),
-    "/api/v1/history": () => scene.history(),
+    "/api/v1/history": () => scene.history(Number(searchParams.get("after_ms"))),
     "/api/v1/cluster": () => {
       scene.tick();
       return scene.cluster();
@@ -68,6 +68,8 @@ async function answer(scene, request, response) {
     "/api/v1/subscriptions": () => page(scene.subscriptionsOf(wanted)),
     "/api/v1/bridges": () => page(scene.bridges()),
     "/api/v1/devices": () => page(scene.lab.devicesOf(wanted.search, searchParams.get("state"))),
+    "/api/v1/devices/problems": () => page(scene.lab.devicesOf(wanted.search, "problem")),
+    "/api/v1/devices/summary": () => ({ problems: scene.lab.devicesOf("", "problem").length, unused_users: 2 }),
     "/api/v1/device": () => scene.lab.devices.find(device => device.client === searchParams.get("id")),
     "/api/v1/topics": () => {
       const list = page(scene.lab.topicsOf(wanted.search, searchParams.get("parent")));

@@ -1,6 +1,9 @@
 // Operates the dashboard as a user does: with the mouse and keyboard, by the labels on the page.
 
 import assert from "node:assert/strict";
+import { mkdtemp, readdir, readFile, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 
 const json = JSON.stringify;
 /** An expression for the topmost dialog, or the page if no dialog is open. */
@@ -88,6 +91,20 @@ export class Page {
 
   doesNotList(text) {
     return this.tab.until(`!${rowWith(text)}`, `${json(text)} is not listed`);
+  }
+
+  /** Clicks a button that saves a file, and resolves to the file's name and text. */
+  async download(label) {
+    const downloadPath = await mkdtemp(join(tmpdir(), "dashboard-download-"));
+    try {
+      await this.tab.tell("Page.setDownloadBehavior", { behavior: "allow", downloadPath });
+      const completed = this.tab.event("Page.downloadProgress", ({ state }) => state === "completed");
+      await Promise.all([completed, this.click(label)]);
+      const [name] = await readdir(downloadPath);
+      return { name, text: await readFile(join(downloadPath, name), "utf8") };
+    } finally {
+      await rm(downloadPath, { recursive: true });
+    }
   }
 
   /** Closes all dialogs with the Escape key. */

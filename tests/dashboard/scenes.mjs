@@ -202,15 +202,16 @@ export class Scene {
     };
   }
 
-  /** One hour of samples. */
-  history() {
+  /** The samples of the last hour that are newer than `afterMs`. */
+  history(afterMs) {
     const samples = Array.from({ length: 360 }, (_, i) => {
-      const time_ms = this.now - (359 - i) * 10000;
+      const time_ms = this.now - (this.now % 10000) - (359 - i) * 10000;
       const received = this.clients * 0.8 * (1 + 0.25 * Math.sin(time_ms / 40000));
       const latency = { p50: 2000, p99: 9000 };
-      return { time_ms, received, sent: received * 2.6, dropped: 0, acknowledgements: received, acknowledged: latency, delivered: latency, replicated: latency, synced: latency };
+      const drops = i < 10 ? { dropped: 0.8, dropped_by_reason: { not_authorized: 0.8 } } : { dropped: 0 };
+      return { time_ms, nodes: [], received, sent: received * 2.6, ...drops, acknowledgements: received, acknowledged: latency, delivered: latency, replicated: latency, synced: latency };
     });
-    return { interval_ms: 10000, samples };
+    return { interval_ms: 10000, samples: samples.filter(sample => sample.time_ms > afterMs) };
   }
 
   hasQuorums() {
@@ -321,6 +322,8 @@ export class Scene {
       keep_alive_s: 60,
       subscriptions: i % 5,
       messages_received: (i * 7919) % 100000,
+      published: (i * 7919) % 100000,
+      denied: 0,
       messages_sent: (i * 104729) % 1000000,
       bytes_received: i * 500,
       bytes_sent: i * 700,

@@ -115,17 +115,46 @@ test("client-supplied text is escaped in every list and in a trace, at phone wid
 
 test("the start page names the cause for each broken device", async t => {
   const { url } = await visit(t, "healthy");
-  await page.shows("1,000 devices", ...Object.values(PROBLEMS));
-  await page.click("Problems");
-  await page.shows("5 devices");
+  await page.shows("5 problems", ...Object.values(PROBLEMS));
+  await page.lists("freezer-000", /80 identifiers · user sensors · 192.0.2.0:50000 · last incident 3 min ago/);
+  await page.click("All");
+  await page.shows("1,000 devices");
   await page.click("freezer-000");
   await page.shows(PROBLEMS.refused, "Last refusal", "Not connected");
   checkIsolation(tab, url);
 });
 
+test("the header counts device problems, leads to them, and is green only without them", async t => {
+  const { scene } = await visit(t, "healthy");
+  const colour = () => tab.value(`getComputedStyle(document.querySelector("header")).borderTopColor`);
+  await page.search("freezer-005");
+  await page.doesNotList("door-001");
+  await page.click("Nodes");
+  await page.click("5 device problems");
+  await page.shows("5 problems");
+  assert.equal(await colour(), "rgb(201, 106, 0)");
+  for (const device of scene.lab.devices) device.problem = null;
+  await page.shows("No device problems", "No device has a problem.", "2 users never logged in");
+  assert.equal(await colour(), "rgb(35, 121, 90)");
+});
+
+test("on a phone, the first device starts in the top 30 % of the screen", async t => {
+  await visit(t, "healthy");
+  await tab.resize(390, 844);
+  await page.shows("5 problems");
+  const top = await tab.value(`document.querySelector(".devices tbody tr").getBoundingClientRect().top + scrollY`);
+  assert.ok(top < 844 * 0.3, `it starts at ${top} pixels`);
+});
+
 test("the topic tree", async t => {
   const { url, scene } = await visit(t, "healthy");
   await page.click("Topics");
+
+  await t.test("starts with values, and leaves a long branch closed", async () => {
+    await page.lists("freezer", /\d\.\d\d/);
+    await page.lists("legacy");
+    assert.ok((await countOf(".tree tr")) < 40);
+  });
 
   await t.test("holds one page of 100,000 siblings", async () => {
     await page.click("tags");
@@ -137,7 +166,9 @@ test("the topic tree", async t => {
     await page.doesNotList("100100");
   });
 
-  await t.test("opens an empty level", async () => {
+  await t.test("closes and opens an empty level", async () => {
+    await page.click('""');
+    await page.doesNotList("legacy");
     await page.click('""');
     await page.lists("legacy");
   });
@@ -154,6 +185,32 @@ test("the topic tree", async t => {
     await page.shows("min -80.5 · max -79");
     assert.match(await tab.value(`document.querySelector(".plot .line").getAttribute("d")`), /^M[\d. ]+(L[\d. ]+)+$/);
     assert.equal(await tab.value("document.activeElement.textContent"), topic, "a refresh keeps the focus");
+  });
+
+  await t.test("keeps sampling a pinned topic beside the selected topic", async () => {
+    const titles = () => tab.value(`[...document.querySelectorAll("#topic h2")].map(title => title.textContent)`);
+    await page.click("Pin");
+    await page.search("room2/");
+    await page.click("lab/room2/door");
+    await page.click("lab/room2/scale");
+    assert.deepEqual(await titles(), ["lab/room2/scale", "lab/room1/freezer"]);
+    scene.lab.payloads.set("lab/room1/freezer", '{"air":{"celsius":-70}}');
+    await page.shows("min -80.5 · max -70");
+    await page.click("Close");
+    assert.deepEqual(await titles(), ["lab/room1/freezer"]);
+  });
+
+  await t.test("keeps text as text and numbers as numbers in a CSV file", async () => {
+    for (const [cell, expected] of [
+      ...["=1+1", "+1", "-1", "@A1", "＝1", "007", "1/2", "Mar-1", "TRUE", "'a"].map(text => [text, `'${text}`]),
+      [" =1", `"' =1"`],
+      ['a,"b"', '"a,""b"""'],
+      ["a;=1\n@b", `"a;'=1\n'@b"`],
+      ["lab/1/door", "lab/1/door"],
+      [-80.5, "-80.5"],
+      [null, ""],
+    ])
+      assert.equal(await inModule("csv", `module.csvCell(${JSON.stringify(cell)})`), expected);
   });
 
   await t.test("finds only complete numbers in a payload", async () => {
@@ -228,10 +285,20 @@ test("user interactions", async t => {
   await t.test("charts start with the last hour, and have a time axis", async () => {
     await page.click("Nodes");
     await tab.until(`document.querySelector("#when").textContent === "the last 60 minutes"`);
+    await page.lists("not_authorized", /Denied\.80\d\d:/);
     await page.click("5 min");
+    await page.doesNotList("not_authorized");
     assert.equal(await tab.value(`document.querySelector("#when").textContent`), "the last 5 minutes");
     await tab.until(`document.querySelectorAll("figure.wide .time").length >= 3`);
     assert.match(await tab.value(`document.querySelector("figure.wide .time").textContent`), /^\d\d:\d\d(:\d0)?$/);
+  });
+
+  await t.test("new samples of a chart have the interval of the earlier samples", async () => {
+    const line = `document.querySelector("figure.wide > svg .l0").getAttribute("d")`;
+    const path = await tab.until(`${line} !== ${JSON.stringify(await tab.value(line))} && ${line}`);
+    const positions = [...path.matchAll(/[ML]([\d.]+)/g)].map(match => Number(match[1]));
+    const steps = positions.slice(1).map((x, i) => x - positions[i]);
+    assert.ok(steps.length > 10 && Math.max(...steps) - Math.min(...steps) < 1, steps.join());
   });
 
   await t.test("a full CPU bar is one core", async () => {
@@ -249,7 +316,7 @@ test("user interactions", async t => {
     );
     await tab.until(`document.querySelector("#panel-clients [aria-sort]").textContent === "Delivered"`);
     const sent = await tab.value(
-      `[...document.querySelectorAll("#panel-clients td:nth-child(8)")].map(cell => Number(cell.textContent.replaceAll(",", "")))`,
+      `[...document.querySelectorAll("#panel-clients td[data-label=Delivered]")].map(cell => Number(cell.textContent.replaceAll(",", "")))`,
     );
     assert.deepEqual(
       sent,

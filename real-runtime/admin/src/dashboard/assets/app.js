@@ -10,6 +10,7 @@ import { showError, showUnreachable, showStatus } from "./header.js";
 import { History } from "./history.js";
 import { showLoad } from "./load.js";
 import { isTokenFormOpen, refreshRole, showTokenForm } from "./login.js";
+import { alertsPanel } from "./panels/alerts.js";
 import { bansPanel } from "./panels/bans.js";
 import { bridgesPanel } from "./panels/bridges.js";
 import { clientsPanel } from "./panels/clients.js";
@@ -24,19 +25,20 @@ import { subscriptionsPanel } from "./panels/subscriptions.js";
 import { topicsPanel } from "./panels/topics.js";
 import { Trace } from "./panels/trace.js";
 import { usersPanel } from "./panels/users.js";
+import { ProblemCounts } from "./problems.js";
 import { Tabs } from "./tabs.js";
 
 const INTERVAL_MS = 1000;
 const LIST_EVERY = 5; // polls
-const HISTORY_EVERY = 60; // polls
 const VIEWS = {
-  Monitor: ["devices", "topics", "trace", "events"],
+  Monitor: ["devices", "topics", "alerts", "trace", "events"],
   Broker: ["clients", "sessions", "subscriptions", "retained", "bridges"],
   Cluster: ["nodes", "shards"],
   Administration: ["users", "rules", "bans", "settings"],
 };
 
 let last = null; // the latest response and its arrival time
+let hasCounted = false; // whether the device problems were counted at least once
 let wakeUp = () => {};
 
 const history = new History();
@@ -48,6 +50,7 @@ const charts = new Charts($("charts"), $("when"));
 const panels = {
   devices: devicesPanel($("panel-devices"), startTrace),
   topics: topicsPanel($("panel-topics"), startTrace),
+  alerts: alertsPanel($("panel-alerts")),
   trace: new Trace($("panel-trace")),
   events: new Events($("panel-events"), startTrace),
   nodes: { show: showNodes },
@@ -67,7 +70,17 @@ const tabs = new Tabs($("tabs"), VIEWS, () => {
   panels[tabs.name].show?.(last.response);
   panels[tabs.name].refresh?.().catch(failed);
 });
-// Events and the plot's samples are also collected while another view is selected.
+const problemCounts = new ProblemCounts($("problems"), {
+  showProblems: () => showList("devices", "Problems"),
+  showUnusedUsers: () => showList("users", "Never logged in"),
+});
+const countProblems = singleFlight(async () => {
+  const problems = await problemCounts.refresh();
+  // The page starts with the problems, unless the user has already searched or chosen a state.
+  if (problems && !hasCounted && !Object.keys(panels.devices.query).length) panels.devices.choose("Problems");
+  hasCounted = true;
+});
+// Events and the plots' samples are also collected while another view is selected.
 const collectEvents = singleFlight(() => panels.events.collect());
 const sampleTopic = singleFlight(() => panels.topics.sample());
 const refreshHistory = singleFlight(async () => {
@@ -78,6 +91,7 @@ const refreshPanel = singleFlight(() => panels[tabs.name].refresh?.());
 
 document.addEventListener("visibilitychange", () => wakeUp());
 document.addEventListener("quorate-change", () => panels[tabs.name].refresh?.("polite").catch(failed));
+document.addEventListener("quorate-change", countProblems);
 run();
 
 /** The polling loop. It pauses while the page is hidden or waits for a token. */
@@ -100,7 +114,10 @@ async function round(number) {
   show(response);
   collectEvents();
   sampleTopic();
-  if (!history.live.length || number % HISTORY_EVERY === 0) refreshHistory();
+  if (isFirst || number % LIST_EVERY === 0) {
+    countProblems();
+    refreshHistory();
+  }
   const isDue = isFirst || number % (panels[tabs.name].every ?? LIST_EVERY) === 0;
   // A dialog returns the focus to the button that opened it, so do not re-render that button.
   if (isDue && !isDialogOpen()) refreshPanel();
@@ -141,6 +158,11 @@ function singleFlight(refresh) {
       isBusy = false;
     }
   };
+}
+
+function showList(view, choice) {
+  tabs.choose(view);
+  panels[view].choose(choice);
 }
 
 function startTrace(subject) {

@@ -1,6 +1,7 @@
 // Throughput and latency over the last hour.
 
 import { draw, make, setText } from "./dom.js";
+import { showDrops } from "./drops.js";
 import { date, latency, mark, rate, time } from "./numbers.js";
 import { choice } from "./toolbar.js";
 
@@ -8,6 +9,7 @@ const HEIGHT = 130; // pixels
 const AXIS = 14; // pixels below the plot, for the time labels
 const TICK_SPACING_MIN = 64; // pixels
 const TICK_STEPS_S = [10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 10800, 21600];
+const GAP_INTERVALS = 2.5; // samples that are further apart are not joined
 const DAY_S = 86400;
 const GUTTER = 42; // pixels reserved for the axis labels
 const FLOOR_US = 100; // the lower end of a latency axis
@@ -77,6 +79,8 @@ export class Charts {
       container.append(make("figure", attributes, make("figcaption", make("b", chart.name), ...legend), svg));
       return { ...chart, values, svg };
     });
+    this.drops = make("div", { id: "drops", hidden: true });
+    container.firstChild.after(this.drops);
     new ResizeObserver(() => this.draw()).observe(container);
   }
 
@@ -84,6 +88,7 @@ export class Charts {
     this.all = samples;
     this.samples = samples.filter(sample => samples.at(-1).time - sample.time <= this.spanMax);
     this.container.dataset.since = this.samples[0]?.time;
+    showDrops(this.drops, this.samples);
     this.draw();
   }
 
@@ -127,7 +132,7 @@ export class Charts {
       const hasAny = this.samples.some(read); // an all-zero line would only cover the axis
       const points = this.samples.map(m => ({
         time: m.time,
-        gapMs: m.gapMs,
+        gapMs: m.intervalMs * GAP_INTERVALS,
         x: x(m.time),
         y: read(m) === null ? null : y(read(m)),
       }));

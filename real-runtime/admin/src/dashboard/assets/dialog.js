@@ -21,6 +21,11 @@ export function closeDialogs() {
  * the error. Otherwise all dialogs close, and the page shows the notice that `run` returned.
  *
  * With `staysOpen`, the result of `run` appears inside the form instead.
+ *
+ * @param {{
+ *   title: string, text?: string | (string | Node)[], fields?: Node[], submit: string,
+ *   isDestructive?: boolean, staysOpen?: boolean, run: (values: Record<string, string>) => Promise<unknown>,
+ * }} form
  */
 export function openForm({ title, text, fields = [], submit, isDestructive = false, staysOpen = false, run }) {
   const error = make("p", { class: "error", role: "alert" });
@@ -72,7 +77,7 @@ export async function openDetails(title, load) {
   try {
     const { content, actions } = await load();
     body.replaceChildren(...content.filter(Boolean));
-    footer.prepend(make("p", { class: "login-hint remark" }, "Log in to make changes."), ...actions);
+    if (actions.length) footer.prepend(make("p", { class: "login-hint remark" }, "Log in to make changes."), ...actions);
   } catch (error) {
     body.replaceChildren(make("p", { class: "error", role: "alert" }, sentence(error.message)));
     if (!(error instanceof RequestError)) throw error;

@@ -7,15 +7,18 @@ const VERBATIM = { autocomplete: "off", autocapitalize: "off", spellcheck: "fals
 const field = (label, control, hint) =>
   make("label", { class: "field" }, make("span", label), control, hint && make("small", hint));
 
+/** @type {(name: string, label: string, attributes?: Record<string, unknown>) => HTMLElement} */
 export const textField = (name, label, { hint, ...attributes } = {}) =>
   field(label, make("input", { name }, VERBATIM, attributes), hint);
 
 export const textArea = (name, label, { hint, ...attributes } = {}) =>
   field(label, make("textarea", { name, rows: 4 }, VERBATIM, attributes), hint);
 
-/** A drop-down list. `options` are pairs of value and text, and the first option is selected. */
-export const selectField = (name, label, options) =>
-  field(label, make("select", { name }, ...options.map(([value, text]) => make("option", { value }, text))));
+/** A drop-down list. `options` are pairs of value and text, and `initial` is the selected value. */
+export function selectField(name, label, options, initial = options[0]?.[0]) {
+  const option = ([value, text]) => make("option", { value, selected: value === initial }, text);
+  return field(label, make("select", { name }, ...options.map(option)));
+}
 
 export const checkbox = (name, label) =>
   make("label", { class: "check" }, make("input", { name, type: "checkbox" }), label);

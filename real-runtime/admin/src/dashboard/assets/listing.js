@@ -16,10 +16,24 @@ const PAGE_ROWS = 50;
  * - `choices` maps query parameters to the options of a `choice`.
  * - `tools` are buttons above the list, and `empty` explains a list without items.
  * - `remark(page)` returns a sentence to show below the list.
+ * - `layout` arranges a row on a phone: `stacked` gives the wrapping cell a line, and `cards` labels each cell.
+ * - `load(query)` replaces the request for a page. Its result may override `noun` and `empty`.
+ * @template Row
  */
 export class Listing {
-  constructor(panel, { path, noun, key, columns, searches, choices = {}, tools = [], empty = "", remark }) {
-    Object.assign(this, { path, noun, key, columns, empty, remark, query: {}, requestId: 0 });
+  /**
+   * @param {HTMLElement} panel
+   * @param {{
+   *   path: string, noun: string[], key: (row: Row) => string, columns: import("./tables.js").Column<Row>[],
+   *   searches?: Record<string, string>, choices?: Record<string, Record<string, string>>, tools?: Node[],
+   *   empty?: string, remark?: (page: object) => string, layout?: "stacked" | "cards",
+   *   load?: (query: Record<string, string | undefined>) => Promise<{ items: Row[], total: number }>,
+   * }} options
+   */
+  constructor(panel, options) {
+    const { path, noun, key, columns, searches, choices = {}, tools = [] } = options;
+    const { empty = "", remark, layout = "", load = query => fetchJson(path, query) } = options;
+    Object.assign(this, { load, noun, key, columns, empty, remark, query: {}, requestId: 0 });
     this.cursors = []; // of the pages after the first, up to the current page
     this.note = make("output");
     this.previous = button("Previous", () => this.turnTo(this.cursors.slice(0, -1)));
@@ -27,7 +41,7 @@ export class Listing {
     this.pager = make("nav", { class: "pager", "aria-label": `Pages of ${noun[1]}`, hidden: true }, this.previous, this.next);
     this.head = make("tr", ...columns.map(column => this.header(column)));
     this.body = make("tbody");
-    this.frame = scrollable(noun[1], { class: path }, make("thead", this.head), this.body);
+    this.frame = scrollable(noun[1], { class: `${path} ${layout}` }, make("thead", this.head), this.body);
     this.placeholder = make("p", { class: "placeholder", hidden: true });
     const setter = name => value => this.change({ [name]: value });
     const labels = { search: `Search ${noun[1]}`, ...searches };
@@ -35,9 +49,9 @@ export class Listing {
       ...Object.entries(labels).map(([name, label]) => searchField(label, setter(name), name)),
       ...Object.entries(choices).map(([name, options]) => choice(name, options, setter(name))),
     ];
-    const toolbar = make("div", { class: "tools" }, ...fields, this.note, make("span", { class: "buttons" }, ...tools));
+    this.toolbar = make("div", { class: "tools" }, ...fields, this.note, make("span", { class: "buttons" }, ...tools));
     this.footnote = make("p", { class: "remark" });
-    panel.append(toolbar, this.frame, this.placeholder, make("div", { class: "list-foot" }, this.footnote, this.pager));
+    panel.append(this.toolbar, this.frame, this.placeholder, make("div", { class: "list-foot" }, this.footnote, this.pager));
   }
 
   header(column) {
@@ -45,6 +59,12 @@ export class Listing {
     if (sort === undefined) return headerCell(column);
     const attributes = { ...column.attributes, "data-sort": sort };
     return headerCell({ ...column, attributes, name: button(name, () => this.change({ sort })) });
+  }
+
+  /** Lists all items of the choice with this label. */
+  choose(label) {
+    this.query.search = this.toolbar.querySelector("[name=search]").value = "";
+    [...this.toolbar.querySelectorAll(".choice button")].find(button => button.textContent === label).click();
   }
 
   /** Changes the search or sort order, and fetches the first page. */
@@ -66,7 +86,7 @@ export class Listing {
     const requestId = ++this.requestId;
     let page;
     try {
-      page = await fetchJson(this.path, { ...this.query, limit: PAGE_ROWS, cursor: this.cursors.at(-1) });
+      page = await this.load({ ...this.query, limit: PAGE_ROWS, cursor: this.cursors.at(-1) });
     } catch (error) {
       if (!(error instanceof RequestError)) throw error;
       const stale = this.body.rows.length ? " These rows are stale." : "";
@@ -83,11 +103,11 @@ export class Listing {
     setText(this.footnote, this.remark?.(page) ?? "");
     const isSearching = Object.entries(this.query).some(([name, value]) => value && name !== "sort");
     this.placeholder.hidden = page.items.length > 0 || !page.is_complete;
-    setText(this.placeholder, isSearching ? "Nothing matches." : this.empty);
+    setText(this.placeholder, page.empty ?? (isSearching ? "Nothing matches." : this.empty));
   }
 
-  describe({ total, is_complete }) {
-    const noun = this.noun[total === 1 ? 0 : 1];
+  describe({ total, is_complete, noun: forms = this.noun }) {
+    const noun = forms[total === 1 ? 0 : 1];
     const all = is_complete ? count(total) : total ? `at least ${count(total)}` : "unknown number of";
     return `${all} ${noun}${this.pager.hidden ? "" : `, page ${this.cursors.length + 1}`}`;
   }

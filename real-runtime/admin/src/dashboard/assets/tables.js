@@ -4,6 +4,14 @@
 import { make, untrusted } from "./dom.js";
 import { ago, moment } from "./numbers.js";
 
+/**
+ * @template Row
+ * @typedef {{
+ *   name: string, cell: (row: Row) => Node | string | null | undefined,
+ *   title?: string, attributes?: object, priority?: number, sort?: string,
+ * }} Column
+ */
+
 export const NUMBER = { class: "number" };
 export const WRAP = { class: "wrap" };
 
@@ -35,13 +43,16 @@ export const actionColumn = buttons => ({
   cell: row => make("span", ...buttons(row)),
 });
 
+/** @param {Column<never>} column */
 export const headerCell = ({ name, title, attributes, priority }) =>
   make("th", { scope: "col", title, "data-priority": priority }, attributes, name);
 
 export const tableRow = (columns, row) =>
   make(
     "tr",
-    ...columns.map(({ cell, attributes, priority }) => make("td", attributes, { "data-priority": priority }, cell(row) ?? "–")),
+    ...columns.map(({ name, cell, attributes, priority }) =>
+      make("td", attributes, { "data-label": name, "data-priority": priority }, cell(row) ?? "–"),
+    ),
   );
 
 /** Makes `rows` the content of `body`. Rows that remain are not moved, so that they keep the focus. */

@@ -15,6 +15,7 @@ export class Tabs {
     for (const [heading, names] of Object.entries(groups))
       list.append(make("small", { "aria-hidden": "true" }, heading), ...names.map(name => this.tabs.get(name)));
     addEventListener("hashchange", () => this.followUrl());
+    new ResizeObserver(() => this.scrollToSelected()).observe(list);
     this.followUrl();
   }
 
@@ -63,7 +64,11 @@ export class Tabs {
       $(`panel-${name}`).hidden = name !== chosen;
     }
     this.name = chosen;
-    this.tabs.get(chosen).scrollIntoView({ block: "nearest" });
+    this.scrollToSelected();
     this.onSelect();
+  }
+
+  scrollToSelected() {
+    this.tabs.get(this.name).scrollIntoView({ block: "nearest" });
   }
 }

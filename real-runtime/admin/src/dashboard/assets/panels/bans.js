@@ -14,6 +14,7 @@ const UNITS = [[60, "minutes"], [3600, "hours"], [86400, "days"]];
 export function bansPanel(panel) {
   const bans = new Listing(panel, {
     path: "bans",
+    layout: "cards",
     noun: ["ban", "bans"],
     key: ban => targetOf(ban).join(),
     tools: [adminButton("Add ban", () => banClients())],
@@ -28,6 +29,7 @@ export function bansPanel(panel) {
   });
   const revocations = new Listing(panel, {
     path: "revocations",
+    layout: "cards",
     noun: ["revoked certificate", "revoked certificates"],
     key: revocation => revocation.fingerprint,
     tools: [adminButton("Revoke certificate", revoke)],

@@ -6,6 +6,7 @@ import { adminButton } from "../login.js";
 import { bytes, count, duration } from "../numbers.js";
 import { actionColumn, link, NUMBER, optional } from "../tables.js";
 import { showDevice } from "./device.js";
+import { failures } from "./devices.js";
 import { kickClients } from "./kick.js";
 
 /** `trace({ client })` starts a trace. */
@@ -23,8 +24,10 @@ export const clientsPanel = (panel, trace) =>
       { name: "Address", priority: 3, cell: client => untrusted(client.address) },
       sortable("Connected", "connected_s", duration, { priority: 2 }),
       sortable("Filters", "subscriptions", count, { priority: 3, title: "subscriptions" }),
-      sortable("Published", "messages_received", count, { title: "messages from the client, including denied messages" }),
-      sortable("Delivered", "messages_sent", count, { title: "messages to the client" }),
+      sortable("Attempts", "messages_received", count, { priority: 3, title: "publishes on this connection, accepted or not" }),
+      { name: "Published", title: "accepted publishes, on all connections of the device", attributes: NUMBER, cell: client => count(client.published) },
+      { name: "Denied", title: "refused publishes and subscriptions, on all connections of the device", attributes: NUMBER, cell: client => failures(client.denied) },
+      sortable("Delivered", "messages_sent", count, { priority: 2, title: "messages to the client" }),
       sortable("Unsent", "bytes_waiting", bytes, { priority: 2, title: "bytes not yet written to the client's socket" }),
       actionColumn(client => [adminButton("Kick", () => kickClients(client))]),
     ],

@@ -1,10 +1,10 @@
 // The dialog of one client identifier: its device record, and its current connection.
 
-import { fetchJson, RequestError } from "../api.js";
-import { openDetails } from "../dialog.js";
+import { fetchJson, RequestError, send } from "../api.js";
+import { openDetails, openForm } from "../dialog.js";
 import { make, sentence, untrusted, untrustedBlock } from "../dom.js";
 import { adminButton } from "../login.js";
-import { bytes, count, duration, plural } from "../numbers.js";
+import { ago, bytes, count, duration, plural } from "../numbers.js";
 import { age, badge, button, optional, properties } from "../tables.js";
 import { banClients } from "./bans.js";
 import { kickClients } from "./kick.js";
@@ -13,6 +13,8 @@ import { subscriptionTable } from "./subscriptions.js";
 /** The style and label of each kind of problem. */
 const PROBLEMS = {
   refused: ["error", "login refused"],
+  handshake: ["error", "handshake failed"],
+  reboot_loop: ["error", "reboot loop"],
   denied: ["error", "denied"],
   duplicate_id: ["error", "duplicate ID"],
   disconnected: ["error", "cut off"],
@@ -24,6 +26,8 @@ export function deviceState({ problem, is_connected }) {
   if (problem) return badge(...(PROBLEMS[problem.kind] ?? ["error", problem.kind]));
   return is_connected ? badge("good", "connected") : badge("soft", "disconnected");
 }
+
+export const incidentAge = ({ age_s }) => (Number.isFinite(age_s) ? `last incident ${ago(age_s)}` : null);
 
 /** `trace({ client })` starts a trace. */
 export const showDevice = (id, trace) =>
@@ -38,7 +42,7 @@ export const showDevice = (id, trace) =>
     return {
       content: [
         untrustedBlock(id),
-        device?.problem && make("p", { class: "problem" }, deviceState(device), " ", untrusted(device.problem.detail)),
+        device?.problem && problemSummary(device),
         properties({
           User: optional(known.user) ?? "anonymous",
           Address: untrusted(known.address),
@@ -52,9 +56,28 @@ export const showDevice = (id, trace) =>
       actions: [
         button("Trace", () => trace({ client: id })),
         ...(client ? [adminButton("Kick", () => kickClients(client))] : []),
+        ...(device ? [adminButton("Forget", () => forgetDevice(id))] : []),
         adminButton("Ban", () => banClients(known)),
       ],
     };
+  });
+
+function problemSummary(device) {
+  const when = make("small", incidentAge(device.problem));
+  return make("p", { class: "problem" }, deviceState(device), " ", untrusted(device.problem.detail), " ", when);
+}
+
+const forgetDevice = id =>
+  openForm({
+    title: "Forget the device?",
+    text: [
+      "This removes the record of ",
+      untrusted(id),
+      ", and of the identifiers that are grouped with it. Sessions and messages stay, and a device returns with its next activity.",
+    ],
+    submit: "Forget device",
+    isDestructive: true,
+    run: async () => `Forgot ${plural((await send("DELETE", "devices", { query: { id } })).forgotten, "device record")}.`,
   });
 
 const counters = device => ({
@@ -65,12 +88,13 @@ const counters = device => ({
   Dropped: count(device.dropped),
 });
 
-function occurrences({ last_publish, last_refusal, last_disconnect }) {
+function occurrences({ last_publish, last_refusal, last_disconnect, last_failed_handshake }) {
   const describe = last => last && make("span", age(last.age_s, last.time_ms), ": ", untrusted(last.detail));
   const list = properties({
     "Last publish": describe(last_publish) ?? "none",
     "Last refusal": describe(last_refusal),
     "Last disconnect": describe(last_disconnect),
+    "Last failed handshake from its address": describe(last_failed_handshake),
   });
   return make("div", { class: "occurrences" }, list);
 }

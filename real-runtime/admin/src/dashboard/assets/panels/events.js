@@ -37,7 +37,7 @@ export class Events {
     const head = make("thead", make("tr", ...this.columns.map(headerCell)));
     panel.append(
       make("div", { class: "tools" }, searchField("Search events", setter("search")), levels, this.note),
-      scrollable("Events, newest first", { class: "events" }, head, this.body),
+      scrollable("Events, newest first", { class: "events stacked" }, head, this.body),
     );
   }
 

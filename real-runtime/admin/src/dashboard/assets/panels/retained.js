@@ -1,13 +1,14 @@
-// The retained messages, and publishing.
+// The retained messages.
 
 import { fetchJson, send } from "../api.js";
 import { openDetails, openForm, withWarnings } from "../dialog.js";
 import { make, untrusted, untrustedBlock } from "../dom.js";
-import { checkbox, fieldRow, selectField, textArea, textField } from "../fields.js";
+import { textField } from "../fields.js";
 import { Listing } from "../listing.js";
 import { adminButton } from "../login.js";
 import { ago, bytes, count, moment, plural } from "../numbers.js";
 import { actionColumn, age, button, link, NUMBER, optional, properties } from "../tables.js";
+import { publish } from "./publish.js";
 
 /** The longest payload that is shown in full. Truncating longer ones keeps the layout fast. */
 const PAYLOAD_CHARS_MAX = 100000;
@@ -22,7 +23,7 @@ export const retainedPanel = (panel, trace) =>
     noun: ["message", "messages"],
     key: message => message.topic,
     searches: { search: "Search topics", filter: "Filter, such as $SYS/#" },
-    tools: [adminButton("Publish", publish), adminButton("Delete by filter", deleteByFilter)],
+    tools: [adminButton("Publish", () => publish()), adminButton("Delete by filter", deleteByFilter)],
     empty: "There are no retained messages.",
     columns: [
       { name: "Topic", cell: ({ topic }) => link(topic, () => showMessage(topic, trace)) },
@@ -88,24 +89,4 @@ const deleteByFilter = () =>
     submit: "Delete messages",
     isDestructive: true,
     run: ({ filter }) => deleteMatching(filter),
-  });
-
-const publish = () =>
-  openForm({
-    title: "Publish a message",
-    fields: [
-      textField("topic", "Topic", { required: true }),
-      textArea("payload", "Payload"),
-      fieldRow(
-        selectField("encoding", "Payload encoding", [["text", "text"], ["base64", "base64"]]),
-        selectField("qos", "QoS", [[0, "0: at most once"], [1, "1: at least once"], [2, "2: exactly once"]]),
-      ),
-      checkbox("retain", "Retain, replacing the topic's retained message"),
-    ],
-    submit: "Publish",
-    run: async ({ topic, payload, encoding, qos, retain }) => {
-      const content = encoding === "base64" ? { payload_base64: payload.replace(/\s/g, "") } : { payload };
-      await send("POST", "publish", { body: { topic, ...content, qos: Number(qos), retain: Boolean(retain) } });
-      return ["Published to ", untrusted(topic), "."];
-    },
   });

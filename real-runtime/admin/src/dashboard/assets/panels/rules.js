@@ -13,6 +13,7 @@ const ACTIONS = { all: "publish and subscribe", publish: "publish", subscribe: "
 export function rulesPanel(panel) {
   const listing = new Listing(panel, {
     path: "acl",
+    layout: "cards",
     noun: ["access rule", "access rules"],
     key: rule => rule.id,
     tools: [button("Test access", testAccess), adminButton("Add rule", () => addRule(listing.page?.default))],

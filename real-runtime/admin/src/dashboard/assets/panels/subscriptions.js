@@ -4,6 +4,7 @@ import { untrusted } from "../dom.js";
 import { Listing } from "../listing.js";
 import { count } from "../numbers.js";
 import { actionColumn, button, NUMBER, titledTable } from "../tables.js";
+import { showSubscribers } from "./subscribers.js";
 
 const FILTER = { name: "Topic filter", cell: ({ filter }) => untrusted(filter) };
 
@@ -11,13 +12,14 @@ const FILTER = { name: "Topic filter", cell: ({ filter }) => untrusted(filter) }
 export const subscriptionsPanel = (panel, trace) =>
   new Listing(panel, {
     path: "subscriptions",
+    layout: "cards",
     noun: ["topic filter", "topic filters"],
     key: row => row.filter,
     empty: "There are no subscriptions.",
     columns: [
       FILTER,
       { name: "Subscribers", attributes: NUMBER, cell: row => count(row.subscribers) },
-      actionColumn(row => [button("Trace", () => trace({ topic: row.filter }))]),
+      actionColumn(row => [button("Trace", () => trace({ topic: row.filter })), button("Subscribers", () => showSubscribers(row))]),
     ],
   });
 

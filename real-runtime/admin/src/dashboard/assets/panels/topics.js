@@ -1,19 +1,26 @@
-// The topic tree, beside the last value and the plot of the selected topic.
+// The topic tree, beside the last values and the plots of the selected topics.
 
 import { make } from "../dom.js";
+import { adminButton } from "../login.js";
+import { button } from "../tables.js";
 import { searchField } from "../toolbar.js";
-import { TopicDetails } from "../topics/details.js";
+import { TopicSelection } from "../topics/selection.js";
 import { TopicTree } from "../topics/tree.js";
+import { publish } from "./publish.js";
+import { setSilenceRule } from "./silence.js";
 
 /** `trace({ topic })` starts a trace. */
 export function topicsPanel(panel, trace) {
-  const tree = new TopicTree(select);
-  const details = new TopicDetails(trace, () => select(null));
-  function select(topic) {
-    tree.select(topic);
-    details.select(topic);
-  }
-  const toolbar = make("div", { class: "tools" }, searchField("Search topics", text => tree.search(text)), tree.note);
-  panel.append(make("div", toolbar, tree.table, tree.placeholder), details.element);
-  return { every: 2, refresh: () => tree.refresh(), sample: () => details.refresh() };
+  const actions = topic => [
+    button("Trace", () => trace({ topic })),
+    adminButton("Publish here", () => publish(topic)),
+    adminButton("Alert on silence", () => setSilenceRule(topic)),
+  ];
+  const tree = new TopicTree(topic => selection.select(topic));
+  const selection = new TopicSelection(actions, topics => tree.highlight(topics));
+  const search = searchField("Search topics", text => tree.search(text));
+  const buttons = make("span", { class: "buttons" }, adminButton("Publish", () => publish()));
+  const toolbar = make("div", { class: "tools" }, search, tree.note, buttons);
+  panel.append(make("div", toolbar, tree.table, tree.placeholder), selection.element);
+  return { every: 2, refresh: () => tree.refresh(), sample: () => selection.refresh() };
 }

@@ -25,7 +25,7 @@ export class Trace {
   constructor(panel) {
     const body = make("tbody", { id: "trace-rows" });
     const head = make("thead", make("tr", ...COLUMNS.map(headerCell)));
-    panel.append(scrollable("Packets, newest first", { class: "trace" }, head, body));
+    panel.append(scrollable("Packets, newest first", { class: "trace stacked" }, head, body));
     this.search = searchField("Search packets", text => [...body.rows].forEach(row => filterRow(row, text)));
     // Enter in the search field must not submit the form, which would restart the trace.
     this.search.addEventListener("keydown", event => event.key === "Enter" && event.preventDefault());

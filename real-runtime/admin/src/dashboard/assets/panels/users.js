@@ -1,17 +1,20 @@
 // The users who log in with a password.
 
-import { send } from "../api.js";
+import { fetchJson, send } from "../api.js";
 import { openForm, withWarnings } from "../dialog.js";
-import { untrusted } from "../dom.js";
+import { make, untrusted } from "../dom.js";
 import { checkbox, textField } from "../fields.js";
 import { Listing } from "../listing.js";
 import { adminButton } from "../login.js";
 import { plural } from "../numbers.js";
-import { actionColumn } from "../tables.js";
+import { actionColumn, age, optional } from "../tables.js";
 
 export function usersPanel(panel) {
   const listing = new Listing(panel, {
     path: "users",
+    load: ({ state, ...query }) => (state ? unusedUsers(query) : fetchJson("users", { ...query, logins: true })),
+    choices: { state: { All: "", "Never logged in": "unused" } },
+    layout: "cards",
     noun: ["user", "users"],
     key: user => user.name,
     tools: [adminButton("Add user", () => addUser(listing.page?.passwords_required))],
@@ -19,8 +22,10 @@ export function usersPanel(panel) {
     remark: page => (page.passwords_required ? "" : "This node does not check passwords."),
     columns: [
       { name: "User", cell: user => untrusted(user.name) },
+      { name: "Last login", cell: lastLogin },
+      { name: "As client", priority: 3, cell: user => optional(user.last_login?.detail) },
       { name: "Stored in", priority: 2, cell: source },
-      { name: "Login", priority: 2, cell: user => (user.is_removed ? null : user.scram ? "password or SCRAM" : "password") },
+      { name: "Method", priority: 3, cell: user => (user.is_removed || !user.source ? null : user.scram ? "password or SCRAM" : "password") },
       actionColumn(user =>
         user.is_removed
           ? []
@@ -28,10 +33,24 @@ export function usersPanel(panel) {
       ),
     ],
   });
+  const command = make("code", "quorate users import devices.csv");
+  panel.append(make("p", { class: "remark" }, "To add many users from a spreadsheet, run ", command, "."));
   return listing;
 }
 
+/** A page of the users without a recorded login. Its rows have only names. */
+async function unusedUsers(query) {
+  const [page, all] = await Promise.all([fetchJson("users/unused", query), fetchJson("users", { limit: 1 })]);
+  return { ...page, passwords_required: all.passwords_required, items: page.items.map(name => ({ name })) };
+}
+
+function lastLogin({ last_login, is_removed }) {
+  if (last_login) return age(last_login.age_s, last_login.time_ms);
+  return is_removed ? null : make("span", { class: "caution" }, "never");
+}
+
 function source({ source, is_removed, overrides_file }) {
+  if (!source) return null;
   if (is_removed) return "removed; the password file's entry has no effect";
   if (source === "file") return "password file";
   return overrides_file ? "cluster, overriding the password file" : "cluster";

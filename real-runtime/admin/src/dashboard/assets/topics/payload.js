@@ -8,6 +8,8 @@ const TOKENS = /"(?:[^"\\]|\\.)*"?|[{}[\],]/g;
 /**
  * The numbers of a topic's value by their JSON path, such as `air.temperature` or `axes[0]`. A payload that
  * is only a number has the path "". Booleans count as 0 and 1.
+ * @param {import("quorate-api").Schemas["TopicValue"]} value
+ * @returns {Map<string, number>}
  */
 export function numericFields({ text, is_truncated }) {
   if (typeof text !== "string") return new Map();

@@ -4,7 +4,7 @@ import { timeAxis } from "../charts.js";
 import { draw, make, setText } from "../dom.js";
 import { time } from "../numbers.js";
 
-const HEIGHT = 190; // pixels, without the time labels
+const AXIS = 14; // pixels below the plot, for the time labels
 const MARGIN = 8; // pixels
 const DIGIT_WIDTH = 6.5; // pixels
 const SPAN_MIN_MS = 30000;
@@ -16,7 +16,7 @@ export class Plot {
   constructor() {
     this.value = make("b");
     this.range = make("span");
-    this.svg = draw("svg", { height: HEIGHT + 14, role: "img", "aria-label": "The value over time" });
+    this.svg = draw("svg", { role: "img", "aria-label": "The value over time" });
     this.svg.addEventListener("pointermove", event => this.point(event.offsetX));
     this.svg.addEventListener("pointerleave", () => this.point(null));
     this.element = make("figure", { class: "plot" }, make("figcaption", this.value, this.range), this.svg);
@@ -39,16 +39,17 @@ export class Plot {
     const grid = gridValues(least, most);
     const left = Math.max(...grid.map(value => label(value).length), 3) * DIGIT_WIDTH + MARGIN;
     const right = this.svg.clientWidth - MARGIN;
+    const height = this.svg.clientHeight - AXIS;
     const span = Math.max(end - points[0].time, SPAN_MIN_MS);
     const x = time => (right - ((right - left) * (end - time)) / span).toFixed(1);
-    const y = value => HEIGHT - 5 - ((value - grid[0]) / (grid.at(-1) - grid[0]) || 0) * (HEIGHT - 2 * MARGIN);
+    const y = value => height - 5 - ((value - grid[0]) / (grid.at(-1) - grid[0]) || 0) * (height - 2 * MARGIN);
     const at = point => `${x(point.time)} ${y(point.value).toFixed(1)}`;
     const distance = point => Math.abs(x(point.time) - (this.pointer ?? right));
     const chosen = points.reduce((a, b) => (distance(a) < distance(b) ? a : b));
     this.svg.replaceChildren(
       ...grid.map(value => draw("path", { d: `M${left} ${y(value)}H${right}`, class: "grid" })),
       ...grid.map(value => draw("text", { x: left - 5, y: y(value) + 3 }, label(value))),
-      ...timeAxis(end, span, right, HEIGHT, x),
+      ...timeAxis(end, span, right, height, x),
       draw("path", { d: `M${points.map(at).join("L")}`, class: "line" }),
       draw("path", { d: points.map(point => `M${at(point)}h0`).join(""), class: "line dots" }),
       draw("path", { d: `M${at(chosen)}h0`, class: "line chosen" }),

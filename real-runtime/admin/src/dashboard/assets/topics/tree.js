@@ -7,6 +7,9 @@ import { ago, bytes, count, frequency, short } from "../numbers.js";
 import { button, headerCell, link, NUMBER, setRows, tableRow } from "../tables.js";
 
 const PAGE_ROWS = 100;
+/** At first, the tree opens the branches among this many rows, which is about one screen. */
+const UNFOLDED_ROWS = 20;
+const UNFOLDED_BRANCHES_MAX = 12; // each open branch costs one request in each refresh
 const SUBTREE = "of this topic and all topics below it";
 const COLUMNS = [
   { name: "Topic" },
@@ -20,7 +23,9 @@ const COLUMNS = [
 export class TopicTree {
   constructor(onSelect) {
     this.onSelect = onSelect;
-    this.selected = null;
+    this.highlighted = [];
+    this.isUnfolded = false;
+    this.wasToggled = false; // by the user
     this.body = make("tbody");
     this.table = make("table", { class: "tree" }, make("thead", make("tr", ...COLUMNS.map(headerCell))), this.body);
     this.note = make("output");
@@ -34,20 +39,39 @@ export class TopicTree {
     return this.top.refresh();
   }
 
-  select(topic) {
-    this.selected = topic;
+  highlight(topics) {
+    this.highlighted = topics;
     this.render();
   }
 
   async refresh() {
     // One request at a time leaves connections free for the user's clicks.
     for (const branch of this.top.branches()) if (branch.needsRefresh()) await branch.refresh();
+    if (!this.isUnfolded && this.roots.rows.length) await this.unfold();
+  }
+
+  /** Opens the first branches, level by level, so that the view starts with values. */
+  async unfold() {
+    this.isUnfolded = true;
+    const tried = new Set();
+    while (tried.size < UNFOLDED_BRANCHES_MAX) {
+      const rows = this.roots.descendants().slice(0, UNFOLDED_ROWS);
+      const closed = rows.filter(row => row.node.has_children && !tried.has(row));
+      const [row] = closed.sort((a, b) => a.depth - b.depth);
+      if (!row) return;
+      tried.add(row);
+      const children = row.newBranch();
+      await children.refresh();
+      if (this.wasToggled) return;
+      // A long branch would push the rows after it off the screen.
+      if (children.rows.length <= UNFOLDED_ROWS || row === this.roots.descendants().at(-1)) row.show(children);
+    }
   }
 
   render() {
     const rows = this.top.elements();
     setRows(this.body, rows);
-    for (const row of rows) row.ariaCurrent = row.topic === this.selected ? "true" : null;
+    for (const row of rows) row.ariaCurrent = this.highlighted.includes(row.topic) ? "true" : null;
     const branches = this.top.branches();
     const error = branches.find(branch => branch.error)?.error;
     const isPartial = branches.some(branch => branch.page?.is_complete === false);
@@ -73,6 +97,11 @@ class Branch {
   /** This branch and all open branches below it. */
   branches() {
     return [this, ...this.rows.flatMap(row => row.children?.branches() ?? [])];
+  }
+
+  /** The rows of this branch and of all open branches below it, from top to bottom. */
+  descendants() {
+    return this.rows.flatMap(row => [row, ...(row.children?.descendants() ?? [])]);
   }
 
   elements() {
@@ -150,13 +179,24 @@ class Row {
   }
 
   setOpen(isOpen) {
-    this.toggle.ariaExpanded = `${isOpen}`;
-    this.children = isOpen ? new Branch(this.tree, { parent: this.node.topic }, this.depth + 1) : null;
-    return isOpen ? this.children.refresh() : this.tree.render();
+    this.tree.wasToggled = true;
+    this.show(isOpen ? this.newBranch() : null);
+    return this.children?.refresh();
+  }
+
+  newBranch() {
+    return new Branch(this.tree, { parent: this.node.topic }, this.depth + 1);
+  }
+
+  show(children) {
+    this.children = children;
+    this.toggle.ariaExpanded = `${children !== null}`;
+    this.tree.render();
   }
 }
 
-function preview(value) {
+/** The start of a value's payload. */
+export function preview(value) {
   if (typeof value?.text === "string") return untrusted(value.is_truncated ? `${value.text}…` : value.text);
   return make("i", value && `binary, ${bytes(value.bytes)}`);
 }

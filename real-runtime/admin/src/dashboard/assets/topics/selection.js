@@ -1,0 +1,76 @@
+// The topics whose details are shown: the selected topic, and the pinned topics.
+
+import { make } from "../dom.js";
+import { TopicDetails } from "./details.js";
+
+/** Each shown topic costs one request a second. */
+const PINNED_MAX = 5;
+
+export class TopicSelection {
+  /** @type {Map<string, TopicDetails>} */
+  #shown = new Map();
+  /** @type {Set<string>} */
+  #pinned = new Set();
+  /** @type {string | null} */
+  #selected = null;
+
+  /**
+   * @param {(topic: string) => HTMLElement[]} actions creates the buttons of a topic
+   * @param {(topics: string[]) => void} onChange reports the shown topics
+   */
+  constructor(actions, onChange) {
+    this.actions = actions;
+    this.onChange = onChange;
+    const text = "This page samples the last value about once a second. To keep every message, run ";
+    const remark = make("p", { class: "remark" }, text, make("code", "quorate recorder"), ".");
+    this.element = make("aside", { id: "topic", "aria-label": "Selected topics", hidden: true }, remark);
+  }
+
+  /** @param {string} topic */
+  select(topic) {
+    const details = this.#shown.get(topic) ?? this.#open(topic);
+    this.#selected = topic;
+    this.element.prepend(details.element);
+    this.#render();
+    this.element.scrollTop = 0;
+    return details.refresh();
+  }
+
+  async refresh() {
+    // One request at a time leaves connections free for the user's clicks.
+    for (const details of this.#shown.values()) await details.refresh();
+  }
+
+  /** @param {string} topic */
+  #open(topic) {
+    const details = new TopicDetails(topic, {
+      actions: this.actions(topic),
+      togglePin: () => {
+        if (!this.#pinned.delete(topic)) this.#pinned.add(topic);
+        this.#render();
+      },
+      close: () => {
+        this.#pinned.delete(topic);
+        if (topic === this.#selected) this.#selected = null;
+        this.#render();
+      },
+    });
+    this.#shown.set(topic, details);
+    return details;
+  }
+
+  #render() {
+    for (const [topic, { element, pin }] of this.#shown) {
+      const isPinned = this.#pinned.has(topic);
+      pin.ariaPressed = `${isPinned}`;
+      pin.disabled = !isPinned && this.#pinned.size >= PINNED_MAX;
+      if (isPinned || topic === this.#selected) continue;
+      element.remove();
+      this.#shown.delete(topic);
+    }
+    this.element.hidden = !this.#shown.size;
+    this.element.classList.toggle("several", this.#shown.size > 1);
+    for (const details of this.#shown.values()) details.draw();
+    this.onChange([...this.#shown.keys()]);
+  }
+}
