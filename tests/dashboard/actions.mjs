@@ -332,14 +332,14 @@ const TESTS = {
 
   async "devices: random identifiers are one problem, which can be forgotten"() {
     const options = { username: html("esp"), from: "127.0.0.79" };
-    for (let i = 0; i < 12; i++) await cluster.refused(`ESP32Client-${1000 + i}`, options);
+    for (const suffix of ["3fa2", "9c0e", "b71d", "e45a"]) await cluster.refused(`ESP32Client-${suffix}`, options);
     await page.click("Devices");
     await page.click("Problems");
-    await page.lists(options.username, /12 identifiers.*127.0.0.79.*last incident/);
+    await page.lists(options.username, /4 identifiers.*127.0.0.79.*last incident/);
     await tab.until(`parseInt(document.querySelector("#problems").textContent) === document.querySelector(".devices tbody").rows.length`);
-    await page.click("ESP32Client-1011");
+    await page.click("ESP32Client-e45a");
     await page.click("Forget");
-    assert.match(await page.submit("Forget device"), /\b12 device records/);
+    assert.match(await page.submit("Forget device"), /\b4 device records/);
     await page.doesNotList(options.username);
   },
 

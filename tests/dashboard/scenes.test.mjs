@@ -127,6 +127,7 @@ test("the start page names the cause for each broken device", async t => {
 test("the header counts device problems, leads to them, and is green only without them", async t => {
   const { scene } = await visit(t, "healthy");
   const colour = () => tab.value(`getComputedStyle(document.querySelector("header")).borderTopColor`);
+  await page.shows("5 problems");
   await page.search("freezer-005");
   await page.doesNotList("door-001");
   await page.click("Nodes");
@@ -157,6 +158,8 @@ test("the topic tree", async t => {
   });
 
   await t.test("holds one page of 100,000 siblings", async () => {
+    await page.click("lab");
+    await page.doesNotList("room1");
     await page.click("tags");
     await page.lists("100000");
     await page.click("Next");
