@@ -1,1 +1,3 @@
 //! Records MQTT messages in an SQLite database, and exports them.
+
+mod database;

@@ -1,0 +1,3 @@
+//! The SQLite database.
+
+pub(crate) mod schema;

@@ -1,0 +1,96 @@
+//! The tables of a recorder's database, and the check of its version.
+//!
+//! `docs/reference/recorder.md` documents them for users.
+
+use rusqlite::{Connection, ErrorCode};
+
+/// `PRAGMA application_id`: "QREC" in ASCII.
+const APPLICATION_ID: i32 = 0x5152_4543;
+/// `PRAGMA user_version`.
+const VERSION: i32 = 1;
+
+// The payload is the last column, so that reading the others never follows its overflow pages.
+const TABLES: &str = "
+CREATE TABLE topics (
+    id INTEGER PRIMARY KEY,
+    name TEXT NOT NULL UNIQUE
+);
+CREATE TABLE messages (
+    id INTEGER PRIMARY KEY,
+    topic_id INTEGER NOT NULL,
+    arrived_ms INTEGER NOT NULL,
+    qos INTEGER NOT NULL,
+    retain INTEGER NOT NULL,
+    is_text INTEGER NOT NULL DEFAULT 0,
+    properties TEXT,
+    payload BLOB NOT NULL
+);
+CREATE INDEX messages_by_topic ON messages (topic_id, arrived_ms);
+CREATE VIEW readings AS
+    SELECT messages.id AS id, name AS topic, arrived_ms,
+        CASE WHEN is_text THEN CAST(payload AS TEXT) ELSE payload END AS payload,
+        qos, retain, properties
+    FROM messages JOIN topics ON topics.id = topic_id;
+CREATE TABLE gaps (
+    id INTEGER PRIMARY KEY,
+    from_ms INTEGER NOT NULL,
+    to_ms INTEGER NOT NULL,
+    reason TEXT NOT NULL
+);
+CREATE TABLE recorder_state (
+    key TEXT PRIMARY KEY,
+    value TEXT NOT NULL
+) WITHOUT ROWID;
+CREATE TABLE recorder_deliveries (
+    block INTEGER PRIMARY KEY,
+    fingerprints BLOB NOT NULL
+);
+";
+
+/// The content of a file that this version can use.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Content {
+    /// No tables yet.
+    Empty,
+    /// The tables of this version.
+    Current,
+}
+
+/// Why a file cannot be used. The message follows the file's name and a colon.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SchemaError {
+    #[error("this is not a database of `quorate recorder`; choose another file")]
+    Foreign,
+    #[error("the database has schema version {0}, but this program supports {VERSION}; upgrade Quorate")]
+    Newer(i32),
+    #[error(transparent)]
+    Sqlite(#[from] rusqlite::Error),
+}
+
+/// Identifies the file without changing it.
+pub(crate) fn check(connection: &Connection) -> Result<Content, SchemaError> {
+    let header = connection.query_row(
+        "SELECT application_id, user_version, (SELECT count(*) FROM sqlite_schema)
+         FROM pragma_application_id, pragma_user_version",
+        [],
+        |row| Ok((row.get::<_, i32>(0)?, row.get::<_, i32>(1)?, row.get::<_, i64>(2)?)),
+    );
+    match header {
+        Ok((0, 0, 0)) => Ok(Content::Empty),
+        Ok((APPLICATION_ID, VERSION, _)) => Ok(Content::Current),
+        Ok((APPLICATION_ID, version, _)) if version > VERSION => Err(SchemaError::Newer(version)),
+        Ok(_) => Err(SchemaError::Foreign),
+        Err(error) if error.sqlite_error_code() == Some(ErrorCode::NotADatabase) => Err(SchemaError::Foreign),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Creates the tables in an empty database, atomically.
+pub(crate) fn create(connection: &Connection) -> rusqlite::Result<()> {
+    connection.pragma_update(None, "journal_mode", "WAL")?;
+    let transaction = connection.unchecked_transaction()?;
+    transaction.execute_batch(TABLES)?;
+    transaction.pragma_update(None, "application_id", APPLICATION_ID)?;
+    transaction.pragma_update(None, "user_version", VERSION)?;
+    transaction.commit()
+}
