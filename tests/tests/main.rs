@@ -71,6 +71,8 @@ mod real_scenarios;
 #[cfg(full_campaign)]
 mod record;
 #[cfg(full_campaign)]
+mod recorder;
+#[cfg(full_campaign)]
 mod recovery;
 #[cfg(full_campaign)]
 mod refusals;

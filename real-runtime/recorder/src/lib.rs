@@ -1,3 +1,26 @@
 //! Records MQTT messages in an SQLite database, and exports them.
+//!
+//! The recorder has two threads, so that it reads and pings while a commit is slow or fails:
+//!
+//! ```text
+//! broker --PUBLISH--> session --batch------> writer --> database
+//!        <--PUBACK---         <--committed--
+//! ```
+//!
+//! `session`, `redelivery` and `failover` are sans-IO, and `driver` connects them to the socket and the writer.
+//!
+//! **Internal to Quorate.** Only the commands and the schema are covered by the compatibility promise.
 
 mod database;
+mod driver;
+mod failover;
+mod login;
+mod record;
+mod redelivery;
+mod session;
+mod status;
+mod writer;
+
+pub use database::{Database, DatabaseError, last_message_id};
+pub use driver::{RecorderOptions, run_recorder};
+pub use login::{BrokerUrl, Login};

@@ -64,10 +64,13 @@ struct Args {
     calibrate: bool,
     /// Instead measure a queue of this many messages for one offline subscriber
     #[arg(long, value_name = "MESSAGES", value_delimiter = ',', value_parser = at_least(1_000))]
-    #[arg(action = ArgAction::Set)]
+    #[arg(action = ArgAction::Set, group = "queue")]
     backlog: Option<Vec<u32>>,
+    /// Instead measure how fast `quorate recorder` drains this many readings (3 rounds by default)
+    #[arg(long, value_name = "MESSAGES", group = "queue", value_parser = at_least(1_000))]
+    recorder: Option<u32>,
     /// Size of each message of the backlog
-    #[arg(long, value_name = "BYTES", requires = "backlog", default_value_t = 200)]
+    #[arg(long, value_name = "BYTES", requires = "queue", default_value_t = 200)]
     #[arg(value_parser = value_parser!(u32).range(20..=65_536))]
     payload_bytes: u32,
     /// Memory limit of the nodes that hold the backlog; the run fails above it
@@ -116,7 +119,8 @@ fn at_least(min: i64) -> RangedI64ValueParser<u32> {
 impl Args {
     fn into_options(self) -> Options {
         let experiment = self.experiment();
-        let is_timed = matches!(experiment, Experiment::Durable | Experiment::Scaling);
+        let is_timed =
+            matches!(experiment, Experiment::Durable | Experiment::Scaling | Experiment::Recorder { .. });
         Options {
             experiment,
             rounds: self.rounds.unwrap_or(if is_timed { TIMED_ROUNDS } else { ROUNDS }) as usize,
@@ -142,6 +146,9 @@ impl Args {
                 payload_bytes: self.payload_bytes as usize,
                 memory_max_mib: self.memory_max_mib,
             },
+            Args { recorder: Some(messages), .. } => {
+                Experiment::Recorder { messages: *messages, payload_bytes: self.payload_bytes as usize }
+            }
             Args { year: Some(length), .. } => Experiment::Year { is_short: *length == YearLength::Short },
             Args { storm: Some(devices), .. } => Experiment::Storm(*devices),
             Args { storm_worker: true, .. } => Experiment::StormWorker,

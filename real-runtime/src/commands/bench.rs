@@ -20,7 +20,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 /// The environment variable that holds the password.
-const PASSWORD_VARIABLE: &str = "QUORATE_PASSWORD";
+pub(super) const PASSWORD_VARIABLE: &str = "QUORATE_PASSWORD";
 /// Maximum size of the password file, in bytes.
 const PASSWORD_BYTES_MAX: u64 = 64 << 10;
 /// Maximum durations of the measurement and of the warm-up, in seconds. Their sum is below
@@ -155,20 +155,20 @@ fn request(options: &Options, password: Option<OsString>) -> Result<BenchRequest
 fn login(options: &Options, password: Option<OsString>) -> Result<Login, Failure> {
     let user = options.user.as_ref().map(|user| ByteString::from(user.as_str()));
     let password = match options.password_file.as_ref() {
-        Some(path) => Some(read_password(path)?),
+        Some(path) => Some(Password::new(read_password(path)?)),
         None => password.filter(|_| user.is_some()).map(|text| Password::new(text.into_encoded_bytes())),
     };
     Ok(Login { user, password, keep_alive_s: KEEP_ALIVE_S })
 }
 
-fn read_password(path: &Path) -> Result<Password, Failure> {
+pub(super) fn read_password(path: &Path) -> Result<String, Failure> {
     let text = text_file::read(path, PASSWORD_BYTES_MAX).map_err(|error| {
         Failure::usage(format!(
             "cannot read the password file {}: {error}; give a file whose first line is the password",
             path.display()
         ))
     })?;
-    Ok(Password::new(text.lines().next().unwrap_or_default().to_owned()))
+    Ok(text.lines().next().unwrap_or_default().to_owned())
 }
 
 /// The brokers to measure, each with the PIDs given for it by `--process`.

@@ -21,6 +21,8 @@ mod man;
 pub mod members;
 pub mod passwd;
 pub mod prepare;
+#[cfg(not(madsim))]
+mod recorder;
 pub mod serve;
 mod top;
 
@@ -92,6 +94,8 @@ pub(crate) enum Command {
     Sessions(admin::traffic::sessions::Options),
     Retained(admin::traffic::retained::Options),
     Publish(admin::traffic::publish::Options),
+    #[cfg(not(madsim))]
+    Recorder(recorder::Options),
     Bridges(admin::traffic::bridges::Options),
     Users(admin::access::users::Options),
     Acl(admin::access::acl::Options),
@@ -164,6 +168,8 @@ pub(crate) fn dispatch(cli: &Cli) -> Result<(), Failure> {
         Command::Sessions(options) => admin::traffic::sessions::execute(options),
         Command::Retained(options) => admin::traffic::retained::execute(options),
         Command::Publish(options) => admin::traffic::publish::execute(options),
+        #[cfg(not(madsim))]
+        Command::Recorder(options) => recorder::execute(options),
         Command::Bridges(options) => admin::traffic::bridges::execute(options),
         Command::Users(options) => admin::access::users::execute(options),
         Command::Acl(options) => admin::access::acl::execute(options),

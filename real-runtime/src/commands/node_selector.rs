@@ -30,19 +30,19 @@ const HEADING: &str = "Connection";
 pub(crate) struct ConnectionOptions {
     /// A saved connection, such as the connection.toml of `quorate prepare` [default: $QUORATE_CONNECTION]
     #[arg(long, value_name = "FILE", global = true, help_heading = HEADING, display_order = 0)]
-    connection: Option<PathBuf>,
+    pub(super) connection: Option<PathBuf>,
     /// A node's configuration file, which supplies the address and the credentials
     #[arg(long, value_name = "FILE", global = true, help_heading = HEADING, display_order = 0)]
     pub(super) config: Option<PathBuf>,
     /// A node's monitoring URL [default: a node on this host]
     #[arg(long, value_name = "URL", global = true, help_heading = HEADING, display_order = 0)]
-    url: Option<String>,
+    pub(super) url: Option<String>,
     /// The file with the admin token or, for reading, the monitoring token
     #[arg(long, value_name = "FILE", global = true, help_heading = HEADING, display_order = 0)]
     token_file: Option<PathBuf>,
     /// The CA of an https:// URL [default: that of the connection or configuration, or the system's]
     #[arg(long, value_name = "FILE", global = true, help_heading = HEADING, display_order = 0)]
-    ca_file: Option<PathBuf>,
+    pub(super) ca_file: Option<PathBuf>,
 }
 
 /// Whether any connection option is on the command line.

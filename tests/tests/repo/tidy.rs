@@ -34,6 +34,7 @@ const CRATES: &[(&str, &[&str])] = &[
     ),
     ("real-runtime/admin", &["broker-core", "quorate-common", "quorate-madsim", "quorate-node"]),
     ("real-runtime/loadgen", &["broker-core", "quorate-common", "quorate-node"]),
+    ("real-runtime/recorder", &["broker-core", "quorate-common", "quorate-node"]),
     (
         "real-runtime",
         &[
@@ -45,6 +46,7 @@ const CRATES: &[(&str, &[&str])] = &[
             "quorate-madsim",
             "quorate-node",
             "quorate-process",
+            "quorate-recorder",
             "quorate-version",
         ],
     ),

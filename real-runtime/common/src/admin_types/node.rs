@@ -48,6 +48,9 @@ pub struct Report {
     pub is_catching_up: bool,
     /// The URLs of the node's monitoring listeners. A host may be a wildcard address, such as `0.0.0.0`.
     pub dashboards: Vec<String>,
+    /// The URLs of the node's client listeners. A host may be a wildcard address. Older versions report none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub listeners: Vec<String>,
     /// Why the node could not return after a restart, although it runs. Absent if it could.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restart_obstacle: Option<String>,

@@ -42,8 +42,12 @@ CREATE TABLE recorder_state (
     value TEXT NOT NULL
 ) WITHOUT ROWID;
 CREATE TABLE recorder_deliveries (
-    block INTEGER PRIMARY KEY,
-    fingerprints BLOB NOT NULL
+    id INTEGER PRIMARY KEY,
+    deliveries BLOB NOT NULL
+);
+CREATE TABLE recorder_staging (
+    id INTEGER PRIMARY KEY,
+    topic_id, arrived_ms, qos, retain, is_text, properties, payload
 );
 ";
 

@@ -65,6 +65,13 @@ pub(crate) enum Experiment {
         /// The nodes' `protection.memory_max_mib`, which their peak memory must not exceed.
         memory_max_mib: Option<u32>,
     },
+    /// Compares the drain rates of the recorder and of a subscriber that stores nothing.
+    Recorder {
+        /// The number of queued readings.
+        messages: u32,
+        /// The size of each payload, in bytes.
+        payload_bytes: usize,
+    },
     /// Measures the simultaneous reconnect of this many devices with durable sessions.
     Storm(u32),
     /// Runs the devices of one node for [`Experiment::Storm`], in a child process.
@@ -134,6 +141,9 @@ pub(crate) fn run(options: &Options) -> Result<(), Failure> {
         Experiment::Calibration => runtime.block_on(timed::calibration::run(options)),
         Experiment::Backlog { counts, payload_bytes, memory_max_mib } => {
             runtime.block_on(large_state::backlog::run(options, counts, *payload_bytes, *memory_max_mib))
+        }
+        Experiment::Recorder { messages, payload_bytes } => {
+            runtime.block_on(large_state::backlog::recorder::run(options, *messages, *payload_bytes))
         }
         Experiment::Year { is_short } => runtime.block_on(year::run(*is_short)),
         Experiment::Storm(devices) => runtime.block_on(large_state::storm::run(options, *devices)),

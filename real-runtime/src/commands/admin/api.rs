@@ -74,6 +74,12 @@ impl Api {
         self.client.socket_dir()
     }
 
+    /// The address to which the requests go.
+    #[cfg(not(madsim))]
+    pub(crate) fn address(&self) -> String {
+        self.client.address()
+    }
+
     pub(crate) fn get<R: DeserializeOwned>(&mut self, path: &str) -> Result<R, Failure> {
         self.json(Method::GET, path, None)
     }

@@ -1,7 +1,7 @@
 //! Set operations on valid topic filters.
 
 /// The filter of the topics that match both filters, if there are any.
-pub(super) fn intersect(one: &str, other: &str) -> Option<String> {
+pub(in crate::commands) fn intersect(one: &str, other: &str) -> Option<String> {
     intersect_with(one, other, &mut |_, _| None)
 }
 
@@ -35,7 +35,7 @@ pub(super) fn intersect_with<'a>(
 }
 
 /// Whether every topic that matches `narrow` also matches `wide`.
-pub(super) fn covers(wide: &str, narrow: &str) -> bool {
+pub(in crate::commands) fn covers(wide: &str, narrow: &str) -> bool {
     intersect(wide, narrow).is_some_and(|common| common == narrow)
 }
 

@@ -14,7 +14,7 @@ mod conf;
 mod directive;
 mod dynamic_security;
 mod files;
-mod filters;
+pub(super) mod filters;
 mod limits;
 mod listeners;
 mod locator;

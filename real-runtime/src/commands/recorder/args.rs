@@ -78,7 +78,8 @@ impl Options {
             }
         }
         // Some brokers send a copy of a message for each matching filter.
-        let is_covered = |narrow: &str| filters.iter().any(|wide| covers(wide, narrow) && !covers(narrow, wide));
+        let is_covered =
+            |narrow: &str| filters.iter().any(|wide| covers(wide, narrow) && !covers(narrow, wide));
         Ok((Path::new(database), filters.iter().filter(|filter| !is_covered(filter)).cloned().collect()))
     }
 }

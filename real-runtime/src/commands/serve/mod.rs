@@ -334,6 +334,7 @@ async fn serve(
         let address = listen::local_address(listener)?;
         lines.push(format!("listening {protocol} {address}"));
         node.borrow_mut().host_state().client_addresses.push(address);
+        node.borrow_mut().add_listener_url(format!("{protocol}://{address}"));
         if config.balancing.announce {
             spawn_local(announce_listener(node.clone(), config.cluster.clone(), protocol, address));
         }

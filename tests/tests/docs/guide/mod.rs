@@ -17,7 +17,7 @@ use tests::sources::{files_in, read, relative, root, rust_files};
 use tests::{chaos_binary, poll_within, quorate_binary, succeed};
 
 /// Words in commands, each with the external program that it needs.
-const EXTERNAL_PROGRAMS: [(&str, &str); 14] = [
+const EXTERNAL_PROGRAMS: [(&str, &str); 13] = [
     ("curl", "curl"),
     ("dist", "dpkg-deb"),
     ("haproxy", "haproxy"),
@@ -29,8 +29,7 @@ const EXTERNAL_PROGRAMS: [(&str, &str); 14] = [
     ("promtool", "promtool"),
     ("python3", "python3"),
     ("real-runtime/deploy/debian/build", "dpkg-deb"),
-    ("record.sh", "jq"),
-    ("sqlite-utils", "sqlite-utils"),
+    ("sqlite3", "sqlite3"),
     ("start_nginx", "nginx"),
 ];
 
@@ -184,6 +183,9 @@ fn missing_program(shell: &mut Shell, step: &Step) -> Option<&'static str> {
     let words = step.words();
     if words.contains(&"fastest.py") && shell.run("/usr/bin/python3 -c 'import zeroconf'").0 != 0 {
         return Some("python3-zeroconf");
+    }
+    if words.contains(&"mean.py") && shell.run("python3 -c 'import pandas'").0 != 0 {
+        return Some("pandas");
     }
     if words.contains(&"start_nginx") && shell.run("test -f \"$nginx_stream_module\"").0 != 0 {
         return Some("libnginx-mod-stream");

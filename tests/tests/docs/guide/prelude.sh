@@ -38,6 +38,11 @@ await_line() {
     done
 }
 
+# Makes `python3` use the packages of ci/install, such as pandas.
+use_client_packages() {
+    PATH="$(dirname "$QUORATE")/../clients/bin:$PATH"
+}
+
 # The cluster of "Three servers" in deployment.md.
 prepare_lab() {
     echo 'correct horse' | quorate passwd --stdin passwords alice &&

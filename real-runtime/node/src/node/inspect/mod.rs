@@ -38,6 +38,7 @@ pub(super) struct InspectState {
     /// The data directory; empty if the node has none.
     data: PathBuf,
     dashboards: Vec<String>,
+    listeners: Vec<String>,
     traces: Traces,
     host: HostState,
     alerts: AlertTracker,
@@ -56,6 +57,12 @@ impl<S: Stream> Node<S> {
     #[doc(hidden)]
     pub fn set_dashboards(&mut self, urls: Vec<String>) {
         self.inspect_state.dashboards = urls;
+    }
+
+    /// Adds the URL of a client listener to the node's report.
+    #[doc(hidden)]
+    pub fn add_listener_url(&mut self, url: String) {
+        self.inspect_state.listeners.push(url);
     }
 
     /// The facts about the host that the core does not know.
@@ -185,6 +192,7 @@ impl<S: Stream> Node<S> {
             disk_used_bytes: host.disk_used_bytes,
             is_catching_up: self.health().is_catching_up,
             dashboards: self.inspect_state.dashboards.clone(),
+            listeners: self.inspect_state.listeners.clone(),
             // The host state is a few seconds old, and `safe-to-stop` must see a file that was just deleted.
             restart_obstacle: crate::storage::describe_damage(&self.storage.damaged_files())
                 .or_else(|| self.inspect_state.host.restart_obstacle.clone()),

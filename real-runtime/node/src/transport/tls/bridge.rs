@@ -78,7 +78,7 @@ fn certificates(
 }
 
 /// Performs the handshake, and verifies the certificate for the host of `name`.
-pub(crate) async fn handshake<S: Stream>(
+pub async fn handshake<S: Stream>(
     connector: &TlsConnector,
     name: &Address,
     stream: S,

@@ -29,7 +29,7 @@ mod version_1;
 
 pub use accept::Accepted;
 pub(super) use accept::{AcceptError, accept};
-pub use bridge::bridge_expiries;
+pub use bridge::{bridge_expiries, handshake as client_handshake};
 pub(super) use connect::connect;
 pub use error::{InvalidCertificate, TlsConfigError};
 #[doc(hidden)]

@@ -1,11 +1,11 @@
-//! TLS client configurations that verify the server and present no client certificate.
+//! TLS client configurations for commands and alerts, which verify the server.
 
 use super::anchors::TrustAnchors;
 use super::crl::Revocations;
 use super::error::TlsConfigError;
-use super::handshake_errors;
 use super::path::{PathValidator, Purpose};
 use super::server_verifier::ServerVerifier;
+use super::{handshake_errors, pem};
 use rustls::client::Resumption;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::{CertificateError, Error, RootCertStore};
@@ -46,6 +46,29 @@ pub fn system_roots() -> Result<Vec<CertificateDer<'static>>, TlsConfigError> {
 pub fn with_ca_file(path: &Path) -> Result<TlsConnector, TlsConfigError> {
     let mut config = ServerVerifier::new(paths_to(path)?).into_config()?.with_no_client_auth();
     config.resumption = Resumption::disabled();
+    Ok(TlsConnector::from(Arc::new(config)))
+}
+
+/// A connector that trusts the CAs in the PEM text `ca`, or else the system's, and presents an optional client
+/// certificate with its key. Errors name the three texts `ca`, `certificate` and `key`.
+///
+/// # Errors
+/// If a text is unusable.
+#[doc(hidden)]
+pub fn with_pem(ca: Option<&str>, identity: Option<(&str, &str)>) -> Result<TlsConnector, TlsConfigError> {
+    let [ca_name, chain_name, key_name] = ["`ca`", "`certificate`", "`key`"].map(Path::new);
+    let verifier = match ca {
+        Some(ca) => ServerVerifier::for_bridge(&pem::parse_certificates(ca, ca_name)?, ca_name)?,
+        None => system_verifier()?,
+    };
+    let config = match identity {
+        Some((chain, key)) => verifier.into_config()?.with_client_cert_resolver(pem::certified_key(
+            &pem::parse_certificates(chain, chain_name)?,
+            pem::parse_private_key(key, key_name)?,
+            (chain_name, key_name),
+        )?),
+        None => verifier.into_config()?.with_no_client_auth(),
+    };
     Ok(TlsConnector::from(Arc::new(config)))
 }
 

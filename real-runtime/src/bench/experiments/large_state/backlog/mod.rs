@@ -3,6 +3,7 @@
 
 mod newcomers;
 mod readings;
+pub(crate) mod recorder;
 
 use super::bystander::Bystander;
 use super::nodes::Nodes;

@@ -1,0 +1,102 @@
+//! Deletes old readings in small steps, without trusting a single reading of the system clock.
+
+use super::error::DatabaseError;
+use super::state;
+use super::store::Store;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use std::time::Duration;
+
+/// Each row can change one page of the index, and all changes must fit into the WAL's reserve.
+pub(super) const STEP_ROWS: i64 = 256;
+/// A larger difference between the system clock and the retention clock is a jump.
+const TOLERANCE_MS: i64 = 10 * 60_000;
+/// The running time after which a jump is accepted.
+const CONFIRMATION_MS: i64 = 24 * 3_600_000;
+const SAVE_INTERVAL: Duration = Duration::from_secs(60);
+
+/// A clock that follows a jump of the system clock only after a day. Downtime looks like a jump too.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+struct Clock {
+    time_ms: i64,
+    /// For how long the system clock has disagreed.
+    disagreed_ms: i64,
+}
+
+impl Clock {
+    fn advance(&mut self, elapsed_ms: i64, wall_ms: i64) {
+        self.time_ms += elapsed_ms;
+        self.disagreed_ms += elapsed_ms;
+        if (wall_ms - self.time_ms).abs() <= TOLERANCE_MS || self.disagreed_ms >= CONFIRMATION_MS {
+            *self = Clock { time_ms: wall_ms, disagreed_ms: 0 };
+        }
+    }
+}
+
+pub(super) struct Retention {
+    keep_ms: i64,
+    clock: Clock,
+    advanced_at: Duration,
+    saved_at: Option<Duration>,
+    /// The rows up to this `id` are deleted, or dated in the future.
+    cursor: i64,
+}
+
+impl Retention {
+    pub(super) fn new(store: &Store, keep: Duration, wall_ms: i64) -> Result<Self, DatabaseError> {
+        let time_ms = state::last_arrival_ms(&store.connection)?.unwrap_or(wall_ms);
+        let clock = state::get(&store.connection, state::RETENTION_CLOCK)?;
+        Ok(Retention {
+            keep_ms: keep.as_millis() as i64,
+            clock: clock.unwrap_or(Clock { time_ms, disagreed_ms: 0 }),
+            advanced_at: Duration::ZERO,
+            saved_at: None,
+            cursor: 0,
+        })
+    }
+
+    /// Whether the system clock has jumped, and is not trusted yet.
+    pub(super) fn is_delayed(&self) -> bool {
+        self.clock.disagreed_ms > 0
+    }
+
+    /// Deletes up to [`STEP_ROWS`] rows, and returns whether more are due. `now` is the running time.
+    ///
+    /// Rows expire in the order of storage. So a row that a wrong clock has dated years back stays as long as
+    /// its predecessors.
+    pub(super) fn step(
+        &mut self,
+        store: &Store,
+        last_id: i64,
+        now: Duration,
+        wall_ms: i64,
+    ) -> Result<bool, DatabaseError> {
+        self.clock.advance((now.as_millis() - self.advanced_at.as_millis()) as i64, wall_ms);
+        self.advanced_at = now;
+        let cutoff_ms = self.clock.time_ms.min(wall_ms) - self.keep_ms;
+        let future_ms = self.clock.time_ms.max(wall_ms) + self.keep_ms.max(CONFIRMATION_MS);
+        let (mut end, mut rows) = (self.cursor, 0);
+        let mut oldest = store
+            .connection
+            .prepare_cached("SELECT id, arrived_ms FROM messages WHERE id > ? ORDER BY id LIMIT ?")?;
+        for row in
+            oldest.query_map([self.cursor, STEP_ROWS], |row| Ok((row.get(0)?, row.get::<_, i64>(1)?)))?
+        {
+            let (id, arrived_ms) = row?;
+            if (cutoff_ms..future_ms).contains(&arrived_ms) {
+                break;
+            }
+            (end, rows) = (id, rows + 1);
+        }
+        if rows > 0 || self.saved_at.is_none_or(|at| now >= at + SAVE_INTERVAL) {
+            store.write(|connection| {
+                let delete = "DELETE FROM messages WHERE id > ? AND id <= ? AND arrived_ms < ?";
+                connection.prepare_cached(delete)?.execute([self.cursor, end, cutoff_ms])?;
+                state::set(connection, state::LAST_ID, &json!(last_id))?;
+                state::set(connection, state::RETENTION_CLOCK, &json!(self.clock))
+            })?;
+            (self.cursor, self.saved_at) = (end, Some(now));
+        }
+        Ok(rows == STEP_ROWS)
+    }
+}

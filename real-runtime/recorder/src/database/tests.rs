@@ -1,0 +1,115 @@
+//! Tests of the database on real files.
+
+use super::{Database, DatabaseError, state};
+use crate::record::{Reading, Record};
+use crate::redelivery::Delivery;
+use broker_core::codec::packet::Publish;
+use broker_core::ids::PacketId;
+use rusqlite::Connection;
+use std::fs;
+use std::time::Duration;
+use tempfile::TempDir;
+
+const DAY: Duration = Duration::from_secs(86_400);
+const DAY_MS: i64 = 86_400_000;
+
+fn create() -> (TempDir, Database) {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let database = Database::open(&dir.path().join("readings.db")).expect("a new file");
+    (dir, database)
+}
+
+fn reopen(database: Database) -> Database {
+    let path = database.path.clone();
+    drop(database);
+    Database::open(&path).expect("the lock is free")
+}
+
+fn reading(topic: &str, day: i64) -> Reading {
+    Reading::new(Publish::new(topic, vec![b'x'; 1_000]), false, day * DAY_MS)
+}
+
+fn commit(database: &mut Database, days: impl IntoIterator<Item = i64>) -> Result<u64, DatabaseError> {
+    database.commit(&days.into_iter().map(|day| Record::Reading(reading("lab", day))).collect::<Vec<_>>())
+}
+
+fn days(database: &Database) -> Vec<i64> {
+    let mut query =
+        database.store.connection.prepare("SELECT arrived_ms / ? FROM readings ORDER BY id").unwrap();
+    query.query_map([DAY_MS], |row| row.get(0)).unwrap().map(Result::unwrap).collect()
+}
+
+#[test]
+fn staged_readings_and_deliveries_survive_a_crash() {
+    let (_dir, mut database) = create();
+    let delivery = Delivery::new(PacketId::new(258).unwrap(), 3, &[b""]);
+    commit(&mut database, 0..100).unwrap();
+    database.commit(&[Record::Reading(Reading { delivery: Some(delivery), ..reading("lab", 100) })]).unwrap();
+    database.store.write(state::compact_deliveries).unwrap();
+    let mut database = reopen(database);
+    commit(&mut database, [101]).unwrap();
+    assert!(days(&database).is_empty(), "a reading has overtaken the staged ones");
+    database.flush().unwrap();
+    assert_eq!(days(&database), Vec::from_iter(0..102));
+    let log = database.begin_session(&["#".to_owned()].into(), None).unwrap().deliveries.snapshot();
+    assert_eq!(log, [2, 1, 3, 0, 0, 0, 0, 0, 0, 0, 0x99, 0xe9, 0xd8, 0x51, 0x37, 0xdb, 0x46, 0xef]);
+}
+
+#[test]
+fn a_failed_commit_can_be_repeated() {
+    let (_dir, mut database) = create();
+    database.store.number("PRAGMA max_page_count = 1").unwrap();
+    assert!(matches!(commit(&mut database, 0..30), Err(DatabaseError::Full)));
+    database.store.number("PRAGMA max_page_count = 1000").unwrap();
+    commit(&mut database, 0..30).unwrap();
+    assert_eq!(days(&database), Vec::from_iter(0..30));
+}
+
+#[test]
+fn foreign_newer_busy_and_deleted_files_are_refused() {
+    let (dir, mut database) = create();
+    assert!(matches!(Database::open(&database.path), Err(DatabaseError::InUse)));
+    fs::remove_file(&database.path).unwrap();
+    assert!(matches!(commit(&mut database, [0]), Err(DatabaseError::Fatal(_))));
+    for (setup, expected) in [
+        ("CREATE TABLE readings (topic, payload, arrived_ms)", "not a database of"),
+        ("PRAGMA application_id = 0x51524543; PRAGMA user_version = 2", "schema version 2"),
+    ] {
+        let path = dir.path().join("other.db");
+        Connection::open(&path).unwrap().execute_batch(setup).unwrap();
+        let before = fs::read(&path).unwrap();
+        assert!(Database::open(&path).is_err_and(|error| error.to_string().contains(expected)));
+        assert_eq!(fs::read(&path).unwrap(), before);
+    }
+}
+
+#[test]
+fn retention_takes_small_steps_and_ids_are_not_reused() {
+    let (_dir, mut database) = create();
+    commit(&mut database, [0; 300]).unwrap();
+    database.flush().unwrap();
+    database.set_retention(DAY, 0).unwrap();
+    assert!(database.expire(2 * DAY, 2 * DAY_MS).unwrap());
+    assert_eq!(days(&database).len(), 44);
+    assert!(!database.expire(2 * DAY, 2 * DAY_MS).unwrap());
+    assert!(days(&database).is_empty());
+    assert_eq!(reopen(database).last_id, 300);
+}
+
+#[test]
+fn a_briefly_wrong_clock_deletes_no_recent_reading() {
+    let (_dir, mut database) = create();
+    commit(&mut database, [80, 9_000, 81, 95, 0, 100]).unwrap();
+    database.set_retention(10 * DAY, 100 * DAY_MS).unwrap();
+    database.expire(Duration::ZERO, 100 * DAY_MS).unwrap();
+    assert_eq!(days(&database), [9_000, 95, 0, 100]);
+
+    commit(&mut database, [5_000]).unwrap();
+    let mut database = reopen(database);
+    database.set_retention(10 * DAY, 5_000 * DAY_MS).unwrap();
+    database.expire(DAY / 2, 5_000 * DAY_MS).unwrap();
+    assert_eq!(days(&database), [9_000, 95, 0, 100, 5_000]);
+    // After a day, the new time counts.
+    database.expire(DAY, 5_000 * DAY_MS).unwrap();
+    assert_eq!(days(&database), [9_000, 5_000]);
+}

@@ -1,0 +1,326 @@
+//! The recorder's event loop: connects the session to a socket, the writer, a timer and the signals.
+
+use crate::database::Database;
+use crate::failover::{Failover, Outcome};
+use crate::login::{BrokerUrl, Login};
+use crate::record::wall_ms;
+use crate::session::{Close, Notice, RESPONSE_TIMEOUT, Session};
+use crate::status::{self, Warnings};
+use crate::writer::Writer;
+use broker_core::auth::Password;
+use broker_core::codec::{DecodeError, Packet, ReasonCode, Version};
+use futures_util::FutureExt as _;
+use futures_util::future::LocalBoxFuture;
+use quorate_common::duration;
+use quorate_common::error::Failure;
+use quorate_common::noun::counted;
+use quorate_node::mqtt_client::MqttClient;
+use quorate_node::os::shutdown::ShutdownSignal as _;
+use quorate_node::os::signals::StopSignals;
+use quorate_node::transport::Stream;
+use std::collections::BTreeSet;
+use std::future::poll_fn;
+use std::io::{self, ErrorKind};
+use std::pin::pin;
+use std::task::{Context, Poll};
+use std::time::{Duration, Instant};
+use tokio::time::{Interval, MissedTickBehavior, interval, sleep, timeout};
+
+const TICK: Duration = Duration::from_millis(500);
+const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long `--setup-only` tries to subscribe.
+const SETUP_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a new recorder tolerates refusals, because a new user or rule reaches the nodes one by one.
+const REFUSAL_GRACE: Duration = Duration::from_secs(2);
+
+/// The settings of one run.
+pub struct RecorderOptions<'a> {
+    /// Valid topic filters; at least one.
+    pub filters: BTreeSet<String>,
+    /// Replaces the stored client identifier.
+    pub client_id: Option<&'a str>,
+    /// The age at which readings are deleted.
+    pub keep: Option<Duration>,
+    /// Whether to stop once the subscriptions are in effect.
+    pub setup_only: bool,
+    /// Supplies a [checked](Login::check) login before each connection, so that a change needs no restart.
+    pub login: &'a dyn Fn() -> Result<Login, Failure>,
+}
+
+/// Records until SIGINT or SIGTERM.
+///
+/// # Errors
+/// If the database is damaged or removed, or the broker refuses a recorder that has never subscribed.
+pub async fn run_recorder(mut database: Database, options: &RecorderOptions<'_>) -> Result<(), Failure> {
+    let login = (options.login)()?;
+    let stored = database.begin_session(&options.filters, options.client_id);
+    let stored = stored.map_err(|error| error.at(database.path()))?;
+    if let Some(keep) = options.keep {
+        database.set_retention(keep, wall_ms()).map_err(|error| error.at(database.path()))?;
+    }
+    let signals = StopSignals::install()
+        .map_err(|error| Failure::run(format!("cannot install signal handlers: {error}")))?;
+    let mut ticks = interval(TICK);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut driver = Driver {
+        options,
+        link: Link::dial(&login, &login.brokers[0], Duration::ZERO),
+        login,
+        failover: Failover::new(!stored.deliveries.is_empty()),
+        session: Session::new(stored),
+        writer: Writer::start(database)?,
+        signals,
+        ticks,
+        started: Instant::now(),
+        is_stopping: false,
+        refused_at: None,
+        warnings: Warnings::default(),
+        readings: 0,
+        reported: (Duration::ZERO, 0),
+    };
+    let result = poll_fn(|context| driver.poll(context)).await;
+    driver.disconnect().await;
+    driver.writer.finish().and(result)?;
+    if !options.setup_only {
+        status::print(&format!("stopped after storing {}", counted(driver.readings, "reading")));
+    }
+    Ok(())
+}
+
+enum Link {
+    Dialing(LocalBoxFuture<'static, io::Result<Box<dyn Stream>>>),
+    Open(Box<MqttClient<Box<dyn Stream>>>),
+}
+
+impl Link {
+    fn dial(login: &Login, url: &BrokerUrl, delay: Duration) -> Self {
+        let (login, url) = (login.clone(), url.clone());
+        Link::Dialing(Box::pin(async move {
+            sleep(delay).await;
+            timeout(RESPONSE_TIMEOUT, login.dial(&url)).await?
+        }))
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+enum LinkError {
+    #[error("cannot connect: {0}")]
+    Dial(io::Error),
+    #[error("the connection was {}", if .0.kind() == ErrorKind::UnexpectedEof { "closed".to_owned() } else { format!("lost: {}", .0) })]
+    Lost(#[from] io::Error),
+    #[error("the broker sent invalid MQTT ({0}); check the port, and whether it needs mqtts://")]
+    Malformed(#[from] DecodeError),
+    #[error(transparent)]
+    Session(#[from] Close),
+}
+
+struct Driver<'a> {
+    options: &'a RecorderOptions<'a>,
+    login: Login,
+    link: Link,
+    failover: Failover,
+    session: Session,
+    writer: Writer,
+    signals: StopSignals,
+    ticks: Interval,
+    started: Instant,
+    is_stopping: bool,
+    /// The time of the first refusal.
+    refused_at: Option<Duration>,
+    warnings: Warnings,
+    readings: u64,
+    /// The time of the last status line, and the number of readings then.
+    reported: (Duration, u64),
+}
+
+impl Driver<'_> {
+    /// Handles all pending events. If the writer has ended, this succeeds, and [`Writer::finish`] has the cause.
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Failure>> {
+        let now = self.started.elapsed();
+        while self.signals.poll_next(context).is_ready() {
+            self.is_stopping = true;
+            self.writer.stop_retrying();
+        }
+        while let Poll::Ready(commit) = self.writer.poll_commit(context) {
+            let Some(readings) = commit else { return Poll::Ready(Ok(())) };
+            self.readings += readings;
+            self.session.on_committed();
+        }
+        while self.ticks.poll_tick(context).is_ready() {
+            self.on_tick(now)?;
+        }
+        while !self.is_stopping {
+            let result = self.poll_link(context, now);
+            for notice in std::mem::take(&mut self.session.notices) {
+                self.on_notice(now, notice)?;
+            }
+            let Err(error) = result else { break };
+            self.reconnect(now, &error)?;
+        }
+        let has_writer = self.session.take_batch().is_none_or(|batch| self.writer.submit(batch));
+        if !has_writer || self.is_stopping && self.session.is_all_committed() {
+            return Poll::Ready(Ok(()));
+        }
+        Poll::Pending
+    }
+
+    fn url(&self) -> &BrokerUrl {
+        &self.login.brokers[self.failover.node(self.login.brokers.len())]
+    }
+
+    /// Connects, reads and writes until the socket would block.
+    fn poll_link(&mut self, context: &mut Context<'_>, now: Duration) -> Result<(), LinkError> {
+        // A full session could not read the CONNACK.
+        if let Link::Dialing(dialing) = &mut self.link
+            && !self.session.is_full()
+            && let Poll::Ready(stream) = dialing.poll_unpin(context)
+        {
+            let mut client = MqttClient::new(stream.map_err(LinkError::Dial)?, self.failover.version());
+            let mut connect = self.session.on_connected(now, client.version());
+            connect.user_name = self.login.user.as_deref().map(Into::into);
+            connect.password = self.login.password.clone().map(Password::new);
+            client.queue(&Packet::Connect(Box::new(connect)));
+            self.link = Link::Open(Box::new(client));
+        }
+        let Link::Open(client) = &mut self.link else { return Ok(()) };
+        // Read all that has arrived, so that it shares one commit.
+        while !self.session.is_full() && pin!(client.read()).poll(context)?.is_ready() {
+            self.session.on_bytes(now);
+            let wall_ms = wall_ms();
+            while let Some(packet) = client.next_buffered()? {
+                self.session.on_packet(now, wall_ms, packet)?;
+            }
+        }
+        self.session.on_tick(now)?;
+        self.session.outgoing.drain(..).for_each(|packet| client.queue(&packet));
+        match pin!(client.flush()).poll(context) {
+            Poll::Ready(Err(error)) => Err(error.into()),
+            Poll::Ready(Ok(())) | Poll::Pending => Ok(()),
+        }
+    }
+
+    fn reconnect(&mut self, now: Duration, error: &LinkError) -> Result<(), Failure> {
+        use ReasonCode::{
+            BadUserNameOrPassword, ClientIdentifierNotValid, NotAuthorized, UnsupportedProtocolVersion,
+        };
+        let outcome = match (self.session.accepted_at(), error) {
+            (Some(at), _) => Outcome::Lasted(now - at),
+            // The refusal of an MQTT 3.1.1 broker is malformed in MQTT 5.0.
+            (
+                None,
+                LinkError::Malformed(_) | LinkError::Session(Close::Refused(UnsupportedProtocolVersion)),
+            ) => Outcome::UnsupportedVersion,
+            (None, LinkError::Lost(_)) => Outcome::Unanswered,
+            (None, _) => Outcome::Failed,
+        };
+        let problem = format!("{}: {error}", self.url());
+        if let LinkError::Session(Close::Refused(
+            BadUserNameOrPassword | NotAuthorized | ClientIdentifierNotValid,
+        )) = error
+        {
+            self.on_refusal(
+                now,
+                format!("{problem}; check the user and password, or repeat the setup with --connection"),
+            )?;
+        } else if outcome != Outcome::UnsupportedVersion || self.failover.version() == Version::V3 {
+            self.warnings.warn(format!("{problem}; reconnecting"));
+        }
+        self.session.on_disconnected();
+        match (self.options.login)() {
+            Ok(login) => self.login = login,
+            Err(failure) => self.warnings.warn(format!("{failure}; using the previous login")),
+        }
+        let delay = self.failover.advance(outcome, self.login.brokers.len());
+        self.link = Link::dial(&self.login, self.url(), delay);
+        Ok(())
+    }
+
+    /// Ends a new recorder, whose options are probably wrong. One that has worked before waits for a repair.
+    fn on_refusal(&mut self, now: Duration, problem: String) -> Result<(), Failure> {
+        if self.session.stored().recorded_until_ms.is_some() && !self.options.setup_only {
+            self.warnings.warn(problem);
+        } else if now >= *self.refused_at.get_or_insert(now) + REFUSAL_GRACE {
+            return Err(Failure::run(problem));
+        }
+        Ok(())
+    }
+
+    fn on_notice(&mut self, now: Duration, notice: Notice) -> Result<(), Failure> {
+        let warning = match notice {
+            Notice::Recording => {
+                let verb = if self.options.setup_only { "subscribed to" } else { "recording" };
+                let filters = self.options.filters.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
+                status::print(&format!(
+                    "{verb} {filters} at {} as {}",
+                    self.url(),
+                    self.session.stored().client_id
+                ));
+                self.is_stopping = self.options.setup_only;
+                return Ok(());
+            }
+            Notice::Refused { filter, reason } => {
+                let problem = format!(
+                    "the broker refused the filter {filter:?} ({reason}); allow this user to subscribe to it"
+                );
+                return self.on_refusal(now, problem);
+            }
+            Notice::NoArrivalTimes(version) => format!(
+                "this broker sends no arrival times{}, so readings get the time of their delivery, and can be \
+                 stored twice after a reconnect; its own settings decide how many it queues, and whether they \
+                 survive its crash",
+                if version == Version::V3 { " or properties (MQTT 3.1.1)" } else { "" }
+            ),
+            Notice::ExpiryCapped { seconds } => format!(
+                "the broker keeps the session for only {}, so a longer stop loses readings; in Quorate, raise \
+                 `limits.session_expiry_max_s`",
+                duration::format(seconds.into())
+            ),
+            Notice::SessionLost { from_ms } => format!(
+                "the broker has lost the session, so readings of the last {} can be missing; see the table `gaps`",
+                duration::format(
+                    u64::try_from(wall_ms().saturating_sub(from_ms)).unwrap_or(0).div_ceil(1_000)
+                )
+            ),
+            Notice::Downgraded { filter } => {
+                format!("the broker grants only QoS 0 for {filter:?}, so any interruption loses readings")
+            }
+            Notice::Qos0 { topic } => format!(
+                "{topic:?} arrives with QoS 0, so any interruption loses its readings; publish with QoS 1, or use \
+                 `quorate topics upgrade-qos0`"
+            ),
+        };
+        self.warnings.warn(warning);
+        Ok(())
+    }
+
+    fn on_tick(&mut self, now: Duration) -> Result<(), Failure> {
+        if self.options.setup_only && !self.is_stopping && now >= SETUP_TIMEOUT {
+            return Err(Failure::run(
+                "no broker has accepted the subscription; check the addresses, or pass --broker",
+            ));
+        }
+        let (at, readings) = self.reported;
+        if now >= at + status::INTERVAL {
+            status::print(&format!(
+                "stored {} in the last minute",
+                counted(self.readings - readings, "reading")
+            ));
+            self.reported = (now, self.readings);
+        }
+        Ok(())
+    }
+
+    /// Sends the last acknowledgements. Closing with unread input would reset the connection, and discard them.
+    async fn disconnect(&mut self) {
+        let (Link::Open(client), Some(_)) = (&mut self.link, self.session.accepted_at()) else { return };
+        self.session.outgoing.drain(..).for_each(|packet| client.queue(&packet));
+        let closing = async {
+            client.send_disconnect().await?;
+            client.wait_until_closed().await;
+            io::Result::Ok(())
+        };
+        if !matches!(timeout(DISCONNECT_TIMEOUT, closing).await, Ok(Ok(()))) {
+            status::warn("the broker has not confirmed the disconnect, and may resend the last readings");
+        }
+    }
+}

@@ -1,0 +1,120 @@
+//! The addresses and credentials with which the recorder connects.
+
+use quorate_common::address::{Address, Host};
+use quorate_common::error::Failure;
+use quorate_node::transport::tls::{client_handshake, trust};
+use quorate_node::transport::{Net as _, Stream, TokioNet, connect_to_any};
+use serde::{Deserialize, Serialize};
+use std::str::FromStr;
+use std::{fmt, io};
+use tokio_rustls::TlsConnector;
+
+/// An `mqtt://` or `mqtts://` URL. The scheme defaults to `mqtt`, and the port to that of the scheme.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct BrokerUrl {
+    /// The host and port.
+    pub address: Address,
+    /// Whether the scheme is `mqtts`.
+    pub uses_tls: bool,
+}
+
+impl FromStr for BrokerUrl {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        const EXPECTED: &str = "expected mqtt://HOST:PORT or mqtts://HOST:PORT";
+        let (scheme, rest) = text.split_once("://").unwrap_or(("mqtt", text));
+        let (uses_tls, port) = match scheme {
+            "mqtt" => (false, 1883),
+            "mqtts" => (true, 8883),
+            _ => return Err(EXPECTED),
+        };
+        let rest = rest.trim_end_matches('/');
+        let address = rest.parse().or_else(|_| rest.parse::<Host>().map(|host| host.at(port)));
+        Ok(BrokerUrl { address: address.map_err(|_| EXPECTED)?, uses_tls })
+    }
+}
+
+impl TryFrom<String> for BrokerUrl {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        text.parse()
+    }
+}
+
+impl From<BrokerUrl> for String {
+    fn from(url: BrokerUrl) -> Self {
+        url.to_string()
+    }
+}
+
+impl fmt::Display for BrokerUrl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}://{}", if self.uses_tls { "mqtts" } else { "mqtt" }, self.address)
+    }
+}
+
+/// The contents of a login file.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Login {
+    /// The nodes of one broker.
+    pub brokers: Vec<BrokerUrl>,
+    /// The MQTT user name.
+    pub user: Option<String>,
+    /// The MQTT password.
+    pub password: Option<String>,
+    /// The trusted CAs in PEM format. By default, those of the system.
+    pub ca: Option<String>,
+    /// A client certificate in PEM format.
+    pub certificate: Option<String>,
+    /// The key of the client certificate in PEM format.
+    pub key: Option<String>,
+}
+
+impl Login {
+    /// Validates the login without connecting.
+    ///
+    /// # Errors
+    /// If it has no broker, or unusable credentials.
+    pub fn check(&self) -> Result<(), Failure> {
+        if self.brokers.is_empty() {
+            return Err(Failure::usage("no MQTT address is known; pass --broker URL for each node"));
+        }
+        if self.user.iter().chain(&self.password).any(|text| text.len() > usize::from(u16::MAX)) {
+            return Err(Failure::usage("a user name or password has at most 65535 bytes"));
+        }
+        if self.brokers.iter().any(|url| url.uses_tls) {
+            self.connector()?;
+        }
+        Ok(())
+    }
+
+    /// Resolves `url` anew, and opens a connection.
+    pub(crate) async fn dial(&self, url: &BrokerUrl) -> io::Result<Box<dyn Stream>> {
+        let resolved = TokioNet.look_up(&url.address).await?;
+        let stream = connect_to_any(&TokioNet, &url.address, &resolved).await?;
+        if !url.uses_tls {
+            return Ok(Box::new(stream));
+        }
+        let connector = self.connector().map_err(io::Error::other)?;
+        let stream = client_handshake(&connector, &url.address, stream).await.map_err(|error| match error
+            .get_ref()
+            .and_then(|inner| inner.downcast_ref())
+        {
+            Some(rustls::Error::InvalidCertificate(why)) => io::Error::other(format!(
+                "the broker's certificate was rejected: {}; check --cafile and the host name",
+                trust::describe(why)
+            )),
+            _ => error,
+        })?;
+        Ok(Box::new(stream))
+    }
+
+    fn connector(&self) -> Result<TlsConnector, Failure> {
+        trust::with_pem(self.ca.as_deref(), self.certificate.as_deref().zip(self.key.as_deref()))
+            .map_err(|error| Failure::usage(format!("cannot use the TLS settings of the login: {error}")))
+    }
+}

@@ -1,0 +1,94 @@
+//! The records that the session passes to the database.
+
+use crate::redelivery::Delivery;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use broker_core::codec::QoS;
+use broker_core::codec::packet::{Publish, PublishProperties};
+use broker_core::internal::annotation::ARRIVAL_PROPERTY;
+use bytes::Bytes;
+use bytestring::ByteString;
+use serde_json::{Map, Value, json};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+/// One change of the database.
+#[derive(Clone, Debug)]
+pub(crate) enum Record {
+    Reading(Reading),
+    /// The broker has accepted all filters.
+    Subscribed {
+        at_ms: i64,
+    },
+    /// The broker has removed the filters of earlier runs.
+    Unsubscribed,
+    /// The broker no longer had the session, so the readings of this period are missing.
+    SessionLost {
+        from_ms: i64,
+        to_ms: i64,
+    },
+}
+
+/// A row of the table `messages`.
+#[derive(Clone, Debug)]
+pub(crate) struct Reading {
+    pub(crate) topic: ByteString,
+    pub(crate) arrived_ms: i64,
+    pub(crate) payload: Bytes,
+    pub(crate) qos: QoS,
+    pub(crate) retain: bool,
+    /// A JSON object.
+    pub(crate) properties: Option<String>,
+    /// `None` if a redelivery of this message cannot be recognized.
+    pub(crate) delivery: Option<Delivery>,
+}
+
+impl Reading {
+    /// Unless the broker `has_arrival_times`, that property is the publisher's own, and `wall_ms` applies.
+    pub(crate) fn new(publish: Publish, has_arrival_times: bool, wall_ms: i64) -> Self {
+        let Publish { topic, payload, qos, retain, id, mut properties, dup: _ } = publish;
+        let index =
+            properties.user.iter().rposition(|(name, _)| has_arrival_times && name == ARRIVAL_PROPERTY);
+        let arrived_ms = index.and_then(|index| properties.user.remove(index).1.parse().ok());
+        // The expiry interval counts down, so a redelivery has another one.
+        let lasting = to_json(&properties, None);
+        let content = [topic.as_ref(), &payload[..], lasting.as_deref().unwrap_or_default().as_bytes()];
+        let delivery = id.zip(arrived_ms).map(|(id, arrived_ms)| Delivery::new(id, arrived_ms, &content));
+        let properties = properties.message_expiry_s.map_or(lasting, |left| to_json(&properties, Some(left)));
+        Reading {
+            topic,
+            arrived_ms: arrived_ms.unwrap_or(wall_ms),
+            payload,
+            qos,
+            retain,
+            properties,
+            delivery,
+        }
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.topic.len() + self.payload.len() + self.properties.as_ref().map_or(0, String::len)
+    }
+
+    /// Whether SQLite's text functions can handle the payload.
+    pub(crate) fn is_text(&self) -> bool {
+        !self.payload.contains(&0) && str::from_utf8(&self.payload).is_ok()
+    }
+}
+
+fn to_json(properties: &PublishProperties, expiry_s: Option<u32>) -> Option<String> {
+    let mut object = Map::new();
+    let mut add =
+        |name: &str, value: Option<Value>| object.extend(value.map(|value| (name.to_owned(), value)));
+    add("content_type", properties.content_type().map(|text| json!(text)));
+    add("correlation_data", properties.correlation_data().map(|data| json!(STANDARD.encode(data))));
+    add("message_expiry_s", expiry_s.map(Value::from));
+    add("payload_format", properties.payload_format.map(|format| json!(format as u8)));
+    add("response_topic", properties.response_topic().map(|text| json!(text)));
+    add("user", (!properties.user.is_empty()).then(|| json!(properties.user)));
+    (!object.is_empty()).then(|| Value::Object(object).to_string())
+}
+
+/// The system time, in milliseconds since 1970.
+pub(crate) fn wall_ms() -> i64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_millis() as i64)
+}

@@ -1,0 +1,311 @@
+//! The recorder's MQTT session, without I/O.
+//!
+//! The driver reports connections, packets, commits and the time. After each, it takes the packets to send,
+//! the notices, and the next batch. A batch is retried until it is committed, or the process ends.
+
+mod commit_queue;
+#[cfg(test)]
+mod tests;
+
+use crate::record::{Reading, Record};
+use crate::redelivery::Deliveries;
+use broker_core::codec::packet::{
+    Ack, ConnAck, Connect, Publish, RetainHandling, SubAck, SubscriptionOptions, Unsubscribe,
+};
+use broker_core::codec::{Packet, QoS, ReasonCode, Version};
+use broker_core::ids::PacketId;
+use broker_core::internal::annotation::ARRIVAL_PROPERTY;
+use commit_queue::CommitQueue;
+use quorate_node::mqtt_client::subscribe_packet;
+use std::collections::BTreeSet;
+use std::num::NonZeroU16;
+use std::time::Duration;
+
+/// The broker's timeout is long, because it need not detect a failed recorder quickly.
+const KEEP_ALIVE_S: u16 = 60;
+const PING_INTERVAL: Duration = Duration::from_secs(2);
+/// A node that sends nothing for this long has failed.
+pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(7);
+const SUBSCRIBE_RETRY: Duration = Duration::from_secs(2);
+const NEVER_EXPIRES_S: u32 = u32::MAX;
+const UNSUBSCRIBE_ID: PacketId = PacketId::new(2).expect("the identifier is not 0");
+
+/// The part of the session that the database stores.
+pub(crate) struct StoredSession {
+    pub(crate) client_id: String,
+    pub(crate) filters: BTreeSet<String>,
+    /// Filters of earlier runs that the broker may still have.
+    pub(crate) obsolete_filters: BTreeSet<String>,
+    /// The time of the last reading, or else of the first subscription. `None` before that.
+    pub(crate) recorded_until_ms: Option<i64>,
+    pub(crate) deliveries: Deliveries,
+}
+
+/// An event that the user should know of.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Notice {
+    /// All subscriptions are in effect, and the old ones are removed.
+    Recording,
+    NoArrivalTimes(Version),
+    ExpiryCapped {
+        seconds: u32,
+    },
+    SessionLost {
+        from_ms: i64,
+    },
+    Refused {
+        filter: String,
+        reason: ReasonCode,
+    },
+    Downgraded {
+        filter: String,
+    },
+    /// The first message with QoS 0.
+    Qos0 {
+        topic: String,
+    },
+}
+
+/// The reason to close the connection.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Close {
+    #[error("the broker refused the connection ({0})")]
+    Refused(ReasonCode),
+    #[error("the broker closed the connection ({0})")]
+    Disconnected(ReasonCode),
+    #[error("another client has the same identifier; do not record into a copy of a database that is in use")]
+    TakenOver,
+    #[error("no response for {} s", RESPONSE_TIMEOUT.as_secs())]
+    Timeout,
+    #[error("the broker sent an unexpected {0}")]
+    Unexpected(&'static str),
+}
+
+struct Connection {
+    version: Version,
+    accepted_at: Option<Duration>,
+    has_arrival_times: bool,
+    received_at: Duration,
+    pinged_at: Duration,
+    ping_interval: Duration,
+    subscribe_at: Option<Duration>,
+}
+
+/// The protocol state. Each `now` is a monotonic time since any fixed start.
+pub(crate) struct Session {
+    /// Includes the effects of the queued records.
+    stored: StoredSession,
+    connection: Option<Connection>,
+    queue: CommitQueue,
+    has_received_qos0: bool,
+    pub(crate) outgoing: Vec<Packet>,
+    pub(crate) notices: Vec<Notice>,
+}
+
+impl Session {
+    pub(crate) fn new(stored: StoredSession) -> Self {
+        Session {
+            stored,
+            connection: None,
+            queue: CommitQueue::default(),
+            has_received_qos0: false,
+            outgoing: Vec::new(),
+            notices: Vec::new(),
+        }
+    }
+
+    pub(crate) fn stored(&self) -> &StoredSession {
+        &self.stored
+    }
+
+    /// Whether the driver must stop reading until a commit succeeds.
+    pub(crate) fn is_full(&self) -> bool {
+        self.queue.is_full()
+    }
+
+    pub(crate) fn is_all_committed(&self) -> bool {
+        self.queue.is_empty()
+    }
+
+    /// When the broker accepted the current connection.
+    pub(crate) fn accepted_at(&self) -> Option<Duration> {
+        self.connection.as_ref()?.accepted_at
+    }
+
+    pub(crate) fn take_batch(&mut self) -> Option<Vec<Record>> {
+        self.queue.take_batch()
+    }
+
+    pub(crate) fn on_committed(&mut self) {
+        self.queue.on_committed(&mut self.outgoing);
+    }
+
+    /// Returns the CONNECT, to which the driver adds the credentials.
+    pub(crate) fn on_connected(&mut self, now: Duration, version: Version) -> Connect {
+        self.connection = Some(Connection {
+            version,
+            accepted_at: None,
+            has_arrival_times: false,
+            received_at: now,
+            pinged_at: now,
+            ping_interval: PING_INTERVAL,
+            subscribe_at: None,
+        });
+        let mut connect = Connect::new(version, self.stored.client_id.as_str());
+        (connect.clean_start, connect.keep_alive_s) = (false, KEEP_ALIVE_S);
+        if version == Version::V5 {
+            connect.properties.session_expiry_s = Some(NEVER_EXPIRES_S);
+            // The window bounds a batch. Without the property, mosquitto sends 20 messages at a time.
+            connect.properties.receive_max = NonZeroU16::new(8_192);
+            connect.properties.user.push((ARRIVAL_PROPERTY.into(), "1".into()));
+        }
+        connect
+    }
+
+    pub(crate) fn on_disconnected(&mut self) {
+        self.connection = None;
+        self.outgoing.clear();
+        self.queue.on_disconnected();
+    }
+
+    /// Any bytes show that the node is alive, because a large message can delay PINGRESP for long.
+    pub(crate) fn on_bytes(&mut self, now: Duration) {
+        if let Some(connection) = &mut self.connection {
+            connection.received_at = now;
+        }
+    }
+
+    pub(crate) fn on_tick(&mut self, now: Duration) -> Result<(), Close> {
+        let Some(connection) = &mut self.connection else { return Ok(()) };
+        if self.queue.is_full() {
+            // The driver does not read, so the silence is not the node's.
+            connection.received_at = now;
+        }
+        if now >= connection.received_at + RESPONSE_TIMEOUT {
+            return Err(Close::Timeout);
+        }
+        if connection.accepted_at.is_some() && now >= connection.pinged_at + connection.ping_interval {
+            connection.pinged_at = now;
+            self.outgoing.push(Packet::PingReq);
+        }
+        if connection.subscribe_at.take_if(|at| now >= *at).is_some() {
+            let mut options = SubscriptionOptions { qos: QoS::AtLeastOnce, ..Default::default() };
+            if connection.version == Version::V5 {
+                (options.retain_as_published, options.retain_handling) = (true, RetainHandling::Never);
+            }
+            self.outgoing.push(subscribe_packet(self.stored.filters.iter().map(String::as_str), options));
+        }
+        Ok(())
+    }
+
+    pub(crate) fn on_packet(&mut self, now: Duration, wall_ms: i64, packet: Packet) -> Result<(), Close> {
+        match (self.accepted_at().is_some(), packet) {
+            (false, Packet::ConnAck(ack)) => return self.on_connack(now, wall_ms, &ack),
+            (true, Packet::Publish(publish)) => self.on_publish(wall_ms, publish),
+            (true, Packet::SubAck(ack)) if ack.reasons.len() == self.stored.filters.len() => {
+                self.on_suback(now, wall_ms, &ack);
+            }
+            (true, Packet::UnsubAck(ack)) => {
+                // After a refusal, the next connection tries again.
+                if !ack.reasons.iter().any(|reason| reason.is_error()) {
+                    self.stored.obsolete_filters.clear();
+                    self.queue.push(Some(Record::Unsubscribed), None);
+                }
+                self.notices.push(Notice::Recording);
+            }
+            // Only a session that another program has created can have QoS 2.
+            (true, Packet::PubRel(ack)) => {
+                self.outgoing.push(Packet::PubComp(Ack::new(ack.id, ReasonCode::Success)))
+            }
+            (true, Packet::PingResp) => {}
+            (_, Packet::Disconnect(disconnect)) => {
+                return Err(match disconnect.reason {
+                    ReasonCode::SessionTakenOver => Close::TakenOver,
+                    reason => Close::Disconnected(reason),
+                });
+            }
+            (_, other) => return Err(Close::Unexpected(other.packet_type().name())),
+        }
+        Ok(())
+    }
+
+    fn connection(&mut self) -> &mut Connection {
+        self.connection.as_mut().expect("packets arrive only on a connection")
+    }
+
+    fn on_connack(&mut self, now: Duration, wall_ms: i64, ack: &ConnAck) -> Result<(), Close> {
+        if ack.reason.is_error() {
+            return Err(Close::Refused(ack.reason));
+        }
+        let connection = self.connection();
+        // Subscribe even if the session is present: a restore may have brought back its older filters.
+        (connection.accepted_at, connection.subscribe_at) = (Some(now), Some(now));
+        if let Some(seconds @ 1..) = ack.properties.server_keep_alive_s {
+            connection.ping_interval = PING_INTERVAL.min(Duration::from_secs(seconds.into()) / 2);
+        }
+        connection.has_arrival_times = ack.properties.user.iter().any(|(name, _)| name == ARRIVAL_PROPERTY);
+        if let Connection { has_arrival_times: false, version, .. } = *connection {
+            self.notices.push(Notice::NoArrivalTimes(version));
+        }
+        if let Some(seconds) = ack.properties.session_expiry_s.filter(|seconds| *seconds < NEVER_EXPIRES_S) {
+            self.notices.push(Notice::ExpiryCapped { seconds });
+        }
+        if let Some(from_ms) = self.stored.recorded_until_ms.filter(|_| !ack.session_present) {
+            self.notices.push(Notice::SessionLost { from_ms });
+            self.queue.push(Some(Record::SessionLost { from_ms, to_ms: wall_ms }), None);
+        }
+        self.on_tick(now)
+    }
+
+    fn on_suback(&mut self, now: Duration, wall_ms: i64, ack: &SubAck) {
+        for (filter, &reason) in self.stored.filters.iter().cloned().zip(&ack.reasons) {
+            if reason.is_error() {
+                self.notices.push(Notice::Refused { filter, reason });
+            } else if reason == ReasonCode::GRANTED_QOS_0 {
+                self.notices.push(Notice::Downgraded { filter });
+            }
+        }
+        if ack.reasons.iter().any(|reason| reason.is_error()) {
+            self.connection().subscribe_at = Some(now + SUBSCRIBE_RETRY);
+            return;
+        }
+        if self.stored.recorded_until_ms.is_none() {
+            self.stored.recorded_until_ms = Some(wall_ms);
+            self.queue.push(Some(Record::Subscribed { at_ms: wall_ms }), None);
+        }
+        // Unsubscribe last, so that topics which match both an old and a new filter have no gap.
+        let filters: Vec<_> =
+            self.stored.obsolete_filters.iter().map(|filter| filter.as_str().into()).collect();
+        if filters.is_empty() {
+            self.notices.push(Notice::Recording);
+        } else {
+            self.outgoing.push(Packet::Unsubscribe(Unsubscribe {
+                id: UNSUBSCRIBE_ID,
+                user: Vec::new(),
+                filters,
+            }));
+        }
+    }
+
+    fn on_publish(&mut self, wall_ms: i64, publish: Publish) {
+        let Connection { version, has_arrival_times, .. } = *self.connection();
+        let (ack, dup) = (publish.id.map(|id| (publish.qos, id)), publish.dup);
+        let reading = Reading::new(publish, has_arrival_times, wall_ms);
+        // MQTT 3.1.1 cannot decline the retained copies, but sets the flag only on them. [MQTT-3.3.1-9]
+        let is_copy = version == Version::V3 && reading.retain;
+        if is_copy
+            || dup && reading.delivery.is_some_and(|delivery| self.stored.deliveries.contains(delivery))
+        {
+            // The first delivery may still await its commit, so this acknowledgement queues behind it.
+            return self.queue.push(None, ack);
+        }
+        if let Some(delivery) = reading.delivery {
+            self.stored.deliveries.insert(delivery);
+        }
+        if ack.is_none() && !std::mem::replace(&mut self.has_received_qos0, true) {
+            self.notices.push(Notice::Qos0 { topic: reading.topic.to_string() });
+        }
+        self.stored.recorded_until_ms = Some(reading.arrived_ms);
+        self.queue.push(Some(Record::Reading(reading)), ack);
+    }
+}

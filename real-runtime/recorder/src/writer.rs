@@ -1,0 +1,164 @@
+//! The thread that writes the database. It repeats a failed write until it succeeds, or the recorder stops.
+
+use crate::database::{Database, DatabaseError, RETRY_DELAY};
+use crate::record::{Record, wall_ms};
+use crate::status::{self, Warnings};
+use quorate_common::error::Failure;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
+use std::task::{Context, Poll};
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+
+/// Staged readings are merged after this time without a batch.
+const IDLE_DELAY: Duration = Duration::from_millis(50);
+/// The interval of retention, and the longest time for which a reading stays staged.
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The handle of the thread. The session has one batch in progress, which bounds both channels.
+pub(crate) struct Writer {
+    batches: Sender<Vec<Record>>,
+    commits: UnboundedReceiver<u64>,
+    is_stopping: Arc<AtomicBool>,
+    thread: JoinHandle<Result<(), Failure>>,
+}
+
+impl Writer {
+    pub(crate) fn start(database: Database) -> Result<Self, Failure> {
+        let ((batches, input), (output, commits)) = (mpsc::channel(), unbounded_channel());
+        let is_stopping = Arc::new(AtomicBool::new(false));
+        let mut worker = Worker { database, started: Instant::now(), is_stopping: is_stopping.clone() };
+        let work = move || match worker.run(&input, &output) {
+            Err(error) if error.is_transient() => {
+                status::warn(&format!(
+                    "stopping while {error}; the next start stores the remaining readings, except those with QoS 0"
+                ));
+                Ok(())
+            }
+            result => result.map_err(|error| error.at(worker.database.path())),
+        };
+        let thread = thread::Builder::new().name("database".to_owned()).spawn(work).map_err(|error| {
+            Failure::run(format!("cannot start a thread: {error}; check the resource limits (ulimit -a)"))
+        })?;
+        Ok(Writer { batches, commits, is_stopping, thread })
+    }
+
+    /// Starts a commit. Returns false if the thread has ended.
+    pub(crate) fn submit(&self, batch: Vec<Record>) -> bool {
+        self.batches.send(batch).is_ok()
+    }
+
+    /// Polls for the number of readings in the next commit. `None` if the thread has ended.
+    pub(crate) fn poll_commit(&mut self, context: &mut Context<'_>) -> Poll<Option<u64>> {
+        self.commits.poll_recv(context)
+    }
+
+    /// Makes the thread end at the next failed write.
+    pub(crate) fn stop_retrying(&self) {
+        self.is_stopping.store(true, Ordering::Relaxed);
+    }
+
+    /// Closes the database, and returns the error that has ended the thread, if any.
+    pub(crate) fn finish(self) -> Result<(), Failure> {
+        self.stop_retrying();
+        drop(self.batches);
+        self.thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    }
+}
+
+struct Worker {
+    database: Database,
+    started: Instant,
+    is_stopping: Arc<AtomicBool>,
+}
+
+impl Worker {
+    fn run(
+        &mut self,
+        batches: &Receiver<Vec<Record>>,
+        commits: &UnboundedSender<u64>,
+    ) -> Result<(), DatabaseError> {
+        let (mut maintained_at, mut has_expired) = (Instant::now(), true);
+        loop {
+            let timeout = match (has_expired, self.database.has_staged()) {
+                (_, true) => IDLE_DELAY,
+                (true, false) => Duration::ZERO,
+                (false, false) => MAINTENANCE_INTERVAL,
+            };
+            let is_idle = match batches.recv_timeout(timeout) {
+                Ok(batch) => {
+                    let readings = self.retry(|worker| worker.database.commit(&batch))?;
+                    if commits.send(readings).is_err() {
+                        break;
+                    }
+                    false
+                }
+                Err(RecvTimeoutError::Timeout) => true,
+                Err(RecvTimeoutError::Disconnected) => break,
+            };
+            // Maintenance follows the acknowledgements, so that the broker sends the next window meanwhile.
+            if is_idle || self.database.is_staging_full() || maintained_at.elapsed() >= MAINTENANCE_INTERVAL {
+                if self.database.has_staged() {
+                    self.retry(|worker| worker.database.merge())?;
+                }
+                self.retry(|worker| worker.database.compact())?;
+                (maintained_at, has_expired) = (Instant::now(), true);
+            }
+            if has_expired {
+                has_expired = self.retry(Self::expire)?;
+            }
+        }
+        self.database.flush()
+    }
+
+    fn expire(&mut self) -> Result<bool, DatabaseError> {
+        let was_delayed = self.database.is_retention_delayed();
+        let result = self.database.expire(self.started.elapsed(), wall_ms());
+        if !was_delayed && self.database.is_retention_delayed() {
+            status::warn(
+                "the clock has jumped, or the recorder was stopped; --keep trusts the new time after a day",
+            );
+        }
+        result
+    }
+
+    fn retry<T>(
+        &mut self,
+        write: impl Fn(&mut Self) -> Result<T, DatabaseError>,
+    ) -> Result<T, DatabaseError> {
+        let (mut warnings, mut is_first) = (None::<Warnings>, true);
+        loop {
+            let error = match write(self) {
+                Err(error) if error.is_transient() => error,
+                result => {
+                    if warnings.is_some() && result.is_ok() {
+                        status::print(&format!("writing {} again", self.database.path().display()));
+                    }
+                    return result;
+                }
+            };
+            let has_expired = !matches!(error, DatabaseError::Locked) && self.free_space()?;
+            if std::mem::take(&mut is_first) {
+                continue;
+            }
+            if self.is_stopping.load(Ordering::Relaxed) {
+                return Err(error);
+            }
+            if !has_expired {
+                warnings.get_or_insert_default().warn(error.waiting_message(self.database.path()));
+                thread::sleep(RETRY_DELAY);
+            }
+        }
+    }
+
+    /// Returns whether another call can free more.
+    fn free_space(&mut self) -> Result<bool, DatabaseError> {
+        match self.database.reclaim_wal().and_then(|()| self.expire()) {
+            // The caller reports the full disk.
+            Err(error) if error.is_transient() => Ok(false),
+            result => result,
+        }
+    }
+}
