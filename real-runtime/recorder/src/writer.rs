@@ -1,6 +1,6 @@
 //! The thread that writes the database. It repeats a failed write until it succeeds, or the recorder stops.
 
-use crate::database::{Database, DatabaseError, RETRY_DELAY};
+use crate::database::{Database, DatabaseError, RETRY_DELAY, STEP_ROWS};
 use crate::record::{Record, wall_ms};
 use crate::status::{self, Warnings};
 use quorate_common::error::Failure;
@@ -16,6 +16,8 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 const IDLE_DELAY: Duration = Duration::from_millis(50);
 /// The interval of retention, and the longest time for which a reading stays staged.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
+/// A failed batch is repeated in parts of this size, which fit into the reserved space of a full disk.
+const RETRY_RECORDS: usize = 128;
 
 /// The handle of the thread. The session has one batch in progress, which bounds both channels.
 pub(crate) struct Writer {
@@ -87,9 +89,11 @@ impl Worker {
                 (true, false) => Duration::ZERO,
                 (false, false) => MAINTENANCE_INTERVAL,
             };
+            let mut records = 0;
             let is_idle = match batches.recv_timeout(timeout) {
                 Ok(batch) => {
-                    let readings = self.retry(|worker| worker.database.commit(&batch))?;
+                    records = batch.len();
+                    let readings = self.commit(&batch)?;
                     if commits.send(readings).is_err() {
                         break;
                     }
@@ -106,11 +110,23 @@ impl Worker {
                 self.retry(|worker| worker.database.compact())?;
                 (maintained_at, has_expired) = (Instant::now(), true);
             }
-            if has_expired {
-                has_expired = self.retry(Self::expire)?;
+            // Retention must keep up with the commits.
+            for _ in 0..=records / STEP_ROWS as usize {
+                has_expired = has_expired && self.retry(Self::expire)?;
             }
         }
         self.database.flush()
+    }
+
+    fn commit(&mut self, batch: &[Record]) -> Result<u64, DatabaseError> {
+        match self.database.commit(batch) {
+            // A committed prefix is safe, because its redeliveries are recognized.
+            Err(error) if error.is_transient() => batch
+                .chunks(RETRY_RECORDS)
+                .map(|part| self.retry(|worker| worker.database.commit(part)))
+                .sum(),
+            result => result,
+        }
     }
 
     fn expire(&mut self) -> Result<bool, DatabaseError> {

@@ -67,6 +67,11 @@ impl Files {
         self.main.metadata().map(|metadata| self.allocated_bytes.set(metadata.len()))
     }
 
+    pub(super) fn free_bytes(&self) -> io::Result<u64> {
+        let disk = rustix::fs::fstatvfs(&self.main)?;
+        Ok(disk.f_bavail.saturating_mul(disk.f_frsize))
+    }
+
     pub(super) fn wal_exceeds_reserve(&self) -> io::Result<bool> {
         Ok(fs::metadata(self.sibling("-wal"))?.len() > WAL_RESERVE_BYTES)
     }

@@ -14,12 +14,13 @@ mod store;
 mod tests;
 
 pub use error::DatabaseError;
+pub(crate) use retention::STEP_ROWS;
 
 use crate::record::{Reading, Record};
 use crate::redelivery::{Delivery, IDENTIFIERS};
 use crate::session::StoredSession;
 use crate::status::Warnings;
-use retention::{Retention, STEP_ROWS};
+use retention::Retention;
 use rusqlite::{Connection, OpenFlags, OptionalExtension as _};
 use serde_json::json;
 use std::collections::{BTreeSet, HashMap};
@@ -31,6 +32,8 @@ use store::Store;
 pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// A batch of this many records is staged.
 const STAGING_RECORDS_MIN: usize = 32;
+/// Staged readings must not fill the disk, because they expire only after a merge, which needs space.
+const STAGING_FREE_BYTES_MIN: u64 = 128 << 20;
 /// A merge is due at this size of the staged readings.
 const STAGED_BYTES_MAX: usize = 8 << 20;
 /// The log of deliveries is compacted at this size.
@@ -122,7 +125,8 @@ impl Database {
     /// Stores all of `batch` durably, or nothing. Returns the number of readings.
     pub(crate) fn commit(&mut self, batch: &[Record]) -> Result<u64, DatabaseError> {
         // A small batch must not overtake staged readings.
-        let is_staged = batch.len() >= STAGING_RECORDS_MIN || self.has_staged();
+        let is_staged = self.has_staged()
+            || batch.len() >= STAGING_RECORDS_MIN && self.store.files.free_bytes()? >= STAGING_FREE_BYTES_MIN;
         let (mut id, mut bytes, mut deliveries) = (self.last_id, 0, Vec::new());
         let result = self.store.write(|connection| {
             let mut insert = connection.prepare_cached(match is_staged {

@@ -8,7 +8,7 @@ use serde_json::json;
 use std::time::Duration;
 
 /// Each row can change one page of the index, and all changes must fit into the WAL's reserve.
-pub(super) const STEP_ROWS: i64 = 256;
+pub(crate) const STEP_ROWS: i64 = 256;
 /// A larger difference between the system clock and the retention clock is a jump.
 const TOLERANCE_MS: i64 = 10 * 60_000;
 /// The running time after which a jump is accepted.

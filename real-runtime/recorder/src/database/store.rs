@@ -25,7 +25,7 @@ const SETTINGS: &str = "
 pub(super) struct Store {
     // The fields are dropped in this order.
     pub(super) connection: Connection,
-    files: Files,
+    pub(super) files: Files,
     _lock: File,
 }
 
