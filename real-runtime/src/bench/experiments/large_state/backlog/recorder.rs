@@ -100,7 +100,7 @@ async fn measure(nodes: &Nodes, load: Load, is_recorder_first: bool) -> Result<R
     Ok(Round {
         recording: started.elapsed(),
         cpu_us: meter.cpu_us_per_message(load.messages.into())?,
-        peak_bytes: peak(recorder.pid()).map_err(context("read the recorder's memory"))?,
+        peak_bytes: peak(recorder.pid())?,
         discarding: match discarding {
             Some(time) => time,
             None => discard().await?,
