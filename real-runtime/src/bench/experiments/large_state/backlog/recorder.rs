@@ -95,7 +95,8 @@ async fn measure(nodes: &Nodes, load: Load, is_recorder_first: bool) -> Result<R
     let discarding = if is_recorder_first { None } else { Some(discard().await?) };
     let started = Instant::now();
     let recorder = BrokerProcess::spawn("recorder", command(), endpoint.clone(), dir)?;
-    let meter = Meter::start(&[recorder.pid()])?;
+    let processes = [recorder.pid()];
+    let meter = Meter::start(&processes)?;
     await_rows(&database, load.messages.into()).await.map_err(context("record the queue"))?;
     Ok(Round {
         recording: started.elapsed(),
