@@ -27,6 +27,13 @@ fn a_busy_node_delivers_everything_with_one_thread_and_with_two() {
     }
 }
 
+/// `bench --export` fails unless each export has the expected number of rows.
+#[test]
+fn exports_are_measured() {
+    let rows = rows(&["--export", "10000"]);
+    assert_eq!(rows.iter().map(|row| &row[2]).collect::<Vec<_>>(), ["10000", "100", "100", "100"]);
+}
+
 /// `bench --backlog` fails unless every reading arrives, in order for its topic, within the memory limit.
 #[test]
 fn a_backlog_is_delivered_after_a_restart() {

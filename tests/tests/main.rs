@@ -8,6 +8,7 @@ mod cluster;
 mod cluster_kill9;
 mod codec;
 mod docs;
+mod export;
 mod fixtures;
 mod kill9;
 mod parser_fuzz;

@@ -50,6 +50,10 @@ struct Args {
     #[arg(long, value_name = "MESSAGES", value_delimiter = ',', value_parser = at_least(1_000))]
     #[arg(action = ArgAction::Set)]
     backup: Option<Vec<u32>>,
+    /// Instead measure `quorate export` on a database with this many messages
+    #[arg(long, value_name = "MESSAGES", value_delimiter = ',', value_parser = at_least(10_000))]
+    #[arg(action = ArgAction::Set)]
+    export: Option<Vec<u32>>,
     /// Instead compare durable sessions with other brokers (3 rounds by default)
     #[arg(long)]
     durable: bool,
@@ -133,6 +137,7 @@ impl Args {
             Args { misuse: true, .. } => Experiment::Misuse,
             Args { held: Some(counts), .. } => Experiment::LargeState(counts.clone()),
             Args { backup: Some(counts), .. } => Experiment::Backup(counts.clone()),
+            Args { export: Some(sizes), .. } => Experiment::Export(sizes.clone()),
             Args { durable: true, .. } => Experiment::Durable,
             Args { syscalls: true, .. } => Experiment::SystemCalls,
             Args { scaling: true, .. } => Experiment::Scaling,

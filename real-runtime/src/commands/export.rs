@@ -70,9 +70,19 @@ pub(super) fn execute(options: &Options) -> Result<(), Failure> {
     let request = Request {
         database: options.database.clone(),
         filters: options.filters.clone(),
-        range: TimeRange::parse(options.since.as_deref(), options.until.as_deref(), &zone, SystemTime::now())?,
+        range: TimeRange::parse(
+            options.since.as_deref(),
+            options.until.as_deref(),
+            &zone,
+            SystemTime::now(),
+        )?,
         fields: if options.all_fields { Fields::All } else { Fields::Named(options.fields.clone()) },
-        layout: Layout { format: format(options)?, zone, has_properties: options.properties, is_raw: options.raw },
+        layout: Layout {
+            format: format(options)?,
+            zone,
+            has_properties: options.properties,
+            is_raw: options.raw,
+        },
     };
     let output = options.output.as_deref().filter(|path| path.as_os_str() != "-");
     for warning in export::run(&request, output)? {
@@ -83,7 +93,8 @@ pub(super) fn execute(options: &Options) -> Result<(), Failure> {
 
 fn format(options: &Options) -> Result<Format, Failure> {
     let extension = options.output.as_ref().and_then(|path| path.extension()?.to_str());
-    let implied = if matches!(extension, Some("jsonl" | "ndjson")) { FormatName::Jsonl } else { FormatName::Csv };
+    let implied =
+        if matches!(extension, Some("jsonl" | "ndjson")) { FormatName::Jsonl } else { FormatName::Csv };
     match options.format.unwrap_or(implied) {
         FormatName::Csv => Ok(Format::Csv { has_bom: options.excel, has_semicolons: options.semicolon }),
         FormatName::Jsonl if options.excel || options.semicolon => {

@@ -11,6 +11,7 @@ pub mod check;
 mod completions;
 mod config;
 pub mod dev;
+mod export;
 mod health;
 pub mod import_acl;
 pub mod import_mosquitto;
@@ -93,6 +94,7 @@ pub(crate) enum Command {
     Retained(admin::traffic::retained::Options),
     Publish(admin::traffic::publish::Options),
     Bridges(admin::traffic::bridges::Options),
+    Export(export::Options),
     Users(admin::access::users::Options),
     Acl(admin::access::acl::Options),
     Bans(admin::access::bans::Options),
@@ -165,6 +167,7 @@ pub(crate) fn dispatch(cli: &Cli) -> Result<(), Failure> {
         Command::Retained(options) => admin::traffic::retained::execute(options),
         Command::Publish(options) => admin::traffic::publish::execute(options),
         Command::Bridges(options) => admin::traffic::bridges::execute(options),
+        Command::Export(options) => export::execute(options),
         Command::Users(options) => admin::access::users::execute(options),
         Command::Acl(options) => admin::access::acl::execute(options),
         Command::Bans(options) => admin::access::bans::execute(options),

@@ -78,6 +78,7 @@ const CRATES: &[(&str, &[&str])] = &[
             "quorate-ledger",
             "quorate-node",
             "quorate-process",
+            "quorate-recorder",
             "real-runtime",
             "sim",
         ],

@@ -9,6 +9,7 @@ mod brokers;
 mod cluster;
 mod comparison;
 mod cores;
+mod export;
 mod fixed_load;
 mod lab;
 mod large_state;
@@ -48,6 +49,8 @@ pub(crate) enum Experiment {
     LargeState(Vec<u32>),
     /// Measures a backup and a restore, once for each of the given numbers of stored messages.
     Backup(Vec<u32>),
+    /// Measures `quorate export`, once for each of the given numbers of recorded messages.
+    Export(Vec<u32>),
     /// The cost of a delivery to a durable session, in Quorate and in other brokers.
     Durable,
     /// The throughput of one, three and nine nodes under CPU quotas.
@@ -128,6 +131,7 @@ pub(crate) fn run(options: &Options) -> Result<(), Failure> {
         Experiment::Cores => cores::run(options),
         Experiment::LargeState(message_counts) => large_state::run(options, message_counts, &runtime),
         Experiment::Backup(message_counts) => large_state::backup::run(options, message_counts, &runtime),
+        Experiment::Export(sizes) => export::run(options, sizes),
         Experiment::Durable => runtime.block_on(timed::durable::run(options)),
         Experiment::Scaling => runtime.block_on(timed::scaling::run(options)),
         Experiment::SystemCalls => runtime.block_on(timed::system_calls::run(options)),

@@ -1,0 +1,106 @@
+//! Classifies payloads and JSON values. A number keeps its digits, because it is never converted to a float.
+
+use serde_json::value::RawValue;
+use std::borrow::Cow;
+
+/// JSON that is nested more deeply counts as text. This bounds recursion, here and in the export's readers.
+const DEPTH_MAX: usize = 32;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Cell<'a> {
+    Missing,
+    /// A number in JSON syntax.
+    Number(Cow<'a, str>),
+    /// A boolean, an array or an object, as valid JSON on one line.
+    Json(Cow<'a, str>),
+    Text(Cow<'a, str>),
+}
+
+impl<'a> Cell<'a> {
+    pub(super) fn from_payload(text: &'a str) -> Self {
+        let trimmed = text.trim_ascii();
+        let cell = match trimmed {
+            "true" | "false" => Some(Cell::Json(trimmed.into())),
+            _ if trimmed.starts_with(['{', '[']) => normalize_json(trimmed).map(Cell::Json),
+            _ if is_non_finite(trimmed) => Some(Cell::Text(trimmed.into())),
+            _ => number(trimmed).map(Cell::Number),
+        };
+        cell.unwrap_or(Cell::Text(text.into()))
+    }
+
+    /// Classifies a value within a [`Cell::Json`].
+    pub(super) fn from_json(json: &'a str) -> Self {
+        match json.as_bytes() {
+            b"null" => Cell::Missing,
+            // A string with an unpaired surrogate has no UTF-8 form, and keeps its escapes.
+            [b'"', ..] => Cell::Text(serde_json::from_str(json).map_or(Cow::Borrowed(json), Cow::Owned)),
+            [b'-' | b'0'..=b'9', ..] => Cell::Number(json.into()),
+            _ => Cell::Json(json.into()),
+        }
+    }
+}
+
+/// The text of `payload`, or `None` if it is binary.
+pub(super) fn as_text(payload: &[u8]) -> Option<&str> {
+    std::str::from_utf8(payload).ok().filter(|text| !text.contains(is_control))
+}
+
+/// Whether `character` is a control character other than a tab or a line break.
+pub(super) fn is_control(character: char) -> bool {
+    character.is_control() && !matches!(character, '\t' | '\n' | '\r')
+}
+
+/// Whether `text` is how C, Python or JavaScript print a float that is not finite.
+pub(super) fn is_non_finite(text: &str) -> bool {
+    let word = text.strip_prefix('-').unwrap_or(text);
+    ["nan", "inf", "infinity"].iter().any(|name| word.eq_ignore_ascii_case(name))
+}
+
+fn is_json(text: &str) -> bool {
+    serde_json::from_str::<&RawValue>(text).is_ok()
+}
+
+/// Converts a number to JSON syntax. Only a fraction, such as `+05.30`, may have a plus sign or leading
+/// zeros, because `007` and `+4930123` are more likely identifiers.
+fn number(text: &str) -> Option<Cow<'_, str>> {
+    if text.starts_with(|first: char| first == '-' || first.is_ascii_digit()) && is_json(text) {
+        return Some(text.into());
+    }
+    let (whole, fraction) = text.strip_prefix(['+', '-']).unwrap_or(text).split_once('.')?;
+    let sign = if text.starts_with('-') { "-" } else { "" };
+    let number = format!("{sign}{:0>1}.{fraction}", whole.trim_start_matches('0'));
+    (whole.bytes().all(|byte| byte.is_ascii_digit()) && is_json(&number)).then_some(number.into())
+}
+
+/// Puts a JSON array or object on one line, and quotes the `NaN` and `Infinity` that Python writes.
+fn normalize_json(text: &str) -> Option<Cow<'_, str>> {
+    let bytes = text.as_bytes();
+    let (mut edited, mut copied) = (String::new(), 0);
+    let (mut at, mut depth, mut is_in_string) = (0, 0_usize, false);
+    while let Some(byte) = bytes.get(at) {
+        let start = at;
+        at += 1;
+        match byte {
+            b'"' => is_in_string = !is_in_string,
+            b'\\' => at += 1,
+            _ if is_in_string => {}
+            b'{' | b'[' if depth == DEPTH_MAX => return None,
+            b'{' | b'[' => depth += 1,
+            b'}' | b']' => depth = depth.checked_sub(1)?,
+            b'\t' | b'\n' | b'\r' => {
+                edited.extend([&text[copied..start], " "]);
+                copied = at;
+            }
+            b'-' | b'a'..=b'z' | b'A'..=b'Z' => {
+                at += bytes[at..].iter().take_while(|byte| byte.is_ascii_alphabetic()).count();
+                if is_non_finite(&text[start..at]) {
+                    edited.extend([&text[copied..start], "\"", &text[start..at], "\""]);
+                    copied = at;
+                }
+            }
+            _ => {}
+        }
+    }
+    let json = if copied == 0 { Cow::Borrowed(text) } else { Cow::Owned(edited + &text[copied..]) };
+    is_json(&json).then_some(json)
+}

@@ -1,0 +1,78 @@
+//! The errors of an export, and their remedies.
+
+use crate::database::schema::SchemaError;
+use quorate_common::error::Failure;
+use rusqlite::ErrorCode;
+use std::fmt::Display;
+use std::io;
+use std::path::Path;
+
+const ACCESS: &str = "run the export as a user who may read the database and its -wal and -shm files, \
+                      for example with sudo";
+const REPAIR: &str = "restore a copy, or salvage the remaining rows with the `.recover` command of sqlite3";
+
+#[derive(Debug)]
+pub(super) enum ExportError {
+    /// The database file is inaccessible.
+    Open(io::Error),
+    /// The database file has no tables.
+    Empty,
+    Database(SchemaError),
+    /// An arrival time is outside the calendar.
+    InvalidTime(i64),
+    UnorderedIndex,
+    TooManyFields,
+    /// The output file cannot be created.
+    Create(io::Error),
+    Write(io::Error),
+}
+
+impl From<rusqlite::Error> for ExportError {
+    fn from(error: rusqlite::Error) -> Self {
+        ExportError::Database(error.into())
+    }
+}
+
+impl ExportError {
+    pub(super) fn into_failure(self, database: &Path, output: &dyn Display) -> Failure {
+        let problem = match self {
+            ExportError::Create(error) => {
+                return Failure::run(format!("cannot create {output}: {error}; choose another file"));
+            }
+            ExportError::Write(error) => {
+                return Failure::run(format!(
+                    "cannot write to {output}: {error}; the export is incomplete, so free some space or write it elsewhere"
+                ));
+            }
+            ExportError::Open(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+                format!("{error}; {ACCESS}")
+            }
+            ExportError::Open(error) => {
+                format!("{error}; the first argument must be the file that `quorate recorder` writes")
+            }
+            ExportError::UnorderedIndex => format!("its index is damaged; {REPAIR}"),
+            ExportError::Empty => "the file is empty; start `quorate recorder` with it first".to_owned(),
+            ExportError::Database(SchemaError::Sqlite(error)) => format!("{error}; {}", remedy(&error)),
+            ExportError::Database(error) => error.to_string(),
+            ExportError::InvalidTime(ms) => {
+                format!("a message has the impossible arrival time {ms}; exclude it with --since and --until")
+            }
+            ExportError::TooManyFields => {
+                "the messages have too many different JSON fields; choose some with --fields".to_owned()
+            }
+        };
+        Failure::run(format!("cannot export {}: {problem}", database.display()))
+    }
+}
+
+fn remedy(error: &rusqlite::Error) -> &'static str {
+    match error.sqlite_error_code() {
+        Some(ErrorCode::CannotOpen | ErrorCode::ReadOnly | ErrorCode::PermissionDenied) => {
+            "run the export as the recorder's user, or stop the recorder and copy the database and its \
+             -wal file to a writable directory"
+        }
+        Some(ErrorCode::DatabaseBusy | ErrorCode::DatabaseLocked) => "close the program that locks it",
+        Some(ErrorCode::SystemIoFailure | ErrorCode::DiskFull) => "check its disk for errors and free space",
+        _ => REPAIR,
+    }
+}

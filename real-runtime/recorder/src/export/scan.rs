@@ -1,0 +1,193 @@
+//! Reads the selected messages in the order of their arrival.
+//!
+//! The index orders the messages of each topic, so a k-way merge of the topics needs no sorting and reads
+//! no message outside the selection. Each page of keys and each batch of messages is a short transaction,
+//! which lets the recorder checkpoint its WAL however slowly the output is consumed.
+
+use super::error::ExportError;
+use super::reader::Reader;
+use super::time::TimeRange;
+use broker_core::topic::{TopicFilter, TopicName};
+use rusqlite::{Connection, OptionalExtension as _};
+use std::cmp::Reverse;
+use std::collections::{BinaryHeap, VecDeque};
+
+/// The number of buffered keys, which the topics share.
+const KEYS_MAX: usize = 65_536;
+/// The fewest keys in a topic's page, however many topics there are.
+const PAGE_MIN: usize = 8;
+/// The most keys in a page, and the most messages in a batch.
+pub(super) const ROWS_MAX: usize = 1_024;
+/// A batch ends when its messages reach this size.
+pub(super) const BATCH_BYTES: usize = 1 << 20;
+
+/// The keys of topic ?1 after the key (?2, ?3), before the time ?4, and up to the message ?5. The union lets
+/// SQLite seek among messages with the same time, and the `+` keeps it from scanning by `id`.
+pub(super) const KEYS: &str = "
+    SELECT arrived_ms, id FROM messages WHERE topic_id = ?1 AND arrived_ms = ?2 AND id > ?3 AND +id <= ?5
+    UNION ALL
+    SELECT arrived_ms, id FROM messages
+    WHERE topic_id = ?1 AND arrived_ms > ?2 AND arrived_ms < ?4 AND +id <= ?5
+    ORDER BY 1, 2";
+/// SQLite can reuse the `id` of a deleted message, so the rest of the key must match too.
+pub(super) const MESSAGE: &str = "SELECT qos, retain, properties, payload FROM messages WHERE id = ?1 AND topic_id = ?2 AND arrived_ms = ?3";
+
+/// The position of a message in the export.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Key {
+    arrived_ms: i64,
+    id: i64,
+}
+
+pub(super) struct Message<'a> {
+    pub(super) topic: &'a str,
+    pub(super) arrived_ms: i64,
+    pub(super) qos: u8,
+    pub(super) retain: bool,
+    pub(super) properties: Option<String>,
+    pub(super) payload: Vec<u8>,
+}
+
+pub(super) struct Topic {
+    pub(super) id: i64,
+    name: String,
+    /// The topic's first message in the time range.
+    first: Option<Key>,
+}
+
+/// The messages of an export.
+pub(super) struct Selection {
+    /// The topics that match a filter.
+    pub(super) topics: Vec<Topic>,
+    pub(super) range: TimeRange,
+    /// The last message that was committed when the export started.
+    last_id: i64,
+}
+
+#[derive(Clone, Copy, Default)]
+pub(super) struct Outcome {
+    pub(super) has_messages: bool,
+    /// Whether a selected message was deleted before the scan reached it.
+    pub(super) has_deletions: bool,
+}
+
+impl Selection {
+    pub(super) fn find(
+        connection: &Connection,
+        filters: &[TopicFilter],
+        range: TimeRange,
+    ) -> rusqlite::Result<Self> {
+        let last_id =
+            connection.query_row("SELECT coalesce(max(id), 0) FROM messages", [], |row| row.get(0))?;
+        let mut selection = Selection { topics: Vec::new(), range, last_id };
+        let start = Key { arrived_ms: range.since_ms, id: i64::MIN };
+        let mut statement = connection.prepare("SELECT id, name FROM topics")?;
+        for topic in statement.query_map([], |row| Ok((row.get(0)?, row.get::<_, String>(1)?)))? {
+            let (id, name) = topic?;
+            let matches = |topic: TopicName| filters.iter().any(|filter| filter.matches(&topic));
+            if filters.is_empty() || TopicName::parse(name.as_str().into()).is_ok_and(matches) {
+                let first = selection.keys(connection, id, start, 1)?.pop_front();
+                selection.topics.push(Topic { id, name, first });
+            }
+        }
+        Ok(selection)
+    }
+
+    /// Calls `visit` for each message, outside any transaction.
+    pub(super) fn scan(
+        &self,
+        reader: &mut Reader,
+        visit: &mut dyn FnMut(&Message<'_>) -> Result<(), ExportError>,
+    ) -> Result<Outcome, ExportError> {
+        let (mut merge, mut pending, mut outcome) = (Merge::new(self), Vec::new(), Outcome::default());
+        loop {
+            while pending.len() < ROWS_MAX
+                && let Some(next) = merge.pop(reader)?
+            {
+                pending.push(next);
+            }
+            if pending.is_empty() {
+                return Ok(outcome);
+            }
+            let batch = reader.read(|connection| read_batch(connection, &pending))?;
+            pending.drain(..batch.len());
+            outcome.has_messages |= batch.iter().any(Option::is_some);
+            outcome.has_deletions |= batch.iter().any(Option::is_none);
+            batch.iter().flatten().try_for_each(&mut *visit)?;
+        }
+    }
+
+    fn keys(
+        &self,
+        connection: &Connection,
+        topic_id: i64,
+        after: Key,
+        count: usize,
+    ) -> rusqlite::Result<VecDeque<Key>> {
+        let parameters = [topic_id, after.arrived_ms, after.id, self.range.until_ms, self.last_id];
+        let mut statement = connection.prepare_cached(KEYS)?;
+        let keys =
+            statement.query_map(parameters, |row| Ok(Key { arrived_ms: row.get(0)?, id: row.get(1)? }))?;
+        keys.take(count).collect()
+    }
+}
+
+/// Merges the keys of the selected topics.
+struct Merge<'a> {
+    selection: &'a Selection,
+    /// The next key of each unfinished topic, with the topic's index.
+    heads: BinaryHeap<Reverse<(Key, usize)>>,
+    /// The keys that follow each topic's head.
+    pages: Vec<VecDeque<Key>>,
+    page_len: usize,
+}
+
+impl<'a> Merge<'a> {
+    fn new(selection: &'a Selection) -> Self {
+        let topics = selection.topics.iter().enumerate();
+        let heads: BinaryHeap<_> =
+            topics.filter_map(|(index, topic)| Some(Reverse((topic.first?, index)))).collect();
+        let page_len = (KEYS_MAX / heads.len().max(1)).clamp(PAGE_MIN, ROWS_MAX);
+        Merge { selection, heads, pages: vec![VecDeque::new(); selection.topics.len()], page_len }
+    }
+
+    fn pop(&mut self, reader: &mut Reader) -> Result<Option<(Key, &'a Topic)>, ExportError> {
+        let Some(Reverse((key, index))) = self.heads.pop() else { return Ok(None) };
+        let (topic, page) = (&self.selection.topics[index], &mut self.pages[index]);
+        if page.is_empty() {
+            *page =
+                reader.read(|connection| self.selection.keys(connection, topic.id, key, self.page_len))?;
+        }
+        if let Some(next) = page.pop_front() {
+            // A damaged index could otherwise repeat the same page forever.
+            if next <= key {
+                return Err(ExportError::UnorderedIndex);
+            }
+            self.heads.push(Reverse((next, index)));
+        }
+        Ok(Some((key, topic)))
+    }
+}
+
+/// Reads the messages of a prefix of `keys`. A deleted message is `None`.
+fn read_batch<'a>(
+    connection: &Connection,
+    keys: &[(Key, &'a Topic)],
+) -> rusqlite::Result<Vec<Option<Message<'a>>>> {
+    let mut statement = connection.prepare_cached(MESSAGE)?;
+    let (mut batch, mut bytes) = (Vec::with_capacity(keys.len()), 0);
+    for (key, topic) in keys {
+        let message = statement.query_row([key.id, topic.id, key.arrived_ms], |row| {
+            let (properties, payload): (Option<String>, _) =
+                (row.get(2)?, row.get_ref(3)?.as_bytes()?.to_vec());
+            bytes += payload.len() + properties.as_ref().map_or(0, String::len);
+            let (qos, retain) = (row.get(0)?, row.get(1)?);
+            Ok(Message { topic: &topic.name, arrived_ms: key.arrived_ms, qos, retain, properties, payload })
+        });
+        batch.push(message.optional()?);
+        if bytes >= BATCH_BYTES {
+            break;
+        }
+    }
+    Ok(batch)
+}

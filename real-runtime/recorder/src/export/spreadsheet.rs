@@ -1,0 +1,68 @@
+//! Keeps a spreadsheet from evaluating or converting text.
+//!
+//! CSV has no types, and spreadsheets interpret quoted cells too. A leading apostrophe keeps a cell text.
+
+use super::cell::{is_control, is_non_finite};
+use quorate_common::escape::plain;
+use std::borrow::Cow;
+
+/// The characters that start a formula, and their full-width forms.
+const FORMULA_STARTS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
+/// The characters at which a spreadsheet can split a cell, if it expects another separator.
+const SEPARATORS: [char; 5] = [',', ';', '\t', '\n', '\r'];
+const MONTHS: [&str; 12] = [
+    "january",
+    "february",
+    "march",
+    "april",
+    "may",
+    "june",
+    "july",
+    "august",
+    "september",
+    "october",
+    "november",
+    "december",
+];
+
+/// Protects a text cell. Ordinary words and topics are unchanged.
+pub(super) fn protect_text(text: &str) -> Cow<'_, str> {
+    let trimmed = text.trim();
+    let is_interpreted = trimmed.starts_with(FORMULA_STARTS) && !is_non_finite(text)
+        || trimmed.starts_with(['\'', '#'])
+        || ["true", "false"].iter().any(|word| trimmed.eq_ignore_ascii_case(word))
+        || resembles_number_or_date(trimmed);
+    let text = protect_interior(text);
+    if is_interpreted { format!("'{text}").into() } else { text }
+}
+
+/// Escapes control characters, and disables the formulas that would appear if the cell were split.
+pub(super) fn protect_interior(text: &str) -> Cow<'_, str> {
+    let text = if text.contains(is_control) { plain(text) } else { text.into() };
+    if !text.contains(['=', '＝', '(', '|']) {
+        return text;
+    }
+    let mut protected = String::with_capacity(text.len());
+    for part in text.split_inclusive(SEPARATORS) {
+        let start = part.trim_start_matches([' ', '"']);
+        // A sign without a function call or a link is data, as in `21.5;-3.2`.
+        let is_formula =
+            start.starts_with(['=', '＝']) || start.starts_with(FORMULA_STARTS) && start.contains(['(', '|']);
+        let apostrophe = if is_formula && !protected.is_empty() { "'" } else { "" };
+        protected.extend([&part[..part.len() - start.len()], apostrophe, start]);
+    }
+    protected.into()
+}
+
+/// Whether `text` has digits, and no words except those of numbers and dates: `007`, `3/4`, `1e5`, `SEPT2`.
+fn resembles_number_or_date(text: &str) -> bool {
+    let is_month = |word: &str| {
+        let mut prefixes = MONTHS.iter().filter_map(|month| month.get(..word.len()));
+        word.len() >= 3 && prefixes.any(|prefix| prefix.eq_ignore_ascii_case(word))
+    };
+    let is_suffix = |word: &str| {
+        !text.starts_with(word) && ["e", "am", "pm"].iter().any(|suffix| suffix.eq_ignore_ascii_case(word))
+    };
+    let mut words = text.split(|character: char| !character.is_alphabetic());
+    words.all(|word| word.is_empty() || is_month(word) || is_suffix(word)) && text.contains(char::is_numeric)
+}

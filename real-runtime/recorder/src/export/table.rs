@@ -1,0 +1,183 @@
+//! Lays out the columns, and encodes rows as CSV or JSON lines.
+
+use super::cell::{self, Cell};
+use super::error::ExportError;
+use super::fields::FieldColumns;
+use super::scan::Message;
+use super::{spreadsheet, time};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use jiff::tz::TimeZone;
+use quorate_common::escape::{escape_json, plain};
+use std::borrow::Cow;
+use std::io::{self, BufWriter, Write};
+
+const BUFFER_BYTES: usize = 64 << 10;
+
+const FIRST_COLUMNS: &[&str] = &["time", "topic"];
+const PAYLOAD_COLUMNS: &[&str] = &["payload", "payload_base64"];
+const PROPERTY_COLUMNS: &[&str] = &["qos", "retain", "properties"];
+
+/// The file format of an export.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Format {
+    /// A header, and a record for each message.
+    Csv {
+        /// Whether the file begins with a byte order mark.
+        has_bom: bool,
+        /// Whether semicolons separate the cells, and numbers have decimal commas.
+        has_semicolons: bool,
+    },
+    /// A JSON object for each message.
+    JsonLines,
+}
+
+/// The presentation of the rows.
+#[derive(Clone, Debug)]
+pub struct Layout {
+    /// The file format.
+    pub format: Format,
+    /// The zone of the column `time`.
+    pub zone: TimeZone,
+    /// Whether to add the columns `qos`, `retain` and `properties`.
+    pub has_properties: bool,
+    /// Whether payloads and text stay exactly as they were received.
+    pub is_raw: bool,
+}
+
+pub(super) struct TableWriter<'a> {
+    layout: &'a Layout,
+    fields: &'a mut FieldColumns,
+    encoder: Encoder<'a>,
+    is_terminal: bool,
+}
+
+enum Encoder<'a> {
+    Csv { writer: Box<csv::Writer<&'a mut dyn Write>>, has_decimal_comma: bool },
+    JsonLines { writer: BufWriter<&'a mut dyn Write>, quoted_names: Vec<String> },
+}
+
+impl<'a> TableWriter<'a> {
+    /// Writes the header, if the format has one.
+    pub(super) fn start(
+        output: &'a mut dyn Write,
+        layout: &'a Layout,
+        fields: &'a mut FieldColumns,
+        is_terminal: bool,
+    ) -> Result<Self, ExportError> {
+        let names = column_names(fields, layout.has_properties);
+        let Format::Csv { has_bom, has_semicolons } = layout.format else {
+            let writer = BufWriter::with_capacity(BUFFER_BYTES, output);
+            let encoder =
+                Encoder::JsonLines { writer, quoted_names: names.iter().map(|name| quote(name)).collect() };
+            return Ok(TableWriter { layout, fields, encoder, is_terminal });
+        };
+        if has_bom {
+            output.write_all("\u{feff}".as_bytes()).map_err(ExportError::Write)?;
+        }
+        let writer = csv::WriterBuilder::new()
+            .delimiter(if has_semicolons { b';' } else { b',' })
+            // This quotes cells with a semicolon, for spreadsheets that split at both separators.
+            .comment(Some(b';'))
+            .buffer_capacity(BUFFER_BYTES)
+            .from_writer(output);
+        let encoder = Encoder::Csv { writer: Box::new(writer), has_decimal_comma: has_semicolons };
+        let mut table = TableWriter { layout, fields, encoder, is_terminal };
+        let header: Vec<_> = names.into_iter().map(|name| Cell::Text(name.into())).collect();
+        table.write_row(&header).map_err(ExportError::Write)?;
+        Ok(table)
+    }
+
+    pub(super) fn write(&mut self, message: &Message<'_>) -> Result<(), ExportError> {
+        let time = time::format(message.arrived_ms, &self.layout.zone)
+            .ok_or(ExportError::InvalidTime(message.arrived_ms))?;
+        let text = cell::as_text(&message.payload);
+        let payload = text.map_or(Cell::Missing, Cell::from_payload);
+        let mut row = vec![Cell::Text(time.into()), Cell::Text(message.topic.into())];
+        row.extend(self.fields.extract(&payload));
+        row.extend(match text {
+            Some(text) if self.layout.is_raw => [Cell::Text(text.into()), Cell::Missing],
+            Some(_) => [payload.clone(), Cell::Missing],
+            None => [Cell::Missing, Cell::Text(STANDARD.encode(&message.payload).into())],
+        });
+        if self.layout.has_properties {
+            row.extend([
+                Cell::Number(message.qos.to_string().into()),
+                Cell::Json(message.retain.to_string().into()),
+                message.properties.as_deref().map_or(Cell::Missing, Cell::from_payload),
+            ]);
+        }
+        self.write_row(&row).map_err(ExportError::Write)
+    }
+
+    pub(super) fn finish(self) -> Result<(), ExportError> {
+        let result = match self.encoder {
+            Encoder::Csv { mut writer, .. } => writer.flush(),
+            Encoder::JsonLines { mut writer, .. } => writer.flush(),
+        };
+        result.map_err(ExportError::Write)
+    }
+
+    fn write_row(&mut self, row: &[Cell<'_>]) -> io::Result<()> {
+        match &mut self.encoder {
+            Encoder::Csv { writer, has_decimal_comma } => {
+                for cell in row {
+                    let text = csv_text(cell, self.layout.is_raw, *has_decimal_comma);
+                    let text = if self.is_terminal { plain(&text) } else { Cow::Borrowed(&*text) };
+                    writer.write_field(text.as_bytes()).map_err(io_error)?;
+                }
+                writer.write_record(None::<&[u8]>).map_err(io_error)
+            }
+            Encoder::JsonLines { writer, quoted_names } => {
+                let mut line = String::new();
+                for (name, cell) in quoted_names.iter().zip(row) {
+                    line.extend([if line.is_empty() { "{" } else { "," }, name, ":", &json_text(cell)]);
+                }
+                writeln!(writer, "{}}}", escape_json(&line))
+            }
+        }
+    }
+}
+
+fn column_names(fields: &FieldColumns, has_properties: bool) -> Vec<String> {
+    let reserved = [FIRST_COLUMNS, PAYLOAD_COLUMNS, PROPERTY_COLUMNS, &[""]].concat();
+    // A name that has the prefix already gets it again, so that all names stay distinct.
+    let fields =
+        fields.names().iter().map(|name| match reserved.contains(&name.trim_start_matches("payload.")) {
+            true => format!("payload.{name}"),
+            false => name.clone(),
+        });
+    let last = PAYLOAD_COLUMNS.iter().chain(if has_properties { PROPERTY_COLUMNS } else { &[] });
+    FIRST_COLUMNS.iter().map(ToString::to_string).chain(fields).chain(last.map(ToString::to_string)).collect()
+}
+
+fn csv_text<'a>(cell: &'a Cell<'_>, is_raw: bool, has_decimal_comma: bool) -> Cow<'a, str> {
+    match cell {
+        Cell::Missing => "".into(),
+        Cell::Number(number) if has_decimal_comma => number.replace('.', ",").into(),
+        Cell::Text(text) if !is_raw => spreadsheet::protect_text(text),
+        Cell::Json(json) if !is_raw => spreadsheet::protect_interior(json),
+        Cell::Number(text) | Cell::Json(text) | Cell::Text(text) => Cow::Borrowed(text),
+    }
+}
+
+fn json_text<'a>(cell: &'a Cell<'_>) -> Cow<'a, str> {
+    match cell {
+        Cell::Missing => "null".into(),
+        Cell::Number(json) | Cell::Json(json) => Cow::Borrowed(json),
+        Cell::Text(text) => quote(text).into(),
+    }
+}
+
+fn quote(text: &str) -> String {
+    serde_json::to_string(text).expect("every string has a JSON form")
+}
+
+/// Unlike the conversion of the csv crate, this keeps the kind that identifies a closed pipe.
+fn io_error(error: csv::Error) -> io::Error {
+    let kind = match error.kind() {
+        csv::ErrorKind::Io(error) => error.kind(),
+        _ => io::ErrorKind::Other,
+    };
+    io::Error::new(kind, error)
+}

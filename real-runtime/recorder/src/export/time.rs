@@ -1,0 +1,102 @@
+//! Parses time zones and time ranges, and formats arrival times.
+
+use jiff::Timestamp;
+use jiff::civil::DateTime;
+use jiff::fmt::temporal::DateTimeParser;
+use jiff::tz::TimeZone;
+use quorate_common::duration::{self, MILLISECOND};
+use quorate_common::error::Failure;
+use std::time::SystemTime;
+
+/// A non-empty range of arrival times, which includes its start and excludes its end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TimeRange {
+    pub(super) since_ms: i64,
+    pub(super) until_ms: i64,
+}
+
+impl TimeRange {
+    /// Parses `--since` and `--until`. Times without an offset are in `zone`.
+    ///
+    /// # Errors
+    /// If a time is invalid, or the range is empty.
+    pub fn parse(
+        since: Option<&str>,
+        until: Option<&str>,
+        zone: &TimeZone,
+        now: SystemTime,
+    ) -> Result<Self, Failure> {
+        let parse = |flag: &str, text: &str| {
+            parse_ms(text.trim(), zone, now).ok_or_else(|| {
+                Failure::usage(format!(
+                    "{flag} {text:?} is not a time; write an age such as 90min or 7d, today, yesterday, \
+                     2027-01-31, 2027-01-31T08:00 or 2027-01-31T08:00+01:00"
+                ))
+            })
+        };
+        let since_ms = since.map_or(Ok(i64::MIN), |text| parse("--since", text))?;
+        let until_ms = until.map_or(Ok(i64::MAX), |text| parse("--until", text))?;
+        if since_ms >= until_ms {
+            return Err(Failure::usage(format!(
+                "--since ({}) must be earlier than --until ({}); to export one day, give the next day as --until",
+                describe(since_ms, zone),
+                describe(until_ms, zone)
+            )));
+        }
+        Ok(TimeRange { since_ms, until_ms })
+    }
+}
+
+/// Parses `local`, an IANA name, or an offset.
+///
+/// # Errors
+/// If the host does not know the zone.
+pub fn parse_zone(text: &str) -> Result<TimeZone, Failure> {
+    let zone = match text {
+        "UTC" | "utc" | "Z" => Ok(TimeZone::UTC),
+        "local" => TimeZone::try_system(),
+        _ if text.starts_with(['+', '-']) => DateTimeParser::new().parse_time_zone(text),
+        // POSIX rules are refused, because their `UTC+1` means one hour behind UTC.
+        _ => TimeZone::get(text),
+    };
+    zone.map_err(|_| {
+        Failure::usage(format!(
+            "the time zone {text:?} is unknown; write an offset such as +01:00, or a name such as \
+             Europe/Berlin, which needs the package tzdata"
+        ))
+    })
+}
+
+fn parse_ms(text: &str, zone: &TimeZone, now: SystemTime) -> Option<i64> {
+    let now = Timestamp::try_from(now).ok()?;
+    if let Ok(age_ms @ 0..) = duration::parse_exact(text, MILLISECOND) {
+        return now.as_millisecond().checked_sub(age_ms.try_into().ok()?);
+    }
+    if let Ok(time) = text.parse::<Timestamp>() {
+        return Some(time.as_millisecond());
+    }
+    let today = zone.to_datetime(now).date();
+    let civil: DateTime = match text {
+        "now" => return Some(now.as_millisecond()),
+        "today" => today.into(),
+        "yesterday" => today.yesterday().ok()?.into(),
+        // The parser would ignore a zone in brackets.
+        _ if text.contains('[') => return None,
+        _ => text.parse().ok()?,
+    };
+    Some(zone.to_timestamp(civil).ok()?.as_millisecond())
+}
+
+/// Formats a time in ISO 8601. It always has three decimals, because pandas expects one format in a column.
+pub(super) fn format(ms: i64, zone: &TimeZone) -> Option<String> {
+    let time = Timestamp::from_millisecond(ms).ok()?;
+    Some(match *zone == TimeZone::UTC {
+        true => format!("{time:.3}"),
+        false => format!("{:.3}", time.display_with_offset(zone.to_offset(time))),
+    })
+}
+
+/// Formats a time for a message to the user, even if it is outside the calendar.
+pub(super) fn describe(ms: i64, zone: &TimeZone) -> String {
+    format(ms, zone).unwrap_or_else(|| format!("{ms} ms"))
+}

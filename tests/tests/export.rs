@@ -1,0 +1,55 @@
+//! Runs `quorate export` on generated databases. The crate `quorate-recorder` tests the rows in detail.
+
+use quorate_recorder::export::create_sample;
+use std::fs::File;
+use std::process::Stdio;
+use tests::{Process, Workdir};
+
+fn with_database(rows: u32) -> Workdir {
+    let dir = Workdir::new();
+    create_sample(&dir.path("r.db"), rows).expect("the directory is writable");
+    dir
+}
+
+#[test]
+fn arguments_select_the_rows_columns_and_format() {
+    let dir = with_database(300);
+    let line = "export r.db +/sensor-0/# --since 2026-12-31T19:00:10 --time-zone -05:00 --fields value";
+    let csv = dir.succeed(line);
+    let start = "time,topic,value,payload,payload_base64\n\
+                 2026-12-31T19:00:10.000-05:00,lab/sensor-0/temperature,21.4,";
+    assert!(csv.starts_with(start) && csv.lines().count() == 2, "{csv}");
+    dir.succeed(&format!("{line} -o out.jsonl"));
+    assert!(dir.read("out.jsonl").contains(r#""value":21.4,"payload":{"seq":2,"#));
+    dir.run("export r.db --format jsonl --excel").assert_error(2, "only to CSV");
+    assert!(dir.run("export r.db other").assert_success().stderr.contains("the export is empty"));
+}
+
+#[test]
+fn a_closed_pipe_ends_the_export_quietly() {
+    let dir = with_database(3_000);
+    for format in ["csv", "jsonl"] {
+        let (reader, writer) = std::io::pipe().expect("a pipe");
+        drop(reader);
+        let mut command = dir.command(&format!("export r.db --format {format}"));
+        let finished = Process::spawn(command.stdout(writer).stderr(Stdio::piped())).finish();
+        assert_eq!(finished.assert_success().stderr, "");
+    }
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_full_disk_fails_even_a_short_export() {
+    let dir = with_database(1);
+    for format in ["csv", "jsonl"] {
+        dir.run(&format!("export r.db --format {format} -o /dev/full")).assert_error(1, "is incomplete");
+    }
+}
+
+#[test]
+fn standard_output_must_not_be_the_database() {
+    let dir = with_database(1);
+    let database = File::options().append(true).open(dir.path("r.db")).expect("the database exists");
+    let export = Process::spawn(dir.command("export r.db").stdout(database).stderr(Stdio::piped()));
+    export.finish().assert_error(2, "belongs to a database");
+}
