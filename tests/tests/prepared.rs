@@ -132,3 +132,18 @@ fn unsuitable_arguments_are_refused_before_anything_is_written() {
         assert!(!dir.path("lab").exists());
     }
 }
+
+#[test]
+fn users_can_be_imported_after_preparing_without_a_password_file() {
+    let dir = Workdir::new();
+    dir.run("prepare lab --architecture centralized 127.0.0.1 --passwords typo")
+        .assert_error(1, "cannot read typo");
+    let (printed, _) = dir.prepare("--architecture centralized", &[Ipv4Addr::LOCALHOST]);
+    assert!(printed.contains("quorate users import"), "{printed}");
+    let mut node = dir.start_in("lab/node-1", "serve --config quorate.toml");
+    let stream = encrypt(&dir.path("lab"), node.address_of("mqtts"), None);
+    assert_ne!(Client::handshake(stream, v3("anonymous")).connack(), [0, 0]);
+    dir.write("users.csv", "user,password\nsensor-1,correct horse\n");
+    dir.succeed("users import users.csv --connection lab/connection.toml");
+    assert!(dir.succeed("users list --connection lab/connection.toml").contains("sensor-1"));
+}

@@ -90,9 +90,9 @@ pub(crate) struct Options {
     /// The IP address or name at which devices and other nodes reach each host
     #[arg(value_name = "ADDRESS", required = true)]
     addresses: Vec<Host>,
-    /// The password file, from `quorate passwd`
-    #[arg(long, value_name = "FILE", default_value = "passwords")]
-    passwords: PathBuf,
+    /// The password file, from `quorate passwd`. By default ./passwords, or no users if that does not exist
+    #[arg(long, value_name = "FILE")]
+    passwords: Option<PathBuf>,
     #[arg(
         long = "acl",
         value_name = "FILE",
@@ -111,10 +111,11 @@ pub(super) fn execute(options: &Options) -> Result<(), Failure> {
     let args = PrepareArgs {
         folder: options.folder.clone(),
         addresses: options.addresses.clone(),
-        passwords: options.passwords.clone(),
+        passwords: options.passwords.clone().unwrap_or_else(|| "passwords".into()),
         rules: options.rules.clone(),
     };
-    run_as(&args, options.architecture.or_default(), options.replicas.count)
+    let has_passwords = options.passwords.is_some() || args.passwords.symlink_metadata().is_ok();
+    run_as(&args, options.architecture.or_default(), options.replicas.count, has_passwords)
 }
 
 /// Generates the node directories. The replica count is 5 for five or more nodes, and 3 otherwise.
@@ -123,11 +124,17 @@ pub(super) fn execute(options: &Options) -> Result<(), Failure> {
 /// If a file cannot be read or written, or the directory already contains a cluster. The input is
 /// validated before anything is written.
 pub fn run(args: &PrepareArgs) -> Result<(), Failure> {
-    run_as(args, ArchitectureOption::default(), None)
+    run_as(args, ArchitectureOption::default(), None, true)
 }
 
-/// Like [`run`], with the values of `--architecture` and `--replicas`.
-fn run_as(args: &PrepareArgs, architecture: ArchitectureOption, replicas: Option<u8>) -> Result<(), Failure> {
+/// Like [`run`], with the values of `--architecture` and `--replicas`. Unless `has_passwords` is set, the
+/// nodes get an empty password file.
+fn run_as(
+    args: &PrepareArgs,
+    architecture: ArchitectureOption,
+    replicas: Option<u8>,
+    has_passwords: bool,
+) -> Result<(), Failure> {
     let folder = &args.folder;
     let replicas = check_architecture(architecture, &args.addresses, replicas)?;
     if folder.join("node-1/quorate.toml").exists() {
@@ -137,11 +144,7 @@ fn run_as(args: &PrepareArgs, architecture: ArchitectureOption, replicas: Option
             folder.display()
         )));
     }
-    let passwords = read(
-        &args.passwords,
-        "create it with `quorate passwd FILE USER`, or specify its path with --passwords",
-    )?;
-    Passwords::read(&args.passwords).map_err(|error| Failure::run(error.to_string()))?;
+    let passwords = if has_passwords { read_passwords(&args.passwords)? } else { String::new() };
     let rules = match &args.rules {
         Some(path) => {
             let source = Source::read(path)?;
@@ -162,6 +165,12 @@ fn run_as(args: &PrepareArgs, architecture: ArchitectureOption, replicas: Option
         "copy each node's directory to its host, and run `quorate serve --config quorate.toml` in it\n\
          to start a node at boot instead, run `sudo quorate install DIR` on its host",
     )?;
+    if !has_passwords {
+        print_line(
+            "there is no file ./passwords, so the nodes have no users yet; once they run, use \
+             `quorate users import` or `quorate users add`",
+        )?;
+    }
     print_line(&match (architecture, replicas) {
         (_, Some(replicas)) => replica_count::fault_tolerance(usize::from(replicas)),
         (ArchitectureOption::Centralized, None) => "a standalone node tolerates 0 node failures".to_owned(),
@@ -285,6 +294,12 @@ fn login_advice(folder: &Path, host: &Host) -> String {
     )
 }
 
+fn read_passwords(path: &Path) -> Result<String, Failure> {
+    let text = read(path, "create it with `quorate passwd FILE USER`, or specify its path with --passwords")?;
+    Passwords::read(path).map_err(|error| Failure::run(error.to_string()))?;
+    Ok(text)
+}
+
 fn read(path: &Path, remedy: &str) -> Result<String, Failure> {
     text_file::read(path, FILE_BYTES_MAX)
         .map_err(|error| Failure::run(format!("cannot read {}: {error}; {remedy}", path.display())))
@@ -404,7 +419,7 @@ mod tests {
                 passwords: passwords.clone(),
                 rules: None,
             };
-            run_as(&args, ArchitectureOption::Ownership, replicas).map_err(|_| args.folder.exists())?;
+            run_as(&args, ArchitectureOption::Ownership, replicas, true).map_err(|_| args.folder.exists())?;
             let source =
                 Source::read(&args.folder.join("node-3/quorate.toml")).expect("the file was written");
             Ok(source.parse().expect("valid").cluster.expect("a cluster member").replicas)
