@@ -7,6 +7,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 /// The length of the sliding window, in milliseconds.
 const WINDOW_MS: u64 = 5_000;
+/// The fewest messages from which an incomplete window estimates a client's rate.
+const MESSAGES_MIN: f64 = 5.0;
 
 /// The timestamped samples of the last few seconds, oldest first. The newest sample is always kept.
 #[derive(Clone, Debug)]
@@ -97,12 +99,20 @@ impl History<BTreeMap<Connection, Messages>> {
     }
 
     /// Messages per second received from and sent to `client`. `None` until there are two samples.
+    ///
+    /// An incomplete window, such as the one second of `--once`, cannot resolve the rate of a slow client.
+    /// Such a client gets the average of its connection.
     pub(super) fn rates(&self, client: &FromNode<Client>) -> Option<(f64, f64)> {
         let (now, _) = self.0.back()?;
         let connection = connection(client);
         let (then, old) = self.0.iter().find_map(|(at, counts)| Some((at, counts.get(&connection)?)))?;
         let (seconds, new) = ((now - then) as f64 / 1_000.0, messages(client));
-        let rate = |new: u64, old: u64| new.saturating_sub(old) as f64 / seconds;
+        let connected_s = client.connected_s as f64;
+        let is_window_short = now - then < WINDOW_MS && seconds < connected_s;
+        let rate = |new: u64, old: u64| {
+            let (recent, average) = (new.saturating_sub(old) as f64 / seconds, new as f64 / connected_s);
+            if is_window_short && recent.max(average) * seconds < MESSAGES_MIN { average } else { recent }
+        };
         (then < now).then(|| (rate(new.received, old.received), rate(new.sent, old.sent)))
     }
 }
@@ -161,6 +171,24 @@ mod tests {
         assert_eq!(rate(&history), None, "the node has restarted");
         history.add(11_000, cluster(2, 15, [0; 3]));
         assert_eq!(rate(&history), Some(10.0));
+    }
+
+    #[test]
+    fn short_window_gives_slow_clients_their_average_rate() {
+        let rate = |window_ms, old, new| {
+            let client = |messages_received| FromNode {
+                item: Client { connected_s: 600, messages_received, ..Client::default() }.into(),
+                node: 1,
+            };
+            let mut history = History::default();
+            history.add_clients(0, &Clients { total: 1, clients: vec![client(old)] });
+            history.add_clients(window_ms, &Clients { total: 1, clients: vec![client(new)] });
+            history.rates(&client(new)).expect("two samples").0
+        };
+        assert_eq!([rate(1_000, 119, 120), rate(1_000, 120, 120)], [0.2, 0.2]);
+        assert_eq!(rate(1_000, 104, 120), 16.0, "a slow client has become fast");
+        assert_eq!(rate(1_000, 6_000, 6_000), 0.0, "a fast client has stopped");
+        assert_eq!(rate(5_000, 120, 120), 0.0, "the window is complete");
     }
 
     #[test]

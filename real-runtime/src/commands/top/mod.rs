@@ -144,6 +144,7 @@ fn print(nodes: &Nodes) -> Result<(), Failure> {
     let client =
         runtime.block_on(nodes.choose(CHOICE_TIMEOUT)).map_err(|error| Failure::run(error.to_string()))?;
     let mut state = State::new(client.address());
+    let started = Instant::now();
     for at in 0..2 {
         if at > 0 {
             thread::sleep(poller::INTERVAL);
@@ -151,7 +152,7 @@ fn print(nodes: &Nodes) -> Result<(), Failure> {
         let responses = runtime
             .block_on(poller::fetch(&client, &state.request()))
             .map_err(|error| Failure::run(error.to_string()))?;
-        let at_ms = at * u64::try_from(poller::INTERVAL.as_millis()).unwrap_or(u64::MAX);
+        let at_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
         state.apply(PollResult { at_ms, result: Ok(responses) });
     }
     match writeln!(io::stdout(), "{}", text::text(&state)) {
