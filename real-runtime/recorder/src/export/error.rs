@@ -41,7 +41,8 @@ impl ExportError {
             }
             ExportError::Write(error) => {
                 return Failure::run(format!(
-                    "cannot write to {output}: {error}; the export is incomplete, so free some space or write it elsewhere"
+                    "cannot write to {output}: {error}; the export is incomplete, so free some space or \
+                     write it elsewhere"
                 ));
             }
             ExportError::Open(error) if error.kind() == io::ErrorKind::PermissionDenied => {

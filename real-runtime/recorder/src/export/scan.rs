@@ -10,7 +10,7 @@ use super::time::TimeRange;
 use broker_core::topic::{TopicFilter, TopicName};
 use rusqlite::{Connection, OptionalExtension as _};
 use std::cmp::Reverse;
-use std::collections::{BinaryHeap, VecDeque};
+use std::collections::{BTreeSet, BinaryHeap, VecDeque};
 
 /// The number of buffered keys, which the topics share.
 const KEYS_MAX: usize = 65_536;
@@ -30,7 +30,9 @@ pub(super) const KEYS: &str = "
     WHERE topic_id = ?1 AND arrived_ms > ?2 AND arrived_ms < ?4 AND +id <= ?5
     ORDER BY 1, 2";
 /// SQLite can reuse the `id` of a deleted message, so the rest of the key must match too.
-pub(super) const MESSAGE: &str = "SELECT qos, retain, properties, payload FROM messages WHERE id = ?1 AND topic_id = ?2 AND arrived_ms = ?3";
+pub(super) const MESSAGE: &str = "
+    SELECT qos, retain, properties, payload FROM messages
+    WHERE id = ?1 AND topic_id = ?2 AND arrived_ms = ?3";
 
 /// The position of a message in the export.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -62,6 +64,8 @@ pub(super) struct Selection {
     pub(super) range: TimeRange,
     /// The last message that was committed when the export started.
     last_id: i64,
+    /// Whether selected messages were in the recorder's staging table, which the export does not read.
+    pub(super) has_staged: bool,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -79,7 +83,8 @@ impl Selection {
     ) -> rusqlite::Result<Self> {
         let last_id =
             connection.query_row("SELECT coalesce(max(id), 0) FROM messages", [], |row| row.get(0))?;
-        let mut selection = Selection { topics: Vec::new(), range, last_id };
+        let mut selection = Selection { topics: Vec::new(), range, last_id, has_staged: false };
+        let staged_topics = staged_topics(connection, range)?;
         let start = Key { arrived_ms: range.since_ms, id: i64::MIN };
         let mut statement = connection.prepare("SELECT id, name FROM topics")?;
         for topic in statement.query_map([], |row| Ok((row.get(0)?, row.get::<_, String>(1)?)))? {
@@ -87,6 +92,7 @@ impl Selection {
             let matches = |topic: TopicName| filters.iter().any(|filter| filter.matches(&topic));
             if filters.is_empty() || TopicName::parse(name.as_str().into()).is_ok_and(matches) {
                 let first = selection.keys(connection, id, start, 1)?.pop_front();
+                selection.has_staged |= staged_topics.contains(&id);
                 selection.topics.push(Topic { id, name, first });
             }
         }
@@ -130,6 +136,16 @@ impl Selection {
             statement.query_map(parameters, |row| Ok(Key { arrived_ms: row.get(0)?, id: row.get(1)? }))?;
         keys.take(count).collect()
     }
+}
+
+fn staged_topics(connection: &Connection, range: TimeRange) -> rusqlite::Result<BTreeSet<i64>> {
+    // The table is not part of the documented schema.
+    if !connection.prepare("SELECT 1 FROM sqlite_schema WHERE name = 'recorder_staging'")?.exists([])? {
+        return Ok(BTreeSet::new());
+    }
+    let mut statement = connection
+        .prepare("SELECT DISTINCT topic_id FROM recorder_staging WHERE arrived_ms >= ? AND arrived_ms < ?")?;
+    statement.query_map([range.since_ms, range.until_ms], |row| row.get(0))?.collect()
 }
 
 /// Merges the keys of the selected topics.

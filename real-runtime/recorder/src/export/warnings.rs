@@ -18,6 +18,13 @@ pub(super) fn collect(
     zone: &TimeZone,
 ) -> rusqlite::Result<Vec<String>> {
     let mut warnings = gaps(connection, selection.range, zone)?;
+    if selection.has_staged {
+        warnings.push(
+            "the newest messages are not indexed yet, and were left out; if the recorder has crashed, \
+             start it and export again"
+                .to_owned(),
+        );
+    }
     if outcome.has_deletions {
         warnings.push(
             "some messages were deleted before the export reached them, probably by the recorder's retention"
@@ -40,7 +47,7 @@ fn gaps(connection: &Connection, range: TimeRange, zone: &TimeZone) -> rusqlite:
         .prepare("SELECT from_ms, to_ms, reason FROM gaps WHERE to_ms >= ?1 AND from_ms < ?2 ORDER BY id")?;
     let gaps = statement.query_map([range.since_ms, range.until_ms], |row| {
         let (from, to) = (describe(row.get(0)?, zone), describe(row.get(1)?, zone));
-        Ok(format!("messages from {from} to {to} may be missing: {}", plain(&row.get::<_, String>(2)?)))
+        Ok(format!("messages from {from} to {to} may be missing ({})", plain(&row.get::<_, String>(2)?)))
     })?;
     let mut gaps = gaps.take(GAPS_MAX + 1).collect::<rusqlite::Result<Vec<_>>>()?;
     if let Some(last) = gaps.get_mut(GAPS_MAX) {

@@ -32,7 +32,7 @@ fn numbers_and_ordinary_text_are_unchanged() {
 #[test]
 fn text_that_a_spreadsheet_would_interpret_gets_an_apostrophe_unless_raw() {
     let payloads = [
-        "=1+1", "\t=A1", "-2+3", "+4930123", "@A1", "007", "3/4", "5%", "SEPT2", "1 pm", "TRUE", "#N/A", "'a",
+        "=1+1", " =A1", "-2+3", "+4930123", "@A1", "007", "3/4", "5%", "SEPT2", "1 pm", "TRUE", "#N/A", "'a",
     ];
     let mut fixture = Fixture::with_payloads(&payloads);
     assert_eq!(fixture.column("payload"), payloads.map(|text| format!("'{text}")));

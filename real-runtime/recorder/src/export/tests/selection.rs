@@ -112,10 +112,22 @@ fn an_empty_export_says_why() {
 }
 
 #[test]
+fn staged_messages_of_the_selection_are_reported() {
+    let mut fixture = Fixture::sample(2);
+    fixture.execute(
+        "CREATE TABLE IF NOT EXISTS recorder_staging (topic_id, arrived_ms);
+         INSERT INTO recorder_staging (topic_id, arrived_ms) VALUES (1, 0)",
+    );
+    assert!(fixture.export().1.contains("not indexed yet"));
+    fixture.select("lab/sensor-1/#", "1970-01-01", "2028-01-01");
+    assert_eq!(fixture.export().1, "");
+}
+
+#[test]
 fn only_gaps_in_the_range_are_reported() {
     let mut fixture = Fixture::sample(1);
-    fixture.execute("INSERT INTO gaps (from_ms, to_ms, reason) VALUES (0, 1000, 'the session expired')");
-    assert!(fixture.export().1.ends_with("00:00:01.000Z may be missing: the session expired"));
+    fixture.execute("INSERT INTO gaps (from_ms, to_ms, reason) VALUES (0, 1000, 'session_lost')");
+    assert!(fixture.export().1.ends_with("00:00:01.000Z may be missing (session_lost)"));
     fixture.select("#", "2027-01-01", "2027-01-02");
     assert_eq!(fixture.export().1, "");
 }
@@ -123,7 +135,7 @@ fn only_gaps_in_the_range_are_reported() {
 #[test]
 fn times_are_read_in_the_zone_across_a_change_to_summer_time() {
     let zone = TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap();
-    let now = "2027-03-28T22:30Z".parse::<Timestamp>().unwrap().into();
+    let now = "2027-03-28T22:30Z".parse::<Timestamp>().unwrap().try_into().unwrap();
     for (text, expected) in [
         ("1d", "2027-03-27T23:30:00.000+01:00"),
         ("today", "2027-03-29T00:00:00.000+02:00"),
