@@ -13,6 +13,7 @@
 
 mod database;
 mod driver;
+pub mod export;
 mod failover;
 mod login;
 mod record;

@@ -11,6 +11,7 @@ pub mod check;
 mod completions;
 mod config;
 pub mod dev;
+mod export;
 mod health;
 pub mod import_acl;
 pub mod import_mosquitto;
@@ -97,6 +98,7 @@ pub(crate) enum Command {
     #[cfg(not(madsim))]
     Recorder(recorder::Options),
     Bridges(admin::traffic::bridges::Options),
+    Export(export::Options),
     Users(admin::access::users::Options),
     Acl(admin::access::acl::Options),
     Bans(admin::access::bans::Options),
@@ -171,6 +173,7 @@ pub(crate) fn dispatch(cli: &Cli) -> Result<(), Failure> {
         #[cfg(not(madsim))]
         Command::Recorder(options) => recorder::execute(options),
         Command::Bridges(options) => admin::traffic::bridges::execute(options),
+        Command::Export(options) => export::execute(options),
         Command::Users(options) => admin::access::users::execute(options),
         Command::Acl(options) => admin::access::acl::execute(options),
         Command::Bans(options) => admin::access::bans::execute(options),
