@@ -106,12 +106,20 @@ impl Link {
 enum LinkError {
     #[error("cannot connect: {0}")]
     Dial(io::Error),
-    #[error("the connection was {}", if .0.kind() == ErrorKind::UnexpectedEof { "closed".to_owned() } else { format!("lost: {}", .0) })]
+    #[error("the connection was lost ({})", describe_loss(.0))]
     Lost(#[from] io::Error),
     #[error("the broker sent invalid MQTT ({0}); check the port, and whether it needs mqtts://")]
     Malformed(#[from] DecodeError),
     #[error(transparent)]
     Session(#[from] Close),
+}
+
+fn describe_loss(error: &io::Error) -> String {
+    if error.kind() == ErrorKind::UnexpectedEof {
+        "closed by the broker".to_owned()
+    } else {
+        error.to_string()
+    }
 }
 
 struct Driver<'a> {
@@ -134,7 +142,7 @@ struct Driver<'a> {
 }
 
 impl Driver<'_> {
-    /// Handles all pending events. If the writer has ended, this succeeds, and [`Writer::finish`] has the cause.
+    /// Handles all pending events. If the writer has ended, [`Writer::finish`] has the cause.
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Failure>> {
         let now = self.started.elapsed();
         while self.signals.poll_next(context).is_ready() {
@@ -265,18 +273,19 @@ impl Driver<'_> {
                 return self.on_refusal(now, problem);
             }
             Notice::NoArrivalTimes(version) => format!(
-                "this broker sends no arrival times{}, so readings get the time of their delivery, and can be \
-                 stored twice after a reconnect; its own settings decide how many it queues, and whether they \
-                 survive its crash",
+                "this broker sends no arrival times{}, so readings get the time of their delivery, and \
+                 can be stored twice after a reconnect; its own settings decide how many it queues, and \
+                 whether they survive its crash",
                 if version == Version::V3 { " or properties (MQTT 3.1.1)" } else { "" }
             ),
             Notice::ExpiryCapped { seconds } => format!(
-                "the broker keeps the session for only {}, so a longer stop loses readings; in Quorate, raise \
-                 `limits.session_expiry_max_s`",
+                "the broker keeps the session for only {}, so a longer stop loses readings; in Quorate, \
+                 raise `limits.session_expiry_max_s`",
                 duration::format(seconds.into())
             ),
             Notice::SessionLost { from_ms } => format!(
-                "the broker has lost the session, so readings of the last {} can be missing; see the table `gaps`",
+                "the broker has lost the session, so readings of the last {} can be missing; see the \
+                 table `gaps`",
                 duration::format(
                     u64::try_from(wall_ms().saturating_sub(from_ms)).unwrap_or(0).div_ceil(1_000)
                 )
@@ -285,8 +294,8 @@ impl Driver<'_> {
                 format!("the broker grants only QoS 0 for {filter:?}, so any interruption loses readings")
             }
             Notice::Qos0 { topic } => format!(
-                "{topic:?} arrives with QoS 0, so any interruption loses its readings; publish with QoS 1, or use \
-                 `quorate topics upgrade-qos0`"
+                "{topic:?} arrives with QoS 0, so any interruption loses its readings; publish with QoS 1, \
+                 or use `quorate topics upgrade-qos0`"
             ),
         };
         self.warnings.warn(warning);
@@ -310,7 +319,7 @@ impl Driver<'_> {
         Ok(())
     }
 
-    /// Sends the last acknowledgements. Closing with unread input would reset the connection, and discard them.
+    /// Sends the last acknowledgements. Closing with unread input would discard them in a TCP reset.
     async fn disconnect(&mut self) {
         let (Link::Open(client), Some(_)) = (&mut self.link, self.session.accepted_at()) else { return };
         self.session.outgoing.drain(..).for_each(|packet| client.queue(&packet));

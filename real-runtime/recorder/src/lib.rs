@@ -7,7 +7,7 @@
 //!        <--PUBACK---         <--committed--
 //! ```
 //!
-//! `session`, `redelivery` and `failover` are sans-IO, and `driver` connects them to the socket and the writer.
+//! `session`, `redelivery` and `failover` are sans-IO. `driver` connects them to the socket and the writer.
 //!
 //! **Internal to Quorate.** Only the commands and the schema are covered by the compatibility promise.
 

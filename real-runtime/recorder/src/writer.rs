@@ -35,7 +35,7 @@ impl Writer {
         let work = move || match worker.run(&input, &output) {
             Err(error) if error.is_transient() => {
                 status::warn(&format!(
-                    "stopping while {error}; the next start stores the remaining readings, except those with QoS 0"
+                    "stopping while {error}; the next start stores the remaining readings, except QoS 0"
                 ));
                 Ok(())
             }

@@ -11,6 +11,7 @@ pub mod check;
 mod completions;
 mod config;
 pub mod dev;
+#[cfg(not(madsim))]
 mod export;
 mod health;
 pub mod import_acl;
@@ -98,6 +99,7 @@ pub(crate) enum Command {
     #[cfg(not(madsim))]
     Recorder(recorder::Options),
     Bridges(admin::traffic::bridges::Options),
+    #[cfg(not(madsim))]
     Export(export::Options),
     Users(admin::access::users::Options),
     Acl(admin::access::acl::Options),
@@ -173,6 +175,7 @@ pub(crate) fn dispatch(cli: &Cli) -> Result<(), Failure> {
         #[cfg(not(madsim))]
         Command::Recorder(options) => recorder::execute(options),
         Command::Bridges(options) => admin::traffic::bridges::execute(options),
+        #[cfg(not(madsim))]
         Command::Export(options) => export::execute(options),
         Command::Users(options) => admin::access::users::execute(options),
         Command::Acl(options) => admin::access::acl::execute(options),

@@ -54,7 +54,7 @@ pub struct Database {
 }
 
 impl Database {
-    /// Opens or creates the database. Waits, with a warning, while the disk is full or the database is locked.
+    /// Opens or creates the database. Warns and waits while the disk is full or the database is locked.
     ///
     /// # Errors
     /// If the file is foreign, newer, not writable, or in use by another recorder.
@@ -250,7 +250,7 @@ impl Database {
     }
 }
 
-/// The `id` of the last reading in the database at `path`, or 0. A recorder may be running in another process.
+/// The `id` of the last reading in the database at `path`, or 0. Its recorder may be running.
 ///
 /// # Errors
 /// If the file is not a recorder's database.

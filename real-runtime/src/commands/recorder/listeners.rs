@@ -48,8 +48,8 @@ mod tests {
     #[test]
     fn each_node_gets_a_reachable_address_even_if_it_is_down() {
         let nodes = json!([
-            { "address": "192.0.2.1:7001", "report": { "listeners": ["mqtt://0.0.0.0:1", "mqtts://0.0.0.0:2"] } },
-            { "address": "two:7001", "report": { "listeners": ["mqtts://127.0.0.1:3", "mqtts://192.0.2.2:4"] } },
+            { "address": "192.0.2.1:7", "report": { "listeners": ["mqtt://[::]:1", "mqtts://0.0.0.0:2"] } },
+            { "address": "two:7", "report": { "listeners": ["mqtts://127.0.0.1:3", "mqtts://192.0.2.2:4"] } },
             { "address": "192.0.2.3:7001" },
         ]);
         let nodes: Vec<Node> = serde_json::from_str(&nodes.to_string()).expect("valid nodes");

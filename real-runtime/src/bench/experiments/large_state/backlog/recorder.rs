@@ -1,4 +1,4 @@
-//! Compares the rate at which `quorate recorder` drains a queue with that of a subscriber that stores nothing.
+//! Compares the drain rate of `quorate recorder` with that of a subscriber that stores nothing.
 //!
 //! Both have a session with the same readings, and they take turns at going first.
 
