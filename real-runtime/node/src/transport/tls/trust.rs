@@ -49,8 +49,8 @@ pub fn with_ca_file(path: &Path) -> Result<TlsConnector, TlsConfigError> {
     Ok(TlsConnector::from(Arc::new(config)))
 }
 
-/// A connector that trusts the CAs in the PEM text `ca`, or else the system's, and presents an optional client
-/// certificate with its key. Errors name the three texts `ca`, `certificate` and `key`.
+/// A connector that trusts the CAs in the PEM text `ca`, or else the system's, and presents an optional
+/// client certificate with its key. Errors name the three texts `ca`, `certificate` and `key`.
 ///
 /// # Errors
 /// If a text is unusable.
