@@ -8,6 +8,7 @@ mod cluster;
 mod cluster_kill9;
 mod codec;
 mod docs;
+mod export;
 mod fixtures;
 mod kill9;
 mod parser_fuzz;
@@ -70,6 +71,8 @@ mod proxy_protocol;
 mod real_scenarios;
 #[cfg(full_campaign)]
 mod record;
+#[cfg(full_campaign)]
+mod recorder;
 #[cfg(full_campaign)]
 mod recovery;
 #[cfg(full_campaign)]

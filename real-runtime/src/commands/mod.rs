@@ -11,6 +11,8 @@ pub mod check;
 mod completions;
 mod config;
 pub mod dev;
+#[cfg(not(madsim))]
+mod export;
 mod health;
 pub mod import_acl;
 pub mod import_mosquitto;
@@ -21,6 +23,8 @@ mod man;
 pub mod members;
 pub mod passwd;
 pub mod prepare;
+#[cfg(not(madsim))]
+mod recorder;
 pub mod serve;
 mod top;
 
@@ -92,7 +96,11 @@ pub(crate) enum Command {
     Sessions(admin::traffic::sessions::Options),
     Retained(admin::traffic::retained::Options),
     Publish(admin::traffic::publish::Options),
+    #[cfg(not(madsim))]
+    Recorder(recorder::Options),
     Bridges(admin::traffic::bridges::Options),
+    #[cfg(not(madsim))]
+    Export(export::Options),
     Users(admin::access::users::Options),
     Acl(admin::access::acl::Options),
     Bans(admin::access::bans::Options),
@@ -164,7 +172,11 @@ pub(crate) fn dispatch(cli: &Cli) -> Result<(), Failure> {
         Command::Sessions(options) => admin::traffic::sessions::execute(options),
         Command::Retained(options) => admin::traffic::retained::execute(options),
         Command::Publish(options) => admin::traffic::publish::execute(options),
+        #[cfg(not(madsim))]
+        Command::Recorder(options) => recorder::execute(options),
         Command::Bridges(options) => admin::traffic::bridges::execute(options),
+        #[cfg(not(madsim))]
+        Command::Export(options) => export::execute(options),
         Command::Users(options) => admin::access::users::execute(options),
         Command::Acl(options) => admin::access::acl::execute(options),
         Command::Bans(options) => admin::access::bans::execute(options),

@@ -9,6 +9,7 @@ mod brokers;
 mod cluster;
 mod comparison;
 mod cores;
+mod export;
 mod fixed_load;
 mod lab;
 mod large_state;
@@ -48,6 +49,8 @@ pub(crate) enum Experiment {
     LargeState(Vec<u32>),
     /// Measures a backup and a restore, once for each of the given numbers of stored messages.
     Backup(Vec<u32>),
+    /// Measures `quorate export`, once for each of the given numbers of recorded messages.
+    Export(Vec<u32>),
     /// The cost of a delivery to a durable session, in Quorate and in other brokers.
     Durable,
     /// The throughput of one, three and nine nodes under CPU quotas.
@@ -64,6 +67,13 @@ pub(crate) enum Experiment {
         payload_bytes: usize,
         /// The nodes' `protection.memory_max_mib`, which their peak memory must not exceed.
         memory_max_mib: Option<u32>,
+    },
+    /// Compares the drain rates of the recorder and of a subscriber that stores nothing.
+    Recorder {
+        /// The number of queued readings.
+        messages: u32,
+        /// The size of each payload, in bytes.
+        payload_bytes: usize,
     },
     /// Measures the simultaneous reconnect of this many devices with durable sessions.
     Storm(u32),
@@ -128,12 +138,16 @@ pub(crate) fn run(options: &Options) -> Result<(), Failure> {
         Experiment::Cores => cores::run(options),
         Experiment::LargeState(message_counts) => large_state::run(options, message_counts, &runtime),
         Experiment::Backup(message_counts) => large_state::backup::run(options, message_counts, &runtime),
+        Experiment::Export(sizes) => export::run(options, sizes),
         Experiment::Durable => runtime.block_on(timed::durable::run(options)),
         Experiment::Scaling => runtime.block_on(timed::scaling::run(options)),
         Experiment::SystemCalls => runtime.block_on(timed::system_calls::run(options)),
         Experiment::Calibration => runtime.block_on(timed::calibration::run(options)),
         Experiment::Backlog { counts, payload_bytes, memory_max_mib } => {
             runtime.block_on(large_state::backlog::run(options, counts, *payload_bytes, *memory_max_mib))
+        }
+        Experiment::Recorder { messages, payload_bytes } => {
+            runtime.block_on(large_state::backlog::recorder::run(options, *messages, *payload_bytes))
         }
         Experiment::Year { is_short } => runtime.block_on(year::run(*is_short)),
         Experiment::Storm(devices) => runtime.block_on(large_state::storm::run(options, *devices)),
