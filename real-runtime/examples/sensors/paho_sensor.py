@@ -1,0 +1,144 @@
+"""A sensor for Paho 2 that keeps each reading until a broker acknowledges it. See docs/guide/sensors.md.
+
+usage: python3 paho_sensor.py [SETTINGS [HOST:PORT ...]]
+"""
+
+import itertools
+import json
+import queue
+import random
+import signal
+import sys
+import threading
+import time
+from collections.abc import Callable
+
+from paho.mqtt.client import Client, error_string
+from paho.mqtt.enums import CallbackAPIVersion
+
+BACKOFF_MIN_S, BACKOFF_MAX_S = 0.25, 15
+
+
+def measure() -> dict[str, float]:
+    """Replace this with your measurement. Raise OSError if it fails."""
+    return {"celsius": round(random.uniform(20, 22), 2)}
+
+
+class Sensor:
+    def __init__(self, settings: dict) -> None:
+        self.topic = f"lab/{settings['name']}"
+        self.interval_s: float = settings.get("interval_s", 5)
+        self.timeout_s: int = settings.get("timeout_s", 10)
+        # None marks the end of the readings.
+        self.buffer: queue.Queue[str | None] = queue.Queue(settings.get("buffer_max", 100_000))
+        self.in_flight: str | None = None
+        self.backoff_s = BACKOFF_MIN_S
+        self.stopping = threading.Event()
+        self.client = Client(CallbackAPIVersion.VERSION2, settings["name"], clean_session=False)
+        self.client.username_pw_set(settings["name"], settings["password"])
+        self.client.will_set(f"{self.topic}/status", "offline", qos=1, retain=True)
+        self.client.connect_timeout = self.timeout_s
+        self.client.on_connect = lambda _client, _data, _flags, reason, _properties: self.on_connack(reason)
+        self.client.on_publish = self.on_puback
+        if settings["ca_file"] is not None:
+            self.client.tls_set(settings["ca_file"])  # Verifies the certificate and the host name.
+
+    def sample(self) -> None:
+        """Fills the buffer. It has its own thread, so that it never waits for the network."""
+        boot, seq, dropped = random.getrandbits(48), 0, 0
+        try:
+            while not self.stopping.wait(self.interval_s):
+                try:
+                    values = measure()
+                    seq += 1
+                    header = {"boot": boot, "seq": seq, "measured_ms": time.time_ns() // 1_000_000}
+                    self.buffer.put_nowait(json.dumps({**header, "dropped": dropped, **values}))
+                except queue.Full:
+                    dropped += 1
+                    log(f"the buffer is full: dropped reading {seq}")
+                except OSError as error:
+                    log(f"the measurement failed: {error!r}")
+        finally:
+            self.buffer.put(None)
+
+    def deliver(self, brokers: list[str]) -> None:
+        """Tries the brokers in turn, until the last reading is acknowledged."""
+        for broker in itertools.cycle(random.sample(brokers, len(brokers))):
+            try:
+                return self.run_connection(broker)
+            except OSError as error:
+                if connection := self.client.socket():
+                    connection.close()
+                # Jitter keeps the sensors of a failed node from reconnecting all at once.
+                delay_s = self.backoff_s * random.uniform(0.5, 1)
+                self.backoff_s = min(2 * self.backoff_s, BACKOFF_MAX_S)
+                log(f"{broker} failed: {error!r}; retrying in {delay_s:.2f} s")
+                time.sleep(delay_s)
+
+    def run_connection(self, broker: str) -> None:
+        host, port = broker.rsplit(":", 1)
+        self.client.connect(host, int(port), keepalive=self.timeout_s)
+        # Paho resends the unacknowledged message after CONNACK. An earlier publish would overtake it.
+        self.poll_until(lambda: self.client.is_connected() and self.in_flight is None)
+        self.publish("status", "online", retain=True)
+        log(f"connected to {broker}")
+        while True:
+            try:
+                reading = self.buffer.get(timeout=self.timeout_s / 4)
+            except queue.Empty:
+                self.poll(0)  # Sends PINGREQ when it is due.
+                continue
+            if reading is None:
+                return  # Without DISCONNECT, the broker publishes the will.
+            self.publish("reading", reading)
+            self.backoff_s = BACKOFF_MIN_S
+
+    def publish(self, subtopic: str, payload: str, retain: bool = False) -> None:
+        self.in_flight = payload
+        self.client.publish(f"{self.topic}/{subtopic}", payload, qos=1, retain=retain)
+        self.poll_until(lambda: self.in_flight is None)
+
+    def poll_until(self, done: Callable[[], bool]) -> None:
+        # A frozen node keeps its connections open, so only a timeout detects it.
+        deadline = time.monotonic() + self.timeout_s
+        while not done():
+            if time.monotonic() > deadline:
+                raise TimeoutError("the broker does not answer")
+            self.poll(0.5)
+
+    def poll(self, timeout_s: float) -> None:
+        if error := self.client.loop(timeout_s):
+            raise ConnectionError(error_string(error))
+
+    def on_connack(self, reason: object) -> None:
+        if not self.client.is_connected():
+            log(f"the broker refused the connection: {reason}")
+        elif self.in_flight:
+            log(f"resending {self.in_flight}")
+
+    def on_puback(self, *_: object) -> None:
+        self.in_flight = None
+
+
+def log(line: str) -> None:
+    sys.stderr.write(line + "\n")  # Unlike `print`, one write cannot interleave with the other thread's.
+
+
+def main(path: str = "sensor.json", *brokers: str) -> None:
+    with open(path) as file:
+        settings = json.load(file)
+    sensor = Sensor(settings)
+
+    def stop(number: int, _frame: object) -> None:
+        signal.signal(number, signal.SIG_DFL)  # A second signal exits without emptying the buffer.
+        sensor.stopping.set()
+
+    signal.signal(signal.SIGINT, stop)
+    signal.signal(signal.SIGTERM, stop)
+    threading.Thread(target=sensor.sample, daemon=True).start()
+    sensor.deliver(list(brokers or settings["brokers"]))
+    sys.exit(0 if sensor.stopping.is_set() else 1)
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
