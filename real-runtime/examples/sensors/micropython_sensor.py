@@ -18,6 +18,7 @@ import sys
 import time
 
 BACKOFF_MIN_S, BACKOFF_MAX_S = 0.25, 15
+POLL_S = 0.05
 CONNECT, PUBLISH_QOS1, DUP, RETAIN = 0x10, 0x32, 0x08, 0x01
 CONNACK, PUBACK, PINGREQ, PINGRESP = b"\x20\x02", b"\x40\x02", b"\xc0\x00", b"\xd0\x00"
 # A user name, a password, a retained will with QoS 1, and a persistent session.
@@ -79,7 +80,7 @@ class Sensor:
             try:
                 await self.run_connection(brokers[index])
             # A rejected certificate raises ValueError.
-            except (OSError, EOFError, ValueError, asyncio.TimeoutError) as error:
+            except (OSError, ValueError, asyncio.TimeoutError) as error:
                 # Jitter keeps the sensors of a failed node from reconnecting all at once.
                 delay_s = self.backoff_s * (0.5 + random_int(1) / 510)
                 self.backoff_s = min(2 * self.backoff_s, BACKOFF_MAX_S)
@@ -90,15 +91,14 @@ class Sensor:
     async def run_connection(self, broker: str) -> None:
         host, port = broker.rsplit(":", 1)
         family, _, _, _, address = socket.getaddrinfo(host, int(port), 0, socket.SOCK_STREAM)[0]
-        # `asyncio.open_connection` would leak its socket after a timeout.
+        # `asyncio.open_connection` would leak its socket after a timeout, and poll TLS every millisecond.
         connection = tcp = socket.socket(family)
         try:
             await asyncio.wait_for(connect(tcp, address), self.timeout_s)
             if self.tls:
                 connection = self.tls.wrap_socket(tcp, server_hostname=host, do_handshake_on_connect=False)
-            # Unlike those of CPython, these constructors take a socket.
-            self.reader = asyncio.StreamReader(connection)  # pyright: ignore[reportArgumentType]
-            self.writer = asyncio.StreamWriter(connection)  # pyright: ignore[reportCallIssue]
+            # In MicroPython, a plain socket also has `read` and `write`.
+            self.stream: ssl.SSLSocket = connection  # pyright: ignore[reportAttributeAccessIssue]
             await self.log_in()
             print("connected to", broker)
             await self.publish_readings()
@@ -140,9 +140,7 @@ class Sensor:
     async def request(self, data: bytes, expected: bytes) -> bytes:
         """Sends a packet, and returns the body of the response, which must begin with `expected`."""
         # A frozen node keeps its connections open, so only a timeout detects it.
-        self.writer.write(data)
-        await asyncio.wait_for(self.writer.drain(), self.timeout_s)
-        response = await asyncio.wait_for(self.reader.readexactly(2 + expected[1]), self.timeout_s)
+        response = await asyncio.wait_for(exchange(self.stream, data, 2 + expected[1]), self.timeout_s)
         if not response.startswith(expected):
             raise OSError(f"expected {expected!r} from the broker, but received {response!r}")
         return response[2:]
@@ -158,7 +156,21 @@ async def connect(tcp: socket.socket, address: tuple) -> None:
     poller = select.poll()
     poller.register(tcp, select.POLLOUT)
     while not poller.poll(0):
-        await asyncio.sleep(0.05)
+        await asyncio.sleep(POLL_S)
+
+
+async def exchange(stream: ssl.SSLSocket, data: bytes, response_bytes: int) -> bytes:
+    # `write` and `read` return None if they would block. The first writes perform the TLS handshake.
+    while data := data[stream.write(data) or 0 :]:
+        await asyncio.sleep(POLL_S)
+    response = b""
+    while len(response) < response_bytes:
+        await asyncio.sleep(POLL_S)
+        received = stream.read(response_bytes - len(response))
+        if received == b"":
+            raise OSError("the broker closed the connection")
+        response += received or b""
+    return response
 
 
 def packet(first_byte: int, body: bytes) -> bytes:
