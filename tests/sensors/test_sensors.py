@@ -1,0 +1,114 @@
+"""The promises of docs/guide/sensors.md, for both reference sensors."""
+
+import socket
+import time
+import unittest
+from pathlib import Path
+
+from checker import violations
+from harness import INTERPRETERS, Lab, Sensor, wait_for_readings, wait_until
+
+CASES = ["ca", "host", "password", "overflow", "reboot", "idle", "stop", "unreachable"]
+
+
+class Sensors(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls) -> None:
+        cls.lab = Lab([f"{kind}-{case}" for kind in INTERPRETERS for case in CASES])
+        # The recorder begins at the first node, so freezing this one rarely delays it.
+        cls.node = cls.lab.nodes["127.0.0.3"]
+
+    def start(
+        self, case: str, kinds: tuple[str, ...] = tuple(INTERPRETERS), **settings: object
+    ) -> list[Sensor]:
+        settings = {"interval_s": 0.2, "brokers": ["127.0.0.3:8883"]} | settings
+        sensors = [self.lab.start_sensor(f"{kind}-{case}", settings) for kind in kinds]
+        self.addCleanup(self.clean_up, sensors)
+        return sensors
+
+    def clean_up(self, sensors: list[Sensor]) -> None:
+        self.node.resume()
+        for sensor in sensors:
+            sensor.close()
+
+    def expect_refusal(self, sensors: list[Sensor], reason: str) -> None:
+        for sensor in sensors:
+            self.assertNotIn("connected to", sensor.wait_for(f"connected to|{reason}"))
+
+    def test_a_certificate_from_another_ca_is_rejected(self) -> None:
+        self.lab.quorate("certs", "other", "broker,127.0.0.1")
+        sensors = self.start("ca", ca_file="../other/ca.crt")
+        self.expect_refusal(sensors, "certificate verify failed|not correctly signed")
+
+    def test_a_certificate_for_another_host_is_rejected(self) -> None:
+        self.expect_refusal(self.start("host", brokers=["localhost:8883"]), "mismatch|does not match")
+
+    def test_a_refused_sensor_says_why_and_backs_off_with_jitter(self) -> None:
+        sensors = self.start("password", password="wrong")
+        self.expect_refusal(sensors, "refused the connection(?:: Bad user name| with return code 4)")
+        limits = [0.25, 0.5, 1, 2, 4]
+        for sensor in sensors:
+            delays = [float(delay) for delay in sensor.wait_for(r"retrying in (\S+) s", len(limits))]
+            for delay, limit in zip(delays, limits, strict=False):
+                self.assertTrue(round(limit / 2, 2) <= delay <= limit, delays)
+            self.assertNotEqual(delays[: len(limits)], limits)
+
+    def test_connection_attempts_time_out_and_leak_no_socket(self) -> None:
+        # Linux drops the connection requests to a listener whose backlog is full.
+        address = ("127.0.0.1", 1883)
+        with socket.create_server(address, backlog=0), socket.create_connection(address):
+            for sensor in self.start("unreachable", brokers=["127.0.0.1:1883"], timeout_s=1):
+                sensor.wait_for("TimeoutError", 3)
+                files = Path(f"/proc/{sensor.child.pid}/fd").iterdir()
+                self.assertLessEqual(sum(file.is_socket() for file in files), 1, sensor.name)
+
+    def test_a_full_buffer_leaves_a_gap_that_later_readings_explain(self) -> None:
+        self.node.freeze()
+        sensors = self.start("overflow", buffer_max=5)
+        for sensor in sensors:
+            self.assertEqual(sensor.wait_for(r"dropped reading (\d+)", 3)[:3], ["6", "7", "8"])
+        self.node.resume()
+        for sensor in sensors:
+            wait_until(
+                "a drop is reported", lambda topic=sensor.topic: any(self.lab.export(topic)["dropped"])
+            )
+            rows = self.lab.export(sensor.topic).drop_duplicates("seq").sort_values("seq")
+            self.assertEqual(list(rows["seq"])[:5], [1, 2, 3, 4, 5])
+            self.assertEqual(list(rows["seq"] - rows["dropped"]), list(range(1, len(rows) + 1)))
+
+    def test_a_reboot_publishes_the_will_and_begins_a_new_sequence(self) -> None:
+        began_ms = time.time_ns() // 1_000_000
+        sensors = self.start("reboot")
+        for _ in range(2):
+            wait_for_readings(sensors, 2)
+            self.lab.wait_until_recorded(sensors)
+            self.lab.wait_for_status(sensors, "online")
+            for sensor in sensors:
+                sensor.kill()
+            self.lab.wait_for_status(sensors, "offline")
+            for sensor in sensors:
+                sensor.start()
+        for sensor in sensors:
+            rows = self.lab.export(sensor.topic)
+            self.assertEqual(list(rows.drop_duplicates("boot")["seq"])[:2], [1, 1])
+            self.assertTrue(all(began_ms <= at <= time.time() * 1000 for at in rows["measured_ms"]))
+
+    def test_an_idle_sensor_leaves_a_frozen_node(self) -> None:
+        sensors = self.start("idle", interval_s=3600, timeout_s=4)
+        for sensor in sensors:
+            sensor.wait_for("^connected to")
+        failures = [len(sensor.logged("retrying")) for sensor in sensors]
+        self.node.freeze()
+        for sensor, before in zip(sensors, failures, strict=True):
+            sensor.wait_for("retrying", before + 1)
+
+    def test_paho_empties_its_buffer_before_it_exits(self) -> None:
+        self.node.freeze()
+        [sensor] = self.start("stop", kinds=("paho",))
+        wait_for_readings([sensor], 5)
+        sensor.child.terminate()
+        self.node.resume()
+        sensor.expect_exit(0)
+        self.lab.wait_until_recorded([sensor])
+        self.assertEqual(violations(self.lab.export(sensor.topic), [sensor]), [])
+        self.lab.wait_for_status([sensor], "offline")
