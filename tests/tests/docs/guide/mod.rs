@@ -17,10 +17,11 @@ use tests::sources::{files_in, read, relative, root, rust_files};
 use tests::{chaos_binary, poll_within, quorate_binary, succeed};
 
 /// Words in commands, each with the external program that it needs.
-const EXTERNAL_PROGRAMS: [(&str, &str); 14] = [
+const EXTERNAL_PROGRAMS: [(&str, &str); 15] = [
     ("curl", "curl"),
     ("dist", "dpkg-deb"),
     ("haproxy", "haproxy"),
+    ("micropython", "micropython"),
     ("mosquitto", "mosquitto"),
     ("mosquitto_pub", "mosquitto_pub"),
     ("mosquitto_sub", "mosquitto_sub"),
@@ -65,6 +66,7 @@ pages! {
     proxies: "proxies.md",
     recovery: "recovery.md",
     security: "security.md",
+    sensors: "sensors.md",
     site_model: "site-model.md",
     topics: "topics.md",
     torture: "torture.md",
