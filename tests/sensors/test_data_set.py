@@ -6,6 +6,7 @@ import re
 import subprocess
 import time
 import unittest
+from pathlib import Path
 
 import pandas as pd
 from checker import violations
@@ -95,18 +96,25 @@ class DataSet(unittest.TestCase):
         recorder, filler = self.lab.recorder, self.lab.disk / "filler"
         for is_killed in [True, False]:
             self.lab.wait_until_recorded(self.sensors)
-            warnings = len(recorder.logged(DISK_FULL))
-            with self.assertRaises(OSError) as raised, filler.open("wb", buffering=0) as file:
-                while True:
-                    file.write(bytes(1 << 20))
-            self.assertEqual(raised.exception.errno, errno.ENOSPC)
-            recorder.wait_for(DISK_FULL, warnings + 1)
+            self.fill_until_reported(filler, warnings=len(recorder.logged(DISK_FULL)))
             wait_for_readings(self.sensors, 1)
             if is_killed:
                 recorder.kill()
                 recorder.start()
-                recorder.wait_for(DISK_FULL)
+                self.fill_until_reported(filler, warnings=0)
             filler.unlink()
+
+    def fill_until_reported(self, filler: Path, warnings: int) -> None:
+        """The recorder frees space by truncating its write-ahead log, so filling once is not enough."""
+
+        def is_reported() -> bool:
+            with self.assertRaises(OSError) as raised, filler.open("ab", buffering=0) as file:
+                while True:
+                    file.write(bytes(1 << 20))
+            self.assertEqual(raised.exception.errno, errno.ENOSPC)
+            return len(self.lab.recorder.logged(DISK_FULL)) > warnings
+
+        wait_until("the recorder reports the full disk", is_reported)
 
     def kill_nodes_and_recorder(self) -> None:
         """The last readings are measured during this outage, so no later traffic flushes them."""
