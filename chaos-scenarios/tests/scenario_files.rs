@@ -139,3 +139,10 @@ fn the_queue_of_a_lost_or_expired_session_counts_as_a_loss() {
         assert!(status == 0 && text.contains(&format!(" 1  {reason}")), "{text}");
     }
 }
+
+#[test]
+fn a_resent_message_whose_first_copy_was_dropped_is_in_order() {
+    let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data");
+    let (status, text) = shell(&data, "chaos run drop-oldest.toml --seeds 10");
+    assert_eq!(status, 0, "{text}");
+}
