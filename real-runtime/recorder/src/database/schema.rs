@@ -30,7 +30,12 @@ CREATE VIEW readings AS
     SELECT messages.id AS id, name AS topic, arrived_ms,
         CASE WHEN is_text THEN CAST(payload AS TEXT) ELSE payload END AS payload,
         qos, retain, properties
-    FROM messages JOIN topics ON topics.id = topic_id;
+    FROM messages JOIN topics ON topics.id = topic_id
+    UNION ALL
+    SELECT staged.id, name, arrived_ms,
+        CASE WHEN is_text THEN CAST(payload AS TEXT) ELSE payload END,
+        qos, retain, properties
+    FROM recorder_staging AS staged JOIN topics ON topics.id = topic_id;
 CREATE TABLE gaps (
     id INTEGER PRIMARY KEY,
     from_ms INTEGER NOT NULL,
@@ -47,7 +52,8 @@ CREATE TABLE recorder_deliveries (
 );
 CREATE TABLE recorder_staging (
     id INTEGER PRIMARY KEY,
-    topic_id, arrived_ms, qos, retain, is_text, properties, payload
+    topic_id INTEGER, arrived_ms INTEGER, qos INTEGER, retain INTEGER, is_text INTEGER,
+    properties TEXT, payload BLOB
 );
 ";
 

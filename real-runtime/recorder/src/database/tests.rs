@@ -48,7 +48,9 @@ fn staged_readings_and_deliveries_survive_a_crash() {
     database.store.write(state::compact_deliveries).unwrap();
     let mut database = reopen(database);
     commit(&mut database, [101]).unwrap();
-    assert!(days(&database).is_empty(), "a reading has overtaken the staged ones");
+    let indexed = database.store.number("SELECT count(*) FROM messages").unwrap();
+    assert_eq!(indexed, 0, "a reading has overtaken the staged ones");
+    assert_eq!(days(&database), Vec::from_iter(0..102));
     database.flush().unwrap();
     assert_eq!(days(&database), Vec::from_iter(0..102));
     let log = database.begin_session(&["#".to_owned()].into(), None).unwrap().deliveries.snapshot();

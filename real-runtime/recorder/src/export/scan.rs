@@ -8,9 +8,9 @@ use super::error::ExportError;
 use super::reader::Reader;
 use super::time::TimeRange;
 use broker_core::topic::{TopicFilter, TopicName};
-use rusqlite::{Connection, OptionalExtension as _};
+use rusqlite::{Connection, OptionalExtension as _, Row};
 use std::cmp::Reverse;
-use std::collections::{BTreeSet, BinaryHeap, VecDeque};
+use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 
 /// The number of buffered keys, which the topics share.
 const KEYS_MAX: usize = 65_536;
@@ -33,6 +33,7 @@ pub(super) const KEYS: &str = "
 pub(super) const MESSAGE: &str = "
     SELECT qos, retain, properties, payload FROM messages
     WHERE id = ?1 AND topic_id = ?2 AND arrived_ms = ?3";
+const STAGED_MESSAGE: &str = "SELECT qos, retain, properties, payload FROM recorder_staging WHERE id = ?";
 
 /// The position of a message in the export.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -53,8 +54,10 @@ pub(super) struct Message<'a> {
 pub(super) struct Topic {
     pub(super) id: i64,
     name: String,
-    /// The topic's first message in the time range.
+    /// The topic's first indexed message in the time range.
     first: Option<Key>,
+    /// The topic's messages in the recorder's staging table, which has no index but a bounded size.
+    staged: Vec<Key>,
 }
 
 /// The messages of an export.
@@ -62,10 +65,8 @@ pub(super) struct Selection {
     /// The topics that match a filter.
     pub(super) topics: Vec<Topic>,
     pub(super) range: TimeRange,
-    /// The last message that was committed when the export started.
+    /// The last message that was indexed when the export started. Staged messages have higher numbers.
     last_id: i64,
-    /// Whether selected messages were in the recorder's staging table, which the export does not read.
-    pub(super) has_staged: bool,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -83,8 +84,8 @@ impl Selection {
     ) -> rusqlite::Result<Self> {
         let last_id =
             connection.query_row("SELECT coalesce(max(id), 0) FROM messages", [], |row| row.get(0))?;
-        let mut selection = Selection { topics: Vec::new(), range, last_id, has_staged: false };
-        let staged_topics = staged_topics(connection, range)?;
+        let mut selection = Selection { topics: Vec::new(), range, last_id };
+        let mut staged = staged_keys(connection, range)?;
         let start = Key { arrived_ms: range.since_ms, id: i64::MIN };
         let mut statement = connection.prepare("SELECT id, name FROM topics")?;
         for topic in statement.query_map([], |row| Ok((row.get(0)?, row.get::<_, String>(1)?)))? {
@@ -92,8 +93,12 @@ impl Selection {
             let matches = |topic: TopicName| filters.iter().any(|filter| filter.matches(&topic));
             if filters.is_empty() || TopicName::parse(name.as_str().into()).is_ok_and(matches) {
                 let first = selection.keys(connection, id, start, 1)?.pop_front();
-                selection.has_staged |= staged_topics.contains(&id);
-                selection.topics.push(Topic { id, name, first });
+                selection.topics.push(Topic {
+                    id,
+                    name,
+                    first,
+                    staged: staged.remove(&id).unwrap_or_default(),
+                });
             }
         }
         Ok(selection)
@@ -138,20 +143,23 @@ impl Selection {
     }
 }
 
-fn staged_topics(connection: &Connection, range: TimeRange) -> rusqlite::Result<BTreeSet<i64>> {
-    // The table is not part of the documented schema.
-    if !connection.prepare("SELECT 1 FROM sqlite_schema WHERE name = 'recorder_staging'")?.exists([])? {
-        return Ok(BTreeSet::new());
+/// The keys of the staged messages in `range`, by topic.
+fn staged_keys(connection: &Connection, range: TimeRange) -> rusqlite::Result<BTreeMap<i64, Vec<Key>>> {
+    let mut statement = connection.prepare(
+        "SELECT topic_id, arrived_ms, id FROM recorder_staging WHERE arrived_ms >= ? AND arrived_ms < ?",
+    )?;
+    let mut rows = statement.query([range.since_ms, range.until_ms])?;
+    let mut keys = BTreeMap::<i64, Vec<Key>>::new();
+    while let Some(row) = rows.next()? {
+        keys.entry(row.get(0)?).or_default().push(Key { arrived_ms: row.get(1)?, id: row.get(2)? });
     }
-    let mut statement = connection
-        .prepare("SELECT DISTINCT topic_id FROM recorder_staging WHERE arrived_ms >= ? AND arrived_ms < ?")?;
-    statement.query_map([range.since_ms, range.until_ms], |row| row.get(0))?.collect()
+    Ok(keys)
 }
 
 /// Merges the keys of the selected topics.
 struct Merge<'a> {
     selection: &'a Selection,
-    /// The next key of each unfinished topic, with the topic's index.
+    /// The staged keys and the next indexed key of each topic, with the topic's index.
     heads: BinaryHeap<Reverse<(Key, usize)>>,
     /// The keys that follow each topic's head.
     pages: Vec<VecDeque<Key>>,
@@ -161,15 +169,21 @@ struct Merge<'a> {
 impl<'a> Merge<'a> {
     fn new(selection: &'a Selection) -> Self {
         let topics = selection.topics.iter().enumerate();
-        let heads: BinaryHeap<_> =
-            topics.filter_map(|(index, topic)| Some(Reverse((topic.first?, index)))).collect();
+        let mut heads: BinaryHeap<_> =
+            topics.clone().filter_map(|(index, topic)| Some(Reverse((topic.first?, index)))).collect();
         let page_len = (KEYS_MAX / heads.len().max(1)).clamp(PAGE_MIN, ROWS_MAX);
+        heads.extend(
+            topics.flat_map(|(index, topic)| topic.staged.iter().map(move |key| Reverse((*key, index)))),
+        );
         Merge { selection, heads, pages: vec![VecDeque::new(); selection.topics.len()], page_len }
     }
 
     fn pop(&mut self, reader: &mut Reader) -> Result<Option<(Key, &'a Topic)>, ExportError> {
         let Some(Reverse((key, index))) = self.heads.pop() else { return Ok(None) };
         let (topic, page) = (&self.selection.topics[index], &mut self.pages[index]);
+        if key.id > self.selection.last_id {
+            return Ok(Some((key, topic)));
+        }
         if page.is_empty() {
             *page =
                 reader.read(|connection| self.selection.keys(connection, topic.id, key, self.page_len))?;
@@ -193,14 +207,18 @@ fn read_batch<'a>(
     let mut statement = connection.prepare_cached(MESSAGE)?;
     let (mut batch, mut bytes) = (Vec::with_capacity(keys.len()), 0);
     for (key, topic) in keys {
-        let message = statement.query_row([key.id, topic.id, key.arrived_ms], |row| {
+        let mut read = |row: &Row<'_>| {
             let (properties, payload): (Option<String>, _) =
                 (row.get(2)?, row.get_ref(3)?.as_bytes()?.to_vec());
             bytes += payload.len() + properties.as_ref().map_or(0, String::len);
             let (qos, retain) = (row.get(0)?, row.get(1)?);
             Ok(Message { topic: &topic.name, arrived_ms: key.arrived_ms, qos, retain, properties, payload })
+        };
+        // A staged message keeps its `id` when the recorder moves it.
+        batch.push(match statement.query_row([key.id, topic.id, key.arrived_ms], &mut read).optional()? {
+            None => connection.prepare_cached(STAGED_MESSAGE)?.query_row([key.id], read).optional()?,
+            indexed => indexed,
         });
-        batch.push(message.optional()?);
         if bytes >= BATCH_BYTES {
             break;
         }

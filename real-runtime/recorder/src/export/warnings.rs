@@ -18,13 +18,6 @@ pub(super) fn collect(
     zone: &TimeZone,
 ) -> rusqlite::Result<Vec<String>> {
     let mut warnings = gaps(connection, selection.range, zone)?;
-    if selection.has_staged {
-        warnings.push(
-            "the newest messages are not indexed yet, and were left out; if the recorder has crashed, \
-             start it and export again"
-                .to_owned(),
-        );
-    }
     if outcome.has_deletions {
         warnings.push(
             "some messages were deleted before the export reached them, probably by the recorder's retention"

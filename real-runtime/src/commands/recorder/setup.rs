@@ -14,13 +14,13 @@ use quorate_common::admin_types::v1::access::{
     AclDecision, AclTest, AclTestQuery, NewRule, Rule, RuleAccess, RuleAction, SettingsChanged, UserPage,
     UserPassword,
 };
+use quorate_common::admin_types::v1::messages::Qos0Upgrade;
 use quorate_common::config::Source;
 use quorate_common::error::Failure;
 use quorate_common::escape::plain;
 use quorate_common::output::write_stderr;
 use quorate_common::secret::new_secret;
 use quorate_recorder::Login;
-use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
@@ -125,17 +125,12 @@ impl Setup<'_> {
             );
             return Ok(());
         }
-        let upgraded: List<Value> = api.get(UPGRADES_PATH)?;
+        let upgraded: List<Qos0Upgrade> = api.get(UPGRADES_PATH)?;
         // Only the broker publishes below `$`.
         for filter in self.filters.iter().filter(|filter| !filter.starts_with('$')) {
-            if !upgraded
-                .items
-                .iter()
-                .filter_map(|item| item["filter"].as_str())
-                .any(|wide| covers(wide, filter))
-            {
+            if !upgraded.items.iter().any(|wide| covers(&wide.filter, filter)) {
                 let change = format!("upgraded QoS 0 to QoS 1 on {filter}, for all subscribers");
-                report(&api.put(UPGRADES_PATH, &json!({ "filter": filter }))?, &change)?;
+                report(&api.put(UPGRADES_PATH, &Qos0Upgrade { filter: filter.to_owned() })?, &change)?;
             }
         }
         Ok(())

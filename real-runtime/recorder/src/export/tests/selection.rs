@@ -112,15 +112,17 @@ fn an_empty_export_says_why() {
 }
 
 #[test]
-fn staged_messages_of_the_selection_are_reported() {
-    let mut fixture = Fixture::sample(2);
-    fixture.execute(
-        "CREATE TABLE IF NOT EXISTS recorder_staging (topic_id, arrived_ms);
-         INSERT INTO recorder_staging (topic_id, arrived_ms) VALUES (1, 0)",
-    );
-    assert!(fixture.export().1.contains("not indexed yet"));
-    fixture.select("lab/sensor-1/#", "1970-01-01", "2028-01-01");
-    assert_eq!(fixture.export().1, "");
+fn staged_messages_are_exported_like_indexed_ones() {
+    let mut fixture = Fixture::sample(3_000);
+    fixture.select("lab/#", "1970-01-01", "2028-01-01");
+    let indexed = fixture.export();
+    for first in [1_500, 1] {
+        fixture.execute(&format!(
+            "INSERT INTO recorder_staging SELECT * FROM messages WHERE id >= {first};
+             DELETE FROM messages WHERE id >= {first}"
+        ));
+        assert_eq!(fixture.export(), indexed);
+    }
 }
 
 #[test]
