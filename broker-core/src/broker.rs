@@ -37,7 +37,7 @@ use crate::ids::{COUNTER_MAX, ConnId, Lsn, NodeId, ShardId};
 use crate::membership::Directory;
 use crate::replication::local;
 use crate::shard::{Effect, QueueLimits, ShardState, SnapshotError};
-use crate::topic::TopicName;
+use crate::topic::{TopicFilter, TopicName};
 use crate::view::{TraceBatch, TraceFilter, View};
 use crate::wal::message_files::SegmentPort;
 use bytestring::ByteString;
@@ -277,7 +277,7 @@ impl Node {
 
     /// Replaces the filters that extend [`MessageOptions::upgrade_qos0`] while the node runs.
     #[doc(hidden)]
-    pub fn set_qos0_upgrades(&mut self, filters: Vec<crate::topic::TopicFilter>) {
+    pub fn set_qos0_upgrades(&mut self, filters: Vec<TopicFilter>) {
         self.gateway.turn().annotator.added_upgrades = filters;
     }
 

@@ -16,7 +16,7 @@ use tests::{
     quorate_binary, run, send_signal, succeed, v3, v5,
 };
 
-const CONFIG: &str = "listen = ['127.0.0.1:0']\n";
+const CONFIG: &str = "data = 'data'\nlisten = ['127.0.0.1:0']\n";
 
 fn open(dir: &Workdir) -> Connection {
     Connection::open(dir.path("r.db")).expect("the database opens")

@@ -1,6 +1,5 @@
 //! A device's recent connections and errors. Like the rest of its record, this is a state-based CRDT.
 
-use super::device_record::{Login, keep_greater};
 use serde::{Deserialize, Serialize};
 
 /// The number of closed connections that a record keeps.
@@ -23,6 +22,21 @@ pub struct DeviceHistory {
     pub errors: ErrorStreak,
     /// When an operator last cleared the record; 0 if never.
     pub forgotten_ms: u64,
+}
+
+/// A connection attempt.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Login {
+    /// Sorts first, so that an unauthenticated client cannot replace the address and user of a device.
+    pub is_accepted: bool,
+    /// The time.
+    pub time_ms: u64,
+    /// The member that the device has dialled.
+    pub node: u32,
+    /// The address of the device.
+    pub address: Box<str>,
+    /// The user name that the device has sent.
+    pub user: Option<Box<str>>,
 }
 
 /// A connection that has ended.
@@ -111,6 +125,12 @@ impl DeviceHistory {
     }
 }
 
+impl Login {
+    pub(super) fn heap_bytes(&self) -> usize {
+        self.address.len() + self.user.as_deref().map_or(0, str::len)
+    }
+}
+
 impl ErrorStreak {
     pub(super) fn advance(&mut self, now_ms: u64) {
         let Some(pause_ms) = now_ms.checked_sub(self.last_ms) else { return };
@@ -120,5 +140,11 @@ impl ErrorStreak {
             self.interval_ms = pause_ms.max(self.interval_ms.saturating_sub(pause_ms.div_ceil(2)));
         }
         self.last_ms = now_ms;
+    }
+}
+
+pub(super) fn keep_greater<T: Ord>(own: &mut T, other: T) {
+    if other > *own {
+        *own = other;
     }
 }

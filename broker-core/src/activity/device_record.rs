@@ -1,7 +1,7 @@
 //! The record of one client identifier. It is a state-based CRDT: [`DeviceRecord::merge`] is commutative,
 //! associative and idempotent, so the members converge in any order of exchange.
 
-use super::device_history::DeviceHistory;
+use super::device_history::{DeviceHistory, Login, keep_greater};
 use crate::base::ids::NodeId;
 use serde::{Deserialize, Serialize};
 use std::rc::Rc;
@@ -33,21 +33,6 @@ pub struct DeviceRecord {
     /// A page has the histories after all records, where earlier releases ignore them.
     #[serde(skip)]
     pub(super) history: Option<Box<DeviceHistory>>,
-}
-
-/// A connection attempt.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Login {
-    /// Sorts first, so that an unauthenticated client cannot replace the address and user of a device.
-    pub is_accepted: bool,
-    /// The time.
-    pub time_ms: u64,
-    /// The member that the device has dialled.
-    pub node: u32,
-    /// The address of the device.
-    pub address: Box<str>,
-    /// The user name that the device has sent.
-    pub user: Option<Box<str>>,
 }
 
 /// A device's last message, and the cadence of the earlier ones.
@@ -224,12 +209,6 @@ impl DeviceRecord {
     }
 }
 
-impl Login {
-    pub(super) fn heap_bytes(&self) -> usize {
-        self.address.len() + self.user.as_deref().map_or(0, str::len)
-    }
-}
-
 impl LastPublish {
     /// Whether the messages span enough intervals to expect further ones.
     pub fn is_regular(&self) -> bool {
@@ -287,10 +266,4 @@ pub fn host_of(address: &str) -> &str {
 
 pub(super) fn truncated(text: &str) -> Box<str> {
     text[..text.floor_char_boundary(TEXT_BYTES_MAX)].into()
-}
-
-pub(super) fn keep_greater<T: Ord>(own: &mut T, other: T) {
-    if other > *own {
-        *own = other;
-    }
 }

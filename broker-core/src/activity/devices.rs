@@ -4,8 +4,8 @@
 //! for longer than usual, so that the last message of a failed sensor survives the loss of its node.
 
 use super::bounded_table::{BoundedTable, Record};
-use super::device_history::{ClosedConnection, Usage};
-use super::device_record::{DeviceRecord, Incident, LastPublish, Login, host_of, keep_greater, truncated};
+use super::device_history::{ClosedConnection, Login, Usage, keep_greater};
+use super::device_record::{DeviceRecord, Incident, LastPublish, host_of, truncated};
 use crate::base::ids::{ConnId, NodeId};
 use crate::codec::ReasonCode;
 use crate::event::{ClientIdentity, DropReason, Event, IncidentKind};

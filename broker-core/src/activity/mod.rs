@@ -18,8 +18,8 @@ mod tests;
 
 pub use anti_entropy::{Cursor, InvalidPage};
 pub use cluster_clock::{ClockSample, ClusterClock};
-pub use device_history::{CONNECTIONS_MAX, ClosedConnection, DeviceHistory, ErrorStreak, Usage};
-pub use device_record::{Counts, DeviceRecord, Incident, LastPublish, Login, host_of};
+pub use device_history::{CONNECTIONS_MAX, ClosedConnection, DeviceHistory, ErrorStreak, Login, Usage};
+pub use device_record::{Counts, DeviceRecord, Incident, LastPublish, host_of};
 pub use devices::{Close, Devices, HANDSHAKE_RECORD_PREFIX, handshake_record_name, is_client_error};
 pub use silence::{RULES_MAX, SILENCE_ALERTS_MAX, Silence, SilenceChanges, SilenceRule, SilentTopic};
 pub use topics::{Subtree, TopicRecord, Topics, VALUE_BYTES_MAX};

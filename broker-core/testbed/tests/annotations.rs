@@ -451,10 +451,8 @@ fn only_a_client_that_asks_gets_arrival_times_and_it_cannot_forge_them() {
         bed.send(recorder, subscribe("lab/#", QOS1));
         assert_eq!(bed.drain(recorder), []);
         let time = bed.wall().as_millis();
-        bed.send(
-            recorder,
-            Packet::Publish(Publish { properties: timestamped(1), ..retained("lab/heat", "21.5") }),
-        );
+        let forged = Publish { properties: timestamped(1), ..retained("lab/heat", "21.5") };
+        bed.send(recorder, with_qos(forged, QOS1, 1));
         let properties = |all: Vec<Publish>| all.into_iter().map(|it| it.properties).collect::<Vec<_>>();
         assert_eq!(properties(bed.drain(recorder)), [timestamped(time)]);
         assert_eq!(properties(resume(&mut bed, 1)), [PublishProperties::default()]);

@@ -1,6 +1,6 @@
 //! `quorate export`: writes the messages in a recorder's database as CSV or JSON lines.
 
-use broker_core::topic::TopicFilter;
+use broker_core::TopicFilter;
 use clap::{Args, ValueEnum};
 use quorate_common::error::Failure;
 use quorate_common::output::write_stderr;

@@ -26,7 +26,7 @@ pub use sample::create_sample;
 pub use table::{Format, Layout};
 pub use time::{TimeRange, parse_zone};
 
-use broker_core::topic::TopicFilter;
+use broker_core::TopicFilter;
 use destination::Destination;
 use error::ExportError;
 use fields::FieldColumns;

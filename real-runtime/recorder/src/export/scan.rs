@@ -7,7 +7,7 @@
 use super::error::ExportError;
 use super::reader::Reader;
 use super::time::TimeRange;
-use broker_core::topic::{TopicFilter, TopicName};
+use broker_core::{TopicFilter, TopicName};
 use rusqlite::{Connection, OptionalExtension as _, Row};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};

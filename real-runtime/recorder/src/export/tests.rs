@@ -5,7 +5,7 @@ mod formats;
 mod selection;
 
 use super::{Export, Fields, Format, Layout, Request, TimeRange, create_sample};
-use broker_core::topic::TopicFilter;
+use broker_core::TopicFilter;
 use jiff::tz::TimeZone;
 use rusqlite::{Connection, params};
 use std::time::SystemTime;

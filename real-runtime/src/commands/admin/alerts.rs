@@ -4,8 +4,8 @@
 
 use super::api::{AdminOptions, with_query};
 use super::definitions::destinations;
+use super::listing::{ListLimit, or_dash, print_list};
 use super::render::Format;
-use super::traffic::listing::{ListLimit, or_dash, print_list};
 use crate::commands::node_selector::{ConnectionOptions, config_alone};
 use crate::commands::runtime;
 use broker_core::time::WallTime;

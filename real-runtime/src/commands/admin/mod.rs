@@ -5,5 +5,6 @@ pub(super) mod alerts;
 pub(super) mod api;
 pub(super) mod confirm;
 mod definitions;
+mod listing;
 pub(super) mod render;
 pub(super) mod traffic;

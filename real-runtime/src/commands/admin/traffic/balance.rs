@@ -1,8 +1,8 @@
 //! `quorate clients balance`: requests rounds of balancing until no move is left.
 
-use super::listing::counted;
 use crate::commands::admin::api::{AdminOptions, Api};
 use crate::commands::admin::confirm::Confirmation;
+use crate::commands::admin::listing::counted;
 use crate::commands::admin::render::{print_result, table};
 use crate::commands::output::print_line;
 use clap::Args;

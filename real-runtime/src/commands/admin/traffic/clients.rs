@@ -1,10 +1,12 @@
 //! `quorate clients`: lists, shows, balances, disconnects and bans the clients of all nodes.
 
-use super::listing::{self, ClientId, INCOMPLETE, ListLimit, counted, duration, or_dash, print_list};
 use super::{balance, devices};
 use crate::commands::admin::access::bans;
 use crate::commands::admin::api::{AdminOptions, with_query};
 use crate::commands::admin::confirm::Confirmation;
+use crate::commands::admin::listing::{
+    self, ClientId, INCOMPLETE, ListLimit, counted, duration, or_dash, print_list,
+};
 use crate::commands::admin::render::{fields, print_result};
 use clap::{Args, Subcommand};
 use quorate_common::admin_types::v1::clients::{ClientSelector, Connection, ConnectionDetails, Kicked};

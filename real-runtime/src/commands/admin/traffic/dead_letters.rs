@@ -1,8 +1,8 @@
 //! `quorate bridges dead-letters`, `resend` and `discard`: the messages that a bridge could not forward.
 
-use super::listing::{ListLimit, counted, duration, message_row, print_list};
 use crate::commands::admin::api::{AdminOptions, with_query};
 use crate::commands::admin::confirm::Confirmation;
+use crate::commands::admin::listing::{ListLimit, counted, duration, message_row, print_list};
 use crate::commands::admin::render::print_result;
 use clap::{Args, Subcommand};
 use quorate_common::admin_types::v1::List;

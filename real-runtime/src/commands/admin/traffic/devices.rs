@@ -1,8 +1,8 @@
 //! `quorate devices`: shows the record of each client identifier, connected or not.
 
-use super::listing::{ClientId, ListLimit, ago, counted, list_table, or_dash, print_list};
 use crate::commands::admin::access::shared::{notes, print_change};
 use crate::commands::admin::api::{AdminOptions, with_query};
+use crate::commands::admin::listing::{ClientId, ListLimit, ago, counted, list_table, or_dash, print_list};
 use crate::commands::admin::render::{fields, print_result};
 use crate::commands::args::one_of;
 use broker_core::internal::activity::host_of;

@@ -5,7 +5,6 @@ pub(in crate::commands) mod bridges;
 pub(in crate::commands) mod clients;
 mod dead_letters;
 pub(in crate::commands) mod devices;
-pub(super) mod listing;
 mod offline_sessions;
 pub(in crate::commands) mod publish;
 pub(in crate::commands) mod retained;

@@ -5,9 +5,9 @@
 //! reconnect meanwhile. A deletion is unconditional, so a reconnect during the deletion of its own page goes
 //! unnoticed.
 
-use super::listing::counted;
 use crate::commands::admin::api::{AdminOptions, Api, with_query};
 use crate::commands::admin::confirm::Confirmation;
+use crate::commands::admin::listing::counted;
 use crate::commands::admin::render::print_result;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;

@@ -1,7 +1,7 @@
 //! `quorate publish`: publishes one message as the administrator.
 
-use super::listing::counted;
 use crate::commands::admin::api::Api;
+use crate::commands::admin::listing::counted;
 use crate::commands::admin::render::{Format, print_result};
 use crate::commands::node_selector::ConnectionOptions;
 use base64::Engine as _;

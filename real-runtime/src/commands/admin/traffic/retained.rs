@@ -1,8 +1,8 @@
 //! `quorate retained`: lists, shows and deletes retained messages.
 
-use super::listing::{ListLimit, MESSAGE_HEADER, counted, message_row, or_dash, print_list};
 use crate::commands::admin::api::{AdminOptions, with_query};
 use crate::commands::admin::confirm::Confirmation;
+use crate::commands::admin::listing::{ListLimit, MESSAGE_HEADER, counted, message_row, or_dash, print_list};
 use crate::commands::admin::render::{fields, print_result};
 use broker_core::time::WallTime;
 use clap::{Args, Subcommand};

@@ -1,13 +1,13 @@
 //! `quorate sessions`: lists, shows, deletes and unblocks sessions.
 
 use super::dead_letters;
-use super::listing::{
-    self, ClientId, INCOMPLETE, ListLimit, MESSAGE_HEADER, counted, duration, message_row, or_dash,
-    print_list,
-};
 use super::offline_sessions::{self, Selection};
 use crate::commands::admin::api::{AdminOptions, with_query};
 use crate::commands::admin::confirm::Confirmation;
+use crate::commands::admin::listing::{
+    self, ClientId, INCOMPLETE, ListLimit, MESSAGE_HEADER, counted, duration, message_row, or_dash,
+    print_list,
+};
 use crate::commands::admin::render::{fields, print_result, table};
 use clap::{Args, Subcommand};
 use quorate_common::admin_types::v1::List;

@@ -1,8 +1,8 @@
 //! `quorate topics`: browses the topic tree, and manages the silence rules and the upgrades of QoS 0.
 
-use super::listing::{INCOMPLETE, ListLimit, counted, or_dash, print_list};
 use crate::commands::admin::access::shared::print_change;
 use crate::commands::admin::api::{AdminOptions, with_query};
+use crate::commands::admin::listing::{INCOMPLETE, ListLimit, counted, or_dash, print_list};
 use crate::commands::admin::render::{print_result, table};
 use clap::{Args, Subcommand};
 use quorate_common::admin_types::v1::List;

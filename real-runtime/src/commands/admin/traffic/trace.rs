@@ -1,7 +1,7 @@
 //! `quorate trace`: prints the packets of a client or a topic filter, from all nodes.
 
-use super::listing::counted;
 use crate::commands::admin::api::{Api, with_query};
+use crate::commands::admin::listing::counted;
 use crate::commands::admin::render::{Format, print_result};
 use crate::commands::node_selector::ConnectionOptions;
 use clap::{Args, value_parser};

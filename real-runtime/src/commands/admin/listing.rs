@@ -1,7 +1,7 @@
 //! The arguments and formats that the `list` and `show` subcommands share.
 
-use crate::commands::admin::api::{AdminOptions, with_query};
-use crate::commands::admin::render::{print_result, table};
+use super::api::{AdminOptions, with_query};
+use super::render::{print_result, table};
 use clap::{Args, value_parser};
 use quorate_common::admin_types::v1::List;
 use quorate_common::admin_types::v1::clients::IdQuery;
@@ -32,7 +32,7 @@ impl ClientId {
 
 /// The `--limit` option.
 #[derive(Args, Clone, Copy)]
-pub(in crate::commands::admin) struct ListLimit {
+pub(super) struct ListLimit {
     /// List at most this many [default: all]
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..))]
     limit: Option<u32>,
@@ -45,7 +45,7 @@ impl ListLimit {
 }
 
 /// Prints the list at `path` as a table.
-pub(in crate::commands::admin) fn print_list<T: Serialize + DeserializeOwned, const N: usize>(
+pub(super) fn print_list<T: Serialize + DeserializeOwned, const N: usize>(
     admin: &AdminOptions,
     path: &str,
     limit: ListLimit,
@@ -58,7 +58,7 @@ pub(in crate::commands::admin) fn print_list<T: Serialize + DeserializeOwned, co
 }
 
 /// The table of a list, and a line for any items that it lacks.
-pub(in crate::commands::admin) fn list_table<T, const N: usize>(
+pub(super) fn list_table<T, const N: usize>(
     list: &List<T>,
     has_total: bool,
     header: [&str; N],
@@ -72,11 +72,11 @@ pub(in crate::commands::admin) fn list_table<T, const N: usize>(
     text + if list.is_complete { "" } else { INCOMPLETE }
 }
 
-pub(in crate::commands::admin) fn ago(seconds: Option<u64>) -> String {
+pub(super) fn ago(seconds: Option<u64>) -> String {
     or_dash(seconds.map(|seconds| format!("{} ago", duration(seconds))))
 }
 
-pub(in crate::commands::admin) fn or_dash(value: Option<impl ToString>) -> String {
+pub(super) fn or_dash(value: Option<impl ToString>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }
 
