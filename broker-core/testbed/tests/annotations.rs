@@ -447,12 +447,14 @@ fn only_a_client_that_asks_gets_arrival_times_and_it_cannot_forge_them() {
         add_logger(&mut bed, 1, "lab/#", QOS1);
         let mut connect = durable("recorder");
         connect.properties.user.push((ARRIVAL_PROPERTY.into(), "".into()));
-        let recorder = bed.connect_at(1, connect);
+        let mut connect_sensor = clean("sensor");
+        connect_sensor.properties.user.clone_from(&connect.properties.user);
+        let (sensor, recorder) = (bed.connect_at(1, connect_sensor), bed.connect_at(1, connect));
         bed.send(recorder, subscribe("lab/#", QOS1));
         assert_eq!(bed.drain(recorder), []);
         let time = bed.wall().as_millis();
         let forged = Publish { properties: timestamped(1), ..retained("lab/heat", "21.5") };
-        bed.send(recorder, with_qos(forged, QOS1, 1));
+        bed.publish(sensor, forged);
         let properties = |all: Vec<Publish>| all.into_iter().map(|it| it.properties).collect::<Vec<_>>();
         assert_eq!(properties(bed.drain(recorder)), [timestamped(time)]);
         assert_eq!(properties(resume(&mut bed, 1)), [PublishProperties::default()]);
