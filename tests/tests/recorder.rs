@@ -28,6 +28,10 @@ fn column<T: FromSql>(dir: &Workdir, query: &str) -> Vec<T> {
     statement.query_map([], |row| row.get(0)).and_then(Iterator::collect).expect("readable rows")
 }
 
+fn name(dir: &Workdir) -> String {
+    column::<String>(dir, "SELECT value ->> '$' FROM recorder_state WHERE key = 'name'").remove(0)
+}
+
 /// All payloads, once the last one is `last`.
 fn payloads_until(dir: &Workdir, last: &str) -> Vec<String> {
     let read = || column::<String>(dir, "SELECT payload FROM readings ORDER BY id");
@@ -66,6 +70,11 @@ fn one_command_sets_up_a_secured_cluster_and_later_starts_need_no_token() {
     for change in ["added the user", "added a rule", "upgraded QoS 0", "saved the login"] {
         assert!(first.contains(change) && !second.contains(change), "{change}: {first}{second}");
     }
+    let passwd = format!("users passwd {} --stdin --connection lab/connection.toml", name(&dir));
+    dir.succeed_with_input(&passwd, "another password");
+    eventually(|| dir.run(setup).stdout.contains("a new password"));
+    // The last start shows that a refused filter does not replace the accepted one.
+    dir.run("recorder other/# r.db --setup-only").assert_error(1, "explicit --connection");
     let mut sensor = Client::connect(encrypt(&dir.path("lab"), address, Some("alice")), v3("sensor"));
     sensor.send(Packet::Publish(Publish::new("alice/a", "QoS 0")));
     sensor.publish("alice/a", "QoS 1");
@@ -138,8 +147,7 @@ fn changed_and_overlapping_filters_store_no_retained_copy() {
 #[test]
 fn a_lost_session_is_recorded_as_a_gap() {
     let (dir, _node, address) = subscribed();
-    let name = column::<String>(&dir, "SELECT value ->> '$' FROM recorder_state WHERE key = 'name'");
-    Client::connect(address, v3(&name[0])).disconnect();
+    Client::connect(address, v3(&name(&dir))).disconnect();
     let mut recorder = record(&dir, "r.db");
     recorder.await_output("has lost the session");
     eventually(|| column::<String>(&dir, "SELECT reason FROM gaps") == ["session_lost"]);
@@ -183,7 +191,8 @@ fn retention_frees_a_full_disk() {
     let filler = format!("of={}", disk.folder().join("filler").display());
     run(disk.command(Path::new("dd")).args(["if=/dev/zero", "bs=4k", "count=4k", &filler]));
 
-    let recorder = start(&["--keep", "1s"]);
+    let mut recorder = start(&["--keep", "1s"]);
+    recorder.await_output("deleting readings that are older than 1 s");
     eventually(|| dir.json("sessions list --config q.toml")["items"][0]["messages"] == 0);
     recorder.stop();
     succeed(disk.command(Path::new("cp")).arg(&path).arg(dir.path("r.db")));
@@ -219,4 +228,36 @@ fn mosquitto_is_recorded_with_a_warning() {
     let mut recorder = record(&dir, "r.db");
     recorder.await_output("can be stored twice");
     assert_eq!(payloads_until(&dir, "end"), ["queued", "end"]);
+}
+
+#[test]
+fn a_copy_runs_no_implicit_setup() {
+    let (dir, _node, _) = subscribed();
+    std::fs::copy(dir.path("r.db"), dir.path("copy.db")).expect("the database exists");
+    let mut command = dir.command("recorder copy.db");
+    run(command.env("QUORATE_CONNECTION", "missing.toml")).assert_error(2, "has no saved login");
+}
+
+#[test]
+fn the_queue_of_a_deleted_database_can_be_adopted() {
+    let (dir, _node, address) = subscribed();
+    let id = name(&dir);
+    for file in ["r.db", "r.db-wal", "r.db-shm"].map(|file| dir.path(file)) {
+        if file.exists() {
+            std::fs::remove_file(file).expect("a writable directory");
+        }
+    }
+    Client::connect(address, v3("sensor")).publish("lab/a", "queued");
+    dir.run("recorder lab/# r.db --config q.toml").assert_error(2, "--client-id");
+    assert!(!dir.path("r.db").exists());
+    let _recorder = record(&dir, &format!("lab/# r.db --client-id {id}"));
+    assert_eq!(payloads_until(&dir, "queued"), ["queued"]);
+}
+
+#[test]
+fn mistaken_operands_get_a_hint() {
+    let (dir, _node, _) = subscribed();
+    dir.run("recorder typo.db --config q.toml").assert_error(2, "does not exist");
+    dir.run("recorder lab/# r.csv --config q.toml").assert_error(2, "quorate export");
+    record(&dir, "lab/* r.db").await_output("is not a wildcard");
 }

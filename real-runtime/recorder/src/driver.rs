@@ -7,8 +7,7 @@ use crate::record::wall_ms;
 use crate::session::{Close, Notice, RESPONSE_TIMEOUT, Session};
 use crate::status::{self, Warnings};
 use crate::writer::Writer;
-use broker_core::auth::Password;
-use broker_core::codec::{DecodeError, Packet, ReasonCode, Version};
+use broker_core::codec::{DecodeError, ReasonCode, Version};
 use futures_util::FutureExt as _;
 use futures_util::future::LocalBoxFuture;
 use quorate_common::duration;
@@ -56,6 +55,7 @@ pub async fn run_recorder(mut database: Database, options: &RecorderOptions<'_>)
     let stored = database.begin_session(&options.filters, options.client_id);
     let stored = stored.map_err(|error| error.at(database.path()))?;
     if let Some(keep) = options.keep {
+        status::print(&format!("deleting readings that are older than {}", duration::format(keep.as_secs())));
         database.set_retention(keep, wall_ms()).map_err(|error| error.at(database.path()))?;
     }
     let signals = StopSignals::install()
@@ -184,10 +184,8 @@ impl Driver<'_> {
             && let Poll::Ready(stream) = dialing.poll_unpin(context)
         {
             let mut client = MqttClient::new(stream.map_err(LinkError::Dial)?, self.failover.version());
-            let mut connect = self.session.on_connected(now, client.version());
-            connect.user_name = self.login.user.as_deref().map(Into::into);
-            connect.password = self.login.password.clone().map(Password::new);
-            client.queue(&Packet::Connect(Box::new(connect)));
+            let connect = self.session.on_connected(now, client.version());
+            client.queue(&self.login.with_credentials(connect));
             self.link = Link::Open(Box::new(client));
         }
         let Link::Open(client) = &mut self.link else { return Ok(()) };
@@ -268,7 +266,8 @@ impl Driver<'_> {
             }
             Notice::Refused { filter, reason } => {
                 let problem = format!(
-                    "the broker refused the filter {filter:?} ({reason}); allow this user to subscribe to it"
+                    "the broker refused the filter {filter:?} ({reason}); repeat the command with an \
+                     explicit --connection FILE, which adds the rule, or allow this user to subscribe to it"
                 );
                 return self.on_refusal(now, problem);
             }

@@ -1,12 +1,18 @@
 //! The addresses and credentials with which the recorder connects.
 
+use crate::session::RESPONSE_TIMEOUT;
+use broker_core::auth::Password;
+use broker_core::codec::packet::Connect;
+use broker_core::codec::{Packet, ReasonCode, Version};
 use quorate_common::address::{Address, Host};
 use quorate_common::error::Failure;
+use quorate_node::mqtt_client::MqttClient;
 use quorate_node::transport::tls::{client_handshake, trust};
 use quorate_node::transport::{Net as _, Stream, TokioNet, connect_to_any};
 use serde::{Deserialize, Serialize};
 use std::str::FromStr;
 use std::{fmt, io};
+use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
 /// An `mqtt://` or `mqtts://` URL. The scheme defaults to `mqtt`, and the port to that of the scheme.
@@ -92,6 +98,39 @@ impl Login {
         Ok(())
     }
 
+    /// Whether the first node that answers refuses the credentials.
+    pub async fn is_refused(&self) -> bool {
+        for url in &self.brokers {
+            // The recorder reports an unreachable node when it connects.
+            if let Ok(Ok(reason)) = timeout(RESPONSE_TIMEOUT, self.probe(url)).await {
+                return matches!(reason, ReasonCode::BadUserNameOrPassword | ReasonCode::NotAuthorized);
+            }
+        }
+        false
+    }
+
+    /// Logs in without a client identifier, which leaves the recorder's session untouched.
+    async fn probe(&self, url: &BrokerUrl) -> io::Result<ReasonCode> {
+        let mut client = MqttClient::new(self.dial(url).await?, Version::V5);
+        client.queue(&self.with_credentials(Connect::new(Version::V5, "")));
+        client.flush().await?;
+        loop {
+            client.read().await?;
+            if let Some(Packet::ConnAck(ack)) = client.next_buffered().map_err(io::Error::other)? {
+                if !ack.reason.is_error() {
+                    client.send_disconnect().await?;
+                }
+                return Ok(ack.reason);
+            }
+        }
+    }
+
+    pub(crate) fn with_credentials(&self, mut connect: Connect) -> Packet {
+        connect.user_name = self.user.as_deref().map(Into::into);
+        connect.password = self.password.clone().map(Password::new);
+        Packet::Connect(Box::new(connect))
+    }
+
     /// Resolves `url` anew, and opens a connection.
     pub(crate) async fn dial(&self, url: &BrokerUrl) -> io::Result<Box<dyn Stream>> {
         let resolved = TokioNet.look_up(&url.address).await?;
@@ -104,6 +143,11 @@ impl Login {
             .get_ref()
             .and_then(|inner| inner.downcast_ref())
         {
+            Some(rustls::Error::InvalidCertificate(rustls::CertificateError::UnknownIssuer))
+                if self.ca.is_none() =>
+            {
+                io::Error::other("this system does not trust the broker's CA; pass that CA with --cafile")
+            }
             Some(rustls::Error::InvalidCertificate(why)) => io::Error::other(format!(
                 "the broker's certificate was rejected: {}; check --cafile and the host name",
                 trust::describe(why)

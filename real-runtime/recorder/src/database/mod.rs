@@ -92,13 +92,21 @@ impl Database {
         &self.name
     }
 
-    /// The filters and the client identifier of the last run.
+    /// The last accepted filters, and the client identifier of the last run.
     ///
     /// # Errors
     /// If the database is unreadable.
     pub fn last_run(&self) -> Result<(BTreeSet<String>, String), DatabaseError> {
         let client_id = state::client_id(&self.store.connection)?.unwrap_or_else(|| self.name.clone());
-        Ok((state::filters_at(&self.store.connection, state::FILTERS)?, client_id))
+        Ok((state::accepted_filters(&self.store.connection)?, client_id))
+    }
+
+    /// Whether a broker has ever had a session for this database.
+    ///
+    /// # Errors
+    /// If the database is unreadable.
+    pub fn has_subscribed(&self) -> Result<bool, DatabaseError> {
+        Ok(self.last_id > 0 || state::get::<i64>(&self.store.connection, state::SUBSCRIBED_MS)?.is_some())
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -155,7 +163,8 @@ impl Database {
                         }
                     }
                     Record::Subscribed { at_ms } => {
-                        state::set(connection, state::SUBSCRIBED_MS, &json!(at_ms))?
+                        state::set(connection, state::SUBSCRIBED_MS, &json!(at_ms))?;
+                        state::set(connection, state::PREVIOUS_FILTERS, &json!(null))?;
                     }
                     Record::Unsubscribed => state::set(connection, state::OBSOLETE_FILTERS, &json!([]))?,
                     Record::SessionLost { from_ms, to_ms } => {

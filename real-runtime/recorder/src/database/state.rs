@@ -10,7 +10,9 @@ use std::collections::BTreeSet;
 
 pub(super) const NAME: &str = "name";
 const CLIENT_ID: &str = "client_id";
-pub(super) const FILTERS: &str = "filters";
+const FILTERS: &str = "filters";
+/// The last accepted filters, until the broker has accepted [`FILTERS`]. Otherwise null.
+pub(super) const PREVIOUS_FILTERS: &str = "previous_filters";
 pub(super) const OBSOLETE_FILTERS: &str = "obsolete_filters";
 pub(super) const SUBSCRIBED_MS: &str = "subscribed_ms";
 pub(super) const RETENTION_CLOCK: &str = "retention_clock";
@@ -45,6 +47,7 @@ pub(super) fn changes(
     }
     let previous = filters_at(connection, FILTERS)?;
     if previous != *filters {
+        changes.push((PREVIOUS_FILTERS, json!(accepted_filters(connection)?)));
         let obsolete = &(&previous | &filters_at(connection, OBSOLETE_FILTERS)?) - filters;
         changes.extend([(FILTERS, json!(filters)), (OBSOLETE_FILTERS, json!(obsolete))]);
     }
@@ -59,13 +62,23 @@ pub(super) fn session(connection: &Connection, name: &str) -> Result<StoredSessi
     Ok(StoredSession {
         client_id: client_id(connection)?.unwrap_or_else(|| name.to_owned()),
         filters: filters_at(connection, FILTERS)?,
+        has_new_filters: previous_filters(connection)?.is_some(),
         obsolete_filters: filters_at(connection, OBSOLETE_FILTERS)?,
         recorded_until_ms: last_arrival_ms(connection)?.or(get(connection, SUBSCRIBED_MS)?),
         deliveries: deliveries(connection)?,
     })
 }
 
-pub(super) fn filters_at(connection: &Connection, key: &str) -> Result<BTreeSet<String>, DatabaseError> {
+/// The last filters that the broker has accepted in full.
+pub(super) fn accepted_filters(connection: &Connection) -> Result<BTreeSet<String>, DatabaseError> {
+    previous_filters(connection)?.map_or_else(|| filters_at(connection, FILTERS), Ok)
+}
+
+fn previous_filters(connection: &Connection) -> Result<Option<BTreeSet<String>>, DatabaseError> {
+    Ok(get::<Option<BTreeSet<String>>>(connection, PREVIOUS_FILTERS)?.flatten())
+}
+
+fn filters_at(connection: &Connection, key: &str) -> Result<BTreeSet<String>, DatabaseError> {
     get(connection, key).map(Option::unwrap_or_default)
 }
 

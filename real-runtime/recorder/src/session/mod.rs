@@ -34,6 +34,8 @@ const UNSUBSCRIBE_ID: PacketId = PacketId::new(2).expect("the identifier is not 
 pub(crate) struct StoredSession {
     pub(crate) client_id: String,
     pub(crate) filters: BTreeSet<String>,
+    /// Whether the broker has yet to accept `filters`.
+    pub(crate) has_new_filters: bool,
     /// Filters of earlier runs that the broker may still have.
     pub(crate) obsolete_filters: BTreeSet<String>,
     /// The time of the last reading, or else of the first subscription. `None` before that.
@@ -215,7 +217,7 @@ impl Session {
             }
             // Only a session that another program has created can have QoS 2.
             (true, Packet::PubRel(ack)) => {
-                self.outgoing.push(Packet::PubComp(Ack::new(ack.id, ReasonCode::Success)))
+                self.outgoing.push(Packet::PubComp(Ack::new(ack.id, ReasonCode::Success)));
             }
             (true, Packet::PingResp) => {}
             (_, Packet::Disconnect(disconnect)) => {
@@ -269,9 +271,9 @@ impl Session {
             self.connection().subscribe_at = Some(now + SUBSCRIBE_RETRY);
             return;
         }
-        if self.stored.recorded_until_ms.is_none() {
-            self.stored.recorded_until_ms = Some(wall_ms);
-            self.queue.push(Some(Record::Subscribed { at_ms: wall_ms }), None);
+        if std::mem::take(&mut self.stored.has_new_filters) || self.stored.recorded_until_ms.is_none() {
+            let at_ms = *self.stored.recorded_until_ms.get_or_insert(wall_ms);
+            self.queue.push(Some(Record::Subscribed { at_ms }), None);
         }
         // Unsubscribe last, so that topics which match both an old and a new filter have no gap.
         let filters: Vec<_> =

@@ -20,6 +20,7 @@ fn stored(deliveries: Deliveries) -> StoredSession {
     StoredSession {
         client_id: "recorder".to_owned(),
         filters: ["#".to_owned()].into(),
+        has_new_filters: false,
         obsolete_filters: ["old".to_owned()].into(),
         recorded_until_ms: Some(5),
         deliveries,

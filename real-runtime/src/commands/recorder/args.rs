@@ -16,17 +16,19 @@ const AFTER_HELP: &str = "Examples:\n  \
     quorate recorder 'lab/#' readings.db --broker mqtt://localhost:1883      use any broker\n\n\
     The setup adds a user and a read rule, and upgrades QoS 0. It saves the login in DATABASE.login,\n\
     so later starts need no admin token.";
+/// A new database with such a name was probably meant to be an export.
+const EXPORT_EXTENSIONS: [&str; 7] = ["csv", "tsv", "json", "jsonl", "ndjson", "txt", "xlsx"];
 const HEADING: &str = "MQTT login";
 
 /// Store messages in an SQLite database
 #[derive(Args)]
 #[command(after_help = AFTER_HELP, override_usage = "quorate recorder [OPTIONS] [FILTER]... <DATABASE>")]
 pub(crate) struct Options {
-    /// The topic filters, and then the database file. Without a filter, those of the last run apply
+    /// The topic filters, and then the database file. Without a filter, the last accepted ones apply
     #[arg(value_name = "FILTER|DATABASE", required = true)]
     operands: Vec<String>,
-    /// Delete readings that are older than this, such as 90d [default: keep all]
-    #[arg(long, value_name = "DURATION", value_parser = duration::parse, conflicts_with = "setup_only")]
+    /// Delete readings that are older than this, such as 12h, 90d or 2y [default: keep all]
+    #[arg(long, value_name = "DURATION", value_parser = parse_keep, conflicts_with = "setup_only")]
     pub(super) keep: Option<u32>,
     /// Save the login, subscribe and exit; the broker queues the readings from then on
     #[arg(long)]
@@ -40,7 +42,7 @@ pub(crate) struct Options {
     /// The file whose first line is the password [default: $QUORATE_PASSWORD]
     #[arg(long, value_name = "FILE", requires = "user", help_heading = HEADING)]
     pub(super) password_file: Option<PathBuf>,
-    /// The CA of the mqtts:// URLs [default: as for --ca-file]
+    /// The CA for MQTT (mqtts://), whereas --ca-file is for the admin API [default: as for --ca-file]
     #[arg(long, value_name = "FILE", help_heading = HEADING)]
     pub(super) cafile: Option<PathBuf>,
     /// A client certificate
@@ -61,11 +63,26 @@ impl Options {
     pub(super) fn operands(&self) -> Result<(&Path, BTreeSet<String>), Failure> {
         let (database, filters) = self.operands.split_last().expect("clap requires an operand");
         let is_filter = database.split('/').any(|level| matches!(level, "#" | "+"));
-        if database.is_empty() || is_filter || filters.is_empty() && !Path::new(database).exists() {
+        if database.is_empty() || is_filter {
             return Err(Failure::usage(format!(
                 "{database:?} is not a database; pass a topic filter and then a file, as in \
                  `quorate recorder 'lab/#' readings.db`"
             )));
+        }
+        if !Path::new(database).try_exists().unwrap_or(true) {
+            if filters.is_empty() {
+                return Err(Failure::usage(format!(
+                    "the file {database:?} does not exist; to create a database, pass a filter and then \
+                     a file, as in `quorate recorder 'lab/#' readings.db`"
+                )));
+            }
+            let extension = Path::new(database).extension().unwrap_or_default();
+            if EXPORT_EXTENSIONS.into_iter().any(|known| extension.eq_ignore_ascii_case(known)) {
+                return Err(Failure::usage(format!(
+                    "the recorder writes an SQLite database, so use a name such as readings.db instead of \
+                     {database:?}; `quorate export` converts it to CSV"
+                )));
+            }
         }
         for filter in filters {
             let parsed = TopicFilter::parse(&filter.as_str().into())
@@ -84,9 +101,35 @@ impl Options {
     }
 }
 
+/// Parses a retention into seconds. A misread unit would delete readings, so the unit must be unambiguous.
+fn parse_keep(text: &str) -> Result<u32, &'static str> {
+    if text.split(|c: char| !c.is_alphabetic()).any(|unit| unit.eq_ignore_ascii_case("m")) {
+        return Err("`m` could mean minutes or months; write 6min for six minutes, or 183d for six months");
+    }
+    let seconds = match text.strip_suffix('y') {
+        Some(years) => duration::parse(&format!("{years}d")).ok().and_then(|it| it.checked_mul(365)),
+        None if text.contains(char::is_alphabetic) => duration::parse(text).ok(),
+        None => None,
+    };
+    seconds.ok_or("write a duration with a unit, from 1s to 136y, such as 30min, 12h, 90d or 2y")
+}
+
 fn parse_client_id(text: &str) -> Result<String, &'static str> {
     match u16::try_from(text.len()) {
         Ok(1..) => Ok(text.to_owned()),
         _ => Err("a client identifier has 1 to 65535 bytes"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::parse_keep;
+
+    #[test]
+    fn a_retention_needs_an_unambiguous_unit() {
+        assert_eq!(["1s", "6min", "1y", "0.5y"].map(parse_keep), [1, 360, 31_536_000, 15_768_000].map(Ok));
+        for text in ["6m", "6 M", "1h30m", "6mo", "90", "", "y", "0y", "137y", "1day"] {
+            assert!(parse_keep(text).is_err(), "{text}");
+        }
     }
 }

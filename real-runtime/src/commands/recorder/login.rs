@@ -38,6 +38,20 @@ impl LoginFile {
         }
     }
 
+    /// Fails if the file is left from an earlier `database`, whose session a new one would orphan.
+    pub(super) fn check_unused(&self, database: &Path) -> Result<(), Failure> {
+        let Some(login) = self.read()? else { return Ok(()) };
+        let id = plain(generated_user(&login).unwrap_or("ID"));
+        let removal = if generated_user(&login).is_some() { "users remove" } else { "sessions delete" };
+        Err(Failure::usage(format!(
+            "{} is missing, but its login remains, and its session may still queue readings (see `quorate \
+             sessions list`); to adopt that queue, add `--client-id {id}`; to discard it, run `quorate \
+             {removal} {id}` and delete {}",
+            database.display(),
+            self.0.display()
+        )))
+    }
+
     /// Saves `login` and says so, unless the file has it already.
     pub(super) fn write(&self, login: &Login) -> Result<(), Failure> {
         login.check()?;
@@ -54,6 +68,13 @@ impl LoginFile {
         let brokers: Vec<String> = login.brokers.iter().map(ToString::to_string).collect();
         print_line(&format!("saved the login for {} in {}", brokers.join(", "), self.0.display()))
     }
+}
+
+/// The user of `login`, if a setup has generated its name.
+pub(super) fn generated_user(login: &Login) -> Option<&str> {
+    let user = login.user.as_deref()?;
+    let digits = user.strip_prefix("recorder-")?;
+    (digits.len() == 12 && digits.bytes().all(|byte| byte.is_ascii_hexdigit())).then_some(user)
 }
 
 /// The parts of the login that the command line gives.

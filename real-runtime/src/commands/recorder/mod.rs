@@ -21,6 +21,12 @@ use std::time::Duration;
 pub(super) fn execute(options: &Options) -> Result<(), Failure> {
     let (path, filters) = options.operands()?;
     let (file, given) = (LoginFile::beside(path), login::from_options(options)?);
+    for filter in filters.iter().filter(|filter| filter.contains('*')) {
+        warn(&format!("`*` in {filter:?} is not a wildcard; use `+` for one level, or `#` for all below"));
+    }
+    if !path.exists() && options.client_id.is_none() {
+        file.check_unused(path)?;
+    }
     let connection = &options.connection;
     // QUORATE_CONNECTION applies only to the first run, because it may name another cluster later.
     let names_cluster =
@@ -37,18 +43,30 @@ pub(super) fn execute(options: &Options) -> Result<(), Failure> {
     let (last_filters, last_client_id) = database.last_run().map_err(|error| error.at(path))?;
     let filters = if filters.is_empty() { last_filters } else { filters };
     if filters.is_empty() {
-        return Err(Failure::usage("this database has no filter yet; pass one before it, such as 'lab/#'"));
+        return Err(Failure::usage(
+            "this database has not subscribed to a filter yet; pass one before it, such as 'lab/#'",
+        ));
     }
 
     // The saved password is not sent to a broker that only the command line names.
     let is_direct = !names_cluster && !given.brokers.is_empty();
     let saved = if is_direct { None } else { file.read()? };
     if names_cluster || !is_direct && saved.is_none() {
+        if !names_cluster && database.has_subscribed().map_err(|error| error.at(path))? {
+            return Err(Failure::usage(format!(
+                "{} has subscribed before, but has no saved login; pass --broker URL as before, or \
+                 --connection FILE to repeat the setup. If it is a copy, record into a new file instead: a \
+                 copy takes the original's queue, and its setup replaces the original's password",
+                path.display()
+            )));
+        }
         let client_id = options.client_id.as_ref().unwrap_or(&last_client_id);
-        let setup = Setup { connection, file: &file, name: database.name(), client_id, filters: &filters };
+        // An adopted session keeps the user of its first database.
+        let name = saved.as_ref().and_then(login::generated_user).unwrap_or_else(|| database.name());
+        let setup = Setup { connection, file: &file, name, client_id, filters: &filters };
         match setup.run(given.clone(), saved.clone().unwrap_or_default()) {
             Err(failure) if saved.is_some() && !options.setup_only => {
-                warn(&format!("{failure}; using the saved login"))
+                warn(&format!("{failure}; using the saved login"));
             }
             result => result?,
         }

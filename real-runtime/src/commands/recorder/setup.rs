@@ -6,6 +6,7 @@ use crate::commands::admin::api::{Api, with_query};
 use crate::commands::import_mosquitto::filters::{covers, intersect};
 use crate::commands::node_selector::{ConnectionOptions, connection_file};
 use crate::commands::output::print_line;
+use crate::commands::runtime;
 use crate::commands::saved_connection::SavedConnection;
 use quorate_common::address::{Address, Host};
 use quorate_common::admin_types::cluster::Cluster;
@@ -39,9 +40,14 @@ pub(super) struct Setup<'a> {
 impl Setup<'_> {
     pub(super) fn run(&self, given: Login, saved: Login) -> Result<(), Failure> {
         let api = &mut Api::connect(self.connection)?;
+        let has_given_password = given.password.is_some();
         let mut login = discover(api, self.connection, given, saved)?;
         login.check()?;
         if login.certificate.is_none() && login.user.as_ref().is_none_or(|user| user == self.name) {
+            // The old password is not restored, because it may have been changed after a leak.
+            if !has_given_password && login.password.is_some() && is_refused(&login)? {
+                login.password = None;
+            }
             self.add_user(api, &mut login)?;
         }
         // A certificate determines its own user, whose rules are up to the administrator.
@@ -67,7 +73,7 @@ impl Setup<'_> {
         let user = UserPassword { name: name.to_owned(), password, scram: None };
         match exists {
             true => {
-                report(&api.put("/user/password", &user)?, &format!("gave the user {name} a new password"))?
+                report(&api.put("/user/password", &user)?, &format!("gave the user {name} a new password"))?;
             }
             false => report(&api.post("/users", &user)?, &format!("added the user {name}"))?,
         }
@@ -162,6 +168,14 @@ pub(super) fn discover(
         }
     }
     Ok(login::merge(given, saved))
+}
+
+fn is_refused(login: &Login) -> Result<bool, Failure> {
+    let runtime = runtime::current_thread()?;
+    let is_refused = runtime.block_on(login.is_refused());
+    // Do not wait for a DNS lookup.
+    runtime.shutdown_background();
+    Ok(is_refused)
 }
 
 fn cluster_ca(connection: &ConnectionOptions) -> Result<Option<PathBuf>, Failure> {
