@@ -53,3 +53,21 @@ fn standard_output_must_not_be_the_database() {
     let export = Process::spawn(dir.command("export r.db").stdout(database).stderr(Stdio::piped()));
     export.finish().assert_error(2, "belongs to a database");
 }
+
+#[test]
+fn the_extension_selects_the_format_unless_an_option_does() {
+    let dir = with_database(1);
+    for name in ["x.xlsx", "x.parquet", "x.csv.gz", "x.TSV"] {
+        dir.run(&format!("export r.db -o {name}")).assert_error(2, "ends in .csv");
+        assert!(!dir.path(name).exists());
+    }
+    for (arguments, name, start) in [
+        ("-o", "x.json", "["),
+        ("--json -o", "a", "["),
+        ("--format json -o", "b", "["),
+        ("--csv -o", "x.xls", "time,"),
+    ] {
+        dir.succeed(&format!("export r.db {arguments} {name}"));
+        assert!(dir.read(name).starts_with(start), "{name}");
+    }
+}

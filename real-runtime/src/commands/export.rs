@@ -1,4 +1,4 @@
-//! `quorate export`: writes the messages in a recorder's database as CSV or JSON lines.
+//! `quorate export`: writes the messages in a recorder's database as CSV or JSON.
 
 use broker_core::TopicFilter;
 use clap::{Args, ValueEnum};
@@ -13,7 +13,13 @@ const AFTER_HELP: &str = "\
     Examples:\n  quorate export readings.db 'lab/+/temperature' --since 1d\n  \
     quorate export readings.db --since yesterday --until today --all-fields --excel -o day.csv";
 
-/// Write recorded messages as CSV or JSON lines, oldest first
+/// The extensions of formats that the export cannot write.
+const UNSUPPORTED_EXTENSIONS: &[&str] = &[
+    "7z", "arrow", "bz2", "db", "feather", "gz", "h5", "hdf5", "html", "mat", "npy", "ods", "parquet", "pdf",
+    "pkl", "sqlite", "tsv", "xls", "xlsx", "xml", "xz", "zip", "zst",
+];
+
+/// Write recorded messages as CSV or JSON, oldest first
 #[derive(Args)]
 #[command(after_help = AFTER_HELP)]
 pub(crate) struct Options {
@@ -41,9 +47,15 @@ pub(crate) struct Options {
     /// Add the columns qos, retain and properties
     #[arg(long)]
     properties: bool,
-    /// The format; by default csv, or jsonl if the output file ends in .jsonl or .ndjson
+    /// The format; by default csv, unless the output file ends in .json, .jsonl or .ndjson
     #[arg(long, value_name = "FORMAT")]
     format: Option<FormatName>,
+    /// The same as --format csv
+    #[arg(long, conflicts_with_all = ["format", "json"])]
+    csv: bool,
+    /// The same as --format json
+    #[arg(long, conflicts_with = "format")]
+    json: bool,
     /// Keep payloads and text exactly as received, for programs; unsafe in a spreadsheet
     #[arg(long)]
     raw: bool,
@@ -61,6 +73,7 @@ pub(crate) struct Options {
 #[derive(Clone, Copy, ValueEnum)]
 enum FormatName {
     Csv,
+    Json,
     Jsonl,
 }
 
@@ -92,15 +105,33 @@ pub(super) fn execute(options: &Options) -> Result<(), Failure> {
 }
 
 fn format(options: &Options) -> Result<Format, Failure> {
-    let extension = options.output.as_ref().and_then(|path| path.extension()?.to_str());
-    let implied =
-        if matches!(extension, Some("jsonl" | "ndjson")) { FormatName::Jsonl } else { FormatName::Csv };
-    match options.format.unwrap_or(implied) {
+    let name = match options.format {
+        Some(name) => name,
+        None if options.csv => FormatName::Csv,
+        None if options.json => FormatName::Json,
+        None => implied_format(options)?,
+    };
+    match name {
         FormatName::Csv => Ok(Format::Csv { has_bom: options.excel, has_semicolons: options.semicolon }),
-        FormatName::Jsonl if options.excel || options.semicolon => {
-            Err(Failure::usage("--excel and --semicolon apply only to CSV; omit them for JSON lines"))
+        _ if options.excel || options.semicolon => {
+            Err(Failure::usage("--excel and --semicolon apply only to CSV; omit them for JSON"))
         }
+        FormatName::Json => Ok(Format::JsonArray),
         FormatName::Jsonl => Ok(Format::JsonLines),
+    }
+}
+
+/// The format that the name of the output file implies.
+fn implied_format(options: &Options) -> Result<FormatName, Failure> {
+    let extension = options.output.as_ref().and_then(|path| path.extension()?.to_str());
+    match extension.unwrap_or_default().to_ascii_lowercase().as_str() {
+        "json" => Ok(FormatName::Json),
+        "jsonl" | "ndjson" => Ok(FormatName::Jsonl),
+        other if UNSUPPORTED_EXTENSIONS.contains(&other) => Err(Failure::usage(format!(
+            "cannot write a .{other} file; choose a name that ends in .csv (with --excel for a spreadsheet), \
+             .json or .jsonl, or omit -o and pipe the output to a program such as gzip"
+        ))),
+        _ => Ok(FormatName::Csv),
     }
 }
 

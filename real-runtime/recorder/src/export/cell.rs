@@ -45,6 +45,25 @@ pub(super) fn as_text(payload: &[u8]) -> Option<&str> {
     std::str::from_utf8(payload).ok().filter(|text| !text.contains(is_control))
 }
 
+/// Recovers a number or JSON from a payload with a byte order mark, trailing NUL bytes or Latin-1 characters.
+/// Returns `None` for any other payload.
+pub(super) fn repair(payload: &[u8]) -> Option<String> {
+    let mut bytes = payload.strip_prefix(b"\xef\xbb\xbf").unwrap_or(payload);
+    while let [rest @ .., 0] = bytes {
+        bytes = rest;
+    }
+    if bytes.len() == payload.len() && std::str::from_utf8(bytes).is_ok() {
+        return None;
+    }
+    let mut text = String::new();
+    for chunk in bytes.utf8_chunks() {
+        text.push_str(chunk.valid());
+        text.extend(chunk.invalid().iter().copied().map(char::from));
+    }
+    let is_value = !text.contains(is_control) && !matches!(Cell::from_payload(&text), Cell::Text(_));
+    is_value.then_some(text)
+}
+
 /// Whether `character` is a control character other than a tab or a line break.
 pub(super) fn is_control(character: char) -> bool {
     character.is_control() && !matches!(character, '\t' | '\n' | '\r')

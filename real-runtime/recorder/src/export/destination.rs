@@ -9,8 +9,8 @@ use std::os::fd::AsFd as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-/// The suffixes of the files of an SQLite database.
-const SUFFIXES: [&str; 4] = ["", "-wal", "-shm", "-journal"];
+/// The suffixes of the files of an SQLite database, and of the recorder's lock and credentials.
+const SUFFIXES: [&str; 6] = ["", "-wal", "-shm", "-journal", "-lock", ".login"];
 
 /// A file, or standard output.
 pub(super) struct Destination<'a>(Option<&'a Path>);
@@ -50,12 +50,15 @@ fn stdout() -> io::Result<File> {
 }
 
 fn is_part_of(output: &Metadata, database: &Path) -> bool {
-    let Ok(database) = fs::canonicalize(database) else { return false };
-    let mut files = SUFFIXES.iter().filter_map(|suffix| fs::metadata(with_suffix(&database, suffix)).ok());
+    // SQLite resolves a symbolic link, but the login file is beside the link.
+    let Ok(resolved) = fs::canonicalize(database) else { return false };
+    let paths =
+        SUFFIXES.iter().flat_map(|suffix| [with_suffix(database, suffix), with_suffix(&resolved, suffix)]);
+    let mut files = paths.filter_map(|path| fs::metadata(path).ok());
     files.any(|file| (file.dev(), file.ino()) == (output.dev(), output.ino()))
 }
 
-/// Whether `path` is any SQLite database, or a name that SQLite reserves beside one.
+/// Whether `path` is any SQLite database, or a name that is reserved beside one.
 fn names_a_database(path: &Path) -> bool {
     let text = path.to_string_lossy();
     SUFFIXES.iter().filter_map(|suffix| text.strip_suffix(suffix)).map(Path::new).any(|database| {

@@ -76,7 +76,9 @@ pub(super) struct Discovery {
 
 impl Discovery {
     pub(super) fn add(&mut self, payload: &[u8]) -> Result<(), ExportError> {
-        if let Some(Cell::Json(json)) = cell::as_text(payload).map(Cell::from_payload)
+        let repaired = cell::repair(payload);
+        let text = repaired.as_deref().or_else(|| cell::as_text(payload));
+        if let Some(Cell::Json(json)) = text.map(Cell::from_payload)
             && json.starts_with('{')
         {
             walk(&json, &mut String::new(), &mut |name, value| {

@@ -1,4 +1,4 @@
-//! Exports recorded messages as CSV or JSON lines.
+//! Exports recorded messages as CSV or JSON.
 //!
 //! ```text
 //! reader -> scan -> cell, fields -> table (with spreadsheet) -> destination
@@ -97,9 +97,9 @@ impl<'a> Export<'a> {
         let Export { request, reader, selection, columns } = self;
         let mut table = TableWriter::start(output, &request.layout, columns, is_terminal)?;
         let outcome = selection.scan(reader, &mut |message| table.write(message))?;
-        table.finish()?;
+        let counts = table.finish()?;
         reader.read(|connection| {
-            warnings::collect(connection, selection, outcome, columns, &request.layout.zone)
+            warnings::collect(connection, selection, outcome, counts, columns, &request.layout.zone)
         })
     }
 }

@@ -64,6 +64,8 @@ pub(super) struct Topic {
 pub(super) struct Selection {
     /// The topics that match a filter.
     pub(super) topics: Vec<Topic>,
+    /// The filters that match no topic.
+    pub(super) unmatched: Vec<TopicFilter>,
     pub(super) range: TimeRange,
     /// The last message that was indexed when the export started. Staged messages have higher numbers.
     last_id: i64,
@@ -84,13 +86,16 @@ impl Selection {
     ) -> rusqlite::Result<Self> {
         let last_id =
             connection.query_row("SELECT coalesce(max(id), 0) FROM messages", [], |row| row.get(0))?;
-        let mut selection = Selection { topics: Vec::new(), range, last_id };
+        let mut selection = Selection { topics: Vec::new(), unmatched: filters.to_vec(), range, last_id };
         let mut staged = staged_keys(connection, range)?;
         let start = Key { arrived_ms: range.since_ms, id: i64::MIN };
         let mut statement = connection.prepare("SELECT id, name FROM topics")?;
         for topic in statement.query_map([], |row| Ok((row.get(0)?, row.get::<_, String>(1)?)))? {
             let (id, name) = topic?;
-            let matches = |topic: TopicName| filters.iter().any(|filter| filter.matches(&topic));
+            let matches = |topic: TopicName| {
+                selection.unmatched.retain(|filter| !filter.matches(&topic));
+                filters.iter().any(|filter| filter.matches(&topic))
+            };
             if filters.is_empty() || TopicName::parse(name.as_str().into()).is_ok_and(matches) {
                 let first = selection.keys(connection, id, start, 1)?.pop_front();
                 selection.topics.push(Topic {

@@ -1,4 +1,4 @@
-//! Lays out the columns, and encodes rows as CSV or JSON lines.
+//! Lays out the columns, and encodes rows as CSV or JSON.
 
 use super::cell::{self, Cell};
 use super::error::ExportError;
@@ -30,6 +30,8 @@ pub enum Format {
     },
     /// A JSON object for each message.
     JsonLines,
+    /// One JSON array, with an object for each message.
+    JsonArray,
 }
 
 /// The presentation of the rows.
@@ -45,16 +47,26 @@ pub struct Layout {
     pub is_raw: bool,
 }
 
+/// Counts the payloads that were written in Base64.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Base64Counts {
+    /// The column `payload` is empty.
+    pub(super) binary: u64,
+    /// The column `payload` has the repaired text.
+    pub(super) repaired: u64,
+}
+
 pub(super) struct TableWriter<'a> {
     layout: &'a Layout,
     fields: &'a mut FieldColumns,
     encoder: Encoder<'a>,
     is_terminal: bool,
+    counts: Base64Counts,
 }
 
 enum Encoder<'a> {
     Csv { writer: Box<csv::Writer<&'a mut dyn Write>>, has_decimal_comma: bool },
-    JsonLines { writer: BufWriter<&'a mut dyn Write>, quoted_names: Vec<String> },
+    Json { writer: BufWriter<&'a mut dyn Write>, quoted_names: Vec<String>, has_rows: bool },
 }
 
 impl<'a> TableWriter<'a> {
@@ -66,11 +78,12 @@ impl<'a> TableWriter<'a> {
         is_terminal: bool,
     ) -> Result<Self, ExportError> {
         let names = column_names(fields, layout.has_properties);
+        let counts = Base64Counts::default();
         let Format::Csv { has_bom, has_semicolons } = layout.format else {
             let writer = BufWriter::with_capacity(BUFFER_BYTES, output);
-            let encoder =
-                Encoder::JsonLines { writer, quoted_names: names.iter().map(|name| quote(name)).collect() };
-            return Ok(TableWriter { layout, fields, encoder, is_terminal });
+            let quoted_names = names.iter().map(|name| quote(name)).collect();
+            let encoder = Encoder::Json { writer, quoted_names, has_rows: false };
+            return Ok(TableWriter { layout, fields, encoder, is_terminal, counts });
         };
         if has_bom {
             output.write_all("\u{feff}".as_bytes()).map_err(ExportError::Write)?;
@@ -82,7 +95,7 @@ impl<'a> TableWriter<'a> {
             .buffer_capacity(BUFFER_BYTES)
             .from_writer(output);
         let encoder = Encoder::Csv { writer: Box::new(writer), has_decimal_comma: has_semicolons };
-        let mut table = TableWriter { layout, fields, encoder, is_terminal };
+        let mut table = TableWriter { layout, fields, encoder, is_terminal, counts };
         let header: Vec<_> = names.into_iter().map(|name| Cell::Text(name.into())).collect();
         table.write_row(&header).map_err(ExportError::Write)?;
         Ok(table)
@@ -92,13 +105,22 @@ impl<'a> TableWriter<'a> {
         let time = time::format(message.arrived_ms, &self.layout.zone)
             .ok_or(ExportError::InvalidTime(message.arrived_ms))?;
         let text = cell::as_text(&message.payload);
-        let payload = text.map_or(Cell::Missing, Cell::from_payload);
+        let repaired = cell::repair(&message.payload);
+        let payload = repaired.as_deref().or(text).map_or(Cell::Missing, Cell::from_payload);
         let mut row = vec![Cell::Text(time.into()), Cell::Text(message.topic.into())];
         row.extend(self.fields.extract(&payload));
+        let encoded = || Cell::Text(STANDARD.encode(&message.payload).into());
         row.extend(match text {
             Some(text) if self.layout.is_raw => [Cell::Text(text.into()), Cell::Missing],
+            _ if repaired.is_some() && !self.layout.is_raw => {
+                self.counts.repaired += 1;
+                [payload.clone(), encoded()]
+            }
             Some(_) => [payload.clone(), Cell::Missing],
-            None => [Cell::Missing, Cell::Text(STANDARD.encode(&message.payload).into())],
+            None => {
+                self.counts.binary += 1;
+                [Cell::Missing, encoded()]
+            }
         });
         if self.layout.has_properties {
             row.extend([
@@ -110,12 +132,17 @@ impl<'a> TableWriter<'a> {
         self.write_row(&row).map_err(ExportError::Write)
     }
 
-    pub(super) fn finish(self) -> Result<(), ExportError> {
+    pub(super) fn finish(self) -> Result<Base64Counts, ExportError> {
         let result = match self.encoder {
             Encoder::Csv { mut writer, .. } => writer.flush(),
-            Encoder::JsonLines { mut writer, .. } => writer.flush(),
+            Encoder::Json { mut writer, has_rows, .. } if self.layout.format == Format::JsonArray => {
+                let end = if has_rows { b"\n]\n" } else { b"[]\n" };
+                writer.write_all(end).and_then(|()| writer.flush())
+            }
+            Encoder::Json { mut writer, .. } => writer.flush(),
         };
-        result.map_err(ExportError::Write)
+        result.map_err(ExportError::Write)?;
+        Ok(self.counts)
     }
 
     fn write_row(&mut self, row: &[Cell<'_>]) -> io::Result<()> {
@@ -128,12 +155,18 @@ impl<'a> TableWriter<'a> {
                 }
                 writer.write_record(None::<&[u8]>).map_err(io_error)
             }
-            Encoder::JsonLines { writer, quoted_names } => {
+            Encoder::Json { writer, quoted_names, has_rows } => {
                 let mut line = String::new();
                 for (name, cell) in quoted_names.iter().zip(row) {
                     line.extend([if line.is_empty() { "{" } else { "," }, name, ":", &json_text(cell)]);
                 }
-                writeln!(writer, "{}}}", escape_json(&line))
+                let (before, after) = match self.layout.format {
+                    Format::JsonArray if *has_rows => (",\n", ""),
+                    Format::JsonArray => ("[\n", ""),
+                    Format::JsonLines | Format::Csv { .. } => ("", "\n"),
+                };
+                *has_rows = true;
+                write!(writer, "{before}{}}}{after}", escape_json(&line))
             }
         }
     }

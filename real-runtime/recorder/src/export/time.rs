@@ -70,7 +70,7 @@ pub fn parse_zone(text: &str) -> Result<TimeZone, Failure> {
 
 fn parse_ms(text: &str, zone: &TimeZone, now: SystemTime) -> Option<i64> {
     let now = Timestamp::try_from(now).ok()?;
-    if let Ok(age_ms @ 0..) = duration::parse_exact(text, MILLISECOND) {
+    if let Some(age_ms @ 0..) = parse_age_ms(text) {
         return now.as_millisecond().checked_sub(age_ms.try_into().ok()?);
     }
     if let Ok(time) = text.parse::<Timestamp>() {
@@ -86,6 +86,14 @@ fn parse_ms(text: &str, zone: &TimeZone, now: SystemTime) -> Option<i64> {
         _ => text.parse().ok()?,
     };
     Some(zone.to_timestamp(civil).ok()?.as_millisecond())
+}
+
+/// Parses a duration, or a number of weeks.
+fn parse_age_ms(text: &str) -> Option<i128> {
+    match text.strip_suffix('w') {
+        Some(weeks) => duration::parse_exact(&format!("{weeks}d"), MILLISECOND).ok()?.checked_mul(7),
+        None => duration::parse_exact(text, MILLISECOND).ok(),
+    }
 }
 
 /// Formats a time in ISO 8601. It always has three decimals, because pandas expects one format in a column.

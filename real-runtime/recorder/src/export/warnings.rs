@@ -1,7 +1,8 @@
-//! Explains why an export is empty, or may lack messages.
+//! Explains why an export is empty, or may lack messages or values.
 
 use super::fields::FieldColumns;
 use super::scan::{Outcome, Selection};
+use super::table::Base64Counts;
 use super::time::{TimeRange, describe};
 use jiff::tz::TimeZone;
 use quorate_common::escape::plain;
@@ -14,10 +15,26 @@ pub(super) fn collect(
     connection: &Connection,
     selection: &Selection,
     outcome: Outcome,
+    counts: Base64Counts,
     columns: &FieldColumns,
     zone: &TimeZone,
 ) -> rusqlite::Result<Vec<String>> {
     let mut warnings = gaps(connection, selection.range, zone)?;
+    warnings.extend(selection.unmatched.iter().map(|filter| describe_unmatched(filter.as_str())));
+    if counts.repaired > 0 {
+        warnings.push(format!(
+            "a byte order mark, trailing NUL bytes or Latin-1 text had to be repaired in {} of the payloads; \
+             payload_base64 has the exact bytes",
+            counts.repaired
+        ));
+    }
+    if counts.binary > 0 {
+        warnings.push(format!(
+            "the column payload is empty in {} of the rows, because the payload is not UTF-8 or has a control \
+             character such as NUL; payload_base64 has the exact bytes",
+            counts.binary
+        ));
+    }
     if outcome.has_deletions {
         warnings.push(
             "some messages were deleted before the export reached them, probably by the recorder's retention"
@@ -32,6 +49,11 @@ pub(super) fn collect(
         warnings.push(format!("the export is empty: {}", explain_empty(connection, selection, zone)?));
     }
     Ok(warnings)
+}
+
+fn describe_unmatched(filter: &str) -> String {
+    let hint = if filter.contains('.') { "; if it is the output file, put -o before it" } else { "" };
+    format!("no recorded topic matches the filter {filter:?}{hint}")
 }
 
 /// Describes the recorder's gaps that overlap `range`.

@@ -47,3 +47,16 @@ fn the_output_never_replaces_a_database() {
     }
     assert_eq!(fixture.column("time").len(), 3);
 }
+
+#[test]
+fn the_output_never_replaces_the_login_file() {
+    let fixture = Fixture::sample(3);
+    let (login, link) =
+        (with_suffix(&fixture.request.database, ".login"), fixture.dir.path().join("link.csv"));
+    fs::write(&login, "secret").unwrap();
+    fs::hard_link(&login, &link).unwrap();
+    for output in [&login, &link] {
+        assert_eq!(run(&fixture.request, Some(output)).unwrap_err().status(), 2);
+    }
+    assert_eq!(fs::read(&login).unwrap(), b"secret");
+}

@@ -137,3 +137,28 @@ fn a_terminal_receives_no_control_characters() {
         );
     }
 }
+
+#[test]
+fn repaired_payloads_have_values_and_keep_their_bytes() {
+    let payloads: [&[u8]; 5] =
+        [b"{\"t\":1}\0", b"\xef\xbb\xbf{\"t\":2}", b"{\"t\":\"\xb0C\"}", b"21.5\0\0", b"A\xb0\0"];
+    let mut fixture = Fixture::with_payloads(&payloads);
+    fixture.request.fields = Fields::All;
+    assert_eq!(fixture.column("t"), ["1", "2", "°C", "", ""]);
+    assert_eq!(fixture.column("payload")[3..], ["21.5", ""]);
+    assert_eq!(fixture.column("payload_base64"), payloads.map(|bytes| STANDARD.encode(bytes)));
+    let (_, warnings) = fixture.export();
+    assert!(warnings.contains("repaired in 4 of") && warnings.contains("empty in 1 of"), "{warnings}");
+    fixture.request.layout.is_raw = true;
+    assert_eq!(fixture.column("t"), ["1", "2", "°C", "", ""]);
+}
+
+#[test]
+fn a_json_array_is_valid_with_any_number_of_rows() {
+    for rows in 0..3_u8 {
+        let mut fixture = Fixture::sample(rows.into());
+        fixture.request.layout.format = Format::JsonArray;
+        let array: Vec<Value> = serde_json::from_str(&fixture.export().0).unwrap();
+        assert_eq!(array.len(), usize::from(rows));
+    }
+}

@@ -140,6 +140,7 @@ fn times_are_read_in_the_zone_across_a_change_to_summer_time() {
     let now = "2027-03-28T22:30Z".parse::<Timestamp>().unwrap().try_into().unwrap();
     for (text, expected) in [
         ("1d", "2027-03-27T23:30:00.000+01:00"),
+        ("1w", "2027-03-21T23:30:00.000+01:00"),
         ("today", "2027-03-29T00:00:00.000+02:00"),
         ("yesterday", "2027-03-28T00:00:00.000+01:00"),
         ("2027-01-31", "2027-01-31T00:00:00.000+01:00"),
@@ -152,4 +153,13 @@ fn times_are_read_in_the_zone_across_a_change_to_summer_time() {
     for text in ["", "2027", "-1d", "2027-02-30", "1/2/2027", "2027-01-31T08:00[Asia/Tokyo]", "now"] {
         assert!(TimeRange::parse(Some(text), Some("now"), &zone, now).is_err(), "{text}");
     }
+}
+
+#[test]
+fn each_filter_without_a_topic_is_reported() {
+    let mut fixture = Fixture::sample(3);
+    fixture.select("# lab/# typo/+ out.csv", "2027-01-01", "2027-01-02");
+    let (_, warnings) = fixture.export();
+    assert_eq!(warnings.lines().count(), 2, "{warnings}");
+    assert!(warnings.contains("typo/+") && warnings.ends_with("put -o before it"), "{warnings}");
 }
