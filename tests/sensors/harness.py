@@ -205,6 +205,6 @@ class Lab:
         def has_status() -> bool:
             items = json.loads(self.quorate("retained", "list", "lab/+/status", "--json"))["items"]
             retained = {item["topic"]: item["text"] for item in items}
-            return all(retained.get(f"lab/{sensor.name}/status") == status for sensor in sensors)
+            return all(re.fullmatch(status, retained.get(f"lab/{one.name}/status", "")) for one in sensors)
 
         wait_until(f"the retained status of the sensors is {status}", has_status)

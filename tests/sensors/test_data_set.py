@@ -47,8 +47,8 @@ class DataSet(unittest.TestCase):
             self.lab.wait_until_ready()
             self.lab.wait_until_recorded(self.sensors)
 
-        # A repeat could still be on its way. A sensor reports `online` only after its resend.
-        self.lab.wait_for_status(self.sensors, "online")
+        # A repeat could still be on its way. A sensor reports its status only after its resend.
+        self.lab.wait_for_status(self.sensors, "the measurement failed: .*")
         wait_until("the recorder's queue is empty", self.queues_are_empty)
         self.lab.recorder.stop()
         rows = self.lab.export()

@@ -6,9 +6,9 @@ import unittest
 from pathlib import Path
 
 from checker import violations
-from harness import INTERPRETERS, Lab, Sensor, wait_for_readings, wait_until
+from harness import INTERPRETERS, Lab, Sensor, end_measurements, wait_for_readings, wait_until
 
-CASES = ["ca", "host", "password", "overflow", "reboot", "idle", "stop", "unreachable"]
+CASES = ["ca", "host", "password", "overflow", "reboot", "idle", "stop", "unreachable", "failing"]
 
 
 class Sensors(unittest.TestCase):
@@ -45,13 +45,33 @@ class Sensors(unittest.TestCase):
 
     def test_a_refused_sensor_says_why_and_backs_off_with_jitter(self) -> None:
         sensors = self.start("password", password="wrong")
-        self.expect_refusal(sensors, "refused the connection(?:: Bad user name| with return code 4)")
+        self.expect_refusal(sensors, "refused the connection: (?:Bad|wrong) user name or password")
         limits = [0.25, 0.5, 1, 2, 4]
         for sensor in sensors:
             delays = [float(delay) for delay in sensor.wait_for(r"retrying in (\S+) s", len(limits))]
             for delay, limit in zip(delays, limits, strict=False):
                 self.assertTrue(round(limit / 2, 2) <= delay <= limit, delays)
             self.assertNotEqual(delays[: len(limits)], limits)
+
+    def test_a_wrong_address_is_explained(self) -> None:
+        self.expect_refusal(self.start("closed", brokers=["127.0.0.1:1"]), "[Cc]onnection refused")
+        self.expect_refusal(self.start("plain", kinds=("micropython",), ca_file=None), "needs TLS")
+        for sensor in self.start("portless", brokers=["127.0.0.1"]):
+            sensor.expect_exit(1)
+            self.assertTrue(sensor.logged("as HOST:PORT"))
+
+    def test_a_failed_measurement_is_in_the_status_and_a_bug_is_in_the_log(self) -> None:
+        sensors = self.start("failing", timeout_s=4)
+        self.lab.wait_for_status(sensors, "online")
+        end_measurements(sensors)
+        self.lab.wait_for_status(sensors, "the measurement failed: .*paused.*")
+        for sensor in sensors:
+            sensor.pause_file.unlink()
+        self.lab.wait_for_status(sensors, "online")
+        for sensor in sensors:
+            sensor.log.with_name("broken").touch()
+            sensor.expect_exit(1)
+            self.assertTrue(sensor.logged("^RuntimeError: broken"))
 
     def test_connection_attempts_time_out_and_leak_no_socket(self) -> None:
         # Linux drops the connection requests to a listener whose backlog is full.

@@ -23,6 +23,8 @@ CONNECT, PUBLISH_QOS1, DUP, RETAIN = 0x10, 0x32, 0x08, 0x01
 CONNACK, PUBACK, PINGREQ, PINGRESP = b"\x20\x02", b"\x40\x02", b"\xc0\x00", b"\xd0\x00"
 # A user name, a password, a retained will with QoS 1, and a persistent session.
 CONNECT_FLAGS = 0b1110_1100
+REFUSALS = {3: "server unavailable", 4: "wrong user name or password", 5: "not authorized"}
+TLS_ALERT = b"\x15\x03"
 # Some boards count time from the year 2000.
 EPOCH_MS = 946_684_800_000 if time.gmtime(0)[0] == 2000 else 0
 
@@ -42,6 +44,7 @@ class Sensor:
         self.buffer_max: int = settings.get("buffer_max", 300)
         self.buffer: list[str] = []
         self.sampled = asyncio.Event()
+        self.status = "online"
         self.in_flight: tuple[str, str, int] | None = None
         self.packet_id = 1
         self.backoff_s = BACKOFF_MIN_S
@@ -59,8 +62,10 @@ class Sensor:
             try:
                 values = measure()
             except OSError as error:
-                print("the measurement failed:", repr(error))
+                self.status = f"the measurement failed: {describe(error)}"
+                print(self.status)
                 continue
+            self.status = "online"
             seq += 1
             if len(self.buffer) >= self.buffer_max:
                 dropped += 1
@@ -84,7 +89,7 @@ class Sensor:
                 # Jitter keeps the sensors of a failed node from reconnecting all at once.
                 delay_s = self.backoff_s * (0.5 + random_int(1) / 510)
                 self.backoff_s = min(2 * self.backoff_s, BACKOFF_MAX_S)
-                print(f"{brokers[index]} failed: {error!r}; retrying in {delay_s:.2f} s")
+                print(f"{brokers[index]} failed: {describe(error)}; retrying in {delay_s:.2f} s")
                 await asyncio.sleep(delay_s)
             gc.collect()  # Frees the old connection before the next handshake needs its memory.
 
@@ -111,15 +116,21 @@ class Sensor:
         fields = strings(self.name, f"{self.topic}/status", "offline", self.name, self.password)
         _session_present, code = await self.request(packet(CONNECT, header + fields), CONNACK)
         if code:
-            raise OSError(f"the broker refused the connection with return code {code}")
+            raise OSError(f"the broker refused the connection: {REFUSALS.get(code, code)}")
         if self.in_flight:
             subtopic, payload, flags = self.in_flight
             print("resending", payload)
             await self.publish(subtopic, payload, flags | DUP)
-        await self.publish("status", "online", RETAIN)
+        await self.publish_status()
+
+    async def publish_status(self) -> None:
+        self.reported = self.status
+        await self.publish("status", self.status, RETAIN)
 
     async def publish_readings(self) -> None:
         while True:
+            if self.reported != self.status:
+                await self.publish_status()
             while self.buffer:
                 await self.publish("reading", self.buffer.pop(0))
                 self.backoff_s = BACKOFF_MIN_S
@@ -141,6 +152,8 @@ class Sensor:
         """Sends a packet, and returns the body of the response, which must begin with `expected`."""
         # A frozen node keeps its connections open, so only a timeout detects it.
         response = await asyncio.wait_for(exchange(self.stream, data, 2 + expected[1]), self.timeout_s)
+        if response.startswith(TLS_ALERT):
+            raise OSError("this port needs TLS; set ca_file")
         if not response.startswith(expected):
             raise OSError(f"expected {expected!r} from the broker, but received {response!r}")
         return response[2:]
@@ -173,6 +186,12 @@ async def exchange(stream: ssl.SSLSocket, data: bytes, response_bytes: int) -> b
     return response
 
 
+def describe(error: Exception) -> str:
+    if error.args == (errno.ECONNREFUSED,):
+        return "connection refused"
+    return str(error).strip() or repr(error)
+
+
 def packet(first_byte: int, body: bytes) -> bytes:
     header, length = [first_byte], len(body)
     while length > 127:
@@ -192,10 +211,13 @@ def random_int(size_bytes: int) -> int:
 def main(path: str = "sensor.json", *brokers: str) -> None:
     with open(path) as file:
         settings = json.load(file)
+    addresses = list(brokers or settings["brokers"])
+    if not addresses or not all(":" in one and one.split(":")[-1].isdigit() for one in addresses):
+        raise ValueError(f"give each broker as HOST:PORT, such as 192.0.2.1:8883, not {addresses}")
     sensor = Sensor(settings)
 
     async def run() -> None:
-        await asyncio.gather(sensor.sample(), sensor.deliver(list(brokers or settings["brokers"])))
+        await asyncio.gather(sensor.sample(), sensor.deliver(addresses))
 
     asyncio.run(run())
 

@@ -31,6 +31,7 @@ class Sensor:
         self.timeout_s: int = settings.get("timeout_s", 10)
         # None marks the end of the readings.
         self.buffer: queue.Queue[str | None] = queue.Queue(settings.get("buffer_max", 100_000))
+        self.status = "online"
         self.in_flight: str | None = None
         self.backoff_s = BACKOFF_MIN_S
         self.stopping = threading.Event()
@@ -50,6 +51,7 @@ class Sensor:
             while not self.stopping.wait(self.interval_s):
                 try:
                     values = measure()
+                    self.status = "online"
                     seq += 1
                     header = {"boot": boot, "seq": seq, "measured_ms": time.time_ns() // 1_000_000}
                     self.buffer.put_nowait(json.dumps({**header, "dropped": dropped, **values}))
@@ -57,7 +59,8 @@ class Sensor:
                     dropped += 1
                     log(f"the buffer is full: dropped reading {seq}")
                 except OSError as error:
-                    log(f"the measurement failed: {error!r}")
+                    self.status = f"the measurement failed: {error!r}"
+                    log(self.status)
         finally:
             self.buffer.put(None)
 
@@ -80,9 +83,11 @@ class Sensor:
         self.client.connect(host, int(port), keepalive=self.timeout_s)
         # Paho resends the unacknowledged message after CONNACK. An earlier publish would overtake it.
         self.poll_until(lambda: self.client.is_connected() and self.in_flight is None)
-        self.publish("status", "online", retain=True)
+        self.publish("status", reported := self.status, retain=True)
         log(f"connected to {broker}")
         while True:
+            if reported != self.status:
+                self.publish("status", reported := self.status, retain=True)
             try:
                 reading = self.buffer.get(timeout=self.timeout_s / 4)
             except queue.Empty:
@@ -127,6 +132,9 @@ def log(line: str) -> None:
 def main(path: str = "sensor.json", *brokers: str) -> None:
     with open(path) as file:
         settings = json.load(file)
+    addresses = list(brokers or settings["brokers"])
+    if not addresses or not all(":" in one and one.split(":")[-1].isdigit() for one in addresses):
+        sys.exit(f"give each broker as HOST:PORT, such as 192.0.2.1:8883, not {addresses}")
     sensor = Sensor(settings)
 
     def stop(number: int, _frame: object) -> None:
@@ -135,8 +143,10 @@ def main(path: str = "sensor.json", *brokers: str) -> None:
 
     signal.signal(signal.SIGINT, stop)
     signal.signal(signal.SIGTERM, stop)
-    threading.Thread(target=sensor.sample, daemon=True).start()
-    sensor.deliver(list(brokers or settings["brokers"]))
+    sampler = threading.Thread(target=sensor.sample, daemon=True)
+    sampler.start()
+    sensor.deliver(addresses)
+    sampler.join()  # Lets the thread print its exception.
     sys.exit(0 if sensor.stopping.is_set() else 1)
 
 

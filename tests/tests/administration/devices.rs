@@ -122,6 +122,7 @@ fn tls_on_a_plaintext_port_is_a_problem_but_an_idle_health_check_is_not() {
         column(&ask(&nodes, 1, "devices problems"), "/problem/kind")
     };
     assert_eq!(kinds_after(b""), json!([]));
+    assert!(nodes.run("devices problems --config 1.toml").stderr.contains("no problems found"));
     assert_eq!(kinds_after(b"\x16\x03\x01\x02\x00\x01"), json!(["handshake"]));
 }
 

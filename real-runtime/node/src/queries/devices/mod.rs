@@ -143,6 +143,13 @@ impl DeviceView<'_> {
         let Counts { connects, published, denied, dropped } = record.counts();
         let connected_to = record.connected_to(self.reachable);
         let handshakes = self.devices.get(&handshake_record_name(&record.login.address));
+        // A handshake names only a host, so show it only if it can explain the device's problem.
+        let handshake = handshakes.and_then(attempts::last_failure).filter(|failure| {
+            problem.as_ref().is_some_and(|problem| {
+                problem.kind == diagnosis::Kind::Handshake
+                    || (problem.kind.is_absence() && record.last_seen_ms < failure.time_ms)
+            })
+        });
         Device {
             client: (*client).to_owned(),
             user: record.login.user.as_deref().map(str::to_owned),
@@ -154,7 +161,7 @@ impl DeviceView<'_> {
             last_publish: record.last_publish.as_ref().map(|last| self.occurrence(last.time_ms, &last.topic)),
             last_disconnect: record.last_disconnect.as_deref().map(incident),
             last_refusal: record.last_refusal().map(incident),
-            last_failed_handshake: handshakes.and_then(attempts::last_failure).map(incident),
+            last_failed_handshake: handshake.map(incident),
             connects,
             published,
             denied,

@@ -177,6 +177,18 @@ fn failed_handshakes_join_the_only_device_at_their_address() {
 }
 
 #[test]
+fn only_a_missing_device_shows_a_failed_handshake_from_its_host() {
+    let mut lab = Lab::new();
+    lab.session(("missing", "alice", 1), 20, 0, UnspecifiedError);
+    lab.connect(("healthy", "bob", 1));
+    lab.publish("healthy", "t", 20);
+    lab.fail_handshake(1);
+    let is_shown = |client: &str| lab.view().get(client).expect(client).last_failed_handshake.is_some();
+    assert!(is_shown("missing"));
+    assert!(!is_shown("healthy"));
+}
+
+#[test]
 fn a_refusal_is_listed_with_the_device_and_user_that_caused_it() {
     let mut lab = Lab::new();
     lab.session(("a", "alice", 1), 20, 0, UnspecifiedError);

@@ -11,6 +11,7 @@ use hyper::{Method, StatusCode};
 use quorate_common::admin_types::v1::List;
 use quorate_common::admin_types::v1::devices::{Device, Forgotten, Occurrence, PresenceTopics};
 use quorate_common::error::Failure;
+use quorate_common::output::write_stderr;
 use serde::Serialize;
 
 /// The number of unused users that are named below the table of problems.
@@ -107,7 +108,11 @@ fn problems(admin: &AdminOptions, search: Option<&str>, limit: ListLimit) -> Res
         let header = ["client", "last seen", "problem", "last incident", "user", "address", "cause"];
         list_table(list, true, header, problem_row)
             + &notes(unused_users.as_ref().and_then(describe_unused).as_slice())
-    })
+    })?;
+    if report.list.items.is_empty() && report.list.is_complete && !admin.format.json {
+        write_stderr(if search.is_some() { "no problem matches\n" } else { "no problems found\n" });
+    }
+    Ok(())
 }
 
 fn problem_row(device: &Device) -> [String; 7] {
