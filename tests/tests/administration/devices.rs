@@ -112,6 +112,33 @@ fn random_identifiers_have_one_row_that_all_nodes_forget() {
 }
 
 #[test]
+fn text_output_keeps_its_released_columns_and_lines() {
+    fn cells(line: &str) -> Vec<&str> {
+        line.split("  ").map(str::trim).filter(|cell| !cell.is_empty()).collect()
+    }
+    let nodes = secured(1);
+    let mut device = login(&nodes, 1, "sensor", "esp");
+    device.publish("Lab/t", "1");
+
+    let output = nodes.run("devices problems --config 1.toml").assert_success();
+    let rows: Vec<_> = output.stdout.lines().map(cells).collect();
+    assert_eq!(rows.len(), 2, "{rows:?}");
+    assert_eq!(rows[0], ["client", "last seen", "problem", "cause"]);
+    assert!(rows[1][3].ends_with("no rule matches"), "{rows:?}");
+    assert!(output.stderr.contains("1 user never connected: operator"), "{}", output.stderr);
+
+    let wide = nodes.succeed("devices problems --wide --config 1.toml");
+    assert_eq!(Vec::from_iter(wide.lines().map(|line| cells(line)[4])), ["user", "sensor"]);
+
+    let record = nodes.succeed("devices show esp --config 1.toml");
+    assert_eq!(
+        Vec::from_iter(record.lines().map(|line| cells(line)[0])).join(","),
+        "client,user,address,state,last seen,last publish,last close,last refusal,logins,published,denied,\
+         dropped,problem"
+    );
+}
+
+#[test]
 fn tls_on_a_plaintext_port_is_a_problem_but_an_idle_health_check_is_not() {
     let nodes =
         Cluster::builder(1).standalone_if_single().config("[limits]\nconnect_timeout_ms = 2000\n").start();

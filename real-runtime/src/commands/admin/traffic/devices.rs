@@ -34,6 +34,9 @@ enum Action {
         /// A part of the client identifier, user, address or last topic
         #[arg(long, value_name = "TEXT")]
         search: Option<String>,
+        /// Also show the age of the last incident, the user and the address
+        #[arg(long)]
+        wide: bool,
         #[command(flatten)]
         limit: ListLimit,
     },
@@ -78,7 +81,7 @@ struct ProblemReport {
 /// Runs the subcommand with its parsed arguments.
 pub(in crate::commands) fn execute(Options { admin, action }: &Options) -> Result<(), Failure> {
     match action {
-        Action::Problems { search, limit } => problems(admin, search.as_deref(), *limit),
+        Action::Problems { search, wide, limit } => problems(admin, search.as_deref(), *wide, *limit),
         Action::List { search, state, limit } => {
             list(admin, &with_query("/devices", &[("search", search), ("state", state)]), *limit)
         }
@@ -94,7 +97,12 @@ pub(in crate::commands) fn execute(Options { admin, action }: &Options) -> Resul
     }
 }
 
-fn problems(admin: &AdminOptions, search: Option<&str>, limit: ListLimit) -> Result<(), Failure> {
+fn problems(
+    admin: &AdminOptions,
+    search: Option<&str>,
+    is_wide: bool,
+    limit: ListLimit,
+) -> Result<(), Failure> {
     let mut api = admin.connect()?;
     let path = |route| with_query(route, &[("search", search)]);
     // A node of an earlier release has neither groups nor unused users. The empty page is refused at no cost.
@@ -104,15 +112,30 @@ fn problems(admin: &AdminOptions, search: Option<&str>, limit: ListLimit) -> Res
         list: api.list(&path(route), limit.get())?,
         unused_users: (!is_older).then(|| api.list(&path("/users/unused"), limit.get())).transpose()?,
     };
-    print_result(admin.format, &report, |ProblemReport { list, unused_users }| {
+    print_result(admin.format, &report, |ProblemReport { list, .. }| {
         let header = ["client", "last seen", "problem", "last incident", "user", "address", "cause"];
-        list_table(list, true, header, problem_row)
-            + &notes(unused_users.as_ref().and_then(describe_unused).as_slice())
+        if is_wide {
+            list_table(list, true, header, problem_row)
+        } else {
+            list_table(list, true, default_columns(header), |device| default_columns(problem_row(device)))
+        }
     })?;
-    if report.list.items.is_empty() && report.list.is_complete && !admin.format.json {
+    if admin.format.json {
+        return Ok(());
+    }
+    // These remarks go to standard error, because a script would count them as rows.
+    if report.list.items.is_empty() && report.list.is_complete {
         write_stderr(if search.is_some() { "no problem matches\n" } else { "no problems found\n" });
     }
+    if let Some(unused) = report.unused_users.as_ref().and_then(describe_unused) {
+        write_stderr(&format!("{}\n", notes(&[unused])));
+    }
     Ok(())
+}
+
+/// The released columns. Scripts read the rest of a line as the cause, so none can be appended either.
+fn default_columns<T>([client, last_seen, problem, _, _, _, cause]: [T; 7]) -> [T; 4] {
+    [client, last_seen, problem, cause]
 }
 
 fn problem_row(device: &Device) -> [String; 7] {
@@ -172,15 +195,14 @@ fn show(admin: &AdminOptions, client: &ClientId) -> Result<(), Failure> {
 }
 
 /// The fields that `quorate clients show` prints too.
-pub(super) fn history(device: &Device) -> [(&'static str, String); 9] {
+pub(super) fn history(device: &Device) -> Vec<(&'static str, String)> {
     let last = |last: &Option<Occurrence>| {
         or_dash(last.as_ref().map(|last| format!("{}: {}", ago(Some(last.age_s)), last.detail)))
     };
-    [
+    let mut lines = vec![
         ("last publish", last(&device.last_publish)),
         ("last close", last(&device.last_disconnect)),
         ("last refusal", last(&device.last_refusal)),
-        ("handshake", last(&device.last_failed_handshake)),
         ("logins", device.connects.to_string()),
         ("published", counted(device.published, "message")),
         ("denied", counted(device.denied, "request")),
@@ -189,7 +211,11 @@ pub(super) fn history(device: &Device) -> [(&'static str, String); 9] {
             "problem",
             or_dash(device.problem.as_ref().map(|problem| format!("{}: {}", problem.kind, problem.detail))),
         ),
-    ]
+    ];
+    if device.last_failed_handshake.is_some() {
+        lines.push(("handshake", last(&device.last_failed_handshake)));
+    }
+    lines
 }
 
 fn presence(admin: &AdminOptions, switch: Option<bool>) -> Result<(), Failure> {
