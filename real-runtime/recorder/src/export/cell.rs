@@ -38,6 +38,19 @@ impl<'a> Cell<'a> {
             _ => Cell::Json(json.into()),
         }
     }
+
+    /// Whether this cell differs from its payload `text`, which may be a binary reading such as `31 0a`.
+    pub(super) fn may_misrepresent(&self, text: &str) -> bool {
+        match self {
+            Cell::Missing => false,
+            Cell::Number(own) | Cell::Json(own) | Cell::Text(own) => *own != text && !self.has_fields(),
+        }
+    }
+
+    /// Whether this is a JSON object with a key. Binary readings often resemble numbers, but not objects.
+    fn has_fields(&self) -> bool {
+        matches!(self, Cell::Json(json) if json.starts_with('{') && json.contains(':'))
+    }
 }
 
 /// The text of `payload`, or `None` if it is binary.
@@ -45,8 +58,8 @@ pub(super) fn as_text(payload: &[u8]) -> Option<&str> {
     std::str::from_utf8(payload).ok().filter(|text| !text.contains(is_control))
 }
 
-/// Recovers a number or JSON from a payload with a byte order mark, trailing NUL bytes or Latin-1 characters.
-/// Returns `None` for any other payload.
+/// Recovers a JSON object from a payload with a byte order mark, trailing NUL bytes or Latin-1 characters.
+/// Returns `None` for any other payload: `31 00` is the C string `1`, but also the 16-bit integer 49.
 pub(super) fn repair(payload: &[u8]) -> Option<String> {
     let mut bytes = payload.strip_prefix(b"\xef\xbb\xbf").unwrap_or(payload);
     while let [rest @ .., 0] = bytes {
@@ -60,8 +73,8 @@ pub(super) fn repair(payload: &[u8]) -> Option<String> {
         text.push_str(chunk.valid());
         text.extend(chunk.invalid().iter().copied().map(char::from));
     }
-    let is_value = !text.contains(is_control) && !matches!(Cell::from_payload(&text), Cell::Text(_));
-    is_value.then_some(text)
+    let is_object = !text.contains(is_control) && Cell::from_payload(&text).has_fields();
+    is_object.then_some(text)
 }
 
 /// Whether `character` is a control character other than a tab or a line break.

@@ -54,6 +54,8 @@ pub(super) struct Base64Counts {
     pub(super) binary: u64,
     /// The column `payload` has the repaired text.
     pub(super) repaired: u64,
+    /// The column `payload` has the value without its padding.
+    pub(super) normalized: u64,
 }
 
 pub(super) struct TableWriter<'a> {
@@ -114,6 +116,10 @@ impl<'a> TableWriter<'a> {
             Some(text) if self.layout.is_raw => [Cell::Text(text.into()), Cell::Missing],
             _ if repaired.is_some() && !self.layout.is_raw => {
                 self.counts.repaired += 1;
+                [payload.clone(), encoded()]
+            }
+            Some(text) if payload.may_misrepresent(text) => {
+                self.counts.normalized += 1;
                 [payload.clone(), encoded()]
             }
             Some(_) => [payload.clone(), Cell::Missing],

@@ -28,6 +28,13 @@ pub(super) fn collect(
             counts.repaired
         ));
     }
+    if counts.normalized > 0 {
+        warnings.push(format!(
+            "white space, a plus sign or leading zeros were normalized in {} of the payloads; payload_base64 \
+             has the exact bytes",
+            counts.normalized
+        ));
+    }
     if counts.binary > 0 {
         warnings.push(format!(
             "the column payload is empty in {} of the rows, because the payload is not UTF-8 or has a control \

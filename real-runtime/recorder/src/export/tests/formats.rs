@@ -145,12 +145,39 @@ fn repaired_payloads_have_values_and_keep_their_bytes() {
     let mut fixture = Fixture::with_payloads(&payloads);
     fixture.request.fields = Fields::All;
     assert_eq!(fixture.column("t"), ["1", "2", "°C", "", ""]);
-    assert_eq!(fixture.column("payload")[3..], ["21.5", ""]);
+    assert_eq!(fixture.column("payload")[3..], ["", ""]);
     assert_eq!(fixture.column("payload_base64"), payloads.map(|bytes| STANDARD.encode(bytes)));
     let (_, warnings) = fixture.export();
-    assert!(warnings.contains("repaired in 4 of") && warnings.contains("empty in 1 of"), "{warnings}");
+    assert!(warnings.contains("repaired in 3 of") && warnings.contains("empty in 2 of"), "{warnings}");
     fixture.request.layout.is_raw = true;
     assert_eq!(fixture.column("t"), ["1", "2", "°C", "", ""]);
+}
+
+#[test]
+fn binary_readings_are_not_repaired_into_values() {
+    let payloads: [&[u8]; 5] = [b"1\0", b"1\0\0\0", b"1.5\0", b"{}\0\0", b"[1]\0"];
+    let fixture = Fixture::with_payloads(&payloads);
+    assert_eq!(fixture.column("payload"), [""; 5]);
+    let (_, warnings) = fixture.export();
+    assert!(warnings.contains("empty in 5 of") && !warnings.contains("repaired"), "{warnings}");
+}
+
+#[test]
+fn binary_readings_that_resemble_numbers_keep_their_bytes() {
+    let payloads: Vec<Vec<u8>> = (0..=255).flat_map(|byte| [vec![b'1', byte], vec![byte, b'1']]).collect();
+    let mut fixture = Fixture::with_payloads(&payloads);
+    fixture.request.layout.format = Format::JsonLines;
+    let decode = |line: &str| {
+        let row: Value = serde_json::from_str(line).unwrap();
+        match (&row["payload"], row["payload_base64"].as_str()) {
+            (_, Some(encoded)) => STANDARD.decode(encoded).unwrap(),
+            (Value::String(text), None) => text.as_bytes().to_vec(),
+            (number, None) => number.to_string().into_bytes(),
+        }
+    };
+    let (text, warnings) = fixture.export();
+    assert_eq!(text.lines().map(decode).collect::<Vec<_>>(), payloads);
+    assert!(warnings.contains("were normalized in"), "{warnings}");
 }
 
 #[test]
