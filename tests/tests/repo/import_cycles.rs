@@ -43,6 +43,7 @@ fn real_runtime_has_no_import_cycle() {
         "real-runtime/common",
         "real-runtime/loadgen",
         "real-runtime/node",
+        "real-runtime/recorder",
     ]
     .into_iter()
     .for_each(assert_acyclic);
