@@ -48,7 +48,10 @@ impl MemberCall for PullActivity {
 
 /// This node's position in the records of each other member.
 #[derive(Default)]
-pub(in crate::admin_api) struct AntiEntropy(RefCell<BTreeMap<NodeId, Cursor>>);
+pub(in crate::admin_api) struct AntiEntropy {
+    cursors: RefCell<BTreeMap<NodeId, Cursor>>,
+    stale: RefCell<Vec<NodeId>>,
+}
 
 impl AntiEntropy {
     /// Answers the other members' requests, and pulls periodically. Never returns.
@@ -80,7 +83,7 @@ impl AntiEntropy {
             // Members do not relay device records, and a lost member's last changes may have reached only
             // one. A step changes all records.
             if has_stepped || earlier_peers.iter().any(|peer| !peers.contains(peer)) {
-                self.0.borrow_mut().clear();
+                self.cursors.borrow_mut().clear();
             }
             records(node).devices.flush(started_ms, false);
             let results = self.pull_all(cluster, &responsive, &Flush::Nothing).await;
@@ -96,7 +99,7 @@ impl AntiEntropy {
                 let links: usize = responses.iter().map(|ballot| ballot.peers).sum();
                 if links < earlier_links && peers == earlier_peers && peers.len() + 1 < cluster.member_count()
                 {
-                    self.0.borrow_mut().clear();
+                    self.cursors.borrow_mut().clear();
                 }
                 earlier_links = links;
                 node.borrow_mut().alert_routing().silence_known_ms = is_reporter.then_some(started_ms);
@@ -108,8 +111,16 @@ impl AntiEntropy {
 
     /// Brings this node's records up to date for a query. Returns whether all members have responded.
     pub(in crate::admin_api) async fn refresh(&self, cluster: &Cluster<ProductionNet>, flush: Flush) -> bool {
-        let results = self.pull_all(cluster, &cluster.connected_peers(), &flush).await;
+        let peers = cluster.connected_peers();
+        let results = self.pull_all(cluster, &peers, &flush).await;
+        let failed = peers.iter().zip(&results).filter(|(_, result)| result.is_err());
+        *self.stale.borrow_mut() = failed.map(|(peer, _)| *peer).collect();
         results.iter().flatten().count() + 1 >= cluster.member_count()
+    }
+
+    /// The members that had a link, but did not respond to the last [`Self::refresh`].
+    pub(in crate::admin_api) fn stale_members(&self) -> Vec<NodeId> {
+        self.stale.borrow().clone()
     }
 
     async fn pull_all(
@@ -128,7 +139,7 @@ impl AntiEntropy {
         peer: NodeId,
         flush: &Flush,
     ) -> Result<Ballot, String> {
-        let (mut cursor, mut has_begun) = (*self.0.borrow_mut().entry(peer).or_default(), false);
+        let (mut cursor, mut has_begun) = (*self.cursors.borrow_mut().entry(peer).or_default(), false);
         loop {
             has_begun |= !cursor.has_more();
             let flush = if cursor.has_more() { Flush::Nothing } else { flush.clone() };
@@ -141,7 +152,8 @@ impl AntiEntropy {
             }
             import(cluster.node(), page.as_bytes()).map_err(|error| error.to_string())?;
             // Keep a concurrent reset, or the progress of a concurrent pull.
-            if let Some(stored) = self.0.borrow_mut().get_mut(&peer).filter(|stored| **stored == cursor) {
+            if let Some(stored) = self.cursors.borrow_mut().get_mut(&peer).filter(|stored| **stored == cursor)
+            {
                 *stored = next;
             }
             cursor = next;

@@ -34,7 +34,7 @@ pub(super) enum Kind {
     Closed,
     Denied,
     RebootLoop,
-    /// The connection has timed out, or its node is unreachable.
+    /// The connection has timed out, or its node is unreachable or has restarted.
     Lost,
     Dropped,
     Silent,
@@ -103,7 +103,7 @@ impl<'r> DeviceView<'r> {
             .or_else(|| self.reboot_loop(&[record]))
             .or_else(|| self.lost_connection(record))
             .or_else(|| self.missed_messages(record))
-            .or_else(|| self.silence(client, record))
+            .or_else(|| self.silence(client, record).and_then(|silence| self.confirm(record, silence)))
     }
 
     pub(super) fn is_retired(&self, client: &str, record: &DeviceRecord) -> bool {
@@ -273,6 +273,20 @@ impl<'r> DeviceView<'r> {
                 Problem::new(Kind::Silent, record, last.time_ms, detail)
             },
         )
+    }
+
+    /// Only a device's own node knows its latest messages, so that node must confirm a `silence`.
+    fn confirm(&self, record: &'r DeviceRecord, silence: Problem<'r>) -> Option<Problem<'r>> {
+        if let Some(node) = record.connected_to(self.reachable) {
+            return (!self.stale.contains(&node)).then_some(silence);
+        }
+        match record.last_disconnect.as_deref() {
+            Some(close) if close.code == ReasonCode::ServerShuttingDown.code() && !sleeps(record) => {
+                let detail = format!("{}, and the device has not reconnected", close.why);
+                Some(Problem::new(Kind::Lost, record, close.time_ms, detail))
+            }
+            _ => Some(silence),
+        }
     }
 
     /// An error is resolved early if the device publishes, and has had occasion to repeat the error.

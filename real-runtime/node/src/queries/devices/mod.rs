@@ -30,6 +30,8 @@ pub struct DeviceView<'a> {
     pub devices: &'a Devices,
     /// The members that are up, including this node.
     pub reachable: &'a [NodeId],
+    /// The members that seem to be up, but have not supplied their latest traffic.
+    pub stale: &'a [NodeId],
     pub now_ms: u64,
 }
 

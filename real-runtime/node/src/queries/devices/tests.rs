@@ -68,7 +68,12 @@ impl Lab {
     }
 
     fn view(&self) -> DeviceView<'_> {
-        DeviceView { devices: &self.activity.devices, reachable: &[NodeId(1)], now_ms: self.now_ms }
+        DeviceView {
+            devices: &self.activity.devices,
+            reachable: &[NodeId(1)],
+            stale: &[],
+            now_ms: self.now_ms,
+        }
     }
 
     /// The client, kind and number of identifiers of each row.
@@ -107,6 +112,28 @@ fn a_device_that_stays_connected_is_disconnected_by_a_timeout_or_the_loss_of_its
     lab.connect(("a", "alice", 1));
     assert_eq!(lab.rows(), "");
     assert_eq!(DeviceView { reachable: &[], ..lab.view() }.problem_count(), 1);
+}
+
+#[test]
+fn a_device_is_not_silent_while_its_node_does_not_respond() {
+    let mut lab = Lab::new();
+    lab.connect(("a", "alice", 1));
+    lab.publish("a", "t", 30);
+    lab.now_ms += 60_000;
+    assert_eq!(lab.rows(), "a silent 1");
+    assert_eq!(DeviceView { stale: &[NodeId(1)], ..lab.view() }.problem_count(), 0);
+    assert_eq!(DeviceView { stale: &[NodeId(2)], ..lab.view() }.problem_count(), 1);
+}
+
+#[test]
+fn a_device_that_is_missing_after_a_restart_of_its_node_is_disconnected() {
+    let mut lab = Lab::new();
+    lab.session(("a", "alice", 1), 30, 0, ReasonCode::ServerShuttingDown);
+    assert_eq!(lab.rows(), "");
+    lab.now_ms += 60_000;
+    assert_eq!(lab.rows(), "a disconnected 1");
+    lab.connect(("a", "alice", 1));
+    assert_eq!(lab.rows(), "");
 }
 
 #[test]

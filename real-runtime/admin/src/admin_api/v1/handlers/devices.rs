@@ -140,5 +140,6 @@ pub(super) fn with_view<T>(call: &Call, read: impl FnOnce(&DeviceView<'_>) -> T)
     let mut reachable = call.cluster().connected_peers();
     reachable.push(call.cluster().own_id());
     let now_ms = cluster_time_ms(call.node());
-    read(&DeviceView { devices: &records(call.node()).devices, reachable: &reachable, now_ms })
+    let stale = call.server.activity.stale_members();
+    read(&DeviceView { devices: &records(call.node()).devices, reachable: &reachable, stale: &stale, now_ms })
 }
