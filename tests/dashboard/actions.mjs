@@ -58,9 +58,9 @@ const TESTS = {
     await page.doesNotList(LAB.username);
     await page.shows("1 user", user.username);
     await page.search("");
-    await page.lists(user.username, /never/);
+    await page.lists(user.username, /none known/);
     await page.lists(LAB.username);
-    await page.click("1 user never logged in");
+    await page.click("1 user with no known login");
     await page.doesNotList(LAB.username);
     await page.lists(user.username);
     const first = await cluster.accepted("a", user);

@@ -135,7 +135,7 @@ test("the header counts device problems, leads to them, and is green only withou
   await page.shows("5 problems");
   assert.equal(await colour(), "rgb(201, 106, 0)");
   for (const device of scene.lab.devices) device.problem = null;
-  await page.shows("No device problems", "No device has a problem.", "2 users never logged in");
+  await page.shows("No device problems", "No device has a problem.", "2 users with no known login");
   assert.equal(await colour(), "rgb(35, 121, 90)");
 });
 

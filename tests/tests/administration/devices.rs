@@ -125,7 +125,7 @@ fn text_output_keeps_its_released_columns_and_lines() {
     assert_eq!(rows.len(), 2, "{rows:?}");
     assert_eq!(rows[0], ["client", "last seen", "problem", "cause"]);
     assert!(rows[1][3].ends_with("no rule matches"), "{rows:?}");
-    assert!(output.stderr.contains("1 user never connected: operator"), "{}", output.stderr);
+    assert!(output.stderr.contains("1 user with no known login: operator"), "{}", output.stderr);
 
     let wide = nodes.succeed("devices problems --wide --config 1.toml");
     assert_eq!(Vec::from_iter(wide.lines().map(|line| cells(line)[4])), ["user", "sensor"]);

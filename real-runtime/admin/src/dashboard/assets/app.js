@@ -72,7 +72,7 @@ const tabs = new Tabs($("tabs"), VIEWS, () => {
 });
 const problemCounts = new ProblemCounts($("problems"), {
   showProblems: () => showList("devices", "Problems"),
-  showUnusedUsers: () => showList("users", "Never logged in"),
+  showUnusedUsers: () => showList("users", "No known login"),
 });
 const countProblems = singleFlight(async () => {
   const problems = await problemCounts.refresh();

@@ -1,4 +1,4 @@
-// The header's counts of device problems, and of users that have never logged in.
+// The header's counts of device problems, and of users with no known login.
 
 import { fetchJson, RequestError } from "./api.js";
 import { setText } from "./dom.js";
@@ -21,7 +21,7 @@ export class ProblemCounts {
     try {
       const { problems, unused_users } = await fetchJson("devices/summary");
       setText(this.problems, problems ? plural(problems, "device problem") : "No device problems");
-      setText(this.unused, unused_users ? `${plural(unused_users, "user")} never logged in` : "");
+      setText(this.unused, unused_users ? `${plural(unused_users, "user")} with no known login` : "");
       this.problems.classList.toggle("has-problems", problems > 0);
       return problems;
     } catch (error) {

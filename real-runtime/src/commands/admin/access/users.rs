@@ -130,7 +130,7 @@ fn list_logins(api: &mut Api, admin: &AdminOptions) -> Result<(), Failure> {
     print_result(admin.format, &list, |list| {
         list_table(list, true, ["user", "last login", "client"], |user| match &user.last_login {
             Some(login) => [user.name.clone(), ago(Some(login.age_s)), login.detail.clone()],
-            None => [user.name.clone(), "never".to_owned(), "-".to_owned()],
+            None => [user.name.clone(), "none known".to_owned(), "-".to_owned()],
         })
     })
 }

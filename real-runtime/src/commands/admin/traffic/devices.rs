@@ -158,7 +158,7 @@ fn problem_row(device: &Device) -> [String; 7] {
 fn describe_unused(users: &List<String>) -> Option<String> {
     let names = users.items.chunks(UNUSED_NAMES_MAX).next()?;
     let rest = if users.total > names.len() as u64 { ", ...; see `quorate users list --logins`" } else { "" };
-    Some(format!("{} never connected: {}{rest}", counted(users.total, "user"), names.join(", ")))
+    Some(format!("{} with no known login: {}{rest}", counted(users.total, "user"), names.join(", ")))
 }
 
 fn list(admin: &AdminOptions, path: &str, limit: ListLimit) -> Result<(), Failure> {

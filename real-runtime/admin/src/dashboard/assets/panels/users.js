@@ -13,7 +13,7 @@ export function usersPanel(panel) {
   const listing = new Listing(panel, {
     path: "users",
     load: ({ state, ...query }) => (state ? unusedUsers(query) : fetchJson("users", { ...query, logins: true })),
-    choices: { state: { All: "", "Never logged in": "unused" } },
+    choices: { state: { All: "", "No known login": "unused" } },
     layout: "cards",
     noun: ["user", "users"],
     key: user => user.name,
@@ -46,7 +46,7 @@ async function unusedUsers(query) {
 
 function lastLogin({ last_login, is_removed }) {
   if (last_login) return age(last_login.age_s, last_login.time_ms);
-  return is_removed ? null : make("span", { class: "caution" }, "never");
+  return is_removed ? null : make("span", { class: "caution" }, "none known");
 }
 
 function source({ source, is_removed, overrides_file }) {
