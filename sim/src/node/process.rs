@@ -115,7 +115,11 @@ impl Process {
         if let Some(node) =
             broker.inspect_mut().and_then(|any| any.downcast_mut::<broker_core::broker::Node>())
         {
-            if let Some(options) = cx.scenario.message_options(spec.node) {
+            if let Some(mut options) = cx.scenario.message_options(spec.node) {
+                // `quorate topics upgrade-qos0` must have the same effect as the option.
+                if spec.node.0.is_multiple_of(2) {
+                    node.set_qos0_upgrades(std::mem::take(&mut options.upgrade_qos0));
+                }
                 node.annotate_messages(options);
             }
             let has = |option| cx.scenario.has_option_at(spec.node, option);
