@@ -102,7 +102,7 @@ pub(crate) struct Options {
     /// Use TLS and trust the CA certificate in this file
     #[arg(long, value_name = "FILE")]
     cafile: Option<PathBuf>,
-    /// Publish under this topic prefix
+    /// Publish under this topic prefix; a single level spreads the load over the shards
     #[arg(long, value_name = "TOPIC", default_value = "quorate-bench", value_parser = parse_prefix)]
     prefix: String,
     /// Print the results as JSON
@@ -221,7 +221,7 @@ impl fmt::Display for ValueError {
             ValueError::Address(error) => write!(f, "{error}"),
             ValueError::Pid => f.write_str("expected a process ID, such as 1234 or mosquitto=1234"),
             ValueError::Prefix => {
-                f.write_str("expected a topic without wildcards or a leading $, such as lab/bench")
+                f.write_str("expected a topic without wildcards or a leading $, such as bench")
             }
         }
     }
