@@ -44,7 +44,7 @@ fn every_workload_counts_all_messages_and_leaves_nothing_behind() {
     let dir = Workdir::new();
     let (_broker, address) = dir.serve(CONFIG);
     let options = "--json --rate 200 --seconds 2 --warm-up 0 --qos 2 --workload";
-    let workloads = "fan-in,fan-out,pairs,shared,persistent";
+    let workloads = "fan-in,fan-out,pairs,shared,persistent,logger,wake,wake-durable";
     let finished = bench(address, &format!("{options} {workloads}")).finish();
     let all = measured(&finished);
     let names: Vec<&str> = all.iter().map(|(name, _)| &**name).collect();
@@ -107,4 +107,16 @@ fn errors_name_the_cause_and_a_remedy() {
     refused(address, "--process 1073741824", 1, "give the PID");
     bench(address, &format!("{login} --prefix alice/bench")).finish().assert_success();
     refused(free_address(), "", 1, "check that the broker is running");
+}
+
+#[test]
+fn sleeping_sensors_complete_their_cycles_with_each_qos() {
+    let dir = Workdir::new();
+    let (_broker, address) = dir.serve(CONFIG);
+    for qos in 0..=2 {
+        let options = format!("--json --workload wake --publishers 2 --seconds 1 --warm-up 0 --qos {qos}");
+        let (_, round) = measured(&bench(address, &options).finish()).remove(0);
+        assert!(round["sent"].as_u64() > Some(0), "{round}");
+        assert_eq!(round["lost"], 0, "{round}");
+    }
 }

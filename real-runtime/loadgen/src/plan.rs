@@ -25,16 +25,25 @@ pub enum Workload {
     Persistent,
     /// Clients that repeatedly connect and disconnect.
     Connect,
+    /// Sensors that stay connected, and a logger with a durable session that receives every message.
+    Logger,
+    /// Like `Logger`, but a sensor connects and disconnects for each message.
+    Wake,
+    /// Like `Wake`, with a durable session, a will and a subscription for each sensor.
+    WakeDurable,
 }
 
 impl Workload {
-    pub const ALL: [Workload; 6] = [
+    pub const ALL: [Workload; 9] = [
         Workload::FanIn,
         Workload::FanOut,
         Workload::Pairs,
         Workload::Shared,
         Workload::Persistent,
         Workload::Connect,
+        Workload::Logger,
+        Workload::Wake,
+        Workload::WakeDurable,
     ];
 
     pub fn name(self) -> &'static str {
@@ -45,13 +54,16 @@ impl Workload {
             Workload::Shared => "shared",
             Workload::Persistent => "persistent",
             Workload::Connect => "connect",
+            Workload::Logger => "logger",
+            Workload::Wake => "wake",
+            Workload::WakeDurable => "wake-durable",
         }
     }
 
     /// The default numbers of publishers and subscribers.
     fn default_clients(self) -> (u32, u32) {
         match self {
-            Workload::FanIn => (25, 1),
+            Workload::FanIn | Workload::Logger | Workload::Wake | Workload::WakeDurable => (25, 1),
             Workload::FanOut => (1, 25),
             Workload::Pairs => (25, 25),
             Workload::Shared => (10, 5),
@@ -63,7 +75,11 @@ impl Workload {
     /// The number of deliveries per published message.
     pub fn copies(self, subscribers: u64) -> u64 {
         match self {
-            Workload::FanIn | Workload::FanOut => subscribers,
+            Workload::FanIn
+            | Workload::FanOut
+            | Workload::Logger
+            | Workload::Wake
+            | Workload::WakeDurable => subscribers,
             Workload::Pairs | Workload::Shared | Workload::Persistent | Workload::Connect => 1,
         }
     }
@@ -177,7 +193,10 @@ impl Plan {
             workload,
             publishers,
             subscribers,
-            is_durable: workload == Workload::Persistent,
+            is_durable: matches!(
+                workload,
+                Workload::Persistent | Workload::Logger | Workload::Wake | Workload::WakeDurable
+            ),
             qos: options.qos,
             size: usize::try_from(options.size).unwrap_or(usize::MAX).max(STAMP_BYTES),
             speed: options.speed,

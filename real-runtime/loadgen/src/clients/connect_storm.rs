@@ -1,7 +1,7 @@
 //! The `connect` workload: clients that repeatedly connect and disconnect.
 
 use crate::client::BenchClient;
-use crate::run::{Run, Stage};
+use crate::run::Run;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -11,17 +11,8 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// Repeatedly connects and disconnects as client `index`, until the benchmark run ends. Each
 /// connection consumes one send credit, which sets the pace.
 pub(crate) async fn storm(run: &Run, index: u32) {
-    let credit = &run.credits[index as usize];
     for attempt in 0.. {
-        let sequence = loop {
-            if run.stage() >= Stage::Draining {
-                return;
-            }
-            match credit.next() {
-                Some(sequence) => break sequence,
-                None => credit.changed().await,
-            }
-        };
+        let Some(sequence) = run.next_sequence(index).await else { return };
         let due = run.due(index, sequence);
         let result =
             match BenchClient::connect(run.publisher_endpoint(index, attempt), run.publisher_id(index), true)

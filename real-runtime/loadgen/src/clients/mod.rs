@@ -58,12 +58,18 @@ impl ClientTasks {
                 }
             });
         }
-        let publishers = run_batched(run, plan.publishers, async |run, index| {
-            BenchClient::connect(run.publisher_endpoint(index, 0), run.publisher_id(index), true).await
-        });
+        let publishers =
+            run_batched(run, plan.publishers, async |run, index| publisher::connect(&run, index).await);
         for (index, client) in (0..).zip(publishers.await?) {
             let run = run.clone();
-            clients.publishers.spawn_local(async move { publisher::publish(&run, index, client).await });
+            clients.publishers.spawn_local(async move {
+                match run.plan.workload {
+                    Workload::Wake | Workload::WakeDurable => {
+                        publisher::publish_in_wake_cycles(&run, index, client).await
+                    }
+                    _ => publisher::publish(&run, index, client).await,
+                }
+            });
         }
         Ok(clients)
     }
@@ -87,9 +93,17 @@ pub(crate) async fn delete_sessions(run: &Rc<Run>) -> io::Result<()> {
     if !run.plan.is_durable {
         return Ok(());
     }
+    let sessions = match run.plan.workload {
+        Workload::WakeDurable => run.plan.clients(),
+        _ => run.plan.subscribers,
+    };
     for node in 0..run.endpoints.len() {
-        let deleting = run_batched(run, run.plan.subscribers, async move |run, index| {
-            let connect = || BenchClient::connect(&run.endpoints[node], run.subscriber_id(index), true);
+        let deleting = run_batched(run, sessions, async move |run, index| {
+            let id = match index.checked_sub(run.plan.subscribers) {
+                Some(publisher) => run.publisher_id(publisher),
+                None => run.subscriber_id(index),
+            };
+            let connect = || BenchClient::connect(&run.endpoints[node], id.clone(), true);
             let mut client = connect().await;
             for _ in 0..DELETE_RETRIES {
                 if client.is_ok() {

@@ -1,9 +1,11 @@
 //! The publisher task: sends messages as its credit allows, and handles the acknowledgements.
 
 use crate::client::BenchClient;
+use crate::plan::Workload;
 use crate::run::{Run, Stage};
 use crate::stamp::Stamp;
-use broker_core::codec::packet::{Ack, Publish};
+use broker_core::TopicName;
+use broker_core::codec::packet::{Ack, Publish, Will, WillProperties};
 use broker_core::codec::{Packet, QoS, ReasonCode};
 use broker_core::ids::PacketId;
 use bytestring::ByteString;
@@ -26,10 +28,29 @@ struct Publisher<'a> {
     unacknowledged: HashMap<PacketId, u64>,
 }
 
+/// Connects publisher `index`. The topics of its will and its subscription match no subscriber's filter.
+pub(crate) async fn connect(run: &Run, index: u32) -> io::Result<BenchClient> {
+    let (endpoint, id) = (run.publisher_endpoint(index, 0), run.publisher_id(index));
+    if run.plan.workload != Workload::WakeDurable {
+        return BenchClient::connect(endpoint, id, true).await;
+    }
+    let topic = run.topic(index);
+    let mut packet = endpoint.connect_packet(id, false);
+    packet.will = Some(Will {
+        qos: run.plan.qos,
+        retain: false,
+        topic: TopicName::parse(ByteString::from(format!("{topic}/status"))).map_err(io::Error::other)?,
+        payload: "offline".into(),
+        properties: WillProperties::default(),
+    });
+    let mut client = BenchClient::connect_with(endpoint, packet).await?;
+    client.subscribe(&format!("{topic}/command"), run.plan.qos).await?;
+    Ok(client)
+}
+
 /// Publishes until the run ends and everything is acknowledged.
 pub(crate) async fn publish(run: &Run, index: u32, client: BenchClient) -> io::Result<()> {
-    let topic = ByteString::from(run.topic(index));
-    let mut publisher = Publisher { run, topic, client, last_id: 0, unacknowledged: HashMap::new() };
+    let mut publisher = Publisher::new(run, index, client);
     let credit = &run.credits[index as usize];
     let mut packets = Vec::new();
     loop {
@@ -59,7 +80,50 @@ pub(crate) async fn publish(run: &Run, index: u32, client: BenchClient) -> io::R
     }
 }
 
-impl Publisher<'_> {
+/// Sends the probes through `client`, and then each message on a new connection, until the run ends.
+pub(crate) async fn publish_in_wake_cycles(run: &Run, index: u32, client: BenchClient) -> io::Result<()> {
+    let mut publisher = Publisher::new(run, index, client);
+    let credit = &run.credits[index as usize];
+    while run.stage() == Stage::Probing {
+        if credit.take_probe_request() {
+            publisher.publish_one(Stamp::probe(index)).await?;
+        } else {
+            credit.changed().await;
+        }
+    }
+    publisher.client.disconnect().await?;
+    while let Some(sequence) = run.next_sequence(index).await {
+        // Taken before connecting, so that the latency includes the login.
+        let due = run.due(index, sequence);
+        let mut publisher = Publisher::new(run, index, connect(run, index).await?);
+        publisher.publish_one(Stamp { publisher: index, sequence, due }).await?;
+        publisher.client.disconnect().await?;
+    }
+    Ok(())
+}
+
+impl<'a> Publisher<'a> {
+    fn new(run: &'a Run, index: u32, client: BenchClient) -> Self {
+        let topic = ByteString::from(run.topic(index));
+        Publisher { run, topic, client, last_id: 0, unacknowledged: HashMap::new() }
+    }
+
+    /// Sends one message, and waits until it is acknowledged.
+    async fn publish_one(&mut self, stamp: Stamp) -> io::Result<()> {
+        self.queue(stamp);
+        let mut packets = Vec::new();
+        loop {
+            if self.client.queued_bytes() > 0 {
+                self.client.send().await?;
+            }
+            if self.unacknowledged.is_empty() {
+                return Ok(());
+            }
+            self.client.receive(&mut packets).await?;
+            self.handle_acks(&mut packets);
+        }
+    }
+
     fn can_queue(&self) -> bool {
         self.unacknowledged.len() < UNACKNOWLEDGED_MAX && self.client.queued_bytes() < WRITE_BATCH_BYTES
     }

@@ -130,6 +130,19 @@ impl Run {
         let _ = stages.wait_for(|now| *now >= stage).await;
     }
 
+    /// Waits for a send credit of publisher `index`, and returns its sequence number. Returns `None` once
+    /// publishing has ended.
+    pub(crate) async fn next_sequence(&self, index: u32) -> Option<u64> {
+        let credit = &self.credits[index as usize];
+        while self.stage() < Stage::Draining {
+            match credit.next() {
+                Some(sequence) => return Some(sequence),
+                None => credit.changed().await,
+            }
+        }
+        None
+    }
+
     /// The number of messages scheduled during the run, including the warm-up. `None` without a
     /// schedule.
     pub(crate) fn all_due(&self) -> Option<u64> {
@@ -161,7 +174,12 @@ impl Run {
         match self.plan.workload {
             Workload::Pairs | Workload::Persistent => self.topic(index),
             Workload::Shared => format!("$share/{}/{}/+/{}", self.name, self.prefix, self.suffix),
-            Workload::FanIn | Workload::FanOut | Workload::Connect => {
+            Workload::FanIn
+            | Workload::FanOut
+            | Workload::Connect
+            | Workload::Logger
+            | Workload::Wake
+            | Workload::WakeDurable => {
                 format!("{}/+/{}", self.prefix, self.suffix)
             }
         }
