@@ -19,7 +19,7 @@ use tokio::time::sleep;
 
 /// The interval at which the run's progress is checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// The interval between a publisher's probe messages, until they have reached all subscribers.
+/// The minimum interval between a publisher's probe messages, until they have reached all subscribers.
 const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 /// Timeout for probing. The nodes of a cluster need time to propagate subscriptions.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -115,9 +115,11 @@ async fn probe_subscriptions(
     progress: &mut Progress,
 ) -> Result<bool, Failure> {
     let started = Instant::now();
+    // Many publishers probe less often, or queued probes would delay the first measured messages.
+    let interval = Duration::from_millis(run.plan.publishers.into()).clamp(PROBE_INTERVAL, PROBE_TIMEOUT / 4);
     let mut last = None;
     while run.unconfirmed_streams.get() > 0 {
-        if last.is_none_or(|last: Instant| last.elapsed() >= PROBE_INTERVAL) {
+        if last.is_none_or(|last: Instant| last.elapsed() >= interval) {
             run.credits.iter().for_each(SendCredit::request_probe);
             last = Some(Instant::now());
         }
