@@ -120,3 +120,26 @@ fn sleeping_sensors_complete_their_cycles_with_each_qos() {
         assert_eq!(round["lost"], 0, "{round}");
     }
 }
+
+#[test]
+fn scaled_presets_schedule_their_share_of_the_load() {
+    let dir = Workdir::new();
+    let (_broker, address) = dir.serve(CONFIG);
+    let presets = "fanout-1-1K-1-1K,p2p-1K-1K-1K-1K,sharedsub-1K-5-1K-1K";
+    let options = format!("--json --preset {presets} --scale 0.01 --seconds 1 --warm-up 0");
+    let all = measured(&bench(address, &options).finish());
+    let counts = all.iter().map(|(name, round)| {
+        let count = |key: &str| round[key].as_u64().expect(key);
+        (name.as_str(), count("sent") + count("unsent"), count("lost"))
+    });
+    assert_eq!(counts.collect::<Vec<_>>(), [("fan-out", 1, 0), ("pairs", 10, 0), ("shared", 10, 0)]);
+}
+
+#[test]
+fn idle_clients_connect_once() {
+    let dir = Workdir::new();
+    let (_broker, address) = dir.serve(CONFIG);
+    let options = "--json --workload idle --publishers 5 --rate 100 --seconds 1";
+    let (_, round) = measured(&bench(address, options).finish()).remove(0);
+    assert_eq!(["sent", "unsent", "failed"].map(|key| round[key].as_u64()), [Some(5), Some(0), Some(0)]);
+}

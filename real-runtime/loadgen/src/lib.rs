@@ -19,6 +19,7 @@ mod clients;
 mod endpoint;
 pub mod meter;
 mod plan;
+mod preset;
 pub mod proc_stats;
 pub mod progress;
 pub mod report;
@@ -36,6 +37,7 @@ pub use proc_stats::{cpu, peak, resident};
 
 pub use endpoint::Login;
 pub use plan::{LoadOptions, Plan, PlanError, Speed, Workload};
+pub use preset::Preset;
 pub use target::BrokerSpec;
 
 use meter::Meter;

@@ -31,10 +31,12 @@ pub enum Workload {
     Wake,
     /// Like `Wake`, with a durable session, a will and a subscription for each sensor.
     WakeDurable,
+    /// Clients that connect once, and stay connected.
+    Idle,
 }
 
 impl Workload {
-    pub const ALL: [Workload; 9] = [
+    pub const ALL: [Workload; 10] = [
         Workload::FanIn,
         Workload::FanOut,
         Workload::Pairs,
@@ -44,6 +46,7 @@ impl Workload {
         Workload::Logger,
         Workload::Wake,
         Workload::WakeDurable,
+        Workload::Idle,
     ];
 
     pub fn name(self) -> &'static str {
@@ -57,6 +60,7 @@ impl Workload {
             Workload::Logger => "logger",
             Workload::Wake => "wake",
             Workload::WakeDurable => "wake-durable",
+            Workload::Idle => "idle",
         }
     }
 
@@ -68,7 +72,7 @@ impl Workload {
             Workload::Pairs => (25, 25),
             Workload::Shared => (10, 5),
             Workload::Persistent => (10, 10),
-            Workload::Connect => (25, 0),
+            Workload::Connect | Workload::Idle => (25, 0),
         }
     }
 
@@ -80,8 +84,17 @@ impl Workload {
             | Workload::Logger
             | Workload::Wake
             | Workload::WakeDurable => subscribers,
-            Workload::Pairs | Workload::Shared | Workload::Persistent | Workload::Connect => 1,
+            Workload::Pairs
+            | Workload::Shared
+            | Workload::Persistent
+            | Workload::Connect
+            | Workload::Idle => 1,
         }
+    }
+
+    /// Whether the workload counts connections, and publishes nothing.
+    pub(crate) fn only_connects(self) -> bool {
+        matches!(self, Workload::Connect | Workload::Idle)
     }
 
     /// Whether each publisher has a subscriber of its own.
@@ -133,7 +146,7 @@ pub struct Plan {
 /// The reason why the load options are invalid for a workload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PlanError {
-    SubscribersForConnect,
+    UnusedSubscribers(Workload),
     UnequalPairs(Workload),
     PersistentWithQos0,
     TooManyPairs { publishers: u32, subscribers: u32 },
@@ -142,9 +155,11 @@ pub enum PlanError {
 impl fmt::Display for PlanError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            PlanError::SubscribersForConnect => f.write_str(
-                "workload `connect` has no subscribers; omit --subscribers, and set the number of concurrent \
+            PlanError::UnusedSubscribers(workload) => write!(
+                f,
+                "workload `{}` has no subscribers; omit --subscribers, and set the number of concurrent \
                  clients with --publishers",
+                workload.name()
             ),
             PlanError::UnequalPairs(workload) => write!(
                 f,
@@ -173,7 +188,9 @@ impl Plan {
     /// If the options conflict or exceed a limit.
     pub fn new(workload: Workload, options: &LoadOptions) -> Result<Self, PlanError> {
         let (publishers, subscribers) = match (workload, options.publishers, options.subscribers) {
-            (Workload::Connect, _, Some(_)) => return Err(PlanError::SubscribersForConnect),
+            (_, _, Some(_)) if workload.only_connects() => {
+                return Err(PlanError::UnusedSubscribers(workload));
+            }
             (_, Some(publishers), Some(subscribers)) if workload.is_paired() && publishers != subscribers => {
                 return Err(PlanError::UnequalPairs(workload));
             }
@@ -200,7 +217,8 @@ impl Plan {
             qos: options.qos,
             size: usize::try_from(options.size).unwrap_or(usize::MAX).max(STAMP_BYTES),
             speed: options.speed,
-            warm_up: options.warm_up,
+            // Idle clients connect only once, so a warm-up would omit some of them.
+            warm_up: if workload == Workload::Idle { Duration::ZERO } else { options.warm_up },
             time: options.time,
         };
         if plan.streams() > PAIRS_MAX {
@@ -222,7 +240,7 @@ impl Plan {
     /// The number of publisher-subscriber pairs. A shared subscription counts as one subscriber.
     pub(crate) fn streams(&self) -> u64 {
         match self.workload {
-            Workload::Connect => 0,
+            Workload::Connect | Workload::Idle => 0,
             _ => u64::from(self.publishers) * self.copies(),
         }
     }
@@ -239,8 +257,8 @@ impl Plan {
 impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Plan { workload, publishers, subscribers, qos, size, speed, time, .. } = self;
-        if *workload == Workload::Connect {
-            write!(f, "connect: {publishers} concurrent clients")?;
+        if workload.only_connects() {
+            write!(f, "{}: {publishers} concurrent clients", workload.name())?;
         } else {
             write!(
                 f,
@@ -251,7 +269,7 @@ impl fmt::Display for Plan {
         }
         match speed {
             Speed::Rate(rate) => write!(f, ", {rate} per second")?,
-            Speed::Window(_) if *workload == Workload::Connect => f.write_str(", closed loop")?,
+            Speed::Window(_) if workload.only_connects() => f.write_str(", closed loop")?,
             Speed::Window(window) => write!(f, ", {window} in flight per publisher")?,
         }
         write!(f, ", {} s", time.as_secs())

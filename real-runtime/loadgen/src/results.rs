@@ -1,7 +1,7 @@
 //! The results of one benchmark run.
 
 use super::meter::Usage;
-use super::plan::{Plan, Workload};
+use super::plan::Plan;
 use super::run::Run;
 use super::run::stats::{Interval, histogram};
 use broker_core::codec::QoS;
@@ -91,7 +91,7 @@ impl RunResults {
         let Plan { workload, qos, .. } = run.plan;
         let stats = run.stats.borrow();
         let seconds = (stats.window.end - stats.window.start) as f64 / 1e9;
-        let connects = workload == Workload::Connect;
+        let connects = workload.only_connects();
         RunResults {
             seconds,
             per_second: stats.delivered as f64 / seconds,

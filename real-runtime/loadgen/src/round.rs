@@ -2,7 +2,7 @@
 
 use super::clients::{ClientTasks, delete_sessions};
 use super::meter::{Meter, Usage};
-use super::plan::{Plan, Speed, Workload};
+use super::plan::{Plan, Speed};
 use super::progress::Progress;
 use super::results::RunResults;
 use super::run::send_credit::SendCredit;
@@ -82,7 +82,7 @@ async fn drive(
     run.start_publishing();
     let mut timer_task = JoinSet::new();
     match run.plan.speed {
-        Speed::Window(_) if run.plan.workload == Workload::Connect => {
+        Speed::Window(_) if run.plan.workload.only_connects() => {
             run.credits.iter().for_each(|credit| credit.grant(u64::MAX));
         }
         Speed::Window(window) => run.credits.iter().for_each(|credit| credit.grant(window.into())),
@@ -222,7 +222,7 @@ async fn drain(run: &Run, clients: &mut ClientTasks, progress: &mut Progress) ->
     let started = Instant::now();
     run.enter(Stage::CatchingUp);
     run.grant_all_due_credit();
-    if run.plan.workload != Workload::Connect || run.plan.schedule().is_some() {
+    if !run.plan.workload.only_connects() || run.plan.schedule().is_some() {
         while started.elapsed() < CATCH_UP_TIMEOUT && !run.credits.iter().all(SendCredit::is_exhausted) {
             clients.check()?;
             sleep(POLL_INTERVAL).await;
@@ -238,7 +238,7 @@ async fn drain(run: &Run, clients: &mut ClientTasks, progress: &mut Progress) ->
         if arrived != before {
             (before, last_arrival) = (arrived, Instant::now());
         }
-        let is_complete = run.plan.workload == Workload::Connect || arrived >= run.sent() * run.plan.copies();
+        let is_complete = run.plan.workload.only_connects() || arrived >= run.sent() * run.plan.copies();
         if (clients.publishers.is_empty() && is_complete)
             || last_arrival.elapsed() > idle_timeout
             || started.elapsed() > DRAIN_TIMEOUT

@@ -10,7 +10,9 @@ use clap::{ArgAction, Args};
 use quorate_common::address::Address;
 use quorate_common::error::Failure;
 use quorate_common::text_file;
-use quorate_loadgen::{BenchRequest, BrokerSpec, LoadOptions, Login, Plan, PlanError, Speed, Workload};
+use quorate_loadgen::{
+    BenchRequest, BrokerSpec, LoadOptions, Login, Plan, PlanError, Preset, Speed, Workload,
+};
 use quorate_node::transport::tls::trust;
 use std::ffi::OsString;
 use std::fmt;
@@ -29,6 +31,10 @@ const SECONDS_MAX: u64 = 43_200;
 const WARM_UP_MAX: u64 = 3_600;
 /// The keep-alive interval of the benchmark clients, in seconds.
 const KEEP_ALIVE_S: u16 = u16::MAX;
+/// The largest factor of `--scale`.
+const SCALE_MAX: f64 = 100.0;
+/// The options whose values a preset determines.
+const SET_BY_PRESET: [&str; 7] = ["workload", "publishers", "subscribers", "qos", "size", "rate", "window"];
 
 const AFTER_HELP: &str = "Examples:\n  quorate bench localhost:1883\n  \
     quorate bench localhost:1883 --workload fan-in,fan-out --rate 1000\n  \
@@ -51,6 +57,20 @@ pub(crate) struct Options {
         value_parser = one_of(Workload::ALL.map(|workload| (workload.name(), workload)))
     )]
     workload: Vec<Workload>,
+    /// Instead run a use case of the Open MQTT Benchmark Suite; separate several with commas
+    #[arg(
+        long,
+        value_name = "NAME",
+        action = ArgAction::Set,
+        value_delimiter = ',',
+        conflicts_with_all = SET_BY_PRESET,
+        value_parser = one_of(Preset::ALL.map(|preset| (preset.name, preset)))
+    )]
+    preset: Vec<Preset>,
+    /// Multiply the clients and the load of --preset by this factor, such as 0.1 [default: 1]
+    #[arg(long, value_name = "FACTOR", value_parser = parse_scale)]
+    #[arg(requires = "preset", conflicts_with_all = SET_BY_PRESET)]
+    scale: Option<f64>,
     /// Number of publishing or connecting clients [default: 1 to 25]
     #[arg(long, value_name = "N", value_parser = number(1..=1_000_000))]
     publishers: Option<u32>,
@@ -134,8 +154,12 @@ fn request(options: &Options, password: Option<OsString>) -> Result<BenchRequest
         warm_up: Duration::from_secs(options.warm_up.into()),
         time: Duration::from_secs(options.seconds.into()),
     };
-    let plans: Result<Vec<Plan>, PlanError> =
-        options.workload.iter().map(|workload| Plan::new(*workload, &load_options)).collect();
+    let plans: Result<Vec<Plan>, PlanError> = if options.preset.is_empty() {
+        options.workload.iter().map(|workload| Plan::new(*workload, &load_options)).collect()
+    } else {
+        let (scale, warm_up, time) = (options.scale.unwrap_or(1.0), load_options.warm_up, load_options.time);
+        options.preset.iter().map(|preset| preset.plan(scale, warm_up, time)).collect()
+    };
     let tls = match options.cafile.as_ref() {
         Some(path) => Some(trust::with_ca_file(path)),
         None => options.tls.then(trust::with_system_roots),
@@ -212,6 +236,7 @@ enum ValueError {
     Address(<Address as FromStr>::Err),
     Pid,
     Prefix,
+    Scale,
 }
 
 impl fmt::Display for ValueError {
@@ -220,6 +245,7 @@ impl fmt::Display for ValueError {
             ValueError::MissingName => f.write_str("expected NAME=ADDRESS, such as mosquitto=localhost:1884"),
             ValueError::Address(error) => write!(f, "{error}"),
             ValueError::Pid => f.write_str("expected a process ID, such as 1234 or mosquitto=1234"),
+            ValueError::Scale => write!(f, "expected a factor above 0 and up to {SCALE_MAX}, such as 0.1"),
             ValueError::Prefix => {
                 f.write_str("expected a topic without wildcards or a leading $, such as bench")
             }
@@ -246,6 +272,10 @@ fn parse_process(text: &str) -> Result<(Option<String>, u32), ValueError> {
     };
     let number = number.parse().map_err(|_| ValueError::Pid)?;
     Ok((name, number))
+}
+
+fn parse_scale(text: &str) -> Result<f64, ValueError> {
+    text.parse::<f64>().ok().filter(|scale| *scale > 0.0 && *scale <= SCALE_MAX).ok_or(ValueError::Scale)
 }
 
 /// Parses a topic prefix, which must not contain wildcards or begin with `$`.
@@ -329,6 +359,11 @@ mod tests {
             "a:1 --prefix a/#",
             "a:1 --prefix $SYS",
             "a:1 --password-file f",
+            "a:1 --scale 2",
+            "a:1 --scale 2 --rate 5",
+            "a:1 --preset p2p-1K-1K-1K-1K --rate 5",
+            "a:1 --preset p2p-1K-1K-1K-1K --scale 0",
+            "a:1 --preset p2p-1K-1K-1K-1K --scale NaN",
         ] {
             let line = format!("quorate bench {invalid}");
             assert!(Cli::try_parse_from(line.split_whitespace()).is_err(), "{line}");

@@ -26,11 +26,7 @@ pub(crate) async fn storm(run: &Run, index: u32) {
                 Err(error) => Err(error),
             };
         if let Err(error) = result {
-            {
-                let mut stats = run.stats.borrow_mut();
-                stats.failed += 1;
-                stats.failure.get_or_insert_with(|| error.to_string());
-            }
+            run.stats.borrow_mut().fail(&error);
             sleep(RETRY_DELAY).await;
         }
     }

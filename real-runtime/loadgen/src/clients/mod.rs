@@ -1,6 +1,7 @@
 //! Connects the clients of a run and spawns their tasks.
 
 mod connect_storm;
+mod idle;
 mod publisher;
 mod subscriber;
 
@@ -31,11 +32,14 @@ impl ClientTasks {
     pub(crate) async fn connect(run: &Rc<Run>) -> io::Result<Self> {
         let mut clients = ClientTasks::default();
         let plan = &run.plan;
-        if plan.workload == Workload::Connect {
+        if plan.workload.only_connects() {
             for index in 0..plan.publishers {
                 let run = run.clone();
                 clients.publishers.spawn_local(async move {
-                    connect_storm::storm(&run, index).await;
+                    match run.plan.workload {
+                        Workload::Idle => idle::hold(&run, index).await,
+                        _ => connect_storm::storm(&run, index).await,
+                    }
                     Ok(())
                 });
             }

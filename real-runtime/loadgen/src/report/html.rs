@@ -117,7 +117,7 @@ fn throughput(comparison: &Comparison) -> Chart<'_> {
     let lines: Vec<Line<'_>> = lines.collect();
     let max = lines.iter().flat_map(|line| &line.points).map(|(_, height)| *height).fold(0.0, f64::max);
     let label = match comparison.plan.workload {
-        Workload::Connect => "connections per second",
+        Workload::Connect | Workload::Idle => "connections per second",
         _ => "messages per second",
     };
     Chart {

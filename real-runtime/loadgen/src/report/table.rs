@@ -32,7 +32,7 @@ fn table(comparison: &Comparison) -> String {
 
 /// The table rows: a header with the broker names, then one row per metric.
 pub(crate) fn lines(comparison: &Comparison) -> Vec<Row> {
-    let connects = comparison.plan.workload == Workload::Connect;
+    let connects = comparison.plan.workload.only_connects();
     let line = |title: &'static str, cell: &dyn Fn(&[RunResults]) -> String| Row {
         title,
         cells: comparison.brokers.iter().map(|(_, rounds)| cell(rounds)).collect(),

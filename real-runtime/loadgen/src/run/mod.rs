@@ -146,7 +146,8 @@ impl Run {
     /// The number of messages scheduled during the run, including the warm-up. `None` without a
     /// schedule.
     pub(crate) fn all_due(&self) -> Option<u64> {
-        Some(self.plan.schedule()?.total(self.last_due()))
+        let due = self.plan.schedule()?.total(self.last_due());
+        Some(if self.plan.workload == Workload::Idle { due.min(self.plan.publishers.into()) } else { due })
     }
 
     /// Grants every publisher credit for all its messages that were scheduled during the run.
@@ -179,7 +180,8 @@ impl Run {
             | Workload::Connect
             | Workload::Logger
             | Workload::Wake
-            | Workload::WakeDurable => {
+            | Workload::WakeDurable
+            | Workload::Idle => {
                 format!("{}/+/{}", self.prefix, self.suffix)
             }
         }

@@ -2,6 +2,7 @@
 
 use hdrhistogram::Histogram;
 use serde::Serialize;
+use std::io;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -90,6 +91,12 @@ impl RunStats {
         if self.window.contains(&due) {
             self.acknowledged.saturating_record(now.saturating_sub(due) / 1_000);
         }
+    }
+
+    /// Counts a failed connection.
+    pub(crate) fn fail(&mut self, error: &io::Error) {
+        self.failed += 1;
+        self.failure.get_or_insert_with(|| error.to_string());
     }
 
     /// Closes the current interval, which lasted `length` and ends at `now`.
