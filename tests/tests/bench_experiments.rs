@@ -27,6 +27,13 @@ fn a_busy_node_delivers_everything_with_one_thread_and_with_two() {
     }
 }
 
+/// `bench --sensors` fails unless the logger gets every reading.
+#[test]
+fn sensors_are_measured_with_a_latency_budget() {
+    let rows = rows(&["--sensors", "--latency-budget-ms", "20", "--only", "budget", "--settle", "0"]);
+    assert_eq!(rows.iter().map(|row| &row[0]).collect::<Vec<_>>(), ["Quorate, latency budget of 20 ms"]);
+}
+
 /// `bench --export` fails unless each export has the expected number of rows.
 #[test]
 fn exports_are_measured() {

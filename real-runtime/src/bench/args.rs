@@ -57,6 +57,16 @@ struct Args {
     /// Instead compare durable sessions with other brokers (3 rounds by default)
     #[arg(long)]
     durable: bool,
+    /// Instead compare 500 sensors and a durable logger with other clusters (3 rounds by default)
+    #[arg(long)]
+    sensors: bool,
+    /// Latency budget of a further cluster for the sensors; separate several with commas
+    #[arg(long, value_name = "MS", value_delimiter = ',', value_parser = at_least(1))]
+    #[arg(action = ArgAction::Set, requires = "sensors", default_value = "10")]
+    latency_budget_ms: Vec<u32>,
+    /// Also run the sensors against this `quorate` executable, such as an earlier release
+    #[arg(long, value_name = "FILE", requires = "sensors")]
+    baseline: Option<PathBuf>,
     /// Instead count the system calls of an unbatched durable message (needs strace)
     #[arg(long)]
     syscalls: bool,
@@ -123,8 +133,13 @@ fn at_least(min: i64) -> RangedI64ValueParser<u32> {
 impl Args {
     fn into_options(self) -> Options {
         let experiment = self.experiment();
-        let is_timed =
-            matches!(experiment, Experiment::Durable | Experiment::Scaling | Experiment::Recorder { .. });
+        let is_timed = matches!(
+            experiment,
+            Experiment::Durable
+                | Experiment::Sensors { .. }
+                | Experiment::Scaling
+                | Experiment::Recorder { .. }
+        );
         Options {
             experiment,
             rounds: self.rounds.unwrap_or(if is_timed { TIMED_ROUNDS } else { ROUNDS }) as usize,
@@ -143,6 +158,10 @@ impl Args {
             Args { backup: Some(counts), .. } => Experiment::Backup(counts.clone()),
             Args { export: Some(sizes), .. } => Experiment::Export(sizes.clone()),
             Args { durable: true, .. } => Experiment::Durable,
+            Args { sensors: true, .. } => Experiment::Sensors {
+                budgets_ms: self.latency_budget_ms.clone(),
+                baseline: self.baseline.clone(),
+            },
             Args { syscalls: true, .. } => Experiment::SystemCalls,
             Args { scaling: true, .. } => Experiment::Scaling,
             Args { calibrate: true, .. } => Experiment::Calibration,

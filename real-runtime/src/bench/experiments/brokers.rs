@@ -15,6 +15,8 @@ use std::time::{Duration, Instant};
 /// Timeout for a broker to start accepting connections.
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 const LOG_FILE: &str = "log";
+/// The logging options of a node that logs only errors.
+pub(super) const LOG_ERRORS: &str = "{ level = \"error\" }";
 /// The unit of `st_blocks`, in bytes.
 const BLOCK_BYTES: u64 = 512;
 
@@ -167,7 +169,7 @@ impl BrokerProcess {
         options: &str,
         dir: tempfile::TempDir,
     ) -> Result<Self, Failure> {
-        BrokerProcess::node_with_log(name, address, "{ level = \"error\" }", options, dir)
+        BrokerProcess::node_with_log(name, address, LOG_ERRORS, options, dir)
     }
 
     /// Like [`Self::node`], with the inline TOML table `log` as the logging options.
@@ -178,10 +180,22 @@ impl BrokerProcess {
         options: &str,
         dir: tempfile::TempDir,
     ) -> Result<Self, Failure> {
+        BrokerProcess::node_of(&quorate()?, name, address, log, options, dir)
+    }
+
+    /// Like [`Self::node_with_log`], with the executable `program`.
+    pub(super) fn node_of(
+        program: &Path,
+        name: &'static str,
+        address: SocketAddr,
+        log: &str,
+        options: &str,
+        dir: tempfile::TempDir,
+    ) -> Result<Self, Failure> {
         let (file, data) = (dir.path().join("quorate.toml"), dir.path().join("data"));
         let text = format!("listen = [\"{address}\"]\ndata = {data:?}\nlog = {log}\n{options}");
         fs::write(&file, text).map_err(|error| failed("write a configuration file", error))?;
-        let mut command = Command::new(quorate()?);
+        let mut command = Command::new(program);
         command.args(["serve", "--config"]).arg(file);
         BrokerProcess::spawn(name, command, Endpoint::from(address), dir)
     }

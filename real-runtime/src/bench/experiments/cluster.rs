@@ -1,6 +1,6 @@
 //! Starts a cluster, and waits until it serves clients.
 
-use super::brokers::{BrokerProcess, cluster_table, free_addresses, temp_dir};
+use super::brokers::{BrokerProcess, LOG_ERRORS, cluster_table, free_addresses, quorate, temp_dir};
 use super::failed;
 use super::fixed_load::{Case, Load};
 use broker_core::codec::packet::Publish;
@@ -9,6 +9,7 @@ use quorate_common::config::ArchitectureOption;
 use quorate_common::error::Failure;
 use quorate_loadgen::{BenchClient, Endpoint};
 use std::io;
+use std::path::Path;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -86,6 +87,17 @@ pub(super) fn start_with(
     count: usize,
     options: &str,
 ) -> Result<Vec<BrokerProcess>, Failure> {
+    start_program(&quorate()?, name, architecture, count, options)
+}
+
+/// Like [`start_with`], with the executable `program`.
+pub(super) fn start_program(
+    program: &Path,
+    name: &'static str,
+    architecture: &str,
+    count: usize,
+    options: &str,
+) -> Result<Vec<BrokerProcess>, Failure> {
     let addresses = free_addresses(2 * count)?;
     let (clients, members) = addresses.split_at(count);
     let mut nodes = Vec::with_capacity(count);
@@ -95,7 +107,8 @@ pub(super) fn start_with(
         } else {
             String::new()
         };
-        nodes.push(BrokerProcess::node(name, *address, &format!("{options}{cluster}"), temp_dir()?)?);
+        let options = format!("{options}{cluster}");
+        nodes.push(BrokerProcess::node_of(program, name, *address, LOG_ERRORS, &options, temp_dir()?)?);
     }
     nodes.iter_mut().try_for_each(BrokerProcess::wait_until_listening)?;
     Ok(nodes)

@@ -53,6 +53,13 @@ pub(crate) enum Experiment {
     Export(Vec<u32>),
     /// The cost of a delivery to a durable session, in Quorate and in other brokers.
     Durable,
+    /// The cost and the latency of a sensor's reading, in Quorate and in the replicated peers.
+    Sensors {
+        /// The values of `latency_budget_ms`, each for a cluster of its own.
+        budgets_ms: Vec<u32>,
+        /// Another `quorate` executable to measure, with default settings.
+        baseline: Option<PathBuf>,
+    },
     /// The throughput of one, three and nine nodes under CPU quotas.
     Scaling,
     /// The system calls for an unbatched durable message on three nodes.
@@ -140,6 +147,9 @@ pub(crate) fn run(options: &Options) -> Result<(), Failure> {
         Experiment::Backup(message_counts) => large_state::backup::run(options, message_counts, &runtime),
         Experiment::Export(sizes) => export::run(options, sizes),
         Experiment::Durable => runtime.block_on(timed::durable::run(options)),
+        Experiment::Sensors { budgets_ms, baseline } => {
+            runtime.block_on(timed::sensors::run(options, budgets_ms, baseline.as_deref()))
+        }
         Experiment::Scaling => runtime.block_on(timed::scaling::run(options)),
         Experiment::SystemCalls => runtime.block_on(timed::system_calls::run(options)),
         Experiment::Calibration => runtime.block_on(timed::calibration::run(options)),

@@ -4,9 +4,11 @@ pub(super) mod calibration;
 mod cpu_quota;
 pub(super) mod durable;
 mod nats;
+mod peers;
 mod rabbitmq;
 pub(super) mod scaling;
 mod security;
+pub(super) mod sensors;
 pub(super) mod system_calls;
 
 use super::brokers::BrokerProcess;
@@ -118,6 +120,16 @@ impl Testbed {
         }
         Ok(run)
     }
+}
+
+/// For each broker, the `value` of its rounds in ascending order.
+fn samples(results: &[Vec<RunResults>], value: fn(&RunResults) -> Option<f64>) -> Vec<Vec<f64>> {
+    let of_broker = |runs: &Vec<RunResults>| {
+        let mut values: Vec<f64> = runs.iter().filter_map(value).collect();
+        values.sort_by(f64::total_cmp);
+        values
+    };
+    results.iter().map(of_broker).collect()
 }
 
 fn interrupted() -> Failure {
