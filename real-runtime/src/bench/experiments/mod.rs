@@ -60,7 +60,7 @@ pub(crate) enum Experiment {
         /// Another `quorate` executable to measure, with default settings.
         baseline: Option<PathBuf>,
     },
-    /// The throughput of one, three and nine nodes under CPU quotas.
+    /// The throughput of three and nine nodes under CPU quotas, with equal load for each node.
     Scaling,
     /// The system calls for an unbatched durable message on three nodes.
     SystemCalls,
