@@ -62,7 +62,7 @@ struct Args {
     sensors: bool,
     /// Latency budget of a further cluster for the sensors; separate several with commas
     #[arg(long, value_name = "MS", value_delimiter = ',', value_parser = at_least(1))]
-    #[arg(action = ArgAction::Set, requires = "sensors", default_value = "10")]
+    #[arg(action = ArgAction::Set, requires = "sensors", default_value = "60")]
     latency_budget_ms: Vec<u32>,
     /// Also run the sensors against this `quorate` executable, such as an earlier release
     #[arg(long, value_name = "FILE", requires = "sensors")]
