@@ -1,7 +1,7 @@
 //! Copies bytes between an offloaded socket and its pipe, on an I/O thread.
 
 use super::transfer::{Socket, pack};
-use crate::transport::offload::pipe::{Closure, HalfPipe, Pipe, Side, lock};
+use crate::transport::offload::pipe::{Closure, HalfPipe, KEPT_BYTES_MAX, Pipe, Side, lock};
 use crate::transport::offload::wake_queue::WakeQueue;
 use bytes::{Buf as _, Bytes};
 use std::cell::RefCell;
@@ -83,7 +83,10 @@ impl PipeEnd {
                     drop(half);
                     return self.poll_flush(socket, is_last, context);
                 }
-                self.writing = half.buffer.split().freeze();
+                self.writing = match half.buffer.capacity() > KEPT_BYTES_MAX {
+                    true => std::mem::take(&mut half.buffer).freeze(),
+                    false => half.buffer.split().freeze(),
+                };
                 half.taken = self.writing.len();
             }
             let count = ready!(Pin::new(&mut *socket).poll_write(context, &self.writing))?;
@@ -141,7 +144,10 @@ impl PipeEnd {
             match result {
                 Ok(()) if !read.filled().is_empty() => half.buffer.extend_from_slice(read.filled()),
                 Ok(()) => half.end = Some(Closure::ShutdownRequested),
-                Err(error) => half.end = Some(Closure::Failed(error.kind())),
+                Err(error) => {
+                    half.end = Some(Closure::Failed(error.kind()));
+                    half.error = Some(error);
+                }
             }
             drop(half);
             self.wake_queue.notify(&self.pipe);
@@ -166,6 +172,8 @@ impl Future for Pump {
         let pump = &mut *self;
         let (Some(socket), end) = (&mut pump.socket, &mut pump.end) else { return Poll::Ready(()) };
         end.pipe.register_waker(Side::Socket, context);
+        // Read before sending, so that the bytes written just before the drop are sent too.
+        let is_proxy_dropped = end.pipe.is_proxy_dropped.load(Ordering::Acquire);
         let has_failed = |half: &HalfPipe| matches!(half.end, Some(Closure::Failed(_)));
         let mut is_all_sent = false;
         if !has_failed(&lock(&end.pipe.outbound)) {
@@ -184,7 +192,7 @@ impl Future for Pump {
         }
         // Stop once the client connection has dropped its end of the pipe. Any final output has
         // been either flushed or abandoned by then.
-        if end.pipe.is_proxy_dropped.load(Ordering::Acquire) {
+        if is_proxy_dropped {
             return Poll::Ready(());
         }
         // If the node's thread has requested the socket back, return it only once all output is
@@ -209,6 +217,9 @@ impl Drop for Pump {
     /// this dropped task.
     fn drop(&mut self) {
         let PipeEnd { pipe, wake_queue, .. } = &self.end;
+        if pipe.is_proxy_dropped.load(Ordering::Acquire) {
+            return;
+        }
         let aborted = Some(Closure::Failed(io::ErrorKind::ConnectionAborted));
         let mut half = lock(&pipe.inbound);
         half.end = half.end.or(aborted);

@@ -13,6 +13,9 @@ pub(crate) type SocketInTransit<S> = Box<dyn FnOnce() -> io::Result<S> + Send>;
 
 /// Capacity of each direction of a pipe, comparable to a socket buffer.
 pub(crate) const PIPE_BYTES_MAX: usize = 64 << 10;
+/// A buffer that has grown beyond this is freed when it becomes empty.
+pub(crate) const KEPT_BYTES_MAX: usize = 4 << 10;
+
 /// One of the two ends of a pipe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Side {
@@ -55,6 +58,8 @@ pub(crate) struct HalfPipe {
     /// Whether the writing side is waiting for free capacity.
     pub(crate) is_writer_blocked: bool,
     pub(crate) end: Option<Closure>,
+    /// The cause of a failed read, until the connection takes it for its log message.
+    pub(crate) error: Option<io::Error>,
 }
 
 /// How one direction of a pipe has ended.

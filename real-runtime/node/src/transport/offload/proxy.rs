@@ -1,6 +1,6 @@
 //! The proxy stream that stands in for an offloaded socket on the node's thread.
 
-use super::pipe::{Closure, Pipe, Side, lock};
+use super::pipe::{Closure, KEPT_BYTES_MAX, Pipe, Side, lock};
 use super::wake_queue::WakeQueue;
 use bytes::{Buf as _, BytesMut};
 use std::fmt;
@@ -11,9 +11,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-
-/// A buffer that has grown beyond this is freed when it becomes empty.
-const KEPT_BYTES_MAX: usize = 4 << 10;
 
 /// The connection's end of a pipe: a proxy for the offloaded socket. Once the socket has been
 /// returned, I/O is delegated to it directly.
@@ -80,13 +77,16 @@ impl<S: AsyncRead + Unpin> AsyncRead for SocketProxy<S> {
                 }
                 None => Poll::Pending,
                 Some(Closure::ShutdownRequested | Closure::ShutdownComplete) => Poll::Ready(Ok(())),
-                Some(Closure::Failed(kind)) => Poll::Ready(Err(kind.into())),
+                Some(Closure::Failed(kind)) => {
+                    Poll::Ready(Err(half.error.take().unwrap_or_else(|| kind.into())))
+                }
             };
         }
         let count = half.buffer.len().min(into.remaining());
         into.put_slice(&half.buffer[..count]);
         half.buffer.advance(count);
-        if half.buffer.is_empty() && half.buffer.capacity() > KEPT_BYTES_MAX {
+        // `capacity` would omit the part of the allocation that has been read.
+        if half.buffer.is_empty() && half.buffer.try_reclaim(KEPT_BYTES_MAX + 1) {
             half.buffer = BytesMut::new();
         }
         let should_notify = half.should_wake_writer();
