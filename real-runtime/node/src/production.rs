@@ -8,7 +8,6 @@ use crate::os::shutdown::ShutdownSignal;
 use crate::simulation;
 use crate::storage::file_disk::FileDisk;
 use crate::storage::{DiskQueueLimits, DiskThread, Storage, TimedStorage};
-use crate::transport::io_threads::IoThreads;
 use crate::transport::{Net, SecureNet, TokioNet};
 use broker_core::wal::{Recovered, ScannedWal, Wal, WalError, WalOptions};
 use futures_util::future::LocalBoxFuture;
@@ -40,14 +39,15 @@ pub fn start_storage(
     Ok((Box::new(queue), Some(thread)))
 }
 
-/// Offloads busy sockets to I/O threads if the host has spare cores, and parks idle sockets.
+/// Offloads TLS and busy sockets to I/O threads if the host has spare cores, and parks idle sockets.
 #[inline(never)]
-pub fn start_socket_tasks(node: &ProductionNode, io_threads_max: usize) {
+pub fn start_socket_tasks(net: &ProductionNet, node: &ProductionNode, io_threads_max: usize) {
     let spare_cores = thread::available_parallelism().map_or(0, |cores| cores.get() - 1);
     let io_threads = spare_cores.min(io_threads_max);
     if io_threads > 0 {
         let now = node.borrow().now();
-        node.borrow_mut().set_offload_pool(Box::new(IoThreads::new(io_threads, now)));
+        net.io_threads().enable(io_threads, now);
+        node.borrow_mut().set_offload_pool(Box::new(net.io_threads().clone()));
     }
     // Parking is optional: without it, idle clients merely use more memory.
     #[cfg(any(target_os = "linux", target_os = "android"))]

@@ -30,8 +30,8 @@ use tokio::time::Sleep;
 /// Maximum number of reads per poll before the task yields to other connections.
 const READS_PER_POLL: usize = 4;
 
-/// Number of reads and writes before a socket may be offloaded to an I/O thread. For a client that
-/// connects, publishes once and disconnects, offloading costs more than it saves.
+/// Number of reads and writes before a socket may migrate between threads. For a client that
+/// connects, publishes once and disconnects, migrating costs more than it saves.
 pub(super) const USES_BEFORE_OFFLOAD: u8 = 8;
 
 /// A connection's activity since the last idle check.

@@ -8,7 +8,7 @@
 
 use super::connection_slots::{ConnectionSlots, Protection};
 use super::read_quota::ReadQuota;
-use super::unanswered_handshakes::{Candidate, UnansweredHandshakes};
+use super::unanswered_handshakes::{AnsweredFlag, UnansweredHandshakes};
 use super::{Listener, RejectedConnection};
 use std::fmt;
 use std::future::{Future, pending, poll_fn};
@@ -60,8 +60,8 @@ impl HandshakeLimits {
 
 /// A handshake's share of its pool.
 pub(crate) struct HandshakeSlot {
-    /// A handshake of several round trips must withdraw this when the peer's first message is complete.
-    pub(crate) candidate: Candidate,
+    /// A handshake of several round trips must set this when the peer's first message is complete.
+    pub(crate) answered: AnsweredFlag,
     pub(crate) quota: ReadQuota,
 }
 
@@ -144,7 +144,8 @@ impl<L: Listener, T: 'static> HandshakePool<L, T> {
                 Next::Accepted(accepted) => {
                     let (stream, peer) = accepted?;
                     let (candidate, eviction) = self.unanswered.insert();
-                    let slot = HandshakeSlot { candidate: candidate.clone(), quota: self.quota.clone() };
+                    let slot =
+                        HandshakeSlot { answered: candidate.answered.clone(), quota: self.quota.clone() };
                     // Boxed, because each enclosing future would reserve space for another copy.
                     let handshake =
                         Box::pin(begin(stream, peer, slot).inspect_err(|_| candidate.withdraw())?);
@@ -281,7 +282,7 @@ mod tests {
                     pending::<()>().await;
                 }
                 sleep(Duration::from_secs(before_s)).await;
-                slot.candidate.withdraw();
+                slot.answered.set();
                 sleep(Duration::from_secs(after_s)).await;
                 Ok::<_, io::Error>(((), peer))
             };

@@ -4,10 +4,11 @@
 
 use super::admission::{Admission, Permit};
 use super::handshake_pool::{HandshakeError, HandshakeLimits, HandshakePool, HandshakeResult, HandshakeSlot};
+use super::io_threads::SharedIoThreads;
 use super::proxy_protocol::listener::{Forwarded, ProxyListener};
 use super::rebinding::Rebinding;
 use super::stream::SecureStream;
-use super::tls::{self, Accepted, Keys, PeerKind};
+use super::tls::{AcceptError, Handshake, Keys, PeerKind};
 use super::websocket::{ConnectionSecurity, UpgradeError, WebSocketLimits, WebSocketTransport};
 use super::{Listener, RejectedConnection, Stream};
 use crate::simulation::Acceptor;
@@ -141,6 +142,7 @@ where
     peer_kind: PeerKind,
     /// Admission control, which also counts connections that are still in their handshake.
     admission: Option<Admission>,
+    io_threads: SharedIoThreads,
 }
 
 impl<L> Handshakes<L>
@@ -154,8 +156,9 @@ where
         peer_kind: PeerKind,
         limits: HandshakeLimits,
         admission: Option<Admission>,
+        io_threads: SharedIoThreads,
     ) -> Self {
-        Handshakes { pool: HandshakePool::new(listener, limits), keys, peer_kind, admission }
+        Handshakes { pool: HandshakePool::new(listener, limits), keys, peer_kind, admission, io_threads }
     }
 
     pub(super) fn local_addr(&self) -> io::Result<SocketAddr> {
@@ -168,15 +171,32 @@ where
 
     /// The next connection whose handshake is done.
     pub(super) async fn next(&mut self) -> HandshakeResult<SecureStream<L::Stream>> {
-        let Handshakes { pool, keys, peer_kind, admission } = self;
+        let Handshakes { pool, keys, peer_kind, admission, io_threads } = self;
         let peer_kind = *peer_kind;
-        let begin = |stream, peer, slot| {
+        let begin = |stream: L::Stream, peer: SocketAddr, slot: HandshakeSlot| {
             let permit = admit(admission.as_ref(), peer)?;
-            let keys = keys.clone();
+            let (keys, io_thread) = (keys.clone(), io_threads.next_for_handshake());
             Ok(async move {
-                let accepted =
-                    Accepted { permit, ..tls::accept(stream, peer, &keys, peer_kind, slot).await? };
-                Ok::<_, tls::AcceptError>((SecureStream::Accepted(Box::new(accepted)), peer))
+                let handshake = Handshake::new(&keys, peer_kind, slot);
+                let offloaded = match io_thread {
+                    Some(io_thread) => L::into_socket(stream).map(|socket| (io_thread, socket)),
+                    None => Err(stream),
+                };
+                let stream = match offloaded {
+                    Ok((io_thread, socket)) => {
+                        let (mut proxy, pending) = io_thread.run(handshake, socket).await?;
+                        proxy.identity = Some(Box::new(pending.admit(&keys, peer)?));
+                        SecureStream::Distant(proxy, permit)
+                    }
+                    Err(stream) => {
+                        // Boxed, so that an offloaded handshake reserves no space for the TLS state.
+                        let (mut accepted, pending) = Box::pin(handshake.run(stream)).await?;
+                        accepted.identity = pending.admit(&keys, peer)?;
+                        accepted.permit = permit;
+                        SecureStream::Accepted(accepted)
+                    }
+                };
+                Ok::<_, AcceptError>((stream, peer))
             })
         };
         pool.next(begin).await
@@ -226,7 +246,7 @@ where
         let begin = |stream: SecureStream<L::Stream>, peer, slot: HandshakeSlot| {
             let security = ConnectionSecurity {
                 requires_authentication: *requires_authentication,
-                is_encrypted: matches!(stream, SecureStream::Accepted(_)),
+                is_encrypted: stream.tls_identity().is_some(),
                 has_certificate: stream.user().is_some(),
             };
             let websocket_limits = websocket_limits.clone();

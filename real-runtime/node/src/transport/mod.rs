@@ -45,6 +45,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 /// Total connect timeout for a host name with several addresses, divided evenly among them.
@@ -146,6 +147,11 @@ pub trait Listener {
     /// longer trusted while `stream` exists. A listener without TLS never calls it.
     fn on_revocation(&self, stream: &Self::Stream, disconnect: impl FnOnce() + 'static) {
         let _ = (stream, disconnect);
+    }
+    /// Converts `stream` to a socket that another thread can serve. By default, returns it as the error.
+    #[doc(hidden)]
+    fn into_socket(stream: Self::Stream) -> Result<TcpStream, Self::Stream> {
+        Err(stream)
     }
 }
 

@@ -15,6 +15,7 @@
 use super::Net;
 use super::admission::Admission;
 use super::handshake_pool::{HANDSHAKES_MAX, HandshakeLimits};
+use super::io_threads::SharedIoThreads;
 use super::listener::{Handshakes, SecureListener, WebSockets};
 use super::proxy_protocol::listener::ProxyListener;
 use super::simulated::SimulatedNet;
@@ -55,6 +56,8 @@ pub struct SecureNet<N> {
     source: ListenerSource,
     /// Whether `net` is the network of a simulated host.
     is_simulated: bool,
+    /// The threads for the TLS connections of clients.
+    io_threads: SharedIoThreads,
 }
 
 impl<N: Net> SecureNet<N> {
@@ -71,6 +74,7 @@ impl<N: Net> SecureNet<N> {
             proxy_login: LoginPolicy::default(),
             source: ListenerSource::Shorthand,
             is_simulated: false,
+            io_threads: SharedIoThreads::default(),
         }
     }
 
@@ -116,6 +120,7 @@ impl<N: Net> SecureNet<N> {
         SecureNet {
             admissions: Default::default(),
             evicts_handshakes: true,
+            io_threads: SharedIoThreads::default(),
             client_handshakes_max: None,
             ..self.with_proxies(&[])
         }
@@ -131,6 +136,11 @@ impl<N: Net> SecureNet<N> {
     #[doc(hidden)]
     pub fn admission(&self) -> &Admission {
         &self.admissions.0
+    }
+
+    /// The I/O threads of the client listeners, including those that are already bound.
+    pub(crate) fn io_threads(&self) -> &SharedIoThreads {
+        &self.io_threads
     }
 
     /// The certificates.
@@ -214,6 +224,7 @@ impl<N: Net> SecureNet<N> {
             proxy_login: self.proxy_login,
             source: self.source,
             is_simulated: true,
+            io_threads: SharedIoThreads::default(),
         }))
     }
 
@@ -264,11 +275,18 @@ impl<N: Net> SecureNet<N> {
         handshake_timeout: Duration,
     ) -> SecureListener<N::Listener> {
         let admission = (peer_kind != PeerKind::Members).then(|| self.admissions.1.clone());
-        let limits = match &admission {
-            Some(admission) => self.client_limits(handshake_timeout, admission),
-            None => self.limits(handshake_timeout),
+        let (limits, io_threads) = match &admission {
+            Some(admission) => (self.client_limits(handshake_timeout, admission), self.io_threads.clone()),
+            None => (self.limits(handshake_timeout), SharedIoThreads::default()),
         };
-        SecureListener::Tls(Handshakes::new(listener, self.keys.clone(), peer_kind, limits, admission))
+        SecureListener::Tls(Handshakes::new(
+            listener,
+            self.keys.clone(),
+            peer_kind,
+            limits,
+            admission,
+            io_threads,
+        ))
     }
 }
 

@@ -4,7 +4,7 @@ use crate::simulation::Socket;
 use crate::transport::Stream;
 use crate::transport::admission::Permit;
 use crate::transport::offload::proxy::SocketProxy;
-use crate::transport::tls::{Accepted, PeerCertificate};
+use crate::transport::tls::{Accepted, PeerCertificate, PeerIdentity};
 use crate::transport::websocket::WebSocketTransport;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -40,24 +40,36 @@ impl<S: Stream> SecureStream<S> {
     /// The user authenticated by the client's certificate.
     pub fn user(&self) -> Option<&str> {
         match self {
-            SecureStream::Accepted(accepted) => accepted.user.as_deref(),
+            SecureStream::Accepted(accepted) => accepted.identity.user.as_deref(),
+            SecureStream::Distant(proxy, _) => proxy.identity.as_ref()?.user.as_deref(),
             SecureStream::Web(socket) => socket.get_ref().user(),
             SecureStream::Certified(_, user) => Some(user),
             SecureStream::Simulated(stream) => stream.user(),
-            SecureStream::Plain(..) | SecureStream::Dialled(_) | SecureStream::Distant(..) => None,
+            SecureStream::Plain(..) | SecureStream::Dialled(_) => None,
+        }
+    }
+
+    /// The peer's identity, if this stream comes directly from a TLS listener.
+    pub(super) fn tls_identity(&self) -> Option<&PeerIdentity> {
+        match self {
+            SecureStream::Accepted(accepted) => Some(&accepted.identity),
+            SecureStream::Distant(proxy, _) => proxy.identity.as_deref(),
+            SecureStream::Plain(..)
+            | SecureStream::Web(_)
+            | SecureStream::Dialled(_)
+            | SecureStream::Certified(..)
+            | SecureStream::Simulated(_) => None,
         }
     }
 
     /// The certificate of the peer of an accepted connection.
     pub(super) fn peer_certificate(&self) -> Option<&PeerCertificate> {
         match self {
-            SecureStream::Accepted(accepted) => accepted.peer_certificate.as_deref(),
+            SecureStream::Accepted(accepted) => accepted.identity.certificate.as_deref(),
+            SecureStream::Distant(proxy, _) => proxy.identity.as_ref()?.certificate.as_deref(),
             SecureStream::Web(socket) => socket.get_ref().peer_certificate(),
             SecureStream::Simulated(stream) => stream.peer_certificate(),
-            SecureStream::Plain(..)
-            | SecureStream::Certified(..)
-            | SecureStream::Dialled(_)
-            | SecureStream::Distant(..) => None,
+            SecureStream::Plain(..) | SecureStream::Certified(..) | SecureStream::Dialled(_) => None,
         }
     }
 }
@@ -71,7 +83,7 @@ macro_rules! delegate {
                 $call
             }
             SecureStream::Accepted(accepted) => {
-                accepted.peer_certificate.as_deref().map_or(Ok(()), PeerCertificate::check)?;
+                accepted.identity.check()?;
                 let $stream = Pin::new(&mut accepted.stream);
                 $call
             }
@@ -92,6 +104,7 @@ macro_rules! delegate {
                 $call
             }
             SecureStream::Distant(stream, _) => {
+                stream.identity.as_deref().map_or(Ok(()), PeerIdentity::check)?;
                 let $stream = Pin::new(stream);
                 $call
             }
@@ -105,9 +118,7 @@ impl<S: Stream> AsyncRead for SecureStream<S> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if let SecureStream::Accepted(accepted) = &*self
-            && let Some(certificate) = &accepted.peer_certificate
-        {
+        if let Some(certificate) = self.tls_identity().and_then(|identity| identity.certificate.as_deref()) {
             certificate.wake_on_rejection(context.waker());
         }
         match ready!(delegate!(self, stream => stream.poll_read(context, buffer))) {

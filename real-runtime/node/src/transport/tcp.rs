@@ -84,6 +84,10 @@ impl Listener for TcpListener {
     async fn speaks(stream: &TcpStream) -> bool {
         stream.peek(&mut [0]).await.is_ok_and(|count| count > 0)
     }
+
+    fn into_socket(stream: TcpStream) -> Result<TcpStream, TcpStream> {
+        Ok(stream)
+    }
 }
 
 #[cfg(test)]

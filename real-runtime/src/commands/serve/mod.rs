@@ -361,7 +361,7 @@ async fn serve(
     }
     lines.extend(dashboard_lines);
     if !simulation::is_active() {
-        attach_to_process(&node, config, &lines)?;
+        attach_to_process(net, &node, config, &lines)?;
     }
     let shutdown_timeout = Duration::from_millis(u64::from(config.net.shutdown_timeout_ms));
     let handles = NodeHandles { node: node.clone(), listeners, peers, shutdown_timeout };
@@ -382,7 +382,12 @@ async fn serve(
 }
 
 /// Prints the `lines` for scripts, notifies systemd, and starts the tasks that need a real process.
-fn attach_to_process(node: &ProductionNode, config: &Config, lines: &[String]) -> Result<(), Failure> {
+fn attach_to_process(
+    net: &production::ProductionNet,
+    node: &ProductionNode,
+    config: &Config,
+    lines: &[String],
+) -> Result<(), Failure> {
     if let Some(limit) = memory_monitor::limit_bytes(config.protection.memory_max_mib) {
         spawn_local(memory_monitor::watch(node.clone(), limit));
     }
@@ -390,7 +395,7 @@ fn attach_to_process(node: &ProductionNode, config: &Config, lines: &[String]) -
     output::flush()?;
     systemd::ready(if config.cluster.is_some() { "waiting for the other members" } else { SERVING });
     spawn_local(systemd::run_watchdog());
-    production::start_socket_tasks(node, config.net.io_threads_max.into());
+    production::start_socket_tasks(net, node, config.net.io_threads_max.into());
     Ok(())
 }
 

@@ -17,8 +17,8 @@ section! {
         /// disk writes complete even after this timeout.
         pub shutdown_timeout_ms: u32 = 10_000,
         /// Maximum additional threads for client socket I/O, limited to the number of additional
-        /// cores. They are used only while the node needs more than one core. With 0 a single
-        /// thread does all the work.
+        /// cores. They serve new TLS connections, and other sockets while the node needs more than one
+        /// core. With 0 a single thread does all the work.
         pub io_threads_max: u16 = 3,
     }
 }

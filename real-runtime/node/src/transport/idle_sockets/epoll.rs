@@ -53,7 +53,10 @@ impl IdleSockets<SecureStream<TcpStream>> for EpollIdleSockets {
         mut stream: SecureStream<TcpStream>,
     ) -> ParkOutcome<SecureStream<TcpStream>> {
         io_threads::restore_returned_socket(&mut stream);
-        if let SecureStream::Distant(proxy, _) = &stream {
+        // A TLS socket cannot be parked, so it stays on the I/O thread that has accepted it.
+        if let SecureStream::Distant(proxy, _) = &stream
+            && proxy.identity.is_none()
+        {
             proxy.recall();
             return ParkOutcome::NotYet(stream);
         }

@@ -1,9 +1,10 @@
-//! I/O threads that take over client sockets when the node's thread is saturated.
+//! I/O threads that take over client sockets from the node's thread.
 //!
-//! Every connection starts on the node's thread, which reads, runs the core and writes without any
+//! A TLS connection starts on an I/O thread, because its handshake is expensive ([`handshakes`]). Any other
+//! connection starts on the node's thread, which reads, runs the core and writes without any
 //! cross-thread handoff. While that thread is saturated, it offloads the sockets of active
-//! connections to I/O threads until the load is even ([`balance`]). Sockets move back when an I/O
-//! thread is the busier one, when one thread suffices again, or when their clients go idle.
+//! connections to I/O threads until the load is even ([`balance`]). Active sockets move to the node's thread
+//! when an I/O thread is the busier one or one thread suffices, and idle ones in order to be parked.
 //!
 //! ```text
 //!   node's thread                                          I/O thread
@@ -16,6 +17,7 @@
 //! pipes (`offload/wake_queue.rs`).
 
 mod balance;
+mod handshakes;
 mod pick;
 mod pump;
 mod transfer;
@@ -29,6 +31,7 @@ use crate::transport::offload::wake_queue::{Mailbox, WakeDispatcher, WakeQueue};
 use crate::transport::stream::SecureStream;
 use balance::{Balance, Direction, Migration, SAMPLE_INTERVAL};
 use broker_core::time::Instant;
+use handshakes::{HandshakeSender, Request};
 use pick::Picker;
 use pump::{Pump, ReadBuffer};
 use rustix::time::{ClockId, clock_gettime};
@@ -45,6 +48,7 @@ use std::thread;
 use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::runtime::{Builder, LocalOptions};
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::task::spawn_local;
 use transfer::{Socket, replace_with_proxy};
 
@@ -61,12 +65,19 @@ pub struct IoThreads {
     next: Option<Migration>,
     /// Selects which sockets to offload from the node's thread.
     picker: Picker,
+    /// The number of offloaded handshakes, which selects the next thread.
+    handshakes: usize,
 }
+
+/// The pool as the node and its TLS listeners share it. By default it may start no thread.
+#[derive(Clone, Debug)]
+pub(crate) struct SharedIoThreads(Rc<RefCell<IoThreads>>);
 
 /// The node thread's handle to one I/O thread.
 struct IoThread {
     wake_queue: Rc<WakeQueue<Socket>>,
     mailbox: Arc<Mailbox<Socket>>,
+    requests: UnboundedSender<Request>,
     used_ns: Arc<AtomicU64>,
     /// Selects which of this thread's sockets to move back.
     picker: Picker,
@@ -76,7 +87,15 @@ impl IoThreads {
     /// Creates a pool that may grow to `threads_max` threads.
     pub fn new(threads_max: usize, now: Instant) -> Self {
         let (threads, next, picker) = Default::default();
-        IoThreads { threads_max, threads, balance: Balance::new(), sampled_at: now, next, picker }
+        IoThreads {
+            threads_max,
+            threads,
+            balance: Balance::new(),
+            sampled_at: now,
+            next,
+            picker,
+            handshakes: 0,
+        }
     }
 
     /// The `Picker` that selects sockets to migrate away from the thread that serves `stream`.
@@ -107,9 +126,13 @@ impl IoThreads {
         let count = self.next.map_or(0, |next| next.count);
         self.picker.plan(count);
         self.threads.iter_mut().for_each(|io_thread| io_thread.picker.plan(count));
-        if !self.next.is_some_and(|next| next.direction == Direction::To(self.threads.len())) {
-            return;
+        if self.next.is_some_and(|next| next.direction == Direction::To(self.threads.len())) {
+            self.start_thread();
         }
+    }
+
+    /// Starts another thread. After a failure, the pool no longer grows.
+    fn start_thread(&mut self) {
         match IoThread::start(self.threads.len() + 1) {
             Ok(io_thread) => self.threads.push(io_thread),
             Err(error) => {
@@ -166,6 +189,51 @@ impl OffloadPool<SecureStream<TcpStream>> for IoThreads {
     }
 }
 
+impl Default for SharedIoThreads {
+    fn default() -> Self {
+        SharedIoThreads(Rc::new(RefCell::new(IoThreads::new(0, Instant::ZERO))))
+    }
+}
+
+impl SharedIoThreads {
+    /// Lets the pool grow to `threads_max` threads.
+    pub(crate) fn enable(&self, threads_max: usize, now: Instant) {
+        let mut pool = self.0.borrow_mut();
+        pool.threads_max = threads_max;
+        pool.sampled_at = now;
+    }
+
+    /// Selects a thread round-robin, and starts it if needed. `None` if there is no thread.
+    pub(crate) fn next_for_handshake(&self) -> Option<HandshakeSender> {
+        let mut pool = self.0.borrow_mut();
+        let index = pool.handshakes.checked_rem(pool.threads_max)?;
+        pool.handshakes = pool.handshakes.wrapping_add(1);
+        if index == pool.threads.len() {
+            pool.start_thread();
+        }
+        let IoThread { requests, wake_queue, .. } = pool.threads.get(index)?;
+        Some(HandshakeSender { requests: requests.clone(), wake_queue: wake_queue.clone() })
+    }
+}
+
+impl OffloadPool<Socket> for SharedIoThreads {
+    fn look(&mut self, now: Instant) {
+        self.0.borrow_mut().look(now);
+    }
+
+    fn take(&mut self, stream: &mut Socket) -> bool {
+        self.0.borrow_mut().take(stream)
+    }
+
+    fn serves(&self, stream: &Socket) -> bool {
+        self.0.borrow().serves(stream)
+    }
+
+    fn wake(&self) {
+        self.0.borrow().wake();
+    }
+}
+
 impl IoThread {
     /// Starts an I/O thread. `number` is used in its name.
     fn start(number: usize) -> io::Result<IoThread> {
@@ -173,6 +241,7 @@ impl IoThread {
         let (from_core, to_core_too) = (to_io_thread.clone(), to_core.clone());
         let used_ns = Arc::new(AtomicU64::new(0));
         let reported_ns = used_ns.clone();
+        let (requests, incoming) = unbounded_channel();
         let (started, is_started) = mpsc::channel();
         thread::Builder::new().name(format!("sockets-{number}")).spawn(move || {
             let runtime = Builder::new_current_thread().enable_io().build_local(LocalOptions::default());
@@ -180,7 +249,7 @@ impl IoThread {
                 Ok(runtime) => runtime.block_on(async {
                     // The spawning thread is blocked waiting for this message.
                     let _ = started.send(Ok(()));
-                    serve(from_core, to_core_too, reported_ns).await;
+                    serve(from_core, to_core_too, incoming, reported_ns).await;
                 }),
                 Err(error) => {
                     let _ = started.send(Err(error));
@@ -194,7 +263,7 @@ impl IoThread {
             from_other: to_core,
             on_socket: |_, _| {},
         });
-        Ok(IoThread { wake_queue, mailbox: to_io_thread, used_ns, picker: Picker::default() })
+        Ok(IoThread { wake_queue, mailbox: to_io_thread, requests, used_ns, picker: Picker::default() })
     }
 
     /// The CPU time that the thread has used.
@@ -210,9 +279,15 @@ impl Drop for IoThread {
 }
 
 /// Main loop of an I/O thread: serves offloaded sockets until the node's thread closes the queue.
-async fn serve(from_core: Arc<Mailbox<Socket>>, to_core: Arc<Mailbox<Socket>>, used_ns: Arc<AtomicU64>) {
+async fn serve(
+    from_core: Arc<Mailbox<Socket>>,
+    to_core: Arc<Mailbox<Socket>>,
+    requests: UnboundedReceiver<Request>,
+    used_ns: Arc<AtomicU64>,
+) {
     let wake_queue = WakeQueue::new(Side::Socket, to_core);
     let read_buffer: ReadBuffer = Rc::new(RefCell::new(vec![0; PIPE_BYTES_MAX].into()));
+    spawn_local(handshakes::serve(requests, wake_queue.clone(), read_buffer.clone()));
     let on_socket = {
         let wake_queue = wake_queue.clone();
         move |pipe: Arc<Pipe<Socket>>, unpack: SocketInTransit<Socket>| match unpack() {

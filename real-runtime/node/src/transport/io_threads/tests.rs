@@ -4,10 +4,10 @@ use super::{
 };
 use crate::certs;
 use crate::certs::CertsArgs;
-use crate::transport::SecureNet;
 use crate::transport::tls::{Keys, trust};
 use crate::transport::{IdleSockets as _, ParkOutcome};
 use crate::transport::{Listener as _, TokioNet};
+use crate::transport::{SecureListener, SecureNet};
 use crate::util::tasks::run;
 use broker_core::ids::ConnId;
 use broker_core::time::Instant;
@@ -16,8 +16,10 @@ use rustls::pki_types::ServerName;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::task::Poll;
+use std::time::Duration;
 use tokio::io::{AsyncRead as _, AsyncReadExt as _, AsyncWrite as _, AsyncWriteExt as _, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
+use tokio_rustls::{TlsConnector, client};
 
 /// Returns a client socket, the server's stream for it, and the pool to which that stream is
 /// offloaded.
@@ -66,7 +68,7 @@ fn tls_connection_migrates_with_its_session_state() {
         let text = format!("[tls]\ncertificate = \"{dir}/b.crt\"\nkey = \"{dir}/b.key\"\n");
         let config: Config = toml::from_str(&text).expect("options");
         let net = SecureNet::new(TokioNet, Keys::load(&config).expect("certificates"));
-        let handshake_timeout = std::time::Duration::from_secs(10);
+        let handshake_timeout = Duration::from_secs(10);
         let any = "127.0.0.1:0".parse().expect("an address");
         let mut listener = net.bind_for_clients(any, handshake_timeout).await.expect("a port");
         let address = listener.local_addr().expect("bound");
@@ -198,7 +200,7 @@ fn slow_client_blocks_the_writer() {
                 written += stream.write(&piece).await.expect("the client is connected");
             }
         };
-        let limit = std::time::Duration::from_millis(500);
+        let limit = Duration::from_millis(500);
         assert!(tokio::time::timeout(limit, fill_buffers).await.is_err());
         let SecureStream::Distant(proxy, _) = &stream else { panic!("the socket is offloaded") };
         assert!(proxy.waiting_bytes() <= PIPE_BYTES_MAX);
@@ -226,5 +228,101 @@ fn a_connection_that_breaks_is_noticed() {
             other => other,
         });
         assert!(writing.await.is_err());
+    });
+}
+
+/// A TLS listener with one I/O thread, and a connector with the certificate of the user `b`.
+struct TlsFixture {
+    net: SecureNet<TokioNet>,
+    listener: SecureListener<TcpListener>,
+    connector: TlsConnector,
+}
+
+impl TlsFixture {
+    async fn new(handshake_timeout: Duration) -> Self {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        let args = CertsArgs { folder: folder.path().into(), names: vec!["b,127.0.0.1".into()], days: 1 };
+        certs::issue(&args, &|_| Ok(())).expect("certificates");
+        let paths = ["ca.crt", "b.crt", "b.key"].map(|name| folder.path().join(name));
+        let [ca, certificate, key] = &paths;
+        let text = format!("[tls]\ncertificate = {certificate:?}\nkey = {key:?}\nclient_ca = {ca:?}\n");
+        let config: Config = toml::from_str(&text).expect("options");
+        let net = SecureNet::new(TokioNet, Keys::load(&config).expect("certificates"));
+        let any = "127.0.0.1:0".parse().expect("an address");
+        let listener = net.bind_for_clients(any, handshake_timeout).await.expect("a port");
+        net.io_threads().enable(1, Instant::ZERO);
+        let [ca, certificate, key] = paths.map(|path| std::fs::read_to_string(path).expect("readable"));
+        let connector = trust::with_pem(Some(ca.as_str()), Some((certificate.as_str(), key.as_str())));
+        TlsFixture { net, listener, connector: connector.expect("certificates") }
+    }
+
+    async fn connect(&mut self) -> (client::TlsStream<TcpStream>, std::io::Result<SecureStream<TcpStream>>) {
+        let address = self.listener.local_addr().expect("bound");
+        let socket = TcpStream::connect(address).await.expect("the listener accepts");
+        let client = tokio::task::spawn_local(self.connector.connect(ServerName::from(address.ip()), socket));
+        let stream = self.listener.accept().await.map(|(stream, _)| stream);
+        (client.await.expect("no panic").expect("a handshake"), stream)
+    }
+}
+
+#[test]
+fn tls_connection_starts_on_an_io_thread_and_keeps_its_identity_when_it_migrates() {
+    run(async {
+        let mut fixture = TlsFixture::new(Duration::from_secs(60)).await;
+        let (mut client, stream) = fixture.connect().await;
+        let mut stream = stream.expect("a connection");
+        assert_eq!(stream.user(), Some("b"));
+        let SecureStream::Distant(proxy, _) = &stream else { panic!("the socket is offloaded") };
+        proxy.recall();
+        while !matches!(stream, SecureStream::Accepted(_)) {
+            client.write_u8(7).await.expect("the server is connected");
+            assert_eq!(stream.read_u8().await.expect("the client is connected"), 7);
+            restore_returned_socket(&mut stream);
+        }
+        assert!(stream.user() == Some("b") && stream.peer_certificate().is_some());
+    });
+}
+
+#[test]
+fn revocation_ends_and_refuses_connections_on_an_io_thread() {
+    run(async {
+        let mut fixture = TlsFixture::new(Duration::from_secs(60)).await;
+        let (_client, stream) = fixture.connect().await;
+        let keys = fixture.net.keys();
+        keys.set_revoked_keys([keys.own_fingerprint().expect("a certificate")].into());
+        let error = stream.expect("a connection").read_u8().await.expect_err("revoked");
+        assert_eq!(error.kind(), std::io::ErrorKind::PermissionDenied);
+        let (mut client, stream) = fixture.connect().await;
+        assert!(stream.expect_err("revoked").to_string().contains("revoked"));
+        assert!(client.read_u8().await.is_err());
+    });
+}
+
+#[test]
+fn handshake_timeout_closes_the_socket_on_the_io_thread() {
+    run(async {
+        let mut fixture = TlsFixture::new(Duration::from_millis(1)).await;
+        let address = fixture.listener.local_addr().expect("bound");
+        let mut client = TcpStream::connect(address).await.expect("the listener accepts");
+        assert!(fixture.listener.accept().await.expect_err("no handshake").to_string().contains("in time"));
+        assert!(client.read_u8().await.is_err());
+    });
+}
+
+#[test]
+#[cfg(any(target_os = "linux", target_os = "android"))]
+fn idle_tls_socket_stays_on_its_io_thread_and_reports_tls_errors() {
+    run(async {
+        let mut fixture = TlsFixture::new(Duration::from_secs(60)).await;
+        let (mut client, stream) = fixture.connect().await;
+        let mut idle_sockets =
+            crate::transport::idle_sockets::epoll::EpollIdleSockets::new().expect("an epoll instance");
+        let ParkOutcome::Refused(mut stream) = idle_sockets.put(ConnId(1), stream.expect("a connection"))
+        else {
+            panic!("the socket is not recalled")
+        };
+        client.get_mut().0.write_all(b"not a TLS record").await.expect("the server is connected");
+        let error = stream.read_u8().await.expect_err("an invalid record");
+        assert!(error.get_ref().is_some_and(|cause| cause.is::<rustls::Error>()), "{error}");
     });
 }

@@ -26,18 +26,13 @@ pub(super) fn pack(
             let Ok(placeholder_socket) = placeholder_socket() else {
                 return Err(SecureStream::Accepted(accepted));
             };
-            let Accepted { mut stream, user, peer_certificate, permit } = *accepted;
+            let Accepted { mut stream, identity, permit } = *accepted;
             // A TLS stream must always contain a socket, so it holds a placeholder while its real
             // socket is deregistered.
             let socket = std::mem::replace(&mut stream.get_mut().0.stream, placeholder_socket).into_std();
             let unpack = move || {
                 stream.get_mut().0.stream = TcpStream::from_std(socket?)?;
-                Ok(SecureStream::Accepted(Box::new(Accepted {
-                    stream,
-                    user,
-                    peer_certificate,
-                    permit: None,
-                })))
+                Ok(SecureStream::Accepted(Box::new(Accepted { stream, identity, permit: None })))
             };
             Ok((Box::new(unpack), permit))
         }
@@ -76,7 +71,12 @@ pub(crate) fn restore_returned_socket(stream: &mut SecureStream<TcpStream>) {
     let Some(mut returned_socket) = proxy.take_returned_socket() else { return };
     match &mut returned_socket {
         SecureStream::Plain(_, slot) => *slot = permit.take(),
-        SecureStream::Accepted(accepted) => accepted.permit = permit.take(),
+        SecureStream::Accepted(accepted) => {
+            accepted.permit = permit.take();
+            if let Some(identity) = proxy.identity.take() {
+                accepted.identity = *identity;
+            }
+        }
         SecureStream::Web(_)
         | SecureStream::Certified(..)
         | SecureStream::Dialled(_)

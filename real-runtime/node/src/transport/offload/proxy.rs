@@ -2,6 +2,7 @@
 
 use super::pipe::{Closure, KEPT_BYTES_MAX, Pipe, Side, lock};
 use super::wake_queue::WakeQueue;
+use crate::transport::tls::PeerIdentity;
 use bytes::{Buf as _, BytesMut};
 use std::fmt;
 use std::io::{self, ErrorKind, IoSlice};
@@ -18,11 +19,13 @@ pub struct SocketProxy<S> {
     pipe: Arc<Pipe<S>>,
     wake_queue: Rc<WakeQueue<S>>,
     returned_socket: Option<Box<S>>,
+    /// Set if the I/O thread has performed the TLS handshake. Otherwise an identity moves with its socket.
+    pub(crate) identity: Option<Box<PeerIdentity>>,
 }
 
 impl<S: Unpin> SocketProxy<S> {
     pub(crate) fn new(pipe: Arc<Pipe<S>>, wake_queue: Rc<WakeQueue<S>>) -> Self {
-        SocketProxy { pipe, wake_queue, returned_socket: None }
+        SocketProxy { pipe, wake_queue, returned_socket: None, identity: None }
     }
 
     /// Whether this socket is offloaded to the I/O thread behind `wake_queue`. False once the

@@ -2,14 +2,15 @@
 
 use super::error::InvalidCertificate;
 use super::handshake_errors::OfferedSuites;
-use super::keys::Keys;
+use super::keys::{Keys, Server};
 use super::peer_certificates::PeerCertificate;
 use super::{PeerKind, certificate, handshake_errors};
 use crate::transport::Stream;
 use crate::transport::admission::Permit;
 use crate::transport::handshake_pool::{HandshakeError, HandshakeSlot};
 use crate::transport::read_quota::Metered;
-use rustls::server::Acceptor;
+use rustls::pki_types::CertificateDer;
+use rustls::server::{Acceptor, ServerConfig};
 use std::fmt;
 use std::io;
 use std::net::SocketAddr;
@@ -19,11 +20,32 @@ use tokio_rustls::{LazyConfigAcceptor, server};
 /// An accepted TLS connection and the peer's identity.
 pub struct Accepted<S> {
     pub(crate) stream: server::TlsStream<Metered<S>>,
+    pub(crate) identity: PeerIdentity,
+    pub(crate) permit: Option<Permit>,
+}
+
+/// The identity that the peer of an accepted connection has proven.
+#[derive(Default)]
+pub(crate) struct PeerIdentity {
     /// The user name from the client's certificate, if it presented one.
     pub(crate) user: Option<Box<str>>,
     /// Set if the peer has presented a certificate.
-    pub(crate) peer_certificate: Option<Arc<PeerCertificate>>,
-    pub(crate) permit: Option<Permit>,
+    pub(crate) certificate: Option<Arc<PeerCertificate>>,
+}
+
+/// The server side of one handshake. It can run on any thread.
+pub(crate) struct Handshake {
+    peer_kind: PeerKind,
+    server: Server,
+    slot: HandshakeSlot,
+}
+
+/// A peer that has completed its handshake. The node's thread must [admit](Self::admit) it before reading
+/// from it, because only that thread knows the current revocations.
+pub(crate) struct PendingPeer {
+    peer_kind: PeerKind,
+    chain: Vec<CertificateDer<'static>>,
+    config: Arc<ServerConfig>,
 }
 
 /// The reason why an inbound TLS connection was not accepted.
@@ -44,6 +66,9 @@ pub(crate) enum AcceptError {
     /// The client's certificate yields no user name.
     #[error(transparent)]
     Certificate(#[from] InvalidCertificate),
+    /// The socket could not move to an I/O thread, or that thread has ended.
+    #[error("cannot perform the TLS handshake on an I/O thread: {0}")]
+    Offload(io::Error),
 }
 
 impl HandshakeError for AcceptError {
@@ -52,46 +77,68 @@ impl HandshakeError for AcceptError {
         match self {
             AcceptError::Hello(_, error) if is_abort(error) => io::ErrorKind::Other,
             AcceptError::Handshake(_, error) if is_abort(error) => io::ErrorKind::UnexpectedEof,
+            AcceptError::Offload(_) => io::ErrorKind::Other,
             _ => io::ErrorKind::InvalidData,
         }
     }
 }
 
-/// Performs the server side of the handshake, and verifies the peer's certificate if there is one.
-pub(crate) async fn accept<S: Stream>(
-    stream: S,
-    peer: SocketAddr,
-    keys: &Keys,
-    peer_kind: PeerKind,
-    slot: HandshakeSlot,
-) -> Result<Accepted<S>, AcceptError> {
-    let failed = |error| AcceptError::Handshake(peer_kind, error);
-    let stream = Metered::new(stream, slot.quota);
-    let start = LazyConfigAcceptor::new(Acceptor::default(), stream)
-        .await
-        .map_err(|error| AcceptError::Hello(peer_kind, error))?;
-    slot.candidate.withdraw();
-    let config = keys.config_for(peer_kind, start.client_hello().named_groups().unwrap_or_default());
-    let offered = OfferedSuites::of(start.client_hello().cipher_suites(), config.crypto_provider());
-    let mut stream = start
-        .into_stream(config.clone())
-        .await
-        .map_err(|error| offered.explain(&error).map_or_else(|| failed(error), AcceptError::CipherSuites))?;
-    stream.get_mut().0.end_handshake();
-    let connection = stream.get_ref().1;
-    let peer_certificate = keys
-        .admit(peer_kind, peer, connection, &config)
-        .map_err(|error| AcceptError::Rejected(peer_kind, error))?;
-    let chain = connection.peer_certificates().filter(|_| keys.uses_common_name(peer_kind));
-    let user = chain.and_then(|chain| chain.first()).map(certificate::user).transpose()?;
-    Ok(Accepted { stream, user, peer_certificate, permit: None })
+impl Handshake {
+    pub(crate) fn new(keys: &Keys, peer_kind: PeerKind, slot: HandshakeSlot) -> Self {
+        Handshake { peer_kind, server: keys.server(peer_kind), slot }
+    }
+
+    /// Performs the handshake, and verifies the peer's certificate if there is one. The connection has no
+    /// identity and no permit yet.
+    pub(crate) async fn run<S: Stream>(
+        self,
+        stream: S,
+    ) -> Result<(Box<Accepted<S>>, PendingPeer), AcceptError> {
+        let Handshake { peer_kind, server, slot } = self;
+        let failed = |error| AcceptError::Handshake(peer_kind, error);
+        let stream = Metered::new(stream, slot.quota);
+        let start = LazyConfigAcceptor::new(Acceptor::default(), stream)
+            .await
+            .map_err(|error| AcceptError::Hello(peer_kind, error))?;
+        slot.answered.set();
+        let config = server.config_for(start.client_hello().named_groups().unwrap_or_default());
+        let offered = OfferedSuites::of(start.client_hello().cipher_suites(), config.crypto_provider());
+        let mut stream = start.into_stream(config.clone()).await.map_err(|error| {
+            offered.explain(&error).map_or_else(|| failed(error), AcceptError::CipherSuites)
+        })?;
+        stream.get_mut().0.end_handshake();
+        let chain = server
+            .verified_chain(stream.get_ref().1)
+            .map_err(|error| AcceptError::Rejected(peer_kind, error))?;
+        let accepted = Accepted { stream, identity: PeerIdentity::default(), permit: None };
+        Ok((Box::new(accepted), PendingPeer { peer_kind, chain, config }))
+    }
+}
+
+impl PendingPeer {
+    /// Checks the peer's certificate against the current `keys`, and registers it for later revocations.
+    pub(crate) fn admit(self, keys: &Keys, address: SocketAddr) -> Result<PeerIdentity, AcceptError> {
+        let PendingPeer { peer_kind, chain, config } = self;
+        let certificate = keys
+            .admit(peer_kind, address, &chain, &config)
+            .map_err(|error| AcceptError::Rejected(peer_kind, error))?;
+        let own = chain.first().filter(|_| keys.uses_common_name(peer_kind));
+        Ok(PeerIdentity { user: own.map(certificate::user).transpose()?, certificate })
+    }
+}
+
+impl PeerIdentity {
+    /// Fails if the certificate has been rejected since the handshake.
+    pub(crate) fn check(&self) -> io::Result<()> {
+        self.certificate.as_deref().map_or(Ok(()), PeerCertificate::check)
+    }
 }
 
 impl<S> fmt::Debug for Accepted<S> {
     /// Omits the TLS session state.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Accepted")
-            .field("user", &self.user)
+            .field("user", &self.identity.user)
             .field("permit", &self.permit)
             .finish_non_exhaustive()
     }

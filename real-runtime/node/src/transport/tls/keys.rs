@@ -58,13 +58,36 @@ const FAST_GROUPS: [NamedGroup; 2] = [NamedGroup::X25519, NamedGroup::secp256r1]
 
 /// The TLS configuration of a listener, and its client certificate verifier, if any.
 #[derive(Clone)]
-struct Server {
+pub(super) struct Server {
     config: Arc<ServerConfig>,
     /// The same, with only the [`FAST_GROUPS`].
     fast_config: Arc<ServerConfig>,
     verifier: Option<Arc<Verifier>>,
     /// Whether the common name in a peer's certificate is its user name.
     uses_common_name: bool,
+}
+
+impl Server {
+    /// The configuration for a peer that offers the key exchange `groups`.
+    pub(super) fn config_for(&self, groups: &[NamedGroup]) -> Arc<ServerConfig> {
+        let has_fast_group = groups.iter().any(|group| FAST_GROUPS.contains(group));
+        Arc::clone(if has_fast_group { &self.fast_config } else { &self.config })
+    }
+
+    /// The certificate chain of a completed handshake, which is empty if the peer presented none.
+    ///
+    /// A resumed handshake restores the chain from a ticket without verifying it, so it is verified here.
+    pub(super) fn verified_chain(
+        &self,
+        connection: &ServerConnection,
+    ) -> Result<Vec<CertificateDer<'static>>, Error> {
+        let chain = connection.peer_certificates().unwrap_or_default();
+        if !chain.is_empty() && connection.handshake_kind() == Some(HandshakeKind::Resumed) {
+            let verifier = self.verifier.as_deref().ok_or(CertificateError::UnknownIssuer)?;
+            verifier.verify(chain, UnixTime::now())?;
+        }
+        Ok(chain.to_vec())
+    }
 }
 
 impl Keys {
@@ -166,38 +189,34 @@ impl Keys {
         Ok(())
     }
 
-    /// The configuration for a peer that offers the key exchange `groups`.
-    pub(super) fn config_for(&self, peer_kind: PeerKind, groups: &[NamedGroup]) -> Arc<ServerConfig> {
+    /// The current configuration of the listeners for `peer_kind`.
+    pub(super) fn server(&self, peer_kind: PeerKind) -> Server {
         let files = self.files.borrow();
         // The `expect` holds after a certificate reload too, because a reload uses the same options
         // as the initial load.
-        let server = files.server(peer_kind).expect("a TLS listener has a server configuration");
-        let has_fast_group = groups.iter().any(|group| FAST_GROUPS.contains(group));
-        Arc::clone(if has_fast_group { &server.fast_config } else { &server.config })
+        files.server(peer_kind).expect("a TLS listener has a server configuration").clone()
     }
 
     /// Registers the certificate of a peer whose handshake with the configuration `used` is
     /// complete.
     ///
-    /// A resumed handshake restores the certificate from a ticket without verifying it, and a
-    /// reload may have replaced `used` during a slow handshake. In both cases the certificate is
-    /// verified here.
+    /// A reload may have replaced `used` during a slow handshake. The certificate is then verified again.
     pub(super) fn admit(
         &self,
         peer_kind: PeerKind,
         address: SocketAddr,
-        connection: &ServerConnection,
+        chain: &[CertificateDer<'static>],
         used: &Arc<ServerConfig>,
     ) -> Result<Option<Arc<PeerCertificate>>, Error> {
-        let Some(chain) = connection.peer_certificates().filter(|chain| !chain.is_empty()) else {
+        if chain.is_empty() {
             return Ok(None);
-        };
+        }
         let files = self.files.borrow();
         let verifier = files.verifier(peer_kind)?;
         let is_current = files.server(peer_kind).is_some_and(|server| {
             Arc::ptr_eq(&server.config, used) || Arc::ptr_eq(&server.fast_config, used)
         });
-        if !is_current || connection.handshake_kind() == Some(HandshakeKind::Resumed) {
+        if !is_current {
             verifier.verify(chain, UnixTime::now())?;
         }
         let fingerprint = certificate::leaf_fingerprint(chain);

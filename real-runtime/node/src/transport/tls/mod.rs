@@ -28,7 +28,7 @@ mod verifier;
 mod version_1;
 
 pub use accept::Accepted;
-pub(super) use accept::{AcceptError, accept};
+pub(super) use accept::{AcceptError, Handshake, PeerIdentity, PendingPeer};
 pub use bridge::{bridge_expiries, handshake as client_handshake};
 pub(super) use connect::connect;
 pub use error::{InvalidCertificate, TlsConfigError};
