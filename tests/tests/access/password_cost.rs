@@ -84,3 +84,27 @@ fn password_checks_return_their_memory() {
         "a 19 MiB hashing buffer was not freed: resident memory grew from {before} to {after} KiB"
     );
 }
+
+#[test]
+fn only_correct_generated_passwords_skip_the_queue() {
+    let dir = Workdir::new();
+    let [(_first, address), _second, _third] = start_cluster(&dir, "");
+    let chosen = "a".repeat(31);
+    dir.write("lab.csv", format!("user,password\nprobe,\nperson,{chosen}\n"));
+    dir.run("users import lab.csv --config 1.toml").assert_success();
+    let list = dir.read("lab-passwords.csv");
+    let imported = list.split(['\n', ',']).nth(4).expect("the first user's password");
+    assert_eq!(login(address, "a", "probe", imported), ACCEPTED);
+    assert_eq!(cache_metric(&dir, 1, "misses_total"), 0);
+    assert_eq!(login(address, "a", "probe", &chosen), BAD_LOGIN);
+    assert_eq!(login(address, "b", "person", &chosen), ACCEPTED);
+    assert_eq!(cache_metric(&dir, 1, "misses_total"), 2);
+
+    let printed = dir.run("users generate-password").assert_success();
+    let generated = printed.stdout.trim();
+    dir.run_with_input("users passwd person --stdin --config 1.toml", generated).assert_success();
+    assert_eq!(login(address, "b", "person", generated), ACCEPTED);
+    assert_eq!(cache_metric(&dir, 1, "misses_total"), 2);
+    dir.run_with_input("passwd --stdin hashes a", generated).assert_success();
+    assert!(dir.read("hashes").starts_with("a:$6$"));
+}

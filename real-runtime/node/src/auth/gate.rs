@@ -151,16 +151,21 @@ impl PasswordGate {
     }
 
     /// Whether authenticating `credentials` requires hashing the password, which takes tens of
-    /// milliseconds. A cached password does not.
+    /// milliseconds. A cached password does not, nor does a correct one with a fast hash.
     pub fn is_slow(&self, credentials: &Credentials) -> bool {
         match (&credentials.user_name, &credentials.password) {
-            (Some(user), Some(password)) => !self.cache.has(user, password.reveal()),
+            (Some(user), Some(password)) => !self.is_verified_cheaply(user, password.reveal()),
             _ => false,
         }
     }
 
+    /// A wrong password always joins the queue, so that it takes as long as an unknown user's.
+    fn is_verified_cheaply(&self, user: &str, password: &[u8]) -> bool {
+        self.passwords.matches_fast_hash(user, password) || self.cache.has(user, password)
+    }
+
     fn verify(&self, user: &str, password: &[u8]) -> bool {
-        if self.cache.has(user, password) {
+        if self.is_verified_cheaply(user, password) {
             return true;
         }
         let is_valid = self.passwords.verify(user, password);

@@ -1,5 +1,5 @@
 //! The hash formats supported in a password file: Argon2id and SCRAM-SHA-256, written by `quorate
-//! passwd`, and the formats written by `mosquitto_passwd`.
+//! passwd`, and the formats written by `mosquitto_passwd`. Generated passwords use its salted SHA-512.
 
 use super::argon2_memory::hash_into;
 use super::scram::{METHOD, Verifier};
@@ -22,6 +22,11 @@ const ROUNDS_MAX: u32 = 10_000_000;
 
 /// The length of the longest [`Salt`] in base64.
 const SALT_CHARS_MAX: usize = Salt::MAX_LENGTH / 3 * 4;
+
+/// The start of a [`StoredHash::Sha512`].
+pub(super) const SHA512_PREFIX: &str = "$6$";
+/// The salt length of `mosquitto_passwd`.
+const SHA512_SALT_BYTES: usize = 12;
 
 /// The hash of a password.
 pub(super) enum StoredHash {
@@ -98,6 +103,14 @@ impl StoredHash {
             StoredHash::Scram(verifier) => verifier.matches(password),
         }
     }
+}
+
+/// Hashes `password` with SHA-512 and a random salt. This is safe only if it cannot be guessed.
+pub(super) fn new_sha512(password: &[u8]) -> Result<String, getrandom::Error> {
+    let mut salt = [0_u8; SHA512_SALT_BYTES];
+    getrandom::fill(&mut salt)?;
+    let hash = Sha512::new().chain_update(password).chain_update(salt).finalize();
+    Ok(format!("{SHA512_PREFIX}{}${}", STANDARD.encode(salt), STANDARD.encode(hash.as_slice())))
 }
 
 /// Hashes `password` with Argon2id, the default parameters and a random salt.

@@ -2,6 +2,7 @@
 
 mod argon2_memory;
 mod gate;
+mod generated;
 mod hashes;
 mod password_cache;
 pub mod password_line;
@@ -10,6 +11,8 @@ mod scram;
 
 pub use gate::{Anonymous, PasswordGate};
 pub(crate) use gate::{decision, permissions_under};
+#[doc(hidden)]
+pub use generated::new_password;
 #[doc(hidden)]
 pub use password_cache::{PasswordCache, TagCursor, TagPage};
 pub use passwords::{NameError, PasswordFileError, Passwords, check_name};

@@ -4,7 +4,8 @@
 //! Edits preserve empty lines and comment lines, which begin with `#`. The file is replaced
 //! atomically, so neither a crash nor a concurrent reader can observe a partial file.
 
-use super::hashes::{StoredHash, new_argon2};
+use super::generated::is_generated;
+use super::hashes::{SHA512_PREFIX, StoredHash, new_argon2, new_sha512};
 use super::password_line;
 use super::scram::{Exchange, METHOD, ScramError, Verifier};
 use base64::Engine as _;
@@ -146,7 +147,7 @@ impl Passwords {
     }
 
     /// Hashes `password` with Argon2id or, if `for_scram` is set, into a SCRAM-SHA-256 verifier.
-    /// Takes tens of milliseconds.
+    /// Takes tens of milliseconds. A generated password gets SHA-512 or a cheaper verifier instead.
     #[doc(hidden)]
     pub fn hash(password: &[u8], for_scram: bool) -> Result<String, PasswordFileError> {
         if !for_scram {
@@ -156,13 +157,18 @@ impl Passwords {
         Ok(verifier.to_string())
     }
 
-    /// Whether `password` is the password of `user`. Takes tens of milliseconds, whether or not the
+    /// Whether `password` is the password of `user`. Can take tens of milliseconds, whether or not the
     /// user exists.
     pub fn verify(&self, user: &str, password: &[u8]) -> bool {
         let hash = self.hash_of(user);
         let text = hash.unwrap_or_else(|| self.substitute(user));
         let verified = StoredHash::parse(text).is_ok_and(|stored| stored.matches(password));
         hash.is_some() && verified
+    }
+
+    /// Whether `user` has a hash that is as cheap as a cache lookup, and `password` matches it.
+    pub(super) fn matches_fast_hash(&self, user: &str, password: &[u8]) -> bool {
+        self.hash_of(user).is_some_and(|hash| hash.starts_with(SHA512_PREFIX)) && self.verify(user, password)
     }
 
     /// Starts a SCRAM-SHA-256 exchange from the client's first message. Returns the exchange and
@@ -178,7 +184,11 @@ impl Passwords {
             _ => None,
         };
         let find = |user: &str| self.hash_of(user).and_then(verifier);
-        Exchange::begin(message, &STANDARD.encode(nonce), self.scram_secret().as_bytes(), find)
+        let neighbour = |user: &str| {
+            let next = self.verifiers.iter_from(|other| (**other).cmp(user)).next();
+            next.or_else(|| self.verifiers.first()).and_then(|(_, hash)| Verifier::parse(hash))
+        };
+        Exchange::begin(message, &STANDARD.encode(nonce), self.scram_secret().as_bytes(), neighbour, find)
     }
 
     /// The hash to verify against for an unknown user: that of a real user, chosen
@@ -279,6 +289,9 @@ fn is_entry_of(line: &str, user: &str) -> bool {
 }
 
 fn hash(password: &[u8]) -> Result<String, PasswordFileError> {
+    if is_generated(password) {
+        return new_sha512(password).map_err(|error| PasswordFileError::Hash(error.to_string()));
+    }
     let hashed = new_argon2(password).map_err(|error| PasswordFileError::Hash(error.to_string()))?;
     Ok(hashed.to_string())
 }
@@ -391,6 +404,22 @@ mod tests {
         Passwords::delete(&file, "alice").expect("the user exists");
         let kept = fs::metadata(&file).expect("the file exists");
         assert_eq!((kept.uid(), kept.gid(), kept.mode() & 0o777), (uid, gid, 0o640));
+    }
+
+    #[test]
+    fn scram_iterations_depend_on_the_password_and_do_not_reveal_a_user() {
+        let generated = crate::auth::new_password().expect("random numbers");
+        for (password, iterations) in [(generated.as_str(), ",i=4096"), ("chosen", ",i=15000")] {
+            let hash = Passwords::hash(password.as_bytes(), true).expect("a hash");
+            let passwords = Passwords::default().overlaid([("bob", Some(hash))]);
+            assert!(passwords.verify("bob", password.as_bytes()));
+            for user in ["alice", "bob", "carol"] {
+                let (_, challenge) = passwords
+                    .start_scram(format!("n,,n={user},r=nonce").as_bytes())
+                    .expect("a valid message");
+                assert!(challenge.ends_with(iterations.as_bytes()), "{user}");
+            }
+        }
     }
 
     /// A low-cost hash of `password` with the given Argon2 version.

@@ -4,6 +4,7 @@
 //!
 //! User names and passwords are compared as bytes, without the normalization of RFC 4013.
 
+use super::generated::is_generated;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -20,6 +21,8 @@ pub const METHOD: &str = "SCRAM-SHA-256";
 /// The iteration count for new passwords, as recommended by RFC 7677. It takes a microcontroller
 /// one or two seconds.
 const ITERATIONS: u32 = 15_000;
+/// A generated password needs no key stretching, but clients may refuse less than this minimum of RFC 7677.
+const GENERATED_ITERATIONS: u32 = 4_096;
 /// Maximum iteration count. More would take a client too long.
 const ITERATIONS_MAX: u32 = 10_000_000;
 const SALT_BYTES: usize = 16;
@@ -129,7 +132,8 @@ impl Verifier {
     pub(super) fn new(password: &[u8]) -> Result<Self, getrandom::Error> {
         let mut salt = vec![0; SALT_BYTES];
         getrandom::fill(&mut salt)?;
-        Ok(Self::with(password, salt, ITERATIONS))
+        let iterations = if is_generated(password) { GENERATED_ITERATIONS } else { ITERATIONS };
+        Ok(Self::with(password, salt, iterations))
     }
 
     fn with(password: &[u8], salt: Vec<u8>, iterations: u32) -> Self {
@@ -173,17 +177,19 @@ impl fmt::Debug for Verifier {
 impl Exchange {
     /// Handles the client's first message, and returns the exchange and the server's challenge.
     /// `own_nonce` must be random, `find` looks up a user's verifier, and `secret` is used to
-    /// derive salts for unknown users.
+    /// derive salts for unknown users. Those get the iteration count of the real verifier `neighbour`.
     pub(super) fn begin(
         message: &[u8],
         own_nonce: &str,
         secret: &[u8],
+        neighbour: impl FnOnce(&str) -> Option<Verifier>,
         find: impl FnOnce(&str) -> Option<Verifier>,
     ) -> Result<(Self, Bytes), ScramError> {
         let ClientFirst { header, bare, user, nonce } = ClientFirst::parse(text(message)?)?;
         let verifier = find(&user);
         // Give unknown users a stable fake salt, to prevent user enumeration.
-        let substitute = || (sign(secret, user.as_bytes())[..SALT_BYTES].to_vec(), ITERATIONS);
+        let usual = neighbour(&user).map_or(ITERATIONS, |real| real.iterations);
+        let substitute = || (sign(secret, user.as_bytes())[..SALT_BYTES].to_vec(), usual);
         let (salt, iterations) =
             verifier.as_ref().map_or_else(substitute, |found| (found.salt.clone(), found.iterations));
         let nonce = format!("{nonce}{own_nonce}");
@@ -317,7 +323,7 @@ mod tests {
     #[test]
     fn matches_the_rfc_7677_test_vector() {
         let (exchange, challenge) =
-            Exchange::begin(FIRST, OWN_NONCE, b"", |_| Some(verifier())).expect("a message");
+            Exchange::begin(FIRST, OWN_NONCE, b"", |_| None, |_| Some(verifier())).expect("a message");
         let server_first =
             "r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096";
         assert_eq!(challenge, server_first);
@@ -331,7 +337,8 @@ mod tests {
     fn log_in(header: &str, bare: &str, last: &str) -> Result<String, ScramError> {
         let stored = Verifier::with(b"pencil", b"salt".to_vec(), 1);
         let first = format!("{header}{bare}");
-        let (exchange, challenge) = Exchange::begin(first.as_bytes(), "S", b"", |_| Some(stored.clone()))?;
+        let (exchange, challenge) =
+            Exchange::begin(first.as_bytes(), "S", b"", |_| None, |_| Some(stored.clone()))?;
         let last = last.replace("HEADER", &STANDARD.encode(header));
         let transcript = [bare.as_bytes(), &challenge, last.as_bytes()].join(&b',');
         let mut salted = Key::default();
@@ -391,7 +398,8 @@ mod tests {
 
     #[test]
     fn unknown_user_gets_a_stable_fake_salt() {
-        let begin = |secret: &[u8]| Exchange::begin(FIRST, OWN_NONCE, secret, |_| None).expect("a message");
+        let begin =
+            |secret: &[u8]| Exchange::begin(FIRST, OWN_NONCE, secret, |_| None, |_| None).expect("a message");
         let (exchange, challenge) = begin(b"secret");
         assert_eq!(challenge, begin(b"secret").1, "the same salt each time");
         assert_ne!(challenge, begin(b"another").1);
@@ -401,15 +409,15 @@ mod tests {
 
     #[test]
     fn malformed_or_unsupported_messages_are_rejected() {
-        let refused = |message: &[u8]| Exchange::begin(message, OWN_NONCE, b"", |_| None).is_err();
+        let refused = |message: &[u8]| Exchange::begin(message, OWN_NONCE, b"", |_| None, |_| None).is_err();
         for message in ["", "n,,", "n,,n=u", "p=tls-unique,,n=u,r=x", "n,a=admin,n=u,r=x", "n,,m=ext,n=u,r=x"]
         {
             assert!(refused(message.as_bytes()), "{message}");
         }
         assert!(refused(b"\xFF") && refused(&[b'n'; 5_000]));
         for last in ["", "c=biws,r=x", "c=biws,r=other,p=QQ==", "c=eSws,r=rOprNGfwEbeRWgbNEkqO,p=QQ=="] {
-            let (exchange, _) =
-                Exchange::begin(FIRST, OWN_NONCE, b"", |_| Some(verifier())).expect("the message is valid");
+            let (exchange, _) = Exchange::begin(FIRST, OWN_NONCE, b"", |_| None, |_| Some(verifier()))
+                .expect("the message is valid");
             assert!(exchange.verify_proof(last.as_bytes()).is_err(), "{last}");
         }
     }

@@ -20,7 +20,7 @@ use quorate_common::config::Source;
 use quorate_common::error::Failure;
 use quorate_common::escape::plain;
 use quorate_common::output::write_stderr;
-use quorate_common::secret::new_secret;
+use quorate_node::auth::new_password;
 use quorate_recorder::Login;
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -67,7 +67,7 @@ impl Setup<'_> {
         if !users.passwords_required || exists && login.password.is_some() {
             return Ok(());
         }
-        let password = login.password.take().map_or_else(new_secret, Ok);
+        let password = login.password.take().map_or_else(new_password, Ok);
         let password =
             password.map_err(|error| Failure::run(format!("cannot generate a password: {error}")))?;
         let user = UserPassword { name: name.to_owned(), password, scram: None };

@@ -10,6 +10,8 @@ use crate::commands::passwd::read_password;
 use clap::{Args, Subcommand};
 use quorate_common::admin_types::v1::access::{SettingsChanged, User, UserPage, UserPassword};
 use quorate_common::error::Failure;
+use quorate_node::auth::new_password;
+use serde_json::json;
 
 /// List, add, import and remove users, and change passwords, on all nodes
 #[derive(Args)]
@@ -39,6 +41,8 @@ enum Action {
     Import(user_import::Options),
     /// Change a password, and end the user's connections
     Passwd(PasswordOptions),
+    /// Print a random password that gets a fast hash; changes no user
+    GeneratePassword,
     /// Remove a user, and delete the user's sessions
     Remove {
         /// The user's name
@@ -85,6 +89,12 @@ pub(in crate::commands) fn execute(Options { admin, action }: &Options) -> Resul
         Action::Passwd(user) => {
             let changed = admin.connect()?.put("/user/password", &with_password(user)?)?;
             print_change(admin.format, &changed, &format!("changed the password of {}", user.name))
+        }
+        Action::GeneratePassword => {
+            let password = new_password()
+                .map_err(|error| Failure::run(format!("cannot generate a password: {error}")))?;
+            let result = json!({ "password": password });
+            print_result(admin.format, &result, |_| password)
         }
         Action::Remove { name, confirmation } => {
             let mut api = admin.connect()?;

@@ -1,5 +1,6 @@
 //! Generates passwords, and writes the list from which the operator configures the devices.
 
+use quorate_node::auth::new_password;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -10,10 +11,6 @@ pub(super) const TEXT_MARK: char = '\'';
 /// The heading of the third column. It identifies a file whose cells may have a [`TEXT_MARK`].
 pub(super) const ORIGIN_HEADING: &str = "password_origin";
 
-/// Omits the look-alikes 0, 1, l and o. The length divides 256, so all characters are equally likely.
-const ALPHABET: &[u8; 32] = b"abcdefghijkmnpqrstuvwxyz23456789";
-/// Gives more than 110 bits, and fits the 32-byte fields of small firmware.
-const PASSWORD_CHARS: usize = 24;
 /// Words whose first three or more letters can begin a date or a Boolean, as in `SEPT2`.
 const CONVERTED_WORDS: &str = "january february march april may june july august september october november \
                                december true false märz mrz mai juni juli oktober dezember wahr falsch";
@@ -25,13 +22,10 @@ pub(super) struct Credential {
     pub(super) is_generated: bool,
 }
 
-/// A random password that needs no [`TEXT_MARK`].
-pub(super) fn generate_password() -> Result<String, getrandom::Error> {
+/// A random password that needs no [`TEXT_MARK`]. That condition costs less than one of its 130 bits.
+pub(super) fn generate_password() -> io::Result<String> {
     loop {
-        let mut bytes = [0; PASSWORD_CHARS];
-        getrandom::fill(&mut bytes)?;
-        let password: String =
-            bytes.iter().map(|byte| char::from(ALPHABET[usize::from(*byte) % ALPHABET.len()])).collect();
+        let password = new_password()?;
         if stays_text(&password) {
             return Ok(password);
         }
