@@ -92,6 +92,20 @@ fn a_cluster_survives_a_compressed_year() {
     assert_eq!(rows.last().map(|row| &*row[1]), Some("365"));
 }
 
+/// `bench --handshakes` fails unless every TLS connect succeeds.
+#[test]
+fn tls_connects_are_measured_with_one_thread_and_with_two() {
+    assert_eq!(rows(&["--handshakes"]).len(), 4);
+}
+
+#[test]
+fn devices_with_generated_passwords_resume_after_a_power_cut() {
+    if !has_loopback_network() {
+        return;
+    }
+    assert_eq!(rows(&["--power-cut", "30"])[1][..3], ["power cut", "30", "30"]);
+}
+
 /// `bench --storm` fails unless every device resumes its session and receives a message.
 #[test]
 fn devices_resume_their_sessions_in_a_reconnect_storm() {

@@ -99,6 +99,16 @@ struct Args {
     storm: Option<u32>,
     #[arg(long, hide = true)]
     storm_worker: bool,
+    /// Instead measure the CPU time of the core's thread for a TLS connect
+    #[arg(long, group = "logins")]
+    handshakes: bool,
+    /// Instead restart all nodes under this many devices with generated passwords
+    #[arg(long, value_name = "DEVICES", group = "logins")]
+    #[arg(value_parser = value_parser!(u32).range(1..=10_000))]
+    power_cut: Option<u32>,
+    /// Measure this quorate executable, for a baseline (handshakes, power cut)
+    #[arg(long, value_name = "FILE", requires = "logins")]
+    executable: Option<PathBuf>,
     /// Instead run a secured lab through five faults (3000 devices by default)
     #[arg(long, value_name = "DEVICES", num_args = 0..=1, default_missing_value = "3000")]
     #[arg(value_parser = value_parser!(u32).range(30..=10_000))]
@@ -175,6 +185,10 @@ impl Args {
             }
             Args { year: Some(length), .. } => Experiment::Year { is_short: *length == YearLength::Short },
             Args { storm: Some(devices), .. } => Experiment::Storm(*devices),
+            Args { handshakes: true, .. } => Experiment::Handshakes { baseline: self.executable.clone() },
+            Args { power_cut: Some(devices), .. } => {
+                Experiment::PowerCut { devices: *devices as usize, baseline: self.executable.clone() }
+            }
             Args { storm_worker: true, .. } => Experiment::StormWorker,
             Args { lab: Some(devices), .. } => Experiment::Lab {
                 devices: *devices as usize,

@@ -11,10 +11,12 @@ mod comparison;
 mod cores;
 mod export;
 mod fixed_load;
+mod handshakes;
 mod lab;
 mod large_state;
 mod members;
 mod misuse;
+mod power_cut;
 mod prepared;
 mod strace;
 mod timed;
@@ -86,6 +88,18 @@ pub(crate) enum Experiment {
     Storm(u32),
     /// Runs the devices of one node for [`Experiment::Storm`], in a child process.
     StormWorker,
+    /// The CPU time of the core's thread for a TLS connect.
+    Handshakes {
+        /// Another `quorate` executable to measure.
+        baseline: Option<PathBuf>,
+    },
+    /// The time until devices with generated passwords publish after a restart of all nodes.
+    PowerCut {
+        /// The number of devices.
+        devices: usize,
+        /// Another `quorate` executable to measure.
+        baseline: Option<PathBuf>,
+    },
     /// Runs a sensor lab with TLS, passwords, a bridge, groups and presence through `kill -9`, a hung disk, a
     /// frozen node, a rolling restart and a power cut, and checks the outcome.
     Lab {
@@ -163,6 +177,12 @@ pub(crate) fn run(options: &Options) -> Result<(), Failure> {
         Experiment::Storm(devices) => runtime.block_on(large_state::storm::run(options, *devices)),
         Experiment::Lab { devices, deadline, json } => {
             runtime.block_on(lab::run(options, *devices, *deadline, json.as_deref()))
+        }
+        Experiment::Handshakes { baseline } => {
+            runtime.block_on(handshakes::run(options, baseline.as_deref()))
+        }
+        Experiment::PowerCut { devices, baseline } => {
+            runtime.block_on(power_cut::run(*devices, baseline.as_deref()))
         }
         Experiment::StormWorker => {
             let result = runtime.block_on(large_state::storm::devices::run());

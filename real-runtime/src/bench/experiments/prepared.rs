@@ -8,7 +8,7 @@ use quorate_common::secret::new_secret;
 use quorate_node::auth::Passwords;
 use std::io::Write as _;
 use std::net::{Ipv4Addr, TcpListener};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::{array, fs, io};
 
@@ -27,6 +27,46 @@ pub(super) fn prepare(dir: &Path, arguments: &[&str], hosts: &[Ipv4Addr]) -> Res
         return Err(failed("prepare the nodes", String::from_utf8_lossy(&output.stderr).trim_end()));
     }
     Ok(())
+}
+
+/// The `quorate` executable under test, and the directory in which its commands run.
+pub(super) struct Program<'a> {
+    path: PathBuf,
+    pub(super) dir: &'a Path,
+}
+
+impl<'a> Program<'a> {
+    /// Selects `baseline`, or else the executable next to this one.
+    pub(super) fn new(baseline: Option<&Path>, dir: &'a Path) -> Result<Self, Failure> {
+        let path = match baseline {
+            Some(path) => {
+                path.canonicalize().map_err(|error| failed(&format!("find {}", path.display()), error))?
+            }
+            None => quorate()?,
+        };
+        Ok(Program { path, dir })
+    }
+
+    /// A command with `arguments`, which are separated by spaces.
+    pub(super) fn command(&self, arguments: &str) -> Command {
+        let mut command = Command::new(&self.path);
+        command.args(arguments.split(' ')).current_dir(self.dir);
+        command
+    }
+
+    pub(super) fn read(&self, name: &str) -> Result<String, Failure> {
+        fs::read_to_string(self.dir.join(name)).map_err(|error| failed(&format!("read {name}"), error))
+    }
+
+    pub(super) fn write(&self, name: &str, text: &str) -> Result<(), Failure> {
+        fs::write(self.dir.join(name), text).map_err(|error| failed(&format!("write {name}"), error))
+    }
+}
+
+/// Runs `command`, and fails with its output unless it succeeds.
+pub(super) fn succeed(command: &mut Command) -> Result<(), Failure> {
+    let output = command.output().map_err(|error| failed("run quorate", error))?;
+    if output.status.success() { Ok(()) } else { Err(failed(&format!("run {command:?}"), text(&output))) }
 }
 
 /// Appends the TOML `tables` to the configuration in a node's directory.
