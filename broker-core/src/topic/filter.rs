@@ -1,16 +1,23 @@
 //! Topic filters: parsing, validation and matching.
 
 use super::name::{TopicError, TopicName};
-use crate::base::text;
 use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
 use std::fmt;
+use std::sync::Arc;
 
 /// A valid topic filter, with its share name if it is a shared subscription. \[MQTT-4.7, 4.8.2\]
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct TopicFilter {
-    share: Option<ByteString>,
-    filter: ByteString,
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct TopicFilter(Arc<Parts>);
+
+/// The texts of a filter. They are behind one pointer because filters are the keys of many small
+/// `BTreeMap`s, each of which allocates space for eleven keys.
+#[derive(PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename = "TopicFilter")]
+struct Parts {
+    share: Option<Box<str>>,
+    filter: Box<str>,
 }
 
 impl TopicFilter {
@@ -24,7 +31,7 @@ impl TopicFilter {
         }
         let Some(rest) = text.strip_prefix("$share/") else {
             check(text)?;
-            return Ok(TopicFilter { share: None, filter: text.clone() });
+            return Ok(TopicFilter::new(None, text));
         };
         let (name, filter) = rest.split_once('/').ok_or(TopicError::BadShare)?;
         if name.is_empty() || filter.is_empty() || name.contains(['+', '#']) {
@@ -34,29 +41,32 @@ impl TopicFilter {
         if name.contains('\0') {
             return Err(TopicError::Null);
         }
-        Ok(TopicFilter { share: Some(text.slice_ref(name)), filter: text.slice_ref(filter) })
+        Ok(TopicFilter::new(Some(name), filter))
     }
 
-    /// Copies the filter into its own allocation, so that storing it does not keep the packet's
-    /// buffer alive.
+    fn new(share: Option<&str>, filter: &str) -> Self {
+        TopicFilter(Arc::new(Parts { share: share.map(Box::from), filter: filter.into() }))
+    }
+
+    /// The same as `clone`: a filter never keeps its packet's buffer alive.
     #[must_use]
     pub fn owned(&self) -> Self {
-        TopicFilter { share: self.share.as_ref().map(text::own), filter: text::own(&self.filter) }
+        self.clone()
     }
 
     /// The share name of a shared subscription.
     pub fn share(&self) -> Option<&str> {
-        self.share.as_deref()
+        self.0.share.as_deref()
     }
 
     /// The filter without `$share/NAME/`.
     pub fn as_str(&self) -> &str {
-        &self.filter
+        &self.0.filter
     }
 
     /// The levels of the filter without `$share/NAME/`.
     pub fn levels(&self) -> impl Iterator<Item = &str> {
-        self.filter.split('/')
+        self.0.filter.split('/')
     }
 
     /// Whether `topic` matches this filter. \[MQTT-4.7.1, 4.7.2-1\]
@@ -65,12 +75,12 @@ impl TopicFilter {
     }
 
     pub(crate) fn matches_text(&self, topic: &str) -> bool {
-        if topic.starts_with('$') && self.filter.starts_with(['+', '#']) {
+        if topic.starts_with('$') && self.0.filter.starts_with(['+', '#']) {
             return false;
         }
         // Wildcards occupy whole levels, so matching can compare bytes without splitting into
         // levels.
-        let (mut filter, mut topic) = (self.filter.as_bytes().as_ref(), topic.as_bytes());
+        let (mut filter, mut topic) = (self.0.filter.as_bytes(), topic.as_bytes());
         loop {
             (filter, topic) = match (filter, topic) {
                 ([pattern, filter @ ..], [byte, topic @ ..]) if pattern == byte => (filter, topic),
@@ -105,12 +115,18 @@ fn check(filter: &str) -> Result<(), TopicError> {
     Ok(())
 }
 
+impl fmt::Debug for TopicFilter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("TopicFilter").field("share", &self.0.share).field("filter", &self.0.filter).finish()
+    }
+}
+
 impl fmt::Display for TopicFilter {
     /// Formats the filter as the client sent it, including any `$share/NAME/` prefix.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.share {
-            Some(share) => write!(f, "$share/{share}/{}", self.filter),
-            None => f.write_str(&self.filter),
+        match &self.0.share {
+            Some(share) => write!(f, "$share/{share}/{}", self.0.filter),
+            None => f.write_str(&self.0.filter),
         }
     }
 }
@@ -169,6 +185,11 @@ mod tests {
         for (text, error) in cases {
             assert_eq!(filter(text), Err(error), "{text:?}");
         }
+    }
+
+    #[test]
+    fn a_filter_has_the_size_of_a_pointer() {
+        assert_eq!(size_of::<TopicFilter>(), size_of::<usize>());
     }
 
     #[test]
