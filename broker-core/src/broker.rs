@@ -9,6 +9,7 @@ pub(crate) mod admin;
 pub(crate) mod bridges;
 pub(crate) mod browse;
 pub(crate) mod diagnostics;
+pub(crate) mod latency_budget;
 mod open_error;
 mod view;
 

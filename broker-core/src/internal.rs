@@ -67,6 +67,11 @@ pub mod inspect {
     pub use crate::shard::state::inspect::StateDifference;
 }
 
+/// The pacing of a driver's event loop.
+pub mod latency_budget {
+    pub use crate::broker::latency_budget::{BUDGET_MS_MAX, LoopPacer};
+}
+
 #[cfg(feature = "simulation")]
 pub mod markers {
     pub use crate::markers::{BuggifyPoint, Hooks, Installed, Marker, install};

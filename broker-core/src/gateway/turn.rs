@@ -25,6 +25,9 @@ pub(crate) struct Turn {
     pub(super) stats: Stats,
     pub(crate) activity: Option<Box<Activity>>,
     pub(crate) annotator: Annotator,
+    /// Set by a step of work whose next step needs another turn, such as the delivery of a part of a long
+    /// queue. Only the pacing of the event loop reads and clears it.
+    pub(crate) has_backlog: bool,
 }
 
 impl Turn {
@@ -39,6 +42,7 @@ impl Turn {
             stats,
             activity: None,
             annotator: Annotator::default(),
+            has_backlog: false,
         }
     }
 

@@ -177,6 +177,7 @@ impl Ownership {
         }
         let next_encoding = self.encode(now, turn);
         let next_decoding = self.replicas.decode(now, turn);
+        turn.has_backlog |= next_encoding.is_some() || next_decoding.is_some();
         let next_batch = self.peers.send_paced(turn);
         let next = [next_encoding, next_decoding, next_batch]
             .into_iter()

@@ -410,6 +410,11 @@ impl ShardReplica {
         count_variant!(&entry.op);
         probe!(Probe::applied(Some(index), &entry, &verdict));
         probe!(state: &self.state);
+        // The rest of a long queue is sent only as progress commits, so it waits for the followers too.
+        for (session, _) in entry.op.progress() {
+            let participant = self.state.participant(session.incarnation);
+            cx.turn.has_backlog |= participant.is_some_and(|it| it.queue.tail() > it.send_end());
+        }
         // Every replica logs why a message was dropped, so that the event survives the loss of any
         // one node. Only the replica that proposed the entry counts it in the metrics.
         let counts = self.led_term == Some(term);

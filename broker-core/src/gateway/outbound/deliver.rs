@@ -174,6 +174,9 @@ impl Client<'_> {
             let Delivery { message, qos, retain, subscription_ids } = delivery;
             connected.local_queue_bytes -= message.size();
             self.send_local(&message, DeliveryOptions { qos, retain, ids: &subscription_ids });
+            let connected = self.connected();
+            let is_blocked = !connected.local_queue.is_empty() && !connected.can_send_local();
+            self.shared.turn.has_backlog |= is_blocked;
         }
     }
 
@@ -227,6 +230,8 @@ impl Client<'_> {
 
     /// Sends from the session's queue in `shard`, as far as flow control allows.
     fn pump_shard_queue(&mut self, shard: ShardId, queue: &impl QueueSlice) -> Result<(), ConnRefusal> {
+        // A client that has stopped acknowledging is blocked too, but further turns would not help it.
+        let mut has_sent = false;
         loop {
             let buffered = self.conn.send_buffer.bytes();
             let has_space = buffered <= self.send_high_watermark();
@@ -236,6 +241,7 @@ impl Client<'_> {
             let position = cursor.window.next();
             let pending = queue.pending(position);
             if position >= queue.send_end() && (pending.is_some() || queue.is_pushed()) {
+                self.shared.turn.has_backlog |= has_sent;
                 // The shard leader pushes more items only once it learns of the client's
                 // acknowledgements. If the shard is on this node, `propose_progress_if_needed`
                 // proposes them instead.
@@ -250,7 +256,10 @@ impl Client<'_> {
             match pending {
                 // This message is being dropped; wait until the drop is durable.
                 Pending::Message { .. } if position < cursor.dropped => return Ok(()),
-                Pending::Message { .. } | Pending::Release if is_blocked => return Ok(()),
+                Pending::Message { .. } | Pending::Release if is_blocked => {
+                    self.shared.turn.has_backlog |= has_sent;
+                    return Ok(());
+                }
                 Pending::Done => cursor.window.skip(),
                 Pending::Release => {
                     let packet = cursor.window.send_release();
@@ -291,6 +300,7 @@ impl Client<'_> {
                     }
                 }
             }
+            has_sent = true;
         }
     }
 
