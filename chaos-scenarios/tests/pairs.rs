@@ -15,7 +15,7 @@ const OF_THE_RUNTIME: &str = "listen data allow_anonymous password_file audit_fi
     storage.sync_delay_max_ms storage.queue_bytes_max protection.connections_per_address_max \
     protection.connects_per_second_max cluster.name cluster.node cluster.listen cluster.members \
     cluster.discover cluster.announce cluster.secret_file cluster.ca cluster.in_the_clear \
-    cluster.queue_bytes_max admin.await_restore";
+    cluster.queue_bytes_max admin.await_restore latency_budget_ms";
 
 /// The options of the other architectures, which have their own campaigns. A replicated cluster refuses
 /// `durability = "async"`.

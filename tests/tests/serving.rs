@@ -33,6 +33,19 @@ fn serves_ipv4_and_ipv6_and_shuts_down_gracefully() {
 }
 
 #[test]
+fn serves_and_shuts_down_with_a_latency_budget() {
+    let dir = Workdir::new();
+    let (broker, address) = dir.serve("latency_budget_ms = 100");
+    let mut reader = Client::connect(address, v3("reader").durable());
+    reader.subscribe("a/+");
+    Client::connect(address, v3("writer")).publish("a/b", "hello");
+    assert_eq!(reader.next_payload("a/b"), "hello");
+    broker.terminate();
+    reader.await_close();
+    broker.finish().assert_success();
+}
+
+#[test]
 #[cfg(target_os = "linux")]
 fn a_paused_node_does_not_outlive_its_parent() {
     let dir = Workdir::new();

@@ -11,6 +11,7 @@ use super::sections::websocket;
 use super::{Config, EmailOptions, bridge_configs};
 use broker_core::codec::PACKET_BYTES_MAX;
 use broker_core::internal::gateway::outbound::delivery_cursor::INFLIGHT_CEILING;
+use broker_core::internal::latency_budget::BUDGET_MS_MAX;
 
 /// Lower bound of `limits.packet_bytes_max`. It easily fits a CONNECT with the longest client
 /// identifier that every broker must accept. \[MQTT-3.1.3-5\]
@@ -35,6 +36,7 @@ pub(super) fn check(config: &Config) -> Result<(), InvalidOption> {
     listen_conflicts::check(config)?;
     check_client_ids(config)?;
     check_limits(config)?;
+    check_range("latency_budget_ms", u64::from(config.latency_budget_ms), 0..=u64::from(BUDGET_MS_MAX))?;
     cluster::check(config)?;
     check_acl(config)?;
     config.balancing.check()?;
@@ -288,6 +290,13 @@ mod tests {
                 assert!(message.ends_with(&format!("from {min} to {max}")), "{message}");
             }
         }
+    }
+
+    #[test]
+    fn the_latency_budget_has_an_upper_limit() {
+        assert_eq!(check(&Config { latency_budget_ms: 100, ..Config::default() }), Ok(()));
+        let error = check(&Config { latency_budget_ms: 101, ..Config::default() }).expect_err("too large");
+        assert_eq!(error.sentence, "`latency_budget_ms` cannot be 101; set it to a value from 0 to 100");
     }
 
     #[test]

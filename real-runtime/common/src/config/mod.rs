@@ -132,6 +132,12 @@ section! {
         /// without waiting for the disk; the message is written in the background, and a crash may
         /// lose recently acknowledged messages.
         pub durability: DurabilityOption = DurabilityOption::Sync,
+        /// The latency that may be added to a message to save CPU time and disk writes under light
+        /// load, in milliseconds, up to 100. The node then handles its traffic in batches, six times
+        /// per budget. Durability does not change. The default, 0, adds no delay.
+        #[serde(skip_serializing_if = "is_default")]
+        #[example = "60"]
+        pub latency_budget_ms: u32 = 0,
         /// The interval at which the node publishes its counters, in seconds: retained under
         /// `$SYS/brokers/NODE/`, and under `$SYS/broker/` for mosquitto monitoring tools. 0
         /// disables publishing. The values expire after three intervals without an update.

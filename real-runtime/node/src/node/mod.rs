@@ -27,6 +27,8 @@ pub mod member_calls;
 pub mod memory_monitor;
 mod offload;
 mod outbox;
+#[doc(hidden)]
+pub mod pacing;
 mod parts;
 mod peers;
 mod read_budget;
@@ -55,6 +57,7 @@ use admin_connection::AdminState;
 use broker_core::auth::{Credentials, Decision};
 use broker_core::event::Event;
 use broker_core::ids::ConnId;
+use broker_core::internal::latency_budget::LoopPacer;
 use broker_core::membership::Directory;
 use broker_core::time::Instant;
 use broker_core::wal::DiskSpace;
@@ -113,6 +116,8 @@ pub struct Node<S> {
     /// Whether an event-loop turn is scheduled. If so, the turn task has already been woken.
     is_turn_scheduled: bool,
     turn_waker: Waker,
+    /// Set if the node has a latency budget.
+    pacer: Option<LoopPacer>,
     stopping: bool,
     /// Whether the core produced no output in the last turn.
     idle: bool,
@@ -154,6 +159,7 @@ impl<S: Stream> Node<S> {
             stalled: Vec::new(),
             is_turn_scheduled: true,
             turn_waker: Waker::noop().clone(),
+            pacer: None,
             stopping: false,
             idle: false,
             outputs: Vec::new(),
@@ -246,6 +252,12 @@ impl<S: Stream> Node<S> {
         self.audit.finish();
     }
 
+    /// Sets the latency budget. It takes effect only in a runtime with the hooks of [`pacing::install`].
+    #[doc(hidden)]
+    pub fn set_latency_budget(&mut self, budget: Duration) {
+        self.pacer = LoopPacer::new(budget);
+    }
+
     /// Sets the audit log.
     pub fn set_audit(&mut self, audit: Audit) {
         self.audit = audit;
@@ -302,6 +314,9 @@ impl<S: Stream> Node<S> {
 
     fn handle(&mut self, input: Input) {
         let now = self.clock.now();
+        if let Some(pacer) = &mut self.pacer {
+            pacer.on_input(now, &input);
+        }
         self.broker.handle(now, input);
         self.schedule_turn();
     }
@@ -367,6 +382,9 @@ impl<S: Stream> Node<S> {
         self.poll_commands();
         self.storage.wake_on_sync(self.broker.needs_sync_wakeup());
         self.idle = outputs.is_empty();
+        if let Some(pacer) = &mut self.pacer {
+            pacing::set_interval(pacer.on_turn(now, &mut *self.broker, &outputs));
+        }
         for output in outputs.drain(..) {
             self.execute(now, output);
         }

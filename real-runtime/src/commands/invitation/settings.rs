@@ -33,6 +33,7 @@ const LOCAL: &[&str] = &[
     "listen",
     "data",
     "durability",
+    "latency_budget_ms",
     "tls.listen",
     "tls.certificate",
     "tls.key",

@@ -40,7 +40,7 @@ use quorate_common::secret::Secret;
 use quorate_node::access::users;
 use quorate_node::node::member_calls::HandlersGuard;
 use quorate_node::node::run::{NodeHandles, RunError, ShutdownSignal};
-use quorate_node::node::{JoinBundleSource, Membership, Node, SharedNode, memory_monitor};
+use quorate_node::node::{JoinBundleSource, Membership, Node, SharedNode, memory_monitor, pacing};
 use quorate_node::observability::alert_tracker::AlertHost as _;
 use quorate_node::observability::audit::Audit;
 use quorate_node::observability::log;
@@ -237,7 +237,11 @@ fn load_config(args: &ServeArgs) -> Result<Config, Failure> {
 }
 
 fn runtime(config: &Config) -> Result<LocalRuntime, Failure> {
-    Builder::new_current_thread()
+    let mut builder = Builder::new_current_thread();
+    if config.latency_budget_ms > 0 {
+        pacing::install(&mut builder);
+    }
+    builder
         .enable_io()
         .enable_time()
         .max_blocking_threads(usize::from(config.auth.checks_at_once_max) + LOOKUPS_MAX)
@@ -388,6 +392,7 @@ fn attach_to_process(
     config: &Config,
     lines: &[String],
 ) -> Result<(), Failure> {
+    node.borrow_mut().set_latency_budget(Duration::from_millis(u64::from(config.latency_budget_ms)));
     if let Some(limit) = memory_monitor::limit_bytes(config.protection.memory_max_mib) {
         spawn_local(memory_monitor::watch(node.clone(), limit));
     }
