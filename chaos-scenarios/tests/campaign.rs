@@ -34,10 +34,10 @@ fn single_node() {
 #[test]
 fn cluster() {
     let mut tasks = campaign::tasks_of_cluster(0, short_or_full(300, 5_000));
-    // Four scenario families use seeds that would otherwise go to the randomized (swarm) families. Run those
+    // Five scenario families use seeds that would otherwise go to the randomized (swarm) families. Run those
     // seeds with a swarm family too, so that its coverage is not reduced.
     let taken = tasks.iter().filter(|task| {
-        ["backup-and-restore", "bridged-sites", "recorded-readings", "lost-gateway"]
+        ["backup-and-restore", "bridged-sites", "recorded-readings", "lost-gateway", "latency-budget"]
             .contains(&task.story.name)
             && !task.regression
     });
@@ -82,6 +82,12 @@ fn recorded_readings() {
 fn lost_gateway() {
     let family = families::find("lost-gateway").expect("the family exists");
     run("lost gateway", &campaign::tasks(0, short_or_full(20, 200), Some(family)));
+}
+
+#[test]
+fn latency_budget() {
+    let family = families::find("latency-budget").expect("the family exists");
+    run("latency budget", &campaign::tasks(0, short_or_full(20, 200), Some(family)));
 }
 
 #[test]

@@ -4,6 +4,7 @@ mod client_failover;
 mod disk_faults;
 mod end_to_end;
 mod few_replicas;
+mod latency_budget;
 mod log_compaction;
 mod nemesis;
 mod peer_links;

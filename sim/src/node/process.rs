@@ -25,6 +25,7 @@ use broker_core::internal::activity::Diagnostics;
 use broker_core::internal::admin::{self, Settings, SettingsChange};
 use broker_core::internal::backup::BackupRequest;
 use broker_core::internal::bridge::BridgePort;
+use broker_core::internal::latency_budget::LoopPacer;
 use broker_core::time::{Duration, Instant};
 use broker_core::wal::{Backlog, DataId, DiskSpace, Snapshot, Wal, WalError, WalOptions};
 use broker_core::{Broker, FeatureLevel, Input, Output, Setup};
@@ -41,6 +42,10 @@ const ACTIVITY_BYTES_MAX: usize = 4 << 10;
 pub(crate) struct Process {
     inbox: VecDeque<Input>,
     turn_scheduled: bool,
+    /// Set if the node has a latency budget.
+    pacer: Option<LoopPacer>,
+    /// The earliest time of the next turn that `pacer` allows.
+    next_turn_at: Instant,
     broker: Box<dyn Broker>,
     wal: Wal<MonitoredDisk>,
     /// The writes that wait for the end of a sync, or for disk space.
@@ -150,6 +155,9 @@ impl Process {
         Ok(Process {
             inbox: VecDeque::new(),
             turn_scheduled: false,
+            pacer: LoopPacer::new(cx.scenario.latency_budget())
+                .filter(|_| cx.scenario.site_of(spec.node) == 0),
+            next_turn_at: Instant::ZERO,
             broker,
             wal,
             backlog: Backlog::default(),
@@ -265,6 +273,14 @@ impl Process {
                 }
             }
         }
+        if cx.now() < self.next_turn_at {
+            if !std::mem::replace(&mut self.turn_scheduled, true) {
+                cx.schedule_at(self.next_turn_at, NodeEvent::Turn);
+            }
+            // The disk thread is not paced.
+            self.schedule_sync(cx);
+            return Ok(());
+        }
         guarded(|| self.permissions.review(&mut *self.broker, &mut self.inbox, cx.scenario, cx.now()))?;
         match self.cpu.take() {
             None => self.turn(cx, network),
@@ -355,6 +371,9 @@ impl Process {
         let (now, wall, index) = (cx.local_now(), cx.wall_now(), cx.index());
         self.inbox.iter().for_each(|input| trace_input(cx.context, index, input));
         self.inbox.iter().for_each(|input| cx.monitor.on_input(cx.spec.node, input));
+        if let Some(pacer) = &mut self.pacer {
+            self.inbox.iter().for_each(|input| pacer.on_input(now, input));
+        }
         guarded(|| {
             self.protection.report(&mut *self.broker, now);
             self.inbox.drain(..).for_each(|input| self.broker.handle(now, input));
@@ -364,6 +383,9 @@ impl Process {
             self.admin.collect(&mut *self.broker);
         })?;
         cx.monitor.on_turn(cx.context, cx.spec.node, &*self.broker, &self.outputs, self.wal.durable_lsn());
+        if let Some(pacer) = &mut self.pacer {
+            self.next_turn_at = cx.now() + pacer.on_turn(now, &mut *self.broker, &self.outputs);
+        }
         let mut outputs = std::mem::take(&mut self.outputs);
         for output in outputs.drain(..) {
             self.handle_output(cx, output, network)?;

@@ -3,6 +3,8 @@
 use super::{FaultKind, Scenario};
 use broker_core::auth::ClientIds;
 use broker_core::ids::NodeId;
+use broker_core::internal::latency_budget::BUDGET_MS_MAX;
+use broker_core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 /// An option of the broker, with a value other than its default.
@@ -26,6 +28,8 @@ pub enum BrokerOption {
     UserNameAsClientId,
     /// `sharding.key_levels = 2`, unless a node starts with a version that has no shard keys.
     ShardKey,
+    /// `latency_budget_ms = 100`, the largest value.
+    LatencyBudget,
 }
 
 impl Scenario {
@@ -40,6 +44,13 @@ impl Scenario {
     #[doc(hidden)]
     pub fn has_option_at(&self, node: NodeId, option: BrokerOption) -> bool {
         self.has_option(option) && self.site_of(node) == 0
+    }
+
+    /// The latency budget of the nodes of the first site.
+    #[doc(hidden)]
+    pub fn latency_budget(&self) -> Duration {
+        let ms = if self.has_option(BrokerOption::LatencyBudget) { BUDGET_MS_MAX } else { 0 };
+        Duration::from_millis(u64::from(ms))
     }
 
     /// The client identifiers that `node` accepts.

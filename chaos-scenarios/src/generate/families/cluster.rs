@@ -10,6 +10,7 @@ pub(crate) mod endurance;
 mod failover;
 mod forgotten_session;
 mod full_member;
+mod latency_budget;
 mod lost_answer;
 mod lost_gateway;
 mod many_retained;
@@ -113,16 +114,16 @@ pub fn all() -> &'static [ScenarioFamily] {
             .chain(endurance::ALL)
             .chain(portable)
             .chain([backup::FAMILY, bridged_sites::FAMILY, recorded_readings::FAMILY, lost_gateway::FAMILY])
-            .chain([DENSE_SWARM, DENSE_GUIDED_SWARM])
+            .chain([latency_budget::FAMILY, DENSE_SWARM, DENSE_GUIDED_SWARM])
             .collect()
     });
     &FAMILIES
 }
 
-/// The families that share the odd seeds: all except the two swarms and the last six,
+/// The families that share the odd seeds: all except the two swarms and the last seven,
 /// which get seeds of their own, in the simulator only.
 fn named() -> &'static [ScenarioFamily] {
-    &all()[2..all().len() - 6]
+    &all()[2..all().len() - 7]
 }
 
 /// The family for `seed`. Even seeds get a swarm, and odd seeds get the other families in turn.
@@ -137,7 +138,7 @@ pub fn turn(seed: u64) -> &'static ScenarioFamily {
 /// finds failures sooner, because a targeted family seldom finds a bug that its first run missed. The
 /// families for backups, bridges, recorded readings and lost gateways each take one seed in 50 from the
 /// swarms. The dense swarms take about three seeds in ten, from the guided swarm and from the later rounds
-/// of the targeted families.
+/// of the targeted families. The family for the latency budget takes one seed in 200.
 pub(crate) fn campaign_turn(seed: u64) -> &'static ScenarioFamily {
     // The measurements of the seeded bugs depend on the swarms of the first 150 seeds.
     if seed % 50 == 44 && seed >= 150 {
@@ -145,6 +146,9 @@ pub(crate) fn campaign_turn(seed: u64) -> &'static ScenarioFamily {
     }
     if seed % 50 == 42 && seed >= 150 {
         return &lost_gateway::FAMILY;
+    }
+    if seed % 200 == 190 {
+        return &latency_budget::FAMILY;
     }
     if seed % 50 == 46 {
         return &backup::FAMILY;

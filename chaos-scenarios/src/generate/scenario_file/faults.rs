@@ -30,7 +30,7 @@ const BRIDGE_COMMANDS: [(&str, BridgeCommand); 5] = [
     ("discard", BridgeCommand::Discard),
 ];
 
-const BROKER_OPTIONS: [(&str, BrokerOption); 8] = [
+const BROKER_OPTIONS: [(&str, BrokerOption); 9] = [
     ("drop-oldest", BrokerOption::DropOldest),
     ("refuse-when-full", BrokerOption::RefuseWhenFull),
     ("upgrade-qos0", BrokerOption::UpgradeQos0),
@@ -39,6 +39,7 @@ const BROKER_OPTIONS: [(&str, BrokerOption); 8] = [
     ("client-id-prefixes", BrokerOption::ClientIdPrefixes),
     ("user-name-as-client-id", BrokerOption::UserNameAsClientId),
     ("shard-key", BrokerOption::ShardKey),
+    ("latency-budget", BrokerOption::LatencyBudget),
 ];
 
 /// The ranges from which each seed draws the start and the length of a fault, in nanoseconds.

@@ -32,7 +32,7 @@ pub(crate) struct Budget {
     /// A round trip between a client and its node.
     pub(crate) client_round_trip: Duration,
     /// The longest time for one request to a shard: a round trip to the leader, one to its followers, and two
-    /// fsyncs.
+    /// fsyncs, plus the configured latency budget.
     pub(crate) commit: Duration,
     /// The longest time that the broker takes to check a client's credentials.
     pub(crate) authentication: Duration,
@@ -63,7 +63,7 @@ impl Budget {
             client_round_trip: Duration::from_micros(2 * topology.latency_us.max),
             commit: Duration::from_micros(
                 4 * link_us + 2 * slowest(|node| node.sync_us.max) + deferral_us + 500,
-            ),
+            ) + model.scenario.latency_budget(),
             authentication: Duration::from_micros(slowest(|node| node.auth_us.max)),
             batching: Duration::from_micros(1_000 * slowest(|node| node.lazy_sync_ms) + transmission_us),
             clock_rate_ppm: 1_000_000 - lags.sum::<u64>().min(500_000) as u32,
