@@ -58,7 +58,7 @@ impl LoopPacer {
         match input {
             Input::ClientBytes { bytes, .. } if is_pipelined(bytes) => self.suspend(now),
             Input::ClientBytes { bytes, .. } | Input::PeerFrame { frame: bytes, .. } => {
-                self.count(now, bytes)
+                self.count(now, bytes);
             }
             _ => {}
         }
