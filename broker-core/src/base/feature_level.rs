@@ -127,6 +127,8 @@ impl FeatureLevel {
     pub const MESSAGE_MARKS: FeatureLevel = FeatureLevel::FIFTH;
     /// QoS 0 is also queued for bridges, and for groups whose members all subscribe with QoS 0.
     pub(crate) const QOS0_FOR_ALL_QUEUES: FeatureLevel = FeatureLevel::FIFTH;
+    /// Replicas defer the syncs that nobody waits for.
+    pub(crate) const DEFERRED_SYNCS: FeatureLevel = FeatureLevel::FIFTH;
     /// Shards publish the presence events, and record the messages on which sessions are stuck.
     pub(crate) const CONNECTION_REPORTS: FeatureLevel = FeatureLevel::FIFTH;
 

@@ -10,6 +10,7 @@
 //! ```
 
 use super::convert::{hard_state_of, node_of, raft_id};
+use super::deferred_sync::DeferredSyncs;
 use super::log_storage::{GroupLog, PreparedSnapshot};
 use super::proposal_batch::ProposalBatch;
 use super::setup::{Commit, GroupSetup, ProposeError, Reader, Role, config};
@@ -44,7 +45,8 @@ pub struct RaftGroup {
     pub(super) hard: HardState,
     pub(super) recorded: Lsn,
     /// The WAL record that last changed the term or the vote.
-    vote_record: Lsn,
+    pub(super) vote_record: Lsn,
+    pub(super) syncs: DeferredSyncs,
     pub(super) unsynced: VecDeque<Unsynced>,
     pub(super) commits: VecDeque<PendingCommit>,
     /// The first and last index of each append since `take_appended`; appends may overwrite
@@ -143,6 +145,7 @@ impl RaftGroup {
             hard,
             recorded,
             vote_record: Lsn(0),
+            syncs: DeferredSyncs::default(),
             unsynced: VecDeque::new(),
             commits,
             appended: Vec::new(),
@@ -265,6 +268,7 @@ impl RaftGroup {
         }
         let mut wire = Wire::decode(message)
             .map_err(|version| version.map_or(StepError::Malformed, StepError::Version))?;
+        self.syncs.on_message(&wire);
         // A heartbeat's commit index may refer to a removed replica. Its empty successor still responds, so
         // that the leader probes its log.
         if let Wire::Heartbeat { commit, .. } = &mut wire
@@ -363,6 +367,7 @@ impl RaftGroup {
         self.is_dirty = false;
         out.append(&mut self.outbox);
         self.submit();
+        self.request_follower_syncs();
         loop {
             self.release(log, out);
             if !self.raw.has_ready() {
@@ -375,6 +380,7 @@ impl RaftGroup {
             self.raw.mut_store().set_prepared_snapshot(None);
         }
         self.discard_stale_snapshot();
+        self.request_own_sync(log);
     }
 
     /// Whether there is nothing to advance or apply until the next input or fsync.

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 /// Maximum number of entries by which a follower may trail the commit index and still count as
 /// caught up.
-const CAUGHT_UP_ENTRIES: u64 = 64;
+pub(super) const CAUGHT_UP_ENTRIES: u64 = 64;
 
 impl RaftGroup {
     /// The membership as of the applied index.

@@ -15,6 +15,7 @@
 //! - raft-rs panics on messages that contradict its state, so messages are validated first.
 
 mod convert;
+mod deferred_sync;
 mod disk_demand;
 mod divergence;
 mod elections;

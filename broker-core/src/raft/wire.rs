@@ -61,6 +61,10 @@ pub(crate) fn is_heartbeat_response(bytes: &[u8]) -> bool {
     matches!(bytes, [_version, HEARTBEAT_RESPONSE, ..])
 }
 
+pub(super) fn is_append(bytes: &[u8]) -> bool {
+    matches!(bytes, [_version, APPEND, ..])
+}
+
 /// Whether an encoded message must follow the leader's earlier entries. All others may overtake them: a
 /// heartbeat commits only entries that its receiver has acknowledged.
 pub(crate) fn is_ordered(bytes: &[u8]) -> bool {

@@ -97,6 +97,9 @@ impl Ownership {
     pub fn drain(&mut self, now: Instant, gateway: &mut Gateway) {
         self.shed_leadership(now);
         self.advance(gateway);
+        if self.replicas.expire_standby_deadlines(now) {
+            self.advance(gateway);
+        }
         self.finish_turn(now, gateway.turn());
     }
 
@@ -162,6 +165,10 @@ impl Ownership {
     /// Emits the pending WAL write, starts or continues a snapshot, and sets the next timer deadline.
     fn finish_turn(&mut self, now: Instant, turn: &mut Turn) {
         self.share_disk_status(turn);
+        // A deferral and a slow sync together could delay a response beyond the leader's quorum check.
+        if self.disk_stalls.was_last_write_slow() {
+            self.log.request_sync(self.log.last());
+        }
         if self.snapshots.needs_record(self.log.log_bytes(), &self.disk_quota, now) {
             self.log.append_noop();
         }
@@ -179,7 +186,7 @@ impl Ownership {
         let next_decoding = self.replicas.decode(now, turn);
         turn.has_backlog |= next_encoding.is_some() || next_decoding.is_some();
         let next_batch = self.peers.send_paced(turn);
-        let next = [next_encoding, next_decoding, next_batch]
+        let next = [next_encoding, next_decoding, next_batch, self.replicas.next_standby_deadline()]
             .into_iter()
             .flatten()
             .fold(self.ticks.next(), Instant::min);
@@ -234,7 +241,10 @@ impl Architecture for Ownership {
     }
 
     fn on_persisted(&mut self, write: WriteId, gateway: &mut Gateway) {
-        self.disk_stalls.on_synced(self.log.unsynced_age(gateway.now()));
+        // Only the driver knows when the sync of a deferred write began.
+        if self.log.deferred_since().is_none() {
+            self.disk_stalls.on_synced(self.log.unsynced_age(gateway.now()));
+        }
         Ownership::on_persisted(self, write);
     }
 

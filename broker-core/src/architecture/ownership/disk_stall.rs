@@ -62,6 +62,10 @@ impl DiskStalls {
         self.stalled_peers().any(|stalled| stalled == peer)
     }
 
+    pub(super) fn was_last_write_slow(&self) -> bool {
+        self.last_write >= REFERENCE_MIN
+    }
+
     pub(super) fn on_synced(&mut self, latency: Duration) {
         self.last_write = latency;
     }

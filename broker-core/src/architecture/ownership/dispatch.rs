@@ -103,6 +103,11 @@ impl Ownership {
         let mut out = self.peers.take_frame_buffer();
         match frame {
             Frame::Raft { shard, message } => self.on_raft_message(from, shard, &message, gateway.turn()),
+            Frame::DeferrableAppend { shard, message } => {
+                self.replicas.group_mut(shard).into_iter().for_each(|it| it.set_messages_deferrable(true));
+                self.on_raft_message(from, shard, &message, gateway.turn());
+                self.replicas.group_mut(shard).into_iter().for_each(|it| it.set_messages_deferrable(false));
+            }
             Frame::LeaderAnnouncement { shard, term } => {
                 self.on_leader_announced(from, shard, term, gateway, &mut out);
             }
@@ -407,6 +412,7 @@ impl Ownership {
                 let cx = &mut node.for_leader(state, clock.time);
                 return leader.on_forward(group, from, shard, sequence, op, cx);
             }
+            Frame::Expedite { .. } => return replica.group_mut().expedite(),
             frame => frame,
         };
         let Some((leader, state, group)) = replica.leading() else { return };

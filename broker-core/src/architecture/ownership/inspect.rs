@@ -18,6 +18,8 @@ use crate::wal::message_files::SegmentId;
 
 /// The variant index of `Frame::Raft`, which postcard writes first.
 const RAFT_FRAME: u8 = 0;
+/// The variant index of `Frame::DeferrableAppend`, which has the same fields.
+const DEFERRABLE_APPEND_FRAME: u8 = 0x3e;
 
 impl Inspect for Ownership {
     fn visit_replicas<'a>(&'a self, visit: &mut dyn FnMut(ReplicaView<'a>)) {
@@ -118,7 +120,7 @@ impl Inspect for Ownership {
 /// The group and term of the Raft message in an encoded frame, and the state that the message claims to be
 /// durable. `None` if the frame makes no such claim.
 pub fn raft_claim(frame: &[u8]) -> Option<(ShardId, Term, RaftClaim)> {
-    let [_version, RAFT_FRAME, fields @ ..] = frame else { return None };
+    let [_version, RAFT_FRAME | DEFERRABLE_APPEND_FRAME, fields @ ..] = frame else { return None };
     let (group, message): (ShardId, &[u8]) = postcard::from_bytes(fields).ok()?;
     raft::claim_of(message).map(|(term, claim)| (group, term, claim))
 }

@@ -32,6 +32,8 @@ pub(super) struct Replicas {
     with_segments: ShardSet,
     /// Replicas that may be decoding a received snapshot.
     decoding: ShardSet,
+    /// Leaders that may have a deadline at which their standbys must sync.
+    with_standby_deadline: ShardSet,
 }
 
 impl Replicas {
@@ -153,11 +155,33 @@ impl Replicas {
             if replica.group().needs_snapshot() {
                 self.needing_snapshot.insert(shard);
             }
+            if replica.group().standby_deadline().is_some() {
+                self.with_standby_deadline.insert(shard);
+            }
             if replica.incoming.next_at().is_some() {
                 self.decoding.insert(shard);
             }
         }
         needs_advance
+    }
+
+    /// Handles the standby deadlines that have passed. Returns whether there were any.
+    pub(super) fn expire_standby_deadlines(&mut self, now: Instant) -> bool {
+        let mut has_expired = false;
+        for shard in std::mem::take(&mut self.with_standby_deadline).iter() {
+            let Some(deadline) = self.group(shard).and_then(RaftGroup::standby_deadline) else { continue };
+            if deadline <= now {
+                self.group_mut(shard).into_iter().for_each(RaftGroup::on_standby_deadline);
+                has_expired = true;
+            } else {
+                self.with_standby_deadline.insert(shard);
+            }
+        }
+        has_expired
+    }
+
+    pub(super) fn next_standby_deadline(&self) -> Option<Instant> {
+        self.with_standby_deadline.iter().filter_map(|shard| self.group(shard)?.standby_deadline()).min()
     }
 
     /// The replicas that have message segments, or readers that wait for a segment.

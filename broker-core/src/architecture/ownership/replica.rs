@@ -290,13 +290,18 @@ impl ShardReplica {
     /// state.
     fn advance_group(&mut self, log: &mut NodeLog, cx: &mut NodeContext<'_>) {
         let mut messages = Vec::new();
+        self.group.enable_deferred_syncs(self.state.level() >= FeatureLevel::DEFERRED_SYNCS);
         self.group.advance(log, &mut messages);
         let shard = self.shard;
-        cx.out.extend(
-            messages
-                .into_iter()
-                .map(|(to, message)| OutgoingFrame { to, frame: Frame::Raft { shard, message } }),
-        );
+        for (to, message) in messages {
+            let frame = if self.group.grant_deferral(to, &message) {
+                Frame::DeferrableAppend { shard, message }
+            } else {
+                Frame::Raft { shard, message }
+            };
+            cx.out.push(OutgoingFrame { to, frame });
+        }
+        self.group.update_standby_deadline(cx.turn.now());
         for run in self.group.take_appended() {
             self.arrivals.record(run, cx.turn.arrival_time());
             // Entries that arrive already committed may be old. Discard their arrival times, so that they do
@@ -324,7 +329,9 @@ impl ShardReplica {
                 Commit::Entry { index, term, data } => {
                     // The timestamp was current when the entry arrived, which can be long ago.
                     let arrived_at = self.arrivals.take(index);
-                    if let Some(proposed_at) = arrived_at.filter(|_| self.led_term == Some(term)) {
+                    if let Some(proposed_at) = arrived_at.filter(|_| self.led_term == Some(term))
+                        && !self.group.may_have_deferred_applied()
+                    {
                         cx.turn.note_replicated(proposed_at);
                     }
                     self.apply(index, term, &data, cx);

@@ -27,6 +27,10 @@ use snapshot::NodeRecord;
 pub use snapshot::NodeSnapshot;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+/// The age at which a deferred write becomes urgent, whatever delay the driver allows. A follower's responses
+/// wait behind the write, and its leader needs one every second.
+const DEFERRAL_MAX: Duration = Duration::from_millis(600);
+
 /// A node's WAL. Tracks which records are buffered, in flight and synced.
 #[derive(Debug)]
 pub struct NodeLog {
@@ -34,6 +38,10 @@ pub struct NodeLog {
     node: NodeRecord,
     last: Lsn,
     durable: Lsn,
+    /// The last record whose sync somebody waits for.
+    awaited: Lsn,
+    /// The last record of the last urgent write. Later writes are deferred.
+    last_urgent: Lsn,
     unwritten: Vec<Record>,
     unwritten_bytes: u64,
     /// The groups with records in `unwritten`.
@@ -60,6 +68,7 @@ pub struct Opened {
 struct InFlightWrite {
     id: WriteId,
     last: Lsn,
+    /// When the write was submitted, or became urgent.
     at: Instant,
     groups: BTreeSet<ShardId>,
 }
@@ -88,6 +97,8 @@ impl NodeLog {
             node: found.node,
             last: found.last,
             durable: found.last,
+            awaited: found.last,
+            last_urgent: found.last,
             unwritten: Vec::new(),
             unwritten_bytes: 0,
             groups: BTreeSet::new(),
@@ -120,9 +131,22 @@ impl NodeLog {
         self.push(&Body::BootEpoch(self.node.boot_epoch))
     }
 
+    /// Makes the next write urgent, unless the sync of `record` has been requested before. Only the updates of
+    /// Raft groups need this call: every other record is urgent.
+    pub(crate) fn request_sync(&mut self, record: Lsn) {
+        self.awaited = self.awaited.max(record);
+    }
+
     /// Takes the records appended since the last call as one write. `now` is the time of the
     /// current event-loop turn.
     pub fn take_write(&mut self, now: Instant) -> Option<Write> {
+        if self.deferred_since().is_some_and(|since| now.saturating_since(since) >= DEFERRAL_MAX) {
+            self.request_sync(self.last);
+        }
+        let is_awaited = self.awaited > self.last_urgent.max(self.durable);
+        if is_awaited {
+            self.end_deferral(now);
+        }
         if self.unwritten.is_empty() {
             return None;
         }
@@ -135,9 +159,25 @@ impl NodeLog {
             groups: std::mem::take(&mut self.groups),
         });
         self.unwritten_bytes = 0;
-        // Never defer the fsync: a group that appends a record has Raft messages waiting for it.
-        let urgent = !buggify!(DeferredSync);
+        let urgent = is_awaited && !buggify!(DeferredSync);
         Some(Write { id, records: std::mem::take(&mut self.unwritten), urgent })
+    }
+
+    /// Prepares an urgent write, whose sync covers the deferred ones.
+    fn end_deferral(&mut self, now: Instant) {
+        if self.unwritten.is_empty() {
+            self.append_noop();
+        }
+        let last_urgent = std::mem::replace(&mut self.last_urgent, self.last);
+        // The time of the deferral is no disk latency.
+        for write in self.writes.iter_mut().rev().take_while(|write| write.last > last_urgent) {
+            write.at = now;
+        }
+    }
+
+    /// When the oldest write in flight was submitted, if no write in flight is urgent.
+    pub(crate) fn deferred_since(&self) -> Option<Instant> {
+        self.writes.front().filter(|write| write.last > self.last_urgent).map(|write| write.at)
     }
 
     /// Notes that `write` and all earlier writes are synced. Returns the groups with records in
@@ -168,9 +208,10 @@ impl NodeLog {
         (!self.writes.is_empty()).then_some(self.durable_since)
     }
 
-    /// How long the oldest write in flight has waited for its fsync.
+    /// How long the oldest urgent write has waited for its fsync.
     pub(crate) fn unsynced_age(&self, now: Instant) -> Duration {
-        self.writes.front().map_or(Duration::ZERO, |write| now.saturating_since(write.at))
+        let oldest = self.writes.front().filter(|write| write.last <= self.last_urgent);
+        oldest.map_or(Duration::ZERO, |write| now.saturating_since(write.at))
     }
 
     /// Whether all unsynced records are in one write, one per Raft group, and each group satisfies `predicate`.
@@ -384,6 +425,9 @@ impl NodeLog {
     fn push(&mut self, body: &Body) -> Lsn {
         self.last = self.last.next();
         count_variant!(body);
+        if !matches!(body, Body::GroupUpdate { .. }) {
+            self.request_sync(self.last);
+        }
         let body = body.encode();
         self.log_bytes += body.len() as u64;
         self.unwritten_bytes += body.len() as u64;

@@ -275,6 +275,10 @@ pub(crate) enum Frame {
     /// The connection must fetch its session's remaining retained messages, once it has sent its queue up to
     /// `end`. Precedes the QoS 0 messages that must wait for them.
     RetainedPending { shard: ShardId, session: Attachment, end: Position },
+    /// A `Raft` frame with an append whose sync the follower may defer, until an ordinary append arrives.
+    DeferrableAppend { shard: ShardId, message: Bytes },
+    /// Tells a leader that the sender now waits for its earlier requests, whose sync may be deferred.
+    Expedite { shard: ShardId },
 }
 
 /// A message in a `UnloggedPush` frame, which is delivered without being written to the Raft log.
@@ -352,7 +356,9 @@ pub(crate) struct BadFrame;
 /// such as heartbeats, and for undecodable bytes.
 pub fn describe_frame(bytes: &[u8]) -> Option<String> {
     Some(match Frame::decode(FeatureLevel::NEWEST, bytes).ok()? {
-        Frame::Raft { message, .. } => return raft::describe_message(&message),
+        Frame::Raft { message, .. } | Frame::DeferrableAppend { message, .. } => {
+            return raft::describe_message(&message);
+        }
         Frame::Request { op, .. } => format!("Request: {}", variant(&op)),
         Frame::Answer { verdict, .. } => format!("Answer: {}", variant(&verdict)),
         Frame::Feed { .. } => "Feed".to_owned(),
@@ -433,6 +439,7 @@ impl Frame {
             | Frame::Answer {
                 verdict: Verdict::CursorOpened { .. } | Verdict::RetainedBatch { .. }, ..
             } => FeatureLevel::RETAINED_CURSORS,
+            Frame::DeferrableAppend { .. } | Frame::Expedite { .. } => FeatureLevel::DEFERRED_SYNCS,
             Frame::Link(_) => FeatureLevel::LINK_LANES,
             Frame::StartQuery(_) | Frame::StartResponse { .. } => FeatureLevel::START_HISTORY,
             _ => FeatureLevel::FIRST,
@@ -455,6 +462,7 @@ impl Frame {
             | Frame::Returned { shard, .. }
             | Frame::Recalled { shard, .. }
             | Frame::Renew { shard, .. }
+            | Frame::Expedite { shard }
             | Frame::UnloggedPublish { shard, .. }
             | Frame::LeaderCheckResponse { shard, .. }
             | Frame::DelegationDeclined { shard, .. } => Some(*shard),

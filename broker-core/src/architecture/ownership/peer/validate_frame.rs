@@ -80,6 +80,8 @@ impl Frame {
             Frame::SessionQuery { shard, .. }
             | Frame::UnloggedAnswer { shard, .. }
             | Frame::LeaderCheck { shard, .. }
+            | Frame::DeferrableAppend { shard, .. }
+            | Frame::Expedite { shard }
             | Frame::LeaderCheckResponse { shard, .. }
             | Frame::DelegateAnswer { shard, .. }
             | Frame::DelegationDeclined { shard, .. }

@@ -201,3 +201,13 @@ fn clock_reports_are_stable_and_refused_at_level_4() {
     let decode = |bytes: &Bytes| Frame::decode(FeatureLevel::NEWEST, bytes).ok();
     check_golden_bytes("Frame", decode, Frame::encode, &[("Clocks", frame)]);
 }
+
+#[test]
+fn frames_of_deferred_syncs_are_stable_and_refused_at_level_4() {
+    let new = [
+        ("DeferrableAppend", Frame::DeferrableAppend { shard: SHARD, message: Bytes::from_static(b"a") }),
+        ("Expedite", Frame::Expedite { shard: SHARD }),
+    ];
+    check_golden_bytes("Frame", |bytes| Frame::decode(FeatureLevel::NEWEST, bytes).ok(), Frame::encode, &new);
+    assert!(new.iter().all(|(_, frame)| Frame::decode(FeatureLevel::FOURTH, &frame.encode()).is_err()));
+}

@@ -29,6 +29,7 @@ impl Frame {
             | Frame::Volatile { shard, .. }
             | Frame::VolatileInTerm { shard, .. }
             | Frame::Returned { shard, .. }
+            | Frame::Expedite { shard }
             | Frame::Recalled { shard, .. }
             | Frame::OpenConnections { shard, .. }
             | Frame::SessionQuery { shard, .. }
@@ -37,6 +38,7 @@ impl Frame {
             | Frame::LeaderCheckResponse { shard, .. }
             | Frame::DelegationDeclined { shard, .. }
             | Frame::Forward { to: shard, .. } => Lane::ToLeader(*shard),
+            Frame::DeferrableAppend { shard, .. } => Lane::Log(*shard),
             Frame::SessionQueryInTerm { client_id, .. } => Lane::ToLeader(placement.session_shard(client_id)),
             Frame::Yielded { session } => Lane::ToLeader(session.incarnation.shard()),
             Frame::Change { .. } | Frame::Settled { .. } => Lane::ToLeader(META),
