@@ -27,6 +27,7 @@ mod session_lifecycle;
 mod session_table;
 mod stuck;
 mod topics;
+mod unawaited;
 mod view;
 
 use super::admin::{AdminState, AdminVerdict};

@@ -4,6 +4,7 @@ use super::pending_answers::Condition;
 use super::{LeaderContext, ShardLeader};
 use crate::architecture::ownership::clock::ClockReading;
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
+use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{NodeId, ShardId};
 use crate::base::time::{Duration, Instant};
 use crate::raft::RaftGroup;
@@ -28,6 +29,8 @@ pub(super) struct OutboxStreams {
     /// restarts on a new confirmation, on a retransmission, and while no entry is unconfirmed.
     progress_at: BTreeMap<ShardId, Instant>,
     confirmed: BTreeMap<ShardId, u64>,
+    /// For each destination shard, the highest sequence number whose confirmation an answer has waited for.
+    awaited: BTreeMap<ShardId, u64>,
     /// For each destination shard, the sequence number up to which this leader has proposed to
     /// remove confirmed entries from the outbox.
     trimmed: BTreeMap<ShardId, u64>,
@@ -47,6 +50,15 @@ impl OutboxStreams {
 
     pub(super) fn schedule(&mut self, shards: impl IntoIterator<Item = ShardId>) {
         self.ready.extend(shards);
+    }
+
+    /// Records that an answer waits for `conditions`, so their shards must not defer the sync.
+    pub(super) fn note_awaited(&mut self, conditions: &[Condition]) {
+        for &(shard, upto) in conditions {
+            let awaited = self.awaited.entry(shard).or_default();
+            *awaited = upto.max(*awaited);
+            self.ready.insert(shard);
+        }
     }
 
     pub(super) fn has_work(&self) -> bool {
@@ -122,6 +134,14 @@ impl OutboxStreams {
             cx.out.push(OutgoingFrame { to: leader, frame });
             *next = sequence + 1;
         }
+        // The receiver may defer the sync of a final `Unbind`, but an answer or a full window waits for it.
+        let mut rest = cx.state.outbox(to, next.saturating_sub(1));
+        if matches!(rest.next(), Some((_, PeerOp::Unbind { .. })))
+            && (rest.next().is_some() || self.awaited.get(&to).is_some_and(|awaited| *awaited >= first))
+            && cx.state.level() >= FeatureLevel::DEFERRED_SYNCS
+        {
+            cx.out.push(OutgoingFrame { to: leader, frame: Frame::Expedite { shard: to } });
+        }
     }
 }
 
@@ -152,6 +172,8 @@ impl ShardLeader {
         let entry = Entry { at: cx.clock.time, stamp: Some(stamp), op: Op::Peer(op) };
         if self.refused.is_all() || !self.propose(group, &entry, cx.clock.now) {
             self.refused.note_forward();
+        } else {
+            group.defer_last_proposal(|| cx.state.is_unawaited(&entry.op));
         }
     }
 
@@ -182,6 +204,7 @@ impl ShardLeader {
                 let entry = Entry { at: clock.time, stamp: None, op: Op::StreamConfirmed { shard, upto } };
                 if self.propose(group, &entry, clock.now) {
                     self.outboxes.trimmed.insert(shard, upto);
+                    group.defer_last_proposal(|| true);
                 }
             }
         }

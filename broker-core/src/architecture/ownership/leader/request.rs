@@ -67,6 +67,7 @@ impl ShardLeader {
         if !self.refused.is_all() && !group.is_full() && self.propose(group, &entry, clock.now) {
             self.pending.on_proposed(from, sequence);
             self.refused.forget(from, sequence);
+            group.defer_last_proposal(|| state.is_unawaited(&entry.op));
             // Other operations may hold slices of a client's read buffer, which the state must not keep alive.
             if let (Op::Publish(_), Some((index, data))) = (&entry.op, group.last_proposal()) {
                 self.decoded.insert(index, data.clone(), entry);
@@ -211,6 +212,7 @@ impl ShardLeader {
             .state
             .cached_response(Producer::Gateway(gateway), sequence)
             .map_or(&[][..], |kept| &kept.awaits);
+        self.outboxes.note_awaited(awaits);
         let is_met = |condition| self.outboxes.is_confirmed(condition, cx.state);
         if !self.waiting.hold((gateway, sequence), awaits.to_vec(), &is_met) {
             self.push_answer(gateway, sequence, verdict, cx);

@@ -188,8 +188,12 @@ impl ShardClient {
         // connection's state.
         if self.holder(session).is_none_or(|later| later.session.epoch <= session.epoch) {
             let has_retained_will = attach.will.as_ref().is_some_and(|will| will.message.retain);
-            self.clients
-                .insert(conn, ClientState { has_retained_will, ..ClientState::new(session, touched) });
+            let client = ClientState {
+                has_retained_will,
+                is_ephemeral: !durable && attach.will.is_none(),
+                ..ClientState::new(session, touched)
+            };
+            self.clients.insert(conn, client);
             if let Some(earlier) = self.conns.insert(session.incarnation, conn) {
                 self.forget_conn(earlier, gateway.now());
             }

@@ -62,6 +62,9 @@ pub(super) struct ClientState {
     /// are then ignored too.
     pub(super) is_cut_off: bool,
     pub(super) has_retained_will: bool,
+    /// Whether the session is clean, and has no will and no queue at a shard. A crash ends such a session just
+    /// as DISCONNECT does, so its socket closes without waiting for a commit.
+    pub(super) is_ephemeral: bool,
 }
 
 impl ClientState {
@@ -80,6 +83,7 @@ impl ClientState {
             hub_filters: BTreeSet::new(),
             is_cut_off: false,
             has_retained_will: false,
+            is_ephemeral: false,
         }
     }
 

@@ -50,6 +50,12 @@ impl ShardClient {
             Intent::Progress { session, shard, receipt, steps } => {
                 self.on_progress(session, shard, receipt, steps, now);
             }
+            Intent::Detach { receipt: Some(receipt), detach }
+                if self.clients.get(&receipt.conn()).is_some_and(|client| client.is_ephemeral) =>
+            {
+                self.on_detach(None, detach, gateway);
+                gateway.confirm(receipt, self.at_once(), Answer::Reason(ReasonCode::Success));
+            }
             Intent::Detach { receipt, detach } => self.on_detach(receipt, detach, gateway),
             Intent::Retained { conn, shard, op } => self.request_retained(conn, shard, op, now),
             Intent::Report { shard, op } => self.request(shard, Op::Connection(op), OnAnswer::Silent, now),
@@ -253,6 +259,9 @@ impl ShardClient {
                 out.push(OutgoingFrame { to: node, frame: Frame::FlushFeed { shard, session } });
             }
         }
+        if self.yields.is_any_awaited() {
+            self.expedite(shard, out);
+        }
         let stream = self.stream(shard);
         stream.unanswered_subscriptions =
             stream.requests.tickets().filter(|ticket| ticket.is_hub_request()).count();
@@ -295,6 +304,11 @@ impl ShardClient {
                 sessions.push(session);
                 return self.yields.on_request(&[session]);
             }
+        }
+        // A batch tells the leader that this gateway does not wait for the answer.
+        if receipt.is_none() && self.level >= FeatureLevel::DEFERRED_SYNCS {
+            let op = Op::ProgressBatch(vec![(session, steps)]);
+            return self.request(shard, op, OnAnswer::ProgressBatch(vec![session]), now);
         }
         self.request(shard, Op::Progress { session, steps }, OnAnswer::Progress { session, receipt }, now);
     }

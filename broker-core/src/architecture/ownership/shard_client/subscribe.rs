@@ -210,6 +210,11 @@ impl ShardClient {
             client.released(id);
             self.send_held_publishes(conn, gateway.now());
         }
+        if !done.feeds.is_empty()
+            && let Some(client) = self.clients.get_mut(&conn)
+        {
+            client.is_ephemeral = false;
+        }
         for filter in &done.ends {
             gateway.hub_unsubscribe(conn, filter);
         }

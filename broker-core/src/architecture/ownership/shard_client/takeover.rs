@@ -4,7 +4,8 @@
 use super::ShardClient;
 use super::stream::OnAnswer;
 use crate::architecture::ownership::peer::frame::{Frame, Frames, OutgoingFrame};
-use crate::base::ids::NodeId;
+use crate::base::feature_level::FeatureLevel;
+use crate::base::ids::{NodeId, ShardId};
 use crate::gateway::Gateway;
 use crate::shard::Attachment;
 use std::collections::BTreeMap;
@@ -61,6 +62,10 @@ impl Yields {
     /// Whether a leader waits for the connection `session` to close.
     pub(super) fn is_awaited(&self, session: Attachment) -> bool {
         self.leaders.contains_key(&session)
+    }
+
+    pub(super) fn is_any_awaited(&self) -> bool {
+        !self.leaders.is_empty()
     }
 
     /// Whether any connection that is being taken over may have finished closing since the last
@@ -129,13 +134,29 @@ impl ShardClient {
         if !self.yields.has_changed() || gateway.has_intents() {
             return;
         }
+        let mut awaits_answers = false;
         for session in self.yields.take_changed() {
             // The connection has finished closing once its client state is gone. That state is kept
             // until all packets received before the close are processed.
             if !self.has(session) {
                 let leaders = self.yields.finish(session).into_iter();
                 out.extend(leaders.map(|to| OutgoingFrame { to, frame: Frame::Yielded { session } }));
+                awaits_answers |= self.yields.is_awaited(session);
             }
+        }
+        if awaits_answers {
+            self.placement.all().for_each(|shard| self.expedite(shard, out));
+        }
+    }
+
+    /// Asks the leader of `shard` not to defer the sync of the unanswered requests, if there are any.
+    pub(super) fn expedite(&self, shard: ShardId, out: &mut Frames) {
+        let requests = &self.streams[usize::from(shard.0)].requests;
+        if self.level >= FeatureLevel::DEFERRED_SYNCS
+            && requests.tickets().next().is_some()
+            && let Some(to) = requests.leader()
+        {
+            out.push(OutgoingFrame { to, frame: Frame::Expedite { shard } });
         }
     }
 }

@@ -1,0 +1,39 @@
+//! The requests whose commit nobody waits for, so that they can share a later sync.
+//!
+//! Such a request has its place in the log at once, so all later entries see its result. Only its own effects
+//! and its answer are late. `docs/internals/syncs.md` has the argument for each.
+
+use super::ShardState;
+use crate::shard::entry::{Attachment, Detach, Op};
+use crate::shard::peer::PeerOp;
+
+impl ShardState {
+    /// Whether applying `op` to this state would send nothing to any client.
+    pub(crate) fn is_unawaited(&self, op: &Op) -> bool {
+        // Progress and the end of a connection can assign the messages of a shared subscription.
+        let has_groups = || !self.topics.shared.is_empty();
+        match op {
+            // A gateway that waits for the answer sends `Op::Progress` instead.
+            Op::ProgressBatch(batch) => {
+                !has_groups() && batch.iter().all(|(session, _)| self.is_queue_within_span(*session))
+            }
+            Op::Peer(PeerOp::Unbind { .. }) => !has_groups(),
+            Op::Detach(detach) => self.is_unobservable(detach),
+            _ => false,
+        }
+    }
+
+    fn is_queue_within_span(&self, session: Attachment) -> bool {
+        self.participant(session.incarnation)
+            .is_some_and(|it| it.is_bound(session) && it.queue.tail() < it.send_end())
+    }
+
+    /// Whether `detach` ends a clean session without a will, a queue, a presence event or a successor.
+    fn is_unobservable(&self, detach: &Detach) -> bool {
+        detach.grace_ms == 0
+            && self.sessions.announcements.open.is_empty()
+            && self.session(detach.session.incarnation).is_some_and(|record| {
+                !record.durable && record.will.is_none() && record.involved_shards().is_empty()
+            })
+    }
+}
