@@ -23,8 +23,8 @@ const LEASE: Duration = Duration::from_secs(10);
 const TRANSFER_LEASE_GRACE: Duration = Duration::from_secs(1);
 /// Maximum interval between log entries while a connected session has a timer that starts at its
 /// disconnect. After a crash, the disconnect time is estimated from the timestamp of the last
-/// entry, so this interval bounds the error.
-const ALIVE_PERIOD: Duration = Duration::from_secs(4);
+/// entry, so this interval bounds the error. With its deferred sync, such an entry is on disk every 4 s.
+const ALIVE_PERIOD: Duration = Duration::from_millis(3_500);
 /// Up to this many uncommitted bytes, gateways may resend requests that are already proposed. That is cheap,
 /// and the shard discards the duplicates when it applies them.
 const CHEAP_RESEND_BYTES_MAX: usize = 16 << 10;
@@ -110,15 +110,21 @@ impl ShardLeader {
                 self.raised = level;
             }
         }
-        if clock.now.saturating_since(self.liveness_logged_at) >= ALIVE_PERIOD {
+        if is_in_earlier_period(self.liveness_logged_at, clock) {
             self.log_liveness(state, group, contacts, clock);
         }
-        let silent = clock.now.saturating_since(self.last_entry_at) >= ALIVE_PERIOD;
+        let silent = is_in_earlier_period(self.last_entry_at, clock);
         let timed = state.timed_sessions().len() > 0;
+        let is_tick_awaited = due || self.follower_needs_time;
         if !self.tick_proposed && (due || (silent && timed) || self.follower_needs_time) {
             self.tick_proposed =
                 self.propose(group, &Entry { at: clock.time, stamp: None, op: Op::Tick }, clock.now);
             self.follower_needs_time &= !self.tick_proposed;
+            if self.tick_proposed {
+                group.defer_last_proposal(|| !is_tick_awaited);
+            }
+        } else if is_tick_awaited {
+            group.expedite();
         }
         for gateway in state.gateways() {
             let last_seen = self
@@ -187,8 +193,15 @@ impl ShardLeader {
         let op = Op::Will(WillOp::GatewaysAlive(state.gateways().filter_map(alive).collect()));
         if self.propose(group, &Entry { at: clock.time, stamp: None, op }, clock.now) {
             self.liveness_logged_at = clock.now;
+            group.defer_last_proposal(|| true);
         }
     }
+}
+
+/// Whether shard time has passed a multiple of [`ALIVE_PERIOD`] since `at`. The shards have nearly the same
+/// time, so their periodic entries share one sync.
+fn is_in_earlier_period(at: Instant, clock: ClockReading) -> bool {
+    clock.now.saturating_since(at).as_millis() > u128::from(clock.time.as_millis()) % ALIVE_PERIOD.as_millis()
 }
 
 /// Whether the node of `gateway` has restarted since, so that the gateway's connections are gone and its
