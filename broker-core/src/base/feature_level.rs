@@ -129,6 +129,8 @@ impl FeatureLevel {
     pub(crate) const QOS0_FOR_ALL_QUEUES: FeatureLevel = FeatureLevel::FIFTH;
     /// Replicas defer the syncs that nobody waits for.
     pub(crate) const DEFERRED_SYNCS: FeatureLevel = FeatureLevel::FIFTH;
+    /// The shard of a filter answers a SUBSCRIBE that changes no subscription.
+    pub(crate) const RESUBSCRIPTIONS: FeatureLevel = FeatureLevel::FIFTH;
     /// Shards publish the presence events, and record the messages on which sessions are stuck.
     pub(crate) const CONNECTION_REPORTS: FeatureLevel = FeatureLevel::FIFTH;
 

@@ -69,7 +69,7 @@ pub enum Op {
         /// The packet identifier.
         id: PacketId,
     },
-    /// SUBSCRIBE.
+    /// SUBSCRIBE. A shard other than the session's accepts only subscriptions that it already has.
     Subscribe {
         /// The subscriber's session and connection.
         session: Attachment,

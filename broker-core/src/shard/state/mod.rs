@@ -21,6 +21,7 @@ mod invariants;
 mod persistence;
 pub mod read;
 mod restore;
+mod resubscribe;
 mod retained_delivery;
 pub(crate) mod salvage;
 mod session_lifecycle;
@@ -205,6 +206,11 @@ impl ShardState {
             Op::Attach(attach) => self.lifecycle(effects).attach(attach, None, gateway),
             Op::AttachAs { claim, attach } => self.lifecycle(effects).attach(attach, Some(claim), gateway),
             Op::Detach(detach) => self.lifecycle(effects).detach(detach),
+            Op::Subscribe { session, subscription_id, filters }
+                if !self.context.is_home_of(session.incarnation) =>
+            {
+                self.resubscribe(*session, *subscription_id, filters, effects)
+            }
             Op::Subscribe { session, subscription_id, filters } => {
                 self.lifecycle(effects).subscribe(*session, *subscription_id, filters)
             }

@@ -191,6 +191,7 @@ impl ShardClient {
             let client = ClientState {
                 has_retained_will,
                 is_ephemeral: !durable && attach.will.is_none(),
+                resumed_shards: consuming,
                 ..ClientState::new(session, touched)
             };
             self.clients.insert(conn, client);

@@ -65,6 +65,8 @@ pub(super) struct ClientState {
     /// Whether the session is clean, and has no will and no queue at a shard. A crash ends such a session just
     /// as DISCONNECT does, so its socket closes without waiting for a commit.
     pub(super) is_ephemeral: bool,
+    /// The shards of the resumed session's subscriptions, until a SUBSCRIBE to one turns out to be new.
+    pub(super) resumed_shards: ShardSet,
 }
 
 impl ClientState {
@@ -84,6 +86,7 @@ impl ClientState {
             is_cut_off: false,
             has_retained_will: false,
             is_ephemeral: false,
+            resumed_shards: ShardSet::default(),
         }
     }
 

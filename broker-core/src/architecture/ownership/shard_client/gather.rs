@@ -5,7 +5,7 @@ use crate::base::ids::{ConnId, PacketId, ShardId};
 use crate::codec::ReasonCode;
 use crate::gateway::inbound::Answer;
 use crate::replication::{Committed, Receipt};
-use crate::shard::{Attachment, ShardSet};
+use crate::shard::{Attachment, Op, ShardSet};
 use crate::topic::TopicFilter;
 use std::collections::BTreeMap;
 
@@ -17,6 +17,9 @@ pub(super) enum GatherPart {
     /// A request to the session's shard for some filters of a SUBSCRIBE or UNSUBSCRIBE, given by
     /// their indices in the packet.
     Shard(Vec<usize>),
+    /// Like `Shard`, for a SUBSCRIBE that was sent to the shard of its filters. If it changes a subscription,
+    /// the operation goes to the session's shard.
+    Resubscribe(Vec<usize>, Box<Op>),
     /// A subscription that the gateway makes on behalf of a clean session. `tag` is a unique number
     /// that identifies the retained messages sent for this subscription.
     HubSubscribe { filter: TopicFilter, tag: u64 },

@@ -12,6 +12,7 @@ use crate::base::ids::{ConnId, ShardId};
 use crate::codec::ReasonCode;
 use crate::codec::packet::SubscriptionOptions;
 use crate::gateway::Gateway;
+use crate::membership::FilterShards;
 use crate::replication::{Committed, Receipt};
 use crate::shard::{Attachment, Op, ReadRules, ShardSet, Verdict};
 use crate::topic::TopicFilter;
@@ -77,9 +78,13 @@ impl ShardClient {
         let gather = self.gathers.open(gather);
         marker!(SubscribeAcrossShards, if hub_parts > 1);
         if !for_shard.is_empty() {
+            let topic_shard = self.resubscription_shard(conn, &for_shard);
             let op = Op::Subscribe { session, subscription_id, filters: for_shard };
-            let ticket = OnAnswer::Part { gather, part: GatherPart::Shard(places) };
-            self.request(session.incarnation.shard(), op, ticket, now);
+            let (shard, part) = match topic_shard {
+                Some(shard) => (shard, GatherPart::Resubscribe(places, Box::new(op.clone()))),
+                None => (session.incarnation.shard(), GatherPart::Shard(places)),
+            };
+            self.request(shard, op, OnAnswer::Part { gather, part }, now);
         }
         for (filter, options, new) in hub_filters {
             // Hold back live QoS 0 messages: they bypass the gateway's queue, and must not overtake the
@@ -91,6 +96,22 @@ impl ShardClient {
         }
         let committed = self.at_once();
         self.finish_gather(gather, committed, gateway);
+    }
+
+    /// The only shard of `filters`, if they probably repeat subscriptions that the session has there.
+    fn resubscription_shard(
+        &self,
+        conn: ConnId,
+        filters: &[(TopicFilter, SubscriptionOptions)],
+    ) -> Option<ShardId> {
+        let client = self.clients.get(&conn).filter(|_| self.level >= FeatureLevel::RESUBSCRIPTIONS)?;
+        let mut shards = filters.iter().map(|(filter, _)| match self.placement.filter_shards(filter) {
+            FilterShards::One(shard) if filter.share().is_none() => Some(shard),
+            _ => None,
+        });
+        let shard = shards.next()??;
+        let is_resumed = shard != client.session.incarnation.shard() && client.resumed_shards.contains(shard);
+        (is_resumed && shards.all(|other| other == Some(shard))).then_some(shard)
     }
 
     pub(super) fn on_unsubscribe(
@@ -162,7 +183,15 @@ impl ShardClient {
         let (conn, session) = (gather.conn(), gather.session());
         match (part, verdict) {
             (GatherPart::Release, Verdict::Released { known }) => gather.released(known),
-            (GatherPart::Shard(places), Verdict::Subscribed(answers)) if places.len() == answers.len() => {
+            (GatherPart::Resubscribe(places, op), Verdict::Fenced) if self.clients.contains_key(&conn) => {
+                self.clients.entry(conn).and_modify(|client| client.resumed_shards = ShardSet::default());
+                let ticket = OnAnswer::Part { gather: number, part: GatherPart::Shard(places) };
+                return self.request(session.incarnation.shard(), *op, ticket, gateway.now());
+            }
+            (
+                GatherPart::Shard(places) | GatherPart::Resubscribe(places, _),
+                Verdict::Subscribed(answers),
+            ) if places.len() == answers.len() => {
                 for (place, answer) in places.into_iter().zip(answers) {
                     gather.settle(place, answer.map_or_else(|reason| reason, effects::granted));
                 }
