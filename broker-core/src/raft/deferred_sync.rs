@@ -131,7 +131,7 @@ impl RaftGroup {
     /// Sends an ordinary append, which may be empty, to each follower that must no longer defer its sync.
     pub(super) fn request_follower_syncs(&mut self) {
         if !self.is_leader() || !self.syncs.is_enabled {
-            self.syncs.leader = LeaderSyncs::default();
+            self.syncs.leader = LeaderSyncs { choice_index: self.last().0 + 1, ..LeaderSyncs::default() };
             return;
         }
         self.choose_followers();
