@@ -8,7 +8,7 @@
 //!      ▲                                │ report              │                       │
 //!      └────────────────────────────────┴─────────────────────┴───────────────────────┘
 //! ```
-//! Idle maintenance marks the log as fully durable and preallocates its next segment. Writes that
+//! Idle maintenance preallocates the log's next segment, and later marks the log as durable. Writes that
 //! do not fit on the disk stay queued in order, and the thread checks for free space every second.
 //! The rest of the node keeps running. Between its other tasks, the thread [scrubs](super::scrubber) the log.
 
@@ -29,8 +29,11 @@ use std::task::{Context, Waker};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-/// Idle time after which the log is marked as fully durable and its next segment is preallocated.
+/// Idle time after which the log's next segment is preallocated.
 pub(super) const IDLE_AFTER: Duration = Duration::from_millis(500);
+/// Idle time after which the log is marked as fully durable. That takes a sync, which the next write makes
+/// unnecessary, so this exceeds the period of an idle broker's entries.
+const ATTEST_AFTER: Duration = Duration::from_secs(5);
 /// Interval between checks of the free disk space.
 pub(super) const DISK_SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long writes may postpone a scrub step.
@@ -111,6 +114,7 @@ enum Work {
     Snapshot(Snapshot),
     ContinueSnapshot,
     IdleMaintenance,
+    Attest,
     Scrub,
     End,
 }
@@ -170,6 +174,7 @@ impl DiskThread {
                 waiting: Backlog::default(),
                 job: None,
                 is_maintained: false,
+                attest_at: None,
                 space_check_at: None,
                 space_checked_at: Instant::now(),
                 scrubber: Scrubber::new(inventory.clone()),
@@ -305,6 +310,7 @@ impl Shared {
         is_maintained: bool,
         writing: bool,
         space_check_at: Option<Instant>,
+        attest_at: Option<Instant>,
         scrub_at: Instant,
     ) -> Work {
         let idle_from = Instant::now();
@@ -348,6 +354,9 @@ impl Shared {
             if !state.segment_requests.is_empty() {
                 continue;
             }
+            if attest_at.is_some_and(|at| at <= now) {
+                return Work::Attest;
+            }
             let maintenance_at = (!is_maintained && state.due.is_none()).then_some(idle_from + IDLE_AFTER);
             if maintenance_at.is_some_and(|at| at <= now) {
                 return Work::IdleMaintenance;
@@ -358,7 +367,7 @@ impl Shared {
                 return Work::Scrub;
             }
             state.is_waiting = true;
-            let deadlines = [state.due.or(maintenance_at), space_check_at].into_iter().flatten();
+            let deadlines = [state.due.or(maintenance_at), space_check_at, attest_at].into_iter().flatten();
             let timeout = deadlines.fold(scrub_at, Instant::min).saturating_duration_since(now);
             state = self.work.wait_timeout(state, timeout).unwrap_or_else(PoisonError::into_inner).0;
             state.is_waiting = false;
@@ -412,9 +421,10 @@ struct Writer<'a, D> {
     /// Writes that are waiting for disk space.
     waiting: Backlog,
     job: Option<(SnapshotJob, Lsn)>,
-    /// Whether idle maintenance (marking the log as durable and preallocating its next segment) has
-    /// run since the last write.
+    /// Whether idle maintenance (preallocating the next segment) has run since the last write.
     is_maintained: bool,
+    /// When to mark the log as fully durable, unless another write comes first.
+    attest_at: Option<Instant>,
     /// When to check the free disk space again. Set while space is low.
     space_check_at: Option<Instant>,
     /// When the free disk space was last checked after a write.
@@ -436,6 +446,7 @@ impl<D: Disk> Writer<'_, D> {
                 self.is_maintained,
                 self.job.is_some(),
                 self.space_check_at,
+                self.attest_at,
                 self.scrubber.due_at(),
             ) {
                 Work::Write(writes) => {
@@ -454,8 +465,11 @@ impl<D: Disk> Writer<'_, D> {
                 }
                 Work::Segments(requests) => self.serve_segments(requests)?,
                 Work::ContinueSnapshot => self.continue_snapshot()?,
-                Work::IdleMaintenance => {
+                Work::Attest => {
+                    self.attest_at = None;
                     self.wal.attest()?;
+                }
+                Work::IdleMaintenance => {
                     self.wal.prepare()?;
                     self.write()?;
                     self.is_maintained = true;
@@ -494,6 +508,9 @@ impl<D: Disk> Writer<'_, D> {
         let began = Instant::now();
         self.wal.sync()?;
         let took = began.elapsed();
+        if last.is_some() {
+            self.attest_at = Some(began + took + ATTEST_AFTER);
+        }
         if self.space_checked_at.elapsed() >= DISK_SPACE_CHECK_INTERVAL {
             self.space_checked_at = Instant::now();
             self.wal.refresh_free_space();
