@@ -19,7 +19,7 @@ section! {
         pub snapshot_log_bytes: u64 = 256 << 20,
         /// Maximum time that a write may stay unsynced if no acknowledgement depends on it, in
         /// milliseconds.
-        pub sync_delay_max_ms: u32 = 200,
+        pub sync_delay_max_ms: u32 = 500,
         /// Maximum bytes queued for the disk. Above this limit, reading from all clients pauses
         /// until the disk catches up.
         pub queue_bytes_max: u64 = 64 << 20,
