@@ -118,7 +118,11 @@ impl Testbed {
         let latency = self.write_latency.get(&node).copied().unwrap_or_default();
         let is_due = |write: &Write| self.now.saturating_since(write.started) >= latency;
         // Checking the oldest write first avoids a scan of a stalled disk's writes in every turn.
-        if is_due(oldest) {
+        if is_due(oldest)
+            && (self.now >= oldest.started + self.sync_delay
+                || host.disk.pending.iter().any(|write| write.is_urgent))
+        {
+            *self.syncs.entry(node).or_default() += 1;
             host.inputs.extend(host.disk.take_writes_through(is_due).map(|write| Input::Persisted { write }));
         }
     }

@@ -53,6 +53,10 @@ pub struct Testbed {
     pub network: network::Network,
     /// The write latency of each node with a slow disk. A write completes at the next tick or timer after it.
     pub write_latency: BTreeMap<u32, Duration>,
+    /// How long the writes that are not urgent wait for an urgent one.
+    pub sync_delay: Duration,
+    /// The number of syncs of each node, without those that a test requests.
+    pub syncs: BTreeMap<u32, u32>,
     /// The seconds by which the wall clock of a node is ahead of [`Testbed::wall`].
     pub clock_errors_s: BTreeMap<u32, i64>,
     /// The faults of the connection that a backup or a restore uses.
@@ -134,6 +138,8 @@ impl Testbed {
             permissions: Permissions::all(),
             network: Default::default(),
             write_latency: BTreeMap::new(),
+            sync_delay: Duration::ZERO,
+            syncs: BTreeMap::new(),
             clock_errors_s: BTreeMap::new(),
             backup_calls: Default::default(),
             rng: Rng::from_seed(config.seed),

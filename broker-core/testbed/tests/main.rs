@@ -30,5 +30,6 @@ mod shard_model;
 mod slow_links;
 mod stuck_sessions;
 mod support;
+mod syncs;
 mod topic_matching;
 mod wrong_clocks;

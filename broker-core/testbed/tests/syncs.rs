@@ -1,0 +1,181 @@
+//! The syncs of a cluster with sparse traffic. No client may wait for a deferred one.
+
+use broker_core::FeatureLevel;
+use quorate_testbed::prelude::*;
+use quorate_testbed::{Schedule, Storage};
+
+const HUNG: Duration = Duration::from_secs(3_600);
+
+/// Three members with their preferred leaders, whose disks defer syncs as real ones do.
+fn cluster(shards: u16, max_level: FeatureLevel) -> Testbed {
+    let mut bed = Testbed::with(Shape::cluster(3, shards, 3), |config| {
+        (config.schedule, config.storage, config.max_level) =
+            (Schedule::Batched, Storage::Records, max_level);
+    });
+    bed.advance(Duration::from_secs(30));
+    bed.sync_delay = Duration::from_millis(500);
+    bed
+}
+
+fn with_logger(receive_max: u16) -> (Testbed, ConnId) {
+    let mut bed = cluster(16, FeatureLevel::NEWEST);
+    let logger = bed.connect_at(1, with_receive_max(receive_max, durable_for("logger", u32::MAX)));
+    bed.subscribe(logger, "lab/#");
+    (bed, logger)
+}
+
+fn without_delay<T>(bed: &mut Testbed, action: impl FnOnce(&mut Testbed) -> T) -> T {
+    let start = bed.now;
+    let result = action(bed);
+    assert_eq!(bed.now, start, "a client waited for a timer");
+    result
+}
+
+fn receive(bed: &mut Testbed, conn: ConnId) -> Publish {
+    let Some(Packet::Publish(publish)) = bed.next(conn) else { panic!("expected a message") };
+    bed.send_together(acknowledgement(&publish).map(|ack| (conn, ack)));
+    publish
+}
+
+/// The mean number of syncs of all nodes for an `action`, which is repeated after `pause_ms`.
+fn syncs_for(bed: &mut Testbed, pause_ms: u64, action: impl Fn(&mut Testbed, u32)) -> f64 {
+    const COUNT: u32 = 60;
+    bed.advance(Duration::from_secs(2));
+    bed.syncs.clear();
+    for number in 0..COUNT {
+        without_delay(bed, |bed| action(bed, number));
+        bed.advance(Duration::from_millis(pause_ms));
+    }
+    bed.advance(Duration::from_secs(2));
+    f64::from(bed.syncs.values().sum::<u32>()) / f64::from(COUNT)
+}
+
+#[test]
+fn a_reading_takes_one_commit() {
+    let (mut bed, logger) = with_logger(100);
+    let sensors = [1, 2, 3].map(|node| bed.connect_at(node, clean(&format!("sensor{node}"))));
+    let syncs = syncs_for(&mut bed, 500, |bed, number| {
+        bed.publish(sensors[number as usize % 3], message(&format!("lab/{number}/value"), "21.5"));
+        receive(bed, logger);
+    });
+    assert!((2.0..=4.0).contains(&syncs), "{syncs}");
+}
+
+#[test]
+fn a_wake_cycle_takes_two_commits_or_six_with_a_durable_session() {
+    for (is_durable, syncs_max) in [(false, 6.0), (true, 13.0)] {
+        let (mut bed, logger) = with_logger(100);
+        let syncs = syncs_for(&mut bed, 50, |bed, number| {
+            let name = format!("device{}", number % 6);
+            let resume = with_will(will("status", "offline", 0), durable_for(&name, u32::MAX));
+            let device = bed.connect_at(1 + number % 3, if is_durable { resume } else { clean(&name) });
+            if is_durable {
+                bed.subscribe(device, &format!("lab/{name}/command"));
+            }
+            bed.publish(device, message(&format!("lab/{name}/value"), "21.5"));
+            receive(bed, logger);
+            bed.send(device, disconnect());
+            assert!(!bed.is_open(device));
+        });
+        assert!((4.0..=syncs_max).contains(&syncs), "{syncs}");
+    }
+}
+
+#[test]
+fn idle_shards_share_one_periodic_sync() {
+    let mut bed = cluster(16, FeatureLevel::NEWEST);
+    for number in 0..50 {
+        let offline = Will { retain: true, ..will(&format!("lab/{number}/status"), "offline", 0) };
+        bed.connect_with(with_will(
+            offline,
+            Connect { keep_alive_s: 0, ..clean(&format!("device{number}")) },
+        ));
+        bed.advance(TICK);
+    }
+    bed.syncs.clear();
+    bed.advance(Duration::from_secs(35));
+    assert!((1..=3).all(|node| (9..=12).contains(&bed.syncs[&node])), "{:?}", bed.syncs);
+}
+
+/// One shard that has just acknowledged a second reading. Returns a sensor at the leader, and the followers
+/// that have synced that reading.
+fn after_two_readings(max_level: FeatureLevel) -> (Testbed, ConnId, Vec<u32>) {
+    let mut bed = cluster(1, max_level);
+    bed.add_absent_subscriber("logger", "lab/#");
+    let leader = bed.leaders(1)[0];
+    let sensor = bed.connect_at(leader, clean("sensor"));
+    bed.publish(sensor, message("lab/heat", "1"));
+    bed.publish(sensor, message("lab/heat", "2"));
+    let synced = (1..=3).filter(|node| *node != leader && !bed.has_pending_writes(*node)).collect();
+    (bed, sensor, synced)
+}
+
+#[test]
+fn a_follower_defers_its_sync_only_from_level_5() {
+    assert_eq!(after_two_readings(FeatureLevel::NEWEST).2.len(), 1);
+    assert_eq!(after_two_readings(FeatureLevel::FOURTH).2.len(), 2);
+}
+
+#[test]
+fn the_standby_replaces_a_follower_that_hangs_or_exits() {
+    for exits in [false, true] {
+        let (mut bed, sensor, synced) = after_two_readings(FeatureLevel::NEWEST);
+        bed.write_latency.insert(synced[0], HUNG);
+        bed.send(sensor, publish("lab/heat", "3", QOS1, 1));
+        assert!(bed.inbox(sensor).is_empty(), "only the leader has synced");
+        if exits {
+            bed.kill(synced[0]);
+            bed.settle();
+        } else {
+            bed.advance(Duration::from_millis(20));
+        }
+        without_delay(&mut bed, |bed| {
+            assert!(matches!(bed.next(sensor), Some(Packet::PubAck(_))));
+            bed.publish(sensor, message("lab/heat", "4"));
+        });
+    }
+}
+
+#[test]
+fn any_majority_has_the_acknowledged_readings_after_a_power_cut() {
+    for lost in 1..=3 {
+        let (mut bed, ..) = after_two_readings(FeatureLevel::NEWEST);
+        (1..=3).for_each(|node| bed.power_off(node));
+        (1..=3).filter(|node| *node != lost).for_each(|node| bed.start(node));
+        bed.advance(Duration::from_secs(10));
+        assert_eq!(bed.payloads_of("logger"), ["1", "2"]);
+    }
+}
+
+#[test]
+fn a_backlog_and_a_takeover_do_not_wait_for_deferred_progress() {
+    let (mut bed, logger) = with_logger(2);
+    let sensor = bed.connect_at(2, clean("sensor"));
+    without_delay(&mut bed, |bed| {
+        (0..100).for_each(|_| bed.publish(sensor, message("lab/heat", "21.5")));
+        (0..100).for_each(|_| drop(receive(bed, logger)));
+        let successor = bed.connect_at(3, durable("logger"));
+        assert!(bed.inbox(successor).is_empty());
+        bed.send(sensor, disconnect());
+        bed.connect_at(3, clean("sensor"));
+    });
+}
+
+#[test]
+fn a_repeated_subscription_gets_the_retained_message_and_may_change() {
+    let mut bed = cluster(16, FeatureLevel::NEWEST);
+    let operator = bed.connect_with(clean("operator"));
+    bed.publish(operator, retained("lab/command", "on"));
+    for name in ["a", "b", "c"] {
+        for qos in [QOS1, QOS1, QOS0, QOS0] {
+            without_delay(&mut bed, |bed| {
+                let device = bed.connect_with(durable(name));
+                bed.send(device, subscribe("lab/command", qos));
+                assert!(matches!(bed.next(device), Some(Packet::SubAck(_))));
+                let command = receive(bed, device);
+                assert_eq!((command.qos, command.retain), (qos, true));
+                bed.send(device, disconnect());
+            });
+        }
+    }
+}
