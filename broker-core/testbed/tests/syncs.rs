@@ -19,7 +19,7 @@ fn cluster(shards: u16, max_level: FeatureLevel) -> Testbed {
 
 fn with_logger(receive_max: u16) -> (Testbed, ConnId) {
     let mut bed = cluster(16, FeatureLevel::NEWEST);
-    let logger = bed.connect_at(1, with_receive_max(receive_max, durable_for("logger", u32::MAX)));
+    let logger = bed.connect_at(1, with_receive_max(receive_max, durable("logger")));
     bed.subscribe(logger, "lab/#");
     (bed, logger)
 }
@@ -67,7 +67,7 @@ fn a_wake_cycle_takes_two_commits_or_six_with_a_durable_session() {
         let (mut bed, logger) = with_logger(100);
         let syncs = syncs_for(&mut bed, 50, |bed, number| {
             let name = format!("device{}", number % 6);
-            let resume = with_will(will("status", "offline", 0), durable_for(&name, u32::MAX));
+            let resume = with_will(will("status", "offline", 0), durable(&name));
             let device = bed.connect_at(1 + number % 3, if is_durable { resume } else { clean(&name) });
             if is_durable {
                 bed.subscribe(device, &format!("lab/{name}/command"));
@@ -113,7 +113,7 @@ fn after_two_readings(max_level: FeatureLevel) -> (Testbed, ConnId, Vec<u32>) {
 #[test]
 fn a_follower_defers_its_sync_only_from_level_5() {
     assert_eq!(after_two_readings(FeatureLevel::NEWEST).2.len(), 1);
-    assert_eq!(after_two_readings(FeatureLevel::FOURTH).2.len(), 2);
+    assert_eq!(after_two_readings(FeatureLevel::new(4)).2.len(), 2);
 }
 
 #[test]

@@ -131,8 +131,8 @@ impl NodeLog {
         self.push(&Body::BootEpoch(self.node.boot_epoch))
     }
 
-    /// Makes the next write urgent, unless the sync of `record` has been requested before. Only the updates of
-    /// Raft groups need this call: every other record is urgent.
+    /// Makes the next write urgent, unless the sync of `record` has been requested before. Only the updates
+    /// of Raft groups need this call: every other record is urgent.
     pub(crate) fn request_sync(&mut self, record: Lsn) {
         self.awaited = self.awaited.max(record);
     }

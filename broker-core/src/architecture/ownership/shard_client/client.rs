@@ -62,8 +62,8 @@ pub(super) struct ClientState {
     /// are then ignored too.
     pub(super) is_cut_off: bool,
     pub(super) has_retained_will: bool,
-    /// Whether the session is clean, and has no will and no queue at a shard. A crash ends such a session just
-    /// as DISCONNECT does, so its socket closes without waiting for a commit.
+    /// Whether the session is clean, and has no will and no queue at a shard. A crash ends such a session
+    /// just as DISCONNECT does, so its socket closes without waiting for a commit.
     pub(super) is_ephemeral: bool,
     /// The shards of the resumed session's subscriptions, until a SUBSCRIBE to one turns out to be new.
     pub(super) resumed_shards: ShardSet,
