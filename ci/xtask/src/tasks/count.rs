@@ -12,12 +12,13 @@ Counts the instructions, allocations and I/O per delivered message.
 Usage: ci/count [--check]
 
 Runs the core without sockets under valgrind, so every run gives the same numbers.
-Prints the Markdown table for docs/reference/performance.md.
+Prints the Markdown tables for docs/reference/performance.md.
 
   --check   fail if the instructions exceed the figures in docs/reference/performance.md by
             more than 10 %, if a batched durable message on three nodes exceeds its budget
-            of instructions or allocations, or if the instructions of a function grow faster
-            than the load (`chaos check instructions/ARCHITECTURE`)";
+            of instructions or allocations, if sparse traffic exceeds its budget of fsyncs,
+            or if the instructions of a function grow faster than the load
+            (`chaos check instructions/ARCHITECTURE`)";
 
 const PAGE: &str = "docs/reference/performance.md";
 
@@ -86,6 +87,15 @@ const CASES: [Case; 18] = [
 /// The architectures in which the instructions of every function must grow linearly with the load.
 const LINEAR: [&str; 3] = ["ownership", "centralized", "routes"];
 
+/// The kinds of traffic of `load sparse`, each with the most fsyncs that three nodes may take for it.
+const FSYNC_BUDGETS: [(&str, f64); 3] = [
+    ("a reading, at 2 a second", 4.0),
+    ("connect, publish, disconnect", 6.0),
+    ("the same with a durable session, a will and a subscription", 13.0),
+];
+/// A quorum needs two fsyncs. The margin allows for those that replace an fsync of the idle cluster.
+const FSYNCS_MIN: f64 = 1.5;
+
 /// Messages, frames, frame bytes, syncs, written bytes, instructions and allocations.
 type Counters = [f64; 7];
 
@@ -98,6 +108,11 @@ pub(super) fn run(args: &[String]) -> Result<()> {
         return Err(Error::Usage("valgrind is not installed; ci/install installs it".to_owned()));
     }
     let load = cargo::load_example().run()?;
+    let fsyncs = count_fsyncs(&load)?;
+    println!("{}", fsync_table(fsyncs));
+    if check {
+        check_fsyncs(fsyncs)?;
+    }
     let runs: Vec<(&Case, u32)> =
         CASES.iter().flat_map(|case| [(case, case.shape.rounds), (case, 3 * case.shape.rounds)]).collect();
     let totals = process::parallel_map(&runs, |&(case, rounds)| {
@@ -108,6 +123,34 @@ pub(super) fn run(args: &[String]) -> Result<()> {
         return compare_with_page(&costs).and_then(|()| check_budgets(&costs)).and_then(|()| check_growth());
     }
     print!("{}", table(&costs));
+    Ok(())
+}
+
+fn count_fsyncs(load: &Path) -> Result<[f64; 3]> {
+    let output = Command::new(load).arg("sparse").read()?;
+    let counts: Option<Vec<f64>> = output.split_whitespace().map(number).collect();
+    counts.and_then(|counts| counts.try_into().ok()).ok_or_else(|| {
+        Error::format(load.display(), format!("expected three numbers, got '{}'", output.trim_end()))
+    })
+}
+
+fn fsync_table(fsyncs: [f64; 3]) -> String {
+    let mut out = "| sparse traffic | fsyncs of three nodes | budget |\n| --- | ---: | ---: |\n".to_owned();
+    for ((label, budget), count) in FSYNC_BUDGETS.into_iter().zip(fsyncs) {
+        out += &format!("| {label} | {count:.1} | {budget} |\n");
+    }
+    out
+}
+
+fn check_fsyncs(fsyncs: [f64; 3]) -> Result<()> {
+    for ((label, budget), count) in FSYNC_BUDGETS.into_iter().zip(fsyncs) {
+        if !(FSYNCS_MIN..=budget).contains(&count) {
+            return Err(Error::Check(format!(
+                "{label}: {count:.2} fsyncs, expected {FSYNCS_MIN} to {budget}; check which writes are \
+                 urgent in `load sparse`"
+            )));
+        }
+    }
     Ok(())
 }
 
@@ -240,6 +283,14 @@ mod tests {
         {
             let costs = [[1.0, 0.0, 0.0, 0.0, 0.0, instructions, allocations]; CASES.len()];
             assert_eq!(check_budgets(&costs).is_ok(), is_ok);
+        }
+    }
+
+    #[test]
+    fn fsyncs_must_lie_between_a_quorum_and_the_budget() {
+        assert!(check_fsyncs([4.0, 6.0, 13.0]).is_ok());
+        for fsyncs in [[4.1, 6.0, 13.0], [4.0, 6.1, 13.0], [4.0, 6.0, 13.1], [1.0, 6.0, 13.0]] {
+            assert!(check_fsyncs(fsyncs).is_err(), "{fsyncs:?}");
         }
     }
 

@@ -11,6 +11,12 @@
 //!
 //! With the prefix `durable-`, as in `durable-point`, the subscribers have durable sessions, and a single
 //! node syncs before it acknowledges, as a cluster always does here.
+//!
+//! `load sparse` instead prints the fsyncs of three nodes for each kind of sparse traffic.
+
+mod nodes;
+mod sparse;
+mod timed_cluster;
 
 use broker_core::auth::{Decision, Permissions};
 use broker_core::broker::Node;
@@ -19,15 +25,9 @@ use broker_core::codec::packet::{
 };
 use broker_core::codec::{PublishHead, encode};
 use broker_core::ids::{ConnId, NodeId, PacketId};
-use broker_core::internal::activity::{Diagnostics, TABLE_BYTES_MAX};
-use broker_core::internal::annotation::MessageOptions;
-use broker_core::internal::backlog::BacklogOptions;
-use broker_core::limits::{GroupLimits, Limits};
-use broker_core::membership::Member;
-use broker_core::time::{Duration, Instant, WallTime};
-use broker_core::wal::Recovered;
-use broker_core::wal::WalOptions;
-use broker_core::{Broker, ClusterSetup, Durability, Input, Output, Setup, broker};
+use broker_core::internal::architecture::ownership::FoundingKey;
+use broker_core::time::{Duration, Instant};
+use broker_core::{Broker, Durability, Input, Output};
 use bytes::{BufMut, Bytes, BytesMut};
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -76,39 +76,13 @@ struct Load {
 
 impl Load {
     fn new(qos: QoS, count: u32, is_durable: bool) -> Self {
-        let members = (1..=count).map(NodeId);
-        let founders = members.clone().map(|node| (node, Member::plain(node, String::new()))).collect();
-        let groups = GroupLimits::default();
-        let cluster = ClusterSetup { founders, shards: 16, replicas: 3, groups };
-        let open = |node| {
-            let setup = Setup {
-                node,
-                seed: 1,
-                limits: Limits::default(),
-                durability: if count > 1 || is_durable { Durability::Sync } else { Durability::Async },
-                snapshot_log_bytes: u64::MAX,
-                report_every: None,
-                wall: WallTime::from_millis(1),
-                cluster: (count > 1).then(|| cluster.clone()),
-            };
-            let backlog = BacklogOptions::new(
-                WalOptions::SEGMENT_BYTES,
-                setup.cluster.as_ref().map_or(1, |cluster| cluster.shards),
-            );
-            let mut node =
-                broker::open(setup, Recovered::default(), Instant::ZERO).expect("an empty disk opens");
-            Diagnostics::of(&mut node).expect("a node has diagnostics").record_activity(1, TABLE_BYTES_MAX);
-            node.annotate_messages(MessageOptions::default());
-            // Segments are sealed as in production. Their writes never complete, so they stay in memory.
-            node.segment_port().expect("a node has a port").connect(backlog, Vec::new());
-            node
-        };
-        let peers = |node| members.clone().filter(move |peer| *peer != node);
-        let inputs = members.clone().map(|node| peers(node).map(|peer| Input::PeerUp { peer }).collect());
+        let durability = if count > 1 || is_durable { Durability::Sync } else { Durability::Async };
+        let (nodes, inputs) =
+            nodes::open(count, durability, FoundingKey::WHOLE_TOPIC, None).into_iter().unzip();
         let sample = publish(0, qos, 1);
         let mut load = Load {
-            nodes: members.clone().map(open).collect(),
-            inputs: inputs.collect(),
+            nodes,
+            inputs,
             now: Instant::ZERO,
             out: Vec::new(),
             received: BTreeMap::new(),
@@ -298,8 +272,15 @@ fn publish(publisher: u64, qos: QoS, id: u16) -> Publish {
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
+    if arguments == ["sparse"] {
+        let [reading, clean, durable] = sparse::fsyncs();
+        println!("{reading} {clean} {durable}");
+        return ExitCode::SUCCESS;
+    }
     let [shape, qos, rounds, nodes @ ..] = arguments.as_slice() else {
-        eprintln!("usage: load [durable-]point|single|kept|fan-in|fan-out 0|1 ROUNDS [NODES]");
+        eprintln!(
+            "usage: load [durable-]point|single|kept|fan-in|fan-out 0|1 ROUNDS [NODES], or load sparse"
+        );
         return ExitCode::from(2);
     };
     let (shape, is_durable) =
