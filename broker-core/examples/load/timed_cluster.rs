@@ -17,8 +17,8 @@ use std::sync::Arc;
 const STEP: Duration = Duration::from_micros(100);
 /// The duration of an fsync. It is short, because a slower disk would batch more writes.
 const SYNC_TIME: Duration = Duration::from_micros(300);
-/// The default of `storage.sync_delay_max_ms`.
-const SYNC_DELAY_MAX: Duration = Duration::from_millis(200);
+/// A member's default of `storage.sync_delay_max_ms`.
+const SYNC_DELAY_MAX: Duration = Duration::from_millis(500);
 /// The default of `sys_interval_s`.
 pub(crate) const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);

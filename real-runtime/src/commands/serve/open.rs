@@ -167,7 +167,7 @@ pub(super) fn open<S: Stream>(
     let boot_epoch = broker.boot_epoch();
     let queue_limits = DiskQueueLimits {
         queue_bytes_max: config.storage.queue_bytes_max,
-        sync_delay_max: Duration::from_millis(u64::from(config.storage.sync_delay_max_ms)),
+        sync_delay_max: sync_delay_max(config),
     };
     let (storage, disk) = production::start_storage(wal, queue_limits).map_err(|error| {
         Failure::run(format!("cannot start the disk thread: {error}; check the resource limits (ulimit -a)"))
@@ -184,6 +184,20 @@ pub(super) fn open<S: Stream>(
         },
     };
     Ok(Opened { node: Node::new(parts), disk, boot_epoch })
+}
+
+/// How long a write that nobody waits for may stay unsynced. A single node has the shorter default, which
+/// bounds its loss with `durability = "async"`.
+fn sync_delay_max(config: &Config) -> Duration {
+    const REPLICATED_DEFAULT_MS: u32 = 500;
+    let configured_ms = config.storage.sync_delay_max_ms;
+    let is_default = configured_ms == Config::default().storage.sync_delay_max_ms;
+    let is_replicated = config.cluster.as_ref().is_some_and(|cluster| cluster.federation().is_none());
+    Duration::from_millis(u64::from(if is_default && is_replicated {
+        REPLICATED_DEFAULT_MS
+    } else {
+        configured_ms
+    }))
 }
 
 fn data_failure(config: &Config, error: &dyn Display) -> Failure {

@@ -66,7 +66,8 @@ pub(super) fn low_replication_limits(builder: &mut Builder<'_>) {
 
 /// Makes nodes take snapshots very often, and varies how long non-urgent writes wait for their sync.
 pub(super) fn small_files(builder: &mut Builder<'_>) {
-    let (snapshot_log_bytes, lazy_sync_ms) = (builder.pick(&[512, 2 << 10]), builder.pick(&[1, 50, 200]));
+    let (snapshot_log_bytes, lazy_sync_ms) =
+        (builder.pick(&[512, 2 << 10]), builder.pick(&[1, 50, 200, 500]));
     for node in &mut builder.scenario.topology.nodes {
         (node.snapshot_log_bytes, node.lazy_sync_ms) = (snapshot_log_bytes, lazy_sync_ms);
     }

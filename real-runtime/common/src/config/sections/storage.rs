@@ -18,8 +18,9 @@ section! {
         /// but not before 16 MiB. The default is lowered to an eighth of the memory limit.
         pub snapshot_log_bytes: u64 = 256 << 20,
         /// Maximum time that a write may stay unsynced if no acknowledgement depends on it, in
-        /// milliseconds.
-        pub sync_delay_max_ms: u32 = 500,
+        /// milliseconds. The default is raised to 500 for the members of a replicated cluster, because
+        /// other members hold those writes too.
+        pub sync_delay_max_ms: u32 = 200,
         /// Maximum bytes queued for the disk. Above this limit, reading from all clients pauses
         /// until the disk catches up.
         pub queue_bytes_max: u64 = 64 << 20,
