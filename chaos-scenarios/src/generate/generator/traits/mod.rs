@@ -143,6 +143,7 @@ const TRAITS: &[Trait] = &[
     ("keep alive limit", NEVER, 33, limits::keep_alive_limit),
     ("bridge", NEVER, 42, bridge::bridge),
     ("session limit", NEVER, 42, limits::session_limit),
+    ("latency budget", NEVER, 5, options::latency_budget),
 ];
 
 /// A base scenario with more operations than this gets few traits: each added subscriber multiplies its cost.

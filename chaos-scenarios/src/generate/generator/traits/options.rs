@@ -14,6 +14,11 @@ pub(super) fn shard_key(builder: &mut Builder<'_>) {
     }
 }
 
+/// Paces the event loops of the nodes.
+pub(super) fn latency_budget(builder: &mut Builder<'_>) {
+    set(builder, BrokerOption::LatencyBudget);
+}
+
 /// Sends QoS 0 to a subscriber that stays, and to one that is away for a while.
 pub(super) fn upgraded_qos0(builder: &mut Builder<'_>) {
     set(builder, BrokerOption::UpgradeQos0);
