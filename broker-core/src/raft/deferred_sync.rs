@@ -14,7 +14,8 @@ use super::convert::raft_id;
 use super::group::RaftGroup;
 use super::members::CAUGHT_UP_ENTRIES;
 use super::setup::Role;
-use super::wire::{Wire, is_append};
+use super::sync_state::LeaderSyncs;
+use super::wire::is_append;
 use crate::base::ids::NodeId;
 use crate::base::time::{Duration, Instant};
 use crate::replication::node_log::NodeLog;
@@ -26,39 +27,6 @@ const STANDBY_DELAY: Duration = Duration::from_millis(20);
 
 /// After this many entries the followers are chosen again, because a standby may have become the fastest.
 const CHOICE_ENTRIES: u64 = 256;
-
-#[derive(Debug, Default)]
-pub(super) struct DeferredSyncs {
-    is_enabled: bool,
-    /// Whether the message that is being handled allows this replica to defer its sync.
-    is_message_deferrable: bool,
-    /// Whether a peer has begun to wait for this replica's sync since the last advance.
-    is_requested: bool,
-    leader: LeaderSyncs,
-}
-
-/// The state of a leader. It is reset when the replica steps down.
-#[derive(Debug, Default)]
-struct LeaderSyncs {
-    /// The latest run of entries that nobody waits for: the index before it, and its last index.
-    unawaited: (u64, u64),
-    /// The followers that complete the majority. While this is empty, all followers sync.
-    chosen: Vec<NodeId>,
-    /// The followers that acknowledge this index first are chosen.
-    choice_index: u64,
-    /// The followers whose last append was deferrable.
-    deferring: Vec<NodeId>,
-    /// An awaited index, and the time by which the chosen followers must have acknowledged it.
-    deadline: Option<(u64, Instant)>,
-}
-
-impl DeferredSyncs {
-    pub(super) fn on_message(&mut self, wire: &Wire) {
-        let is_routine =
-            matches!(wire, Wire::Heartbeat { .. } | Wire::HeartbeatResponse { .. } | Wire::Appended { .. });
-        self.is_requested |= !is_routine && !self.is_message_deferrable;
-    }
-}
 
 impl RaftGroup {
     /// Sets whether all members understand deferrable appends.

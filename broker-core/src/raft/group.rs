@@ -10,11 +10,11 @@
 //! ```
 
 use super::convert::{hard_state_of, node_of, raft_id};
-use super::deferred_sync::DeferredSyncs;
 use super::log_storage::{GroupLog, PreparedSnapshot};
 use super::proposal_batch::ProposalBatch;
 use super::setup::{Commit, GroupSetup, ProposeError, Reader, Role, config};
 use super::snapshot_transfer::{IncomingSnapshot, SnapshotSender, TransferProgress};
+use super::sync_state::DeferredSyncs;
 use super::unsynced::Unsynced;
 use super::validate::{self, StepError};
 use super::wire::{Wire, commits_configuration, entry_of_raft};

@@ -28,6 +28,7 @@ mod proposal_batch;
 mod setup;
 mod snapshot_install;
 mod snapshot_transfer;
+mod sync_state;
 #[cfg(test)]
 mod tests;
 mod unsynced;

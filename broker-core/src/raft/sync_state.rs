@@ -1,0 +1,38 @@
+//! A replica's state for deferring syncs. `deferred_sync` has the decisions.
+
+use super::wire::Wire;
+use crate::base::ids::NodeId;
+use crate::base::time::Instant;
+
+#[derive(Debug, Default)]
+pub(super) struct DeferredSyncs {
+    pub(super) is_enabled: bool,
+    /// Whether the message that is being handled allows this replica to defer its sync.
+    pub(super) is_message_deferrable: bool,
+    /// Whether a peer has begun to wait for this replica's sync since the last advance.
+    pub(super) is_requested: bool,
+    pub(super) leader: LeaderSyncs,
+}
+
+/// The state of a leader. It is reset when the replica steps down.
+#[derive(Debug, Default)]
+pub(super) struct LeaderSyncs {
+    /// The latest run of entries that nobody waits for: the index before it, and its last index.
+    pub(super) unawaited: (u64, u64),
+    /// The followers that complete the majority. While this is empty, all followers sync.
+    pub(super) chosen: Vec<NodeId>,
+    /// The followers that acknowledge this index first are chosen.
+    pub(super) choice_index: u64,
+    /// The followers whose last append was deferrable.
+    pub(super) deferring: Vec<NodeId>,
+    /// An awaited index, and the time by which the chosen followers must have acknowledged it.
+    pub(super) deadline: Option<(u64, Instant)>,
+}
+
+impl DeferredSyncs {
+    pub(super) fn on_message(&mut self, wire: &Wire) {
+        let is_routine =
+            matches!(wire, Wire::Heartbeat { .. } | Wire::HeartbeatResponse { .. } | Wire::Appended { .. });
+        self.is_requested |= !is_routine && !self.is_message_deferrable;
+    }
+}
