@@ -3,7 +3,7 @@
 use super::builder::Builder;
 use broker_core::ids::NodeId;
 use sim::history::{ClientNo, Qos};
-use sim::scenario::{BridgeCommand, FaultKind, NodeSpec, PublishSpec};
+use sim::scenario::{AccessAction, AccessRule, BridgeCommand, FaultKind, NodeSpec, PublishSpec};
 
 /// The packet limit of the second site. The random workloads stay below it.
 const PACKET_BYTES_MAX: u32 = 1_000;
@@ -17,7 +17,9 @@ pub(super) fn bridge(builder: &mut Builder<'_>) {
     // A message that the retained limits keep out of the dead letters blocks the bridge while it is rejected.
     // With low limits, the rejection must therefore end, like a fault.
     let limits = &nodes[0].limits;
-    if limits.retained_messages_max < 1_000 || limits.retained_bytes_max < remote.limits.retained_bytes_max {
+    let has_low_limits =
+        limits.retained_messages_max < 1_000 || limits.retained_bytes_max < remote.limits.retained_bytes_max;
+    if has_low_limits {
         let kind = FaultKind::AdministerBridges { command: BridgeCommand::LimitPackets };
         builder.fault(0, builder.base.max, kind);
     } else {
@@ -27,6 +29,10 @@ pub(super) fn bridge(builder: &mut Builder<'_>) {
 
     let (central, link) =
         (add_remote_client(builder, "central", node), add_remote_client(builder, "link", node));
+    if has_low_limits && let Some(last) = builder.scenario.acl.last_mut() {
+        let (action, filter) = (AccessAction::Publish, "#".to_owned());
+        last.rules.insert(0, AccessRule { client: Some(link), allow: true, action, filter });
+    }
     let spec = builder.spec(link);
     (spec.connect_at, spec.keep_alive_s) = (None, 4);
     let (actuator, camera) = (builder.add_v5_client("actuator", true), builder.add_v5_client("camera", true));
