@@ -5,7 +5,7 @@
 
 use super::messages::{Stability, has_ordered_topics, may_drop_unseen};
 use super::timing::garbled_at;
-use super::{Checker, Verdict, Violation, if_durable};
+use super::{Checker, Verdict, Violation, backpressure, if_durable};
 use crate::checkers::cases::{self, is_judged};
 use crate::model::availability::before;
 use crate::model::{Began, Conn, LifetimeId, Missing, Model, Owed, Published, SessionLifetime, Sub};
@@ -127,6 +127,7 @@ pub(super) const RESUMED_ROUTABLE: Checker = Checker {
 /// - A QoS 0 message that followed malformed bytes, was refused, was sent twice, may have expired before the
 ///   run ended, has a recorded drop reason, or whose publisher or subscriber may have lacked the permission.
 ///   Will messages, which `WillSent` (checker 29) covers.
+/// - A QoS 0 message whose connection closed while a lowered backpressure threshold kept it unread.
 /// - QoS 0 messages for shared subscriptions, which another member may get, or for subscriptions that were
 ///   removed later. A session's own QoS 0 messages, if any of its subscriptions has No Local.
 /// - QoS 0 messages that may still be in transit: the subscriber is half-open or was still receiving in the
@@ -388,11 +389,14 @@ fn missed(
 }
 
 /// Whether the broker surely read a message: its connection stayed open, and it was acknowledged or, with
-/// QoS 0, did not follow malformed bytes.
+/// QoS 0, neither followed malformed bytes nor waited behind backpressure until the close.
 fn was_accepted(model: &Model<'_>, message: &Published<'_>, publisher: &Conn<'_>, sent_at: Instant) -> bool {
     stays(model, publisher, sent_at)
         && match message.qos {
-            Qos::AtMostOnce => garbled_at(model, publisher).is_none_or(|at| sent_at < at),
+            Qos::AtMostOnce => {
+                garbled_at(model, publisher).is_none_or(|at| sent_at < at)
+                    && !backpressure::may_be_unread_at_close(model, publisher, message.first().place)
+            }
             Qos::AtLeastOnce | Qos::ExactlyOnce => message.acknowledged.is_some(),
         }
 }

@@ -1,7 +1,7 @@
 //! Keep-alive timeouts, and convergence after all faults heal (checkers 37 and 38).
 
 use super::client::owners;
-use super::{CONVERGES, Checker, Verdict, Violation, levels};
+use super::{CONVERGES, Checker, Verdict, Violation, backpressure, levels};
 use crate::checkers::cases::{self, is_judged};
 use crate::model::requests::{self, RequestKind};
 use crate::model::{Conn, Model, RecordIndex, Window};
@@ -10,7 +10,7 @@ use broker_core::event::Event;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::{Duration, Instant};
 use sim::history::{ClientNo, Closer, NodeDown, Packet, Qos, What, group_name};
-use sim::scenario::{Direction, FaultKind, Threshold};
+use sim::scenario::{Direction, FaultKind};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Exemptions:
@@ -123,22 +123,13 @@ fn keep_alive(model: &Model<'_>, conn: &Conn<'_>) -> Option<Violation> {
     Some(Violation::at(model, from, what).after([accepted]))
 }
 
-/// The latest time at which the broker reads the packet `sent`. Backpressure pauses reading and the
-/// keep-alive timeout, but simulated clients reach its thresholds only if the scenario lowers them.
+/// The latest time at which the broker reads the packet `sent`. Backpressure pauses the keep-alive timeout too.
 fn read_at(model: &Model<'_>, conn: &Conn<'_>, sent: RecordIndex) -> Instant {
-    // The fewest pending packets at which reading stays paused.
-    let uncommitted = model.scenario.threshold(Threshold::UncommittedPackets).map(|max| max / 2 + 1);
-    let held = model.scenario.threshold(Threshold::HeldPackets);
-    let Some(pending_min) = uncommitted.into_iter().chain(held).min() else { return model.at(sent) };
+    let Some(resumed_at) = backpressure::paused_until(model, conn, sent) else { return model.at(sent) };
     let requests = requests::of(model, conn);
     let ping = requests.iter().find(|request| request.sent == sent && request.kind == RequestKind::Ping);
     let Some(ping) = ping else { return model.at(sent) };
-    let time_of = |answer: Option<RecordIndex>| answer.map_or(model.ground.last_at, |place| model.at(place));
-    let earlier = requests.iter().filter(|request| request.sent < sent);
-    let mut answers: Vec<Instant> = earlier.map(|request| time_of(request.answered)).collect();
-    answers.sort_unstable();
-    let resumed_at = answers.into_iter().nth_back(pending_min.saturating_sub(1) as usize);
-    resumed_at.map_or(model.at(sent), |at| at.min(time_of(ping.answered)).max(model.at(sent)))
+    ping.answered.map_or(resumed_at, |answer| resumed_at.min(model.at(answer))).max(model.at(sent))
 }
 
 /// Finds a client that sent nothing for longer than `limit` and still got a response, which proves that the

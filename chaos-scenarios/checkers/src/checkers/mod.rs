@@ -8,6 +8,7 @@
 
 mod acknowledgements;
 mod admin;
+mod backpressure;
 pub(crate) mod backup;
 mod bridges;
 #[doc(hidden)]
