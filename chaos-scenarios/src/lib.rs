@@ -7,6 +7,7 @@
 //! | [`explain`] | shrinks a failed run, and writes its report and timeline |
 //! | [`run`] | runs campaigns of many seeds, in the simulator or on another engine |
 //! | [`study`] | measures and compares architectures and deployments |
+//! | [`cli`] | is the `chaos` command |
 //!
 //! Each module imports only from those above it in this table.
 //!
@@ -25,6 +26,7 @@
 //! ```
 
 pub mod check;
+pub mod cli;
 mod compat;
 pub mod explain;
 pub mod generate;

@@ -4,18 +4,18 @@
 //! current by `tests/documents/catalogues.rs`.
 
 use super::print::print;
+use crate::check::checkers::{self, Checker};
+use crate::explain::labels::label;
+use crate::generate::seeded_bugs::SeededBug;
+use crate::generate::{families, scenario_file};
 use broker_core::ids::NodeId;
 use broker_core::internal::markers::{BuggifyPoint, Marker, Threshold};
-use chaos_scenarios::check::checkers::{self, Checker};
-use chaos_scenarios::explain::labels::label;
-use chaos_scenarios::generate::seeded_bugs::SeededBug;
-use chaos_scenarios::generate::{families, scenario_file};
 use clap::{Args, ValueEnum};
 use serde_json::{Value, json};
 use sim::scenario::FaultKind;
 
-const EXEMPTIONS: &str = include_str!("../../../exemptions.json");
-const SEEDED_BUGS: &str = include_str!("../../../mistakes/results.jsonl");
+const EXEMPTIONS: &str = include_str!("../../exemptions.json");
+const SEEDED_BUGS: &str = include_str!("../../mistakes/results.jsonl");
 
 /// Text is wrapped at this column.
 const WIDTH: usize = 100;

@@ -1,13 +1,13 @@
 //! `chaos torture` for a running cluster: the confirmation, the signals and the progress.
 
 use super::{TortureArgs, finish};
-use crate::interrupt::{self, STOP_REQUESTED};
-use crate::print::note;
-use chaos_scenarios::check::trial::Ending;
-use chaos_scenarios::generate::families::ScenarioFamily;
-use chaos_scenarios::run::engines::torture::Attempt;
-use chaos_scenarios::run::engines::torture::attach::{Campaign, Cluster};
-use chaos_scenarios::run::engines::torture::report::{Run, Subject};
+use crate::check::trial::Ending;
+use crate::cli::interrupt::{self, STOP_REQUESTED};
+use crate::cli::print::note;
+use crate::generate::families::ScenarioFamily;
+use crate::run::engines::torture::Attempt;
+use crate::run::engines::torture::attach::{Campaign, Cluster};
+use crate::run::engines::torture::report::{Run, Subject};
 use rustix::process::Signal;
 use std::fs::{File, TryLockError};
 use std::io::{self, BufRead as _, IsTerminal as _, Read as _, Write as _};

@@ -1,7 +1,7 @@
 //! `chaos client`: tests any MQTT client behind a fault proxy. See docs/guide/clients.md.
 
-use crate::print::{note, print};
-use crate::{INTERRUPTED, USAGE_ERROR, VIOLATED, interrupt, progress};
+use crate::cli::print::{note, print};
+use crate::cli::{INTERRUPTED, USAGE_ERROR, VIOLATED, interrupt, progress};
 use clap::{ArgGroup, Args, value_parser};
 use indicatif::ProgressBar;
 use quorate_fault_proxy::{ClientTest, Observer, Options, Setup, Timing, Verdict};

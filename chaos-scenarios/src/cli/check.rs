@@ -2,9 +2,9 @@
 
 use super::args::CaseArgs;
 use super::print::print;
-use chaos_scenarios::check::architectures::Architecture;
-use chaos_scenarios::check::fault_free::{Check, Report};
-use chaos_scenarios::check::trial::{Ending, Trial};
+use crate::check::architectures::Architecture;
+use crate::check::fault_free::{Check, Report};
+use crate::check::trial::{Ending, Trial};
 use clap::Args;
 use std::process::Command;
 

@@ -5,8 +5,8 @@ use super::file;
 use super::print::{note, print};
 use super::progress::bar;
 use super::run::UNBOUNDED_SEEDS;
-use chaos_scenarios::run::engines::Engine;
-use chaos_scenarios::run::{campaign, mutation};
+use crate::run::engines::Engine;
+use crate::run::{campaign, mutation};
 use clap::{Args, value_parser};
 
 #[derive(Args)]

@@ -1,11 +1,11 @@
 //! `chaos failover`.
 
 use super::print::print;
+use crate::check::model::Model;
+use crate::check::trial;
+use crate::generate::families;
+use crate::study::failover::{Failover, failovers_after, percentile};
 use broker_core::time::Duration;
-use chaos_scenarios::check::model::Model;
-use chaos_scenarios::check::trial;
-use chaos_scenarios::generate::families;
-use chaos_scenarios::study::failover::{Failover, failovers_after, percentile};
 use clap::Args;
 use sim::history::NodeDown;
 use std::fmt::Write as _;

@@ -1,17 +1,17 @@
 //! The share of a campaign that one `chaos run --shard I/N` executes: its number, manifest and checkpoints.
 
 use super::args::RunArgs;
-use crate::args::EngineArgs;
-use crate::print::note;
-use chaos_scenarios::check::trial::Trial;
-use chaos_scenarios::run::campaign::checkpoints::{Checkpoints, PIECE_RUNS, Resumed};
-use chaos_scenarios::run::campaign::manifest::{Manifest, Part, SEEDED_BUG_KEY, ScenarioFile, hash_file};
-use chaos_scenarios::run::campaign::result_file::Provenance;
-use chaos_scenarios::run::campaign::{Summary, Task};
-use chaos_scenarios::run::engines::Engine;
+use crate::check::trial::Trial;
+use crate::cli::args::EngineArgs;
+use crate::cli::print::note;
+use crate::run::campaign::checkpoints::{Checkpoints, PIECE_RUNS, Resumed};
+use crate::run::campaign::manifest::{Manifest, Part, SEEDED_BUG_KEY, ScenarioFile, hash_file};
+use crate::run::campaign::result_file::Provenance;
+use crate::run::campaign::{Summary, Task};
+use crate::run::engines::Engine;
 #[cfg(not(madsim))]
-use chaos_scenarios::run::engines::process::AbortOn;
-use chaos_scenarios::run::report::unverified_note;
+use crate::run::engines::process::AbortOn;
+use crate::run::report::unverified_note;
 use indicatif::ProgressBar;
 use std::path::Path;
 
@@ -58,7 +58,14 @@ impl<'a> Recorder<'a> {
             self.unverified_runs += if piece.is_verified { 0 } else { piece.runs };
         };
         let summary = checkpoints
-            .run(tasks, self.args.jobs.count()?, perform, crate::interrupt::goes_on, on_trial, on_resumed)
+            .run(
+                tasks,
+                self.args.jobs.count()?,
+                perform,
+                crate::cli::interrupt::goes_on,
+                on_trial,
+                on_resumed,
+            )
             .map_err(|error| format!("cannot use the checkpoints in {directory}: {error}"))?;
         if resumed_runs > 0 {
             bar.suspend(|| note(&format!("resumed {resumed_runs} of {} runs from {directory}", tasks.len())));

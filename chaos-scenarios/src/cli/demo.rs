@@ -2,8 +2,8 @@
 
 use super::parsers::one_of;
 use super::print::{note, print};
-use chaos_scenarios::run::demo::{self, Progress};
-use chaos_scenarios::run::engines::process::{AbortOn, ProcessOptions};
+use crate::run::demo::{self, Progress};
+use crate::run::engines::process::{AbortOn, ProcessOptions};
 use clap::Args;
 use clap::builder::TypedValueParser;
 use quorate_common::config::ArchitectureOption;

@@ -4,7 +4,7 @@ use super::print::print;
 use super::{check, compare, failover, list, merge, mutate, replay, run, shrink, why, worker};
 #[cfg(not(madsim))]
 use super::{client, demo, record, torture};
-use chaos_scenarios::run::engines::{Engine, subprocess};
+use crate::run::engines::{Engine, subprocess};
 use clap::{CommandFactory as _, Parser};
 use clap_complete::Shell;
 

@@ -1,11 +1,11 @@
 //! `chaos replay --until`, `--dump` and `--step`: inspect a run at any time.
 
 use super::print::{ignore_broken_pipe, print};
+use crate::check::case::Case;
+use crate::explain::labels::label;
+use crate::explain::outline::{one_line, outline};
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::Instant;
-use chaos_scenarios::check::case::Case;
-use chaos_scenarios::explain::labels::label;
-use chaos_scenarios::explain::outline::{one_line, outline};
 use clap::Args;
 use sim::history::{Record, What};
 use sim::{Outcome, RunOptions};

@@ -4,10 +4,10 @@ mod output;
 
 use super::print::{note, print};
 use super::{interrupt, progress};
+use crate::run::campaign::manifest::shell_word;
+use crate::run::connection::{Dialer, read_password, tls_config};
+use crate::study::recording::{self, Observer, Recording, Target};
 use broker_core::auth::Password;
-use chaos_scenarios::run::campaign::manifest::shell_word;
-use chaos_scenarios::run::connection::{Dialer, read_password, tls_config};
-use chaos_scenarios::study::recording::{self, Observer, Recording, Target};
 use clap::{Args, value_parser};
 use output::Output;
 use quorate_common::address::Address;

@@ -1,9 +1,9 @@
 //! The arguments of `chaos run`.
 
-use crate::args::{EngineArgs, JobsArg, SeededBugArg};
-use crate::output::OutputArgs;
-use crate::parsers::{Defaulted, DefaultedParser};
-use chaos_scenarios::check::architectures;
+use crate::check::architectures;
+use crate::cli::args::{EngineArgs, JobsArg, SeededBugArg};
+use crate::cli::output::OutputArgs;
+use crate::cli::parsers::{Defaulted, DefaultedParser};
 use clap::{Args, value_parser};
 
 #[derive(Args)]

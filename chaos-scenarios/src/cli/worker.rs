@@ -2,9 +2,9 @@
 
 use super::args::{EngineArgs, family};
 use super::file;
-use chaos_scenarios::run::engines::Engine;
-use chaos_scenarios::run::engines::operations;
-use chaos_scenarios::run::engines::subprocess::RunReport;
+use crate::run::engines::Engine;
+use crate::run::engines::operations;
+use crate::run::engines::subprocess::RunReport;
 use clap::Args;
 use rustix::time::{ClockId, clock_gettime};
 use std::io::Write as _;

@@ -29,17 +29,13 @@ mod torture;
 mod why;
 mod worker;
 
-use chaos_scenarios::check::trial::Ending;
-use chaos_scenarios::run::engines::Engine;
+use crate::check::trial::Ending;
+use crate::run::engines::Engine;
 use clap::Parser as _;
 use command::Command;
 use std::io::IsTerminal as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-
-/// A scenario makes millions of small allocations, which mimalloc serves faster than the system allocator.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Exit status: an invariant is violated.
 const VIOLATED: u8 = 1;
@@ -57,7 +53,8 @@ const INTERRUPTED: u8 = 75;
 /// The cargo configuration of the build for the engine madsim.
 const MADSIM: &str = "ci/madsim.toml";
 
-fn main() -> ExitCode {
+/// Runs the `chaos` command with the arguments of this process, and returns its exit status.
+pub fn main() -> ExitCode {
     sim::panics::listen();
     let command = match Command::try_parse() {
         Ok(command) => command,

@@ -1,10 +1,10 @@
 //! Prints the results of `chaos run` and `chaos merge`, and writes the requested report files.
 
 use super::print::{print, store};
-use chaos_scenarios::check::pairs;
-use chaos_scenarios::run::campaign::Summary;
-use chaos_scenarios::run::campaign::result_file::ResultFile;
-use chaos_scenarios::run::report::{self, Origin};
+use crate::check::pairs;
+use crate::run::campaign::Summary;
+use crate::run::campaign::result_file::ResultFile;
+use crate::run::report::{self, Origin};
 use clap::Args;
 
 #[derive(Args)]

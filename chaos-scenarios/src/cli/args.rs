@@ -2,14 +2,14 @@
 
 use super::file;
 use super::parsers::{self, one_of};
-use chaos_scenarios::check::case::Case;
-use chaos_scenarios::generate::families::{self, ScenarioFamily};
-use chaos_scenarios::generate::seeded_bugs::SeededBug;
-use chaos_scenarios::run::engines::Engine;
-use chaos_scenarios::run::engines::conformance::SCRIPTS;
-use chaos_scenarios::run::engines::operations;
+use crate::check::case::Case;
+use crate::generate::families::{self, ScenarioFamily};
+use crate::generate::seeded_bugs::SeededBug;
+use crate::run::engines::Engine;
+use crate::run::engines::conformance::SCRIPTS;
+use crate::run::engines::operations;
 #[cfg(not(madsim))]
-use chaos_scenarios::run::engines::process::{self, AbortOn, ProcessOptions};
+use crate::run::engines::process::{self, AbortOn, ProcessOptions};
 use clap::Args;
 use sim::Outcome;
 use sim::scenario::Scenario;

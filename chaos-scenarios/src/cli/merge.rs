@@ -2,8 +2,8 @@
 
 use super::output::OutputArgs;
 use super::parsers::{self, Defaulted, DefaultedParser};
-use chaos_scenarios::run::engines::Engine;
-use chaos_scenarios::run::merge::{self, Options};
+use crate::run::engines::Engine;
+use crate::run::merge::{self, Options};
 use clap::Args;
 
 #[derive(Args)]

@@ -3,9 +3,9 @@
 use super::args::JobsArg;
 use super::parsers::{Defaulted, DefaultedParser, one_of};
 use super::print::{print, store};
-use chaos_scenarios::study::compare::{self, Estimated, Extent, Row, Table, Variant};
-use chaos_scenarios::study::deployment::{self, Comparison, Request, SiteModel};
-use chaos_scenarios::study::docs_report::{self, Part};
+use crate::study::compare::{self, Estimated, Extent, Row, Table, Variant};
+use crate::study::deployment::{self, Comparison, Request, SiteModel};
+use crate::study::docs_report::{self, Part};
 use clap::{Args, value_parser};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use quorate_common::text_file;

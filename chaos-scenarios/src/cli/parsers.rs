@@ -1,6 +1,6 @@
 //! Parsers for the values of arguments.
 
-use chaos_scenarios::run::engines::Engine;
+use crate::run::engines::Engine;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::parser::ValueSource;
 use clap::{Arg, Command, Error};

@@ -2,9 +2,9 @@
 
 use super::args::{CaseArgs, JobsArg, SeededBugArg};
 use super::print::print;
+use crate::check::case::Case;
+use crate::explain::why::{Chance, Why, why as measure};
 use broker_core::time::Instant;
-use chaos_scenarios::check::case::Case;
-use chaos_scenarios::explain::why::{Chance, Why, why as measure};
 use clap::Args;
 use indicatif::ProgressBar;
 use sans_io_sim::search::Sampling;

@@ -3,12 +3,12 @@
 use super::args::{CaseArgs, JobsArg, SeededBugArg};
 use super::interrupt;
 use super::print::{note, print};
-use chaos_scenarios::check::case::{Case, commit};
-use chaos_scenarios::check::trial::{self, Ending};
-use chaos_scenarios::explain::account::Account;
-use chaos_scenarios::explain::report::Report;
-use chaos_scenarios::explain::shrink::{Shrunk, Size, shrink_while};
-use chaos_scenarios::generate::scenario_file::{shell_argument, to_toml};
+use crate::check::case::{Case, commit};
+use crate::check::trial::{self, Ending};
+use crate::explain::account::Account;
+use crate::explain::report::Report;
+use crate::explain::shrink::{Shrunk, Size, shrink_while};
+use crate::generate::scenario_file::{shell_argument, to_toml};
 use clap::Args;
 use indicatif::ProgressBar;
 use sim::RunOptions;

@@ -1,11 +1,11 @@
 //! Arguments that name a scenario file or a `run.json`.
 
 use super::print::note;
-use chaos_scenarios::check::case::Case;
-use chaos_scenarios::generate::families::{self, ScenarioFamily};
-use chaos_scenarios::generate::scenario_file::ScenarioFile;
-use chaos_scenarios::run::engines::Engine;
-use chaos_scenarios::run::engines::conformance::SCRIPTS;
+use crate::check::case::Case;
+use crate::generate::families::{self, ScenarioFamily};
+use crate::generate::scenario_file::ScenarioFile;
+use crate::run::engines::Engine;
+use crate::run::engines::conformance::SCRIPTS;
 use std::path::Path;
 
 /// Whether `name` is a path rather than the name of a built-in scenario.
@@ -29,7 +29,7 @@ fn check_engine(family: &ScenarioFamily, engine: Engine) -> Result<(), String> {
     match engine {
         Engine::Des => Ok(()),
         #[cfg(not(madsim))]
-        Engine::Process => chaos_scenarios::run::engines::process::check_file(family),
+        Engine::Process => crate::run::engines::process::check_file(family),
         _ => Err("scenario files run only in the simulator, or with --engine process".to_owned()),
     }
 }

@@ -4,11 +4,11 @@
 use super::interrupt;
 use super::print::note;
 use super::run::UNBOUNDED_SEEDS;
-use chaos_scenarios::check::coverage::Coverage;
-use chaos_scenarios::check::trial::{Ending, Trial};
-use chaos_scenarios::explain::labels::label;
-use chaos_scenarios::run::engines::Engine;
-use chaos_scenarios::run::report::{FAILURES_SHOWN_MAX, failure};
+use crate::check::coverage::Coverage;
+use crate::check::trial::{Ending, Trial};
+use crate::explain::labels::label;
+use crate::run::engines::Engine;
+use crate::run::report::{FAILURES_SHOWN_MAX, failure};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
