@@ -75,7 +75,7 @@ pub mod latency_budget {
 #[cfg(feature = "simulation")]
 pub mod markers {
     pub use crate::markers::{BuggifyPoint, Hooks, Installed, Marker, install};
-    pub use crate::markers::{Lowered, Threshold, lower_thresholds};
+    pub use crate::markers::{Lowered, Threshold, lower_thresholds, with_election_ticks};
     pub use crate::variants::Variant;
 }
 

@@ -14,7 +14,7 @@ use crate::time;
 use crate::trace::TraceEvent;
 use crate::world_config::world_config;
 use broker_core::ids::{NodeId, ShardId};
-use broker_core::internal::markers::{install, lower_thresholds};
+use broker_core::internal::markers::{install, lower_thresholds, with_election_ticks};
 use broker_core::time::Instant;
 use sans_io_sim::disk::CrashModel;
 use sans_io_sim::world::{Ending, Entry, HistoryEvent, Run, TraceHash, World};
@@ -194,7 +194,8 @@ pub fn run_measured(
 ) -> (Outcome, Measurements) {
     let mut measurements = Measurements::default();
     let extras = Extras { measured: Some((environment, &mut measurements)), ..Extras::default() };
-    (simulate(scenario, &Production, options, extras).0, measurements)
+    let run = || simulate(scenario, &Production, options, extras).0;
+    (with_election_ticks(environment.election_ticks, run), measurements)
 }
 
 /// The optional parts of a run.

@@ -92,6 +92,8 @@ macro_rules! audit {
     }};
 }
 
+#[cfg(feature = "simulation")]
+mod election_timeout;
 // Declared after the macros, which the tests of `hooks` use.
 #[cfg(feature = "simulation")]
 mod hooks;
@@ -101,6 +103,10 @@ mod names;
 #[cfg(feature = "simulation")]
 mod thresholds;
 
+#[cfg(feature = "simulation")]
+pub(crate) use election_timeout::election_ticks;
+#[cfg(feature = "simulation")]
+pub use election_timeout::with_election_ticks;
 #[cfg(feature = "simulation")]
 pub(crate) use hooks::{Counted, audit, is_buggified, probe, probe_state, reach, reach_variant};
 #[cfg(feature = "simulation")]

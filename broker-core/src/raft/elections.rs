@@ -2,7 +2,7 @@
 
 use super::convert::{hard_state_of, node_of, raft_id};
 use super::group::RaftGroup;
-use super::setup::{ELECTION_TICKS, ELECTION_TICKS_END, GroupSetup, HEARTBEAT_TICKS, Role};
+use super::setup::{GroupSetup, HEARTBEAT_TICKS, Role, election_ticks, election_ticks_end};
 use super::wire::Wire;
 use crate::base::ids::{NodeId, Term};
 use crate::base::rng::mix;
@@ -35,7 +35,7 @@ impl RaftGroup {
         if self.delays_campaign() {
             return;
         }
-        self.has_lost_leader &= self.raw.raft.election_elapsed >= ELECTION_TICKS;
+        self.has_lost_leader &= self.raw.raft.election_elapsed >= election_ticks();
         let timeout = self.election_timeout();
         self.raw.raft.set_randomized_election_timeout(timeout);
         self.raw.tick();
@@ -47,7 +47,7 @@ impl RaftGroup {
         let is_quiet = !self.has_lost_leader && self.delayed_ticks == 0 && !self.is_installing();
         let raft = &mut self.raw.raft;
         let elapsed = raft.election_elapsed + ticks as usize;
-        let can_skip = is_quiet && raft.state == StateRole::Follower && elapsed < ELECTION_TICKS;
+        let can_skip = is_quiet && raft.state == StateRole::Follower && elapsed < election_ticks();
         if can_skip {
             raft.election_elapsed = elapsed;
         }
@@ -70,7 +70,7 @@ impl RaftGroup {
             && self.raw.store().prepared().is_none();
         let (position, elapsed) =
             ((self.term(), self.last()), self.raw.raft.election_elapsed + HEARTBEAT_TICKS);
-        let can_coalesce = is_idle && self.idle_at == Some(position) && elapsed < ELECTION_TICKS;
+        let can_coalesce = is_idle && self.idle_at == Some(position) && elapsed < election_ticks();
         if can_coalesce {
             self.raw.raft.election_elapsed = elapsed;
         } else {
@@ -129,14 +129,14 @@ impl RaftGroup {
     /// system randomness at every state change.
     pub(super) fn election_timeout(&self) -> usize {
         if self.avoids_leadership || self.has_lost_leader {
-            return ELECTION_TICKS_END - 1;
+            return election_ticks_end() - 1;
         }
         let GroupSetup { group, node, seed, .. } = &self.setup;
         let state = self.raw.raft.state as u64;
         let salts = [u64::from(node.0), u64::from(group.0), self.raw.raft.term, state];
         let drawn = salts.into_iter().fold(*seed, |drawn, salt| mix(drawn ^ mix(salt)));
-        let range = (ELECTION_TICKS_END - ELECTION_TICKS) as u64;
-        ELECTION_TICKS + usize::try_from(drawn % range).expect("the value is below the timeout range")
+        let range = (election_ticks_end() - election_ticks()) as u64;
+        election_ticks() + usize::try_from(drawn % range).expect("the value is below the timeout range")
     }
 
     /// Whether this replica, if it avoids leadership, should skip this tick so that other replicas
@@ -144,7 +144,7 @@ impl RaftGroup {
     /// because until then raft-rs ignores the vote requests of those replicas.
     pub(super) fn delays_campaign(&mut self) -> bool {
         let raft = &self.raw.raft;
-        if !self.avoids_leadership || self.is_leader() || raft.election_elapsed <= ELECTION_TICKS {
+        if !self.avoids_leadership || self.is_leader() || raft.election_elapsed <= election_ticks() {
             self.delayed_ticks = 0;
             return false;
         }
@@ -169,7 +169,7 @@ impl RaftGroup {
         // nodes.
         let turn = (position + usize::from(self.setup.group.0)) % count;
         let wait = LEADER_LOST_TICKS + turn * CAMPAIGN_STAGGER_TICKS;
-        let elapsed = (ELECTION_TICKS_END - 2).saturating_sub(wait).max(ELECTION_TICKS);
+        let elapsed = (election_ticks_end() - 2).saturating_sub(wait).max(election_ticks());
         self.raw.raft.election_elapsed = elapsed;
         marker!(LeaderLinkLost);
         self.has_lost_leader = true;

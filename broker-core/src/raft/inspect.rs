@@ -2,7 +2,7 @@
 
 use super::convert::{members_of, node_of, raft_id};
 use super::group::RaftGroup;
-use super::setup::ELECTION_TICKS;
+use super::setup::election_ticks;
 use super::snapshot_transfer::SnapshotReceiver;
 use super::wire::Wire;
 use crate::base::ids::{Index, Lsn, NodeId, Term};
@@ -90,11 +90,9 @@ impl<'a> RaftView<'a> {
 
     fn check_leader(self) -> Result<(), String> {
         let (group, raft) = (self.0, &self.0.raw.raft);
-        if raft.election_elapsed >= ELECTION_TICKS {
-            let ticks = raft.election_elapsed;
-            return Err(format!(
-                "has skipped its quorum check; it is due after {ELECTION_TICKS} ticks, not {ticks}"
-            ));
+        if raft.election_elapsed >= election_ticks() {
+            let (due, ticks) = (election_ticks(), raft.election_elapsed);
+            return Err(format!("has skipped its quorum check; it is due after {due} ticks, not {ticks}"));
         }
         if group.has_applied_all_proposals(group.term()) && group.uncommitted_bytes() > 0 {
             let bytes = group.uncommitted_bytes();
@@ -159,7 +157,7 @@ impl RaftGroup {
         let [_version, CAMPAIGN, ..] = message else { return Ok(()) };
         let Ok(Wire::Campaign { term, .. }) = Wire::decode(message) else { return Ok(()) };
         let raft = &self.raw.raft;
-        let has_leader = raft.leader_id != INVALID_ID && raft.election_elapsed < ELECTION_TICKS;
+        let has_leader = raft.leader_id != INVALID_ID && raft.election_elapsed < election_ticks();
         let is_answered = raft.msgs.iter().any(|response| {
             use MessageType::{MsgRequestPreVoteResponse, MsgRequestVoteResponse};
             response.to == raft_id(from)

@@ -19,11 +19,23 @@ pub const TICK: Duration = Duration::from_millis(100);
 pub(super) const HEARTBEAT_TICKS: usize = 2;
 /// The minimum election timeout, in ticks. Also the interval after which a leader without a quorum
 /// steps down.
-pub(super) const ELECTION_TICKS: usize = 10;
-/// Exclusive upper bound of the randomized election timeout, in ticks.
-pub(super) const ELECTION_TICKS_END: usize = 20;
+const ELECTION_TICKS: usize = 10;
 /// Maximum number of appends in flight to one follower.
 const APPENDS_IN_FLIGHT: usize = 64;
+
+/// [`ELECTION_TICKS`], unless an experiment in the simulator has replaced it.
+pub(super) fn election_ticks() -> usize {
+    #[cfg(feature = "simulation")]
+    if let Some(ticks) = crate::markers::election_ticks() {
+        return ticks;
+    }
+    ELECTION_TICKS
+}
+
+/// Exclusive upper bound of the randomized election timeout, in ticks.
+pub(super) fn election_ticks_end() -> usize {
+    2 * election_ticks()
+}
 
 /// The settings with which a replica is opened.
 #[derive(Clone, Debug)]
@@ -138,10 +150,10 @@ pub enum Commit {
 pub(super) fn config(setup: &GroupSetup, applied: Index) -> Config {
     Config {
         id: raft_id(setup.node),
-        election_tick: ELECTION_TICKS,
+        election_tick: election_ticks(),
         heartbeat_tick: HEARTBEAT_TICKS,
-        min_election_tick: ELECTION_TICKS,
-        max_election_tick: ELECTION_TICKS_END,
+        min_election_tick: election_ticks(),
+        max_election_tick: election_ticks_end(),
         applied: applied.0,
         max_size_per_msg: setup.limits.append_bytes_max,
         max_inflight_msgs: threshold!(AppendsInFlight, APPENDS_IN_FLIGHT),

@@ -16,6 +16,8 @@ pub struct Environment {
     pub cpu: Option<CpuModel>,
     /// Makes the processors pay for TLS and passwords.
     pub security: Option<Security>,
+    /// Replaces Raft's minimum election timeout, in ticks of 100 ms. It must be at least 3.
+    pub election_ticks: Option<usize>,
     /// The location of nodes and clients.
     pub wan: Wan,
     /// Closed-loop load: maps a subscriber to a publisher and a message, which that publisher sends each time
