@@ -5,5 +5,5 @@
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> std::process::ExitCode {
-    chaos_scenarios::cli::main()
+    chaos_scenarios::cli::main_with_version(quorate_version::version!())
 }

@@ -24,7 +24,7 @@ faults have healed, 4 the broker panicked, 5 a run was not deterministic.";
 
 /// Injects faults into the broker and checks its invariants. The same seed gives the same run
 #[derive(Parser)]
-#[command(name = "chaos", version = quorate_version::version!())]
+#[command(name = "chaos", version)]
 #[command(max_term_width = HELP_WIDTH, after_help = AFTER_HELP)]
 pub(crate) enum Command {
     /// Lists the scenarios, invariants, exemptions, faults, markers or seeded bugs

@@ -31,11 +31,12 @@ mod worker;
 
 use crate::check::trial::Ending;
 use crate::run::engines::Engine;
-use clap::Parser as _;
+use clap::{CommandFactory as _, FromArgMatches as _};
 use command::Command;
 use std::io::IsTerminal as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::sync::OnceLock;
 
 /// Exit status: an invariant is violated.
 const VIOLATED: u8 = 1;
@@ -53,10 +54,21 @@ const INTERRUPTED: u8 = 75;
 /// The cargo configuration of the build for the engine madsim.
 const MADSIM: &str = "ci/madsim.toml";
 
+/// The text of `--version`.
+static VERSION: OnceLock<&str> = OnceLock::new();
+
 /// Runs the `chaos` command with the arguments of this process, and returns its exit status.
+/// A [`Registry`](crate::check::Registry) that was installed earlier adds architectures and invariants.
 pub fn main() -> ExitCode {
+    main_with_version(env!("CARGO_PKG_VERSION"))
+}
+
+/// Like [`main`], with the text for `--version`. The binary supplies the commit, so that a new commit does
+/// not recompile this library.
+pub fn main_with_version(version: &'static str) -> ExitCode {
     sim::panics::listen();
-    let command = match Command::try_parse() {
+    let matches = Command::command().version(*VERSION.get_or_init(|| version)).try_get_matches();
+    let command = match matches.and_then(|mut matches| Command::from_arg_matches_mut(&mut matches)) {
         Ok(command) => command,
         Err(error) => {
             let wrong = error.use_stderr();
