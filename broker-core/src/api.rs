@@ -9,6 +9,7 @@ use crate::base::ids::{ConnId, Lsn, NodeId, ShardId, WriteId};
 use crate::base::limits::Limits;
 use crate::base::time::{Duration, Instant, WallTime};
 use crate::event::Event;
+use crate::extension::{Extension, RoutingStrategy, routing};
 pub use crate::limits::GroupLimits;
 use crate::membership::{Change, Directory, Member, Refusal};
 use crate::view::{TraceBatch, TraceFilter, View};
@@ -121,6 +122,22 @@ pub enum RoutingPolicy {
     /// do. If the nodes form a cycle, a message loops forever; this policy exists to demonstrate
     /// that.
     Bridges,
+    /// Forward as the strategy of a registered [`Extension::routing`] decides.
+    Custom(Extension),
+}
+
+impl RoutingPolicy {
+    pub(crate) fn strategy(self) -> &'static dyn RoutingStrategy {
+        match self {
+            RoutingPolicy::Flooding => &routing::FLOODING,
+            RoutingPolicy::Routes => &routing::ROUTES,
+            RoutingPolicy::Tree => &routing::TREE,
+            RoutingPolicy::Bridges => &routing::BRIDGES,
+            RoutingPolicy::Custom(extension) => crate::extension::find(extension.name())
+                .and_then(Extension::routing_strategy)
+                .expect("a custom routing policy names a registered routing strategy"),
+        }
+    }
 }
 
 /// How a federation handles messages for an unreachable node.

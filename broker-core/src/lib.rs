@@ -15,6 +15,7 @@
 //! | [`auth`] | credentials, authentication decisions and topic permissions |
 //! | [`wal`] | the write-ahead log, on any implementation of [`wal::disk::Disk`] |
 //! | [`membership`] | the cluster directory and membership changes |
+//! | [`extension`] | routing strategies and placement policies of other crates |
 //! | [`event`], [`view`] | events for logs and metrics; read-only queries for monitoring |
 //! | [`codec`] | MQTT packets, usable without the broker |
 //! | [`ids`], [`limits`], [`time`] | identifiers, resource limits and clock types |
@@ -102,6 +103,7 @@ pub mod auth;
 pub mod broker;
 pub mod codec;
 pub mod event;
+pub mod extension;
 pub mod membership;
 pub mod view;
 pub mod wal;

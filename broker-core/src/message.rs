@@ -6,11 +6,16 @@ pub(crate) mod copy_detector;
 pub(crate) mod dead_letters;
 pub(crate) mod marks;
 
+#[doc(hidden)]
+pub use crate::compat::names::message::*;
+pub use crate::extension::routing::node_of;
+
 use crate::base::ids::NodeId;
 use crate::base::time::{Duration, WallTime};
 use crate::base::{interner, text};
 use crate::codec::ReasonCode;
 use crate::codec::packet::{PublishExtras, PublishProperties, QoS};
+use crate::extension::routing::{Hop, NODE_ID_PREFIX};
 use crate::topic::TopicName;
 use crate::topic::characters::find_disallowed;
 use annotation::ARRIVAL_PROPERTY;
@@ -19,10 +24,6 @@ use bytestring::ByteString;
 use serde::{Deserialize, Deserializer, Serialize};
 use std::fmt;
 use std::rc::Rc;
-
-/// The prefix of the client identifiers of peer nodes. Real clients cannot use it, because MQTT
-/// strings must not contain U+0000. \[MQTT-1.5.4-2\]
-const NODE_ID_PREFIX: char = '\0';
 
 /// The prefix of the client identifiers of this site's bridges. Clients may not use it.
 pub(crate) const BRIDGE_ID_PREFIX: &str = "$bridge/";
@@ -209,42 +210,24 @@ pub fn name_of_edge(node: NodeId) -> ByteString {
     ByteString::from(format!("{NODE_ID_PREFIX}edge {node}"))
 }
 
-/// Returns the peer node that the client identifier `publisher` denotes, or `None` for a real
-/// client.
-pub fn node_of(publisher: &str) -> Option<NodeId> {
-    let (_, node) = publisher.strip_prefix(NODE_ID_PREFIX)?.split_once(' ')?;
-    node.parse().ok().map(NodeId)
-}
-
 /// Whether a client identifier denotes a peer node.
 pub fn is_node(client_id: &str) -> bool {
     client_id.starts_with(NODE_ID_PREFIX)
 }
 
-/// Prevents forwarding loops: whether `subscriber` is a peer node that must not receive messages
-/// from `publisher`. A message never returns to the node that forwarded it. In a full mesh it is
-/// not forwarded a second time at all, because the origin sends it to every node directly.
-pub fn is_second_hop(subscriber: &str, publisher: &str) -> bool {
-    let is_mesh_peer =
-        |client_id: &str| client_id.strip_prefix(NODE_ID_PREFIX).is_some_and(|name| name.starts_with("node"));
-    (subscriber == publisher && is_node(subscriber)) || (is_mesh_peer(subscriber) && is_mesh_peer(publisher))
+/// Whether `subscriber` is a peer node to which the routing strategy does not forward the stored retained
+/// `message`.
+pub(crate) fn withholds_retained(subscriber: &str, message: &Message) -> bool {
+    is_node(subscriber) && !Hop { is_retained: true, ..hop(subscriber, message, true) }.is_forwarded()
 }
 
-#[cfg(test)]
-mod tests {
-    use super::{NodeId, is_second_hop, name_of_edge, name_of_node, node_of};
-
-    #[test]
-    fn mesh_message_is_not_forwarded_twice() {
-        let [one, two] = [1, 2].map(|node| name_of_node(NodeId(node)));
-        assert!(is_second_hop(&one, &two) && is_second_hop(&one, &one));
-        assert_eq!((node_of(&two), node_of("node 2")), (Some(NodeId(2)), None));
-        assert!(!is_second_hop(&one, "a") && !is_second_hop("a", &one) && !is_second_hop("a", "a"));
-    }
-
-    #[test]
-    fn tree_message_is_relayed_but_not_back_to_its_sender() {
-        let [one, two] = [1, 2].map(|node| name_of_edge(NodeId(node)));
-        assert!(is_second_hop(&one, &one) && !is_second_hop(&one, &two));
+/// The routing strategy's view of sending `message` to the peer whose session is named `subscriber`.
+pub(crate) fn hop<'a>(subscriber: &'a str, message: &'a Message, has_subscriber: bool) -> Hop<'a> {
+    Hop {
+        subscriber,
+        publisher: &message.publisher,
+        topic: message.topic.as_str(),
+        is_retained: message.retain,
+        has_subscriber,
     }
 }

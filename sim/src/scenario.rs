@@ -321,7 +321,8 @@ impl Scenario {
         let founder = self.topology.nodes.iter().find(|spec| !spec.joins);
         let setup = founder.and_then(|spec| self.cluster_setup(spec));
         setup.map_or_else(BTreeMap::new, |ClusterSetup { founders, shards, replicas, .. }| {
-            Directory::bootstrap(shards, replicas, founders).leaders()
+            let policy = self.founding_key().placement_policy();
+            Directory::bootstrap_with(policy, shards, replicas, founders).leaders_with(policy)
         })
     }
 

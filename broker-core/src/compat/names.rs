@@ -23,6 +23,16 @@ pub(crate) mod event {
     pub use crate::event::{ClientIdentity as Who, IncidentKind as Trouble};
 }
 
+pub(crate) mod message {
+    /// Whether `subscriber` is a peer node to which the built-in routing strategies do not forward the
+    /// messages of `publisher`.
+    pub fn is_second_hop(subscriber: &str, publisher: &str) -> bool {
+        let is_mesh_peer = |client_id: &str| client_id.starts_with("\0node");
+        (subscriber == publisher && crate::message::is_node(subscriber))
+            || (is_mesh_peer(subscriber) && is_mesh_peer(publisher))
+    }
+}
+
 pub(crate) mod replication {
     pub use crate::raft::{Commit, GroupSetup, ProposeError, RaftGroup, Reader, Role, StepError};
     pub use crate::replication::{ResponseKind as Owed, SnapshotMeta as Base};

@@ -7,7 +7,7 @@
 pub(crate) mod directory;
 pub(crate) mod identity;
 mod introduction;
-mod layout;
+pub(crate) mod layout;
 mod plan;
 pub(crate) mod ring;
 pub(crate) mod rollback;

@@ -6,16 +6,16 @@
 //! unreachable surplus replica is removed.
 
 use super::directory::{Directory, MemberState, MetaOp};
-use super::layout;
+use super::layout::{self, ConsistentHashing, PlacementPolicy};
 use crate::base::collect::CollectBTree as _;
 use crate::base::ids::{NodeId, ShardId};
 use std::collections::BTreeMap;
 
 impl Directory {
     /// The next operation towards the target placement, assuming that every member is reachable
-    /// and has disk space.
+    /// and has disk space. The placement policy affects which operation is next, but not whether one exists.
     pub(crate) fn next_op(&self) -> Option<MetaOp> {
-        self.next_op_with(&|_| true, &[])
+        self.next_op_with(&ConsistentHashing, &|_| true, &[])
     }
 
     /// Like [`Directory::next_op`], but adds replicas to reachable members first, and removes those
@@ -23,16 +23,22 @@ impl Directory {
     /// to gain a missing replica and the first to lose a surplus one.
     pub(crate) fn next_op_with(
         &self,
+        policy: &dyn PlacementPolicy,
         is_reachable: &dyn Fn(NodeId) -> bool,
         full: &[NodeId],
     ) -> Option<MetaOp> {
-        next_op(self, is_reachable, full)
+        next_op(self, policy, is_reachable, full)
     }
 }
 
 /// The planner's next operation, or `None` if it has to wait or is done.
-fn next_op(directory: &Directory, is_reachable: &dyn Fn(NodeId) -> bool, full: &[NodeId]) -> Option<MetaOp> {
-    let plan = Plan::new(directory);
+fn next_op(
+    directory: &Directory,
+    policy: &dyn PlacementPolicy,
+    is_reachable: &dyn Fn(NodeId) -> bool,
+    full: &[NodeId],
+) -> Option<MetaOp> {
+    let plan = Plan::new(directory, policy);
     let unsettled =
         directory.assignments().iter().find(|(_, assignment)| !assignment.settled).map(|(group, _)| *group);
     if let Some(group) = unsettled {
@@ -68,7 +74,7 @@ struct Plan<'a> {
 }
 
 impl<'a> Plan<'a> {
-    fn new(directory: &'a Directory) -> Self {
+    fn new(directory: &'a Directory, policy: &dyn PlacementPolicy) -> Self {
         let ring = directory.ring();
         let groups = directory.assignments();
         let mut load: BTreeMap<NodeId, usize> =
@@ -80,7 +86,7 @@ impl<'a> Plan<'a> {
             directory,
             preference: groups
                 .keys()
-                .map(|group| (*group, layout::preference(&ring, *group)))
+                .map(|group| (*group, layout::preference(policy, &ring, *group)))
                 .collect_btree(),
             replicas: load.values().sum(),
             weight: directory.serving().map(|(_, member)| usize::from(member.weight.0)).sum(),

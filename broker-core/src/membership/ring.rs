@@ -61,6 +61,11 @@ impl Ring {
         Ring { points, params }
     }
 
+    /// The nodes with a nonzero weight, in ascending order.
+    pub fn nodes(&self) -> impl Iterator<Item = (NodeId, &RingParams)> {
+        self.params.iter().filter(|(_, params)| params.weight.0 > 0).map(|(node, params)| (*node, params))
+    }
+
     /// The nodes with a nonzero weight, each once, in clockwise order from `position`. Nodes whose
     /// failure domain is already listed are moved to the end.
     pub(super) fn walk(&self, position: u64) -> Vec<NodeId> {

@@ -36,7 +36,7 @@ fn existing_cluster_keeps_its_key_and_a_restore_changes_it() {
     };
     let mut old = founded(FoundingKey::WHOLE_TOPIC);
     old.add_absent_subscriber("logger", "lab/1/#");
-    old.config.key = FoundingKey { levels: 2, is_explicit: true };
+    old.config.key = FoundingKey { levels: 2, is_explicit: true, extension: None };
     old.restart();
     assert_eq!(old.directory(1).placement().key_levels(), 0);
     publish(&mut old, "before");
@@ -54,7 +54,7 @@ fn existing_cluster_keeps_its_key_and_a_restore_changes_it() {
 fn founder_with_another_key_is_refused_until_its_configuration_is_corrected() {
     let mut bed = Testbed::stopped(Config::new(THREE));
     for (node, levels) in [(1, 3), (2, 2), (3, 2)] {
-        bed.config.key = FoundingKey { levels, is_explicit: true };
+        bed.config.key = FoundingKey { levels, is_explicit: true, extension: None };
         bed.start(node);
     }
     bed.advance(WAIT);

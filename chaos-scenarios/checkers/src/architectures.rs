@@ -4,10 +4,12 @@
 
 use crate::checkers::Violation;
 use crate::model::Model;
+use broker_core::extension::{self, Extension, Overlay};
 use broker_core::time::{Duration, Instant};
 use broker_core::{Availability, Federation, Forward, PartitionPolicy, RoutingPolicy};
 use sim::history::{Packet, What};
-use sim::scenario::Architecture as Kind;
+use sim::scenario::{Architecture as Kind, BrokerOption, FaultKind, Scenario};
+use std::sync::OnceLock;
 
 /// A broker architecture.
 #[derive(Clone, Copy, Debug)]
@@ -18,6 +20,30 @@ pub struct Architecture {
     pub kind: Kind,
     /// The architecture's known limitations.
     pub shortcomings: &'static [Shortcoming],
+}
+
+impl Architecture {
+    /// The architecture of `extension`, with the limitations of its overlay and its `own`.
+    pub(crate) fn of(extension: Extension, own: &[Shortcoming]) -> Self {
+        let custom = |forward| federated(RoutingPolicy::Custom(extension), forward);
+        let overlay = extension.routing_strategy().map(|strategy| strategy.overlay());
+        let (kind, inherited): (Kind, &[Shortcoming]) = match overlay {
+            None => (OWNERSHIP, &[]),
+            Some(Overlay::SpanningTree) => (custom(Forward::Memory), &[SHARED, RETAINED, LOST, REROUTED]),
+            Some(Overlay::MeshWithSubscriptions) => {
+                (custom(Forward::Durable), &[SHARED, RETAINED, TWICE, LATE])
+            }
+            Some(_) => (custom(Forward::Durable), &[SHARED, RETAINED, TWICE]),
+        };
+        Architecture { name: extension.name(), kind, shortcomings: [inherited, own].concat().leak() }
+    }
+
+    /// Sets a registered placement policy in `scenario`, because [`Architecture::kind`] cannot hold one.
+    pub fn set_placement(&self, scenario: &mut Scenario) {
+        if let Some(extension) = extension::find(self.name).filter(|it| it.placement_policy().is_some()) {
+            scenario.fault(0, 0, FaultKind::Configure { option: BrokerOption::Placement(extension) });
+        }
+    }
 }
 
 /// A known limitation of an architecture.
@@ -170,7 +196,7 @@ const SHARED_REPEATED: Shortcoming = Shortcoming {
     when: Occasion::Apart,
 };
 
-/// All architectures.
+/// The built-in architectures. [`all`] also has the registered ones.
 pub const ALL: [Architecture; 8] = [
     Architecture { name: "centralized", kind: Kind::Centralized, shortcomings: &[] },
     Architecture {
@@ -197,7 +223,7 @@ pub const ALL: [Architecture; 8] = [
         }),
         shortcomings: &[RETAINED, TWICE, LATE, STRANDED, HALVES, SHARED_REPEATED],
     },
-    Architecture { name: "ownership", kind: Kind::Ownership { shards: 16, replicas: 3 }, shortcomings: &[] },
+    Architecture { name: "ownership", kind: OWNERSHIP, shortcomings: &[] },
     Architecture { name: "single-log", kind: Kind::Ownership { shards: 1, replicas: 3 }, shortcomings: &[] },
     Architecture {
         name: "tree",
@@ -206,14 +232,22 @@ pub const ALL: [Architecture; 8] = [
     },
 ];
 
+const OWNERSHIP: Kind = Kind::Ownership { shards: 16, replicas: 3 };
+
 const fn federated(policy: RoutingPolicy, forward: Forward) -> Kind {
     Kind::Federated(Federation { policy, forward, apart: PartitionPolicy::all(Availability::Serve) })
 }
 
+pub(crate) static REGISTERED: OnceLock<Vec<Architecture>> = OnceLock::new();
+
+/// The built-in architectures, followed by the registered ones.
+pub fn all() -> &'static [Architecture] {
+    REGISTERED.get_or_init(|| ALL.to_vec())
+}
+
 /// The architecture with this name.
 pub fn find(name: &str) -> Option<&'static Architecture> {
-    static STATIC_ALL: [Architecture; 8] = ALL;
-    STATIC_ALL.iter().find(|architecture| architecture.name == name)
+    all().iter().find(|architecture| architecture.name == name)
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ pub mod coverage;
 pub mod latency;
 pub mod losses;
 pub mod model;
+pub mod registry;
 pub mod situations;
 
 mod compat;

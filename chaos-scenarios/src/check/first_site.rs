@@ -31,7 +31,7 @@ pub(super) fn incoming_roots(scenario: &Scenario) -> Option<Vec<&str>> {
 pub(super) fn judge(model: &Model<'_>, verdicts: &mut Vec<(&'static Checker, Verdict)>) {
     let Some((scenario, history, places)) = project(model) else { return };
     let site = Model::new(&scenario, &history);
-    for checker in checkers::ALL {
+    for checker in checkers::all() {
         let found = verdicts.binary_search_by_key(&checker.number, |(it, _)| it.number);
         if found.is_ok_and(|index| checker.number != CLOSE_JUSTIFIED || verdicts[index].1 != Verdict::Holds) {
             continue;

@@ -11,6 +11,6 @@ pub mod pairs;
 pub mod trial;
 
 #[doc(inline)]
-pub use chaos_checkers::{architectures, checkers, coverage, model, situations};
+pub use chaos_checkers::{architectures, checkers, coverage, model, registry::Registry, situations};
 #[doc(hidden)]
 pub use chaos_checkers::{checkers::cases, latency};

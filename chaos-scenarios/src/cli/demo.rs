@@ -41,6 +41,6 @@ pub(crate) fn demo(args: &DemoArgs) -> Result<u8, String> {
 
 /// Parses the name of an architecture that has several nodes.
 fn clustered() -> impl TypedValueParser<Value = ArchitectureOption> {
-    let all = ArchitectureOption::ALL.into_iter().map(|(_, architecture)| architecture);
+    let all = ArchitectureOption::all().map(|(_, architecture)| architecture);
     one_of(all.filter(|it| *it != ArchitectureOption::Centralized), ArchitectureOption::name)
 }

@@ -68,7 +68,7 @@ pub(crate) fn list(args: &ListArgs) -> Result<u8, String> {
 
 fn entries(topic: Topic) -> serde_json::Result<Vec<Value>> {
     Ok(match topic {
-        Topic::Invariants => (checkers::ALL.iter())
+        Topic::Invariants => (checkers::all().iter())
             .map(|&Checker { number, name, statement, clause, .. }| {
                 json!({ "number": number, "name": name, "statement": statement, "clause": clause })
             })

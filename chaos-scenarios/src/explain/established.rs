@@ -23,7 +23,7 @@ pub(super) fn established_at(scenario: &Scenario, history: &History, trial: &Tri
     }
     let violation = &finding.because;
     let cited = violation.causes.iter().map(|index| records[*index].at);
-    let checker = checkers::ALL.iter().find(|checker| checker.number == finding.number);
+    let checker = checkers::all().iter().find(|checker| checker.number == finding.number);
     // If none of the history records that the violation cites is at `violation.at`, then that time is a
     // missed deadline, and is the result.
     let Some(checker) = checker.filter(|_| cited.clone().any(|at| at == violation.at)) else {

@@ -8,7 +8,7 @@ use quorate_common::config::ArchitectureOption;
 #[derive(Args)]
 pub(super) struct Architecture {
     /// The cluster architecture; docs/report/architectures.md compares them [default: ownership]
-    #[arg(long, value_name = "NAME", value_parser = one_of(ArchitectureOption::ALL))]
+    #[arg(long, value_name = "NAME", value_parser = one_of(ArchitectureOption::all()))]
     architecture: Option<ArchitectureOption>,
 }
 
@@ -33,10 +33,11 @@ pub(crate) struct Replicas {
 
 /// Parses one of the names in `choices` into its value. Unlike `ValueEnum`, this suits the types of other
 /// crates.
-pub(super) fn one_of<T: Copy + Send + Sync + 'static, const N: usize>(
-    choices: [(&'static str, T); N],
+pub(super) fn one_of<T: Copy + Send + Sync + 'static>(
+    choices: impl IntoIterator<Item = (&'static str, T)>,
 ) -> impl TypedValueParser<Value = T> {
-    PossibleValuesParser::new(choices.map(|(name, _)| name)).map(move |given| {
+    let choices: Vec<_> = choices.into_iter().collect();
+    PossibleValuesParser::new(choices.iter().map(|(name, _)| *name)).map(move |given| {
         choices.iter().find(|(name, _)| *name == given).expect("the parser admits only these names").1
     })
 }

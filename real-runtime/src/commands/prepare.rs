@@ -189,7 +189,7 @@ fn check_architecture(
     replicas: Option<u8>,
 ) -> Result<Option<u8>, Failure> {
     let problem = match (architecture, addresses.len()) {
-        (ArchitectureOption::Ownership | ArchitectureOption::SingleLog, _) => {
+        _ if architecture.is_replicated() => {
             return check_hosts(addresses, replicas).map(Some);
         }
         _ if replicas.is_some() => "has no replicas; omit --replicas",

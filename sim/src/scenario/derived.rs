@@ -95,11 +95,16 @@ impl Scenario {
         options
     }
 
+    /// The shard key and the placement policy of the new cluster.
+    #[doc(hidden)]
+    pub fn founding_key(&self) -> FoundingKey {
+        FoundingKey { extension: self.extension(), ..self.shard_key() }
+    }
+
     /// The topic levels by which the new cluster selects a shard. The whole topic is used if the scenario has
     /// older versions, or if no topic has more levels than the default key covers. Otherwise, or with
     /// [`BrokerOption::ShardKey`], the default key is used, so the simulations cover both.
-    #[doc(hidden)]
-    pub fn founding_key(&self) -> FoundingKey {
+    fn shard_key(&self) -> FoundingKey {
         let mut old_levels = self.faults.iter().filter_map(|fault| fault.kind.upgrades_from());
         if self.has_option(BrokerOption::ShardKey) && old_levels.all(|level| level >= FeatureLevel::new(3)) {
             return FoundingKey::DEFAULT;
@@ -124,6 +129,6 @@ impl Scenario {
     #[doc(hidden)]
     pub fn placement(&self) -> Placement {
         Placement::new(u16::try_from(self.shards().max(1)).unwrap_or(u16::MAX))
-            .with_key_levels(self.founding_key().levels)
+            .with_key_levels(self.shard_key().levels)
     }
 }

@@ -1,7 +1,9 @@
 //! The broker options that a scenario can set with [`FaultKind::Configure`].
 
-use super::{FaultKind, Scenario};
+use super::{Architecture, FaultKind, Scenario};
+use broker_core::RoutingPolicy;
 use broker_core::auth::ClientIds;
+use broker_core::extension::Extension;
 use broker_core::ids::NodeId;
 use broker_core::internal::latency_budget::BUDGET_MS_MAX;
 use broker_core::time::Duration;
@@ -30,9 +32,26 @@ pub enum BrokerOption {
     ShardKey,
     /// `latency_budget_ms = 100`, the largest value.
     LatencyBudget,
+    /// `cluster.architecture` names this [`Extension::placement`].
+    Placement(Extension),
 }
 
 impl Scenario {
+    /// The architecture of another crate that the nodes run, if any.
+    pub fn extension(&self) -> Option<Extension> {
+        match self.architecture {
+            Architecture::Centralized => None,
+            Architecture::Federated(federation) => match federation.policy {
+                RoutingPolicy::Custom(extension) => Some(extension),
+                _ => None,
+            },
+            Architecture::Ownership { .. } => self.faults_that_happen().find_map(|fault| match fault.kind {
+                FaultKind::Configure { option: BrokerOption::Placement(extension) } => Some(extension),
+                _ => None,
+            }),
+        }
+    }
+
     /// Whether the nodes of the first site have `option`.
     #[doc(hidden)]
     pub fn has_option(&self, option: BrokerOption) -> bool {

@@ -92,7 +92,7 @@ const LAYERS: [&[&str]; 13] = [
     &["base", "markers"],
     &["topic", "wal"],
     &["membership"],
-    &["auth", "codec", "event"],
+    &["auth", "codec", "event", "extension"],
     &["view"],
     &["api", "message"],
     &["activity", "shard"],

@@ -7,6 +7,7 @@
 use super::frame::{Frame, send_frame};
 use super::local_subscriptions::Changes;
 use super::{FILTERS_PER_PACKET_MAX, Federated, subscribe_with_id, unsubscribe};
+use crate::api::RoutingPolicy;
 use crate::base::collect::CollectBTree as _;
 use crate::base::ids::NodeId;
 use crate::codec::packet::RetainHandling;
@@ -22,10 +23,16 @@ use std::collections::BTreeSet;
 type GroupChanges = [(TopicFilter, Option<Presence>)];
 
 impl Federated {
+    /// Whether shared subscriptions span nodes. An extension advertises them as plain filters, like an older
+    /// version, because a copy for a group would bypass its routing strategy.
+    pub(super) fn supports_groups(&self) -> bool {
+        self.federation.policy == RoutingPolicy::Routes
+    }
+
     /// Whether this node and `peer` advertise shared subscriptions separately from other filters. Assumed to
     /// be true until the peer's first handshake.
     pub(super) fn shares_groups_with(&self, peer: NodeId) -> bool {
-        self.local_filters.is_some() && self.links.get(&peer).is_some_and(|link| !link.is_legacy)
+        self.supports_groups() && self.links.get(&peer).is_some_and(|link| !link.is_legacy)
     }
 
     /// The subscription identifier for a peer's non-shared filters. It marks the forwarded messages as meant

@@ -38,6 +38,7 @@ use crate::codec::packet::{
     SubscriptionOptions, Unsubscribe, UserProperties, Version,
 };
 use crate::event::Event;
+use crate::extension::routing::{Overlay, session_name};
 use crate::gateway::Gateway;
 use crate::message::{audience, is_node, name_of_edge, name_of_node};
 use crate::shard::session::NEVER_S;
@@ -80,6 +81,8 @@ const FLOW_REPORT_DELAY: Duration = Duration::from_secs(1);
 /// The [`Architecture`](super::Architecture) of a federated node.
 pub struct Federated {
     own: NodeId,
+    /// The configured members, including this node, in ascending order.
+    members: Vec<NodeId>,
     local: Centralized,
     federation: Federation,
     links: BTreeMap<NodeId, PeerLink>,
@@ -111,13 +114,17 @@ impl Federated {
         limits: &Limits,
         gateway: &mut Gateway,
     ) -> Self {
-        let is_tree = federation.policy == RoutingPolicy::Tree;
+        let mut members = [&peers[..], &[own]].concat();
+        members.sort_unstable();
+        let overlay = federation.policy.strategy().overlay();
+        let is_tree = overlay == Overlay::SpanningTree;
         if is_tree {
             federation.forward = Forward::Memory;
         }
         let boot_epoch = local.opened_at().0 + 1;
         let mut federated = Federated {
             own,
+            members,
             boot_epoch,
             local,
             federation,
@@ -133,7 +140,7 @@ impl Federated {
             maintenance_at: None,
         };
         federated.remove_former_members(gateway);
-        if federation.policy == RoutingPolicy::Routes {
+        if overlay == Overlay::MeshWithSubscriptions {
             federated.local_filters = Some(federated.recovered_subscriptions());
             federated.local.record_member_changes();
             federated.group_changes();
@@ -171,6 +178,7 @@ impl Federated {
         match self.federation.policy {
             RoutingPolicy::Tree | RoutingPolicy::Bridges => name_of_edge(peer),
             RoutingPolicy::Flooding | RoutingPolicy::Routes => name_of_node(peer),
+            RoutingPolicy::Custom(extension) => session_name(extension.name(), self.own, &self.members, peer),
         }
     }
 
@@ -188,7 +196,7 @@ impl Federated {
     fn start_handshake(&mut self, peer: NodeId, gateway: &mut Gateway) {
         let is_new = self.local.began_empty() && !self.link(peer).was_established;
         let (receive_max, packet_bytes_max) = (self.receive_max, self.packet_bytes_max);
-        let mut features = if self.local_filters.is_some() { SUPPORTS_GROUPS } else { 0 };
+        let mut features = if self.supports_groups() { SUPPORTS_GROUPS } else { 0 };
         if gateway.turn().annotator.is_enabled() {
             features |= SUPPORTS_ANNOTATIONS;
         }

@@ -9,10 +9,11 @@ use super::frame::Frame;
 use super::group_routes::groups_frame;
 use super::local_subscriptions::{Changes, LocalSubscriptions};
 use super::{ALL_TOPICS, FILTERS_PER_PACKET_MAX, Federated, subscribe_with_id, unsubscribe};
-use crate::api::{Output, RoutingPolicy};
+use crate::api::Output;
 use crate::base::ids::{ConnId, NodeId};
 use crate::codec::packet::RetainHandling;
 use crate::event::Event;
+use crate::extension::Overlay;
 use crate::gateway::{Gateway, Intent};
 use crate::message::is_node;
 use crate::topic::TopicFilter;
@@ -148,10 +149,10 @@ impl Federated {
         retain_handling: RetainHandling,
         gateway: &mut Gateway,
     ) {
-        let all = match self.federation.policy {
-            RoutingPolicy::Tree => return,
-            RoutingPolicy::Flooding | RoutingPolicy::Bridges => true,
-            RoutingPolicy::Routes => false,
+        let all = match self.federation.policy.strategy().overlay() {
+            Overlay::SpanningTree => return,
+            Overlay::Mesh => true,
+            Overlay::MeshWithSubscriptions => false,
         };
         let filters = vec![ByteString::from_static(ALL_TOPICS)];
         subscribe_with_id(conn, filters, all, retain_handling, self.route_id(peer), gateway);

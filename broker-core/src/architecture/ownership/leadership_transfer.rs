@@ -15,6 +15,7 @@ use super::local_replicas::Replicas;
 use crate::base::ids::{NodeId, ShardId, Term};
 use crate::base::rng::mix;
 use crate::base::time::{Duration, Instant};
+use crate::extension::PlacementPolicy;
 use crate::membership::{Directory, MemberState};
 use crate::raft::{RaftGroup, Role};
 use std::collections::BTreeMap;
@@ -100,7 +101,13 @@ impl LeadershipTransfers {
 
     /// Advances the tick counter. Records the current tick for each leadership that this node has
     /// newly gained, and for a new directory version, to measure how long they stay unchanged.
-    fn update_stable_periods(&mut self, ticks: u32, replicas: &Replicas, directory: &Directory) {
+    fn update_stable_periods(
+        &mut self,
+        ticks: u32,
+        replicas: &Replicas,
+        directory: &Directory,
+        policy: &dyn PlacementPolicy,
+    ) {
         self.ticks += u64::from(ticks);
         let served: Vec<(ShardId, Term)> = replicas.served().collect();
         self.leads.retain(|group, (term, _)| served.contains(&(*group, *term)));
@@ -108,7 +115,8 @@ impl LeadershipTransfers {
             self.leads.entry(group).or_insert((term, self.ticks));
         }
         if self.directory.0 != directory.version() {
-            (self.directory, self.preferred) = ((directory.version(), self.ticks), directory.leaders());
+            (self.directory, self.preferred) =
+                ((directory.version(), self.ticks), directory.leaders_with(policy));
         }
     }
 
@@ -146,7 +154,7 @@ impl Ownership {
     /// Advances the tick counter by `ticks`, and transfers at most one group to a better leader.
     pub(super) fn balance(&mut self, ticks: u32) {
         let transfers = &mut self.transfers;
-        transfers.update_stable_periods(ticks, &self.replicas, &self.directory);
+        transfers.update_stable_periods(ticks, &self.replicas, &self.directory, self.placement_policy);
         let is_shedding = transfers.stop.is_some() || transfers.disk_fault.is_some();
         if is_shedding || transfers.is_waiting_for_leader(&self.replicas, &self.leaders) {
             return;

@@ -44,6 +44,7 @@ use crate::architecture::snapshot_policy::SnapshotPolicy;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{Lsn, NodeId, WriteId};
 use crate::base::time::{Duration, Instant};
+use crate::extension::PlacementPolicy;
 use crate::gateway::Turn;
 use crate::limits::GroupLimits;
 use crate::membership::{Change, Directory, META, Placement};
@@ -81,6 +82,7 @@ pub struct Ownership {
     /// The highest feature level that this binary supports.
     max_level: FeatureLevel,
     placement: Placement,
+    placement_policy: &'static dyn PlacementPolicy,
     seed: u64,
     limits: QueueLimits,
     group_limits: GroupLimits,
@@ -222,7 +224,8 @@ impl Ownership {
         meta.identity.candidate =
             (self.max_level >= FeatureLevel::CLUSTER_IDENTITY).then_some(self.identity_candidate);
         let cx = &mut NodeContext { turn, leaders: &self.leaders, linked: self.peers.linked(), out };
-        let directory = meta.advance(common_level, &self.disks.full_members(self.node), cx);
+        let directory =
+            meta.advance(common_level, self.placement_policy, &self.disks.full_members(self.node), cx);
         let (needs_advance, decided) = (meta.group.needs_advance(), meta.identity.decided.take());
         let is_dirty = !meta.group.is_settled(&self.log) || directory.is_some();
         self.replicas.set_meta_dirty(is_dirty);

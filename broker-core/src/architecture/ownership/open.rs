@@ -147,7 +147,7 @@ impl Ownership {
             NodeLog::open_as(max_level, recovered, now).map_err(MemberOpenError::Log)?;
         check_levels(max_level, recorded.as_ref(), &found)?;
         let begins = recorded.is_none();
-        let directory = members::first_directory(node, &cluster, recorded)?;
+        let directory = members::first_directory(node, &cluster, recorded, key.placement_policy())?;
         if !validate::is_valid_directory(&directory) {
             return Err(MemberOpenError::Log(NodeLogError::Directory(FormatError::Malformed)));
         }
@@ -169,6 +169,7 @@ impl Ownership {
             node,
             max_level,
             placement,
+            placement_policy: key.placement_policy(),
             seed,
             limits,
             group_limits: cluster.groups,

@@ -31,7 +31,7 @@ use crate::gateway::client::Client;
 use crate::gateway::connect::refusal::ConnRefusal;
 use crate::gateway::connected_client::ConnectedClient;
 use crate::gateway::hub::{DeliveryPath, Route};
-use crate::message::{Message, is_node, is_second_hop};
+use crate::message::{Message, is_node, withholds_retained};
 use crate::probe::Probe;
 use crate::shard::session::Subscription;
 use crate::shard::{Attachment, ShardState};
@@ -103,7 +103,7 @@ impl Gateway {
     ) {
         let Some(mut client) = self.client(id) else { return };
         let client_id = client.conn.client_id();
-        if client_id.is_some_and(|client_id| is_second_hop(client_id, &message.publisher)) {
+        if client_id.is_some_and(|client_id| withholds_retained(client_id, message)) {
             return;
         }
         let options =

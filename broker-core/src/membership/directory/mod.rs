@@ -14,7 +14,7 @@ pub use replica_count::ReplicaCountError;
 pub use settings::DirectoryUpdate;
 
 use super::Placement;
-use super::layout;
+use super::layout::{self, ConsistentHashing, PlacementPolicy};
 use super::ring::{Ring, RingParams, Weight};
 use super::settings::{ChangeId, Settings, SettingsChange};
 use crate::base::collect::CollectBTree as _;
@@ -186,17 +186,27 @@ pub struct Directory {
 impl Directory {
     /// Creates the directory of a new cluster with these members.
     pub fn bootstrap(shards: u16, replicas: u8, members: BTreeMap<NodeId, Member>) -> Self {
+        Directory::bootstrap_with(&ConsistentHashing, shards, replicas, members)
+    }
+
+    /// Like [`Directory::bootstrap`], with another placement policy.
+    pub fn bootstrap_with(
+        policy: &dyn PlacementPolicy,
+        shards: u16,
+        replicas: u8,
+        members: BTreeMap<NodeId, Member>,
+    ) -> Self {
         let mut directory = Directory { version: 1, members, ..Directory::unknown(shards, replicas) };
         let ring = directory.ring();
         let assignments = (0..shards).map(ShardId).chain([META]).map(|group| {
-            let mut nodes = layout::preference(&ring, group);
+            let mut nodes = layout::preference(policy, &ring, group);
             nodes.truncate(usize::from(replicas));
             nodes.sort_unstable();
             (group, Assignment { replicas: nodes, epoch: 0, settled: true })
         });
         directory.assignments = assignments.collect_btree();
         // With few Raft groups, consistent hashing spreads replicas unevenly, so rebalance them.
-        while let Some(op) = directory.next_op() {
+        while let Some(op) = directory.next_op_with(policy, &|_| true, &[]) {
             directory.apply(&op).expect("planned operations are never refused");
             directory
                 .assignments
@@ -301,17 +311,22 @@ impl Directory {
 
     /// The preferred leader of each group.
     pub fn leaders(&self) -> BTreeMap<ShardId, NodeId> {
+        self.leaders_with(&ConsistentHashing)
+    }
+
+    /// Like [`Directory::leaders`], with another placement policy.
+    pub fn leaders_with(&self, policy: &dyn PlacementPolicy) -> BTreeMap<ShardId, NodeId> {
         let ring = self.ring();
         let in_order: Vec<(ShardId, Vec<NodeId>)> = self
             .assignments
             .iter()
             .map(|(group, assignment)| {
-                let mut nodes = layout::preference(&ring, *group);
+                let mut nodes = layout::preference(policy, &ring, *group);
                 nodes.retain(|node| assignment.replicas.contains(node));
                 (*group, nodes)
             })
             .collect();
-        layout::leaders(in_order.iter().map(|(group, nodes)| (*group, &nodes[..])), &ring)
+        layout::leaders(policy, in_order.iter().map(|(group, nodes)| (*group, &nodes[..])), &ring)
     }
 
     /// Applies an operation from the meta group's log.

@@ -16,17 +16,14 @@ pub struct Subscription {
 
 impl Subscription {
     /// Whether `message` must be withheld from the subscriber `client_id` although the filter
-    /// matches. For a client, this implements No Local. If the subscriber is a peer node, this
-    /// withholds messages that must not be [forwarded again](message::is_second_hop), and
-    /// non-retained messages if the subscription is [only for retained
-    /// ones](Subscription::is_for_retained). A copy for a shared subscription is withheld from both.
+    /// matches. For a client, this implements No Local. For a peer node, the routing strategy decides.
+    /// A copy for a shared subscription is withheld from both.
     pub fn excludes(&self, client_id: &str, message: &Message) -> bool {
         if Audience::of(message) == Audience::Group {
             return true;
         }
         if message::is_node(client_id) {
-            return message::is_second_hop(client_id, &message.publisher)
-                || (self.is_for_retained() && !message.retain);
+            return !message::hop(client_id, message, !self.is_for_retained()).is_forwarded();
         }
         // No Local: a client does not receive its own messages. [MQTT-3.8.3-3]
         self.options.no_local && client_id == &*message.publisher

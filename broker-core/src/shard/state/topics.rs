@@ -318,8 +318,7 @@ impl Topics {
         }
         for offset in offsets {
             let message = self.messages.get(offset).clone();
-            if message::is_second_hop(&self.participants.by_session()[&session].client_id, &message.publisher)
-            {
+            if message::withholds_retained(&self.participants.by_session()[&session].client_id, &message) {
                 continue;
             }
             // No Local. Below feature level 3 it did not apply to retained messages, and an old log must

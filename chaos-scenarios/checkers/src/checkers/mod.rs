@@ -54,6 +54,7 @@ use broker_core::time::Instant;
 use serde::{Deserialize, Serialize};
 use sim::history::{ClientNo, Tag};
 use std::fmt;
+use std::sync::OnceLock;
 
 /// One invariant, with the function that checks it against a history.
 #[derive(Clone, Copy, Debug)]
@@ -132,7 +133,14 @@ pub const SYMPTOMS: [u8; 15] = [
     outcomes::OUTCOMES.number,
 ];
 
-/// All checkers, in the order of their numbers.
+pub(crate) static REGISTERED: OnceLock<Vec<Checker>> = OnceLock::new();
+
+/// The built-in and the registered checkers, in the order of their numbers.
+pub fn all() -> &'static [Checker] {
+    REGISTERED.get_or_init(|| ALL.to_vec())
+}
+
+/// The built-in checkers, in the order of their numbers.
 pub const ALL: &[Checker] = &[
     delivery::ACK_OWNED,
     delivery::NO_SILENT_DROP,
@@ -274,7 +282,7 @@ pub fn judge(model: &Model<'_>) -> Vec<(&'static Checker, Verdict)> {
 /// skipped.
 #[doc(hidden)]
 pub fn judge_and_count(model: &Model<'_>, coverage: &mut Coverage) -> Vec<(&'static Checker, Verdict)> {
-    let verdicts = ALL.iter().filter_map(|checker| {
+    let verdicts = all().iter().filter_map(|checker| {
         cases::record(checker, coverage, || {
             if !applies(model, checker.number) {
                 cases::exempt_run("two bridged sites");
@@ -289,7 +297,7 @@ pub fn judge_and_count(model: &Model<'_>, coverage: &mut Coverage) -> Vec<(&'sta
 /// Whether a run violates any of the invariants with these `numbers`.
 #[doc(hidden)]
 pub fn violates_any(model: &Model<'_>, numbers: &[u8]) -> bool {
-    let mut checkers = ALL.iter().filter(|it| numbers.contains(&it.number) && applies(model, it.number));
+    let mut checkers = all().iter().filter(|it| numbers.contains(&it.number) && applies(model, it.number));
     checkers.any(|checker| (checker.check)(model).violation().is_some())
 }
 
@@ -317,7 +325,7 @@ impl Violation {
     }
 
     /// Creates a violation that was observed at the history record with index `place`.
-    fn at(model: &Model<'_>, place: RecordIndex, what: String) -> Self {
+    pub fn at(model: &Model<'_>, place: RecordIndex, what: String) -> Self {
         let record = model.record(place);
         Violation {
             what,
@@ -330,13 +338,13 @@ impl Violation {
     }
 
     /// Sets the message that the violation is about.
-    fn about(mut self, tag: impl Into<Option<Tag>>) -> Self {
+    pub fn about(mut self, tag: impl Into<Option<Tag>>) -> Self {
         self.message = tag.into();
         self
     }
 
     /// Adds history records that led to the violation.
-    fn after(mut self, places: impl IntoIterator<Item = RecordIndex>) -> Self {
+    pub fn after(mut self, places: impl IntoIterator<Item = RecordIndex>) -> Self {
         self.causes.extend(places);
         self.causes.sort_unstable();
         self.causes.dedup();
@@ -346,7 +354,7 @@ impl Violation {
 
 impl Verdict {
     /// `Violated` if there is a violation, else `Holds`.
-    fn first(found: Option<Violation>) -> Self {
+    pub fn first(found: Option<Violation>) -> Self {
         found.map_or(Verdict::Holds, Verdict::Violated)
     }
 

@@ -19,7 +19,8 @@ pub(crate) struct RunArgs {
     pub(super) cluster: bool,
     /// All scenarios of this architecture
     #[arg(long, value_name = "NAME", conflicts_with_all = ["scenario", "cluster"])]
-    #[arg(value_parser = architectures::ALL.map(|it| it.name), help_heading = "Scenarios")]
+    #[arg(value_parser = architectures::all().iter().map(|it| it.name).collect::<Vec<_>>())]
+    #[arg(help_heading = "Scenarios")]
     pub(super) architecture: Option<String>,
     #[command(flatten, next_help_heading = "Scenarios")]
     pub(crate) runner: EngineArgs,

@@ -50,7 +50,7 @@ impl Report<'_> {
         let mut text = self.first_line();
         // Writing to a string cannot fail.
         if let Some(violated) = trial.finding() {
-            let checker = checkers::ALL.iter().find(|checker| checker.number == violated.number);
+            let checker = checkers::all().iter().find(|checker| checker.number == violated.number);
             let statement = checker.map(|checker| format!(": {}", checker.statement)).unwrap_or_default();
             let _ = writeln!(text, "violated invariant {} {}{statement}", violated.number, violated.name);
         }

@@ -15,7 +15,8 @@ pub fn all() -> &'static [ScenarioFamily] {
     static FAMILIES: LazyLock<Vec<ScenarioFamily>> = LazyLock::new(|| {
         let portable = super::ALL.iter().filter(|family| !SINGLE_NODE_ONLY.contains(&family.name));
         let of = |architecture| portable.clone().map(move |family| family.in_architecture(architecture));
-        let ported = architectures::ALL.iter().filter(|one| !HAVE_THEIR_OWN.contains(&one.name)).flat_map(of);
+        let ported =
+            architectures::all().iter().filter(|one| !HAVE_THEIR_OWN.contains(&one.name)).flat_map(of);
         let own = federated::ALL.into_iter().map(|(name, family)| family.with_shortcomings_of(name));
         ported.chain(own).collect()
     });

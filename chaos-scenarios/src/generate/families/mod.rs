@@ -70,14 +70,14 @@ enum Source {
 }
 
 /// The nodes that a family runs on.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug)]
 enum Placement {
     /// The nodes of the generated scenario.
     AsGenerated,
     /// A cluster, although the scenario is made for one node.
     Cluster,
     /// Nodes of this architecture, although the scenario is made for one node.
-    Architecture(sim::scenario::Architecture),
+    Architecture(&'static Architecture),
 }
 
 /// All single-node families. The swarm and the guided swarm are first.
@@ -229,10 +229,9 @@ impl ScenarioFamily {
     }
 
     /// The same family on another architecture.
-    fn in_architecture(&self, architecture: &Architecture) -> Self {
+    fn in_architecture(&self, architecture: &'static Architecture) -> Self {
         let name = Box::leak(format!("{}/{}", architecture.name, self.name).into_boxed_str());
-        let (placement, shortcomings) =
-            (Placement::Architecture(architecture.kind), architecture.shortcomings);
+        let (placement, shortcomings) = (Placement::Architecture(architecture), architecture.shortcomings);
         ScenarioFamily { name, placement, shortcomings, ..*self }
     }
 
@@ -287,8 +286,9 @@ impl ScenarioFamily {
         match self.placement {
             Placement::AsGenerated => {}
             Placement::Cluster => scenario = generator::cluster::in_cluster(scenario),
-            Placement::Architecture(kind) => {
-                scenario = generator::by_architecture::in_architecture(scenario, kind);
+            Placement::Architecture(architecture) => {
+                scenario = generator::by_architecture::in_architecture(scenario, architecture.kind);
+                architecture.set_placement(&mut scenario);
             }
         }
         if self.mixed {

@@ -42,7 +42,7 @@ impl Document {
         // Files of released versions use the key `mistake`.
         let key = if fields.contains("mistake") { "mistake" } else { "seeded_bug" };
         fields.optional(key, &mut self.mistake, SeededBug::None, &Choice(&bugs));
-        let nodes = topology::visit_cluster(fields, scenario);
+        let (nodes, architecture) = topology::visit_cluster(fields, scenario);
         let (phases, length) = (&mut scenario.phases, MILLIS.at_most(PHASE_MS_MAX));
         fields.optional("duration", &mut phases.safety_ms, DURATION_MS, &length);
         fields.optional("recovery_timeout", &mut phases.liveness_ms, LIVENESS_MS, &length.at_least(1));
@@ -57,6 +57,7 @@ impl Document {
         topology::visit_nodes(fields, scenario);
         if fields.is_reading() {
             load::check(fields, scenario);
+            architecture.set_placement(scenario);
         }
         if scenario.clients.is_empty() {
             let message = "there is no [[client]], so the invariants have no messages to check";

@@ -4,6 +4,7 @@ use super::fields::{Choice, Fields};
 use super::limits::{FAULTS_MAX, LIST_MAX, NODES_MAX};
 use super::numbers::{BYTES, COUNT, MILLIS, NANOS, PERCENT, POSITIVE, Range};
 use super::values::{ClientRef, Flag, List, NodeRef, Optional, Pair, Text, are_distinct};
+use broker_core::extension;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::Instant;
 use broker_core::{FeatureLevel, SHARDS_MAX};
@@ -354,7 +355,14 @@ pub(super) fn visit_kind(fields: &mut Fields<'_>, kind: &mut FaultKind, targets:
             fields.optional("one_in", one_in, 1, &POSITIVE);
         }
         FaultKind::AnnotateMessages { defaults } => fields.optional("defaults", defaults, false, &Flag),
-        FaultKind::Configure { option } => fields.required("option", option, &Choice(&BROKER_OPTIONS)),
+        FaultKind::Configure { option } => {
+            let policies = extension::all().iter().filter(|it| it.placement_policy().is_some());
+            let mut options = BROKER_OPTIONS.to_vec();
+            options.extend(policies.map(|it| (it.name(), BrokerOption::Placement(*it))));
+            // `Choice` writes the first name of a variant, and all placement policies share one variant.
+            options.sort_by_key(|(_, known)| *known != *option);
+            fields.required("option", option, &Choice(&options));
+        }
         FaultKind::LowThreshold { threshold, value } => {
             let names: Vec<_> = Threshold::ALL.iter().map(|known| (known.name(), *known)).collect();
             fields.required("threshold", threshold, &Choice(&names));

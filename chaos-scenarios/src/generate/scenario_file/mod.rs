@@ -41,6 +41,7 @@ pub use quorate_common::escape::shell_argument;
 use crate::generate::families::{ScenarioFamily, Template as _};
 use crate::generate::seeded_bugs::SeededBug;
 use broker_core::Durability;
+use chaos_checkers::architectures;
 use diagnostic::{Diagnostic, excerpt};
 use document::Document;
 use fields::Fields;
@@ -138,7 +139,9 @@ impl ScenarioFile {
     /// acknowledged data may stay undecided if the file configures a way to lose such data.
     pub fn into_story(self) -> &'static ScenarioFamily {
         let Document { scenario, mistake, .. } = &self.document;
-        let shortcomings = topology::named_architecture(scenario.architecture).shortcomings;
+        let registered = scenario.extension().and_then(|extension| architectures::find(extension.name()));
+        let shortcomings =
+            registered.unwrap_or_else(|| topology::named_architecture(scenario.architecture)).shortcomings;
         let (may_lose_data, mistake) = (may_lose_data(scenario), *mistake);
         let template = Box::leak(Box::new(self.document));
         Box::leak(Box::new(ScenarioFamily::from_template(

@@ -37,6 +37,7 @@ pub(super) fn named_architecture(kind: Architecture) -> &'static architectures::
         Architecture::Centralized => "centralized",
         Architecture::Ownership { .. } => "ownership",
         Architecture::Federated(Federation { policy, forward, apart }) => match (policy, forward) {
+            (RoutingPolicy::Custom(extension), _) => extension.name(),
             (RoutingPolicy::Tree, _) => "tree",
             (RoutingPolicy::Routes, _) if apart.register == Availability::Refuse => "routes-refusing",
             (RoutingPolicy::Routes, _) => "routes",
@@ -47,8 +48,11 @@ pub(super) fn named_architecture(kind: Architecture) -> &'static architectures::
     architectures::find(name).expect("these architectures exist")
 }
 
-/// Visits `nodes` and the architecture, and returns the node numbers.
-pub(super) fn visit_cluster(fields: &mut Fields<'_>, scenario: &mut Scenario) -> Vec<NodeId> {
+/// Visits `nodes` and the architecture, and returns both.
+pub(super) fn visit_cluster(
+    fields: &mut Fields<'_>,
+    scenario: &mut Scenario,
+) -> (Vec<NodeId>, &'static architectures::Architecture) {
     let mut nodes: Vec<NodeId> = scenario.topology.nodes.iter().map(|spec| spec.node).collect();
     fields.optional("nodes", &mut nodes, vec![NodeId(1)], &NodeNumbers);
     if fields.is_reading() {
@@ -59,7 +63,8 @@ pub(super) fn visit_cluster(fields: &mut Fields<'_>, scenario: &mut Scenario) ->
     let mut name = named_architecture(scenario.architecture).name;
     let default = if nodes.len() == 1 { "centralized" } else { "ownership" };
     fields.optional("architecture", &mut name, default, &ArchitectureName);
-    let mut preset = architectures::find(name).expect("the codec accepts only known names").kind;
+    let architecture = architectures::find(name).expect("the codec accepts only known names");
+    let mut preset = architecture.kind;
     if let Architecture::Ownership { shards, .. } = &mut preset {
         *shards = SHARDS.min(*shards);
     }
@@ -87,11 +92,13 @@ pub(super) fn visit_cluster(fields: &mut Fields<'_>, scenario: &mut Scenario) ->
             format!("the architecture \"{name}\" has no `{key}`; remove the key, or set `nodes` and `architecture`")
         });
     }
-    nodes
+    (nodes, architecture)
 }
 
 fn visit_federation(fields: &mut Fields<'_>, federation: &mut Federation, preset: Federation) {
-    fields.optional("routing", &mut federation.policy, preset.policy, &Choice(&ROUTING));
+    if !matches!(preset.policy, RoutingPolicy::Custom(_)) {
+        fields.optional("routing", &mut federation.policy, preset.policy, &Choice(&ROUTING));
+    }
     fields.optional("forward", &mut federation.forward, preset.forward, &Choice(&FORWARDING));
     let (policy, availability) = (&mut federation.apart, Choice(&AVAILABILITIES));
     fields.optional("connect", &mut policy.register, preset.apart.register, &availability);
@@ -212,7 +219,8 @@ impl Codec<&'static str> for ArchitectureName {
     fn decode(&self, item: &Item<'_>) -> Result<&'static str, Diagnostic> {
         let name = Text::Any.decode(item)?;
         architectures::find(&name).map(|architecture| architecture.name).ok_or_else(|| {
-            let advice = suggestion(&name, &architectures::ALL.map(|architecture| architecture.name));
+            let names: Vec<&str> = architectures::all().iter().map(|known| known.name).collect();
+            let advice = suggestion(&name, &names);
             Diagnostic::new(item.span().start, format!("unknown value \"{}\"; {advice}", excerpt(&name)))
         })
     }

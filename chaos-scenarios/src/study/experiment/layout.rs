@@ -28,9 +28,9 @@ pub struct Variant(pub(crate) usize);
 impl Variant {
     pub(crate) const BRIDGED: Variant = Variant(architectures::ALL.len());
 
-    /// The architectures in the order of [`architectures::ALL`], and then `bridged`.
+    /// The architectures in the order of [`architectures::ALL`], then `bridged`, then the registered ones.
     pub fn all() -> impl Iterator<Item = Variant> + Clone {
-        (0..=Variant::BRIDGED.0).map(Variant)
+        (0..=architectures::all().len()).map(Variant)
     }
 
     /// The variant with this name.
@@ -45,7 +45,8 @@ impl Variant {
 
     /// The name on the command line and in results.
     pub fn name(self) -> &'static str {
-        if self == Variant::BRIDGED { "bridged" } else { architectures::ALL[self.0].name }
+        let index = self.0 - usize::from(self > Variant::BRIDGED);
+        if self == Variant::BRIDGED { "bridged" } else { architectures::all()[index].name }
     }
 
     pub(crate) fn architecture(self) -> &'static Architecture {
@@ -63,6 +64,7 @@ impl Variant {
             "single-log" => "#7a4510",
             "tree" => "#9b59c9",
             "bridged" => "#d6457a",
+            _ if self > Variant::BRIDGED => ["#c0262d", "#0e9aa7", "#6b7a00", "#3f3d99"][self.0 % 4],
             _ => "#7a828c",
         }
     }
@@ -71,6 +73,7 @@ impl Variant {
 /// The nodes of a run and their sites.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Layout {
+    pub(crate) variant: Variant,
     pub(crate) architecture: scenario::Architecture,
     pub(crate) is_bridged: bool,
     /// The size of each cluster. A single cluster is spread over the sites.
@@ -87,6 +90,7 @@ impl Layout {
         let is_bridged = variant == Variant::BRIDGED;
         let cluster_nodes = if is_bridged { 3 } else { sites };
         Layout {
+            variant,
             architecture: variant.architecture().kind,
             is_bridged,
             cluster_nodes,
@@ -128,6 +132,7 @@ impl Experiment {
     pub(crate) fn new(layout: &Layout, seed: u64, end_ms: u64, bridge_keep_alive_s: u16) -> Self {
         let mut scenario = Scenario::cluster("compare", seed, layout.nodes(), 1, 3);
         scenario.architecture = layout.architecture;
+        layout.variant.architecture().set_placement(&mut scenario);
         scenario.phases = Phases { safety_ms: end_ms + 1_000, liveness_ms: LIVENESS_MS, until_led: false };
         for node in &mut scenario.topology.nodes {
             let limits = &mut node.limits;

@@ -1,11 +1,13 @@
 //! The `cluster.architecture` option: how work and state are distributed among the members.
 
+use broker_core::extension::{self, Extension};
 use broker_core::{Federation, Forward, PartitionPolicy, RoutingPolicy};
-use serde::{Deserialize, Serialize};
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use std::sync::LazyLock;
 
 /// The value of `cluster.architecture`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ArchitectureOption {
     /// A single standalone node.
     Centralized,
@@ -21,10 +23,12 @@ pub enum ArchitectureOption {
     SingleLog,
     /// Federated: each node keeps its own state, and publishes are forwarded along a tree of nodes.
     Tree,
+    /// An architecture that this program has registered.
+    Custom(Extension),
 }
 
 impl ArchitectureOption {
-    /// All architectures, with their names.
+    /// The built-in architectures, with their names.
     pub const ALL: [(&str, ArchitectureOption); 6] = [
         ("centralized", ArchitectureOption::Centralized),
         ("flooding", ArchitectureOption::Flooding),
@@ -34,9 +38,26 @@ impl ArchitectureOption {
         ("tree", ArchitectureOption::Tree),
     ];
 
+    /// The built-in and the registered architectures, with their names.
+    pub fn all() -> impl Iterator<Item = (&'static str, ArchitectureOption)> + Clone {
+        let registered = extension::all().iter().map(|it| (it.name(), ArchitectureOption::Custom(*it)));
+        ArchitectureOption::ALL.into_iter().chain(registered)
+    }
+
+    /// The extension that defines the architecture, unless it is built in.
+    pub fn extension(self) -> Option<Extension> {
+        if let ArchitectureOption::Custom(extension) = self { Some(extension) } else { None }
+    }
+
+    /// Whether the architecture replicates shards.
+    pub fn is_replicated(self) -> bool {
+        matches!(self, ArchitectureOption::Ownership | ArchitectureOption::SingleLog)
+            || self.extension().is_some_and(|extension| extension.placement_policy().is_some())
+    }
+
     /// The architecture's name in the configuration.
     pub fn name(self) -> &'static str {
-        let found = ArchitectureOption::ALL.into_iter().find(|(_, one)| *one == self);
+        let found = ArchitectureOption::all().find(|(_, one)| *one == self);
         found.map_or("", |(name, _)| name)
     }
 
@@ -47,11 +68,33 @@ impl ArchitectureOption {
             ArchitectureOption::Flooding => RoutingPolicy::Flooding,
             ArchitectureOption::Routes => RoutingPolicy::Routes,
             ArchitectureOption::Tree => RoutingPolicy::Tree,
+            ArchitectureOption::Custom(extension) if !self.is_replicated() => {
+                RoutingPolicy::Custom(extension)
+            }
             ArchitectureOption::Centralized
             | ArchitectureOption::Ownership
-            | ArchitectureOption::SingleLog => return None,
+            | ArchitectureOption::SingleLog
+            | ArchitectureOption::Custom(_) => return None,
         };
         Some(Federation { policy, forward, apart })
+    }
+}
+
+impl Serialize for ArchitectureOption {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(self.name())
+    }
+}
+
+impl<'de> Deserialize<'de> for ArchitectureOption {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        static NAMES: LazyLock<Vec<&str>> =
+            LazyLock::new(|| ArchitectureOption::all().map(|(name, _)| name).collect());
+        let given = String::deserialize(deserializer)?;
+        let found = ArchitectureOption::all().find(|(name, _)| *name == given);
+        found
+            .map(|(_, architecture)| architecture)
+            .ok_or_else(|| D::Error::unknown_variant(&given, NAMES.as_slice()))
     }
 }
 

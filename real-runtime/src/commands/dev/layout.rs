@@ -70,7 +70,7 @@ pub(super) struct Prepared {
 
 /// Whether the architecture replicates shards.
 pub(super) fn is_replicated(args: &DevArgs) -> bool {
-    matches!(args.architecture, ArchitectureOption::Ownership | ArchitectureOption::SingleLog)
+    args.architecture.is_replicated()
 }
 
 /// Validates `args` and `--replicas`, locks the cluster directory, and writes the node

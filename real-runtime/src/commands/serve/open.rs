@@ -114,15 +114,11 @@ pub(super) fn load(config: &Config, identified: Identified) -> Result<Loaded, Fa
     if let Some(limit_bytes) = memory_monitor::limit_bytes(config.protection.memory_max_mib) {
         super::memory_shares::apply(limit_bytes, config, &mut setup, &mut backlog);
     }
+    let mut key = config.sharding.founding_key();
+    key.extension = config.cluster.as_ref().and_then(|cluster| cluster.architecture.extension());
     let broker = match config.cluster.as_ref().and_then(ClusterOptions::federation) {
         Some(federation) => broker::open_federated(federation, setup, recovered, clock.now()),
-        None => broker::open_with_key(
-            FeatureLevel::NEWEST,
-            config.sharding.founding_key(),
-            setup,
-            recovered,
-            clock.now(),
-        ),
+        None => broker::open_with_key(FeatureLevel::NEWEST, key, setup, recovered, clock.now()),
     };
     let mut broker = broker.map_err(|error| cannot_use(&error, error.is_damage()))?;
     broker.annotate_messages(config.messages.options());

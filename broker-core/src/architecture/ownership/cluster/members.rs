@@ -17,6 +17,7 @@ use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{NodeId, ShardId};
 use crate::base::time::Instant;
 use crate::event::Event;
+use crate::extension::PlacementPolicy;
 use crate::gateway::Turn;
 use crate::membership::{Change, Directory, META, Refusal};
 use crate::raft::{GroupSetup, RaftGroup, Reader};
@@ -46,7 +47,7 @@ impl Ownership {
                 let replica = if bootstraps {
                     let snapshot =
                         if group == META { MetaReplica::chunks(&self.directory) } else { Vec::new() };
-                    RaftGroup::bootstrap(setup, &assignment.replicas, snapshot, &mut self.log)
+                    RaftGroup::bootstrap_with(policy, setup, &assignment.replicas, snapshot, &mut self.log)
                 } else {
                     RaftGroup::join(setup, &mut self.log)
                 };
@@ -202,6 +203,7 @@ pub(crate) fn first_directory(
     node: NodeId,
     cluster: &ClusterSetup,
     recorded: Option<Directory>,
+    policy: &dyn PlacementPolicy,
 ) -> Result<Directory, MemberOpenError> {
     let configured = (cluster.shards, cluster.replicas);
     match recorded {
@@ -209,7 +211,7 @@ pub(crate) fn first_directory(
         Some(directory) => Err(MemberOpenError::OtherShape { recorded: directory.shape(), configured }),
         None if cluster.founders.is_empty() => Ok(Directory::unknown(cluster.shards, cluster.replicas)),
         None if cluster.founders.contains_key(&node) => {
-            Ok(Directory::bootstrap(cluster.shards, cluster.replicas, cluster.founders.clone()))
+            Ok(Directory::bootstrap_with(policy, cluster.shards, cluster.replicas, cluster.founders.clone()))
         }
         None => Err(MemberOpenError::NotFounder(node)),
     }

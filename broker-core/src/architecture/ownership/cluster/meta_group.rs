@@ -11,6 +11,7 @@ use crate::base::format;
 use crate::base::format::{FormatError, UNMARKED, Versions};
 use crate::base::ids::{NodeId, ShardId, Term};
 use crate::event::Event;
+use crate::extension::PlacementPolicy;
 use crate::membership::directory::MetaOp;
 use crate::membership::identity::IDENTITY_SLOT;
 use crate::membership::settings::{ChangeId, SettingsChange};
@@ -167,6 +168,7 @@ impl MetaReplica {
     pub(crate) fn advance(
         &mut self,
         common_level: impl FnOnce(&Directory) -> Option<FeatureLevel>,
+        policy: &dyn PlacementPolicy,
         full: &[NodeId],
         cx: &mut NodeContext<'_>,
     ) -> Option<Directory> {
@@ -188,7 +190,7 @@ impl MetaReplica {
         if self.group.needs_snapshot() {
             self.group.provide_snapshot(&self.snapshot());
         }
-        self.plan(cx.linked, full);
+        self.plan(policy, cx.linked, full);
         self.raise(common_level);
         (self.directory.version() != before).then(|| self.directory.clone())
     }
@@ -259,13 +261,13 @@ impl MetaReplica {
     }
 
     /// Proposes the next step of the rebalancing planner, at most once per directory version.
-    fn plan(&mut self, linked: &[NodeId], full: &[NodeId]) {
+    fn plan(&mut self, policy: &dyn PlacementPolicy, linked: &[NodeId], full: &[NodeId]) {
         let version = self.directory.version();
         let due = |leader: &&MetaLeader| leader.serves && leader.planned != Some(version);
         if self.leader.as_ref().filter(due).is_none() {
             return;
         }
-        let planned = match self.directory.next_op_with(&|node| linked.contains(&node), full) {
+        let planned = match self.directory.next_op_with(policy, &|node| linked.contains(&node), full) {
             Some(op) => self.propose(op, None),
             None => true,
         };

@@ -6,13 +6,15 @@ use super::meta_group::MetaReplica;
 use crate::architecture::ownership::Ownership;
 use crate::base::ids::{NodeId, ShardId};
 use crate::event::Event;
+use crate::extension::{ConsistentHashing, Extension, PlacementPolicy};
 use crate::gateway::Turn;
 use crate::membership::{Directory, META};
 use crate::replication::node_log::NodeLog;
 use crate::replication::replica::Replica;
 use std::collections::BTreeMap;
 
-/// The shard key with which a node founds a cluster. It has no effect on an existing cluster.
+/// The shard key with which a node founds a cluster, and the placement policy. The key has no effect on an
+/// existing cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FoundingKey {
     /// The number of topic levels, or 0 for the whole topic.
@@ -20,14 +22,21 @@ pub struct FoundingKey {
     /// Whether an operator configured the key. It then replaces the key of an earlier start, provided that no
     /// log entry has been stored since.
     pub is_explicit: bool,
+    /// The extension that places the shards. It is not stored, so it applies at every start.
+    pub extension: Option<Extension>,
 }
 
 impl FoundingKey {
     /// The key of new clusters.
-    pub const DEFAULT: FoundingKey = FoundingKey { levels: 2, is_explicit: false };
+    pub const DEFAULT: FoundingKey = FoundingKey { levels: 2, is_explicit: false, extension: None };
 
     /// The key of clusters that were founded below feature level 3.
-    pub const WHOLE_TOPIC: FoundingKey = FoundingKey { levels: 0, is_explicit: false };
+    pub const WHOLE_TOPIC: FoundingKey = FoundingKey { levels: 0, is_explicit: false, extension: None };
+
+    /// The policy that places the shards.
+    pub fn placement_policy(self) -> &'static dyn PlacementPolicy {
+        self.extension.and_then(Extension::placement_policy).unwrap_or(&ConsistentHashing)
+    }
 
     /// Sets the shard key in the cluster directory of a founding member that has no log entries yet. On a
     /// first start, the caller must persist the returned directory.

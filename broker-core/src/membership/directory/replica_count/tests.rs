@@ -3,6 +3,7 @@ use crate::base::format::tests::{check_golden_bytes, check_golden_nested};
 use crate::base::ids::NodeId;
 use crate::membership::Member;
 use crate::membership::directory::MetaOp;
+use crate::membership::layout::ConsistentHashing;
 use std::collections::{BTreeMap, BTreeSet};
 
 fn members(count: u32) -> BTreeMap<NodeId, Member> {
@@ -29,7 +30,7 @@ fn set(directory: &mut Directory, replicas: u8) -> Result<(), Refusal> {
 fn run_plan(directory: &mut Directory, down: &[u32]) -> usize {
     let is_up = |node: NodeId| !down.contains(&node.0);
     let mut moves = 0;
-    while let Some(op) = directory.next_op_with(&is_up, &[]) {
+    while let Some(op) = directory.next_op_with(&ConsistentHashing, &is_up, &[]) {
         directory.apply(&op).expect("planned operations are never refused");
         if let MetaOp::Move { group, epoch, to, .. } = op {
             moves += 1;
@@ -121,7 +122,7 @@ fn raising_uses_reachable_members_first_and_can_be_undone_while_one_is_down() {
         .find(|(_, assignment)| !assignment.settled)
         .expect("one group is unsettled");
     set(&mut directory, 3).expect("a lower count is valid");
-    let op = directory.next_op_with(&|node| node != NodeId(5), &[]);
+    let op = directory.next_op_with(&ConsistentHashing, &|node| node != NodeId(5), &[]);
     assert!(
         matches!(op, Some(MetaOp::Move { group, to: None, from: Some(NodeId(5)), .. }) if group == blocked),
         "{op:?}"
@@ -172,7 +173,7 @@ fn a_full_member_loses_a_replica_first_and_gains_one_last() {
         let first_move = |replicas| {
             let mut directory = cluster(5, 3);
             set(&mut directory, replicas).expect("there are enough members");
-            match directory.next_op_with(&|_| true, &[full]) {
+            match directory.next_op_with(&ConsistentHashing, &|_| true, &[full]) {
                 Some(MetaOp::Move { to, from, .. }) => (to, from),
                 other => panic!("expected a move, got {other:?}"),
             }

@@ -248,7 +248,8 @@ impl Availability {
         });
         let fewest_replicas = counts.fold(setup.replicas, u8::min).max(1).into();
         let founders = setup.founders.len() as u32;
-        let directory = Directory::bootstrap(setup.shards, setup.replicas, setup.founders);
+        let policy = model.scenario.founding_key().placement_policy();
+        let directory = Directory::bootstrap_with(policy, setup.shards, setup.replicas, setup.founders);
         let (nodes, reconfigured_at) = (&self.nodes, self.reconfigured_at);
         let set_of = |replicas: &[NodeId]| {
             nodes

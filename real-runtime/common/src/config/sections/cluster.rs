@@ -182,12 +182,9 @@ impl ClusterOptions {
     /// The effective number of shards for this architecture. 0 if the architecture is not sharded.
     pub fn effective_shards(&self) -> u16 {
         match self.architecture {
-            ArchitectureOption::Ownership => self.shards,
             ArchitectureOption::SingleLog => 1,
-            ArchitectureOption::Centralized
-            | ArchitectureOption::Flooding
-            | ArchitectureOption::Routes
-            | ArchitectureOption::Tree => 0,
+            architecture if architecture.is_replicated() => self.shards,
+            _ => 0,
         }
     }
 
@@ -197,12 +194,12 @@ impl ClusterOptions {
         self.architecture.federation(self.forward, self.during_partition)
     }
 
-    /// The cluster name used in the peer handshake. For federated architectures it includes the
-    /// architecture, so that peers configured with a different one are rejected.
+    /// The cluster name used in the peer handshake. For federated and registered architectures it includes
+    /// the architecture, so that peers configured with a different one are rejected.
     pub fn handshake_name(&self) -> String {
-        match self.federation() {
-            Some(_) => format!("{}/{}", self.name, self.architecture.name()),
-            None => self.name.clone(),
+        match self.federation().is_some() || self.architecture.extension().is_some() {
+            true => format!("{}/{}", self.name, self.architecture.name()),
+            false => self.name.clone(),
         }
     }
 

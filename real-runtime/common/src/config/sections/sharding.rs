@@ -24,7 +24,11 @@ section! {
 
 impl ShardingOptions {
     pub fn founding_key(&self) -> FoundingKey {
-        self.key_levels.map_or(FoundingKey::DEFAULT, |levels| FoundingKey { levels, is_explicit: true })
+        self.key_levels.map_or(FoundingKey::DEFAULT, |levels| FoundingKey {
+            levels,
+            is_explicit: true,
+            extension: None,
+        })
     }
 
     /// Logs a warning if the cluster was founded with another key than the configured one.
