@@ -46,6 +46,8 @@ mod devices;
 #[cfg(full_campaign)]
 mod disks_agree;
 #[cfg(full_campaign)]
+mod extensions;
+#[cfg(full_campaign)]
 mod full_disk;
 #[cfg(full_campaign)]
 mod inputs;

@@ -1,0 +1,12 @@
+//! The `quorate` command, with this crate's architectures.
+
+mod placement;
+mod routing;
+
+fn main() -> Result<(), String> {
+    broker_core::extension::register(&[routing::RENDEZVOUS, placement::LOWEST_LEADS])?;
+    if let Err(failure) = real_runtime::run_cli() {
+        failure.end();
+    }
+    Ok(())
+}

@@ -1,0 +1,79 @@
+//! The example crate of `docs/guide/extending.md`, in the simulator and on real processes.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use tests::external_clients::have_mosquitto;
+use tests::{Client, Cluster, Finished, Process, Workdir, poll_until, qos1, v5};
+
+fn chaos() -> Workdir {
+    Workdir::with_binary(Path::new(env!("CARGO_BIN_EXE_rendezvous-chaos")))
+}
+
+fn cluster(architecture: &str) -> Cluster {
+    let options = format!("architecture = '{architecture}'");
+    let mut cluster = Cluster::builder(3).shards(2).cluster_options(&options).build();
+    cluster.install(Path::new(env!("CARGO_BIN_EXE_rendezvous-broker")));
+    cluster.start_all();
+    cluster
+}
+
+fn assert_echo(run: &Finished) {
+    assert!(run.status.code() == Some(1) && run.stdout.contains("NoEcho"), "{}{}", run.stdout, run.stderr);
+}
+
+#[test]
+fn the_registered_architectures_keep_the_invariants() {
+    chaos().succeed("run --architecture rendezvous --seeds 20");
+    chaos().succeed("run --architecture lowest-leads --seeds 4");
+}
+
+#[test]
+fn the_registered_invariant_finds_the_seeded_bug_and_its_shrunk_files_replay() {
+    let dir = chaos();
+    assert_echo(&dir.run("shrink rendezvous-echo/resubscribe 1 --out echo"));
+    assert_echo(&dir.run("replay echo/run.json"));
+    assert_echo(&dir.run("replay echo/run.toml"));
+    dir.replace("echo/run.toml", "\"rendezvous-echo\"", "\"rendezvous\"");
+    dir.succeed("replay echo/run.toml");
+}
+
+#[test]
+fn the_registered_architectures_appear_in_a_sweep() {
+    let dir = chaos();
+    dir.write("lab.toml", include_str!("../../chaos-scenarios/rendezvous/lab.toml"));
+    dir.succeed("compare lab.toml --vary architecture=rendezvous,lowest-leads --seeds 1 --csv out.csv");
+    let rows = dir.read("out.csv");
+    assert!(rows.contains("rendezvous") && rows.contains("lowest-leads"), "{rows}");
+}
+
+#[test]
+fn three_rendezvous_nodes_serve_mosquitto_sub() {
+    if !have_mosquitto() {
+        return;
+    }
+    let (mut cluster, dir) = (cluster("rendezvous"), Workdir::new());
+    // Retained messages arrive even if they precede the subscription.
+    let topics: BTreeSet<String> = (0..12).map(|number| format!("lab/{number}")).collect();
+    let address = cluster.address(3);
+    let line = format!("-h {} -p {} -t lab/# -F %t -C {}", address.ip(), address.port(), topics.len());
+    let subscriber = Process::start(&mut dir.program("mosquitto_sub", &line));
+    let messages = topics.iter().map(|topic| {
+        let mut message = qos1(topic, "21.5".to_owned());
+        message.retain = true;
+        message
+    });
+    let mut publisher = Client::connect(cluster.address(1), v5("sensor"));
+    publisher.publish_batches(1, messages).expect("the connection is open");
+    let received = subscriber.finish().assert_success().stdout;
+    assert_eq!(received.lines().map(str::to_owned).collect::<BTreeSet<_>>(), topics);
+    drop(publisher);
+    cluster.stop_all();
+}
+
+#[test]
+fn the_placement_policy_chooses_the_leaders_of_real_nodes() {
+    let mut cluster = cluster("lowest-leads");
+    let leaders = || (0..12).map(|number| cluster.leader_of(&format!("lab/{number}"))).collect::<Vec<u8>>();
+    poll_until(leaders, |leaders| leaders.iter().all(|leader| *leader == 1));
+    cluster.stop_all();
+}
