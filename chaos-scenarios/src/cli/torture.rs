@@ -1,0 +1,114 @@
+//! `chaos torture`.
+
+mod attach;
+
+use super::args::family;
+use super::file;
+use super::print::{print, store};
+use crate::check::trial::Ending;
+use crate::generate::families::ScenarioFamily;
+use crate::run::engines::Engine;
+use crate::run::engines::torture::attach::Cluster;
+use crate::run::engines::torture::report::{self, Run, Subject, plain_lines};
+use crate::run::engines::torture::{Recipe, torture as attempt, turn};
+use clap::Args;
+use indicatif::{ProgressBar, ProgressStyle};
+use std::path::Path;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+/// The default number of concurrent runs, which are mostly idle.
+const JOBS: usize = 6;
+
+#[derive(Args)]
+pub(crate) struct TortureArgs {
+    /// A built-in recipe (mosquitto, mosquitto-careful, nats-cluster, quorate-cluster, rabbitmq-cluster,
+    /// rmqtt, rmqtt-cluster, rmqtt-cluster-store, rumqttd), or a recipe file
+    recipe: String,
+    /// Only this scenario or file [default: all that apply to the broker, in rotation]
+    #[arg(long, value_name = "SCENARIO|FILE")]
+    scenario: Option<String>,
+    /// The number of seeds; each runs with and without its faults. On a running cluster, only failed seeds
+    /// run without
+    #[arg(long, value_name = "N", default_value_t = 16)]
+    seeds: u64,
+    /// The first seed
+    #[arg(long, value_name = "SEED", default_value_t = 0)]
+    from: u64,
+    /// Concurrent runs [default: 6; always 1 on a running cluster]
+    #[arg(long, value_name = "J")]
+    jobs: Option<u64>,
+    /// Inject faults into a running cluster without asking
+    #[arg(long)]
+    yes: bool,
+    /// Also write the report to FILE
+    #[arg(long, value_name = "FILE")]
+    markdown: Option<String>,
+    /// Also write the history of each run to a file in DIR
+    #[arg(long, value_name = "DIR")]
+    histories: Option<String>,
+}
+
+pub(crate) fn torture(args: &TortureArgs) -> Result<u8, String> {
+    let file = &args.recipe;
+    let (from, seeds) = (args.from, args.seeds);
+    let jobs = args.jobs.map_or(JOBS, |jobs| usize::try_from(jobs).unwrap_or(JOBS)).max(1);
+    let family = match &args.scenario {
+        // The recipe decides which parts of the file can run.
+        Some(path) if file::is_path(path) => Some(file::family(path, Engine::Des)?),
+        Some(name) => Some(family(name)?),
+        None => None,
+    };
+    if let Some(cluster) = Cluster::load(Path::new(file)).map_err(|error| plain_lines(&error))? {
+        let seeds = from..from.saturating_add(seeds);
+        return attach::torture(args, file, &cluster, family, seeds).map_err(|error| plain_lines(&error));
+    }
+    let recipe = Recipe::load(Path::new(file))?;
+    // Each seed twice: with its faults, and without any.
+    let runs: Vec<(&'static ScenarioFamily, u64, bool)> = (from..from.saturating_add(seeds))
+        .flat_map(|seed| {
+            [true, false].map(|faults| (family.unwrap_or_else(|| turn(&recipe, seed)), seed, faults))
+        })
+        .collect();
+    let bar = ProgressBar::new(runs.len() as u64);
+    bar.set_style(
+        ProgressStyle::with_template("{bar:40} {pos}/{len} runs, {eta} left")
+            .expect("the template is well formed"),
+    );
+    let (next, trials) = (AtomicUsize::new(0), Mutex::new(Vec::new()));
+    std::thread::scope(|scope| {
+        for _ in 0..jobs {
+            scope.spawn(|| {
+                while let Some((family, seed, faults)) = runs.get(next.fetch_add(1, Ordering::Relaxed)) {
+                    let trial = attempt(&recipe, family, *seed, *faults);
+                    if trial.is_err() {
+                        // Stop all runs: the same error would occur in each of them, or a signal has
+                        // interrupted the command.
+                        next.store(runs.len(), Ordering::Relaxed);
+                    }
+                    trials.lock().expect("no thread panicked").push((*seed, *faults, trial));
+                    bar.inc(1);
+                }
+            });
+        }
+    });
+    bar.finish_and_clear();
+    let mut trials = trials.into_inner().expect("no thread panicked");
+    trials.sort_by_key(|(seed, faults, _)| (*seed, !*faults));
+    let (name, about, version) = (&recipe.name, &recipe.about, recipe.version());
+    finish(args, &Subject { file, name, about, version, has_all_baselines: true }, &trials)
+}
+
+/// Writes the histories and the report, and returns the exit status.
+fn finish(args: &TortureArgs, subject: &Subject<'_>, trials: &[Run]) -> Result<u8, String> {
+    // One output that fails must not cost the others, because the runs cannot be repeated exactly.
+    let stored = args.histories.as_ref().map_or(Ok(()), |folder| {
+        report::store_histories(Path::new(folder), trials)
+            .map_err(|error| format!("cannot write to {folder}: {error}"))
+    });
+    let text = plain_lines(&report::markdown(subject, trials)?);
+    let written = store(args.markdown.as_deref(), || Ok(text.clone()));
+    stored.and(written).and(print(&text))?;
+    let worst = trials.iter().filter(|(_, faults, _)| *faults).filter_map(|(.., trial)| trial.as_ref().ok());
+    Ok(super::status(worst.map(|attempt| attempt.trial.ending()).min().unwrap_or(Ending::Holds)))
+}
