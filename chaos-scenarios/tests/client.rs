@@ -118,17 +118,62 @@ fn the_correct_client_passes() {
 }
 
 #[test]
-fn advice_does_not_fail_the_command() {
+fn lost_work_fails_the_command_but_advice_only_if_it_is_strict() {
     let Some(python) = PYTHON.as_deref() else { return };
     let schedule = "{ kind = 'cut-after', at = 'client PUBLISH' }, { kind = 'lose-session' }";
-    let cases =
-        [("no-reconnect", "Reconnect"), ("no-resubscribe", "Resubscribe"), ("qos-0", "ProtectMessages")];
-    let running = cases.map(|(mistake, _)| {
-        Chaos::start("--patience 2", Some(schedule), &[python, "-S", SAMPLE, "3.1.1", mistake])
+    let cases = [
+        ("no-reconnect", "", "Reconnect", "violated", 1),
+        ("no-resubscribe", "", "Resubscribe", "violated", 1),
+        ("qos-0", "", "ProtectMessages", "passed", 0),
+        ("qos-0", "--strict", "ProtectMessages", "passed", 1),
+    ];
+    let running = cases.map(|(mistake, options, ..)| {
+        Chaos::start(
+            &format!("--patience 2 {options}"),
+            Some(schedule),
+            &[python, "-S", SAMPLE, "3.1.1", mistake],
+        )
     });
-    for ((_, advice), (status, report, log)) in cases.into_iter().zip(running.map(Chaos::end)) {
+    for ((.., advice, outcome, expected), (status, report, log)) in
+        cases.into_iter().zip(running.map(Chaos::end))
+    {
         assert!(with_result(&report, "advised").contains(&advice), "{report:#}\n{log}");
-        assert_eq!(status, Some(0));
+        assert!(with_result(&report, outcome).contains(&"KeepWorking"), "{report:#}\n{log}");
+        assert_eq!(status, Some(expected));
+    }
+}
+
+#[test]
+fn a_supervised_program_may_exit_during_an_outage() {
+    let Some(python) = PYTHON.as_deref() else { return };
+    let schedule = Some("{ kind = 'outage', at = 'client PUBLISH' }");
+    let (status, report, log) =
+        Chaos::start("--restart", schedule, &[python, "-S", SAMPLE, "3.1.1", "no-reconnect"]).end();
+    assert!(status == Some(0) && report["longest_outage_ms"].as_u64() >= Some(12_000), "{report:#}\n{log}");
+}
+
+#[test]
+fn a_program_may_publish_and_exit_without_reading() {
+    let Some(python) = PYTHON.as_deref() else { return };
+    let packets = r"b'\x10\x0c\0\4MQTT\4\2\0\0\0\0' b'\x32\5\0\1t\0\1' b'\xe0\0'";
+    let code = format!("import socket; socket.create_connection(('{{host}}', {{port}})).send({packets})");
+    let (status, report, log) = Chaos::start("--seeds 2", None, &[python, "-S", "-c", &code]).end();
+    assert!(with_result(&report, "advised").contains(&"AwaitAcknowledgement"), "{report:#}\n{log}");
+    assert_eq!(status, Some(0));
+}
+
+#[test]
+fn a_setup_that_would_judge_nothing_is_an_error() {
+    let Some(python) = PYTHON.as_deref() else { return };
+    let cases = [
+        ("--sequence absent", "of --sequence"),
+        ("--stored true --deliver 21.5", "needs {seq}"),
+        ("--stored false", "the command of --stored failed"),
+        ("--cert /dev/null --key /dev/null", "/dev/null"),
+    ];
+    let running = cases.map(|(options, _)| Chaos::start(options, None, &[python, "-S", SAMPLE, "3.1.1"]));
+    for ((_, expected), (status, _, log)) in cases.into_iter().zip(running.map(Chaos::end)) {
+        assert!(status == Some(2) && log.contains(expected), "{log}");
     }
 }
 

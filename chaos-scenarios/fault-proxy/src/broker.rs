@@ -2,7 +2,9 @@
 //! credentials, and can publish to the client's subscriptions.
 
 use crate::connection::encode;
+use crate::payload::Payload;
 use crate::sockets::{self, Sockets};
+use crate::transport::Transport;
 use broker_core::auth::{Decision, Permissions};
 use broker_core::codec::packet::{Ack, Connect, Publish};
 use broker_core::codec::{Packet, QoS, ReasonCode, Version};
@@ -10,8 +12,7 @@ use broker_core::ids::{ConnId, NodeId, PacketId};
 use broker_core::time::{Duration, Instant, WallTime};
 use broker_core::wal::Recovered;
 use broker_core::{Broker, Durability, Input, Output, Setup};
-use bytes::Bytes;
-use std::collections::HashSet;
+use std::collections::HashMap;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::os::fd::AsFd as _;
@@ -34,7 +35,7 @@ pub(crate) struct BuiltInBroker {
 
 impl BuiltInBroker {
     /// With a `payload`, the broker publishes it to the filters of [`BuiltInBroker::deliver_to`].
-    pub(crate) fn start(payload: Option<Bytes>) -> Result<Self, String> {
+    pub(crate) fn start(payload: Option<Payload>) -> Result<Self, String> {
         let (listener, address) = sockets::listen((Ipv4Addr::LOCALHOST, 0).into())?;
         let (topics, receiver) = mpsc::channel();
         let thread = std::thread::Builder::new().spawn(move || serve(&listener, &receiver, payload.as_ref()));
@@ -63,7 +64,7 @@ struct Driver {
     now: Instant,
 }
 
-fn serve(listener: &TcpListener, new_topics: &Receiver<String>, payload: Option<&Bytes>) -> io::Result<()> {
+fn serve(listener: &TcpListener, new_topics: &Receiver<String>, payload: Option<&Payload>) -> io::Result<()> {
     let setup = Setup {
         node: NodeId(1),
         seed: 0,
@@ -80,7 +81,7 @@ fn serve(listener: &TcpListener, new_topics: &Receiver<String>, payload: Option<
     driver.input(Input::ClientOpened { conn: PUBLISHER, peer: String::new() });
     driver.send(&Packet::Connect(Box::new(Connect::new(Version::V3, "chaos-client-publisher"))));
     let (started, mut last_conn) = (std::time::Instant::now(), PUBLISHER.0);
-    let (mut topics, mut next_delivery) = (HashSet::new(), Instant::ZERO);
+    let (mut topics, mut next_delivery) = (HashMap::new(), Instant::ZERO);
     loop {
         let ready = driver.sockets.wait(&[listener.as_fd()])?;
         driver.now = Instant::ZERO + started.elapsed();
@@ -93,7 +94,7 @@ fn serve(listener: &TcpListener, new_topics: &Receiver<String>, payload: Option<
         }
         if ready.others[0]
             && let Ok((stream, peer)) = listener.accept()
-            && driver.sockets.insert(last_conn + 1, stream).is_ok()
+            && driver.sockets.insert(last_conn + 1, stream, Transport::default()).is_ok()
         {
             last_conn += 1;
             driver.input(Input::ClientOpened { conn: ConnId(last_conn), peer: peer.to_string() });
@@ -103,27 +104,31 @@ fn serve(listener: &TcpListener, new_topics: &Receiver<String>, payload: Option<
         }
         loop {
             match new_topics.try_recv() {
-                Ok(topic) => topics.extend((topics.len() < TOPICS_MAX).then_some(topic)),
+                Ok(topic) => {
+                    if let Some(payload) = payload.filter(|_| topics.len() < TOPICS_MAX) {
+                        topics.entry(topic).or_insert_with(|| payload.reserve());
+                    }
+                }
                 Err(TryRecvError::Empty) => break,
                 Err(TryRecvError::Disconnected) => return Ok(()),
             }
         }
         if let Some(payload) = payload.filter(|_| driver.now >= next_delivery) {
             next_delivery = driver.now + DELIVERY_INTERVAL;
-            topics.iter().for_each(|topic| driver.publish(topic, payload));
+            topics.iter_mut().for_each(|(topic, number)| driver.publish(topic, payload, number));
         }
     }
 }
 
 impl Driver {
     /// Publishes one message with QoS 1, and one with QoS 2.
-    fn publish(&mut self, topic: &str, payload: &Bytes) {
+    fn publish(&mut self, topic: &str, payload: &Payload, number: &mut u64) {
         let id = PacketId::new(1).expect("1 is not 0");
         for qos in [QoS::AtLeastOnce, QoS::ExactlyOnce] {
             self.send(&Packet::Publish(Publish {
                 qos,
                 id: Some(id),
-                ..Publish::new(topic, payload.clone())
+                ..Publish::new(topic, payload.take(number))
             }));
         }
         self.send(&Packet::PubRel(Ack::new(id, ReasonCode::Success)));

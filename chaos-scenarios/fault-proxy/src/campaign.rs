@@ -1,144 +1,48 @@
-//! Runs many schedules, keeps the simplest finding of each check, and shrinks the violations.
+//! Runs many schedules, confirms the findings that rest on time, and shrinks the violations.
 
-use crate::checks::{Check, Finding};
-use crate::generate::Profile;
-use crate::history::{Event, Record};
-use crate::monitor::is_accepted;
+use crate::checks::Check;
+use crate::history::{Event, Record, Timing};
 use crate::observer::Observer;
+use crate::outcomes::Baseline;
+use crate::plan::{OBSERVATION, Plan};
+use crate::program;
+use crate::progress::Progress;
 use crate::run::{Endpoint, Run, Setup};
-use crate::schedule::{Fault, Kind, Side, Step};
+use crate::schedule::Fault;
+use crate::summary::{Example, Summary};
 use broker_core::codec::Packet;
-use quorate_common::escape;
+use quorate_common::duration;
 use sans_io_sim::search::{Budget, Reducer, Tried, in_order};
-use std::collections::HashMap;
+use std::collections::HashSet;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 /// The budget for shrinking one violation, in runs.
 const SHRINK_BUDGET: Budget = Budget { events: 40, in_vain: 20 };
-/// Shrinking starts from the first of this many schedules that fails again, because a schedule may have hit
-/// the critical moment by chance.
-const CANDIDATES_MAX: usize = 4;
 /// Shrinking starts no run after this time, or after half the time of the search if that is longer.
 const SHRINK_TIME: Duration = Duration::from_secs(30);
 /// The time for somebody to switch on a device, or for a busy host to start several copies of a program.
 const START_TIME: Duration = Duration::from_secs(300);
 /// The start time of a client that has probably failed if it takes longer.
 const START_TIME_SHORT: Duration = Duration::from_secs(35);
-/// The part of the program's output that an error message shows.
-const OUTPUT_LINES: usize = 10;
-const OUTPUT_COLUMNS: usize = 200;
 
-/// A finding with the run that shows it.
-#[derive(Clone)]
-pub(crate) struct Example {
-    pub(crate) run: Arc<Run>,
-    pub(crate) finding: Finding,
-    /// The faults that began before the finding.
-    pub(crate) schedule: Vec<Fault>,
-    /// Whether the finding failed to recur in all reruns.
-    pub(crate) is_rare: bool,
-}
-
-impl Example {
-    fn of(run: &Arc<Run>, check: Check) -> Option<Self> {
-        let finding = run.results.findings.get(&check)?.clone();
-        let schedule = run.faults_before(*finding.evidence.last()?);
-        Some(Example { run: run.clone(), finding, schedule, is_rare: false })
-    }
-
-    /// A schedule that cuts at the last packet of the evidence from an earlier connection, and keeps the
-    /// faults of the reconnect. Unlike a cut at an unrelated packet, it does not depend on timing.
-    fn aimed_schedule(&self) -> Option<Vec<Fault>> {
-        let cut = self.schedule.iter().rposition(|fault| !fault.at.is_handshake())?;
-        let mut records = self.finding.evidence.iter().rev().map(|index| &self.run.history[*index]);
-        let last = records.next()?;
-        let packet = records.find(|record| record.conn != last.conn)?.packet()?;
-        let aimed = Fault::new(Kind::CutAfter, Step(Side::Client, packet.packet_type()));
-        Some([&[aimed], &self.schedule[cut + 1..]].concat())
-    }
-}
-
-/// The results of one check in all runs.
-#[derive(Clone, Default)]
-pub(crate) struct Tally {
-    pub(crate) cases: u64,
-    pub(crate) failed_runs: u64,
-    /// The finding with the fewest faults.
-    pub(crate) example: Option<Example>,
-    /// The shortest schedules with a finding.
-    candidates: Vec<Vec<Fault>>,
-}
-
+/// The longest observation without faults, and the checks whose findings have been confirmed.
 #[derive(Default)]
-pub(crate) struct Summary {
-    pub(crate) runs: u64,
-    pub(crate) connections: u64,
-    pub(crate) faults_planned: u64,
-    /// The number of injected faults of each kind.
-    pub(crate) faults: HashMap<String, u64>,
-    /// The client's highest protocol level.
-    pub(crate) level: u8,
-    pub(crate) checks: HashMap<Check, Tally>,
-    /// The first warning about a run that was not fully judged.
-    pub(crate) warning: Option<String>,
-    /// The reason why the campaign stopped early.
-    pub(crate) error: Option<String>,
-}
-
-impl Summary {
-    pub(crate) fn violations(&self) -> Vec<(Check, Example)> {
-        let invariants = self.checks.iter().filter(|(check, _)| check.is_invariant());
-        invariants.filter_map(|(check, tally)| Some((*check, tally.example.clone()?))).collect()
-    }
-
-    /// Adds a run, and returns a line for each invariant that it is the first to violate.
-    fn add(&mut self, schedule: &[Fault], run: &Arc<Run>) -> Vec<String> {
-        self.runs += 1;
-        self.faults_planned += schedule.len() as u64;
-        for record in &run.history {
-            match &record.event {
-                Event::Opened { .. } => self.connections += 1,
-                Event::Sent { level, .. } => self.level = self.level.max(*level),
-                Event::Fault(fault) => *self.faults.entry(fault.kind.to_string()).or_default() += 1,
-                Event::Unsupported(why) => _ = self.warning.get_or_insert_with(|| why.clone()),
-                _ => {}
-            }
-        }
-        if run.is_truncated {
-            self.warning.get_or_insert_with(|| "a run ended at its size limit; publish less".to_owned());
-        }
-        let mut lines = Vec::new();
-        for (check, cases) in &run.results.cases {
-            let tally = self.checks.entry(*check).or_default();
-            tally.cases += cases;
-            let Some(example) = Example::of(run, *check) else { continue };
-            tally.failed_runs += 1;
-            if tally.failed_runs == 1 && check.is_invariant() {
-                lines.push(format!("found {check:?}: {}", example.finding.message));
-            }
-            tally.candidates.push(example.schedule.clone());
-            // A half-open connection takes long to run.
-            tally
-                .candidates
-                .sort_by_key(|it| (it.len(), it.iter().any(|fault| fault.kind == Kind::HalfOpen)));
-            tally.candidates.truncate(CANDIDATES_MAX);
-            if tally.example.as_ref().is_none_or(|known| example.schedule.len() < known.schedule.len()) {
-                tally.example = Some(example);
-            }
-        }
-        lines
-    }
+struct Reference {
+    baseline: Baseline,
+    confirmed: HashSet<Check>,
 }
 
 pub(crate) struct Campaign<'a> {
     observer: &'a dyn Observer,
-    setup: Setup,
-    jobs: usize,
+    pub(crate) setup: Setup,
+    pub(crate) jobs: usize,
     started: Instant,
     /// The endpoint that all runs of a device share.
     device: Option<Mutex<Endpoint>>,
     summary: Mutex<Summary>,
+    reference: Mutex<Reference>,
+    progress: Mutex<Progress>,
 }
 
 impl<'a> Campaign<'a> {
@@ -154,6 +58,8 @@ impl<'a> Campaign<'a> {
             started: Instant::now(),
             device: device.map(Mutex::new),
             summary: Mutex::default(),
+            reference: Mutex::default(),
+            progress: Mutex::default(),
         })
     }
 
@@ -161,45 +67,114 @@ impl<'a> Campaign<'a> {
         self.summary.lock().expect("no thread panicked")
     }
 
-    /// Runs `schedule` as the first run, in which the client must get a connection. Returns its traffic.
-    pub(crate) fn first_run(&self, schedule: &[Fault]) -> Result<Profile, String> {
-        let run = self.run(schedule, None)?;
-        let history = &run.history;
-        let has_begun =
-            |record: &Record| is_accepted(history, record) || matches!(record.event, Event::Fault(_));
-        if !history.iter().any(has_begun) && !run.results.has_violation() && self.observer.goes_on() {
-            return Err(self.explain_missing_connection(&run));
+    fn reference(&self) -> MutexGuard<'_, Reference> {
+        self.reference.lock().expect("no thread panicked")
+    }
+
+    fn progress(&self) -> MutexGuard<'_, Progress> {
+        self.progress.lock().expect("no thread panicked")
+    }
+
+    pub(crate) fn describe_progress(&self) -> String {
+        self.progress().describe(self.started.elapsed())
+    }
+
+    /// The user's timeouts, or else those that suit the client's period.
+    pub(crate) fn timing(&self) -> Timing {
+        let timing = self.setup.timing;
+        if timing.long_timeout == timing.timeout {
+            return timing;
         }
+        let timeout = self.reference().baseline.timeout(timing.timeout);
+        Timing { timeout, long_timeout: timing.long_timeout.max(timeout), ..timing }
+    }
+
+    /// Learns the baseline from a run without faults, in which the client must get a connection. The run's
+    /// findings count only with `is_judged`.
+    pub(crate) fn observe(&self, is_judged: bool) -> Result<Arc<Run>, String> {
+        *self.progress() = Progress::phase("observing the client's period and keep-alive without faults");
+        let plan = Plan::new(Vec::new(), self.setup.timing);
+        let run = Arc::new(if is_judged { self.confirmed_run(&plan)? } else { self.run(&plan)? });
+        if self.observer.goes_on() {
+            self.check_setup(&run)?;
+        }
+        self.reference().baseline = run.work.clone();
+        let mut summary = self.summary();
+        summary.work = Some(run.work.describe());
+        if is_judged {
+            summary.add(&[], &run).iter().for_each(|line| self.observer.note(line));
+        }
+        Ok(run)
+    }
+
+    /// Fails if the first run shows that the test would judge nothing.
+    fn check_setup(&self, run: &Run) -> Result<(), String> {
+        let history = &run.history;
+        let is_refusal =
+            |it: &Record| matches!(it.packet(), Some(Packet::ConnAck(it)) if it.reason.is_error());
+        let is_publish = |it: &Record| matches!(it.packet(), Some(Packet::Publish(_)));
+        // A client may publish and leave without waiting for CONNACK.
+        let has_begun = history.iter().any(|it| it.is_accepted(history))
+            || history.iter().any(is_publish) && !history.iter().any(is_refusal);
+        let violates = |is_outcome| {
+            run.results.findings.keys().any(|it| it.is_invariant() && it.is_outcome() == is_outcome)
+        };
+        if violates(false) || has_begun && violates(true) {
+            Ok(())
+        } else if !has_begun {
+            Err(self.explain_missing_connection(run))
+        } else if let Some(field) = self.setup.sequence.as_ref().filter(|_| !run.has_numbers) {
+            Err(format!("no message of the client has a whole number in the field {field:?} of --sequence"))
+        } else if self.setup.stored.is_some()
+            && run
+                .history
+                .iter()
+                .all(|it| !matches!(it.forwarded_to_client(history), Some((_, Packet::Publish(_)))))
+        {
+            Err("--stored needs a client that subscribes, but no message was delivered".to_owned())
+        } else {
+            Ok(())
+        }
+    }
+
+    pub(crate) fn replay(&self, schedule: &[Fault]) {
+        *self.progress() = Progress::phase("replaying the schedule");
+        let Some(run) = self.later_run(&Plan::new(schedule.to_vec(), self.timing())) else { return };
         let mut summary = self.summary();
         summary.add(schedule, &run);
-        if let Some(fault) = schedule.get(run.faults_before(history.len()).len()) {
+        if let Some(fault) = schedule.get(run.faults_before(run.history.len()).len()) {
             let version = if fault.kind.needs_version_5() { " in MQTT 5.0" } else { "" };
             let warning =
                 format!("the fault `{fault}` was not injected, because its packet did not occur{version}");
             summary.warning.get_or_insert(warning);
         }
-        Ok(Profile::of(history))
     }
 
-    /// Runs `schedules`. With `until_failure`, starts no further schedule after a violation.
-    pub(crate) fn search(&self, schedules: &[Vec<Fault>], until_failure: bool) {
-        self.observer.on_search_start(schedules.len() as u64);
+    /// Runs `plans`. With `until_failure`, starts no further run after a violation.
+    pub(crate) fn search(&self, plans: &[Plan], keep_alive: Duration, until_failure: bool) {
+        let progress = Progress::search(plans, self.jobs, self.reference().baseline.period(), keep_alive);
+        let (count, jobs, time) = (plans.len(), self.jobs, progress.remaining(self.started.elapsed()));
+        self.observer.note(&format!("running {count} schedules, {jobs} at a time, in about {time}"));
+        *self.progress() = progress;
         let goes_on = || self.goes_on() && (!until_failure || self.summary().violations().is_empty());
-        let perform = |schedule: &Vec<Fault>| {
-            let Some(run) = self.later_run(schedule, None) else { return };
-            let lines = self.summary().add(schedule, &run);
+        let perform = |&(index, plan): &(usize, &Plan)| {
+            self.progress().on_start(index, self.started.elapsed());
+            let Some(run) = self.later_run(&Plan { until_failure, ..plan.clone() }) else { return };
+            let lines = self.summary().add(&plan.schedule, &run);
             lines.iter().for_each(|line| self.observer.note(line));
-            self.observer.on_schedule_end();
+            self.progress().on_end(index, self.started.elapsed());
         };
-        in_order(schedules, self.jobs, perform, goes_on, |()| false, |()| {});
-        self.observer.on_search_end();
+        in_order(&Vec::from_iter(plans.iter().enumerate()), jobs, perform, goes_on, |()| false, |()| {});
     }
 
     /// Removes the faults that each violation does not need.
     pub(crate) fn shrink(&self) {
         let violations = self.summary().violations();
         let jobs = (self.jobs / violations.len().max(1)).max(1);
-        let deadline = Instant::now() + SHRINK_TIME.max(self.started.elapsed() / 2);
+        let time = SHRINK_TIME.max(self.started.elapsed() / 2);
+        let (deadline, end) =
+            (Instant::now() + time, duration::format((self.started.elapsed() + time).as_secs()));
+        *self.progress() = Progress::phase(&format!("shrinking; its last run starts by {end}"));
         let shrink = |(check, example): &(Check, Example)| {
             let example = self.shrink_one(*check, example.clone(), jobs, deadline);
             self.summary().checks.entry(*check).or_default().example = Some(example);
@@ -208,17 +183,22 @@ impl<'a> Campaign<'a> {
     }
 
     fn shrink_one(&self, check: Check, example: Example, jobs: usize, deadline: Instant) -> Example {
-        if example.schedule.is_empty() {
+        // A run with a failed outcome lasts a whole timeout, and a single fault is simple enough.
+        if example.schedule.len() <= usize::from(check.is_outcome()) {
             return example;
         }
         self.observer.note(&format!("shrinking the schedule for {check:?}"));
+        let timing = self.timing().without_long_waits();
         let attempt = |schedule: &Vec<Fault>| {
+            let plan = Plan { target: Some(check), ..Plan::new(schedule.clone(), timing) };
             // The first run has tried the empty schedule.
-            let run = if schedule.is_empty() { None } else { self.later_run(schedule, Some(check)) };
+            let run = if schedule.is_empty() { None } else { self.later_run(&plan) };
             Tried { events: 1, fails: run.and_then(|run| Example::of(&run, check)) }
         };
         let goes_on = || self.goes_on() && Instant::now() < deadline;
-        let (schedule, mut candidates) = (example.schedule.clone(), Vec::from_iter(example.aimed_schedule()));
+        let first_break = example.schedule.iter().find(|it| it.kind.breaks_connection()).map(|it| vec![*it]);
+        let guess = if check.is_outcome() { first_break } else { example.aimed_schedule() };
+        let (schedule, mut candidates) = (example.schedule.clone(), Vec::from_iter(guess));
         let mut reducer = Reducer::new(schedule, example, 1, SHRINK_BUDGET, jobs, |case, _| case, &attempt);
         reducer.goes_on = &goes_on;
         candidates.extend_from_slice(&self.summary().checks[&check].candidates);
@@ -240,39 +220,93 @@ impl<'a> Campaign<'a> {
     }
 
     /// Runs a schedule. An error stops the campaign, but keeps its results.
-    fn later_run(&self, schedule: &[Fault], target: Option<Check>) -> Option<Arc<Run>> {
-        let run = self.run(schedule, target).and_then(|run| {
+    fn later_run(&self, plan: &Plan) -> Option<Arc<Run>> {
+        let baseline = plan.target.is_none_or(Check::is_outcome).then(|| self.reference().baseline.clone());
+        let run = self.confirmed_run(&Plan { baseline, ..plan.clone() }).and_then(|run| {
             let has_connected = run.history.iter().any(|record| matches!(record.event, Event::Opened { .. }));
             match has_connected || !self.observer.goes_on() {
-                true => Ok(run),
+                true => Ok(Arc::new(run)),
                 false => Err(self.explain_missing_connection(&run)),
             }
         });
         run.map_err(|error| _ = self.summary().error.get_or_insert(error)).ok()
     }
 
-    fn run(&self, schedule: &[Fault], target: Option<Check>) -> Result<Arc<Run>, String> {
-        // A program that has never connected probably has a wrong address, and a known device is running.
-        let is_first = self.summary().runs == 0;
-        let start_time = if is_first == self.device.is_some() { START_TIME } else { START_TIME_SHORT };
-        let once = |target| {
-            let run = |endpoint: &mut Endpoint| {
-                endpoint.run(&self.setup, schedule, target, start_time, self.observer)
-            };
-            match &self.device {
-                Some(endpoint) => run(&mut endpoint.lock().expect("no thread panicked")),
-                None => run(&mut Endpoint::open(&self.setup)?),
-            }
-        };
-        let mut run = once(target)?;
-        // The host may have paused the client, so a silence counts only if it recurs.
-        let is_silent = |run: &Run| run.results.findings.contains_key(&Check::KeepAlive);
-        if is_silent(&run) && !is_silent(&once(Some(Check::KeepAlive))?) {
-            run.results.findings.remove(&Check::KeepAlive);
-            let warning = "the client once exceeded its keep-alive, but not in a repetition of that schedule";
-            self.summary().warning.get_or_insert_with(|| warning.to_owned());
+    /// Runs `plan`, and keeps only the findings that neither the host nor a short baseline explains.
+    fn confirmed_run(&self, plan: &Plan) -> Result<Run, String> {
+        let (mut run, mut plan) = (self.run(plan)?, plan.clone());
+        if let Some(baseline) = self.corrected_baseline(&plan, &run)? {
+            plan.baseline = Some(baseline);
+            run = self.run(&plan)?;
         }
-        Ok(Arc::new(run))
+        // The host may have paused the client, so these findings count only if they recur.
+        for (check, what) in
+            [(Check::KeepAlive, "exceeded its keep-alive"), (Check::KeepRate, "changed its rate")]
+        {
+            if !run.results.findings.contains_key(&check) || self.reference().confirmed.contains(&check) {
+                continue;
+            }
+            let baseline = check.is_outcome().then(|| self.reference().baseline.clone());
+            if self
+                .run(&Plan { target: Some(check), baseline, ..plan.clone() })?
+                .results
+                .findings
+                .contains_key(&check)
+            {
+                self.reference().confirmed.insert(check);
+            } else {
+                run.results.withdraw(check);
+                let warning = format!("the client once {what}, but not in a repetition of that schedule");
+                self.summary().warning.get_or_insert(warning);
+            }
+        }
+        Ok(run)
+    }
+
+    /// After a failed recovery, observes the program for as long without faults. Returns the new baseline if
+    /// some of its work ends by itself. A device cannot be observed again, because it keeps its failure.
+    fn corrected_baseline(&self, plan: &Plan, run: &Run) -> Result<Option<Baseline>, String> {
+        let failed = [Check::KeepWorking, Check::KeepRate]
+            .into_iter()
+            .find(|it| run.results.findings.contains_key(it));
+        let (Some(check), Some(assumed), Some(used), None) =
+            (failed, run.results.assumed_duration, &plan.baseline, &self.device)
+        else {
+            return Ok(None);
+        };
+        // Other runs wait for this observation, and then share it.
+        let mut reference = self.reference();
+        let observation = assumed + OBSERVATION + used.period() * 5;
+        let is_known = reference.baseline.is_finite || reference.baseline.duration >= observation;
+        if !is_known && !reference.confirmed.contains(&check) {
+            let control =
+                self.run(&Plan { observation, ..Plan::new(Vec::new(), plan.timing.without_long_waits()) })?;
+            // A violation or an interruption ends a run early.
+            if self.observer.goes_on() && !control.results.has_violation() {
+                reference.baseline = control.work;
+            }
+        }
+        if reference.baseline.does_less_than(used) {
+            let warning = format!(
+                "some work ends even without faults; later, the client {}",
+                reference.baseline.describe()
+            );
+            self.summary().warning.get_or_insert(warning);
+            return Ok(Some(reference.baseline.clone()));
+        }
+        reference.confirmed.extend((check == Check::KeepWorking).then_some(check));
+        Ok(None)
+    }
+
+    fn run(&self, plan: &Plan) -> Result<Run, String> {
+        // A program that has never connected probably has a wrong address, and a known device is running.
+        let is_first = self.summary().work.is_none();
+        let start_time = if is_first == self.device.is_some() { START_TIME } else { START_TIME_SHORT };
+        let run = |endpoint: &mut Endpoint| endpoint.run(&self.setup, plan, start_time, self.observer);
+        match &self.device {
+            Some(endpoint) => run(&mut endpoint.lock().expect("no thread panicked")),
+            None => run(&mut Endpoint::open(&self.setup)?),
+        }
     }
 
     fn explain_missing_connection(&self, run: &Run) -> String {
@@ -285,7 +319,7 @@ impl<'a> Campaign<'a> {
         });
         let exit = run.history.iter().find(|record| matches!(record.event, Event::Exited { .. }));
         let has_opened = run.history.iter().any(|record| matches!(record.event, Event::Opened { .. }));
-        let mut text = match refusal {
+        let text = match refusal {
             Some(refusal) => refusal,
             None if has_opened => {
                 "the client opened a connection, but CONNECT or CONNACK did not follow".to_owned()
@@ -303,11 +337,6 @@ impl<'a> Campaign<'a> {
                 )
             ),
         };
-        let lines: Vec<&str> = run.output.lines().collect();
-        for line in &lines[lines.len().saturating_sub(OUTPUT_LINES)..] {
-            let line = escape::plain(line);
-            text += &format!("\n  | {}", console::truncate_str(&line, OUTPUT_COLUMNS, "..."));
-        }
-        text
+        text + &program::excerpt(&run.output)
     }
 }

@@ -1,10 +1,17 @@
-//! The catalogue of invariants and advice, and the results of one run.
+//! The catalogue of outcomes, protocol invariants and advice, and the results of one run.
 
 use std::collections::HashMap;
+use std::time::Duration;
 
 /// An invariant or a piece of advice. `Debug` gives its name in reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Check {
+    KeepWorking,
+    KeepRate,
+    RestoreStatus,
+    UniqueClientId,
+    PublishEveryReading,
+    StoreEveryMessage,
     WellFormed,
     ResendUnacknowledged,
     ResendInOrder,
@@ -23,11 +30,12 @@ pub(crate) enum Check {
     Resubscribe,
     FollowRedirect,
     ProtectMessages,
+    AwaitAcknowledgement,
 }
 
 pub(crate) struct Entry {
     pub(crate) check: Check,
-    /// The clauses in MQTT 3.1.1 and 5.0. Advice has none, and some invariants exist only in 5.0.
+    /// The clauses in MQTT 3.1.1 and 5.0. Outcomes and advice have none. Some exist only in 5.0.
     pub(crate) clauses: [&'static str; 2],
     /// The precondition of a judged case.
     pub(crate) needs: &'static str,
@@ -37,7 +45,43 @@ pub(crate) struct Entry {
 
 const RESUMED: &str = "QoS 1 or 2 and a persistent session";
 
-pub(crate) const CATALOGUE: [Entry; 18] = [
+pub(crate) const CATALOGUE: [Entry; 25] = [
+    Entry {
+        check: Check::KeepWorking,
+        clauses: ["", ""],
+        needs: "a fault",
+        change: "catch network errors, retry for ever, and subscribe and publish after each reconnect",
+    },
+    Entry {
+        check: Check::KeepRate,
+        clauses: ["", ""],
+        needs: "periodic messages, and a recovery",
+        change: "create clients, timers and threads once, and not for each connection",
+    },
+    Entry {
+        check: Check::RestoreStatus,
+        clauses: ["", ""],
+        needs: "a retained will on a topic that the client also publishes",
+        change: "publish the retained status after every CONNACK",
+    },
+    Entry {
+        check: Check::UniqueClientId,
+        clauses: ["", ""],
+        needs: "an accepted connection",
+        change: "give each connection its own identifier, and stop a client before replacing it",
+    },
+    Entry {
+        check: Check::PublishEveryReading,
+        clauses: ["", ""],
+        needs: "--sequence",
+        change: "use one counter and QoS 1, and keep each reading until it is acknowledged",
+    },
+    Entry {
+        check: Check::StoreEveryMessage,
+        clauses: ["", ""],
+        needs: "--stored",
+        change: "commit before acknowledging; use QoS 1, a fixed identifier and a persistent session",
+    },
     Entry {
         check: Check::WellFormed,
         clauses: ["sections 2 and 3", "sections 2 and 3"],
@@ -132,7 +176,7 @@ pub(crate) const CATALOGUE: [Entry; 18] = [
         check: Check::Resubscribe,
         clauses: ["", ""],
         needs: "a subscription and a lost session",
-        change: "subscribe after every CONNACK without Session Present",
+        change: "subscribe after every CONNACK, unless the session is present and has had its SUBACK",
     },
     Entry {
         check: Check::FollowRedirect,
@@ -146,6 +190,12 @@ pub(crate) const CATALOGUE: [Entry; 18] = [
         needs: "a message or a subscription",
         change: "use QoS 1 or 2, a fixed client identifier, no clean start, and (5.0) a session expiry",
     },
+    Entry {
+        check: Check::AwaitAcknowledgement,
+        clauses: ["", ""],
+        needs: "QoS 1 or 2, and a program that disconnects or exits",
+        change: "wait for PUBACK or PUBCOMP, and exit with an error if it does not come",
+    },
 ];
 
 impl Check {
@@ -153,8 +203,13 @@ impl Check {
         &CATALOGUE[self as usize]
     }
 
+    /// Whether this invariant is about the client's work, and not about the protocol.
+    pub(crate) fn is_outcome(self) -> bool {
+        (self as usize) < Check::WellFormed as usize
+    }
+
     pub(crate) fn is_invariant(self) -> bool {
-        !self.entry().clauses[1].is_empty()
+        self.is_outcome() || !self.entry().clauses[1].is_empty()
     }
 }
 
@@ -173,6 +228,10 @@ pub(crate) struct Results {
     pub(crate) cases: HashMap<Check, u64>,
     /// The first finding of each check.
     pub(crate) findings: HashMap<Check, Finding>,
+    /// The longest time from a broken connection until the client's work had resumed.
+    pub(crate) outage_max: Option<Duration>,
+    /// A failed recovery assumes that the client would have worked for longer than this without faults.
+    pub(crate) assumed_duration: Option<Duration>,
 }
 
 impl Results {
@@ -190,6 +249,13 @@ impl Results {
         match violation {
             Some(message) => self.fail(check, evidence, message),
             None => self.pass(check),
+        }
+    }
+
+    /// Removes a finding, so that the run neither fails nor passes `check`.
+    pub(crate) fn withdraw(&mut self, check: Check) {
+        if self.findings.remove(&check).is_some() {
+            self.cases.remove(&check);
         }
     }
 

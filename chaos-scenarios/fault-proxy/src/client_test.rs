@@ -1,12 +1,21 @@
 //! The whole test of a client: a run without faults, the search, the shrinking and the report.
 
 use crate::campaign::Campaign;
+use crate::generate::Profile;
 use crate::observer::Observer;
+use crate::payload::Payload;
+use crate::plan::Plan;
 use crate::report;
 use crate::run::Setup;
 use crate::schedule::{self, Fault, Kind};
 use quorate_common::escape;
 use std::path::PathBuf;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::Duration;
+
+/// A shorter campaign omits the `outage`, which would take most of its time.
+const OUTAGE_SEEDS_MIN: u64 = 8;
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The schedules to run, and the place for the findings.
 pub struct Options {
@@ -18,6 +27,8 @@ pub struct Options {
     pub replay: Option<PathBuf>,
     /// Whether to start no further schedule after a violation.
     pub until_failure: bool,
+    /// Whether advice fails the test too.
+    pub strict: bool,
     /// Whether faults may discard the client's session in an external broker.
     pub allow_session_loss: bool,
     /// The number of concurrent runs. With a fixed address or an external broker, there is only one.
@@ -31,7 +42,7 @@ pub struct Options {
 pub enum Verdict {
     /// No invariant is violated.
     Passed,
-    /// An invariant is violated.
+    /// An invariant is violated, or a strict test gives advice.
     Violated,
     /// An error ended the test before any violation.
     Incomplete,
@@ -61,7 +72,7 @@ impl ClientTest {
     /// Loads the schedule to replay, and creates the folder for the findings.
     ///
     /// # Errors
-    /// If either fails, or if the schedule would discard a session without permission.
+    /// If either fails, or if the schedule or the payload does not suit the setup.
     pub fn new(setup: Setup, options: Options) -> Result<Self, String> {
         let may_lose_session = setup.broker.is_empty() || options.allow_session_loss;
         let replay = options.replay.as_deref().map(schedule::load).transpose()?;
@@ -69,6 +80,12 @@ impl ClientTest {
             return Err(
                 "the schedule discards the client's session in --broker; add --allow-session-loss".to_owned()
             );
+        }
+        if setup.command.is_empty() && replay.iter().flatten().any(|fault| fault.kind == Kind::Kill) {
+            return Err("the schedule kills the client, so it needs a program after `--`".to_owned());
+        }
+        if setup.stored.is_some() && !setup.payload.as_ref().is_some_and(Payload::is_numbered) {
+            return Err("--stored needs {seq} in the payload of --deliver".to_owned());
         }
         let out = &options.out;
         std::fs::create_dir_all(out)
@@ -82,27 +99,32 @@ impl ClientTest {
     /// If the client gets no connection in the first run, or a finding cannot be written.
     pub fn run(self, observer: &dyn Observer) -> Result<Report, String> {
         let ClientTest { setup, options, replay, may_lose_session } = self;
-        let Options { from, seeds, until_failure, jobs, out, .. } = options;
+        let out = &options.out;
         // Copies of a program would compete for a fixed port, or for their client identifier in one broker.
         let is_exclusive = setup.listen.is_some() || !setup.broker.is_empty();
-        let jobs = if is_exclusive { 1 } else { jobs };
+        let jobs = if is_exclusive { 1 } else { options.jobs };
         let campaign = Campaign::new(setup, jobs, observer)?;
-        if let Some(schedule) = replay {
-            campaign.first_run(&schedule)?;
-        } else {
-            observer.note("observing the client without faults");
-            let profile = campaign.first_run(&[])?;
-            let mut schedules: Vec<_> =
-                (0..seeds).map(|n| profile.schedule(from.wrapping_add(n), may_lose_session)).collect();
-            schedules.extend(profile.limit_schedules());
-            observer.note(&format!("running {} schedules, {jobs} at a time", schedules.len()));
-            campaign.search(&schedules, until_failure);
-            campaign.shrink();
-        }
+        std::thread::scope(|scope| {
+            let (_running, ended) = mpsc::channel::<()>();
+            let campaign = &campaign;
+            scope.spawn(move || {
+                while ended.recv_timeout(PROGRESS_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+                    observer.on_progress(&campaign.describe_progress());
+                }
+            });
+            match replay {
+                Some(schedule) if schedule.is_empty() => campaign.observe(true).map(drop),
+                Some(schedule) => campaign.observe(false).map(|_| campaign.replay(&schedule)),
+                None => search(campaign, &options, may_lose_session, observer),
+            }
+        })?;
 
         let mut summary = campaign.summary();
         let verdict = match &summary.error {
             _ if !summary.violations().is_empty() => Verdict::Violated,
+            _ if options.strict && summary.checks.values().any(|it| it.example.is_some()) => {
+                Verdict::Violated
+            }
             Some(_) => Verdict::Incomplete,
             None if !observer.goes_on() => Verdict::Interrupted,
             None => Verdict::Passed,
@@ -110,8 +132,43 @@ impl ClientTest {
         if !observer.goes_on() {
             summary.error.get_or_insert_with(|| "interrupted".to_owned());
         }
-        let report = report::store(&summary, &out)?;
+        let report = report::store(&summary, out)?;
         let json = format!("{}\n", escape::escape_json(&report.to_string()));
-        Ok(Report { verdict, json, text: report::text(&report, &out) })
+        Ok(Report { verdict, json, text: report::text(&report, out) })
     }
+}
+
+/// Observes the client, runs the schedules that suit it, and shrinks the violations.
+fn search(
+    campaign: &Campaign<'_>,
+    options: &Options,
+    may_lose_session: bool,
+    observer: &dyn Observer,
+) -> Result<(), String> {
+    observer.note("observing the client without faults");
+    let first = campaign.observe(true)?;
+    observer.note(&format!("the client {}", first.work.describe()));
+    let (mut profile, long) = (Profile::of(&first.history), campaign.timing());
+    let timing = long.without_long_waits();
+    profile.omit_late_pings(timing);
+
+    let mut schedules = Vec::new();
+    if campaign.setup.stored.is_some() && !campaign.setup.command.is_empty() {
+        schedules.extend(profile.kill_schedules());
+    }
+    schedules
+        .extend((0..options.seeds).map(|n| profile.schedule(options.from.wrapping_add(n), may_lose_session)));
+    schedules.extend(profile.limit_schedules());
+    schedules.extend((options.seeds >= OUTAGE_SEEDS_MIN).then(|| profile.single_fault(Kind::Outage)));
+    let mut plans: Vec<Plan> = schedules.into_iter().map(|schedule| Plan::new(schedule, timing)).collect();
+    // Only one run waits for a long keep-alive. It starts with the first runs, unless it would hold them up.
+    if long.detection_time(profile.keep_alive) != timing.detection_time(profile.keep_alive)
+        && !first.work.is_finite
+    {
+        let position = if campaign.jobs == 1 || options.until_failure { plans.len() } else { 0 };
+        plans.insert(position, Plan::new(profile.single_fault(Kind::HalfOpen), long));
+    }
+    campaign.search(&plans, profile.keep_alive, options.until_failure);
+    campaign.shrink();
+    Ok(())
 }

@@ -1,10 +1,11 @@
 //! Generates schedules that aim at the packets which the client used in a run without faults.
 
-use crate::history::{Event, Record};
+use crate::history::{Event, Record, Timing};
 use crate::schedule::{Fault, Kind, Side, Step};
 use broker_core::codec::{Packet, PacketType, QoS};
 use sans_io_sim::Rng;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 /// The ways to break a connection, repeated by their weight.
 const BREAKS: [Kind; 8] = [
@@ -39,6 +40,8 @@ pub(crate) struct Profile {
     counts: BTreeMap<Step, u64>,
     /// The highest protocol level.
     pub(crate) level: u8,
+    /// The longest keep-alive.
+    pub(crate) keep_alive: Duration,
     /// The limits that a message would have exceeded.
     message_limits: BTreeSet<Kind>,
     /// The limits that a will would have exceeded. A broker with such a limit refuses the CONNECT.
@@ -61,6 +64,8 @@ impl Profile {
                         profile.message_limits.insert(Kind::MaximumPacketSize);
                     }
                     Packet::Connect(connect) => {
+                        profile.keep_alive =
+                            profile.keep_alive.max(Duration::from_secs(connect.keep_alive_s.into()));
                         if let Some(will) = &connect.will {
                             profile.will_limits.extend(exceeded_limits(will.qos, will.retain));
                         }
@@ -77,6 +82,31 @@ impl Profile {
     pub(crate) fn limit_schedules(&self) -> Vec<Vec<Fault>> {
         let kinds = self.message_limits.difference(&self.will_limits).filter(|_| self.level == 5);
         kinds.map(|kind| vec![Fault::new(*kind, Step::CONNACK)]).collect()
+    }
+
+    /// Aims no fault at pings for which a run would not wait.
+    pub(crate) fn omit_late_pings(&mut self, timing: Timing) {
+        if self.keep_alive >= timing.timeout + timing.patience {
+            self.counts.retain(|step, _| !matches!(step.1, PacketType::PingReq | PacketType::PingResp));
+        }
+    }
+
+    /// A schedule with one fault of `kind`, which begins once the client is at work.
+    pub(crate) fn single_fault(&self, kind: Kind) -> Vec<Fault> {
+        let suback = Step(Side::Broker, PacketType::SubAck);
+        vec![match self.steps(3).into_iter().find(|step| step.1 == PacketType::Publish) {
+            Some(at) => Fault { kind, at, nth: 3 },
+            None if self.counts.contains_key(&suback) => Fault::new(kind, suback),
+            None => Fault::new(kind, Step::CONNACK),
+        }]
+    }
+
+    /// Schedules that kill a logger at a delivery and at its acknowledgement. The later kills hit the backlog
+    /// of the earlier ones, when a logger has the most unstored messages.
+    pub(crate) fn kill_schedules(&self) -> Vec<Vec<Fault>> {
+        let steps = [Step(Side::Client, PacketType::PubAck), Step(Side::Broker, PacketType::Publish)];
+        let kills = |at| [5, 3, 1, 7].map(|nth| Fault { kind: Kind::Kill, at, nth }).to_vec();
+        steps.into_iter().filter(|step| self.counts.contains_key(step)).map(kills).collect()
     }
 
     /// The steps that occurred at least `times` times, without those that begin and end a connection.

@@ -16,6 +16,9 @@ pub(crate) type Conn = u64;
 
 /// The most characters of a client's text that a report shows.
 const QUOTE_CHARS_MAX: usize = 40;
+const TIMEOUT: Duration = Duration::from_secs(20);
+/// Covers two intervals of 60 s, the default keep-alive of most libraries.
+const LONG_TIMEOUT: Duration = Duration::from_secs(135);
 
 #[derive(Debug)]
 pub(crate) struct Record {
@@ -54,6 +57,8 @@ pub(crate) enum Event {
         is_success: bool,
         status: String,
     },
+    /// The program starts again, with its files but without its memory.
+    Restarted,
     End,
 }
 
@@ -69,6 +74,18 @@ impl Record {
         Some((sent, packet))
     }
 
+    /// The index and the packet of the record that this record forwards to the broker.
+    pub(crate) fn forwarded_to_broker<'a>(&self, history: &'a [Record]) -> Option<(usize, &'a Packet)> {
+        let Event::Forwarded { sent } = self.event else { return None };
+        let Event::Sent { by: Side::Client, packet, .. } = &history[sent].event else { return None };
+        Some((sent, packet))
+    }
+
+    /// Whether this record forwards a CONNACK that accepts a connection.
+    pub(crate) fn is_accepted(&self, history: &[Record]) -> bool {
+        matches!(self.forwarded_to_client(history), Some((_, Packet::ConnAck(it))) if !it.reason.is_error())
+    }
+
     /// The event in a few words. It contains no payload and no credentials.
     pub(crate) fn describe(&self) -> String {
         match &self.event {
@@ -81,6 +98,7 @@ impl Record {
             Event::Closed(Closer::Broker) => format!("the broker closes connection {}", self.conn),
             Event::Closed(Closer::Network) => format!("connection {} is cut", self.conn),
             Event::Exited { status, .. } => format!("the program ends with {status}"),
+            Event::Restarted => "the program starts again".to_owned(),
             Event::End => "the run ends".to_owned(),
         }
     }
@@ -140,12 +158,27 @@ pub(crate) fn keep_alive(requested: Duration, connack: &ConnAck) -> Duration {
 #[derive(Clone, Copy, Debug)]
 pub struct Timing {
     /// How long a client may postpone a packet for which the standard sets no deadline.
-    pub patience: Duration,
+    pub(crate) patience: Duration,
     /// The longest wait for a connection or for the packet that a fault aims at.
-    pub timeout: Duration,
+    pub(crate) timeout: Duration,
+    /// The longest wait that follows from the client's keep-alive, or from its still unknown period.
+    pub(crate) long_timeout: Duration,
 }
 
 impl Timing {
+    /// Without a `timeout`, the waits follow from the client's keep-alive and period.
+    pub const fn new(patience: Duration, timeout: Option<Duration>) -> Self {
+        match timeout {
+            Some(timeout) => Timing { patience, timeout, long_timeout: timeout },
+            None => Timing { patience, timeout: TIMEOUT, long_timeout: LONG_TIMEOUT },
+        }
+    }
+
+    /// The timing of most runs, which leave a long keep-alive to the others.
+    pub(crate) fn without_long_waits(self) -> Self {
+        Timing { long_timeout: self.timeout, ..self }
+    }
+
     /// The silence that violates the keep-alive interval.
     pub(crate) fn silence_max(self, keep_alive: Duration) -> Duration {
         keep_alive * 3 / 2 + self.patience
@@ -154,6 +187,7 @@ impl Timing {
     /// The time in which a client should notice a dead connection: one interval until its PINGREQ, and one
     /// for the PINGRESP. `None` without a keep-alive, or if the wait would exceed the timeout.
     pub(crate) fn detection_time(self, keep_alive: Duration) -> Option<Duration> {
-        Some(keep_alive * 2 + self.patience).filter(|time| !keep_alive.is_zero() && *time <= self.timeout)
+        Some(keep_alive * 2 + self.patience)
+            .filter(|time| !keep_alive.is_zero() && *time <= self.long_timeout)
     }
 }

@@ -103,11 +103,22 @@ impl Invariants {
         })
     }
 
+    /// Whether an idle client has yet to show that it pings.
+    pub(crate) fn awaits_first_ping(&self, now: Duration) -> bool {
+        self.connections.values().filter(|it| !it.is_superseded).any(|it| {
+            it.first_interval_end.is_some()
+                && now > it.last.0 + GAP_MAX
+                && self.timing.silence_max(it.keep_alive) <= self.timing.long_timeout
+        })
+    }
+
     /// Judges the last record of `history`. Call it once for each record, in order.
     pub(crate) fn observe(&mut self, history: &[Record], results: &mut Results) {
         let index = history.len() - 1;
         let record = &history[index];
         match &record.event {
+            // MQTT lets a client keep its session state in memory.
+            Event::Restarted => self.sessions.values_mut().for_each(|it| it.in_flight.clear()),
             Event::Malformed(why) => {
                 results.fail(Check::WellFormed, &[index], format!("invalid packet: {why}"));
             }

@@ -4,11 +4,11 @@
 //! ```text
 //! program or device <--> proxy <--> built-in or external broker
 //!                        ^   |
-//!                 schedule   history --> invariants, advice --> report, timeline
+//!                 schedule   history --> outcomes, invariants, advice --> report, timeline
 //! ```
 //!
-//! The proxy and the checks are sans-IO. Only `run`, `broker`, `program` and `sockets` use the network,
-//! processes and the clock.
+//! The proxy and the checks are sans-IO. Only `run`, `broker`, `program`, `listener` and `sockets` use the
+//! network and processes.
 
 mod advice;
 mod broker;
@@ -20,19 +20,29 @@ mod generate;
 mod history;
 mod invariants;
 mod limits;
+mod listener;
 mod monitor;
 mod observer;
+mod outcomes;
+mod payload;
+mod plan;
 mod program;
+mod progress;
 mod proxy;
 mod report;
 mod run;
 mod schedule;
 mod sockets;
+mod summary;
+mod supervisor;
 #[cfg(test)]
 mod tests;
 mod timeline;
+mod transport;
 
 pub use client_test::{ClientTest, Options, Report, Verdict};
 pub use history::Timing;
 pub use observer::Observer;
+pub use payload::Payload;
 pub use run::Setup;
+pub use transport::tls::{BrokerTls, ProxyTls};

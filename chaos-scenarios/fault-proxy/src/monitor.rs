@@ -4,6 +4,8 @@ use crate::advice::Advice;
 use crate::checks::Results;
 use crate::history::{Conn, Event, Record, Timing};
 use crate::invariants::Invariants;
+use crate::outcomes::Outcomes;
+use crate::plan::Plan;
 use crate::proxy::Proxy;
 use crate::schedule::Kind;
 use broker_core::codec::Packet;
@@ -12,14 +14,17 @@ use std::time::Duration;
 
 /// How long a run continues after its last fault and reconnect.
 const SETTLE: Duration = Duration::from_secs(1);
-/// The least duration of a run without faults, and the wait for a CONNECT that no fault has provoked.
-const OBSERVE: Duration = Duration::from_secs(2);
+/// The wait for a CONNECT that no fault has provoked.
+const CONNECT_WAIT: Duration = Duration::from_secs(2);
 /// A run without faults waits for this many messages, so that it shows which packets recur.
 const MESSAGES_MIN: u64 = 3;
 
 pub(crate) struct Monitor {
     pub(crate) results: Results,
     timing: Timing,
+    observation: Duration,
+    until_failure: bool,
+    pub(crate) outcomes: Outcomes,
     invariants: Invariants,
     advice: Advice,
     /// The number of records that the checks have seen.
@@ -36,10 +41,15 @@ pub(crate) struct Monitor {
 }
 
 impl Monitor {
-    pub(crate) fn new(timing: Timing) -> Self {
+    /// `sequence` names the field with the sequence number in the client's payloads.
+    pub(crate) fn new(plan: &Plan, sequence: Option<String>) -> Self {
+        let Plan { timing, observation, until_failure, .. } = *plan;
         Monitor {
             results: Results::default(),
             timing,
+            observation,
+            until_failure,
+            outcomes: Outcomes::new(plan.baseline.clone(), sequence, timing),
             invariants: Invariants::new(timing),
             advice: Advice::default(),
             observed: 0,
@@ -58,6 +68,7 @@ impl Monitor {
         for (index, record) in history.iter().enumerate().skip(first) {
             self.invariants.observe(&history[..=index], &mut self.results);
             self.advice.observe(&history[..=index], self.timing, &mut self.results);
+            self.outcomes.observe(&history[..=index], &mut self.results);
             match &record.event {
                 Event::Sent { packet: Packet::Publish(_), .. } => self.messages += 1,
                 Event::Fault(fault) => {
@@ -71,14 +82,15 @@ impl Monitor {
                     self.connected_at = None;
                 }
                 Event::Exited { .. } => self.has_exited = true,
-                _ if is_accepted(history, record) => _ = self.connected_at.get_or_insert(record.at),
+                _ if record.is_accepted(history) => _ = self.connected_at.get_or_insert(record.at),
                 _ => {}
             }
         }
         &history[first..]
     }
 
-    pub(crate) fn is_over(&self, proxy: &Proxy, now: Duration) -> bool {
+    pub(crate) fn is_over(&mut self, proxy: &Proxy, now: Duration) -> bool {
+        self.outcomes.advance(now, &mut self.results);
         let idle = now.saturating_sub(proxy.progress_at.max(self.connected_at.unwrap_or_default()));
         if self.has_exited && proxy.open_connections() == 0 {
             return true;
@@ -86,12 +98,19 @@ impl Monitor {
         if proxy.is_injecting() {
             return false;
         }
-        // The patience is added so that a verdict about the last packet can still fall within the run.
-        if idle >= self.timing.timeout + self.timing.patience {
-            return true;
-        }
         let is_baseline = !self.has_faults && proxy.next_fault().is_none();
         if is_baseline && self.results.has_violation() {
+            return true;
+        }
+        let is_observing = is_baseline
+            && (self.outcomes.is_learning(now, self.observation, self.timing)
+                || idle < self.timing.long_timeout && self.invariants.awaits_first_ping(now));
+        let needs_outcomes = !(self.until_failure && self.results.has_violation());
+        if is_observing || needs_outcomes && self.outcomes.is_undecided(&proxy.history, now) {
+            return false;
+        }
+        // The patience is added so that a verdict about the last packet can still fall within the run.
+        if idle >= self.timing.timeout + self.timing.patience {
             return true;
         }
         let is_undecided = self.connected_at.is_none()
@@ -100,14 +119,9 @@ impl Monitor {
             || self.advice.is_undecided(&proxy.history, now, self.timing);
         !is_undecided
             && match proxy.next_fault() {
-                Some(fault) => fault.at.is_handshake() && idle >= OBSERVE,
-                None if is_baseline => self.messages >= MESSAGES_MIN && idle >= OBSERVE,
+                Some(fault) => fault.at.is_handshake() && idle >= CONNECT_WAIT,
+                None if is_baseline => self.messages >= MESSAGES_MIN,
                 None => idle >= SETTLE,
             }
     }
-}
-
-/// Whether `record` forwards a CONNACK that accepts a connection.
-pub(crate) fn is_accepted(history: &[Record], record: &Record) -> bool {
-    matches!(record.forwarded_to_client(history), Some((_, Packet::ConnAck(it))) if !it.reason.is_error())
 }

@@ -8,12 +8,6 @@ pub trait Observer: Sync {
     /// Receives a line for the user.
     fn note(&self, line: &str);
 
-    /// The search through this many schedules begins.
-    fn on_search_start(&self, schedules: u64);
-
-    /// One schedule of the search has run.
-    fn on_schedule_end(&self);
-
-    /// The search is over, although schedules may remain.
-    fn on_search_end(&self);
+    /// Receives the progress and the estimated remaining time, once a second.
+    fn on_progress(&self, line: &str);
 }

@@ -1,7 +1,10 @@
 //! Starts the program under test in a process group of its own, and ends that group.
 
+use crate::transport::tls::ProxyTls;
+use quorate_common::escape;
 use rustix::process::{Pid, Signal, kill_process_group};
 use std::ffi::OsString;
+use std::fs::File;
 use std::io::{self, PipeReader, Read as _};
 use std::net::SocketAddr;
 use std::os::unix::process::CommandExt as _;
@@ -15,6 +18,32 @@ const WATCHDOG: &str = "trap '' TERM; read _; kill -KILL 0";
 const GRACE_PERIOD: Duration = Duration::from_millis(500);
 /// Only the end of the program's output is kept.
 const OUTPUT_BYTES_MAX: usize = 16 << 10;
+/// The part of the output that a message shows.
+const OUTPUT_LINES: usize = 10;
+const OUTPUT_COLUMNS: usize = 200;
+
+/// The values that the commands of one run are given.
+pub(crate) struct Environment {
+    /// Each value follows its placeholder and its variable.
+    values: Vec<(&'static str, &'static str, String)>,
+    _directory: TempDir,
+}
+
+impl Environment {
+    pub(crate) fn new(address: SocketAddr, tls: Option<&ProxyTls>) -> io::Result<Self> {
+        let directory = tempfile::Builder::new().prefix("chaos-client-").tempdir()?;
+        let scheme = if tls.is_some() { "mqtts" } else { "mqtt" };
+        let mut values = vec![
+            ("{host}", "MQTT_HOST", address.ip().to_string()),
+            ("{port}", "MQTT_PORT", address.port().to_string()),
+            ("{url}", "MQTT_URL", format!("{scheme}://{address}")),
+            ("{dir}", "CHAOS_DIR", directory.path().display().to_string()),
+        ];
+        let ca_file = tls.and_then(|tls| tls.ca_file.as_ref());
+        values.extend(ca_file.map(|path| ("{ca}", "MQTT_CA_FILE", path.display().to_string())));
+        Ok(Environment { values, _directory: directory })
+    }
+}
 
 pub(crate) struct Program {
     child: Child,
@@ -22,19 +51,16 @@ pub(crate) struct Program {
     /// Standard output and standard error, until they are closed.
     pub(crate) pipe: Option<PipeReader>,
     pub(crate) output: Vec<u8>,
-    _directory: TempDir,
 }
 
 impl Program {
-    /// Starts `command`, which is not empty, and tells it to connect to `address`.
-    pub(crate) fn start(command: &[OsString], address: SocketAddr) -> io::Result<Self> {
-        let directory = tempfile::Builder::new().prefix("chaos-client-").tempdir()?;
-        let values = [
-            ("{host}", "MQTT_HOST", address.ip().to_string()),
-            ("{port}", "MQTT_PORT", address.port().to_string()),
-            ("{url}", "MQTT_URL", format!("mqtt://{address}")),
-            ("{dir}", "CHAOS_DIR", directory.path().display().to_string()),
-        ];
+    /// Starts `command`, which is not empty. Its standard output goes to `stdout`, if there is one.
+    pub(crate) fn start(
+        command: &[OsString],
+        environment: &Environment,
+        stdout: Option<File>,
+    ) -> io::Result<Self> {
+        let values = &environment.values;
         let arguments = command[1..].iter().map(|argument| match argument.to_str() {
             Some(text) => values.iter().fold(text.to_owned(), |text, it| text.replace(it.0, &it.2)).into(),
             None => argument.clone(),
@@ -43,14 +69,15 @@ impl Program {
         let mut program = Command::new(&command[0]);
         program.args(arguments).envs(values.iter().map(|(_, name, value)| (name, value)));
         program.stdin(Stdio::null()).stdout(writer.try_clone()?).stderr(writer);
+        if let Some(file) = stdout {
+            program.stdout(file);
+        }
 
         let mut watchdog = Command::new("/bin/sh");
         watchdog.args(["-c", WATCHDOG]).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
         let mut watchdog = watchdog.process_group(0).spawn()?;
         match program.process_group(Pid::from_child(&watchdog).as_raw_nonzero().get()).spawn() {
-            Ok(child) => {
-                Ok(Program { child, watchdog, pipe: Some(pipe), output: Vec::new(), _directory: directory })
-            }
+            Ok(child) => Ok(Program { child, watchdog, pipe: Some(pipe), output: Vec::new() }),
             // `wait` closes the watchdog's input.
             Err(error) => watchdog.wait().and(Err(error)),
         }
@@ -64,6 +91,13 @@ impl Program {
             _ => self.pipe = None,
         }
         self.output.drain(..self.output.len().saturating_sub(OUTPUT_BYTES_MAX));
+    }
+
+    /// Sends SIGKILL to the program and its children.
+    pub(crate) fn kill(&mut self) {
+        // These calls fail only for processes that have already ended. The program may have left the group.
+        let _ = kill_process_group(Pid::from_child(&self.watchdog), Signal::KILL);
+        let _ = self.child.kill();
     }
 
     pub(crate) fn exit_status(&mut self) -> Option<ExitStatus> {
@@ -81,9 +115,17 @@ impl Drop for Program {
         while self.exit_status().is_none() && Instant::now() < deadline {
             std::thread::sleep(Duration::from_millis(10));
         }
-        let _ = kill_process_group(group, Signal::KILL);
-        // The program may have left the group.
-        let _ = self.child.kill();
+        self.kill();
         let _ = (self.child.wait(), self.watchdog.wait());
     }
+}
+
+/// The last lines of a program's output, to be appended to a message.
+pub(crate) fn excerpt(output: &str) -> String {
+    let lines: Vec<&str> = output.lines().collect();
+    let mut text = String::new();
+    for line in &lines[lines.len().saturating_sub(OUTPUT_LINES)..] {
+        text += &format!("\n  | {}", console::truncate_str(&escape::plain(line), OUTPUT_COLUMNS, "..."));
+    }
+    text
 }

@@ -1,12 +1,12 @@
 //! The sans-IO fault proxy. It relays packets between a client and a broker, injects the faults of a
 //! schedule, and records the history.
 //!
-//! Every fault is something that a network or a conforming broker can do. The proxy records a packet as
-//! forwarded before the driver writes it, so a client's reaction always follows that record.
+//! Every fault but `kill` is something that a network or a conforming broker can do. The proxy records a
+//! packet as forwarded before the driver writes it, so a client's reaction always follows that record.
 
 use crate::connection::{Connection, Stream, encode};
 use crate::history::{self, Conn, Event, Record, Timing};
-use crate::schedule::{Fault, Kind, Side, Step};
+use crate::schedule::{Fault, Kind, OUTAGE, Side, Step};
 use broker_core::codec::packet::{ConnAck, Connect, Disconnect};
 use broker_core::codec::{DecodeError, Frame, Packet, QoS, ReasonCode};
 use bytes::Bytes;
@@ -36,6 +36,8 @@ pub(crate) enum Command {
     ConnectToBroker(Conn),
     Write(Side, Conn, Bytes),
     Close(Side, Conn),
+    /// Kill the program, and start it again.
+    Kill,
 }
 
 pub(crate) struct Proxy {
@@ -52,6 +54,8 @@ pub(crate) struct Proxy {
     pub(crate) progress_at: Duration,
     connections: BTreeMap<Conn, Connection>,
     opened: Conn,
+    /// The end of the last `outage`.
+    down_until: Duration,
 }
 
 impl Proxy {
@@ -66,6 +70,7 @@ impl Proxy {
             progress_at: Duration::ZERO,
             connections: BTreeMap::new(),
             opened: 0,
+            down_until: Duration::ZERO,
         }
     }
 
@@ -77,11 +82,19 @@ impl Proxy {
         self.connections.len()
     }
 
+    /// Whether the listeners must refuse connections.
+    pub(crate) fn is_down(&self) -> bool {
+        self.now < self.down_until
+    }
+
     /// Whether a fault is still in effect.
     pub(crate) fn is_injecting(&self) -> bool {
-        self.connections.values().any(|it| {
-            it.silent_until.is_some() || it.slow_until > self.now || it.streams.iter().any(Stream::is_holding)
-        })
+        self.is_down()
+            || self.connections.values().any(|it| {
+                it.silent_until.is_some()
+                    || it.slow_until > self.now
+                    || it.streams.iter().any(Stream::is_holding)
+            })
     }
 
     /// Appends to the history, and returns the index of the record.
@@ -113,7 +126,7 @@ impl Proxy {
                 // Only MQTT 5.0 demands the shortest encoding of a length. [MQTT-1.5.5-1]
                 Err(_) if level < 5 && connection.stream(from).shorten_length(level) => Ok(()),
                 Err(_) if level == 0 => {
-                    let why = "a connection does not begin with MQTT; TLS and WebSocket are not supported";
+                    let why = "a connection does not begin with MQTT, TLS or WebSocket";
                     self.record(conn, Event::Unsupported(why.to_owned()));
                     return self.close(conn, Closer::Broker);
                 }
@@ -259,6 +272,19 @@ impl Proxy {
                 return self.finish(by, conn, bytes.slice(..bytes.len() / 2), None, Closer::Network);
             }
             Some(Kind::CutAfter) => return self.finish(by, conn, bytes, Some(sent), Closer::Network),
+            Some(kind @ (Kind::Outage | Kind::Kill)) => {
+                if kind == Kind::Kill {
+                    // Every write before the kill would give the program time to store its message.
+                    self.commands.insert(0, Command::Kill);
+                } else {
+                    self.down_until = now + OUTAGE;
+                }
+                self.finish(by, conn, bytes, Some(sent), Closer::Network);
+                while let Some(other) = self.connections.keys().next().copied() {
+                    self.close(other, Closer::Network);
+                }
+                return;
+            }
             Some(kind @ (Kind::HalfOpen | Kind::Ignore)) => {
                 let detection =
                     timing.detection_time(connection.keep_alive).filter(|_| kind == Kind::HalfOpen);

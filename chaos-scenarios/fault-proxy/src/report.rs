@@ -1,7 +1,7 @@
 //! Stores the findings of a campaign, and reports it as JSON or text. The text is formatted from the JSON.
 
-use crate::campaign::{Example, Summary, Tally};
 use crate::checks::{CATALOGUE, Check, Entry};
+use crate::summary::{Example, Summary, Tally};
 use crate::{schedule, timeline};
 use console::{measure_text_width, style};
 use quorate_common::escape::shell_argument;
@@ -11,6 +11,8 @@ use std::path::Path;
 
 const COLUMNS_MAX: usize = 100;
 const LINES_MAX: usize = 40;
+/// Takes the place of the clause, for an invariant that is not from the standard.
+const OUTCOME: &str = "outcome";
 
 /// The amount of detail in the text. Each level omits more than the previous one.
 #[derive(Clone, Copy, PartialEq, PartialOrd)]
@@ -18,10 +20,12 @@ enum Detail {
     Full,
     /// No blank lines, and no path for each finding.
     Compact,
-    /// Only the names of the checks that were not exercised, and no faults.
+    /// Only the names of the checks that were not exercised.
     Brief,
-    /// Only the name and the remedy of each finding.
+    /// Only the name and the remedy of each finding, and the message of an outcome.
     Minimal,
+    /// Only the name of each finding.
+    Names,
 }
 
 /// Writes the schedule, the timeline and the program's output of each finding to `folder`.
@@ -47,7 +51,8 @@ pub(crate) fn store(summary: &Summary, folder: &Path) -> Result<Value, String> {
             entry["finding"]["change"] = json!(change);
         }
         if check.is_invariant() {
-            entry["clause"] = json!(clauses[usize::from(summary.level == 5 || clauses[0].is_empty())]);
+            let clause = clauses[usize::from(summary.level == 5 || clauses[0].is_empty())];
+            entry["clause"] = json!(if check.is_outcome() { OUTCOME } else { clause });
             invariants.push(entry);
         } else {
             advice.push(entry);
@@ -65,6 +70,8 @@ pub(crate) fn store(summary: &Summary, folder: &Path) -> Result<Value, String> {
         "connections": summary.connections,
         "faults_planned": summary.faults_planned,
         "faults_injected": summary.faults,
+        "baseline": summary.work,
+        "longest_outage_ms": summary.outage_max.map(|it| it.as_millis() as u64),
         "invariants": invariants,
         "advice": advice,
         "warning": summary.warning,
@@ -92,11 +99,12 @@ fn store_example(check: Check, example: &Example, folder: &Path) -> std::io::Res
 
 /// The most detailed text that fits a screen. `folder` holds the files of the findings.
 pub(crate) fn text(report: &Value, folder: &Path) -> String {
-    let mut texts =
-        [Detail::Full, Detail::Compact, Detail::Brief].into_iter().map(|it| render(report, folder, it));
+    let mut texts = [Detail::Full, Detail::Compact, Detail::Brief, Detail::Minimal]
+        .into_iter()
+        .map(|it| render(report, folder, it));
     texts
         .find(|text| text.lines().count() <= LINES_MAX)
-        .unwrap_or_else(|| render(report, folder, Detail::Minimal))
+        .unwrap_or_else(|| render(report, folder, Detail::Names))
 }
 
 fn render(report: &Value, folder: &Path, detail: Detail) -> String {
@@ -112,6 +120,20 @@ fn render(report: &Value, folder: &Path, detail: Detail) -> String {
     let entries = || array(&report["invariants"]).chain(array(&report["advice"]));
     let with_result = |result: &'static str| entries().filter(move |entry| entry["result"] == result);
     let names = |result| with_result(result).map(|it| string(&it["name"])).collect::<Vec<_>>().join(", ");
+    let separator = if detail == Detail::Full { "\n" } else { "" };
+    let findings: Vec<&Value> = entries().filter(|entry| entry.get("finding").is_some()).collect();
+    text += &wrap("without faults ", string(&report["baseline"]));
+    let (outcomes, others): (Vec<&Value>, Vec<&Value>) =
+        findings.iter().partition(|it| it["clause"] == OUTCOME);
+    for entry in &outcomes {
+        text += separator;
+        text += &finding(entry, &report["runs"], detail);
+    }
+    if !outcomes.is_empty() {
+        text += separator;
+    } else if let Some(millis) = report["longest_outage_ms"].as_f64() {
+        text += &format!("longest outage {:.1} s, including the faults\n", millis / 1000.0);
+    }
     text += &wrap(&style("passed         ").green().to_string(), &names("passed"));
     if detail >= Detail::Brief {
         text += &wrap("not exercised  ", &names("not exercised"));
@@ -123,9 +145,7 @@ fn render(report: &Value, folder: &Path, detail: Detail) -> String {
             );
         }
     }
-    let separator = if detail == Detail::Full { "\n" } else { "" };
-    let findings: Vec<&Value> = entries().filter(|entry| entry.get("finding").is_some()).collect();
-    for entry in &findings {
+    for entry in others {
         text += separator;
         text += &finding(entry, &report["runs"], detail);
     }
@@ -152,17 +172,20 @@ fn finding(entry: &Value, runs: &Value, detail: Detail) -> String {
     };
     let timing = if finding["depends_on_timing"] == true { ", depending on timing" } else { "" };
     let mut text = format!("{title} in {} of {runs} runs{timing}\n", entry["failed_runs"]);
-    if detail < Detail::Minimal {
+    let is_outcome = entry["clause"] == OUTCOME;
+    if detail < Detail::Minimal || is_outcome && detail < Detail::Names {
         text += &wrap("  ", string(&finding["message"]));
     }
-    if detail < Detail::Brief && entry["clause"].is_string() {
+    if detail < Detail::Minimal && entry["clause"].is_string() {
         let faults: Vec<&str> = array(&finding["faults"]).map(string).collect();
         text += &wrap(
             "  faults    ",
             &if faults.is_empty() { "none".to_owned() } else { faults.join(", then ") },
         );
     }
-    text += &wrap("  change    ", string(&finding["change"]));
+    if detail < Detail::Names {
+        text += &wrap("  change    ", string(&finding["change"]));
+    }
     if detail == Detail::Full {
         text += &format!("  timeline  {}\n", string(&finding["timeline"]));
     }

@@ -1,18 +1,24 @@
 //! Runs one schedule in real time: connects the proxy to its sockets, the broker and the program.
 
 use crate::broker::BuiltInBroker;
-use crate::checks::{Check, Results};
+use crate::checks::Results;
 use crate::history::{Conn, Event, Record, Timing};
+use crate::listener::Listener;
 use crate::monitor::Monitor;
 use crate::observer::Observer;
-use crate::program::Program;
+use crate::outcomes::{Baseline, storage};
+use crate::payload::Payload;
+use crate::plan::Plan;
+use crate::program::Environment;
 use crate::proxy::{Command, Proxy};
 use crate::schedule::{Fault, Side};
-use crate::sockets::{self, Sockets};
+use crate::sockets::Sockets;
+use crate::supervisor::Supervisor;
+use crate::transport::Transport;
+use crate::transport::tls::{BrokerTls, ProxyTls};
 use broker_core::codec::Packet;
-use bytes::Bytes;
 use std::ffi::OsString;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
 use std::os::fd::AsFd as _;
 use std::time::{Duration, Instant};
 
@@ -35,7 +41,17 @@ pub struct Setup {
     /// The addresses of the user's broker. Empty for the built-in broker.
     pub broker: Vec<SocketAddr>,
     /// A payload that the built-in broker keeps publishing to the client's subscriptions.
-    pub payload: Option<Bytes>,
+    pub payload: Option<Payload>,
+    /// The field with the sequence number in the client's payloads.
+    pub sequence: Option<String>,
+    /// A shell command that prints the messages which the client has stored.
+    pub stored: Option<String>,
+    /// Whether to start the program again whenever it exits.
+    pub restart: bool,
+    /// The certificate for a client that uses TLS.
+    pub tls: Option<ProxyTls>,
+    /// TLS towards the user's broker.
+    pub broker_tls: Option<BrokerTls>,
     /// The timeouts.
     pub timing: Timing,
 }
@@ -44,6 +60,10 @@ pub struct Setup {
 pub(crate) struct Run {
     pub(crate) history: Vec<Record>,
     pub(crate) results: Results,
+    /// The client's work in this run.
+    pub(crate) work: Baseline,
+    /// Whether a message of the client had a sequence number.
+    pub(crate) has_numbers: bool,
     /// The end of the program's output.
     pub(crate) output: String,
     /// Whether the run reached a size limit.
@@ -62,7 +82,7 @@ impl Run {
 /// continues. Each run of a program has its own.
 pub(crate) struct Endpoint {
     /// The client's listener, and the target of redirects.
-    listeners: [(TcpListener, SocketAddr); 2],
+    listeners: [Listener; 2],
     broker: Option<BuiltInBroker>,
 }
 
@@ -71,8 +91,8 @@ impl Endpoint {
         let address = setup.listen.unwrap_or((Ipv4Addr::LOCALHOST, 0).into());
         let hint = if setup.listen.is_some() { "; choose another address for --listen" } else { "" };
         let listeners = [
-            sockets::listen(address).map_err(|error| error + hint)?,
-            sockets::listen((address.ip(), 0).into())?,
+            Listener::open(address).map_err(|error| error + hint)?,
+            Listener::open((address.ip(), 0).into())?,
         ];
         let broker =
             setup.broker.is_empty().then(|| BuiltInBroker::start(setup.payload.clone())).transpose()?;
@@ -81,75 +101,86 @@ impl Endpoint {
 
     /// The address at which a client on this host reaches the proxy.
     pub(crate) fn address(&self) -> SocketAddr {
-        match self.listeners[0].1 {
+        match self.listeners[0].address {
             address if !address.ip().is_unspecified() => address,
             SocketAddr::V4(address) => (Ipv4Addr::LOCALHOST, address.port()).into(),
             SocketAddr::V6(address) => (IpAddr::from(Ipv6Addr::LOCALHOST), address.port()).into(),
         }
     }
 
-    /// Runs `schedule`. The run ends early once it has a finding of `target`. The timeout of the first
-    /// connection begins after `start_time`.
+    /// Runs `plan`. The timeout of the first connection begins after `start_time`.
     pub(crate) fn run(
         &mut self,
         setup: &Setup,
-        schedule: &[Fault],
-        target: Option<Check>,
+        plan: &Plan,
         start_time: Duration,
         observer: &dyn Observer,
     ) -> Result<Run, String> {
-        let start = |name: &OsString| {
-            let started = Program::start(&setup.command, self.address());
-            started.map_err(|error| format!("cannot start {}: {error}", name.display()))
-        };
-        let mut program = setup.command.first().map(start).transpose()?;
+        let environment = Environment::new(self.address(), setup.tls.as_ref())
+            .map_err(|error| format!("cannot create a temporary folder: {error}"))?;
         let mut driver = Driver {
             setup,
             endpoint: self,
-            proxy: Proxy::new(schedule, setup.timing),
+            proxy: Proxy::new(&plan.schedule, plan.timing),
+            supervisor: Supervisor::new(&setup.command, environment),
             sockets: Sockets::default(),
             bytes: 0,
         };
-        let mut monitor = Monitor::new(setup.timing);
-        let (mut now, mut last_turn, mut has_exited) = (Duration::ZERO, Instant::now(), false);
+        let mut monitor = Monitor::new(plan, setup.sequence.clone());
+        let (mut now, mut last_turn) = (Duration::ZERO, Instant::now());
         while observer.goes_on() && !driver.is_full() {
             // Sample the exit first, so that this turn still reads the program's last packets and output.
-            let status = program.as_mut().filter(|_| !has_exited).and_then(Program::exit_status);
+            let status = driver.supervisor.exit_status();
             now += TURN_MAX.min(std::mem::replace(&mut last_turn, Instant::now()).elapsed());
-            let is_idle = driver.turn(now, program.as_mut())?;
+            let is_idle = driver.turn(now)?;
             if let Some(status) = status.filter(|_| is_idle) {
-                driver
-                    .proxy
-                    .record(0, Event::Exited { is_success: status.success(), status: status.to_string() });
-                has_exited = true;
+                if setup.restart && !driver.proxy.history.is_empty() {
+                    driver.supervisor.restart(now);
+                } else {
+                    driver.proxy.record(0, driver.supervisor.on_exit(status));
+                }
             }
             for record in monitor.update(&driver.proxy.history) {
-                if let (Some(Packet::Subscribe(subscribe)), Some(broker)) = (record.packet(), &self.broker) {
+                if let (Some(Packet::Subscribe(subscribe)), Some(broker)) =
+                    (record.packet(), &driver.endpoint.broker)
+                {
                     subscribe.filters.iter().for_each(|item| broker.deliver_to(&item.filter));
                 }
             }
             if driver.proxy.history.is_empty() && now < start_time {
                 driver.proxy.progress_at = now;
             }
-            let has_target = target.is_some_and(|check| monitor.results.findings.contains_key(&check));
+            let has_target = plan.target.is_some_and(|check| monitor.results.findings.contains_key(&check));
             if has_target || monitor.is_over(&driver.proxy, now) {
                 break;
             }
         }
         driver.proxy.record(0, Event::End);
         monitor.update(&driver.proxy.history);
-        let output = program.map(|it| String::from_utf8_lossy(&it.output).into_owned()).unwrap_or_default();
+        let output = driver.supervisor.stop();
         let (is_truncated, history) = (driver.is_full(), driver.proxy.history);
-        if self.broker.as_ref().is_some_and(|broker| !broker.is_running()) {
+        if driver.endpoint.broker.as_ref().is_some_and(|broker| !broker.is_running()) {
             return Err("the built-in broker failed".to_owned());
         }
-        Ok(Run { history, results: monitor.results, output, is_truncated })
+        if let (Some(script), Some(payload)) = (&setup.stored, &setup.payload)
+            && storage::is_exercised(&history, payload)
+        {
+            let listing = driver.supervisor.list(script, observer);
+            if let Some(listing) =
+                listing.map_err(|error| format!("the command of --stored failed: {error}"))?
+            {
+                storage::judge(&history, payload, &listing, &mut monitor.results);
+            }
+        }
+        let (work, has_numbers) = (monitor.outcomes.baseline(now), monitor.outcomes.has_numbers());
+        Ok(Run { history, results: monitor.results, work, has_numbers, output, is_truncated })
     }
 }
 
 struct Driver<'a> {
     setup: &'a Setup,
-    endpoint: &'a Endpoint,
+    endpoint: &'a mut Endpoint,
+    supervisor: Supervisor<'a>,
     proxy: Proxy,
     sockets: Sockets,
     /// The bytes read so far.
@@ -167,13 +198,20 @@ impl Driver<'_> {
     }
 
     /// Waits for input, and passes it to the proxy. Returns whether there was none.
-    fn turn(&mut self, now: Duration, program: Option<&mut Program>) -> Result<bool, String> {
-        let mut others: Vec<_> =
-            self.endpoint.listeners.iter().map(|(listener, _)| listener.as_fd()).collect();
-        others.extend(program.as_ref().and_then(|program| Some(program.pipe.as_ref()?.as_fd())));
+    fn turn(&mut self, now: Duration) -> Result<bool, String> {
+        if let Some(event) = self.supervisor.advance(now)? {
+            self.proxy.record(0, event);
+        }
+        let listeners = self.endpoint.listeners.iter().filter_map(|it| it.socket.as_ref());
+        let mut others: Vec<_> = listeners.map(|socket| socket.as_fd()).collect();
+        let listening = others.len();
+        others.extend(self.supervisor.program.as_ref().and_then(|it| Some(it.pipe.as_ref()?.as_fd())));
         let ready =
             self.sockets.wait(&others).map_err(|error| format!("cannot poll the sockets: {error}"))?;
         self.proxy.advance(now);
+        for (key, error) in self.sockets.errors.drain(..) {
+            self.proxy.record(key / 2, Event::Unsupported(error));
+        }
         for (key, bytes) in &ready.input {
             let (side, conn) = (Side::BOTH[(key % 2) as usize], key / 2);
             self.bytes += bytes.len();
@@ -183,10 +221,15 @@ impl Driver<'_> {
                 self.proxy.on_bytes(side, conn, bytes);
             }
         }
-        for (index, _) in ready.others.iter().enumerate().take(2).filter(|(_, is_ready)| **is_ready) {
+        // The listeners close before the connections, so that even an immediate reconnect is refused.
+        for listener in &mut self.endpoint.listeners {
+            let changed = listener.set_listening(!self.proxy.is_down());
+            changed.map_err(|error| format!("cannot listen on {} again: {error}", listener.address))?;
+        }
+        for (index, _) in ready.others.iter().enumerate().take(listening).filter(|(_, is_ready)| **is_ready) {
             self.accept(index);
         }
-        if let (Some(program), Some(true)) = (program, ready.others.get(2)) {
+        if let (Some(program), Some(true)) = (&mut self.supervisor.program, ready.others.get(listening)) {
             program.read_output();
         }
         self.proxy.on_timer();
@@ -194,6 +237,7 @@ impl Driver<'_> {
             match command {
                 Command::ConnectToBroker(conn) => self.connect(conn)?,
                 Command::Write(side, conn, bytes) => self.sockets.write(key(side, conn), &bytes),
+                Command::Kill => self.supervisor.restart(now),
                 Command::Close(side, conn) => self.sockets.close(key(side, conn)),
             }
         }
@@ -203,13 +247,14 @@ impl Driver<'_> {
     fn accept(&mut self, listener: usize) {
         let listeners = &self.endpoint.listeners;
         // A connection that fails here was reset by the client before it could be used.
-        let Ok((stream, _)) = listeners[listener].0.accept() else { return };
+        let Some(Ok((stream, _))) = listeners[listener].socket.as_ref().map(|it| it.accept()) else { return };
         let Ok(dialled) = stream.local_addr() else { return };
         if self.proxy.open_connections() < CONNECTIONS_MAX {
             // A redirect names the other listener.
-            let other = SocketAddr::new(dialled.ip().to_canonical(), listeners[1 - listener].1.port());
+            let other = SocketAddr::new(dialled.ip().to_canonical(), listeners[1 - listener].address.port());
             let conn = self.proxy.on_open(listener, other.to_string());
-            if self.sockets.insert(key(Side::Client, conn), stream).is_err() {
+            let transport = Transport::accepting(self.setup.tls.as_ref().map(|tls| tls.config.clone()));
+            if self.sockets.insert(key(Side::Client, conn), stream, transport).is_err() {
                 self.proxy.on_close(Side::Client, conn);
             }
         }
@@ -218,8 +263,16 @@ impl Driver<'_> {
     fn connect(&mut self, conn: Conn) -> Result<(), String> {
         let mut failure = String::new();
         for address in self.setup.broker.iter().chain(self.endpoint.broker.as_ref().map(|it| &it.address)) {
-            let stream = TcpStream::connect_timeout(address, CONNECT_TIMEOUT);
-            match stream.and_then(|stream| self.sockets.insert(key(Side::Broker, conn), stream)) {
+            let connected = TcpStream::connect_timeout(address, CONNECT_TIMEOUT).and_then(|mut stream| {
+                stream.set_read_timeout(Some(CONNECT_TIMEOUT))?;
+                let tls = self.setup.broker_tls.as_ref().map(|tls| tls.connect(&mut stream)).transpose()?;
+                self.sockets.insert(
+                    key(Side::Broker, conn),
+                    stream,
+                    tls.map(Transport::from).unwrap_or_default(),
+                )
+            });
+            match connected {
                 Ok(()) => return Ok(()),
                 Err(error) => failure = format!("cannot connect to the broker at {address}: {error}"),
             }

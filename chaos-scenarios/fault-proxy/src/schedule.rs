@@ -8,8 +8,11 @@ use quorate_common::{escape, text_file};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::path::Path;
+use std::time::Duration;
 
 const FILE_BYTES_MAX: u64 = 64 << 10;
+/// The duration of `outage`.
+pub(crate) const OUTAGE: Duration = Duration::from_secs(12);
 
 /// One end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -82,6 +85,8 @@ pub(crate) enum Kind {
     MaximumPacketSize,
     RetainUnavailable,
     TopicAliasMaximum,
+    Outage,
+    Kill,
 }
 
 impl Kind {
@@ -93,8 +98,15 @@ impl Kind {
             Kind::MaximumQos | Kind::MaximumPacketSize => Some(Step::CONNACK),
             Kind::RetainUnavailable | Kind::TopicAliasMaximum => Some(Step::CONNACK),
             Kind::CutBefore | Kind::CutWithin | Kind::CutAfter | Kind::HalfOpen => None,
-            Kind::Delay | Kind::Split | Kind::Merge => None,
+            Kind::Delay | Kind::Split | Kind::Merge | Kind::Outage | Kind::Kill => None,
         }
+    }
+
+    pub(crate) fn breaks_connection(self) -> bool {
+        matches!(
+            self,
+            Kind::CutBefore | Kind::CutWithin | Kind::CutAfter | Kind::HalfOpen | Kind::Outage | Kind::Kill
+        )
     }
 
     pub(crate) fn needs_version_5(self) -> bool {

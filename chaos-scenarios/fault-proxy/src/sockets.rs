@@ -1,6 +1,6 @@
 //! Non-blocking TCP sockets for the single-threaded loops of the proxy and the built-in broker.
 
-use bytes::{Buf as _, BytesMut};
+use crate::transport::Transport;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fd::BorrowedFd;
 use std::collections::BTreeMap;
@@ -27,11 +27,13 @@ pub(crate) fn listen(address: SocketAddr) -> Result<(TcpListener, SocketAddr), S
 pub(crate) struct Sockets {
     open: BTreeMap<u64, Socket>,
     buffer: Vec<u8>,
+    /// The errors of TLS and WebSocket, each with the key of its connection.
+    pub(crate) errors: Vec<(u64, String)>,
 }
 
 struct Socket {
     stream: TcpStream,
-    unsent: BytesMut,
+    transport: Transport,
 }
 
 /// The result of [`Sockets::wait`].
@@ -44,17 +46,17 @@ pub(crate) struct Ready {
 }
 
 impl Sockets {
-    pub(crate) fn insert(&mut self, key: u64, stream: TcpStream) -> io::Result<()> {
+    pub(crate) fn insert(&mut self, key: u64, stream: TcpStream, transport: Transport) -> io::Result<()> {
         stream.set_nonblocking(true)?;
         stream.set_nodelay(true)?;
-        self.open.insert(key, Socket { stream, unsent: BytesMut::new() });
+        self.open.insert(key, Socket { stream, transport });
         Ok(())
     }
 
     /// Writes `bytes`, unless the connection is closed.
     pub(crate) fn write(&mut self, key: u64, bytes: &[u8]) {
         if let Some(socket) = self.open.get_mut(&key) {
-            socket.unsent.extend_from_slice(bytes);
+            self.errors.extend(socket.transport.send(bytes).err().map(|error| (key, error)));
             socket.flush();
         }
     }
@@ -67,7 +69,7 @@ impl Sockets {
     pub(crate) fn wait(&mut self, others: &[BorrowedFd<'_>]) -> io::Result<Ready> {
         let mut fds: Vec<PollFd<'_>> = others.iter().map(|fd| PollFd::new(fd, PollFlags::IN)).collect();
         fds.extend(self.open.values().map(|socket| {
-            let write = if socket.unsent.is_empty() { PollFlags::empty() } else { PollFlags::OUT };
+            let write = if socket.transport.unsent.is_empty() { PollFlags::empty() } else { PollFlags::OUT };
             PollFd::new(&socket.stream, PollFlags::IN | write)
         }));
         match poll(&mut fds, Some(&TICK)) {
@@ -79,7 +81,7 @@ impl Sockets {
         let mut input = Vec::new();
         self.buffer.resize(READ_BYTES, 0);
         self.open.retain(|key, socket| {
-            let is_overfull = socket.unsent.len() > UNSENT_BYTES_MAX;
+            let is_overfull = socket.transport.unsent.len() > UNSENT_BYTES_MAX;
             if is_socket_ready.next() != Some(true) && !is_overfull {
                 return true;
             }
@@ -90,8 +92,14 @@ impl Sockets {
                 // A reset ends the connection as a close does.
                 read => read.unwrap_or(0),
             };
-            input.push((*key, self.buffer[..len].to_vec()));
-            len > 0
+            let mut mqtt = Vec::new();
+            let received = socket.transport.receive(&self.buffer[..len], &mut mqtt);
+            socket.flush();
+            let is_open = len > 0 && received == Ok(true);
+            self.errors.extend(received.err().map(|error| (*key, error)));
+            input.extend((!mqtt.is_empty()).then_some((*key, mqtt)));
+            input.extend((!is_open).then_some((*key, Vec::new())));
+            is_open
         });
         Ok(Ready { others: is_ready, input })
     }
@@ -99,14 +107,14 @@ impl Sockets {
 
 impl Socket {
     fn flush(&mut self) {
-        if self.unsent.is_empty() {
+        if self.transport.unsent.is_empty() {
             return;
         }
-        match self.stream.write(&self.unsent) {
-            Ok(len) => self.unsent.advance(len),
+        match self.stream.write(&self.transport.unsent) {
+            Ok(len) => _ = self.transport.unsent.drain(..len),
             Err(error) if is_transient(&error) => {}
             // The next read reports the broken connection.
-            Err(_) => self.unsent.clear(),
+            Err(_) => self.transport.unsent.clear(),
         }
     }
 }

@@ -5,6 +5,8 @@ use crate::connection::encode;
 use crate::generate::Profile;
 use crate::history::{Conn, Event, Timing};
 use crate::monitor::Monitor;
+use crate::plan::Plan;
+use crate::progress::Progress;
 use crate::proxy::{Command, Proxy};
 use crate::report;
 use crate::schedule::Side::{Broker, Client};
@@ -16,7 +18,7 @@ use serde_json::json;
 use std::num::{NonZeroU16, NonZeroU32};
 use std::time::Duration;
 
-const TIMING: Timing = Timing { patience: Duration::from_secs(5), timeout: Duration::from_secs(20) };
+const TIMING: Timing = Timing::new(Duration::from_secs(5), Some(Duration::from_secs(20)));
 
 /// Plays both ends of an MQTT 5 connection with a persistent session.
 struct Script {
@@ -93,7 +95,7 @@ impl Script {
     }
 
     fn findings(&mut self) -> Vec<Check> {
-        let mut monitor = Monitor::new(TIMING);
+        let mut monitor = Monitor::new(&Plan::new(Vec::new(), TIMING), None);
         self.proxy.record(0, Event::End);
         monitor.update(&self.proxy.history);
         CATALOGUE.iter().map(|it| it.check).filter(|it| monitor.results.findings.contains_key(it)).collect()
@@ -245,7 +247,7 @@ fn each_limit_that_affects_the_messages_is_injected_and_judged() {
         connack.properties.topic_alias_max = Some(9);
         let mut script = Script::new(&faults);
         script.attempt().send(Broker, &Packet::ConnAck(connack)).stay_active(2);
-        let mut monitor = Monitor::new(TIMING);
+        let mut monitor = Monitor::new(&Plan::new(Vec::new(), TIMING), None);
         monitor.update(&script.proxy.history);
         assert!(!monitor.is_over(&script.proxy, script.now));
         assert_eq!(script.send(Client, packet).findings(), [expected]);
@@ -379,7 +381,7 @@ fn a_dead_connection_is_judged_only_if_the_wait_was_long_enough() {
 fn a_run_lasts_until_the_client_has_resumed_its_session() {
     for kind in [Kind::CutBefore, Kind::HalfOpen] {
         let mut script = Script::connected(&[fault(kind, "client PUBLISH")]);
-        let mut monitor = Monitor::new(TIMING);
+        let mut monitor = Monitor::new(&Plan::new(Vec::new(), TIMING), None);
         let mut is_over = |script: &mut Script| {
             monitor.update(&script.proxy.history);
             monitor.is_over(&script.proxy, script.now)
@@ -417,4 +419,14 @@ fn an_invalid_schedule_file_is_explained() {
         let error = schedule::parse(&format!("[[fault]]\n{table}")).unwrap_err();
         assert!(error.contains(expected), "{error}");
     }
+}
+
+#[test]
+fn the_estimate_learns_from_finished_runs() {
+    let plans = vec![Plan::new(vec![fault(Kind::CutAfter, "broker CONNACK")], TIMING); 5];
+    let mut progress = Progress::search(&plans, 1, Duration::ZERO, Duration::ZERO);
+    assert_eq!(progress.remaining(Duration::ZERO), "15 s");
+    progress.on_start(0, Duration::ZERO);
+    progress.on_end(0, Duration::from_secs(10));
+    assert_eq!(progress.describe(Duration::from_secs(10)), "10 s: 1 of 5 schedules, about 40 s left");
 }

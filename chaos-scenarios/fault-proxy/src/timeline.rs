@@ -1,9 +1,9 @@
 //! Draws the run of a finding on the timeline page.
 
-use crate::campaign::Example;
 use crate::checks::Check;
 use crate::history::{Conn, Event, Record, quote};
 use crate::schedule::Side;
+use crate::summary::Example;
 use broker_core::codec::Packet;
 use sans_io_sim::timeline::{Arrow, Cause, Lane, Mark, Timeline};
 use std::collections::HashMap;

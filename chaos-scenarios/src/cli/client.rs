@@ -3,25 +3,34 @@
 use crate::cli::print::{note, print};
 use crate::cli::{INTERRUPTED, USAGE_ERROR, VIOLATED, interrupt, progress};
 use clap::{ArgGroup, Args, value_parser};
-use indicatif::ProgressBar;
-use quorate_fault_proxy::{ClientTest, Observer, Options, Setup, Timing, Verdict};
+use indicatif::{ProgressBar, ProgressStyle};
+use quorate_fault_proxy::{
+    BrokerTls, ClientTest, Observer, Options, Payload, ProxyTls, Setup, Timing, Verdict,
+};
+use quorate_node::certs::{self, CertsArgs};
 use std::ffi::OsString;
 use std::net::{Ipv4Addr, SocketAddr, ToSocketAddrs as _};
-use std::path::PathBuf;
-use std::sync::OnceLock;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// The default number of concurrent runs, which are mostly idle.
 const JOBS: u64 = 16;
+/// The payload for `--stored` without `--deliver`.
+const NUMBERED_PAYLOAD: &str = r#"{"seq":{seq}}"#;
+/// A log gets one in this many progress lines, which come once a second.
+const LOG_EVERY: u64 = 15;
 
 const AFTER_HELP: &str = "\
 Examples:
   chaos client -- python3 sensor.py
+  chaos client --tls --sequence seq -- ./sensor {host} {port} {ca}
+  chaos client --stored 'cat {dir}/rows.csv' -- ./logger {dir}/rows.csv
   chaos client --deliver 21.5 -- mosquitto_sub -h {host} -p {port} -q 2 -t 'lab/#'
   chaos client --listen 0.0.0.0:1883
 
-Exit status: 0 no invariant is violated, 1 an invariant is violated, 2 usage error or no connection, 75 \
-interrupted.";
+Exit status: 0 no invariant is violated, 1 an invariant is violated (or advice with --strict), 2 usage \
+error or no connection, 75 interrupted.";
 
 #[derive(Args)]
 #[command(
@@ -40,12 +49,36 @@ pub(crate) struct ClientArgs {
     /// Use this broker in place of the built-in one
     #[arg(long, value_name = "HOST:PORT")]
     broker: Option<String>,
+    /// Connect to --broker with TLS, and trust this CA
+    #[arg(long, value_name = "FILE", requires = "broker")]
+    broker_ca: Option<PathBuf>,
     /// Let faults discard the client's session in --broker
     #[arg(long, requires = "broker")]
     allow_session_loss: bool,
-    /// Keep publishing this payload to the client's subscriptions
+    /// Keep publishing this payload to the client's subscriptions; {seq} in it numbers the messages
     #[arg(long, value_name = "PAYLOAD", conflicts_with = "broker")]
     deliver: Option<String>,
+    /// Report gaps in this counter of the client's payloads: a JSON field, NAME of NAME=7, or a column number
+    #[arg(long, value_name = "FIELD")]
+    sequence: Option<String>,
+    /// Deliver numbered messages, kill and restart the program, and expect them in this command's output
+    #[arg(long, value_name = "COMMAND", conflicts_with = "broker")]
+    stored: Option<String>,
+    /// Start the program again whenever it exits, as systemd or cron would
+    #[arg(long, requires = "program")]
+    restart: bool,
+    /// Accept TLS with a temporary certificate. The program finds its CA in $MQTT_CA_FILE or {ca}
+    #[arg(long, requires = "program")]
+    tls: bool,
+    /// Accept TLS with this certificate
+    #[arg(long, value_name = "FILE", requires = "key", conflicts_with = "tls")]
+    cert: Option<PathBuf>,
+    /// The private key of --cert
+    #[arg(long, value_name = "FILE", requires = "cert", conflicts_with = "tls")]
+    key: Option<PathBuf>,
+    /// Exit with 1 for advice too
+    #[arg(long)]
+    strict: bool,
     /// The number of seeded schedules
     #[arg(long, value_name = "N", default_value_t = 32, value_parser = value_parser!(u64).range(1..=100_000))]
     seeds: u64,
@@ -62,10 +95,10 @@ pub(crate) struct ClientArgs {
     #[arg(long, value_name = "J", conflicts_with_all = ["listen", "broker"])]
     #[arg(value_parser = value_parser!(u64).range(1..=64))]
     jobs: Option<u64>,
-    /// The longest wait for a connection or a packet
-    #[arg(long, value_name = "SECONDS", default_value_t = 20)]
+    /// The longest wait for a connection or a packet [default: 20, or more for a long period or keep-alive]
+    #[arg(long, value_name = "SECONDS")]
     #[arg(value_parser = value_parser!(u64).range(1..=86_400))]
-    timeout: u64,
+    timeout: Option<u64>,
     /// How long an active client may postpone a resend or an answer
     #[arg(long, value_name = "SECONDS", default_value_t = 5)]
     #[arg(value_parser = value_parser!(u64).range(2..=86_400))]
@@ -89,13 +122,21 @@ pub(crate) fn client(args: &ClientArgs) -> Result<u8, String> {
         seeds: args.seeds,
         replay: args.replay.clone(),
         until_failure: args.until_failure,
+        strict: args.strict,
         allow_session_loss: args.allow_session_loss,
         jobs: args.jobs.unwrap_or(JOBS) as usize,
         out: args.out.clone(),
     };
-    let test = ClientTest::new(setup(args)?, options)?;
+    let folder = args.tls.then(tempfile::tempdir).transpose();
+    let folder = folder.map_err(|error| format!("cannot create a folder for the certificate: {error}"))?;
+    let tls = match (&folder, &args.cert, &args.key) {
+        (Some(folder), ..) => Some(issue_certificate(folder.path(), args.listen)?),
+        (None, Some(certificate), Some(key)) => Some(ProxyTls::load(certificate, key, None)?),
+        _ => None,
+    };
+    let test = ClientTest::new(setup(args, tls)?, options)?;
     interrupt::install_handlers()?;
-    let report = test.run(&Terminal::default())?;
+    let report = test.run(&Terminal::new())?;
     print(if args.json { &report.json } else { &report.text })?;
     Ok(match report.verdict {
         Verdict::Passed => 0,
@@ -105,7 +146,16 @@ pub(crate) fn client(args: &ClientArgs) -> Result<u8, String> {
     })
 }
 
-fn setup(args: &ClientArgs) -> Result<Setup, String> {
+/// Creates a CA in `folder`, and a certificate for the proxy's addresses on this host.
+fn issue_certificate(folder: &Path, listen: Option<SocketAddr>) -> Result<ProxyTls, String> {
+    let fixed = listen.map(|address| format!(",{}", address.ip())).unwrap_or_default();
+    let names = vec![format!("localhost,127.0.0.1,::1{fixed}")];
+    let request = CertsArgs { folder: folder.to_owned(), names, days: certs::DAYS };
+    certs::issue(&request, &|_| Ok(())).map_err(|error| error.to_string())?;
+    ProxyTls::load(&folder.join("localhost.crt"), &folder.join("localhost.key"), Some(folder.join("ca.crt")))
+}
+
+fn setup(args: &ClientArgs, tls: Option<ProxyTls>) -> Result<Setup, String> {
     let listen = args.listen;
     let broker: Vec<SocketAddr> = match &args.broker {
         // The value is not quoted, because a URL may contain a password.
@@ -122,22 +172,35 @@ fn setup(args: &ClientArgs) -> Result<Setup, String> {
     if broker.iter().any(is_proxy) {
         return Err("--broker is the proxy's own address; give --listen another port".to_owned());
     }
+    let host =
+        args.broker.as_ref().and_then(|it| it.rsplit_once(':')).map(|it| it.0.trim_matches(['[', ']']));
+    let broker_tls = args.broker_ca.as_ref().zip(host).map(|(ca_file, host)| BrokerTls::load(ca_file, host));
     Ok(Setup {
         command: args.program.clone(),
         listen,
         broker,
-        payload: args.deliver.clone().map(Into::into),
-        timing: Timing {
-            patience: Duration::from_secs(args.patience),
-            timeout: Duration::from_secs(args.timeout),
-        },
+        payload: args.deliver.as_deref().or(args.stored.as_ref().map(|_| NUMBERED_PAYLOAD)).map(Payload::new),
+        sequence: args.sequence.clone(),
+        stored: args.stored.clone(),
+        restart: args.restart,
+        tls,
+        broker_tls: broker_tls.transpose()?,
+        timing: Timing::new(Duration::from_secs(args.patience), args.timeout.map(Duration::from_secs)),
     })
 }
 
 /// Shows the progress on standard error, and stops the test at a signal.
-#[derive(Default)]
 struct Terminal {
-    bar: OnceLock<ProgressBar>,
+    /// One line, which is cleared when it is dropped. It is hidden in a log.
+    status: ProgressBar,
+    updates: AtomicU64,
+}
+
+impl Terminal {
+    fn new() -> Self {
+        let style = ProgressStyle::with_template("{wide_msg}").expect("the template is well formed");
+        Terminal { status: progress::bar(0).with_style(style), updates: AtomicU64::new(1) }
+    }
 }
 
 impl Observer for Terminal {
@@ -146,25 +209,14 @@ impl Observer for Terminal {
     }
 
     fn note(&self, line: &str) {
-        match self.bar.get() {
-            Some(bar) => bar.suspend(|| note(line)),
-            None => note(line),
-        };
+        self.status.suspend(|| note(line));
     }
 
-    fn on_search_start(&self, schedules: u64) {
-        self.bar.get_or_init(|| progress::bar(schedules));
-    }
-
-    fn on_schedule_end(&self) {
-        if let Some(bar) = self.bar.get() {
-            bar.inc(1);
-        }
-    }
-
-    fn on_search_end(&self) {
-        if let Some(bar) = self.bar.get() {
-            bar.finish_and_clear();
+    fn on_progress(&self, line: &str) {
+        if !self.status.is_hidden() {
+            self.status.set_message(line.to_owned());
+        } else if self.updates.fetch_add(1, Ordering::Relaxed).is_multiple_of(LOG_EVERY) {
+            note(line);
         }
     }
 }

@@ -1,0 +1,249 @@
+//! Scripted clients that do or do not resume their work, on a virtual clock.
+
+use super::readings::sequence_number;
+use super::storage;
+use crate::checks::{CATALOGUE, Check, Results};
+use crate::connection::encode;
+use crate::history::{Conn, Event, Timing};
+use crate::monitor::Monitor;
+use crate::payload::Payload;
+use crate::plan::Plan;
+use crate::proxy::Proxy;
+use crate::schedule::Side::{self, Broker, Client};
+use crate::schedule::{Fault, Kind, Step};
+use broker_core::codec::packet::{Ack, ConnAck, Connect, Publish, Subscribe, SubscribeFilter, Will};
+use broker_core::codec::{Packet, PacketType, QoS, ReasonCode, Version};
+use broker_core::ids::PacketId;
+use broker_core::topic::TopicName;
+use std::time::Duration;
+
+const TIMING: Timing = Timing::new(Duration::from_secs(5), None);
+
+struct Script {
+    proxy: Proxy,
+    monitor: Monitor,
+    conn: Conn,
+    now: Duration,
+    id: &'static str,
+    number: u64,
+}
+
+impl Script {
+    /// The first PINGREQ cuts the connection.
+    fn new(baseline: Option<&Script>) -> Self {
+        let cuts = vec![Fault::new(Kind::CutAfter, Step(Client, PacketType::PingReq))];
+        let baseline = baseline.map(|it| it.monitor.outcomes.baseline(it.now));
+        let plan = Plan { baseline, ..Plan::new(cuts, TIMING) };
+        let (proxy, monitor) = (Proxy::new(&plan.schedule, TIMING), Monitor::new(&plan, Some("1".into())));
+        Script { proxy, monitor, conn: 0, now: Duration::ZERO, id: "a", number: 0 }
+    }
+
+    /// A sensor with this period and, unlike its baseline, the identifier `id`. Its connection was just cut.
+    fn after_cut(period_ms: u64, id: &'static str) -> Self {
+        let mut script = Script { id, ..Script::new(Some(Script::new(None).start().work(period_ms, 9))) };
+        script.start().work(period_ms, 3).send(Client, &Packet::PingReq).wait_ms(1_000);
+        script
+    }
+
+    fn send(&mut self, from: Side, packet: &Packet) -> &mut Self {
+        self.proxy.on_bytes(from, self.conn, &encode(4, packet));
+        self.wait_ms(0)
+    }
+
+    fn wait_ms(&mut self, millis: u64) -> &mut Self {
+        self.is_over();
+        self.now += Duration::from_millis(millis);
+        self.proxy.advance(self.now);
+        self
+    }
+
+    fn is_over(&mut self) -> bool {
+        self.monitor.update(&self.proxy.history);
+        self.monitor.is_over(&self.proxy, self.now)
+    }
+
+    fn connect(&mut self) -> &mut Self {
+        self.conn = self.proxy.on_open(0, String::new());
+        let (topic, payload) = (TopicName::parse("status".into()).unwrap(), "offline".into());
+        let will =
+            Will { qos: QoS::AtMostOnce, retain: true, topic, payload, properties: Default::default() };
+        let connect = Connect { will: Some(will), keep_alive_s: 0, ..Connect::new(Version::V3, self.id) };
+        self.send(Client, &Packet::Connect(Box::new(connect)));
+        self.send(Broker, &Packet::ConnAck(ConnAck::new(false, ReasonCode::Success)))
+    }
+
+    fn subscribe(&mut self) -> &mut Self {
+        let filters =
+            vec![SubscribeFilter { filter: format!("{}/in", self.id).into(), options: Default::default() }];
+        let subscribe = Subscribe { id: PacketId::new(1).unwrap(), properties: Default::default(), filters };
+        self.send(Client, &Packet::Subscribe(subscribe))
+    }
+
+    fn announce(&mut self) -> &mut Self {
+        self.send(Client, &Packet::Publish(Publish { retain: true, ..Publish::new("status", "online") }))
+    }
+
+    fn start(&mut self) -> &mut Self {
+        self.connect().subscribe().announce()
+    }
+
+    fn work(&mut self, period_ms: u64, count: u64) -> &mut Self {
+        for _ in 0..count {
+            self.number += 1;
+            let publish = Publish::new(format!("{}/out", self.id), format!("{},{:?}", self.number, self.now));
+            self.wait_ms(period_ms).send(Client, &Packet::Publish(publish));
+        }
+        self
+    }
+
+    fn continue_after(&mut self, number: u64) -> &mut Self {
+        self.number = number;
+        self
+    }
+
+    fn exit(&mut self, is_success: bool) -> &mut Self {
+        self.proxy.on_close(Client, self.conn);
+        self.proxy.record(0, Event::Exited { is_success, status: "a status".to_owned() });
+        self.wait_ms(0)
+    }
+
+    /// The failed outcomes, as lines with their names and messages.
+    fn failures(&mut self) -> String {
+        self.proxy.record(0, Event::End);
+        self.monitor.update(&self.proxy.history);
+        let line =
+            |check| Some(format!("{check:?}: {}\n", self.monitor.results.findings.get(&check)?.message));
+        CATALOGUE.iter().map(|it| it.check).filter(|it| it.is_outcome()).filter_map(line).collect()
+    }
+
+    #[track_caller]
+    fn fails(&mut self, expected: &str) {
+        let failures = self.failures();
+        assert!(failures.contains(expected) && failures.lines().count() == 1, "{failures}");
+    }
+}
+
+fn cut() -> Script {
+    Script::after_cut(500, "a")
+}
+
+#[test]
+fn a_run_lasts_until_the_work_has_resumed_under_any_identifier() {
+    for (before, after) in [("a", "a"), ("b", "c")] {
+        let mut script = Script { id: after, ..Script::after_cut(500, before) };
+        assert!(!script.start().wait_ms(3_000).is_over());
+        assert!(script.work(500, 3).is_over());
+        assert_eq!(script.failures(), "");
+        assert_eq!(script.monitor.results.outage_max, Some(Duration::from_millis(4_500)));
+    }
+}
+
+#[test]
+fn each_part_of_the_work_must_resume() {
+    cut().wait_ms(30_000).fails("did not reconnect");
+    cut().start().wait_ms(30_000).fails("no longer publishes 'a/out'; the outage lasted 31.0 s");
+    cut().start().work(1, 5).wait_ms(30_000).fails("no longer publishes");
+    cut().connect().announce().work(500, 60).fails("no longer receives 'a/in'");
+    cut().connect().subscribe().work(500, 60).fails("RestoreStatus");
+    cut().exit(false).fails("ended with a status after a fault");
+    cut().exit(true).fails("exited with status 0");
+}
+
+#[test]
+fn a_run_that_ends_before_the_deadline_neither_fails_nor_passes() {
+    let mut script = cut();
+    assert_eq!(script.wait_ms(10_000).failures(), "");
+    assert!(!script.monitor.results.cases.contains_key(&Check::KeepWorking));
+}
+
+#[test]
+fn the_deadline_follows_the_period() {
+    let mut script = Script::after_cut(60_000, "a");
+    assert!(!script.start().wait_ms(100_000).is_over());
+    assert!(script.work(20_000, 1).is_over());
+    assert_eq!(script.failures(), "");
+}
+
+#[test]
+fn a_second_timer_or_connection_changes_the_rate_but_a_backlog_does_not() {
+    cut().start().work(250, 120).fails("every 0.25 s instead of 0.50 s");
+    cut().start().work(3_000, 10).fails("KeepRate");
+    assert_eq!(cut().start().wait_ms(18_000).work(250, 60).failures(), "");
+    let mut script = cut();
+    script.start().id = "b";
+    script.connect().id = "a";
+    script.work(500, 60).fails("2 connections instead of 1");
+}
+
+#[test]
+fn a_one_shot_program_may_fail_but_not_hang() {
+    let after_cut = || {
+        let mut script = Script::new(Some(Script::new(None).connect().work(1, 1).exit(true)));
+        script.connect().send(Client, &Packet::PingReq);
+        script
+    };
+    assert_eq!(after_cut().exit(false).failures(), "");
+    after_cut().wait_ms(90_000).fails("still ran");
+}
+
+#[test]
+fn only_repeated_takeovers_show_a_shared_identifier() {
+    let mut script = Script::new(None);
+    script.connect();
+    for displaced in 1..=3 {
+        assert_eq!(script.failures(), "");
+        script.connect().proxy.on_close(Broker, displaced);
+    }
+    script.fails("UniqueClientId");
+}
+
+#[test]
+fn a_gap_counts_unless_a_backlog_fills_it() {
+    cut()
+        .start()
+        .continue_after(5)
+        .work(500, 60)
+        .fails("2 of 65 readings of 'a/out' never reached the broker: 4 to 5");
+    cut().start().continue_after(0).work(500, 60).fails("began again at 1");
+    let mut script = cut();
+    assert!(!script.start().continue_after(5).work(500, 9).is_over());
+    assert!(script.continue_after(3).work(500, 2).is_over());
+    assert_eq!(script.failures(), "");
+}
+
+#[test]
+fn sequence_numbers_are_found_in_common_formats() {
+    let json = r#"{"m": {"n": 7}, "text": "7"}"#;
+    for (field, payload) in
+        [("m.n", json), ("text", json), ("1", "7"), ("2", "1.5, 7"), ("n", "air t=2,n=7i")]
+    {
+        assert_eq!(sequence_number(field, payload.as_bytes()), Some(7), "{field} in {payload}");
+    }
+    for (field, payload) in [("n", json), ("0", "7"), ("1", "7.5"), ("n", "")] {
+        assert_eq!(sequence_number(field, payload.as_bytes()), None);
+    }
+}
+
+#[test]
+fn a_logger_owes_the_acknowledged_and_the_skipped_messages() {
+    let (payload, mut script) = (Payload::new("n={seq}"), Script::new(None));
+    let first = payload.reserve();
+    script.connect();
+    for (offset, is_acknowledged) in [(1, true), (2, false), (4, true), (5, false)] {
+        let id = PacketId::new(offset);
+        let message = Publish::new("a", payload.take(&mut (first + u64::from(offset))));
+        script.send(Broker, &Packet::Publish(Publish { id, qos: QoS::AtLeastOnce, ..message }));
+        if is_acknowledged {
+            script.send(Client, &Packet::PubAck(Ack::new(id.unwrap(), ReasonCode::Success)));
+        }
+    }
+    let judge = |offsets: &[u64]| {
+        let listing: String = offsets.iter().map(|offset| format!("a,{}\n", first + offset)).collect();
+        let mut results = Results::default();
+        storage::judge(&script.proxy.history, &payload, listing.as_bytes(), &mut results);
+        results.findings.remove(&Check::StoreEveryMessage).map(|it| it.message)
+    };
+    assert_eq!(judge(&[1, 1, 3, 4]), None);
+    assert!(judge(&[1]).unwrap().contains("2 of 3 messages are not stored (1 acknowledged, 1 not queued"));
+    assert!(judge(&[]).unwrap().contains("printed none"));
+}

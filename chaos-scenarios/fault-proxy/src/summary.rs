@@ -1,0 +1,120 @@
+//! Adds up the results of a campaign's runs, and keeps the simplest finding of each check.
+
+use crate::checks::{Check, Finding};
+use crate::history::Event;
+use crate::run::Run;
+use crate::schedule::{Fault, Kind, Side, Step};
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Shrinking starts from the first of this many schedules that fails again, because a schedule may have hit
+/// the critical moment by chance.
+const CANDIDATES_MAX: usize = 4;
+
+/// A finding with the run that shows it.
+#[derive(Clone)]
+pub(crate) struct Example {
+    pub(crate) run: Arc<Run>,
+    pub(crate) finding: Finding,
+    /// The faults that began before the finding.
+    pub(crate) schedule: Vec<Fault>,
+    /// Whether the finding failed to recur in all reruns.
+    pub(crate) is_rare: bool,
+}
+
+impl Example {
+    pub(crate) fn of(run: &Arc<Run>, check: Check) -> Option<Self> {
+        let finding = run.results.findings.get(&check)?.clone();
+        let schedule = run.faults_before(*finding.evidence.last()?);
+        Some(Example { run: run.clone(), finding, schedule, is_rare: false })
+    }
+
+    /// A schedule that cuts at the last packet of the evidence from an earlier connection, and keeps the
+    /// faults of the reconnect. Unlike a cut at an unrelated packet, it does not depend on timing.
+    pub(crate) fn aimed_schedule(&self) -> Option<Vec<Fault>> {
+        let cut = self.schedule.iter().rposition(|fault| !fault.at.is_handshake())?;
+        let mut records = self.finding.evidence.iter().rev().map(|index| &self.run.history[*index]);
+        let last = records.next()?;
+        let packet = records.find(|record| record.conn != last.conn)?.packet()?;
+        let aimed = Fault::new(Kind::CutAfter, Step(Side::Client, packet.packet_type()));
+        Some([&[aimed], &self.schedule[cut + 1..]].concat())
+    }
+}
+
+/// The results of one check in all runs.
+#[derive(Clone, Default)]
+pub(crate) struct Tally {
+    pub(crate) cases: u64,
+    pub(crate) failed_runs: u64,
+    /// The finding with the fewest faults.
+    pub(crate) example: Option<Example>,
+    /// The shortest schedules with a finding.
+    pub(crate) candidates: Vec<Vec<Fault>>,
+}
+
+#[derive(Default)]
+pub(crate) struct Summary {
+    /// Describes the client's work without faults.
+    pub(crate) work: Option<String>,
+    /// The longest outage from which the client recovered.
+    pub(crate) outage_max: Option<Duration>,
+    pub(crate) runs: u64,
+    pub(crate) connections: u64,
+    pub(crate) faults_planned: u64,
+    /// The number of injected faults of each kind.
+    pub(crate) faults: HashMap<String, u64>,
+    /// The client's highest protocol level.
+    pub(crate) level: u8,
+    pub(crate) checks: HashMap<Check, Tally>,
+    /// The first warning about a run that was not fully judged.
+    pub(crate) warning: Option<String>,
+    /// The reason why the campaign stopped early.
+    pub(crate) error: Option<String>,
+}
+
+impl Summary {
+    pub(crate) fn violations(&self) -> Vec<(Check, Example)> {
+        let invariants = self.checks.iter().filter(|(check, _)| check.is_invariant());
+        invariants.filter_map(|(check, tally)| Some((*check, tally.example.clone()?))).collect()
+    }
+
+    /// Adds a run, and returns a line for each invariant that it is the first to violate.
+    pub(crate) fn add(&mut self, schedule: &[Fault], run: &Arc<Run>) -> Vec<String> {
+        self.runs += 1;
+        self.outage_max = self.outage_max.max(run.results.outage_max);
+        self.faults_planned += schedule.len() as u64;
+        for record in &run.history {
+            match &record.event {
+                Event::Opened { .. } => self.connections += 1,
+                Event::Sent { level, .. } => self.level = self.level.max(*level),
+                Event::Fault(fault) => *self.faults.entry(fault.kind.to_string()).or_default() += 1,
+                Event::Unsupported(why) => _ = self.warning.get_or_insert_with(|| why.clone()),
+                _ => {}
+            }
+        }
+        if run.is_truncated {
+            self.warning.get_or_insert_with(|| "a run ended at its size limit; publish less".to_owned());
+        }
+        let mut lines = Vec::new();
+        for (check, cases) in &run.results.cases {
+            let tally = self.checks.entry(*check).or_default();
+            tally.cases += cases;
+            let Some(example) = Example::of(run, *check) else { continue };
+            tally.failed_runs += 1;
+            if tally.failed_runs == 1 && check.is_invariant() {
+                lines.push(format!("found {check:?}: {}", example.finding.message));
+            }
+            tally.candidates.push(example.schedule.clone());
+            // A half-open connection takes long to run.
+            tally
+                .candidates
+                .sort_by_key(|it| (it.len(), it.iter().any(|fault| fault.kind == Kind::HalfOpen)));
+            tally.candidates.truncate(CANDIDATES_MAX);
+            if tally.example.as_ref().is_none_or(|known| example.schedule.len() < known.schedule.len()) {
+                tally.example = Some(example);
+            }
+        }
+        lines
+    }
+}
