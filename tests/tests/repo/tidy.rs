@@ -295,13 +295,24 @@ fn the_index_names_every_page() {
         read(&root().join("README.md")).contains("](docs/README.md)"),
         "the README must link to docs/README.md"
     );
-    let index = read(&root().join("docs/README.md"));
-    let folders = ["docs", "docs/guide", "docs/reference", "docs/internals", "docs/report"];
-    for page in folders.iter().flat_map(|folder| files_in(&root().join(folder), "md")) {
-        let page = relative(&page).replacen("docs/", "", 1);
-        let is_listed = page == "README.md" || index.contains(&format!("]({page})"));
-        assert!(is_listed, "docs/README.md does not link to {page}");
+    let index = read(&root().join("docs/SUMMARY.md"));
+    for page in documents() {
+        let page = relative(&page);
+        let link = page.strip_prefix("docs/").map_or_else(|| format!("../{page}"), str::to_owned);
+        let is_listed = link == "SUMMARY.md" || index.contains(&format!("]({link})"));
+        assert!(is_listed, "docs/SUMMARY.md does not link to {link}");
     }
+}
+
+#[test]
+fn the_guide_says_what_to_do_for_each_alert() {
+    let reference = read(&root().join("docs/reference/events.md"));
+    let (_, table) = reference.split_once("\n| alert | ").expect("the page has the table of alerts");
+    let alerts: BTreeSet<&str> = table.lines().skip(2).map_while(|row| row.split('`').nth(1)).collect();
+    assert!(alerts.len() > 20, "too few alerts were found");
+    let guide = read(&root().join("docs/guide/alerts.md"));
+    let headings = guide.lines().filter_map(|line| line.strip_prefix("### `")?.strip_suffix('`'));
+    assert_eq!(headings.collect::<BTreeSet<_>>(), alerts, "docs/guide/alerts.md needs a section for each");
 }
 
 /// The link anchor of a Markdown heading.
@@ -313,8 +324,17 @@ fn anchor(line: &str) -> Option<String> {
 
 /// The Markdown pages of the manual.
 fn documents() -> Vec<PathBuf> {
-    let folders =
-        ["", "docs", "docs/guide", "docs/reference", "docs/internals", "docs/report", "docs/gallery"];
+    let folders = [
+        "",
+        "docs",
+        "docs/guide",
+        "docs/reference",
+        "docs/internals",
+        "docs/report",
+        "docs/gallery",
+        "docs/tutorials",
+        "sim/sans-io-sim",
+    ];
     let documents: Vec<PathBuf> =
         folders.iter().flat_map(|folder| files_in(&root().join(folder), "md")).collect();
     assert!(documents.len() > 20, "too few Markdown pages were found");
