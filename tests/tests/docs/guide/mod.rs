@@ -1,4 +1,4 @@
-//! Runs every fenced block in `docs/guide`, unchanged and in the order of its page.
+//! Runs every fenced block in `docs/guide` and `docs/tutorials`, unchanged and in the order of its page.
 //!
 //! [`page`] describes the markers that say how a block is run, and [`shell`] the sandbox. Commands
 //! use the real programs, except for `cargo`, `sudo`, `docker`, `kubectl` and `sendmail`:
@@ -17,9 +17,10 @@ use tests::sources::{files_in, read, relative, root, rust_files};
 use tests::{chaos_binary, poll_within, quorate_binary, succeed};
 
 /// Words in commands, each with the external program that it needs.
-const EXTERNAL_PROGRAMS: [(&str, &str); 14] = [
+const EXTERNAL_PROGRAMS: [(&str, &str); 15] = [
     ("curl", "curl"),
     ("dist", "dpkg-deb"),
+    ("gnuplot", "gnuplot"),
     ("haproxy", "haproxy"),
     ("micropython", "micropython"),
     ("mosquitto", "mosquitto"),
@@ -36,18 +37,27 @@ const EXTERNAL_PROGRAMS: [(&str, &str); 14] = [
 
 /// Defines one test for each page, so that the pages run in parallel.
 macro_rules! pages {
-    ($($test:ident: $file:literal,)*) => {
-        const PAGES: &[&str] = &[$($file),*];
+    ($list:ident in $folder:literal; $($test:ident: $file:literal,)*) => {
+        const $list: &[&str] = &[$(concat!($folder, "/", $file)),*];
         $(#[test]
         #[cfg_attr(not(full_campaign), ignore = "needs QUORATE_CAMPAIGN=full")]
         fn $test() {
-            run_page($file, &load(&root().join("docs/guide").join($file)));
+            run_page($file, &load(&root().join($folder).join($file)));
         })*
     };
 }
 
 pages! {
+    TUTORIALS in "docs/tutorials";
+    tutorial_compare_architectures: "compare-architectures.md",
+    tutorial_find_a_bug: "find-a-bug.md",
+    tutorial_sensor_to_plot: "sensor-to-plot.md",
+}
+
+pages! {
+    GUIDE in "docs/guide";
     administration: "administration.md",
+    alerts: "alerts.md",
     backlog: "backlog.md",
     backup: "backup.md",
     balancing: "balancing.md",
@@ -58,7 +68,9 @@ pages! {
     database: "database.md",
     deployment: "deployment.md",
     devices: "devices.md",
+    hardware: "hardware.md",
     install: "install.md",
+    maintenance: "maintenance.md",
     monitoring: "monitoring.md",
     mosquitto: "mosquitto.md",
     operations: "operations.md",
@@ -82,7 +94,7 @@ fn the_readme_replays_a_failing_seed() {
 
 #[test]
 fn every_page_has_a_test() {
-    let expected: Vec<PathBuf> = PAGES.iter().map(|file| root().join("docs/guide").join(file)).collect();
+    let expected: Vec<PathBuf> = GUIDE.iter().chain(TUTORIALS).map(|page| root().join(page)).collect();
     assert_eq!(guide_pages(), expected);
 }
 
@@ -157,7 +169,7 @@ fn stdout_of(program: &Path, arguments: &[&str]) -> String {
 }
 
 fn guide_pages() -> Vec<PathBuf> {
-    files_in(&root().join("docs/guide"), "md")
+    ["docs/guide", "docs/tutorials"].iter().flat_map(|folder| files_in(&root().join(folder), "md")).collect()
 }
 
 fn load(path: &Path) -> Page {
@@ -189,6 +201,9 @@ fn missing_program(shell: &mut Shell, step: &Step) -> Option<&'static str> {
     }
     if words.contains(&"mean.py") && shell.run("python3 -c 'import pandas'").0 != 0 {
         return Some("pandas");
+    }
+    if words.contains(&"paho_sensor.py") && shell.run("python3 -c 'import paho.mqtt.enums'").0 != 0 {
+        return Some("paho-mqtt");
     }
     if words.contains(&"start_nginx") && shell.run("test -f \"$nginx_stream_module\"").0 != 0 {
         return Some("libnginx-mod-stream");

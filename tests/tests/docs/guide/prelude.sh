@@ -80,8 +80,8 @@ END
 # Builds nothing, and uses the binaries of this test run.
 cargo() {
     case "$*" in
-    'build --release' | 'build --release --bin quorate')
-        mkdir -p target/release && ln -sf "$QUORATE" target/release/quorate ;;
+    'build --release') mkdir -p target/release && ln -sf "$QUORATE" "$CHAOS" target/release/ ;;
+    'build --release --bin quorate') mkdir -p target/release && ln -sf "$QUORATE" target/release/ ;;
     'run --release --bin chaos -- '*) chaos "${@:6}" ;;
     'xtask dist')
         GZIP=-1 real-runtime/deploy/archive "$(real-runtime/deploy/debian/build "$QUORATE" target/dist)" &&
