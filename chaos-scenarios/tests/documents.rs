@@ -81,7 +81,7 @@ fn the_page_about_chaos_shows_what_its_commands_print() {
         text.contains("the failure is decided between"),
         "`chaos why` must find the decisive time window"
     );
-    hold("guide/chaos.md", "a seeded bug", &text);
+    hold("reference/failure-reports.md", "a seeded bug", &text);
 }
 
 #[test]
