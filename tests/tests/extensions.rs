@@ -11,7 +11,8 @@ fn chaos() -> Workdir {
 
 fn cluster(architecture: &str) -> Cluster {
     let options = format!("architecture = '{architecture}'");
-    let mut cluster = Cluster::builder(3).shards(2).cluster_options(&options).build();
+    let mut cluster =
+        Cluster::builder(3).shards(2).config("[log]\nlevel = 'debug'\n").cluster_options(&options).build();
     cluster.install(Path::new(env!("CARGO_BIN_EXE_rendezvous-broker")));
     cluster.start_all();
     cluster

@@ -47,7 +47,7 @@ impl Ownership {
                 let replica = if bootstraps {
                     let snapshot =
                         if group == META { MetaReplica::chunks(&self.directory) } else { Vec::new() };
-                    RaftGroup::bootstrap_with(policy, setup, &assignment.replicas, snapshot, &mut self.log)
+                    RaftGroup::bootstrap(setup, &assignment.replicas, snapshot, &mut self.log)
                 } else {
                     RaftGroup::join(setup, &mut self.log)
                 };
