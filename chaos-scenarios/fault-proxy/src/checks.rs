@@ -49,7 +49,7 @@ pub(crate) const CATALOGUE: [Entry; 25] = [
     Entry {
         check: Check::KeepWorking,
         clauses: ["", ""],
-        needs: "a fault",
+        needs: "a fault, and work that recurs",
         change: "catch network errors, retry for ever, and subscribe and publish after each reconnect",
     },
     Entry {

@@ -53,7 +53,12 @@ impl Baseline {
     pub(super) fn of(activity: &Activity, now: Duration) -> Self {
         let duration = now - activity.started_at.unwrap_or(now);
         let topics = activity.topics.iter();
-        let filters = activity.filters.iter().filter(|(_, filter)| !filter.is_unsubscribed);
+        let connections = activity.live_connections(now, SPAN_MIN.max(duration / 2));
+        // A subscription that only served the start, such as one for a configuration, need not resume.
+        let filters = activity.filters.iter().filter(|(name, filter)| {
+            let recurs = connections == 0 && filter.held_until >= now - duration / 2;
+            !filter.is_unsubscribed && (activity.is_subscribed(name) || recurs)
+        });
         Baseline {
             duration,
             is_finite: matches!(activity.exit, Some((_, true))),
@@ -63,7 +68,7 @@ impl Baseline {
             topics: activity.topics.keys().cloned().collect(),
             filters: filters.map(|(name, _)| name.clone()).collect(),
             deliveries: Rate::of(&activity.acknowledgements, now),
-            connections: activity.live_connections(now, SPAN_MIN.max(duration / 2)),
+            connections,
             connections_max: activity.connections_max,
         }
     }
@@ -81,6 +86,11 @@ impl Baseline {
     /// Whether the program does one piece of work and exits, like a script for cron.
     pub(crate) fn is_one_shot(&self) -> bool {
         self.is_finite && self.periodic.is_empty()
+    }
+
+    /// Whether there is any work that could resume.
+    pub(super) fn has_work(&self) -> bool {
+        self.connections > 0 || !self.periodic.is_empty() || !self.filters.is_empty()
     }
 
     /// Whether some work of the `shorter` observation has ended by itself in this one.

@@ -155,6 +155,9 @@ impl Recovery {
     }
 
     fn pass(&self, activity: &Activity, results: &mut Results) {
+        if !self.baseline.has_work() {
+            return;
+        }
         results.pass(Check::KeepWorking);
         if !self.baseline.periodic.is_empty() {
             results.pass(Check::KeepRate);

@@ -1,7 +1,7 @@
 //! TLS towards the client and towards an external broker.
 
 use quorate_common::text_file;
-use rustls::crypto::ring::default_provider;
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, Connection, Error, RootCertStore, ServerConfig};
@@ -26,7 +26,7 @@ impl ProxyTls {
     pub fn load(certificate: &Path, key: &Path, ca_file: Option<PathBuf>) -> Result<Self, String> {
         let chain = read_pem(certificate, "certificate")?;
         let secret: PrivateKeyDer<'static> = read_pem(key, "private key")?.remove(0);
-        let config = ServerConfig::builder_with_provider(default_provider().into())
+        let config = ServerConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
             .and_then(|builder| builder.with_no_client_auth().with_single_cert(chain, secret))
             .map_err(|error| {
@@ -52,7 +52,7 @@ impl BrokerTls {
         for certificate in read_pem::<CertificateDer<'static>>(ca_file, "certificate")? {
             roots.add(certificate).map_err(|error| format!("{}: {error}", ca_file.display()))?;
         }
-        let builder = ClientConfig::builder_with_provider(default_provider().into())
+        let builder = ClientConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
             .map_err(|error| error.to_string())?;
         let name = ServerName::try_from(host.to_owned()).map_err(|error| format!("--broker: {error}"))?;
@@ -68,6 +68,11 @@ impl BrokerTls {
         }
         Ok(connection.into())
     }
+}
+
+#[allow(deprecated, reason = "ring lacks post-quantum algorithms, but is the broker's provider too")]
+fn provider() -> Arc<CryptoProvider> {
+    rustls::crypto::ring::default_provider().into()
 }
 
 /// Reads at least one item. An error does not quote the file, which may hold a key.
