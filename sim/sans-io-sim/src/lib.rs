@@ -3,7 +3,8 @@
 //! The crate has two levels. [`Machine`] and [`Campaign`] cover systems that exchange messages and
 //! serve requests; the guide below uses only these. Both are built on [`world`], the simulation
 //! engine, and [`search`]. A system with byte streams, its own clients or its own faults implements
-//! [`world::System`] instead. [`storage`] tests a storage engine at every crash point.
+//! [`world::System`] instead. [`storage`] tests a storage engine at every crash point, and [`fs`]
+//! replaces `std::fs` in the code under test.
 //!
 #![doc = include_str!("../README.md")]
 
@@ -13,6 +14,7 @@ pub mod disk;
 mod event_queue;
 pub mod fault;
 mod fault_class;
+pub mod fs;
 mod host;
 pub mod linearizability;
 mod machine;

@@ -183,7 +183,15 @@ impl Disk {
     }
 
     pub(super) fn write_file(&self, target: Target<'_>, offset: u64, data: &[u8]) -> Result<(), DiskError> {
-        let state = &mut *self.lock_to_change("write_at", target)?;
+        Disk::write_locked(&mut *self.lock_to_change("write_at", target)?, target, offset, data)
+    }
+
+    pub(super) fn write_locked(
+        state: &mut State,
+        target: Target<'_>,
+        offset: u64,
+        data: &[u8],
+    ) -> Result<(), DiskError> {
         if let Err(cut) = state.change(Operation::Write, "write_at", target.name) {
             if std::mem::take(&mut state.just_cut) {
                 let mut part = to_usize(state.rng.below(data.len() as u64 + 1));
@@ -226,7 +234,7 @@ impl Disk {
     }
 
     /// Locks the disk for a mutating call, unless the caller's process has ended.
-    fn lock_to_change(
+    pub(super) fn lock_to_change(
         &self,
         call: &'static str,
         target: Target<'_>,

@@ -115,11 +115,11 @@ impl Directory {
         let (mut undone, mut names) = (Vec::new(), BTreeSet::new());
         for (index, change) in self.pending.iter().enumerate() {
             let is_dependent = match model.reordered_names {
-                true => change.names().any(|name| names.contains(name)),
+                true => change.names().any(|name| overlaps(&names, name)),
                 false => !undone.is_empty(),
             };
             if is_dependent || is_undone(index) {
-                names.extend(change.names());
+                names.extend(change.names().map(String::as_str));
                 undone.push(index);
             }
         }
@@ -131,6 +131,15 @@ impl Directory {
         self.last_lookup = None;
         self.pending.push(change);
     }
+}
+
+/// Whether `names` has `name`, a subdirectory that contains it, or a part of its contents. A file also
+/// overlaps the subdirectory of the same name, because both cannot exist at once.
+fn overlaps(names: &BTreeSet<&str>, name: &str) -> bool {
+    let covers = |directory: &str, name: &str| {
+        directory.strip_suffix('/').is_some_and(|file| name == file || name.starts_with(directory))
+    };
+    names.contains(name) || names.iter().any(|other| covers(other, name) || covers(name, other))
 }
 
 impl Change {
@@ -148,6 +157,10 @@ impl Change {
             Change::Create(name, id) => names.insert(name.clone(), *id),
             Change::Rename(from, to) => {
                 let id = names.remove(from)?;
+                if from.ends_with('/') {
+                    let moved: Vec<_> = names.extract_if(.., |name, _| name.starts_with(from)).collect();
+                    names.extend(moved.into_iter().map(|(name, id)| (name.replacen(from, to, 1), id)));
+                }
                 names.insert(to.clone(), id)
             }
             Change::Remove(name) => names.remove(name),

@@ -14,7 +14,7 @@ const WRITTEN_BYTES_MAX: u64 = 1 << 30;
 /// [`std::fs::File`].
 ///
 /// The handle follows its file through a rename or a removal. After a crash all its calls fail, even once the
-/// disk works again. Writes beyond 1 GiB fail. There is no append mode: seek to the end after opening.
+/// disk works again. Writes beyond 1 GiB fail. [`fs::File`](crate::fs::File) has an append mode.
 ///
 /// ```
 /// use sans_io_sim::disk::{Disk, File};
@@ -144,11 +144,25 @@ impl File {
     /// # Errors
     /// If the disk is full or fails.
     pub fn write_all_at(&self, data: &[u8], offset: u64) -> io::Result<()> {
+        self.check_size(data, offset)?;
+        Ok(self.disk.write_file(self.target(), offset, data)?)
+    }
+
+    /// Writes `data` at the end, atomically with respect to other threads. Returns the new length.
+    pub(crate) fn append(&self, data: &[u8]) -> io::Result<u64> {
+        let state = &mut *self.disk.lock_to_change("write_at", self.target())?;
+        let offset = state.file("write_at", self.target())?.1.len() as u64;
+        self.check_size(data, offset)?;
+        Disk::write_locked(state, self.target(), offset, data)?;
+        Ok(offset + data.len() as u64)
+    }
+
+    fn check_size(&self, data: &[u8], offset: u64) -> io::Result<()> {
         if offset.saturating_add(data.len() as u64) > WRITTEN_BYTES_MAX {
             let message = format!("cannot write {} at {offset}: a simulated file holds 1 GiB", self.name);
             return Err(io::Error::new(ErrorKind::FileTooLarge, message));
         }
-        Ok(self.disk.write_file(self.target(), offset, data)?)
+        Ok(())
     }
 
     fn target(&self) -> Target<'_> {

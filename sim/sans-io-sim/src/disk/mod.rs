@@ -2,8 +2,11 @@
 //! errors.
 //!
 //! Every write goes to a page cache, as in an operating system. [`Disk::process_crash`] preserves
-//! the cache, and [`Disk::power_loss`] loses a part of it. The disk has one directory, in which a `/` is an
-//! ordinary character of a name. [`File`] offers the I/O traits of the standard library.
+//! the cache, and [`Disk::power_loss`] loses a part of it. [`File`] offers the I/O traits of the standard
+//! library, and [`fs`](crate::fs) the interface of `std::fs`.
+//!
+//! The disk has one list of names, which may contain `/`. Only a name that ends with `/` is special: it stands
+//! for a subdirectory, and its rename also moves the names that begin with it.
 //!
 //! # The crash model
 //!

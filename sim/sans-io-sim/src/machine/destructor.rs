@@ -6,15 +6,16 @@ use super::monitor::BuiltIn;
 use super::violation::Violation;
 use crate::disk::Disk;
 use crate::host::Node;
-use crate::panics;
+use crate::{fs, panics};
 
 impl<M: Machine> Driver<'_, M> {
     /// Drops the machine of a process that has ended. A panic is a violation unless the process has crashed:
     /// a real crash runs no destructor.
     pub(super) fn drop_machine(&mut self, node: Node, machine: Option<M>) {
         let Some(machine) = machine else { return };
-        if let Err(message) = panics::guarded(|| drop(machine))
-            && !self.disks[node.0].as_ref().is_some_and(Disk::is_crashed)
+        let disk = self.disks[node.0].as_ref().expect("the machine was opened with a disk");
+        if let Err(message) = fs::with_disk(disk, || panics::guarded(|| drop(machine)))
+            && !disk.is_crashed()
         {
             let violation = Violation::from(format!("node {node} panics: {message}")).at_nodes([node]);
             self.finding.get_or_insert(BuiltIn::NoPanic.violated(violation));

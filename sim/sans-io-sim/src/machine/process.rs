@@ -11,10 +11,10 @@ use super::violation::Violation;
 use crate::disk::{DiskError, Operation, PendingSync};
 use crate::fault::{Point, PointKind};
 use crate::host::Node;
-use crate::panics;
 use crate::rng::Span;
 use crate::time::{Duration, Instant};
 use crate::world::{Exit, Network, World};
+use crate::{fs, panics};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
@@ -312,7 +312,7 @@ impl<M: Machine> Driver<'_, M> {
             outputs: &mut self.outputs,
             transcript: self.transcript.as_mut(),
         };
-        let result = panics::guarded(|| code(&mut io));
+        let result = fs::with_disk(io.disk, || panics::guarded(|| code(&mut io)));
         // The text of an error or a panic is not compared: a failed assertion may print a `HashMap`.
         match &result {
             Ok(Ok(_)) => io.transcript.iter_mut().for_each(|transcript| transcript.add_disk_calls(io.disk)),

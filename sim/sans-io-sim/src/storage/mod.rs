@@ -5,25 +5,25 @@
 //! From the recording it builds the disks that a crash could have left, and runs the recovery on each. No
 //! call fails and no code is interrupted, so the engine may use threads, `BufWriter`s and destructors.
 //!
+//! The engine imports [`fs`](crate::fs) in place of `std::fs`, or is given [`Process::disk`].
 //! This store replaces its file by a rename, but does not sync the new file first:
 //!
 //! ```
-//! use sans_io_sim::disk::File;
+//! use sans_io_sim::fs;
 //! use sans_io_sim::storage::{CrashTest, Process};
-//! use std::io::Write;
 //!
 //! let workload = |process: &Process| {
-//!     for version in 1..=2 {
-//!         write!(File::create(process.disk(), "new")?, "{version}")?;
-//!         process.disk().rename("new", "state")?;
-//!         process.disk().sync_dir()?;
+//!     for version in 1..=2_u64 {
+//!         fs::write("new", version.to_string())?;
+//!         fs::rename("new", "state")?;
+//!         fs::File::open(".")?.sync_all()?;
 //!         process.acknowledge(version);
 //!     }
 //!     Ok(())
 //! };
 //! let recover = |process: &Process| {
 //!     let Some(acknowledged) = process.acknowledged().pop() else { return Ok(()) };
-//!     let version: u64 = std::io::read_to_string(File::open(process.disk(), "state")?)?.parse()?;
+//!     let version: u64 = fs::read_to_string("state")?.parse()?;
 //!     assert!(version >= acknowledged, "version {acknowledged} is lost");
 //!     Ok(())
 //! };
@@ -63,8 +63,8 @@
 //! A recovery fails as endless after 100,000 disk calls, plus two for each byte of its files. A deadlock, or
 //! a loop without disk calls, hangs the test.
 //!
-//! There are no subdirectories: `wal/1` is a name, and [`Disk::sync_dir`] makes all names durable. A sync of
-//! the wrong directory therefore goes unnoticed. I/O errors and bit rot are not injected, and [`Disk::rot`]
+//! A sync of any directory makes all names durable, so a sync of the wrong directory goes unnoticed.
+//! I/O errors and bit rot are not injected, and [`Disk::rot`]
 //! and [`Disk::wipe`] are not recorded: use a [`Campaign`](crate::Campaign) for those faults.
 
 mod equivalence;
@@ -176,7 +176,7 @@ impl<'a> CrashTest<'a> {
             Err(message) => return Report { failures: vec![Failure::new(message)], ..Report::default() },
         };
         let calls = workload.calls.len();
-        assert!(calls > 0, "the workload did not change the disk; give the engine `process.disk()`");
+        assert!(calls > 0, "the workload did not change the disk; use `sans_io_sim::fs` or `process.disk()`");
         assert!(
             calls <= CALLS_MAX,
             "the workload changed the disk in {calls} calls, but the limit is {CALLS_MAX}; shorten it, or \

@@ -4,7 +4,7 @@
 
 use crate::disk::{Call, Disk, Loss, ReadSet};
 use crate::machine::Halt;
-use crate::panics;
+use crate::{fs, panics};
 use std::rc::Rc;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -36,7 +36,11 @@ impl Process {
         self
     }
 
-    /// The disk. [`File`](crate::disk::File) opens its files.
+    pub(super) fn run(&self, code: &Code<'_>) -> Result<(), Halt> {
+        fs::with_disk(&self.disk, || code(self))
+    }
+
+    /// The disk. [`fs`] uses it on the closure's thread.
     pub fn disk(&self) -> &Disk {
         &self.disk
     }
@@ -82,7 +86,7 @@ impl Recording {
     fn run(code: &Code<'_>, process: &Process, start: Disk) -> Result<Self, String> {
         process.disk.record_calls();
         process.disk.record_reads();
-        let result = panics::guarded(|| code(process));
+        let result = panics::guarded(|| process.run(code));
         // Stop any thread that the engine has left behind. The lock keeps it from acknowledging meanwhile.
         let mut acknowledged = process.lock();
         process.disk.crash();

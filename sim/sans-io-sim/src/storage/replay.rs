@@ -66,7 +66,7 @@ pub(super) fn run_file(recover: &Code<'_>, file: &Path) {
     for (index, image) in images.into_iter().enumerate() {
         println!("recovery after crash {}", index + 1);
         let disk = image.disk().expect("an empty disk without faults accepts all files");
-        if let Err(error) = recover(&Process::new(disk, image.acknowledged).with_call_limit()) {
+        if let Err(error) = Process::new(disk, image.acknowledged).with_call_limit().run(recover) {
             panic!("the recovery after crash {} fails: {}", index + 1, error.0);
         }
     }

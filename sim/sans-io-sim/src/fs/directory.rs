@@ -1,0 +1,154 @@
+//! Lists and changes the entries of directories.
+
+use super::metadata::{FileType, Metadata, metadata};
+use super::path::{Kind, Resolved};
+use std::ffi::OsString;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+/// Like [`std::fs::create_dir`].
+pub fn create_dir<P: AsRef<Path>>(path: P) -> io::Result<()> {
+    let path = Resolved::new(path.as_ref())?;
+    match path.kind {
+        Some(_) => Err(path.error(ErrorKind::AlreadyExists)),
+        None => Ok(path.disk.create(&path.prefix(), 0)?),
+    }
+}
+
+/// Like [`std::fs::create_dir_all`].
+pub fn create_dir_all<P: AsRef<Path>>(path: P) -> io::Result<()> {
+    let path = path.as_ref();
+    let Some(parent) = path.parent() else { return Ok(()) };
+    let mut result = create_dir(path);
+    if result.as_ref().is_err_and(|error| error.kind() == ErrorKind::NotFound) {
+        create_dir_all(parent)?;
+        result = create_dir(path);
+    }
+    match result {
+        Err(error) if error.kind() == ErrorKind::AlreadyExists && metadata(path)?.is_dir() => Ok(()),
+        result => result,
+    }
+}
+
+/// Like [`std::fs::remove_file`].
+pub fn remove_file<P: AsRef<Path>>(path: P) -> io::Result<()> {
+    let path = Resolved::existing(path.as_ref(), Kind::File)?;
+    Ok(path.disk.remove(&path.name)?)
+}
+
+/// Like [`std::fs::remove_dir`].
+pub fn remove_dir<P: AsRef<Path>>(path: P) -> io::Result<()> {
+    remove_empty(&Resolved::existing(path.as_ref(), Kind::Directory)?)
+}
+
+/// Like [`std::fs::remove_dir_all`]. A crash can fall between two removals.
+pub fn remove_dir_all<P: AsRef<Path>>(path: P) -> io::Result<()> {
+    let path = Resolved::existing(path.as_ref(), Kind::Directory)?;
+    path.descendants()?.iter().rev().try_for_each(|name| path.disk.remove(name))?;
+    remove_empty(&path)
+}
+
+/// Like [`std::fs::rename`]. It is atomic, also for a directory.
+pub fn rename<P: AsRef<Path>, Q: AsRef<Path>>(from: P, to: Q) -> io::Result<()> {
+    let (from, to) = (Resolved::new(from.as_ref())?, Resolved::new(to.as_ref())?);
+    let kind = from.kind.ok_or_else(|| from.error(ErrorKind::NotFound))?;
+    if from.name == to.name {
+        return Ok(());
+    }
+    if to.name.starts_with(&from.prefix()) {
+        return Err(to.error(ErrorKind::InvalidInput));
+    }
+    if from.name.starts_with(&to.prefix()) {
+        return Err(to.error(ErrorKind::DirectoryNotEmpty));
+    }
+    if to.kind.is_some() {
+        to.require(kind)?;
+    }
+    match kind {
+        Kind::File => Ok(from.disk.rename(&from.name, &to.name)?),
+        Kind::Directory => {
+            require_removable(&to)?;
+            Ok(from.disk.rename(&from.prefix(), &to.prefix())?)
+        }
+    }
+}
+
+/// Makes creations, renames and removals durable, like turmoil's function of this name. Code that must also
+/// compile with `std::fs` calls `File::open(path)?.sync_all()`.
+pub fn sync_dir<P: AsRef<Path>>(path: P) -> io::Result<()> {
+    Ok(Resolved::existing(path.as_ref(), Kind::Directory)?.disk.sync_dir()?)
+}
+
+/// Like [`std::fs::read_dir`].
+pub fn read_dir<P: AsRef<Path>>(path: P) -> io::Result<ReadDir> {
+    let directory = Resolved::existing(path.as_ref(), Kind::Directory)?;
+    let start = directory.prefix().len();
+    let entries = directory.descendants()?.into_iter().filter_map(|name| {
+        let (name, kind) = match name[start..].split_once('/') {
+            None => (&name[start..], Kind::File),
+            Some((name, "")) => (name, Kind::Directory),
+            Some(_) => return None,
+        };
+        Some(DirEntry { directory: path.as_ref().to_owned(), name: name.into(), kind })
+    });
+    let mut entries: Vec<DirEntry> = entries.collect();
+    entries.sort_by(|a, b| a.name.cmp(&b.name));
+    Ok(ReadDir(entries.into_iter()))
+}
+
+/// The entries that a directory had when [`read_dir`] was called.
+#[derive(Debug)]
+pub struct ReadDir(std::vec::IntoIter<DirEntry>);
+
+impl Iterator for ReadDir {
+    type Item = io::Result<DirEntry>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.0.next().map(Ok)
+    }
+}
+
+/// A file or subdirectory that [`read_dir`] has found.
+#[derive(Debug)]
+pub struct DirEntry {
+    directory: PathBuf,
+    name: OsString,
+    kind: Kind,
+}
+
+impl DirEntry {
+    /// The argument of [`read_dir`], joined with the entry's name.
+    pub fn path(&self) -> PathBuf {
+        self.directory.join(&self.name)
+    }
+
+    /// The name without its directory.
+    pub fn file_name(&self) -> OsString {
+        self.name.clone()
+    }
+
+    /// The entry's current type and length.
+    pub fn metadata(&self) -> io::Result<Metadata> {
+        metadata(self.path())
+    }
+
+    /// The entry's type.
+    pub fn file_type(&self) -> io::Result<FileType> {
+        Ok(FileType(self.kind))
+    }
+}
+
+fn remove_empty(directory: &Resolved) -> io::Result<()> {
+    require_removable(directory)?;
+    Ok(directory.disk.remove(&directory.prefix())?)
+}
+
+fn require_removable(directory: &Resolved) -> io::Result<()> {
+    if directory.name.is_empty() {
+        return Err(directory.error(ErrorKind::ResourceBusy));
+    }
+    if !directory.descendants()?.is_empty() {
+        return Err(directory.error(ErrorKind::DirectoryNotEmpty));
+    }
+    Ok(())
+}
