@@ -2,13 +2,14 @@
 
 use super::equivalence::{Passed, metadata_hash};
 use super::outcomes::{self, Coverage};
-use super::process::{Code, Interruption, Recording};
+use super::process::{Interruption, Recording};
 use super::reduce::Case;
 use super::report::{CAUSES_MAX, Failure, Report};
+use super::watchdog::Recovery;
 use crate::disk::{CrashModel, Disk};
 use crate::rng::{Rng, mix};
 use std::collections::BTreeMap;
-use std::rc::Rc;
+use std::sync::Arc;
 
 /// The number of recoveries between two lines of progress.
 const PROGRESS_INTERVAL: u64 = 10_000;
@@ -21,7 +22,7 @@ pub(super) struct Options {
 }
 
 pub(super) struct Explorer<'a> {
-    recover: &'a Code<'a>,
+    recover: &'a Recovery<'a>,
     options: Options,
     rng: Rng,
     /// The crashes that led to the current run.
@@ -35,18 +36,18 @@ pub(super) struct Explorer<'a> {
 }
 
 impl<'a> Explorer<'a> {
-    pub(super) fn new(recover: &'a Code<'a>, options: Options) -> Self {
+    pub(super) fn new(recover: &'a Recovery<'a>, options: Options) -> Self {
         let (path, seen, passed, causes, report) = Default::default();
         Explorer { recover, options, rng: Rng::from_seed(0), path, seen, passed, causes, report }
     }
 
     pub(super) fn run(mut self, workload: Recording) -> Report {
-        self.explore(&Rc::new(workload));
+        self.explore(&Arc::new(workload));
         self.report.failures.sort_by_key(|failure| failure.crashes.len());
         self.report
     }
 
-    fn explore(&mut self, run: &Rc<Recording>) {
+    fn explore(&mut self, run: &Arc<Recording>) {
         let (disk, is_workload) = (run.start.copy(), self.path.is_empty());
         let mut rng = Rng::from_seed(self.rng.next_u64());
         for calls in 0..=run.calls.len() {
@@ -100,11 +101,11 @@ impl<'a> Explorer<'a> {
         }
         self.path.push(crash);
         self.count_recovery();
-        match Recording::of_recovery(self.recover, disk, acknowledged) {
+        match self.recover.run(&self.path, disk, acknowledged) {
             Ok(run) => {
                 self.passed.insert(metadata, &run.start, &run.reads);
                 if !is_last {
-                    self.explore(&Rc::new(run));
+                    self.explore(&Arc::new(run));
                 }
             }
             Err(message) => self.fail(Case { crashes: self.path.clone(), message }),
@@ -135,7 +136,9 @@ impl<'a> Explorer<'a> {
             }
             None => {
                 self.causes.push(cause);
-                self.report.failures.push(case.reduced(self.recover).describe());
+                let failure = case.reduced(self.recover).describe();
+                self.recover.add_failure(failure.clone());
+                self.report.failures.push(failure);
             }
         }
     }

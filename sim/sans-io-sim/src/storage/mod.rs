@@ -61,7 +61,7 @@
 //! on [`Process::acknowledged`], or else a skipped disk can hide a bug.
 //!
 //! A recovery fails as endless after 100,000 disk calls, plus two for each byte of its files. A deadlock, or
-//! a loop without disk calls, hangs the test.
+//! a loop without disk calls, is reported after the [`recovery_timeout`](CrashTest::recovery_timeout).
 //!
 //! A sync of any directory makes all names durable, so a sync of the wrong directory goes unnoticed.
 //! I/O errors and bit rot are not injected, and [`Disk::rot`]
@@ -76,6 +76,7 @@ mod replay;
 mod report;
 #[cfg(test)]
 mod tests;
+mod watchdog;
 
 pub use process::Process;
 pub use report::{Crash, Failure, Report};
@@ -86,9 +87,12 @@ use crate::panics;
 use crate::rng::Rng;
 use explore::{Explorer, Options};
 use process::{Code, Recording};
+use std::time::Duration;
+use watchdog::Recovery;
 
 /// The maximum number of calls with which a workload may change the disk.
 const CALLS_MAX: usize = 10_000;
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A crash-consistency test of a storage engine. See the [module documentation](self).
 #[must_use]
@@ -97,6 +101,7 @@ pub struct CrashTest<'a> {
     workload: Box<Code<'a>>,
     recover: Box<Code<'a>>,
     options: Options,
+    recovery_timeout: Duration,
 }
 
 impl<'a> CrashTest<'a> {
@@ -114,6 +119,7 @@ impl<'a> CrashTest<'a> {
             workload: Box::new(workload),
             recover: Box::new(recover),
             options: Options { model: CrashModel::default(), crashes: 2, samples: 8 },
+            recovery_timeout: RECOVERY_TIMEOUT,
         }
     }
 
@@ -143,6 +149,19 @@ impl<'a> CrashTest<'a> {
     /// is 8.
     pub fn samples(mut self, samples: usize) -> Self {
         self.options.samples = samples;
+        self
+    }
+
+    /// The real time that one recovery may take. The default is 20 s, and [`Duration::MAX`] removes the limit.
+    ///
+    /// A blocked thread cannot be stopped. After the timeout, the test prints its failures and the crashes
+    /// before this recovery, and **the test process exits** with status 101, even in [`CrashTest::try_run`].
+    ///
+    /// # Panics
+    /// If `timeout` is zero.
+    pub fn recovery_timeout(mut self, timeout: Duration) -> Self {
+        assert!(!timeout.is_zero(), "the recovery timeout is zero; for no limit, pass `Duration::MAX`");
+        self.recovery_timeout = timeout;
         self
     }
 
@@ -182,7 +201,9 @@ impl<'a> CrashTest<'a> {
             "the workload changed the disk in {calls} calls, but the limit is {CALLS_MAX}; shorten it, or \
              move a part to `CrashTest::setup`"
         );
-        Explorer::new(&self.recover, self.options).run(workload)
+        Recovery::watched(&self.recover, self.recovery_timeout, |recover| {
+            Explorer::new(recover, self.options).run(workload)
+        })
     }
 
     /// Runs the recovery on each disk that the crashes of `failure` left, without running the workload.
@@ -194,9 +215,11 @@ impl<'a> CrashTest<'a> {
         if failure.images.is_empty() {
             return self.record_workload().map(drop);
         }
-        failure.images.iter().try_for_each(|image| {
-            let disk = image.disk().expect("a recorded disk can be rebuilt");
-            Recording::of_recovery(&self.recover, disk, image.acknowledged.clone()).map(drop)
+        Recovery::watched(&self.recover, self.recovery_timeout, |recover| {
+            failure.images.iter().try_for_each(|image| {
+                let disk = image.disk().expect("a recorded disk can be rebuilt");
+                recover.run(&[], disk, image.acknowledged.clone()).map(drop)
+            })
         })
     }
 

@@ -5,7 +5,6 @@
 use crate::disk::{Call, Disk, Loss, ReadSet};
 use crate::machine::Halt;
 use crate::{fs, panics};
-use std::rc::Rc;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The start of the message of a failure that is a panic.
@@ -121,7 +120,7 @@ impl Recording {
 /// A crash of a recorded run.
 #[derive(Clone)]
 pub(super) struct Interruption {
-    pub(super) run: Rc<Recording>,
+    pub(super) run: Arc<Recording>,
     /// The number of calls before the crash.
     pub(super) calls: usize,
     /// The effects of a power loss. `None` if only the process is killed.

@@ -1,11 +1,11 @@
 //! Reduces a failing sequence of crashes to the losses that the failure needs, and describes it.
 
-use super::process::{Code, Interruption, PANIC, Recording};
-use super::replay::Image;
-use super::report::{Crash, Failure};
+use super::process::{Interruption, PANIC};
+use super::report::Failure;
+use super::watchdog::Recovery;
 use crate::disk::Loss;
 use crate::machine::without_values;
-use std::rc::Rc;
+use std::sync::Arc;
 
 /// Successive crashes, after the last of which the recovery fails with `message`.
 pub(super) struct Case {
@@ -23,7 +23,7 @@ impl Case {
     }
 
     /// Removes losses, in halving chunks, until the failure needs each remaining one.
-    pub(super) fn reduced(mut self, recover: &Code<'_>) -> Case {
+    pub(super) fn reduced(mut self, recover: &Recovery<'_>) -> Case {
         // Begin with the last crash: the fewer its losses, the more likely it fits a changed earlier run.
         for index in (0..self.crashes.len()).rev() {
             let losses = |case: &Case| case.crashes[index].losses.clone().unwrap_or_default();
@@ -55,46 +55,28 @@ impl Case {
     }
 
     /// Gives crash number `index` other losses, if the case then still fails with the same cause.
-    fn try_losses(&mut self, recover: &Code<'_>, index: usize, losses: Vec<Loss>) -> bool {
+    fn try_losses(&mut self, recover: &Recovery<'_>, index: usize, losses: Vec<Loss>) -> bool {
         let mut crashes = self.crashes.clone();
         crashes[index].losses = Some(losses);
         let changed = rerun(recover, crashes, index).filter(|case| case.cause() == self.cause());
         changed.map(|case| *self = case).is_some()
     }
 
-    pub(super) fn describe(mut self) -> Failure {
-        let mut failure = Failure::new(self.message);
-        // A last power loss that loses nothing leaves the same contents as a kill.
-        if let Some(last) = self.crashes.last_mut() {
-            last.losses.take_if(|losses| losses.is_empty());
-        }
-        for crash in self.crashes {
-            let (disk, acknowledged) = crash.run.state_after(crash.calls);
-            let (lost, survived) = disk.describe(crash.losses.as_deref().unwrap_or_default());
-            crash.apply(&disk);
-            failure.crashes.push(Crash {
-                power_loss: crash.losses.is_some(),
-                calls: crash.run.calls[..crash.calls].iter().map(ToString::to_string).collect(),
-                acknowledged: acknowledged.clone(),
-                lost,
-                survived,
-            });
-            failure.images.push(Image { files: disk.contents(), acknowledged });
-        }
-        failure
+    pub(super) fn describe(self) -> Failure {
+        Failure::after(self.crashes, self.message)
     }
 }
 
 /// Repeats the crashes from number `from` on. Returns the case if only the last recovery fails.
-fn rerun(recover: &Code<'_>, mut crashes: Vec<Interruption>, from: usize) -> Option<Case> {
+fn rerun(recover: &Recovery<'_>, mut crashes: Vec<Interruption>, from: usize) -> Option<Case> {
     for index in from..crashes.len() {
         let crash = &crashes[index];
         let state = (crash.calls <= crash.run.calls.len()).then(|| crash.run.state_after(crash.calls));
         let losses = crash.losses.as_deref().unwrap_or_default();
         let (disk, acknowledged) = state.filter(|(disk, _)| disk.can_lose(losses))?;
         crash.apply(&disk);
-        match (Recording::of_recovery(recover, disk, acknowledged), crashes.get_mut(index + 1)) {
-            (Ok(run), Some(next)) => next.run = Rc::new(run),
+        match (recover.run(&crashes[..=index], disk, acknowledged), crashes.get_mut(index + 1)) {
+            (Ok(run), Some(next)) => next.run = Arc::new(run),
             (Err(message), None) => return Some(Case { crashes, message }),
             _ => break,
         }

@@ -1,5 +1,6 @@
 //! The result of a crash test, and its text.
 
+use super::process::Interruption;
 use super::replay::Image;
 use std::fmt;
 
@@ -62,6 +63,29 @@ pub struct Crash {
 impl Failure {
     pub(super) fn new(message: String) -> Self {
         Failure { message, crashes: Vec::new(), count: 1, images: Vec::new(), replay: None }
+    }
+
+    /// Describes `crashes`, after the last of which the recovery fails with `message`.
+    pub(super) fn after(mut crashes: Vec<Interruption>, message: String) -> Failure {
+        let mut failure = Failure::new(message);
+        // A last power loss that loses nothing leaves the same contents as a kill.
+        if let Some(last) = crashes.last_mut() {
+            last.losses.take_if(|losses| losses.is_empty());
+        }
+        for crash in crashes {
+            let (disk, acknowledged) = crash.run.state_after(crash.calls);
+            let (lost, survived) = disk.describe(crash.losses.as_deref().unwrap_or_default());
+            crash.apply(&disk);
+            failure.crashes.push(Crash {
+                power_loss: crash.losses.is_some(),
+                calls: crash.run.calls[..crash.calls].iter().map(ToString::to_string).collect(),
+                acknowledged: acknowledged.clone(),
+                lost,
+                survived,
+            });
+            failure.images.push(Image { files: disk.contents(), acknowledged });
+        }
+        failure
     }
 }
 
