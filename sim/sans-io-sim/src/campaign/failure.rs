@@ -4,6 +4,7 @@ use super::inspect::{ClusterState, Recording, Transition};
 use super::steps::Analysis;
 use super::steps::format::counted;
 use super::{case, drawing, steps};
+use crate::disk::CrashModel;
 use crate::machine::{BuiltIn, Finding, Machine, Outcome, Plan};
 use crate::time::Instant;
 use crate::timeline::Timeline;
@@ -182,9 +183,10 @@ fn format_event(event: &TraceEvent) -> String {
 
 /// The shell command that reruns this test with `variable` set. The test's name comes from its thread.
 pub(crate) fn command(variable: &str, value: &str) -> String {
+    let model = CrashModel::command_prefix();
     match std::thread::current().name() {
-        None | Some("main") => format!("the same command, with {variable}={value} before it"),
-        Some(test) => format!("{variable}={value} cargo test {test}"),
+        None | Some("main") => format!("the same command, with {model}{variable}={value} before it"),
+        Some(test) => format!("{model}{variable}={value} cargo test {test}"),
     }
 }
 

@@ -27,6 +27,7 @@ pub use inspect::{ClusterState, NodeState, Transition, Why};
 pub use runs::Strategy;
 pub use summary::Summary;
 
+use crate::disk::CrashModel;
 use crate::fault::{Fault, Trigger};
 use crate::host::Node;
 use crate::machine::{self, Client, Machine, Outcome, Plan, RunOptions, Setup};
@@ -124,6 +125,7 @@ impl<M: Machine> Campaign<M> {
             backend: None,
             nodes: 3,
             network: Network::default(),
+            crash_model: CrashModel::from_env().unwrap_or_default(),
             version: 0,
             request_timeout: FAULT_PERIOD / 8,
             settle: Duration::from_secs(3),
@@ -186,6 +188,13 @@ impl<M: Machine> Campaign<M> {
     #[must_use]
     pub fn fault_classes(mut self, classes: &[FaultClass]) -> Self {
         self.fault_classes = classes.to_vec();
+        self
+    }
+
+    /// Sets the outcomes that a power loss can have on each disk. `SIM_CRASH_MODEL` overrides this choice.
+    #[must_use]
+    pub fn crash_model(mut self, model: CrashModel) -> Self {
+        self.setup.crash_model = CrashModel::from_env().unwrap_or(model);
         self
     }
 
@@ -262,7 +271,7 @@ impl<M: Machine> Campaign<M> {
     /// Runs the seeds from 0 to `seeds` on all cores. In the environment, `SIM_SEEDS` replaces that
     /// number, `SIM_SEED` runs a single seed, and `SIM_CASE` the shrunk case in the file that a failure
     /// has written. `SIM_STRATEGY` replaces the strategy with `blind` or `guided`, and `SIM_KEEP_GOING=1`
-    /// [continues after failures](Campaign::keep_going).
+    /// [continues after failures](Campaign::keep_going). `SIM_CRASH_MODEL` selects a [`CrashModel`].
     ///
     /// Three variables add details to the report of a failure: `SIM_STEP=1` prints every
     /// [step](Failure::transitions), `SIM_AT=1.25s` the [state at that time](Failure::state_at), and

@@ -2,6 +2,7 @@
 
 use super::Failure;
 use super::checks::Decision;
+use crate::disk::CrashModel;
 use crate::fault::Fault;
 use crate::machine::Event;
 use crate::machine::Machine;
@@ -31,6 +32,8 @@ pub struct Summary {
     pub faults: BTreeMap<&'static str, u64>,
     /// The number of runs that reached each marker, or made each `sometimes` condition true.
     pub markers: BTreeMap<&'static str, u64>,
+    /// The crash models of the disks. There are several only if machines select their own.
+    pub crash_models: BTreeSet<CrashModel>,
 }
 
 impl Summary {
@@ -38,6 +41,7 @@ impl Summary {
         let undecided = u64::from(decision == Decision::Undecided);
         let simulated = Duration::from_nanos(outcome.end.as_nanos());
         let mut summary = Summary { runs: 1, undecided, simulated, ..Summary::default() };
+        summary.crash_models.clone_from(&outcome.crash_models);
         summary.markers.extend(outcome.markers.iter().map(|(name, hits)| (*name, u64::from(*hits > 0))));
         for record in &outcome.history.records {
             match &record.what {
@@ -56,6 +60,7 @@ impl Summary {
         self.simulated += run.simulated;
         self.asked += run.asked;
         self.answered += run.answered;
+        self.crash_models.extend(&run.crash_models);
         for (name, count) in &run.faults {
             *self.faults.entry(name).or_default() += count;
         }
@@ -113,6 +118,7 @@ impl fmt::Display for Summary {
         let faults: Vec<String> =
             faults.iter().map(|(name, count)| format!("{count} {}", Fault::label(name))).collect();
         write!(f, "faults: {}", if faults.is_empty() { "none".to_owned() } else { faults.join(", ") })?;
+        self.crash_models.iter().try_for_each(|model| write!(f, "\n{}", model.summary()))?;
         if !self.markers.is_empty() {
             let reach: Vec<String> =
                 self.markers.iter().map(|(name, runs)| format!("{runs} {name:?}")).collect();

@@ -139,8 +139,9 @@ impl Disk {
         Disk { state: Arc::new(Mutex::new(state)), generation: 0 }
     }
 
-    /// Selects the outcomes of later crashes. A [`Machine`](crate::Machine) calls this first in `open`. A
-    /// crash test has [`CrashTest::crash_model`](crate::storage::CrashTest::crash_model) instead.
+    /// Selects the outcomes of later crashes. In a [`Machine`](crate::Machine), this overrides
+    /// [`Campaign::crash_model`](crate::Campaign::crash_model) and `SIM_CRASH_MODEL`. A crash test must use
+    /// [`CrashTest::crash_model`](crate::storage::CrashTest::crash_model) instead.
     pub fn set_crash_model(&self, model: CrashModel) {
         self.lock().model = model;
     }

@@ -11,7 +11,7 @@ use super::plan::Plan;
 use super::process::{Process, Work};
 use super::transcript::Transcript;
 use super::violation::{Violation, without_values};
-use crate::disk::Disk;
+use crate::disk::{CrashModel, Disk};
 use crate::fault::{Label, Point, PointKind, ScheduledFault};
 use crate::host::Node;
 use crate::time::{Duration, Instant};
@@ -21,7 +21,7 @@ use crate::world::{
 };
 use std::any::Any;
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 /// The time that each node has to answer the final request of `Campaign::last`.
@@ -35,6 +35,7 @@ pub(crate) struct Setup<M: Machine> {
     pub(crate) backend: Option<Box<dyn Backend<M>>>,
     pub(crate) nodes: usize,
     pub(crate) network: Network,
+    pub(crate) crash_model: CrashModel,
     /// The newest software version that a node can run.
     pub(crate) version: u32,
     pub(crate) request_timeout: Duration,
@@ -67,6 +68,7 @@ pub(crate) struct Outcome<M: Machine> {
     pub(crate) history: History<M>,
     /// The name of each node's host. Empty if the nodes have only numbers.
     pub(crate) host_names: Vec<String>,
+    pub(crate) crash_models: BTreeSet<CrashModel>,
     pub(crate) hash: TraceHash,
     /// The events of the trace. Empty without [`RunOptions::explain`].
     pub(crate) trace: Vec<TraceEvent>,
@@ -139,6 +141,7 @@ fn run_prepared<M: Machine>(
         keep_points: options.keep_points || options.explain,
         ..WorldConfig::new(plan.seed, setup.nodes)
     });
+    world.set_crash_model(setup.crash_model);
     prepare(world.probe());
     if options.transcribe_disk {
         (0..setup.nodes).for_each(|node| world.host(Node(node)).disk.record_calls());
@@ -163,7 +166,7 @@ fn run_prepared<M: Machine>(
     let ending = world.run(&mut driver);
     let finding = driver.finding.take().or_else(|| driver.final_finding(&world, ending));
     driver.drop_machines();
-    let (events, run) = (world.events(), world.finish());
+    let (events, crash_models, run) = (world.events(), world.crash_models(), world.finish());
     let history = History::from_engine(run.history);
     let mut states = driver.states.unwrap_or_default();
     if options.explain {
@@ -177,6 +180,7 @@ fn run_prepared<M: Machine>(
     Outcome {
         history,
         host_names: Vec::new(),
+        crash_models,
         hash: run.hash,
         trace: run.trace.unwrap_or_default(),
         transcript: driver.transcript.unwrap_or_default(),

@@ -37,7 +37,8 @@ pub(super) struct Explorer<'a> {
 
 impl<'a> Explorer<'a> {
     pub(super) fn new(recover: &'a Recovery<'a>, options: Options) -> Self {
-        let (path, seen, passed, causes, report) = Default::default();
+        let (path, seen, passed, causes) = Default::default();
+        let report = Report { crash_model: options.model, ..Report::default() };
         Explorer { recover, options, rng: Rng::from_seed(0), path, seen, passed, causes, report }
     }
 

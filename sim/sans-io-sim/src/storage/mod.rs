@@ -118,7 +118,7 @@ impl<'a> CrashTest<'a> {
             setup: Box::new(|_| Ok(())),
             workload: Box::new(workload),
             recover: Box::new(recover),
-            options: Options { model: CrashModel::default(), crashes: 2, samples: 8 },
+            options: Options { model: CrashModel::from_env().unwrap_or_default(), crashes: 2, samples: 8 },
             recovery_timeout: RECOVERY_TIMEOUT,
         }
     }
@@ -129,9 +129,9 @@ impl<'a> CrashTest<'a> {
         self
     }
 
-    /// Allows harsher outcomes than those of common file systems.
+    /// Allows harsher outcomes than those of common file systems. `SIM_CRASH_MODEL` overrides this choice.
     pub fn crash_model(mut self, model: CrashModel) -> Self {
-        self.options.model = model;
+        self.options.model = CrashModel::from_env().unwrap_or(model);
         self
     }
 
@@ -192,7 +192,13 @@ impl<'a> CrashTest<'a> {
         panics::listen();
         let workload = match self.record_workload() {
             Ok(workload) => workload,
-            Err(message) => return Report { failures: vec![Failure::new(message)], ..Report::default() },
+            Err(message) => {
+                return Report {
+                    failures: vec![Failure::new(message)],
+                    crash_model: self.options.model,
+                    ..Report::default()
+                };
+            }
         };
         let calls = workload.calls.len();
         assert!(calls > 0, "the workload did not change the disk; use `sans_io_sim::fs` or `process.disk()`");

@@ -2,6 +2,7 @@
 
 use super::process::Interruption;
 use super::replay::Image;
+use crate::disk::CrashModel;
 use std::fmt;
 
 /// A test stops when it has found this number of causes.
@@ -26,6 +27,8 @@ pub struct Report {
     pub sampled_points: u64,
     /// The number of runs of the recovery, without those that reduced a failure.
     pub recoveries: u64,
+    /// The outcomes that a power loss could have.
+    pub crash_model: CrashModel,
 }
 
 /// A sequence of crashes after which the recovery fails.
@@ -109,11 +112,12 @@ impl fmt::Display for Report {
             self.recoveries
         )?;
         let varied = workload_points + recovery_points - exhaustive_points - sampled_points;
-        write!(
+        writeln!(
             f,
             "unsynced changes: all combinations at {exhaustive_points} points, each change at {varied}, a \
              sample of the changes at {sampled_points}"
-        )
+        )?;
+        f.write_str(&self.crash_model.summary())
     }
 }
 

@@ -95,13 +95,15 @@ where
             keep_points: options.keep_points || options.explain,
             ..WorldConfig::new(plan.seed, setup.nodes)
         });
+        world.set_crash_model(setup.crash_model);
         prepare(world.probe());
         let mut system = TurmoilSystem::new(program, setup, plan, options.explain);
         world.run(&mut system);
-        let (events, run) = (world.events(), world.finish());
+        let (events, crash_models, run) = (world.events(), world.crash_models(), world.finish());
         Outcome {
             history: History::from_engine(run.history),
             host_names,
+            crash_models,
             hash: run.hash,
             trace: run.trace.unwrap_or_default(),
             // The trace has all outputs.

@@ -6,13 +6,13 @@ use super::engine::{Ending, World};
 use super::history::{HistoryEvent, StopReason};
 use super::system::{Exit, System};
 use super::triggers::Probe;
-use crate::disk::Observer;
+use crate::disk::{CrashModel, Observer};
 use crate::fault::{Fault, FaultId, Point, PointKind};
 use crate::host::{BootEpoch, Node, SimHost};
 use crate::net::ProcessState;
 use crate::rng::RngStream;
 use crate::time::Duration;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The time from a shutdown request to the first check for its completion, and between later checks.
 const SHUTDOWN_GRACE: Duration = Duration::from_millis(100);
@@ -113,6 +113,15 @@ impl<S: System> World<S> {
         let (reason, supervised) = self.classify(node, exit);
         let exit = Box::new((self.process(node), reason, supervised));
         self.context.queue.after(delay, Event::Exit(exit));
+    }
+
+    pub(crate) fn set_crash_model(&self, model: CrashModel) {
+        self.nodes.iter().for_each(|slot| slot.host.disk.set_crash_model(model));
+    }
+
+    /// The crash models of the disks. The code under test may have changed them.
+    pub(crate) fn crash_models(&self) -> BTreeSet<CrashModel> {
+        self.nodes.iter().map(|slot| slot.host.disk.crash_state().0).collect()
     }
 
     pub(super) fn start_all(&mut self) {
