@@ -34,13 +34,15 @@ pub struct Summary {
     pub markers: BTreeMap<&'static str, u64>,
     /// The crash models of the disks. There are several only if machines select their own.
     pub crash_models: BTreeSet<CrashModel>,
+    warning: Option<&'static str>,
 }
 
 impl Summary {
     pub(super) fn of<M: Machine>(outcome: &Outcome<M>, decision: Decision) -> Self {
         let undecided = u64::from(decision == Decision::Undecided);
         let simulated = Duration::from_nanos(outcome.end.as_nanos());
-        let mut summary = Summary { runs: 1, undecided, simulated, ..Summary::default() };
+        let mut summary =
+            Summary { runs: 1, undecided, simulated, warning: outcome.warning, ..Summary::default() };
         summary.crash_models.clone_from(&outcome.crash_models);
         summary.markers.extend(outcome.markers.iter().map(|(name, hits)| (*name, u64::from(*hits > 0))));
         for record in &outcome.history.records {
@@ -60,6 +62,7 @@ impl Summary {
         self.simulated += run.simulated;
         self.asked += run.asked;
         self.answered += run.answered;
+        self.warning = self.warning.or(run.warning);
         self.crash_models.extend(&run.crash_models);
         for (name, count) in &run.faults {
             *self.faults.entry(name).or_default() += count;
@@ -124,6 +127,6 @@ impl fmt::Display for Summary {
                 self.markers.iter().map(|(name, runs)| format!("{runs} {name:?}")).collect();
             write!(f, "\nruns that reached each marker: {}", reach.join(", "))?;
         }
-        Ok(())
+        self.warning.iter().try_for_each(|warning| write!(f, "\nwarning: {warning}"))
     }
 }

@@ -65,6 +65,8 @@ pub use error::{DiskError, DiskErrorKind};
 pub use handle::File;
 pub use loss::DataLoss;
 pub use model::CrashModel;
+#[cfg(feature = "turmoil")]
+pub(crate) use observer::ON_CRASH;
 pub(crate) use observer::{Observer, Operation};
 pub(crate) use recording::Call;
 pub use state::DiskCounters;

@@ -3,7 +3,7 @@
 //! A disk can be shared between threads, but the simulator's state cannot. The callbacks therefore stay on
 //! the simulator's thread, and calls from other threads are not reported.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -21,6 +21,8 @@ type Callback = Box<dyn Fn(Operation, &str) -> bool>;
 
 thread_local! {
     static CALLBACKS: RefCell<BTreeMap<u64, Callback>> = const { RefCell::new(BTreeMap::new()) };
+    /// Is called at the moment when a crash interrupts a disk call of this thread. It must not use the disk.
+    pub(crate) static ON_CRASH: Cell<fn()> = const { Cell::new(|| {}) };
 }
 
 /// Keeps a callback registered on this thread.

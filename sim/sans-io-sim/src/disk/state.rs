@@ -119,6 +119,7 @@ impl State {
             Some(0) => {
                 self.crashed = true;
                 self.just_cut = true;
+                observer::ON_CRASH.get()();
             }
             Some(left) => self.crash_after = Some(left - 1),
             None => {}

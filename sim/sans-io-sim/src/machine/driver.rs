@@ -69,6 +69,8 @@ pub(crate) struct Outcome<M: Machine> {
     /// The name of each node's host. Empty if the nodes have only numbers.
     pub(crate) host_names: Vec<String>,
     pub(crate) crash_models: BTreeSet<CrashModel>,
+    /// A reason to distrust the result, for the summary and the report of a failure.
+    pub(crate) warning: Option<&'static str>,
     pub(crate) hash: TraceHash,
     /// The events of the trace. Empty without [`RunOptions::explain`].
     pub(crate) trace: Vec<TraceEvent>,
@@ -181,6 +183,7 @@ fn run_prepared<M: Machine>(
         history,
         host_names: Vec::new(),
         crash_models,
+        warning: None,
         hash: run.hash,
         trace: run.trace.unwrap_or_default(),
         transcript: driver.transcript.unwrap_or_default(),

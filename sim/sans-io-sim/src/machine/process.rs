@@ -8,7 +8,7 @@ use super::io::{Action, Io, Output, count_syncs};
 use super::monitor::BuiltIn;
 use super::timers::Timers;
 use super::violation::Violation;
-use crate::disk::{DiskError, Operation, PendingSync};
+use crate::disk::{DiskError, PendingSync};
 use crate::fault::{Point, PointKind};
 use crate::host::Node;
 use crate::rng::Span;
@@ -262,7 +262,7 @@ impl<M: Machine> Driver<'_, M> {
             return;
         }
         let result = pending.and_then(|pending| world.host(node).disk.finish_sync(&pending));
-        trace_syncs(world, node, Duration::ZERO);
+        world.trace_syncs(node, Duration::ZERO);
         if world.host(node).disk.is_crashed() {
             let machine = self.machines[node.0].take();
             self.drop_machine(node, machine);
@@ -327,7 +327,7 @@ impl<M: Machine> Driver<'_, M> {
                 _ => None,
             }));
         }
-        trace_syncs(world, node, busy);
+        world.trace_syncs(node, busy);
         let exit = match result {
             // After an injected crash, the machine's reaction to the disk error is irrelevant.
             _ if is_crashed => crashed(),
@@ -409,15 +409,4 @@ impl<M: Machine> Driver<'_, M> {
 
 fn crashed() -> Exit {
     Exit::Error("the host crashed".to_owned())
-}
-
-/// Adds the node's completed syncs and failed disk calls to the trace, timestamped `busy` from now.
-fn trace_syncs<M: Machine>(world: &mut World<Driver<'_, M>>, node: Node, busy: Duration) {
-    for file in world.host(node).disk.take_synced() {
-        world.context.trace_at(world.now() + busy, "synced", &[node.0 as u64], file.as_bytes());
-    }
-    for (operation, file) in world.host(node).disk.take_failures() {
-        let kind = if operation == Operation::Sync { "sync failed" } else { "write failed" };
-        world.context.trace_at(world.now() + busy, kind, &[node.0 as u64], file.as_bytes());
-    }
 }

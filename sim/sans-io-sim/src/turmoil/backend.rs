@@ -12,8 +12,17 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 
 /// The classes of faults that can be injected into turmoil.
-pub const FAULT_CLASSES: &[FaultClass] =
-    &[FaultClass::Kills, FaultClass::PowerLoss, FaultClass::Partitions, FaultClass::SlowLinks];
+pub const FAULT_CLASSES: &[FaultClass] = &[
+    FaultClass::Kills,
+    FaultClass::PowerLoss,
+    FaultClass::CrashesAtDisk,
+    FaultClass::Partitions,
+    FaultClass::SlowLinks,
+];
+
+const TURMOIL_FS_WARNING: &str = "The program uses `turmoil::fs`, to which the crash model does not apply: no \
+    crash falls between its calls, and it can lose the unsynced data of a renamed file without any fault. \
+    Import `sans_io_sim::fs` instead.";
 
 type Register<Q, A> = Box<dyn Fn(&mut Program<Q, A>) + Sync>;
 
@@ -93,17 +102,19 @@ where
             reseed: options.reseed,
             keep_trace: options.explain,
             keep_points: options.keep_points || options.explain,
+            recovers_after_start: true,
             ..WorldConfig::new(plan.seed, setup.nodes)
         });
         world.set_crash_model(setup.crash_model);
         prepare(world.probe());
-        let mut system = TurmoilSystem::new(program, setup, plan, options.explain);
+        let mut system = TurmoilSystem::new(&world, program, setup, plan, options.explain);
         world.run(&mut system);
         let (events, crash_models, run) = (world.events(), world.crash_models(), world.finish());
         Outcome {
             history: History::from_engine(run.history),
             host_names,
             crash_models,
+            warning: system.hosts.has_turmoil_files().then_some(TURMOIL_FS_WARNING),
             hash: run.hash,
             trace: run.trace.unwrap_or_default(),
             // The trace has all outputs.
@@ -126,6 +137,8 @@ fn require_injectable<Q>(plan: &Plan<Q>) {
             fault,
             Fault::Kill(_)
                 | Fault::PowerLoss(_)
+                | Fault::CrashAtDiskOp { .. }
+                | Fault::CrashInRecovery { .. }
                 | Fault::Block(..)
                 | Fault::Partition(_)
                 | Fault::Isolate(_)

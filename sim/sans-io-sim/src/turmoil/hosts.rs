@@ -1,16 +1,21 @@
 //! Starts, steps and crashes turmoil's hosts, and collects their log lines, errors and panics.
 
+use super::network::mark_crash;
 use super::program::{ClientCode, HostCode, Program, Software};
+use crate::disk::{self, Disk};
 use crate::host::Node;
 use crate::machine::RequestId;
-use crate::panics;
+use crate::rng::Rng;
 use crate::time::Duration;
+use crate::{fs, panics};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::fmt::Display;
+use std::future::{pending, poll_fn};
 use std::net::IpAddr;
-use std::panic::PanicHookInfo;
+use std::panic::{AssertUnwindSafe, PanicHookInfo, catch_unwind, resume_unwind};
 use std::rc::Rc;
+use std::task::Poll;
 use tokio::runtime::{self, Handle};
 use tokio::sync::mpsc;
 use turmoil::Sim;
@@ -23,12 +28,27 @@ pub(super) enum Output {
     Panic(String),
 }
 
-/// Outputs with the runtime that produced each. Every process has its own runtime.
-type Outputs = Vec<(Option<runtime::Id>, Output)>;
+/// The state that the tasks of all hosts can reach during a step.
+struct Step {
+    processes: Rc<[Rc<Process>]>,
+    outputs: Vec<(Option<Node>, Output)>,
+    /// The hosts that have crashed in a file call.
+    crashed: Vec<Node>,
+}
 
 thread_local! {
     /// `Some` only during a step, so that the outputs of destructors in a crash are discarded.
-    static OUTPUTS: RefCell<Option<Outputs>> = const { RefCell::new(None) };
+    static STEP: RefCell<Option<Step>> = const { RefCell::new(None) };
+}
+
+/// During a step, calls `action` with the node whose task is running. Every process has its own runtime.
+fn with_step<T>(action: impl FnOnce(&mut Step, Option<Node>) -> T) -> Option<T> {
+    STEP.with_borrow_mut(|step| {
+        let step = step.as_mut()?;
+        let node_of = |id| step.processes.iter().position(|process| process.runtime.get() == Some(id));
+        let node = Handle::try_current().ok().and_then(|handle| node_of(handle.id()));
+        Some(action(step, node.map(Node)))
+    })
 }
 
 /// Adds a line to the history, like [`Io::log`](crate::Io::log). Call it from any task of a host or client.
@@ -38,12 +58,27 @@ pub fn log(text: impl Display) {
 }
 
 fn emit(output: Output) {
-    let runtime = Handle::try_current().ok().map(|handle| handle.id());
-    OUTPUTS.with_borrow_mut(|outputs| {
-        if let Some(outputs) = outputs {
-            outputs.push((runtime, output));
+    with_step(|step, node| {
+        // With `tokio_unstable`, the panic of a crashed host also makes turmoil fail.
+        if node.map_or(step.crashed.is_empty(), |node| !step.crashed.contains(&node)) {
+            step.outputs.push((node, output));
         }
     });
+}
+
+fn disk_of_task() -> Option<Disk> {
+    with_step(|step, node| Some(step.processes[node?.0].disk.clone()))?
+}
+
+/// Discards all further outputs and packets of the host whose file call a crash has interrupted.
+fn on_crash() {
+    let peers = with_step(|step, node| {
+        let node = node?;
+        step.crashed.push(node);
+        let others = step.processes.iter().enumerate().filter(|(index, _)| *index != node.0);
+        Some(Vec::from_iter(others.map(|(_, process)| process.address)))
+    });
+    peers.flatten().into_iter().flatten().for_each(mark_crash);
 }
 
 /// tokio catches the panics of spawned tasks, so only the panic hook sees all of them.
@@ -54,10 +89,20 @@ fn emit_panic(panic: &PanicHookInfo<'_>) {
 }
 
 /// The state that a node shares with its software.
-#[derive(Default)]
 struct Process {
+    address: IpAddr,
+    disk: Disk,
+    /// The files of `turmoil::fs`, once the host has started.
+    turmoil_fs: RefCell<Option<FsHandle>>,
     is_running: Cell<bool>,
     runtime: Cell<Option<runtime::Id>>,
+}
+
+impl Process {
+    fn has_turmoil_files(&self) -> bool {
+        let Some(_files) = self.turmoil_fs.borrow().as_ref().map(FsHandle::enter) else { return false };
+        turmoil::fs::shim::std::fs::read_dir("/").is_ok_and(|mut entries| entries.next().is_some())
+    }
 }
 
 /// The calls that have finished. A call that gave up has no answer.
@@ -68,7 +113,7 @@ pub(super) struct Hosts<Q, A> {
     /// `None` only while `Hosts` is dropped.
     sim: Option<Sim<'static>>,
     pub(super) addresses: Vec<IpAddr>,
-    processes: Vec<Rc<Process>>,
+    processes: Rc<[Rc<Process>]>,
     /// The request queue of each client host.
     requests: BTreeMap<Node, mpsc::UnboundedSender<(RequestId, Q)>>,
     answers: Answers<A>,
@@ -78,12 +123,22 @@ pub(super) struct Hosts<Q, A> {
 
 impl<Q: 'static, A: 'static> Hosts<Q, A> {
     /// Registers the program with turmoil. The hosts are down until [`Hosts::start`].
-    pub(super) fn new(Program { mut builder, nodes, .. }: Program<Q, A>, seed: u64) -> Self {
+    pub(super) fn new(
+        Program { mut builder, nodes, .. }: Program<Q, A>,
+        seed: u64,
+        disk_of: &dyn Fn(Node) -> Disk,
+    ) -> Self {
         let mut sim = builder.rng_seed(seed).simulation_duration(Duration::MAX).fail_rate(0.0).build();
         let (mut addresses, mut processes, mut requests) = (Vec::new(), Vec::new(), BTreeMap::new());
         let answers = Answers::default();
         for (node, (name, software)) in nodes.into_iter().enumerate() {
-            let (address, process) = (sim.lookup(name), Rc::<Process>::default());
+            let disk = match software {
+                Software::Host(_) => disk_of(Node(node)),
+                // No fault may reach a client's disk.
+                Software::Client(_) => new_disk(),
+            };
+            let (address, (turmoil_fs, is_running, runtime)) = (sim.lookup(name), Default::default());
+            let process = Rc::new(Process { address, disk, turmoil_fs, is_running, runtime });
             addresses.push(address);
             processes.push(process.clone());
             match software {
@@ -95,7 +150,14 @@ impl<Q: 'static, A: 'static> Hosts<Q, A> {
                 }
             }
         }
-        Hosts { sim: Some(sim), addresses, processes, requests, answers, scratch_fs: new_file_system() }
+        Hosts {
+            sim: Some(sim),
+            addresses,
+            processes: processes.into(),
+            requests,
+            answers,
+            scratch_fs: new_file_system(),
+        }
     }
 
     pub(super) fn sim(&mut self) -> &mut Sim<'static> {
@@ -132,18 +194,24 @@ impl<Q: 'static, A: 'static> Hosts<Q, A> {
         assert!(is_queued, "a client host runs until the run ends");
     }
 
-    /// Runs all hosts for one tick. An output has no node if turmoil itself failed.
-    pub(super) fn step(&mut self) -> Vec<(Option<Node>, Output)> {
-        OUTPUTS.set(Some(Vec::new()));
+    /// Runs all hosts for one tick. Returns their outputs, and the hosts that have crashed in a file call. An
+    /// output has no node if turmoil itself failed.
+    pub(super) fn step(&mut self) -> (Vec<(Option<Node>, Output)>, Vec<Node>) {
+        STEP.set(Some(Step { processes: self.processes.clone(), outputs: Vec::new(), crashed: Vec::new() }));
         panics::OBSERVER.set(emit_panic);
-        match panics::guarded(|| self.sim().step()) {
+        disk::ON_CRASH.set(on_crash);
+        match fs::with_selected_disk(Box::new(disk_of_task), || panics::guarded(|| self.sim().step())) {
             Ok(Ok(_)) => {}
             Ok(Err(error)) => emit(Output::Error(error.to_string())),
             Err(message) => emit(Output::Panic(message)),
         }
-        let node_of = |id| self.processes.iter().position(|process| process.runtime.get() == Some(id));
-        let outputs = OUTPUTS.take().into_iter().flatten();
-        outputs.map(|(runtime, output)| (runtime.and_then(node_of).map(Node), output)).collect()
+        let Step { outputs, crashed, .. } = STEP.take().expect("steps are not nested");
+        (outputs, crashed)
+    }
+
+    /// Whether some host has stored a file with `turmoil::fs`.
+    pub(super) fn has_turmoil_files(&self) -> bool {
+        self.processes.iter().any(|process| process.has_turmoil_files())
     }
 
     pub(super) fn take_answers(&self) -> Vec<(RequestId, Option<A>)> {
@@ -160,16 +228,27 @@ impl<Q, A> Drop for Hosts<Q, A> {
 
 /// Runs code that drops tasks. A real crash runs no destructors, so their panics are not findings.
 fn discarding_panics(code: impl FnOnce()) {
-    panics::guarded(code).expect("tokio catches the panics of a task's destructors");
+    fs::with_disk(&new_disk(), || panics::guarded(code))
+        .expect("tokio catches the panics of a task's destructors");
 }
 
 async fn run_host(code: HostCode, process: Rc<Process>) -> turmoil::Result {
     if !process.is_running.get() {
         // turmoil delivers no packets to a host whose software has ended.
-        return std::future::pending().await;
+        return pending().await;
     }
     process.runtime.set(Some(Handle::current().id()));
-    code().await.inspect_err(|error| emit(Output::Error(error.to_string())))
+    process.turmoil_fs.replace(Some(FsHandle::current()));
+    let mut software = std::pin::pin!(async { code().await });
+    let until_crash =
+        poll_fn(|context| match catch_unwind(AssertUnwindSafe(|| software.as_mut().poll(context))) {
+            // An error or a panic would make turmoil skip the other hosts in this step.
+            _ if process.disk.is_crashed() => Poll::Ready(None),
+            Ok(poll) => poll.map(Some),
+            Err(panic) => resume_unwind(panic),
+        });
+    let Some(result) = until_crash.await else { return pending().await };
+    result.inspect_err(|error| emit(Output::Error(error.to_string())))
 }
 
 async fn run_client<Q: 'static, A: 'static>(
@@ -189,6 +268,10 @@ async fn run_client<Q: 'static, A: 'static>(
         });
     }
     Ok(())
+}
+
+fn new_disk() -> Disk {
+    Disk::new(Rng::from_seed(0))
 }
 
 /// Creates a file system that belongs to no host of the run.

@@ -1,8 +1,8 @@
 //! Runs tokio programs that are written for [turmoil](https://docs.rs/turmoil/0.7.2) under a
 //! [`Campaign`](crate::Campaign). It needs the cargo feature `turmoil`.
 //!
-//! turmoil runs the tasks, sockets and files. The campaign generates the requests and faults, decides when
-//! each packet arrives, checks the history, and shrinks and explains a failure.
+//! turmoil runs the tasks and sockets. The campaign generates the requests and faults, decides when each
+//! packet arrives, simulates the [files](#files), checks the history, and shrinks and explains a failure.
 //!
 //! ```
 //! use sans_io_sim::{Campaign, Duration};
@@ -49,8 +49,9 @@
 //!
 //! | class | effect |
 //! |---|---|
-//! | `Kills` | The host's tasks are dropped and its sockets closed. Writes to `turmoil::fs` survive. |
-//! | `PowerLoss` | The peers are not notified, and `turmoil::fs` loses unsynced writes. |
+//! | `Kills` | The host's tasks are dropped and its sockets closed. Its writes survive. |
+//! | `PowerLoss` | The peers are not notified, and the disk loses some or all unsynced changes. |
+//! | `CrashesAtDisk` | A kill or a power loss interrupts a file call, also soon after a restart. |
 //! | `Partitions` | In one or both directions. UDP is lost. TCP waits, as if it were retransmitted. |
 //! | `SlowLinks` | Packets are held back, delayed, or limited in bandwidth. |
 //!
@@ -58,14 +59,27 @@
 //! Without faults, a packet takes up to 3 ms, rounded up to a tick, and may overtake packets of other
 //! connections. turmoil has no packets for SYN-ACK and flow control, so faults do not affect those.
 //!
-//! turmoil cannot pause a host, skew its clock, reset a connection between running hosts, or change a disk's
-//! behaviour during a run. A campaign that asks for such faults panics, as does one with state invariants:
-//! use [`log`] and [`check`](crate::Campaign::check) instead. For random disk errors and torn writes,
-//! configure the file system with [`Program::builder`]. Do not call `turmoil::partition` or its relatives.
+//! There are no pauses, clock faults, resets of connections between running hosts, or slow, full or failing
+//! disks. A campaign that asks for such faults panics, as does one with state invariants:
+//! use [`log`] and [`check`](crate::Campaign::check) instead. Do not call `turmoil::partition` or its relatives.
 //!
 //! A crash runs the destructors of the host's tasks. Their file operations, packets, log lines and panics are
 //! discarded, but their changes to memory that outlives the host are not. If a destructor writes to a TCP
 //! stream, the peer is not notified that the stream has closed.
+//!
+//! # Files
+//!
+//! Import [`sans_io_sim::fs`](crate::fs) in place of `std::fs` or `turmoil::fs::shim::std::fs`. Each host then
+//! has a disk with the campaign's [crash model](crate::Campaign::crash_model). File calls take no simulated
+//! time.
+//!
+//! When a crash interrupts a file call, that call and all later ones fail. The host runs until the tick ends,
+//! with as little effect as its destructors. Packets from before the crash are delivered. With
+//! `tokio_unstable`, a spawned task that panics on such an error can put other hosts' clocks one tick ahead.
+//!
+//! `turmoil::fs` also runs, with the settings of [`Program::builder`], but the campaign cannot see its calls.
+//! No crash falls between them, and reports name no lost data. In turmoil 0.7.2, it also loses the unsynced
+//! data of a renamed file without any crash. Summaries and reports warn if a run ends with such files.
 //!
 //! # Determinism
 //!

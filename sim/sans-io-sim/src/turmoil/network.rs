@@ -6,17 +6,24 @@
 //! - A partition delays TCP. turmoil's own would drop a segment for good, and hang its stream.
 //! - A crash is deterministic, although tokio drops tasks, and thus closes their sockets, in an order that
 //!   depends on a process-wide counter.
+//! - A host can crash in the middle of a step. It runs until the step ends, but its later packets are dropped.
 
 use crate::fault::{Active, Label, LinkFaults};
 use crate::host::Node;
 use crate::rng::{RngStream, Span};
 use crate::time::{Duration, Instant};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::pin::pin;
+use std::task::{Context, Poll, Waker};
+use turmoil::net::UdpSocket;
 use turmoil::{Datagram, Protocol, Segment, SentRef, Sim};
 
 /// The latency of a packet without faults, in microseconds.
 const LATENCY_US: Span = Span { min: 50, max: 3_000 };
+
+/// The payload of a datagram that separates a host's packets from before and after its crash.
+const CRASH_MARKER: &[u8] = b"\0sans-io-sim: the sender has crashed";
 
 /// A packet as the trace and the fault search see it.
 #[derive(Clone, Copy)]
@@ -32,8 +39,8 @@ pub(super) struct Header {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Origin {
     Step,
-    Kill,
-    PowerLoss,
+    /// The tasks of a crashed host were dropped.
+    Destructors,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -43,6 +50,7 @@ enum Kind {
     Fin,
     Rst,
     Udp,
+    CrashMarker,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -125,9 +133,9 @@ impl Network {
                 let (new, texts): (Vec<_>, Vec<_>) = link.map(|sent| Packet::new(&sent, &self.nodes)).unzip();
                 packets.extend(new);
                 let mut new: Vec<(&mut Packet, String)> = packets[known..].iter_mut().zip(texts).collect();
-                if origin != Origin::Step {
-                    keep_closing_packets(&mut new, origin);
-                }
+                let mut closing = take_after_crash(&mut new, origin);
+                keep_closing_packets(&mut closing, &self.powered_off);
+                new.append(&mut closing);
                 for (packet, text) in new {
                     self.packets_sent += 1;
                     packet.header.number = self.packets_sent;
@@ -206,13 +214,38 @@ impl Network {
     }
 }
 
-/// Of the packets that a crashing host's destructors have sent, keeps those that its kernel would send: one
+/// Marks the moment of the current host's crash on its link to `peer`. turmoil's links cannot be inspected
+/// during a step, but they keep their packets in the order of sending.
+pub(super) fn mark_crash(peer: IpAddr) {
+    let any: IpAddr =
+        if peer.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let bound = pin!(UdpSocket::bind((any, 0))).poll(&mut Context::from_waker(Waker::noop()));
+    let Poll::Ready(Ok(socket)) = bound else { unreachable!("turmoil binds a free port at once") };
+    socket.try_send_to(CRASH_MARKER, (peer, 0)).expect("all nodes are linked");
+}
+
+/// Removes and returns the packets that their hosts sent after crashing.
+fn take_after_crash<'a>(
+    packets: &mut Vec<(&'a mut Packet, String)>,
+    origin: Origin,
+) -> Vec<(&'a mut Packet, String)> {
+    let mut crashed = BTreeSet::new();
+    let after_crash = packets.extract_if(.., |(packet, _)| {
+        crashed.extend((packet.kind == Kind::CrashMarker).then_some(packet.header.from));
+        origin == Origin::Destructors || crashed.contains(&packet.header.from)
+    });
+    after_crash.collect()
+}
+
+/// Of the packets that a host has sent after its crash, keeps those that its kernel would send: one
 /// FIN or RST for each stream, unless the host has lost power. Their order in turmoil's queue is random, so
 /// they are sorted, and paced so that they arrive in different steps.
-fn keep_closing_packets(packets: &mut Vec<(&mut Packet, String)>, origin: Origin) {
-    packets.retain(|(packet, _)| origin == Origin::Kill && matches!(packet.kind, Kind::Fin | Kind::Rst));
-    packets.sort_by_key(|(packet, _)| (packet.ports, packet.kind == Kind::Fin));
-    packets.dedup_by_key(|(packet, _)| packet.ports);
+fn keep_closing_packets(packets: &mut Vec<(&mut Packet, String)>, powered_off: &BTreeSet<Node>) {
+    packets.retain(|(packet, _)| {
+        !powered_off.contains(&packet.header.from) && matches!(packet.kind, Kind::Fin | Kind::Rst)
+    });
+    packets.sort_by_key(|(packet, _)| (packet.header.from, packet.ports, packet.kind == Kind::Fin));
+    packets.dedup_by_key(|(packet, _)| (packet.header.from, packet.ports));
     packets.iter_mut().for_each(|(packet, _)| packet.is_paced = true);
 }
 
@@ -236,6 +269,7 @@ impl Packet {
             Protocol::Tcp(Segment::Data(_, bytes)) => (Kind::Data, "data", bytes),
             Protocol::Tcp(Segment::Fin(_)) => (Kind::Fin, "FIN", &[]),
             Protocol::Tcp(Segment::Rst) => (Kind::Rst, "RST", &[]),
+            Protocol::Udp(Datagram(bytes)) if bytes == CRASH_MARKER => (Kind::CrashMarker, "", &[]),
             Protocol::Udp(Datagram(bytes)) => (Kind::Udp, "a datagram", bytes),
         };
         let (source, destination) = sent.pair();

@@ -11,7 +11,7 @@ use crate::machine::{
     BuiltIn, Event, Fields, Finding, Invocation, Plan, RequestId, Setup, Stimulus, Violation, panic_location,
     without_values,
 };
-use crate::time::Instant;
+use crate::time::{Duration, Instant};
 use crate::world::{Bytes, Exit, FaultPhase, System, World};
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ pub(super) enum TurmoilEvent {
 }
 
 pub(super) struct TurmoilSystem<'a, Q: Clone + Debug + Send + Sync, A: Clone + Debug> {
-    hosts: Hosts<Q, A>,
+    pub(super) hosts: Hosts<Q, A>,
     network: Network,
     calls: Calls<'a, Program<Q, A>>,
     /// The nodes that are not clients.
@@ -39,6 +39,8 @@ pub(super) struct TurmoilSystem<'a, Q: Clone + Debug + Send + Sync, A: Clone + D
     fields: Vec<Arc<Fields>>,
     /// Whether each node has had an input since the previous step.
     has_input: Vec<bool>,
+    /// The number of calls that had changed each node's disk after the previous step.
+    disk_changes: Vec<u64>,
     pub(super) invocations: Option<Vec<Invocation>>,
     pub(super) finding: Option<Finding>,
 }
@@ -62,6 +64,8 @@ where
     fn start(&mut self, world: &mut World<Self>, node: Node) -> Result<(), Exit> {
         self.network.powered_off.remove(&node);
         self.hosts.start(node);
+        // The first call makes the disk record its syncs.
+        world.trace_syncs(node, Duration::ZERO);
         self.input(world, node, Stimulus::Open);
         Ok(())
     }
@@ -87,18 +91,11 @@ where
     }
 
     fn on_fault(&mut self, world: &mut World<Self>, id: FaultId, phase: FaultPhase) {
-        match world.context.faults().get(id).filter(|_| phase == FaultPhase::Started) {
-            Some(&Fault::Kill(node)) => {
-                self.hosts.kill(node);
-                self.collect_packets(world, Origin::Kill);
-            }
-            Some(&Fault::PowerLoss(node)) => {
-                self.hosts.power_off(node);
-                self.network.powered_off.insert(node);
-                self.collect_packets(world, Origin::PowerLoss);
-            }
-            // The network looks up the active faults for each packet.
-            _ => {}
+        // Only crashes need an action: the network looks up the active faults for each packet.
+        let fault = world.context.faults().get(id).filter(|_| phase == FaultPhase::Started);
+        if let Some((node, loses_power)) = fault.and_then(|fault| fault.node().zip(fault.effects().down)) {
+            self.network.powered_off.extend(loses_power.then_some(node));
+            self.drop_tasks(world, node);
         }
     }
 
@@ -113,6 +110,7 @@ where
     A: Clone + Debug + 'static,
 {
     pub(super) fn new(
+        world: &World<Self>,
         program: Program<Q, A>,
         setup: &'a Setup<Program<Q, A>>,
         plan: &'a Plan<Q>,
@@ -121,7 +119,7 @@ where
         let (crashable, clients) = program.hosts_and_clients();
         let calls = Calls::new(setup, plan, clients, program.call_timeout);
         let fields = program.nodes.iter().map(|(name, _)| Arc::new(vec![("host", name.clone())])).collect();
-        let mut hosts = Hosts::new(program, plan.seed);
+        let mut hosts = Hosts::new(program, plan.seed, &|node| world.host(node).disk.clone());
         let addresses = hosts.addresses.clone();
         TurmoilSystem {
             network: Network::new(hosts.sim(), &addresses, plan.seed),
@@ -130,6 +128,7 @@ where
             crashable,
             fields,
             has_input: vec![false; setup.nodes],
+            disk_changes: vec![0; setup.nodes],
             invocations: explain.then(Vec::new),
             finding: None,
         }
@@ -151,13 +150,20 @@ where
             self.start_call(world, call, request);
         }
         self.network.release(self.hosts.sim());
-        let outputs = self.hosts.step();
+        let (outputs, crashed) = self.hosts.step();
+        self.trace_disks(world);
+        for &node in &crashed {
+            self.exit_in_file_call(world, node);
+        }
         self.collect_packets(world, Origin::Step);
         for (id, answer) in self.hosts.take_answers() {
             self.finish_call(world, id, answer);
         }
         for (node, output) in outputs {
             self.record(world, node, output);
+        }
+        for &node in &crashed {
+            self.drop_tasks(world, node);
         }
         if let Some(finding) = self.calls.overdue(now) {
             self.fail(world, finding);
@@ -167,11 +173,46 @@ where
         }
         self.has_input.fill(false);
         let next = Instant::ZERO + self.hosts.sim().elapsed();
-        assert!(next > now, "turmoil's tick must be longer than zero");
-        if !self.network.is_idle() {
+        // With `tokio_unstable`, the panic of a crashed host's task aborts the step, which is then repeated.
+        assert!(next > now || !crashed.is_empty(), "turmoil's tick must be longer than zero");
+        if next > now && !self.network.is_idle() {
             world.context.schedule(Instant::from_nanos(next.as_nanos() - 1), TurmoilEvent::Arrivals);
         }
         world.context.schedule(next, TurmoilEvent::Step);
+    }
+
+    fn trace_disks(&mut self, world: &mut World<Self>) {
+        for node in (0..self.disk_changes.len()).map(Node) {
+            let changes = world.host(node).disk.counters().changes;
+            if std::mem::replace(&mut self.disk_changes[node.0], changes) != changes {
+                self.before_output(world, node);
+                world.trace_syncs(node, Duration::ZERO);
+            }
+        }
+    }
+
+    /// Tells the engine that a crash has interrupted a file call of `node`.
+    fn exit_in_file_call(&mut self, world: &mut World<Self>, node: Node) {
+        self.before_output(world, node);
+        if let Some(latest) = self.latest_invocation(node) {
+            latest.state = None;
+        }
+        if world.schedule_exit(node, Duration::ZERO, Exit::Error("the host crashed".to_owned())) {
+            self.network.powered_off.insert(node);
+        }
+    }
+
+    /// Ends the software of a crashed host, and closes its sockets unless it has lost power.
+    fn drop_tasks(&mut self, world: &mut World<Self>, node: Node) {
+        match self.network.powered_off.contains(&node) {
+            true => self.hosts.power_off(node),
+            false => self.hosts.kill(node),
+        }
+        self.collect_packets(world, Origin::Destructors);
+    }
+
+    fn latest_invocation(&mut self, node: Node) -> Option<&mut Invocation> {
+        self.invocations.iter_mut().flatten().rfind(|invocation| invocation.node == node)
     }
 
     fn collect_packets(&mut self, world: &mut World<Self>, origin: Origin) {
@@ -189,7 +230,8 @@ where
                 }
             };
         for (Header { number, from, to, label }, text) in packets {
-            if world.is_running(from) {
+            // The last injection point of a crashed host must remain the interrupted file call.
+            if world.is_running(from) && !world.host(from).disk.is_crashed() {
                 self.before_output(world, from);
                 world.probe().reach(Point::new(PointKind::Send, label, from).with_peer(to));
             }
@@ -239,8 +281,7 @@ where
                 // A task that runs on a runtime of its own belongs to no node.
                 let Some(node) = node else { return };
                 world.context.trace("log", &[node.0 as u64], words.as_bytes());
-                let mut invocations = self.invocations.iter_mut().flatten();
-                if let Some(latest) = invocations.rfind(|invocation| invocation.node == node) {
+                if let Some(latest) = self.latest_invocation(node) {
                     latest.log.push((world.now(), words.clone()));
                 }
                 return world.context.record(Event::Told { node, words });

@@ -38,6 +38,8 @@ pub struct WorldConfig {
     pub keep_trace: bool,
     /// Whether to keep the injection points that the run reaches.
     pub keep_points: bool,
+    /// Whether processes recover after `System::start` has returned. A crash in recovery then stays armed.
+    pub(crate) recovers_after_start: bool,
 }
 
 impl WorldConfig {
@@ -59,6 +61,7 @@ impl WorldConfig {
             reseed: None,
             keep_trace: false,
             keep_points: false,
+            recovers_after_start: false,
         }
     }
 }

@@ -6,7 +6,7 @@ use super::engine::{Ending, World};
 use super::history::{HistoryEvent, StopReason};
 use super::system::{Exit, System};
 use super::triggers::Probe;
-use crate::disk::{CrashModel, Observer};
+use crate::disk::{CrashModel, Observer, Operation};
 use crate::fault::{Fault, FaultId, Point, PointKind};
 use crate::host::{BootEpoch, Node, SimHost};
 use crate::net::ProcessState;
@@ -107,12 +107,30 @@ impl<S: System> World<S> {
 
     /// Ends the node's process after `delay`, so that the outputs it has already produced are still sent.
     pub fn exit_after(&mut self, node: Node, delay: Duration, exit: Exit) {
+        self.schedule_exit(node, delay, exit);
+    }
+
+    /// Like [`World::exit_after`]. Returns whether the host will lose power.
+    pub(crate) fn schedule_exit(&mut self, node: Node, delay: Duration, exit: Exit) -> bool {
         // Schedule a fault that interrupted the process before the exit, so the history shows the cause
         // first.
         self.schedule_triggered_faults();
         let (reason, supervised) = self.classify(node, exit);
+        let loses_power = reason == StopReason::PowerLost;
         let exit = Box::new((self.process(node), reason, supervised));
         self.context.queue.after(delay, Event::Exit(exit));
+        loses_power
+    }
+
+    /// Adds the node's completed syncs and failed disk calls to the trace, timestamped `busy` from now.
+    pub(crate) fn trace_syncs(&mut self, node: Node, busy: Duration) {
+        for file in self.host(node).disk.take_synced() {
+            self.context.trace_at(self.now() + busy, "synced", &[node.0 as u64], file.as_bytes());
+        }
+        for (operation, file) in self.host(node).disk.take_failures() {
+            let kind = if operation == Operation::Sync { "sync failed" } else { "write failed" };
+            self.context.trace_at(self.now() + busy, kind, &[node.0 as u64], file.as_bytes());
+        }
     }
 
     pub(crate) fn set_crash_model(&self, model: CrashModel) {
@@ -153,7 +171,9 @@ impl<S: System> World<S> {
         self.context.trace("start", &[node.0 as u64, epoch.0, slot.host.rng.draws()], b"");
         match started {
             Ok(()) => {
-                slot.host.disarm();
+                if !self.config.recovers_after_start {
+                    slot.host.disarm();
+                }
                 slot.running = Some(epoch);
                 self.context.record_event(HistoryEvent::NodeUp(node));
                 system.on_started(self, node);

@@ -22,8 +22,8 @@ struct Triggers {
     nodes: usize,
     armed: Vec<Armed>,
     fired: Vec<Fired>,
-    /// The node that a triggered fault has crashed in the middle of a handler, and whether it loses power.
-    interrupted: Option<(Node, bool)>,
+    /// The nodes that triggered faults have crashed during the current event, and whether each loses power.
+    interrupted: Vec<(Node, bool)>,
     points: Option<Vec<(Instant, Point)>>,
     /// Whether injection points can trigger faults. False once the fault period has ended.
     enabled: bool,
@@ -80,7 +80,7 @@ impl Probe {
             nodes,
             armed: armed.collect(),
             fired: Vec::new(),
-            interrupted: None,
+            interrupted: Vec::new(),
             points: keep_points.then(Vec::new),
             enabled: true,
             online: None,
@@ -144,7 +144,7 @@ impl Probe {
     }
 
     pub(super) fn set_time(&self, now: Instant) {
-        self.with(|triggers| (triggers.now, triggers.interrupted) = (now, None));
+        self.with(|triggers| (triggers.now, triggers.interrupted) = (now, Vec::new()));
     }
 
     pub(super) fn disable(&self) {
@@ -157,8 +157,9 @@ impl Probe {
 
     /// `Some` if a triggered fault crashed `node` during the current event, with `true` for a power loss.
     pub(super) fn interruption(&self, node: Node) -> Option<bool> {
-        let (interrupted, power) = self.with(|triggers| triggers.interrupted)??;
-        (interrupted == node).then_some(power)
+        self.with(|triggers| {
+            triggers.interrupted.iter().find_map(|(of, power)| (*of == node).then_some(*power))
+        })?
     }
 
     pub(super) fn take_points(&self) -> Vec<(Instant, Point)> {
@@ -196,7 +197,7 @@ impl Triggers {
             let fault = if trigger.relative { resolve(fault, &point, self.nodes) } else { fault };
             let crashes_here = trigger.delay.is_zero() && fault.node() == Some(point.node);
             if let Some(power) = fault.effects().down.filter(|_| in_process && crashes_here) {
-                self.interrupted.get_or_insert((point.node, power));
+                self.interrupted.push((point.node, power));
                 interrupts = true;
             }
             self.fired.push(Fired { index, starts_at: now + trigger.delay, fault });

@@ -36,8 +36,29 @@ pub(in crate::campaign) fn cause<M: Machine>(run: &Analysis<'_, M>) -> Vec<Strin
         sentences.push(format!("`buggify` returned true at {}.", list(&names, ", ")));
     } else if run.faults.is_empty() {
         sentences.insert(0, "The failure needs no fault.".to_owned());
+        sentences.extend(concurrent_requests(run));
     }
+    sentences.extend(run.outcome.warning.map(str::to_owned));
     sentences
+}
+
+/// Describes the last two requests that were in progress at once, if the violation names either.
+fn concurrent_requests<M: Machine>(run: &Analysis<'_, M>) -> Option<String> {
+    let is_named = |id| run.violation.requests.contains(id);
+    let (mut pending, mut last) = (BTreeSet::new(), None);
+    for (_, at, event) in events(run) {
+        match event {
+            Event::Asked { id, .. } if !id.is_last() => {
+                let other = pending.iter().copied().find(|other| is_named(id) || is_named(*other));
+                last = other.map(|other| (at, id, other)).or(last);
+                pending.insert(id);
+            }
+            Event::Answered { id, .. } | Event::GivenUp { id } => drop(pending.remove(id)),
+            _ => {}
+        }
+    }
+    let (at, id, other) = last?;
+    Some(format!("At {} {id} began while {other} was in progress, so they may race.", seconds(at)))
 }
 
 /// The events up to the violation, with their indexes and times.
