@@ -1,5 +1,6 @@
 // Usage: node demo.mjs PATH_TO_CHAOS [--screenshot FILE]. Presents `chaos demo` in Chromium, with the keyboard:
-// loses the node that holds the logger's backlog, and resets. docs/guide/demo.png is the screenshot.
+// loses the node that holds the logger's backlog, suspends the quorum, and resets.
+// docs/guide/demo.png is the screenshot.
 
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
@@ -79,6 +80,14 @@ async function present(tab, url, demo) {
     `[document.documentElement.scrollWidth, document.documentElement.scrollHeight]`,
   );
   assert.deepEqual(size, [WIDTH, HEIGHT], "the page fits the screen");
+
+  assert.equal(await tab.value(`document.querySelector(".outage, .stopped")`), null, "two nodes suffice");
+  await press(tab, `Pause node ${(Number(node) % 3) + 1}`);
+  await page.shows("No quorum: publishing has stopped. Sensors hold");
+  await tab.until(`${part("ownership", "rect.outage")} !== null`, "the chart shows the outage");
+  assert.equal(await tab.value(part("routes", ":is(.outage, .stopped)")), null, "routes needs no quorum");
+  await press(tab, "Heal");
+  await tab.until(`${part("ownership", ".stopped")} === null`, "the quorum is back");
 
   await press(tab, "Reset");
   await page.shows("Two architectures under the same faults");

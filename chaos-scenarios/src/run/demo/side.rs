@@ -35,8 +35,9 @@ pub(super) struct Side {
     relays: Relays,
     lab: Rc<RefCell<Lab>>,
     client_tasks: Vec<JoinHandle<()>>,
-    /// The time in milliseconds and the numbers of waiting and lost readings, oldest first.
-    history: VecDeque<[u64; 3]>,
+    /// The time in milliseconds, the numbers of waiting, lost and unacknowledged readings, and
+    /// [`Side::lacks_quorum`]. The oldest sample is first.
+    history: VecDeque<(u64, u64, u64, u64, bool)>,
 }
 
 impl Side {
@@ -149,11 +150,19 @@ impl Side {
 
     /// Takes a reading at each sensor, and records the counts for the chart.
     pub(super) fn take_readings(&mut self, now_ms: u64) {
+        let lacks_quorum = self.lacks_quorum();
         let ledger = &mut self.lab.borrow_mut().ledger;
         let counts = ledger.counts();
-        self.history.retain(|[at_ms, ..]| Duration::from_millis(now_ms - at_ms) <= HISTORY_SPAN);
-        self.history.push_back([now_ms, counts.waiting, counts.lost]);
+        self.history.retain(|(at_ms, ..)| Duration::from_millis(now_ms - at_ms) <= HISTORY_SPAN);
+        self.history.push_back((now_ms, counts.waiting, counts.lost, counts.unacknowledged, lacks_quorum));
         ledger.take_readings(Instant::now());
+    }
+
+    /// Whether the architecture needs a majority of the nodes, and fewer are up and linked.
+    fn lacks_quorum(&self) -> bool {
+        let healthy = self.lab.borrow().is_healthy.iter().filter(|is_healthy| **is_healthy).count();
+        matches!(self.architecture, ArchitectureOption::Ownership | ArchitectureOption::SingleLog)
+            && healthy <= NODES / 2
     }
 
     /// The side's state for the page.
@@ -167,6 +176,7 @@ impl Side {
             "clients": lab.clients,
             "counts": lab.ledger.counts(),
             "is_settled": lab.ledger.is_settled(),
+            "lacks_quorum": self.lacks_quorum(),
             "history": self.history,
         })
     }

@@ -152,6 +152,12 @@ function suggest({ phase, faults, is_logger_off, sides }) {
     const node = nodes.findIndex((node, index) => node.failure && !faults[index]);
     if (node >= 0) return `Heal restarts node ${node + 1} of ${architecture}, which ${nodes[node].failure}.`;
   }
+  const stopped = sides.find(side => side.lacks_quorum);
+  if (stopped) {
+    const remedy =
+      faults.filter(fault => fault === "lost").length > 1 ? "Reset starts again" : "Heal restores it";
+    return `No quorum: ${stopped.architecture} needs two linked nodes to acknowledge a reading. ${remedy}.`;
+  }
   if (faults.some(fault => fault && fault !== "lost"))
     return "Heal ends the fault. Missing readings count as waiting until then.";
   if (is_logger_off && faults.includes("lost"))
@@ -163,11 +169,13 @@ function suggest({ phase, faults, is_logger_off, sides }) {
 }
 
 /** The outcome for one side, as a kind and a sentence. */
-function judge({ counts: { lost, waiting, unacknowledged }, is_settled }, { phase, waiting_max }) {
+function judge({ counts, is_settled, lacks_quorum }, { phase, waiting_max }) {
+  const { lost, waiting, unacknowledged } = counts;
   const readings = count => `${number(count)} acknowledged ${count === 1 ? "reading is" : "readings are"}`;
   // Each sensor has a few readings in flight even in a healthy cluster.
   const unsent = unacknowledged > 12 ? ` Sensors hold ${number(unacknowledged)} unacknowledged.` : "";
   if (phase !== "running") return ["open", "Starting…"];
+  if (lacks_quorum) return ["stopped", `No quorum: publishing has stopped.${unsent}`];
   if (lost) return ["bad", `✕ ${readings(lost)} lost.${unsent}`];
   if (waiting >= waiting_max) return ["open", `The sensors pause while ${readings(waiting)} waiting.`];
   if (is_settled) return ["good", `✓ No acknowledged reading is lost.${unsent}`];
