@@ -60,9 +60,8 @@ fn the_examples_of_the_guide_print_the_documented_output() {
     );
     write(&project.join("Cargo.toml"), &manifest);
     write(&project.join("src/lib.rs"), "");
-    // With the workspace's lock file, the build needs no download.
-    let lock = file("../../Cargo.lock");
-    if lock.exists() {
+    // With the lock file of the unpacked package or of the workspace, the build needs no download.
+    if let Some(lock) = ["Cargo.lock", "../../Cargo.lock"].map(file).into_iter().find(|lock| lock.exists()) {
         fs::copy(&lock, project.join("Cargo.lock")).expect("the project directory is writable");
     }
 
