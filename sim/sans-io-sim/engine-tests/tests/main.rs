@@ -1,4 +1,6 @@
 //! Tests of the engine with small machines. They share one executable, so that they build once.
 
 mod engine;
+mod fs;
+mod subprocess;
 mod timeline;

@@ -5,8 +5,8 @@
 //! the cache, and [`Disk::power_loss`] loses a part of it. [`File`] offers the I/O traits of the standard
 //! library, and [`fs`](crate::fs) the interface of `std::fs`.
 //!
-//! The disk has one list of names, which may contain `/`. Only a name that ends with `/` is special: it stands
-//! for a subdirectory, and its rename also moves the names that begin with it.
+//! The disk has one list of names, which may contain `/`. Only a name that ends with `/` is special: it
+//! stands for a subdirectory, and its rename also moves the names that begin with it.
 //!
 //! # The crash model
 //!

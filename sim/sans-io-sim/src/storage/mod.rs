@@ -152,7 +152,7 @@ impl<'a> CrashTest<'a> {
         self
     }
 
-    /// The real time that one recovery may take. The default is 20 s, and [`Duration::MAX`] removes the limit.
+    /// The real time that one recovery may take. The default is 20 s. [`Duration::MAX`] removes the limit.
     ///
     /// A blocked thread cannot be stopped. After the timeout, the test prints its failures and the crashes
     /// before this recovery, and **the test process exits** with status 101, even in [`CrashTest::try_run`].

@@ -1,7 +1,7 @@
 //! Reports a recovery that does not return.
 //!
 //! The closures of a crash test are neither `Send` nor `'static`, so they must run on the test's own thread.
-//! Nothing can resume that thread from a deadlock. A second thread thus prints the report, and ends the process.
+//! Nothing can resume that thread from a deadlock. A second thread thus prints the report, and exits.
 
 #![expect(clippy::disallowed_types, reason = "the watchdog has its own thread")]
 
@@ -85,8 +85,9 @@ fn exit_with(failures: &mut [Failure]) -> ! {
         failure.replay = replay::save(&failure.images, number);
         text += &format!("failure {number}: {failure}\n");
     }
-    text += "The test process exits, because a blocked thread cannot be stopped. The replay has no timeout, so \
-             that you can attach a debugger. If the recovery is only slow, raise `CrashTest::recovery_timeout`.\n";
+    text += "The test process exits, because a blocked thread cannot be stopped. The replay has no \
+             timeout, so that you can attach a debugger. If the recovery is only slow, raise \
+             `CrashTest::recovery_timeout`.\n";
     // The test harness would capture `eprint!`, and never print it. The exit must follow a write error too.
     let _ = std::io::stderr().write_all(text.as_bytes());
     std::process::exit(TEST_FAILED)

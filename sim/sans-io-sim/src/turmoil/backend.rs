@@ -20,8 +20,8 @@ pub const FAULT_CLASSES: &[FaultClass] = &[
     FaultClass::SlowLinks,
 ];
 
-const TURMOIL_FS_WARNING: &str = "The program uses `turmoil::fs`, to which the crash model does not apply: no \
-    crash falls between its calls, and it can lose the unsynced data of a renamed file without any fault. \
+const TURMOIL_FS_WARNING: &str = "The program uses `turmoil::fs`, to which the crash model does not apply: \
+    no crash falls between its calls, and it can lose the unsynced data of a renamed file without any fault. \
     Import `sans_io_sim::fs` instead.";
 
 type Register<Q, A> = Box<dyn Fn(&mut Program<Q, A>) + Sync>;

@@ -61,7 +61,7 @@
 //!
 //! There are no pauses, clock faults, resets of connections between running hosts, or slow, full or failing
 //! disks. A campaign that asks for such faults panics, as does one with state invariants:
-//! use [`log`] and [`check`](crate::Campaign::check) instead. Do not call `turmoil::partition` or its relatives.
+//! use [`log`] and [`check`](crate::Campaign::check) instead. Do not call `turmoil::partition` or the like.
 //!
 //! A crash runs the destructors of the host's tasks. Their file operations, packets, log lines and panics are
 //! discarded, but their changes to memory that outlives the host are not. If a destructor writes to a TCP
@@ -69,7 +69,7 @@
 //!
 //! # Files
 //!
-//! Import [`sans_io_sim::fs`](crate::fs) in place of `std::fs` or `turmoil::fs::shim::std::fs`. Each host then
+//! Import [`sans_io_sim::fs`](crate::fs) in place of `std::fs` or `turmoil::fs::shim::std::fs`. Each host
 //! has a disk with the campaign's [crash model](crate::Campaign::crash_model). File calls take no simulated
 //! time.
 //!

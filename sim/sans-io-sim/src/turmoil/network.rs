@@ -6,7 +6,7 @@
 //! - A partition delays TCP. turmoil's own would drop a segment for good, and hang its stream.
 //! - A crash is deterministic, although tokio drops tasks, and thus closes their sockets, in an order that
 //!   depends on a process-wide counter.
-//! - A host can crash in the middle of a step. It runs until the step ends, but its later packets are dropped.
+//! - A host can crash during a step. It runs until the step ends, but its later packets are dropped.
 
 use crate::fault::{Active, Label, LinkFaults};
 use crate::host::Node;

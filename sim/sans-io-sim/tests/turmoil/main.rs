@@ -1,6 +1,7 @@
 //! Tests of the feature `turmoil`, with small tokio programs. `ci/case-studies` runs them.
 
 mod crashes;
+mod files;
 mod findings;
 mod network;
 
