@@ -18,6 +18,7 @@ mod workload;
 pub(crate) use store::Store;
 
 use crate::history::{ClientNo, Closer, Publish, Tag, Version, What};
+use crate::measure::Library;
 use crate::scenario::{
     Action, BrokerOption, CleanStart, ClientSpec, FaultKind, Milestone, Scenario, Span, StepId,
 };
@@ -39,6 +40,8 @@ const HEALED_BACKOFF_MS_MAX: u64 = 3_000;
 pub(crate) struct Client {
     pub(crate) number: ClientNo,
     spec: ClientSpec,
+    /// The real library that the client imitates. Set only in runs that measure performance.
+    pub(crate) library: Option<Library>,
     /// Whether the client logs in as a different user than the other clients with its identifier.
     other_user: bool,
     /// Whether the client speaks MQTT 3.1 in place of 3.1.1.
@@ -83,6 +86,7 @@ impl Client {
         let work = spec.workload.clone().map(Work::new);
         Client {
             number,
+            library: None,
             rng: RngStream::new(scenario.seed, &format!("client {number}")),
             faults: ClientFaults::default(),
             up: true,
@@ -217,6 +221,7 @@ impl Client {
         self.requests.clear();
         if !keeps_session {
             cx.store.discard();
+            cx.store.take_abandoned();
             cx.store.must_start_clean = true;
         }
         cx.record(What::ClientDown { client: self.number, keeps_session });

@@ -78,6 +78,11 @@ impl Clients {
     pub(crate) fn measure(&mut self, environment: &Environment) {
         self.traffic.readings = Some(Vec::new());
         self.closed_loop.clone_from(&environment.closed_loop);
+        for (number, library) in &environment.libraries {
+            self.clients[number.index()].library = Some(*library);
+            self.stores[self.store_of[number.index()]].abandoned =
+                library.resends_without_session.then(Vec::new);
+        }
     }
 
     pub(crate) fn take_readings(&mut self) -> Vec<Reading> {

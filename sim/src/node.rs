@@ -5,6 +5,7 @@ mod admin;
 mod commands;
 mod context;
 mod cpu;
+mod cpu_counts;
 mod directory_copy;
 mod enhanced_auth;
 mod group_commit;

@@ -9,7 +9,7 @@ mod scenario;
 
 pub use crate::study::experiment::{Chart, FaultClass, Percentiles};
 #[doc(hidden)]
-pub use crate::study::experiment::{Estimated, Table, Variant, json_lines};
+pub use crate::study::experiment::{Costs, Estimated, Table, Variant, json_lines};
 pub use charts::charts;
 #[doc(hidden)]
 pub use charts::tables;
@@ -19,7 +19,6 @@ pub use measure::{Figures, Measured};
 use crate::study::experiment::{calibrated_costs, run_seeds};
 use chaos_checkers::architectures::{self, Architecture};
 use serde::{Deserialize, Serialize};
-use sim::measure::Operations;
 use std::collections::BTreeSet;
 
 /// One cell of the comparison: an architecture with one topology, workload and fault.
@@ -139,7 +138,7 @@ pub fn compare(settings: &[Setting], seeds: u64, jobs: usize, mut done: impl FnM
 #[doc(hidden)]
 pub fn estimate(
     settings: &[Setting],
-    costs_us: Option<Operations>,
+    costs_us: Option<Costs>,
     seeds: u64,
     jobs: usize,
     done: &mut dyn FnMut(),

@@ -2,6 +2,7 @@
 
 use super::wire::Reader;
 use crate::history::{ConnAck, Packet, Publish, Version};
+use crate::measure::Library;
 use crate::scenario::StepId;
 use broker_core::ids::ConnId;
 use broker_core::time::{Duration, Instant};
@@ -42,6 +43,10 @@ pub(super) struct OpenConnection {
     /// never close it, because it may take the bytes for the start of a packet and wait for the rest.
     pub(super) garbage_deadline: Option<Instant>,
     ping_every: Option<Duration>,
+    /// How long a library waits for PINGRESP.
+    ping_timeout: Option<Duration>,
+    /// The time of the last PINGREQ or of the CONNACK, if other packets do not postpone a ping.
+    last_ping: Option<Instant>,
     last_sent: Instant,
     last_received: Instant,
     /// Suppresses pings: a PINGREQ is outstanding, or the broker will close the connection anyway.
@@ -74,6 +79,8 @@ impl OpenConnection {
             response_deadline: Some(response_deadline),
             garbage_deadline: None,
             ping_every: None,
+            ping_timeout: None,
+            last_ping: None,
             last_sent: Instant::ZERO,
             last_received: Instant::ZERO,
             no_ping: false,
@@ -98,6 +105,7 @@ impl OpenConnection {
         connack: &ConnAck,
         keep_alive_s: u16,
         uses_aliases: bool,
+        library: Option<Library>,
     ) {
         self.open = true;
         self.is_accepted = true;
@@ -107,8 +115,20 @@ impl OpenConnection {
         self.packet_bytes_max = connack.packet_bytes_max;
         self.aliases_out_max = if uses_aliases { connack.topic_alias_max } else { 0 };
         let keep_alive_s = connack.keep_alive_s.unwrap_or(keep_alive_s);
-        self.ping_every = (keep_alive_s > 0).then(|| Duration::from_millis(u64::from(keep_alive_s) * 750));
+        let of_keep_alive = |percent: u16| {
+            (keep_alive_s > 0)
+                .then(|| Duration::from_millis(u64::from(keep_alive_s) * u64::from(percent) * 10))
+        };
+        self.ping_every = of_keep_alive(if library.is_some() { 100 } else { 75 });
+        self.ping_timeout = library.and_then(|library| of_keep_alive(library.ping_timeout_percent));
+        self.last_ping = library.is_some_and(|library| library.pings_periodically).then_some(now);
         self.received(now);
+    }
+
+    /// Records a PINGREQ, and starts the library's response timeout, or else `default_timeout`.
+    pub(super) fn pinged(&mut self, now: Instant, default_timeout: Duration) {
+        self.response_deadline.get_or_insert(now + self.ping_timeout.unwrap_or(default_timeout));
+        self.last_ping = self.last_ping.and(Some(now));
     }
 
     /// Records outgoing traffic for the keep-alive timer.
@@ -126,7 +146,7 @@ impl OpenConnection {
     /// that the broker is alive.
     pub(super) fn ping_at(&self) -> Option<Instant> {
         let every = self.ping_every.filter(|_| self.open && !self.no_ping)?;
-        Some(self.last_sent.min(self.last_received) + every)
+        Some(self.last_ping.unwrap_or(self.last_sent.min(self.last_received)) + every)
     }
 
     /// Gives an outgoing publish an alias, if aliases are used and one is free.

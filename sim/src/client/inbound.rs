@@ -118,7 +118,7 @@ impl Client {
         let Some(connection) = &mut self.connection else {
             return;
         };
-        connection.accepted(cx.now(), connack, self.spec.keep_alive_s, self.spec.uses_aliases);
+        connection.accepted(cx.now(), connack, self.spec.keep_alive_s, self.spec.uses_aliases, self.library);
         let step = connection.step;
         if connack.session_present && cx.store.has_ended() {
             cx.store.must_start_clean = true;
@@ -138,6 +138,9 @@ impl Client {
             }
         } else {
             cx.store.discard();
+            for abandoned in cx.store.take_abandoned().into_iter().rev() {
+                self.pending.push_front((abandoned.publish, abandoned.step));
+            }
             self.resubscribe();
         }
         cx.reached(step, Milestone::Done);

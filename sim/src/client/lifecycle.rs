@@ -143,6 +143,7 @@ impl Client {
         // all faults have ended, when its node may be gone for good. Until then it keeps its node, because
         // the order of its unanswered connections to different nodes would be undefined.
         self.rejected |= !connection.is_accepted && (self.healed || !self.pipelines_connect());
+        self.rejected |= self.library.is_some();
         self.requeue_requests(&mut connection);
         if cx.store.owner == Some(connection.conn) {
             cx.store.disconnected(cx.now());
@@ -167,6 +168,9 @@ impl Client {
         let backoff = self.spec.conduct.backoff;
         let delay_ms = backoff.first_ms.saturating_mul(1 << self.attempts.min(16)).min(backoff.max_ms).max(1);
         self.attempts += 1;
+        if self.library.is_some() {
+            return Duration::from_millis(delay_ms);
+        }
         Duration::from_millis(delay_ms / 2 + self.rng.below(delay_ms / 2 + 1))
     }
 }

@@ -141,9 +141,8 @@ impl Client {
             return;
         }
         self.send(cx, Packet::PingReq);
-        let response_deadline = cx.now() + Duration::from_millis(self.spec.conduct.patience_ms);
         if let Some(connection) = &mut self.connection {
-            connection.response_deadline.get_or_insert(response_deadline);
+            connection.pinged(cx.now(), Duration::from_millis(self.spec.conduct.patience_ms));
             if connection.auth == Some(AuthState::Done) && self.faults.sends_auth {
                 connection.auth = Some(AuthState::InProgress);
                 self.send(cx, Packet::Auth { reason: REAUTHENTICATE });

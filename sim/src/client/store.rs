@@ -39,6 +39,8 @@ pub(crate) struct Store {
     /// Whether the client has discarded a session with expiry 0 because its connection ended.
     has_ended: bool,
     outgoing: VecDeque<Outgoing>,
+    /// The unacknowledged publishes of ended sessions, if the client sends them again.
+    pub(crate) abandoned: Option<Vec<Outgoing>>,
     incoming: BTreeSet<u16>,
     requests: BTreeSet<u16>,
     last_id: u16,
@@ -182,7 +184,15 @@ impl Store {
     /// identifiers (tags) of the unacknowledged outgoing messages, which may or may not be delivered.
     pub(crate) fn discard(&mut self) -> Vec<Tag> {
         self.incoming.clear();
+        if let Some(abandoned) = &mut self.abandoned {
+            abandoned.extend(self.outgoing.iter().filter(|out| out.progress == Progress::Published).cloned());
+        }
         std::mem::take(&mut self.outgoing).iter().filter_map(|out| out.publish.tag()).collect()
+    }
+
+    /// Takes the publishes to repeat in a new session, oldest first.
+    pub(crate) fn take_abandoned(&mut self) -> Vec<Outgoing> {
+        self.abandoned.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
     /// Records that a CONNECT is sent. `session_expiry_s` is as in MQTT 5.0.

@@ -143,7 +143,11 @@ impl Client {
     }
 
     fn publish_random(&mut self, cx: &mut ClientContext<'_>, load: &Workload, qos: Qos, retain: bool) {
-        if self.pending.len() >= PENDING_MAX {
+        let is_refused = match self.library {
+            Some(library) => self.connection.is_none() && !library.buffers_qos[qos as usize],
+            None => self.pending.len() >= PENDING_MAX,
+        };
+        if is_refused {
             return self.record_reading(cx, None, qos);
         }
         let Some(topic) = self.pick_topic(load) else {

@@ -23,6 +23,24 @@ pub struct Environment {
     /// Closed-loop load: maps a subscriber to a publisher and a message, which that publisher sends each time
     /// the subscriber receives a delivery.
     pub closed_loop: BTreeMap<ClientNo, (ClientNo, PublishSpec)>,
+    /// The clients that imitate a real library.
+    pub libraries: BTreeMap<ClientNo, Library>,
+}
+
+/// How a real client library differs from the simulator's own client.
+///
+/// Each library pings after a whole keep-alive, backs off without jitter, and queues any number of
+/// publishes. Its application tries the next node after each lost connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Library {
+    /// Whether it pings once in each keep-alive period, even if other packets flow.
+    pub pings_periodically: bool,
+    /// How long it waits for PINGRESP, in percent of the keep-alive.
+    pub ping_timeout_percent: u16,
+    /// For each QoS, whether it accepts a workload's publish while it has no connection.
+    pub buffers_qos: [bool; 3],
+    /// Whether it resends unacknowledged publishes even if the session has ended.
+    pub resends_without_session: bool,
 }
 
 /// One processor core, which runs all threads of a node.
@@ -69,20 +87,26 @@ pub struct Operations {
     pub entries: f64,
     /// Syncs of the log.
     pub syncs: f64,
+    /// Updates of a durable session's queue on a replica. Messages that are delivered together share one.
+    pub queues: f64,
+    /// MQTT packets in the frames between federated nodes.
+    pub forwards: f64,
 }
 
 impl Operations {
     /// The number of kinds of operations, which is the number of fields of [`Operations`].
-    pub const KINDS: usize = 6;
+    pub const KINDS: usize = 8;
 
     /// The value for each kind of operation, in the order in which the fields are declared.
     pub fn to_array(self) -> [f64; Self::KINDS] {
-        [self.turns, self.socket_calls, self.packets, self.frames, self.entries, self.syncs]
+        let Operations { turns, socket_calls, packets, frames, entries, syncs, queues, forwards } = self;
+        [turns, socket_calls, packets, frames, entries, syncs, queues, forwards]
     }
 
     /// The inverse of [`Operations::to_array`].
-    pub fn from_array([turns, socket_calls, packets, frames, entries, syncs]: [f64; Self::KINDS]) -> Self {
-        Operations { turns, socket_calls, packets, frames, entries, syncs }
+    pub fn from_array(values: [f64; Self::KINDS]) -> Self {
+        let [turns, socket_calls, packets, frames, entries, syncs, queues, forwards] = values;
+        Operations { turns, socket_calls, packets, frames, entries, syncs, queues, forwards }
     }
 
     /// The CPU time of these operations, in microseconds.

@@ -4,6 +4,7 @@
 //! Inputs that arrive while the processor is busy wait for the next turn. So batches grow with the load, as
 //! in the real runtime.
 
+use super::cpu_counts::{forwarded_count, packet_count, queue_count};
 use crate::measure::{CpuModel, Operations};
 use broker_core::broker::Node;
 use broker_core::ids::{ConnId, NodeId, ShardId};
@@ -77,8 +78,8 @@ impl Cpu {
                     self.pending.packets += packet_count(bytes);
                     read.insert(Socket::Client(*conn));
                 }
-                Input::PeerFrame { peer, .. } => {
-                    self.pending.frames += 1.0;
+                Input::PeerFrame { peer, frame } => {
+                    self.count_frame(frame);
                     read.insert(Socket::Peer(*peer));
                 }
                 Input::ClientOpened { .. } | Input::ClientClosed { .. } => self.pending.socket_calls += 1.0,
@@ -88,6 +89,15 @@ impl Cpu {
             self.pending.turns = 1.0;
         }
         self.pending.socket_calls += read.len() as f64;
+    }
+
+    /// Counts the work in the log records among `outputs`.
+    pub(super) fn count_writes(&mut self, outputs: &[Output]) {
+        for output in outputs {
+            if let Output::Persist { records, .. } = output {
+                self.pending.queues += records.iter().map(queue_count).sum::<f64>();
+            }
+        }
     }
 
     /// Charges CPU time for the event loop iteration that began at `now`, and delays its network `outputs`.
@@ -102,7 +112,7 @@ impl Cpu {
         for output in &outputs {
             match output {
                 Output::SendClient { bytes, .. } => self.pending.packets += packet_count(bytes),
-                Output::SendPeer { .. } => self.pending.frames += 1.0,
+                Output::SendPeer { frame, .. } => self.count_frame(frame),
                 _ => {}
             }
         }
@@ -129,6 +139,11 @@ impl Cpu {
     pub(super) fn release(&mut self, now: Instant, network: &mut Vec<Output>) {
         let due = self.delayed.partition_point(|(at, _)| *at <= now);
         network.extend(self.delayed.drain(..due).map(|(_, output)| output));
+    }
+
+    fn count_frame(&mut self, frame: &[u8]) {
+        self.pending.frames += 1.0;
+        self.pending.forwards += forwarded_count(frame);
     }
 
     fn count_entries(&mut self, broker: &dyn Broker) {
@@ -179,19 +194,6 @@ impl Cpu {
         self.busy_until = self.busy_until + cost;
         self.busy_until
     }
-}
-
-/// The number of MQTT packets that begin in `bytes`, which starts at a packet boundary.
-fn packet_count(mut bytes: &[u8]) -> f64 {
-    let mut count = 0.0;
-    while let Some((_, rest)) = bytes.split_first() {
-        count += 1.0;
-        let Some(last) = rest.iter().take(4).position(|byte| byte & 0x80 == 0) else { break };
-        let length =
-            rest[..=last].iter().rev().fold(0, |length, byte| length << 7 | usize::from(byte & 0x7f));
-        bytes = rest.get(last + 1 + length..).unwrap_or_default();
-    }
-    count
 }
 
 #[cfg(test)]

@@ -283,7 +283,7 @@ impl Process {
         }
         guarded(|| self.permissions.review(&mut *self.broker, &mut self.inbox, cx.scenario, cx.now()))?;
         match self.cpu.take() {
-            None => self.turn(cx, network),
+            None => self.turn(cx, None, network),
             Some(mut cpu) => {
                 let result = self.timed_turn(cx, &mut cpu);
                 self.cpu = Some(cpu);
@@ -305,7 +305,7 @@ impl Process {
             cpu.spend(cx.now(), logins.run_handshakes(cx.now(), &mut self.inbox));
         }
         cpu.count_inputs(&self.inbox);
-        self.turn(cx, &mut outputs)?;
+        self.turn(cx, Some(cpu), &mut outputs)?;
         for at in cpu.finish_turn(cx.now(), &*self.broker, outputs) {
             cx.schedule_at(at, NodeEvent::OutputsDue);
         }
@@ -367,7 +367,12 @@ impl Process {
     }
 
     /// Passes the queued inputs to the core, and handles its outputs.
-    fn turn(&mut self, cx: &mut NodeContext<'_>, network: &mut Vec<Output>) -> Result<(), Exit> {
+    fn turn(
+        &mut self,
+        cx: &mut NodeContext<'_>,
+        cpu: Option<&mut Cpu>,
+        network: &mut Vec<Output>,
+    ) -> Result<(), Exit> {
         let (now, wall, index) = (cx.local_now(), cx.wall_now(), cx.index());
         self.inbox.iter().for_each(|input| trace_input(cx.context, index, input));
         self.inbox.iter().for_each(|input| cx.monitor.on_input(cx.spec.node, input));
@@ -385,6 +390,9 @@ impl Process {
         cx.monitor.on_turn(cx.context, cx.spec.node, &*self.broker, &self.outputs, self.wal.durable_lsn());
         if let Some(pacer) = &mut self.pacer {
             self.next_turn_at = cx.now() + pacer.on_turn(now, &mut *self.broker, &self.outputs);
+        }
+        if let Some(cpu) = cpu {
+            cpu.count_writes(&self.outputs);
         }
         let mut outputs = std::mem::take(&mut self.outputs);
         for output in outputs.drain(..) {

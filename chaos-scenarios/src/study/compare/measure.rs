@@ -3,12 +3,11 @@
 use super::scenario::{self, BEGIN_MS, END_MS, FAULT_END_MS, FAULT_START_MS, PAUSE_MS, Work};
 use super::{BASELINE, Setting};
 use crate::study::experiment::{
-    Experiment, FaultClass, Metric, Observation, Percentiles, Sample, Tally, percent, round,
+    Costs, Experiment, FaultClass, Metric, Observation, Percentiles, Sample, Tally, percent, round,
 };
 use broker_core::ids::NodeId;
 use serde::{Deserialize, Serialize};
 use sim::history::ClientNo;
-use sim::measure::Operations;
 
 /// The counts of one run.
 #[derive(Clone, Debug, Default)]
@@ -64,7 +63,7 @@ pub struct Figures {
 
 impl Measured {
     /// Runs `setting` with `seed`.
-    pub(super) fn run(setting: Setting, costs_us: Operations, seed: u64) -> Result<Self, String> {
+    pub(super) fn run(setting: Setting, costs_us: Costs, seed: u64) -> Result<Self, String> {
         let build = |work| scenario::build(setting, costs_us, seed, work);
         let (experiment, pairs) = build(Work::Steady);
         let observation = experiment.run()?;

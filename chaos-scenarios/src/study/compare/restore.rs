@@ -2,12 +2,11 @@
 
 use super::scenario::{self, END_MS, Work};
 use super::{BASELINE, Setting};
-use crate::study::experiment::{FaultClass, Variant, percent, round};
+use crate::study::experiment::{Costs, FaultClass, Variant, percent, round};
 use broker_core::ids::NodeId;
 use serde_json::{Value, json};
 use sim::RunOptions;
 use sim::history::{BackupEvent, History, Packet, Tag, What};
-use sim::measure::Operations;
 use sim::scenario::FaultKind;
 
 const ARCHITECTURE: &str = "ownership";
@@ -17,7 +16,7 @@ const SALVAGE: FaultKind =
 
 /// Returns the totals as a row of the report's data. The seed selects the salvaged disk, so only about a
 /// third of the `seeds` count: those that select the survivor's.
-pub(crate) fn measure(costs_us: Operations, seeds: u64, done: &mut dyn FnMut()) -> Result<Value, String> {
+pub(crate) fn measure(costs_us: Costs, seeds: u64, done: &mut dyn FnMut()) -> Result<Value, String> {
     let architecture = Variant::named(ARCHITECTURE)?.0;
     let setting = Setting { architecture, trouble: FaultClass::TwoNodesLost, ..BASELINE };
     let (mut runs, mut lost, mut recovered) = (0_u64, 0, 0);

@@ -1,10 +1,9 @@
 //! Builds the experiment of a setting: pairs of a publisher and a subscriber, spread over sites.
 
 use super::{Choice, Setting};
-use crate::study::experiment::{Experiment, FaultClass, Layout, READY_MS, Variant, periodic, qos};
+use crate::study::experiment::{Costs, Experiment, FaultClass, Layout, READY_MS, Variant, periodic, qos};
 use broker_core::time::Instant;
 use sim::history::{ClientNo, Disconnect, Qos, Version};
-use sim::measure::Operations;
 use sim::scenario::{Action, ClientSpec, Span};
 
 const PAIRS: u32 = 6;
@@ -37,7 +36,7 @@ pub(super) enum Work {
 /// Returns the experiment, and the publisher and subscriber of each pair.
 pub(super) fn build(
     setting: Setting,
-    costs_us: Operations,
+    costs_us: Costs,
     seed: u64,
     work: Work,
 ) -> (Experiment, Vec<[ClientNo; 2]>) {

@@ -4,13 +4,21 @@
 //! message. The counts depend on batching, which depends on the costs, so the fit is iterated.
 
 use super::pairs::{Pairs, RealCase, RealNodes};
-use crate::study::experiment::{run_seeds, significant};
+use crate::study::experiment::{Costs, run_seeds, significant};
 use serde::Serialize;
 use sim::measure::Operations;
 
 /// The CPU costs from which the iterative fit starts, in microseconds.
-const INITIAL_COSTS: Operations =
-    Operations { turns: 10.0, socket_calls: 10.0, packets: 1.0, frames: 1.0, entries: 1.0, syncs: 50.0 };
+const INITIAL_COSTS: Operations = Operations {
+    turns: 30.0,
+    socket_calls: 10.0,
+    packets: 0.5,
+    frames: 3.0,
+    entries: 2.0,
+    syncs: 100.0,
+    queues: 10.0,
+    forwards: 1.0,
+};
 const ITERATIONS: u64 = 8;
 const SOLVER_SWEEPS: usize = 20_000;
 
@@ -29,7 +37,7 @@ pub(super) fn fit(
     real: &RealNodes,
     jobs: usize,
     done: &mut dyn FnMut(),
-) -> Result<(Operations, Vec<Residual>), String> {
+) -> Result<(Costs, Vec<Residual>), String> {
     let cases: Vec<&RealCase> = real.cases.iter().filter(|case| !case.is_validation).collect();
     let mut residuals = |costs_us, seed| {
         let run = |case: &&RealCase, seed| {
@@ -55,7 +63,7 @@ pub(super) fn fit(
         // Move only halfway to the new costs, to damp the feedback between costs and operation counts.
         costs_us = rounded(std::array::from_fn(|kind| fitted[kind].midpoint(costs_us.to_array()[kind])));
     }
-    Ok((costs_us, residuals(costs_us, ITERATIONS)?))
+    Ok((real.host.costs(costs_us), residuals(costs_us, ITERATIONS)?))
 }
 
 fn rounded(values: [f64; Operations::KINDS]) -> Operations {

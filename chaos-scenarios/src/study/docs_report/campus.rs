@@ -27,7 +27,7 @@ pub(super) fn measure(
     done: &mut dyn FnMut(),
 ) -> Result<Vec<Estimated<Value>>, String> {
     let sized = CANDIDATES.map(|(_, nodes)| Deployment { nodes, ..campus.clone() });
-    let case = |(deployment, (name, _))| Ok(Case::new(deployment, Variant::named(name)?, costs_us));
+    let case = |(deployment, (name, _))| Ok(Case::new(deployment, Variant::named(name)?, costs_us.into()));
     let cases: Vec<_> = sized.iter().zip(CANDIDATES).map(case).collect::<Result<_, String>>()?;
     let run = |case: &Case<'_>, seed| simulate(case.experiment(seed), security);
     let samples = run_seeds(&cases, 0..seeds, jobs_that_fit(&cases, jobs)?, run, done)?;

@@ -101,12 +101,11 @@ impl RealLab {
         kill_ms: u64,
     ) -> Result<(Experiment, Vec<ClientNo>), String> {
         let end_ms = kill_ms + self.failover.simulated_ms();
-        let layout = Layout::new(Variant::named("ownership")?, NODES, 0, costs_us);
+        let layout = Layout::new(Variant::named("ownership")?, NODES, 0, host.costs(costs_us));
         let mut experiment = Experiment::new(&layout, 0, end_ms, 0);
         experiment.environment.security = Some(security);
         experiment.scenario.phases = Phases { safety_ms: end_ms, liveness_ms: 0, until_led: false };
         experiment.scenario.fault(kill_ms, end_ms, FaultKind::Kill { node: KILLED });
-        host.configure(&mut experiment);
         let mut subscriber = |role: &str, number: u32, is_durable: bool, filters: &[&str]| {
             let client = add_client(&mut experiment, client_spec(role, number, is_durable), kill_ms);
             for filter in filters {

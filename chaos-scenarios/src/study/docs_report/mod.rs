@@ -19,7 +19,7 @@ pub use pages::render;
 
 use crate::study::compare;
 use crate::study::deployment::{Deployment, Request, SiteModel};
-use crate::study::experiment::json_lines;
+use crate::study::experiment::{Costs, json_lines, read_costs};
 use data::{REPORT, read_json, write};
 use sim::measure::{Operations, Security};
 use std::path::Path;
@@ -81,9 +81,9 @@ struct Study<'a> {
 
 impl Study<'_> {
     fn calibration(&mut self) -> Result<(), String> {
-        let (costs_us, residuals) = calibration::fit(&self.real_nodes()?, self.jobs, self.done)?;
-        let costs = serde_json::to_string_pretty(&costs_us).map_err(|error| error.to_string())?;
-        write(&self.root.join(COSTS), &(costs + "\n"))?;
+        let (costs, residuals) = calibration::fit(&self.real_nodes()?, self.jobs, self.done)?;
+        write(&self.root.join(COSTS), &Costs::from(costs.cpu_us).to_json())?;
+        self.store("costs", &costs.to_json())?;
         self.store("calibration", &json_lines(&residuals)?)
     }
 
@@ -116,13 +116,19 @@ impl Study<'_> {
         let mut rows = Vec::new();
         // Larger clusters get fewer seeds: they appear only in the count of frames, which varies little.
         for (settings, seeds) in [(small, COMPARISON_SEEDS), (large, LARGE_RUN_SEEDS)] {
-            rows.extend(compare::estimate(&settings, Some(self.costs_us()?), seeds, self.jobs, self.done)?);
+            rows.extend(compare::estimate(
+                &settings,
+                Some(self.costs_us()?.into()),
+                seeds,
+                self.jobs,
+                self.done,
+            )?);
         }
         self.store("comparison", &json_lines(&rows)?)
     }
 
     fn restore(&mut self) -> Result<(), String> {
-        let row = compare::restore::measure(self.costs_us()?, RESTORE_SEEDS, self.done)?;
+        let row = compare::restore::measure(self.costs_us()?.into(), RESTORE_SEEDS, self.done)?;
         self.store("restore", &json_lines(&[row])?)
     }
 
@@ -134,7 +140,7 @@ impl Study<'_> {
         let request = Request {
             deployments: EXAMPLES.into_iter().map(scaled).collect::<Result<_, _>>()?,
             seeds: Some(LARGE_RUN_SEEDS),
-            costs_us: Some(self.costs_us()?),
+            costs_us: Some(self.costs_us()?.into()),
             jobs: self.jobs,
             ..Request::default()
         };
@@ -165,7 +171,7 @@ impl Study<'_> {
     }
 
     fn costs_us(&self) -> Result<Operations, String> {
-        read_json(&self.root.join(COSTS))
+        Ok(read_costs(&self.root.join(COSTS))?.cpu_us)
     }
 
     fn secured_costs(&self) -> Result<(Operations, Security), String> {

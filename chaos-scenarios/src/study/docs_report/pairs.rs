@@ -1,20 +1,21 @@
 //! Simulates the workloads that `bench --calibrate` runs on real nodes: pairs of a publisher and a
 //! subscriber, with QoS 1, on nodes under CPU quotas.
 
-use crate::study::experiment::{Experiment, Layout, Metric, Percentiles, READY_MS, Sample, Variant, percent};
+use crate::study::experiment::{
+    Costs, Experiment, Layout, Metric, Percentiles, READY_MS, Sample, Variant, percent,
+};
 use broker_core::time::{Duration, Instant};
 use sans_io_sim::Rng;
 use serde::{Deserialize, Serialize};
 use sim::history::{Qos, Version};
 use sim::measure::{CpuModel, Operations};
-use sim::scenario::{Action, ClientSpec, Phases, PublishSpec, Span};
+use sim::scenario::{Action, ClientSpec, Phases, PublishSpec};
 
 /// Publishers start, the measurement starts, and the measurement ends.
 const BEGIN_MS: u64 = READY_MS + 500;
 const FROM_MS: u64 = BEGIN_MS + 500;
 const END_MS: u64 = FROM_MS + 2_000;
 const PAYLOAD_BYTES: u32 = 64;
-const LOOPBACK_LATENCY_US: u64 = 30;
 
 /// The output of `bench --calibrate`.
 #[derive(Deserialize)]
@@ -29,6 +30,8 @@ pub(super) struct RealNodes {
 pub(super) struct Host {
     /// The quartiles of the duration of a sync.
     sync_us: [u64; 2],
+    /// The median one-way latency of the loopback interface.
+    network_us: u64,
     /// The CPU quota of a node, and its period.
     quota_us: [u64; 2],
 }
@@ -76,14 +79,9 @@ pub(super) enum Skew {
 }
 
 impl Host {
-    /// Gives the nodes the disk of this host, and a loopback network.
-    pub(super) fn configure(&self, experiment: &mut Experiment) {
-        let topology = &mut experiment.scenario.topology;
-        topology.latency_us = Span::exactly(LOOPBACK_LATENCY_US);
-        (topology.peers.latency_us, topology.peers.bytes_per_ms) = (topology.latency_us, 1 << 30);
-        for node in &mut topology.nodes {
-            node.sync_us = Span { min: self.sync_us[0], max: self.sync_us[1] };
-        }
+    /// The CPU costs together with this host's disk and loopback network.
+    pub(super) fn costs(&self, cpu_us: Operations) -> Costs {
+        Costs { cpu_us, sync_us: Some(self.sync_us), network_us: Some(self.network_us) }
     }
 }
 
@@ -92,13 +90,18 @@ impl RealNodes {
         let is_valid = |case: &RealCase| {
             case.pairs.nodes > 0
                 && case.pairs.pairs_per_node > 0
-                && [&case.per_second, &case.cpu_percent].iter().all(|rounds| rounds.iter().sum::<f64>() > 0.0)
+                && !case.per_second.is_empty()
+                && case.per_second.len() == case.cpu_percent.len()
+                && case.per_second.iter().chain(&case.cpu_percent).all(|value| *value > 0.0)
         };
         let calibrated = self.cases.iter().filter(|case| !case.is_validation).count();
         let is_complete = (Operations::KINDS..self.cases.len()).contains(&calibrated)
             && self.cases.iter().all(is_valid)
+            && self.host.sync_us.is_sorted()
             && !self.host.quota_us.contains(&0);
-        is_complete.then_some(self).ok_or_else(|| "real-nodes.json is incomplete; run ci/study".to_owned())
+        is_complete
+            .then_some(self)
+            .ok_or_else(|| "the measurements of `bench --calibrate` are incomplete".to_owned())
     }
 }
 
@@ -139,13 +142,12 @@ impl Pairs {
 
     fn build(&self, host: &Host, costs_us: Operations, seed: u64) -> Result<Experiment, String> {
         let at = Instant::from_millis;
-        let layout = Layout::new(Variant::named(&self.architecture)?, self.nodes, 0, costs_us);
+        let layout = Layout::new(Variant::named(&self.architecture)?, self.nodes, 0, host.costs(costs_us));
         let mut experiment = Experiment::new(&layout, seed, END_MS, 0);
         let quota = Some(host.quota_us.map(Duration::from_micros).into());
         experiment.environment.cpu =
             Some(CpuModel { costs_us, quota, charged_from: at(BEGIN_MS), counted: at(FROM_MS)..at(END_MS) });
         experiment.scenario.phases = Phases { safety_ms: END_MS, liveness_ms: 0, until_led: false };
-        host.configure(&mut experiment);
         let (count, mut rng) = (self.nodes * self.pairs_per_node, Rng::from_seed(seed));
         let name = rng.next_u64();
         for pair in 0..count {
@@ -206,7 +208,7 @@ mod tests {
             speed,
             skew: Skew::Even,
         };
-        let host = Host { sync_us: [200, 400], quota_us: [2_000, 20_000] };
+        let host = Host { sync_us: [200, 400], network_us: 30, quota_us: [2_000, 20_000] };
         pairs
             .simulate(&host, Operations { packets: 50.0, ..Operations::default() }, 0)
             .expect("the run ends")

@@ -44,9 +44,8 @@ fn times_us(rounds: &[Value], operation: &str) -> Result<Vec<f64>, String> {
 #[cfg(test)]
 mod tests {
     use super::{Instant, Security, costs, json};
-    use crate::study::experiment::{Experiment, Layout, READY_MS, Variant};
+    use crate::study::experiment::{Costs, Experiment, Layout, READY_MS, Variant};
     use sim::history::Version;
-    use sim::measure::Operations;
     use sim::scenario::{ClientSpec, FaultKind};
     use std::time::Duration;
 
@@ -60,8 +59,7 @@ mod tests {
 
     /// All clients connect at once to the first node, which is down from 3 s to 4 s. Only security costs time.
     fn restart(architecture: &str, clients: u32, security: Security) -> Experiment {
-        let layout =
-            Layout::new(Variant::named(architecture).expect("it exists"), 3, 0, Operations::default());
+        let layout = Layout::new(Variant::named(architecture).expect("it exists"), 3, 0, Costs::default());
         let mut experiment = Experiment::new(&layout, 0, READY_MS + 6_000, 0);
         experiment.environment.security = Some(security);
         for client in 0..clients {

@@ -1,10 +1,11 @@
 //! Places nodes and clients at sites, with the settings of a production node.
 
+use super::costs::Costs;
 use broker_core::ids::NodeId;
 use broker_core::time::Instant;
 use chaos_checkers::architectures::{self, Architecture};
 use sim::history::{ClientNo, Qos, Subscription, Version};
-use sim::measure::{CpuModel, Environment, Operations};
+use sim::measure::{CpuModel, Environment};
 use sim::scenario::{
     self, Action, Backoff, ClientSpec, FaultKind, Phases, Scenario, Span, Step, StepId, Weights, When,
     Workload,
@@ -14,11 +15,9 @@ use sim::scenario::{
 pub(crate) const READY_MS: u64 = 15_000;
 /// The time after the workload in which clients may receive their queues.
 const LIVENESS_MS: u64 = 300_000;
-
-/// The CPU time of each operation in microseconds, as `ci/study` fitted it to real nodes.
-pub(crate) fn calibrated_costs() -> Operations {
-    serde_json::from_str(include_str!("../../../cpu-costs.json")).expect("`chaos study` wrote the file")
-}
+/// The defaults of `storage.sync_delay_max_ms`, without and with replication.
+const SYNC_DELAY_MS: u64 = 200;
+const REPLICATED_SYNC_DELAY_MS: u64 = 500;
 
 /// A compared option: one of the architectures, or `bridged`, which is an `ownership` cluster at each site
 /// with bridges to the first site.
@@ -81,12 +80,12 @@ pub(crate) struct Layout {
     pub(crate) sites: u32,
     /// The one-way latency between any two sites.
     pub(crate) apart_ms: u64,
-    pub(crate) costs_us: Operations,
+    pub(crate) costs_us: Costs,
 }
 
 impl Layout {
     /// A layout with one node at each site, or with three for the `bridged` variant.
-    pub(crate) fn new(variant: Variant, sites: u32, apart_ms: u64, costs_us: Operations) -> Self {
+    pub(crate) fn new(variant: Variant, sites: u32, apart_ms: u64, costs_us: Costs) -> Self {
         let is_bridged = variant == Variant::BRIDGED;
         let cluster_nodes = if is_bridged { 3 } else { sites };
         Layout {
@@ -134,7 +133,10 @@ impl Experiment {
         scenario.architecture = layout.architecture;
         layout.variant.architecture().set_placement(&mut scenario);
         scenario.phases = Phases { safety_ms: end_ms + 1_000, liveness_ms: LIVENESS_MS, until_led: false };
+        layout.costs_us.configure(&mut scenario.topology);
+        let is_replicated = matches!(layout.architecture, scenario::Architecture::Ownership { .. });
         for node in &mut scenario.topology.nodes {
+            node.lazy_sync_ms = if is_replicated { REPLICATED_SYNC_DELAY_MS } else { SYNC_DELAY_MS };
             let limits = &mut node.limits;
             (limits.connections_max, limits.sessions_max, limits.subscriptions_max) =
                 (1 << 20, 1 << 20, u32::MAX);
@@ -143,7 +145,8 @@ impl Experiment {
             (node.segment_bytes, node.snapshot_log_bytes) = (16 << 20, 64 << 20);
         }
         let counted = Instant::from_millis(READY_MS)..Instant::from_millis(end_ms);
-        let cpu = CpuModel { costs_us: layout.costs_us, quota: None, charged_from: counted.start, counted };
+        let cpu =
+            CpuModel { costs_us: layout.costs_us.cpu_us, quota: None, charged_from: counted.start, counted };
         let mut environment = Environment { cpu: Some(cpu), ..Environment::default() };
         environment.wan.node_sites = (0..layout.nodes()).map(|index| layout.site_of(index)).collect();
         let assigned = vec![0; layout.sites as usize];

@@ -1,6 +1,7 @@
 //! The parts that all comparisons of architectures share: the layout of a run, its faults, its metrics, and
 //! their statistics over seeds.
 
+mod costs;
 mod delays;
 mod estimate;
 mod fault;
@@ -8,16 +9,20 @@ mod layout;
 mod metric;
 mod observation;
 pub(crate) mod page;
+mod profile;
 mod table;
 mod tally;
 
+pub use costs::Costs;
+pub(crate) use costs::{calibrated_costs, read_costs};
 pub(crate) use estimate::{Estimate, Estimates, estimates, round, significant};
 pub use estimate::{Estimated, Percentiles};
 pub use fault::FaultClass;
 pub use layout::Variant;
-pub(crate) use layout::{Experiment, Layout, READY_MS, calibrated_costs, periodic, qos};
+pub(crate) use layout::{Experiment, Layout, READY_MS, periodic, qos};
 pub(crate) use metric::{Metric, Sample, percent};
 pub(crate) use observation::Observation;
+pub(crate) use profile::ClientProfile;
 pub(crate) use table::Question;
 pub use table::{Chart, Table};
 pub(crate) use tally::Tally;
