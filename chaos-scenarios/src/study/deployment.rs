@@ -25,7 +25,7 @@ use crate::study::experiment::{
 };
 use chaos_checkers::architectures::{self, Architecture};
 use serde::{Deserialize, Serialize};
-use sim::measure::Operations;
+use crate::study::experiment::Costs;
 
 /// The results of a deployment on one architecture.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -98,7 +98,7 @@ pub(crate) struct Case<'a> {
 }
 
 impl<'a> Case<'a> {
-    pub(crate) fn new(deployment: &'a Deployment, variant: Variant, costs_us: Operations) -> Self {
+    pub(crate) fn new(deployment: &'a Deployment, variant: Variant, costs_us: Costs) -> Self {
         Case {
             deployment,
             name: variant.name(),

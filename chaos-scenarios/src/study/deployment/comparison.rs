@@ -5,7 +5,7 @@ use super::verdict::{Candidate, Effort, verdict};
 use super::{Case, Row, SiteModel, memory, simulate};
 use crate::study::experiment::{Estimated, FaultClass, Variant, calibrated_costs, json_lines};
 use serde::{Deserialize, Serialize};
-use sim::measure::Operations;
+use crate::study::experiment::Costs;
 
 /// The default number of seeds, for deployments whose runs need at most `SMALL_RUN_BYTES`. Others get one.
 const DEFAULT_SEEDS: u64 = 5;
@@ -23,7 +23,7 @@ pub struct Request {
     /// The number of runs of each variant. The default depends on the size of the deployments.
     pub seeds: Option<u64>,
     /// Replaces the calibrated CPU costs.
-    pub costs_us: Option<Operations>,
+    pub costs_us: Option<Costs>,
     /// The maximum number of threads.
     pub jobs: usize,
 }

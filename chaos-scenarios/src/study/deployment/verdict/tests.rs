@@ -1,6 +1,6 @@
 use super::Effort;
 use crate::study::deployment::SiteModel;
-use sim::measure::Operations;
+use crate::study::experiment::Costs;
 
 /// The recorder's index is odd and no multiple of three, so the file does not place it at the faulty node.
 const LAB: &str = "about = ''\nnodes = 3\nseconds = 12\n\
@@ -9,7 +9,7 @@ const LAB: &str = "about = ''\nnodes = 3\nseconds = 12\n\
 
 #[track_caller]
 fn expect(file: &str, cost_us: f64, parts: &[&str]) -> String {
-    let costs_us = Operations::from_array(Operations::default().to_array().map(|_| cost_us));
+    let costs_us = Costs::from(sim::measure::Operations::from_array([cost_us; 8]));
     let model = SiteModel::parse(file).expect("the file is valid");
     let (text, candidates) = super::verdict(&model, costs_us, Effort { first_seed: 0, seeds: 1, jobs: 1 });
     assert!(parts.iter().all(|part| text.contains(part)), "{parts:?}:\n{text}");

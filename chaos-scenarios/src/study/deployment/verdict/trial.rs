@@ -6,7 +6,7 @@ use crate::study::deployment::targets::Targets;
 use crate::study::deployment::{Figures, measure, memory, scenario};
 use crate::study::experiment::{FaultClass, Layout, Metric, READY_MS, Sample, Variant, run_seeds};
 use broker_core::ids::NodeId;
-use sim::measure::Operations;
+use crate::study::experiment::Costs;
 use sim::scenario::FaultKind;
 
 /// The load test multiplies the CPU costs by this factor, to cover the error of the model.
@@ -97,7 +97,7 @@ impl<'a> Evaluator<'a> {
         let failures = targets.failures_with(deployment.trouble);
         let mut evaluator = Evaluator { deployment, targets, failures, effort, expected_deliveries: 0.0 };
         let variant = Variant::named("centralized")?;
-        let layout = Layout::new(variant, deployment.nodes, deployment.apart_ms, Operations::default());
+        let layout = Layout::new(variant, deployment.nodes, deployment.apart_ms, Costs::default());
         let unlimited = Design { variant, layout, tuning: Tuning::default() };
         let runs = evaluator.run_all(&unlimited, &[(Condition::Fault(FaultClass::None), 0)])?;
         evaluator.expected_deliveries = runs[0].sample[&Metric::SteadyDeliveries];
@@ -139,7 +139,7 @@ impl<'a> Evaluator<'a> {
             return Ok(true);
         }
         let mut unlimited = trial.design;
-        unlimited.layout.costs_us = Operations::default();
+        unlimited.layout.costs_us = Costs::default();
         let runs = self.run_all(&unlimited, &[(trial.last().condition, trial.last().offset)])?;
         Ok(self.check(&unlimited, &runs[0]).map(|miss| miss.target) != target)
     }
@@ -168,7 +168,7 @@ impl<'a> Evaluator<'a> {
             Condition::LoadTest => (FaultClass::None, nodes_down(&self.failures), HEADROOM),
         };
         deployment.trouble = Some(fault);
-        layout.costs_us = Operations::from_array(layout.costs_us.to_array().map(|cost| cost * cost_factor));
+        layout.costs_us = layout.costs_us.scaled(cost_factor);
         // A design must not pass because the fault spared its subscriber. So the first seed puts a subscriber
         // at the faulty site, and each further seed moves all clients on by one site.
         let sites = u64::from(layout.sites);
