@@ -116,8 +116,8 @@ pub fn torture(recipe: &Recipe, family: &ScenarioFamily, seed: u64, faults: bool
     if recipe.kill.is_some() {
         Namespace::random(DEFAULT_PREFIX, DEFAULT_PREFIX)?.apply(&mut scenario);
     }
-    let outcome = perform(recipe, &scenario).map_err(|error| error.to_string())?;
-    let trial = portable::judge(recipe, family, &scenario, &outcome);
+    let mut outcome = perform(recipe, &scenario).map_err(|error| error.to_string())?;
+    let trial = portable::judge(recipe, family, &scenario, &mut outcome);
     Ok(Attempt { scenario, outcome, trial })
 }
 

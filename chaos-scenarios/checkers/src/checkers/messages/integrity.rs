@@ -54,7 +54,7 @@ fn unaltered(model: &Model<'_>) -> Verdict {
             {
                 cases::judged("deliveries");
                 let altered = match sent.get(&(&delivered.payload, &delivered.topic)) {
-                    None => "a payload",
+                    None => "a payload".to_owned(),
                     Some(_) if !model.conns[conn].is_v5() => continue,
                     Some(originals) => {
                         let (first, kind) = &originals[0];
@@ -71,7 +71,7 @@ fn unaltered(model: &Model<'_>) -> Verdict {
                         }) {
                             continue;
                         }
-                        "properties"
+                        describe_properties(first, delivered, is_timestamped)
                     }
                 };
                 let what = format!(
@@ -84,6 +84,15 @@ fn unaltered(model: &Model<'_>) -> Verdict {
         }
     }
     Verdict::Holds
+}
+
+/// Names the first user property that the broker has added or changed, if there is one.
+fn describe_properties(original: &Publish, delivered: &Publish, is_timestamped: bool) -> String {
+    let mut foreign = delivered.user_properties.iter().filter(|it| !original.user_properties.contains(it));
+    match foreign.find(|(name, _)| !(is_timestamped && name == ARRIVAL_PROPERTY)) {
+        Some((name, value)) => format!("the property {:?} = {:?}", &name[..], &value[..]),
+        None => "properties".to_owned(),
+    }
 }
 
 pub(in crate::checkers) fn without_timestamp(publish: &Publish) -> Publish {
@@ -124,8 +133,11 @@ mod tests {
             builder.got(bob, Packet::Publish(publish.clone()));
             builder.holds(&[UNALTERED.number]);
             alter(&mut publish);
+            let has_property = !publish.user_properties.is_empty();
             builder.got(bob, Packet::Publish(publish));
-            assert_eq!(builder.violation(UNALTERED.number).client, Some(bob));
+            let violation = builder.violation(UNALTERED.number);
+            assert_eq!(violation.client, Some(bob));
+            assert_eq!(violation.what.contains(r#"the property "k" = "v""#), has_property);
         }
     }
 

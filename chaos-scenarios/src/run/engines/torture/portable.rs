@@ -10,9 +10,11 @@ use crate::generate::families::ScenarioFamily;
 use crate::run::engines::{Engine, process};
 use broker_core::TopicName;
 use broker_core::ids::NodeId;
+use broker_core::internal::annotation::ARRIVAL_PROPERTY;
 use chaos_checkers::checkers::CONVERGES;
 use quorate_common::escape::plain;
 use sim::Outcome;
+use sim::history::{History, Packet, What};
 use sim::scenario::{FaultKind, NodeSpec, Scenario};
 
 /// The keep alive for clients that have none of their own, in seconds.
@@ -159,13 +161,26 @@ fn check_file(recipe: &Recipe, scenario: &Scenario) -> Result<(), String> {
     Ok(())
 }
 
+/// Removes the arrival times from a history. Quorate reserves that user property, and adds it if
+/// `messages.arrival_property` is set, which a recipe does not reveal.
+fn remove_arrival_times(history: &mut History) {
+    for record in &mut history.records {
+        if let What::Sent { packet: Packet::Publish(publish), .. }
+        | What::Received { packet: Packet::Publish(publish), .. } = &mut record.what
+        {
+            publish.user_properties.retain(|(name, _)| name != ARRIVAL_PROPERTY);
+        }
+    }
+}
+
 /// Checks the invariants that clients can observe, and that the recipe does not exclude.
 pub(super) fn judge(
     recipe: &Recipe,
     family: &ScenarioFamily,
     scenario: &Scenario,
-    outcome: &Outcome,
+    outcome: &mut Outcome,
 ) -> Trial {
+    remove_arrival_times(&mut outcome.history);
     let is_volatile = recipe.missing_features().any(|feature| feature == Feature::Persistence);
     let family = if is_volatile { family.may_forget() } else { *family };
     let mut trial = trial::judge(&family, scenario, outcome);

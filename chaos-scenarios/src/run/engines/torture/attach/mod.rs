@@ -139,8 +139,8 @@ impl<'a> Campaign<'a> {
         // The commands for healing by hand come last, where the user sees them.
         let errors =
             [performed.as_ref().err().cloned(), cleaned.err(), serves.err()].into_iter().flatten().collect();
-        let attempt = performed.ok().flatten().map(|outcome| {
-            let trial = portable::judge(&self.cluster.common, family, &scenario, &outcome);
+        let attempt = performed.ok().flatten().map(|mut outcome| {
+            let trial = portable::judge(&self.cluster.common, family, &scenario, &mut outcome);
             Attempt { scenario, outcome, trial }
         });
         RunResult { attempt, skipped, errors }
