@@ -7,6 +7,7 @@
 pub mod architectures;
 pub mod checkers;
 pub mod coverage;
+pub mod impact;
 pub mod latency;
 pub mod losses;
 pub mod model;

@@ -21,7 +21,8 @@ pub fn count(model: &Model<'_>, limitations: &BTreeMap<&str, &str>, coverage: &m
     };
     let mut losses = Losses::new();
     if let Some(excuse) = excuse("Resume") {
-        add_lost_sessions(model, &excuse, &mut losses);
+        let lost = of_lost_sessions(model).into_iter();
+        losses.extend(lost.map(|(tag, next)| ((tag, next.client_id), excuse.clone())));
     }
     add_reported_drops(model, &mut losses);
     add_counted_drops(model, &mut losses);
@@ -48,15 +49,17 @@ pub fn describe(coverage: &Coverage) -> String {
     format!("exempt losses (acknowledged messages, counted for each subscriber that missed them):\n{lines}")
 }
 
-/// Adds the queues of the sessions that their clients could not resume.
-fn add_lost_sessions<'m>(model: &'m Model<'_>, excuse: &str, losses: &mut Losses<'m>) {
+/// The messages in the queues of the sessions that their clients could not resume, each with the session that
+/// replaced the lost one.
+pub(crate) fn of_lost_sessions<'m, 'a>(model: &'m Model<'a>) -> Vec<(Tag, &'m SessionLifetime<'a>)> {
+    let mut losses = Vec::new();
     for next in &model.lives {
         let (conn, Some(lost)) = (&model.conns[&next.conns[0]], next.previous) else { continue };
         if !conn.resumed() && matches!(model.expectation(conn), Expectation::Held { .. }) {
-            let tags = undelivered(model, model.life(lost), conn.opened);
-            losses.extend(tags.map(|tag| ((tag, next.client_id), excuse.to_owned())));
+            losses.extend(undelivered(model, model.life(lost), conn.opened).map(|tag| (tag, next)));
         }
     }
+    losses
 }
 
 /// Adds the messages that were dropped while they were on disk. The broker reports only their number.

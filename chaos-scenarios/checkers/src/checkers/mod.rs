@@ -25,7 +25,7 @@ mod memory;
 mod messages;
 mod options;
 mod order;
-mod outcomes;
+pub(crate) mod outcomes;
 mod qos2;
 mod reports;
 mod resend;

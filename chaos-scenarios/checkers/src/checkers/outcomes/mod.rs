@@ -8,6 +8,8 @@ mod readings;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use readings::ledger;
+
 use super::messages::has_ordered_topics;
 use super::{Checker, Verdict, cases, if_durable};
 use crate::model::Model;

@@ -29,11 +29,8 @@ const LEVEL: FeatureLevel = FeatureLevel::new(5);
 const MESSAGE_OVERHEAD_BYTES: usize = 160;
 const USER_PROPERTY_OVERHEAD_BYTES: usize = 64;
 
-pub(super) fn first_loss(
-    model: &Model<'_>,
-    bridges: Option<&Bridges<'_, '_>>,
-    end: RecordIndex,
-) -> Option<Violation> {
+/// The ledger of a run. Its readings begin with `model.published`, and its consumers are `model.lives`.
+pub(crate) fn ledger(model: &Model<'_>, bridges: Option<&Bridges<'_, '_>>) -> Readings {
     let translator = Translator {
         model,
         bridges,
@@ -41,22 +38,31 @@ pub(super) fn first_loss(
         shares_limit_until: shares_limit_until(model),
         wills: owed_wills(model),
     };
-    let messages: Vec<&Published<'_>> = model.published.values().collect();
     let indexes: BTreeMap<Tag, usize> = model.published.keys().copied().zip(0..).collect();
-    let mut published: Vec<Reading> = messages.iter().map(|message| translator.reading(message)).collect();
+    let mut published: Vec<Reading> =
+        model.published.values().map(|message| translator.reading(message)).collect();
     let queue_limits = queue_limits(model);
     if queue_limits.is_some() {
         published.extend(translator.other_transmissions());
     }
     let topics: BTreeSet<&str> = published.iter().flat_map(|it| &it.topics).map(|(_, it)| &it[..]).collect();
     let consumers = model.lives.iter().map(|life| translator.consumer(life, &indexes, &topics)).collect();
-    let readings = Readings { published, consumers, queue_limits };
+    Readings { published, consumers, queue_limits }
+}
+
+pub(super) fn first_loss(
+    model: &Model<'_>,
+    bridges: Option<&Bridges<'_, '_>>,
+    end: RecordIndex,
+) -> Option<Violation> {
+    let readings = ledger(model, bridges);
     let balance = readings.balance();
     cases::count(DELIVERIES, None, balance.owed);
     for (exception, count) in &balance.excepted {
         cases::count(DELIVERIES, Some(exception.text()), *count);
     }
     let loss = balance.losses.first()?;
+    let messages: Vec<&Published<'_>> = model.published.values().collect();
     let (message, life) = (messages[loss.reading], &model.lives[loss.consumer]);
     let what =
         format!("{}; that is {}, one of {} lost", readings.describe(loss), message.tag, balance.losses.len());

@@ -4,12 +4,16 @@ use super::Attempt;
 use crate::explain::report::history;
 use crate::generate::families;
 use crate::run::campaign::manifest::shell_word;
+use chaos_checkers::impact::{self, Impact};
+use chaos_checkers::model::Model;
 use quorate_common::escape::plain;
+use quorate_common::table::{Column, Table};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs;
 use std::io;
 use std::path::Path;
+use std::time::Duration;
 
 /// A seed, whether it ran with its faults, and the result.
 pub type Run = (u64, bool, Result<Attempt, String>);
@@ -63,6 +67,38 @@ pub fn store_histories(folder: &Path, attempts: &[Run]) -> io::Result<()> {
     Ok(())
 }
 
+/// The outages and losses by kind of fault and node. It is a code block, because scripts take each row of a
+/// Markdown table for an invariant.
+fn impact_table(attempts: &[Run]) -> String {
+    let mut faults: BTreeMap<String, (Vec<Duration>, u64)> = BTreeMap::new();
+    for attempt in attempts.iter().filter_map(|(.., attempt)| attempt.as_ref().ok()) {
+        let (impacts, unexplained) =
+            impact::of_faults(&Model::new(&attempt.scenario, &attempt.outcome.history));
+        for Impact { fault, outage, lost } in impacts {
+            let node = fault.node().map(|node| format!(", node {}", node.0)).unwrap_or_default();
+            let (outages, total) = faults.entry(format!("{}{node}", fault.name())).or_default();
+            outages.push(outage);
+            *total += lost;
+        }
+        if unexplained > 0 {
+            faults.entry("(no fault)".to_owned()).or_default().1 += unexplained;
+        }
+    }
+    if faults.is_empty() {
+        return String::new();
+    }
+    let header = ["fault", "times", "median outage", "longest outage", "lost messages"].map(str::to_owned);
+    let seconds =
+        |time: Option<&Duration>| time.map_or("-".to_owned(), |it| format!("{:.2} s", it.as_secs_f64()));
+    let rows = faults.into_iter().map(|(fault, (mut outages, lost))| {
+        outages.sort_unstable();
+        let (median, longest) = (seconds(outages.get(outages.len() / 2)), seconds(outages.last()));
+        [fault, outages.len().to_string(), median, longest, lost.to_string()]
+    });
+    let table = Table::new(&[Column::LEFT, Column::RIGHT], std::iter::once(header).chain(rows));
+    format!("```text\n{}```\n\n", table.text())
+}
+
 /// The report as a page of Markdown.
 pub fn markdown(subject: &Subject<'_>, attempts: &[Run]) -> Result<String, String> {
     let file = shell_word(subject.file);
@@ -113,6 +149,7 @@ pub fn markdown(subject: &Subject<'_>, attempts: &[Run]) -> Result<String, Strin
         count => format!(", and {count} of them again without"),
     };
     let _ = writeln!(text, "{runs} runs with {faults}{baselines}; {published} messages sent.\n");
+    text.push_str(&impact_table(attempts));
     if findings.is_empty() {
         text.push_str("No invariant was violated.\n");
         return Ok(text);
