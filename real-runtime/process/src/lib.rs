@@ -6,10 +6,12 @@
 //!
 //! **Internal to Quorate.** This crate is not covered by the compatibility promise.
 
+mod cpu_quota;
 mod output;
 mod process;
 mod status_line;
 
+pub use cpu_quota::CpuQuota;
 pub use output::{Output, Stream, WaitError, log_to};
 pub use process::Process;
 pub use rustix::process::Signal;
