@@ -86,7 +86,6 @@ fn wrong_use_of_a_file_has_status_2() {
     std::fs::write(folder.path().join("routes.toml"), "nodes = 3\narchitecture = 'routes'").unwrap();
     for (line, expected) in [
         ("chaos run disk.toml --engine process", "the engine process cannot inject `fail-sync`"),
-        ("chaos replay routes.toml --engine process", "only `centralized` and `ownership`"),
         ("chaos torture mosquitto --scenario disk.toml", "this recipe cannot inject `fail-sync`"),
         ("chaos torture mosquitto --scenario routes.toml", "set `nodes = 1`"),
         ("chaos run bad.toml", "chaos: bad.toml:2:1: unknown key `nodse`"),

@@ -17,12 +17,13 @@ use crate::clients::{Clients, Transport};
 use crate::cluster_view::ClusterView;
 use crate::context::{CoreTime, SimContext, SimEvent};
 use crate::history::{ClientNo, Closer, What};
+use crate::measure::{Environment, Measurements, Wan};
 use crate::run::Outcome;
 use crate::scenario::{FaultKind, Scenario};
 use crate::time;
 use crate::world_config::{engine_fault, engine_node, fault_kind, world_config};
 use broker_core::event::Event;
-use broker_core::ids::{ConnId, NodeId};
+use broker_core::ids::{ConnId, NodeId, ShardId};
 use broker_core::time::{Duration, Instant};
 use bytes::Bytes;
 use sans_io_sim::fault::FaultId;
@@ -104,6 +105,7 @@ pub struct Conductor {
     active: BTreeMap<FaultId, FaultKind>,
     /// The client of each open connection.
     conns: BTreeMap<ConnId, ClientNo>,
+    wan: Wan,
     over: bool,
 }
 
@@ -120,7 +122,32 @@ impl Conductor {
         context.schedule_faults();
         clients.begin(&mut context);
         let (view, active, conns) = (ClusterView::default(), BTreeMap::new(), BTreeMap::new());
-        Conductor { scenario, context, clients, view, active, conns, over: false }
+        Conductor { scenario, context, clients, view, active, conns, wan: Wan::default(), over: false }
+    }
+
+    /// Makes this a run that measures performance. Call it before [`Conductor::advance`].
+    #[doc(hidden)]
+    pub fn measure(&mut self, environment: &Environment) {
+        self.clients.measure(environment);
+        self.wan.clone_from(&environment.wan);
+    }
+
+    /// Takes the readings of a run that measures performance.
+    #[doc(hidden)]
+    pub fn take_measurements(&mut self) -> Measurements {
+        Measurements { readings: self.clients.take_readings(), ..Measurements::default() }
+    }
+
+    /// The client whose network faults apply to a connection from `client` to `node`. See [`Wan::uplinks`].
+    #[doc(hidden)]
+    pub fn path(&self, client: ClientNo, node: NodeId) -> ClientNo {
+        self.wan.path(client, engine_node(&self.scenario, node).0)
+    }
+
+    /// The node that last reported to lead each shard.
+    #[doc(hidden)]
+    pub fn leaders(&self) -> &BTreeMap<ShardId, NodeId> {
+        &self.view.leaders
     }
 
     /// The scenario.

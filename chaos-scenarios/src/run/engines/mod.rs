@@ -10,10 +10,13 @@
 mod capabilities;
 mod clients;
 pub mod conformance;
+mod emulation;
 #[cfg(not(madsim))]
 pub mod loopback;
 #[cfg(madsim)]
 mod madsim;
+#[cfg(not(madsim))]
+pub(crate) mod measurement;
 #[doc(hidden)]
 pub mod operations;
 mod panics;

@@ -11,6 +11,7 @@
 pub(super) mod faketime;
 mod files;
 mod log_parser;
+pub(crate) mod measure;
 mod nodes;
 mod operator;
 mod reconnect_loop;
@@ -20,10 +21,12 @@ pub(super) mod volume;
 
 #[doc(hidden)]
 pub use files::check_file;
-pub(super) use files::check_file_with;
+pub(super) use files::{check_file_with, check_scenario};
 
 use super::clients::connect_client;
+use super::emulation::Emulation;
 use super::loopback::{self, free_net};
+use super::measurement::{Measured, Measurement};
 use super::run_context::{RunContext, SharedRunContext};
 use super::tls::{Certificates, EncryptedNet, is_encrypted};
 use crate::generate::families;
@@ -32,6 +35,7 @@ use broker_core::ids::NodeId;
 use broker_core::internal::base::rng::Rng;
 use broker_core::time::Instant;
 use faketime::WallClock;
+use measure::Quotas;
 use nodes::{ProcessNode, ProcessNodes};
 use operator::Operator;
 use quorate_node::node::run::ShutdownSignal as _;
@@ -131,25 +135,37 @@ pub(super) fn adapted(mut scenario: Scenario) -> Option<Scenario> {
 
 /// Runs an adapted scenario. If `events` is set, the outcome includes the trace events.
 pub fn perform(scenario: &Scenario, events: bool, options: &ProcessOptions) -> Outcome {
+    perform_with(scenario, events, options, None).0
+}
+
+fn perform_with(
+    scenario: &Scenario,
+    events: bool,
+    options: &ProcessOptions,
+    measurement: Option<Measurement<'_>>,
+) -> Measured {
     let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default());
     let runtime = runtime.expect("the tokio runtime starts");
     // The clock of the run starts when the cluster serves.
     let begun: Rc<Cell<Option<std::time::Instant>>> = Rc::default();
-    let clock = begun.clone();
-    let now = move || {
-        let passed = clock.get().map_or(Duration::ZERO, |begun| begun.elapsed());
-        Instant::ZERO + passed
-    };
+    let (clock, start) = (begun.clone(), Measurement::start_of(measurement));
+    let now = move || clock.get().map_or(Instant::ZERO, |begun| start + begun.elapsed());
     let run_context = RunContext::new(scenario.clone(), events, now);
+    if let Some(measurement) = measurement {
+        run_context.measure(measurement.environment, Emulation::of(&scenario.topology));
+    }
     let crash = runtime.block_on(async {
         let folder = tempfile::Builder::new().prefix("quorate-chaos-").tempdir()?;
-        let participants = set_up(&run_context, scenario, options, folder.path()).await?;
-        let ended = drive(&run_context, scenario, &participants, &begun, options.watch).await;
+        let mut participants = set_up(&run_context, scenario, options, measurement, folder.path()).await?;
+        let ended = drive(&run_context, scenario, &mut participants, &begun, start, options.watch).await;
         participants.processes.end().await;
         Ok::<_, io::Error>(ended?.or_else(|| participants.processes.finding()))
     });
     drop(runtime);
-    RunContext::finish(run_context, crash.unwrap_or_else(|error| Some(format!("the engine failed: {error}"))))
+    RunContext::finish_measured(
+        run_context,
+        crash.unwrap_or_else(|error| Some(format!("the engine failed: {error}"))),
+    )
 }
 
 /// The nodes, relays and other parts of a run, except the clients.
@@ -161,6 +177,7 @@ struct Participants {
     net: Ipv4Addr,
     /// How clients connect, if everything is encrypted.
     encrypted: Option<EncryptedNet<TokioNet>>,
+    quotas: Quotas,
 }
 
 /// Prepares the nodes and the relays between them.
@@ -168,6 +185,7 @@ async fn set_up(
     run_context: &SharedRunContext,
     scenario: &Scenario,
     options: &ProcessOptions,
+    measurement: Option<Measurement<'_>>,
     folder: &Path,
 ) -> io::Result<Participants> {
     let nodes: Vec<NodeId> = scenario.topology.nodes.iter().map(|spec| spec.node).collect();
@@ -175,7 +193,7 @@ async fn set_up(
     let net = free_net(u8::try_from(nodes.len()).expect("fewer than 256 nodes"));
     let relays = Relays::between(&nodes, &Rng::from_seed(scenario.seed).fork("packet loss"));
     let certs = folder.join("certs");
-    let certificates = is_encrypted(scenario.seed)
+    let certificates = (measurement.is_none() && is_encrypted(scenario.seed))
         .then(|| Certificates::make(&certs, setup::all_hosts(net, &nodes)))
         .transpose()?;
     let (mut process_nodes, mut founders) = (Vec::new(), Vec::new());
@@ -193,6 +211,9 @@ async fn set_up(
             eprintln!("skipping the full-disk fault of node {node}, because mounting failed: {error}");
         }
         let mut config = setup::configuration(scenario, spec, net, volume.data());
+        if let Some(measurement) = measurement {
+            measure::configure(&mut config, scenario, measurement, net);
+        }
         certificates.iter().try_for_each(|certificates| certificates.encrypt(&mut config))?;
         let path = folder.join(format!("{node}.toml"));
         fs::write(&path, toml::to_string(&config).map_err(io::Error::other)?)?;
@@ -213,15 +234,23 @@ async fn set_up(
     let processes = ProcessNodes::new(run_context.clone(), options.quorate.clone(), process_nodes, scenario);
     // Clients never listen, so the peer port is irrelevant.
     let encrypted = certificates.map(|certificates| certificates.net(TokioNet, 0)).transpose()?;
-    Ok(Participants { processes, relays, operator, net, encrypted })
+    Ok(Participants {
+        processes,
+        relays,
+        operator,
+        net,
+        encrypted,
+        quotas: Quotas::new(scenario, measurement)?,
+    })
 }
 
 /// Runs the scenario to its end. Returns the reason if the run was aborted.
 async fn drive(
     run_context: &SharedRunContext,
     scenario: &Scenario,
-    Participants { processes, relays, operator, net, encrypted }: &Participants,
+    Participants { processes, relays, operator, net, encrypted, quotas }: &mut Participants,
     begun: &Cell<Option<std::time::Instant>>,
+    start: Instant,
     watch: AbortOn,
 ) -> io::Result<Option<String>> {
     let mut signals = match watch {
@@ -234,6 +263,9 @@ async fn drive(
     let mut ticker = interval(TICK);
     ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let started = std::time::Instant::now();
+    // The time before `start` is for a new cluster to balance its leaders. Skip the rest of it once it has.
+    let leaders = scenario.leaders();
+    let is_balanced = || Instant::ZERO + started.elapsed() >= start || run_context.has_leaders(&leaders);
     loop {
         let stopped = poll_fn(|context| {
             match signals.as_mut().map_or(Poll::Pending, |signals| signals.poll_next(context)) {
@@ -248,9 +280,9 @@ async fn drive(
             if run_context.advance() {
                 return Ok(None);
             }
-        } else if processes.is_ready() {
+        } else if processes.is_ready() && is_balanced() {
             begun.set(Some(std::time::Instant::now()));
-            match encrypted {
+            match &*encrypted {
                 None => start_clients(run_context, scenario, *net, &TokioNet),
                 Some(encrypted) => start_clients(run_context, scenario, *net, encrypted),
             }
@@ -281,6 +313,7 @@ async fn drive(
         }
         relays.set(|from, to| (run_context.peer_weather(from, to), run_context.packet_loss(from, to)));
         processes.tick()?;
+        quotas.apply(run_context.now(), processes)?;
         if let Some(finding) = processes.finding() {
             return Ok(Some(finding));
         }

@@ -1,5 +1,6 @@
 //! The state of a running scenario, shared by the engine and the client connections on one thread.
 
+use super::emulation::Emulation;
 use broker_core::ids::{ConnId, NodeId};
 use broker_core::time::{Duration, Instant};
 use bytes::Bytes;
@@ -36,13 +37,18 @@ struct State {
     down_count: BTreeMap<NodeId, u64>,
     /// Changes each packet between its client and the network.
     rewrite: Box<dyn Fn(Bytes) -> Bytes>,
+    /// Present in a measured run.
+    emulation: Option<Emulation>,
 }
 
 /// A client connection, as its task sees it.
 #[derive(Debug)]
 struct Connection {
+    /// The client whose network faults apply. Between two sites, that is the placeholder of their uplink.
     client: ClientNo,
     node: NodeId,
+    /// Whether the connection was opened to a node without power, which therefore never learns of it.
+    is_unanswered: bool,
     /// How often the node had gone down when the connection was opened.
     down_count: u64,
     outbox: VecDeque<(Instant, Bytes)>,
@@ -89,6 +95,7 @@ impl RunContext {
             engine_cues: VecDeque::new(),
             down_count: BTreeMap::new(),
             rewrite: Box::new(|packet| packet),
+            emulation: None,
         };
         Rc::new(RunContext { now: Box::new(now), state: RefCell::new(state) })
     }
@@ -97,6 +104,30 @@ impl RunContext {
     #[cfg(not(madsim))]
     pub(super) fn rewrite_packets(&self, rewrite: Box<dyn Fn(Bytes) -> Bytes>) {
         self.state.borrow_mut().rewrite = rewrite;
+    }
+
+    /// Makes this a measured run.
+    #[cfg(not(madsim))]
+    pub(super) fn measure(&self, environment: &sim::measure::Environment, emulation: Emulation) {
+        let state = &mut *self.state.borrow_mut();
+        state.conductor.measure(environment);
+        state.emulation = Some(emulation);
+    }
+
+    /// Like [`RunContext::finish`], and returns the readings too. Only a measured run has any.
+    #[cfg(not(madsim))]
+    pub(super) fn finish_measured(
+        run_context: SharedRunContext,
+        crash: Option<String>,
+    ) -> super::measurement::Measured {
+        let measurements = run_context.state.borrow_mut().conductor.take_measurements();
+        (RunContext::finish(run_context, crash), measurements)
+    }
+
+    /// Whether these nodes have last reported to lead these shards.
+    #[cfg(not(madsim))]
+    pub(super) fn has_leaders(&self, leaders: &BTreeMap<broker_core::ids::ShardId, NodeId>) -> bool {
+        self.state.borrow().conductor.leaders() == leaders
     }
 
     /// The current time of the run.
@@ -151,7 +182,9 @@ impl RunContext {
 
     /// The current state of the network from one node to another.
     pub(super) fn peer_weather(&self, from: NodeId, to: NodeId) -> PeerWeather {
-        self.state.borrow().conductor.peer_weather(from, to)
+        let state = self.state.borrow();
+        let faults = state.conductor.peer_weather(from, to);
+        state.emulation.as_ref().map_or(faults, |emulation| emulation.link(from, to, faults))
     }
 
     /// The share of the packets from one node to another that is currently lost, in percent.
@@ -206,7 +239,9 @@ impl RunContext {
         let connection = state.connections.get_mut(&conn).expect("a connection exists until its task ends");
         connection.waker.clone_from(context.waker());
         connection.wake_at = wake_at;
-        ConnectionView { state: connection.state, faults: state.conductor.weather(connection.client) }
+        let mut faults = state.conductor.weather(connection.client);
+        faults.extra += state.emulation.as_ref().map_or(Duration::ZERO, |it| it.client_delay);
+        ConnectionView { state: connection.state, faults }
     }
 
     /// The next bytes that a connection must send, at most `bytes_max` of them. Latency holds all
@@ -300,6 +335,18 @@ impl State {
                         connection.waker.wake_by_ref();
                     }
                 }
+                Cue::Begin(
+                    FaultKind::PowerLoss { node }
+                    | FaultKind::PermanentFailure { node }
+                    | FaultKind::Replace { old: node, lost: true, .. },
+                ) => {
+                    self.power_off(node);
+                    self.engine_cues.push_back(cue);
+                }
+                Cue::End(FaultKind::PowerLoss { node }) => {
+                    self.power_on(node);
+                    self.engine_cues.push_back(cue);
+                }
                 Cue::Heal => {
                     let is_half_open =
                         |connection: &&mut Connection| connection.state == ConnectionState::HalfOpen;
@@ -313,6 +360,23 @@ impl State {
             }
         }
         self.cues = cues;
+    }
+
+    /// In a measured run, makes the connections of `node` half-open.
+    fn power_off(&mut self, node: NodeId) {
+        let Some(emulation) = &mut self.emulation else { return };
+        emulation.silent.insert(node);
+        let open =
+            self.connections.values_mut().filter(|it| it.node == node && it.state == ConnectionState::Open);
+        open.for_each(|connection| connection.set_state(ConnectionState::HalfOpen));
+    }
+
+    /// Ends the silence of `node`, whose host now resets its former connections.
+    fn power_on(&mut self, node: NodeId) {
+        if self.emulation.as_mut().is_some_and(|emulation| emulation.silent.remove(&node)) {
+            let former = self.connections.values_mut().filter(|it| it.node == node && !it.is_unanswered);
+            former.for_each(|connection| connection.set_state(ConnectionState::Broken));
+        }
     }
 
     fn down_count_of(&self, node: NodeId) -> u64 {
@@ -333,12 +397,14 @@ impl State {
     }
 
     fn open(&mut self, conn: ConnId, client: ClientNo, node: NodeId) {
+        let is_unanswered = self.emulation.as_ref().is_some_and(|it| it.silent.contains(&node));
         let connection = Connection {
-            client,
+            client: self.conductor.path(client, node),
             node,
+            is_unanswered,
             down_count: self.down_count_of(node),
             outbox: VecDeque::new(),
-            state: ConnectionState::Open,
+            state: if is_unanswered { ConnectionState::HalfOpen } else { ConnectionState::Open },
             waker: Waker::noop().clone(),
             wake_at: None,
         };

@@ -14,7 +14,9 @@ pub mod report;
 pub use recipe::Recipe;
 
 use super::clients::connect_client;
+use super::emulation::Emulation;
 use super::loopback::{self, free_net};
+use super::measurement::{Measured, Measurement};
 use super::run_context::{RunContext, SharedRunContext};
 use crate::check::trial::Trial;
 use crate::explain::report::Report;
@@ -71,6 +73,10 @@ const PARTITION_FAMILY: &str = "split-views";
 /// The portable family for clusters whose recipe can pause nodes.
 const PAUSE_FAMILY: &str = "stand-still";
 
+/// The faults of a broker that is started for each run.
+const CAPABILITIES: Capabilities =
+    Capabilities { kill: true, pause: true, block: false, retire: true, moves_faults: false };
+
 /// The scenario family that `seed` selects.
 pub fn turn(recipe: &Recipe, seed: u64) -> &'static ScenarioFamily {
     let names: Vec<&str> = recipe.families().collect();
@@ -107,33 +113,73 @@ impl Attempt {
 /// # Errors
 /// If the scenario does not apply to the broker, or the broker does not start.
 pub fn torture(recipe: &Recipe, family: &ScenarioFamily, seed: u64, faults: bool) -> Result<Attempt, String> {
-    let capabilities = Capabilities { kill: true, pause: true, block: false, moves_faults: false };
-    let mut scenario = portable::scenario(recipe, capabilities, family, seed)?;
+    let mut scenario = portable::scenario(recipe, CAPABILITIES, family, seed)?;
     scenario.faults.retain(|_| faults);
-    // A run ends when its clients are idle. A cluster that is still recovering would appear to lose messages.
-    scenario.phases.safety_ms += recipe.settles_ms;
-    // A broker that commands control may still have the sessions and retained messages of earlier runs.
-    if recipe.kill.is_some() {
-        Namespace::random(DEFAULT_PREFIX, DEFAULT_PREFIX)?.apply(&mut scenario);
-    }
-    let mut outcome = perform(recipe, &scenario).map_err(|error| error.to_string())?;
+    let (mut outcome, _) = run(recipe, &mut scenario, None)?;
     let trial = portable::judge(recipe, family, &scenario, &mut outcome);
     Ok(Attempt { scenario, outcome, trial })
 }
 
-fn perform(recipe: &Recipe, scenario: &Scenario) -> io::Result<Outcome> {
+impl Recipe {
+    /// The scenario of an experiment, adapted to the broker, or the reason why it cannot run.
+    pub(crate) fn adapt(
+        &self,
+        scenario: &Scenario,
+        measurement: Measurement<'_>,
+    ) -> Result<Scenario, String> {
+        let adapted = portable::experiment(self, CAPABILITIES, scenario, measurement.environment)?;
+        if Emulation::of(&scenario.topology) != Emulation::default() {
+            return Err(
+                "a recipe cannot slow down the network; remove `[network]`, or use --on process".to_owned()
+            );
+        }
+        Ok(adapted)
+    }
+
+    /// Starts the broker, and runs an experiment on it.
+    pub(crate) fn measure(
+        &self,
+        scenario: &Scenario,
+        measurement: Measurement<'_>,
+    ) -> Result<Measured, String> {
+        run(self, &mut self.adapt(scenario, measurement)?, Some(measurement))
+    }
+}
+
+fn run(
+    recipe: &Recipe,
+    scenario: &mut Scenario,
+    measurement: Option<Measurement<'_>>,
+) -> Result<Measured, String> {
+    // A run ends when its clients are idle. A cluster that is still recovering would appear to lose messages.
+    scenario.phases.safety_ms += recipe.settles_ms;
+    // A broker that commands control may still have the sessions and retained messages of earlier runs.
+    if recipe.kill.is_some() {
+        Namespace::random(DEFAULT_PREFIX, DEFAULT_PREFIX)?.apply(scenario);
+    }
+    perform(recipe, scenario, measurement).map_err(|error| error.to_string())
+}
+
+fn perform(
+    recipe: &Recipe,
+    scenario: &Scenario,
+    measurement: Option<Measurement<'_>>,
+) -> io::Result<Measured> {
     let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default())?;
     let begun: Rc<Cell<Option<std::time::Instant>>> = Rc::default();
-    let clock = begun.clone();
-    let now = move || Instant::ZERO + clock.get().map_or(Duration::ZERO, |begun| begun.elapsed());
+    let (clock, start) = (begun.clone(), Measurement::start_of(measurement));
+    let now = move || clock.get().map_or(Instant::ZERO, |begun| start + begun.elapsed());
     let run_context = RunContext::new(scenario.clone(), false, now);
+    if let Some(measurement) = measurement {
+        run_context.measure(measurement.environment, Emulation::default());
+    }
     if recipe.missing_features().any(|feature| feature == Feature::AnyLogin) {
         run_context.rewrite_packets(Box::new(features::anonymous));
     }
     let folder = tempfile::Builder::new().prefix("quorate-torture-").tempdir()?;
     let ended = runtime.block_on(drive(&run_context, recipe, scenario, folder.path(), &begun));
     drop(runtime);
-    ended.map(|finding| RunContext::finish(run_context, finding))
+    ended.map(|finding| RunContext::finish_measured(run_context, finding))
 }
 
 /// Runs the scenario to its end. Returns a description of the first unexpected node exit, if any.
@@ -180,8 +226,15 @@ async fn drive(
     while !run_context.advance() {
         while let Some(cue) = run_context.next_cue() {
             match cue {
-                Cue::Begin(FaultKind::Kill { node }) => hosts[node.0 as usize - 1].kill(run_context)?,
-                Cue::End(FaultKind::Kill { node }) => hosts[node.0 as usize - 1].start_at(run_context.now()),
+                Cue::Begin(FaultKind::Kill { node } | FaultKind::PowerLoss { node }) => {
+                    hosts[node.0 as usize - 1].kill(run_context)?
+                }
+                Cue::End(FaultKind::Kill { node } | FaultKind::PowerLoss { node }) => {
+                    hosts[node.0 as usize - 1].start_at(run_context.now())
+                }
+                Cue::Begin(FaultKind::PermanentFailure { node }) => {
+                    hosts[node.0 as usize - 1].retire(run_context)?
+                }
                 Cue::Heal => hosts.iter_mut().for_each(|host| host.start_at(run_context.now())),
                 _ => {}
             }

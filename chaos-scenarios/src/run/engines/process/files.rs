@@ -6,7 +6,7 @@ use crate::generate::families::ScenarioFamily;
 use crate::generate::scenario_file::fault_kinds;
 use crate::generate::seeded_bugs::SeededBug;
 use crate::run::engines::Engine;
-use sim::scenario::{Architecture, FaultKind};
+use sim::scenario::{FaultKind, Scenario};
 use std::mem::discriminant;
 
 /// Checks that the engine `process` supports everything in a scenario file.
@@ -14,18 +14,17 @@ use std::mem::discriminant;
 /// # Errors
 /// The first unsupported setting, and what to do about it.
 pub fn check_file(family: &ScenarioFamily) -> Result<(), String> {
-    if matches!(family.architecture(0), Architecture::Federated(_)) {
-        let name = family.name;
-        return Err(format!(
-            "{name}: the engine process runs only `centralized` and `ownership`; remove --engine"
-        ));
-    }
-    check_file_with(family, "the engine process", &|kind| match kind {
+    check_file_with(family, "the engine process", &check_fault)
+}
+
+/// Checks that the engine can inject a fault on this host. The error says what to do.
+pub(super) fn check_fault(kind: &FaultKind) -> Result<(), &'static str> {
+    match kind {
         _ if Engine::Process.can(kind) => Ok(()),
         FaultKind::DiskFull { .. } | FaultKind::SmallDisk { .. } => Err("mounting a tmpfs requires root"),
         FaultKind::WallJump { .. } => Err("install `faketime`"),
-        _ => Err("remove the fault, or --engine"),
-    })
+        _ => Err("remove the fault, or use only the simulator"),
+    }
 }
 
 /// Checks a scenario file for `runner`. `check_fault` gives advice for a fault that it cannot inject.
@@ -34,26 +33,38 @@ pub(in crate::run::engines) fn check_file_with(
     runner: &str,
     check_fault: &dyn Fn(&FaultKind) -> Result<(), &'static str>,
 ) -> Result<(), String> {
+    let name = family.name;
     // Seeds change only the times of a file's faults.
-    let (scenario, name) = (family.scenario(0), family.name);
+    check_scenario(&family.scenario(0), runner, check_fault)
+        .map_err(|problem| format!("{name}: {problem}"))?;
+    if family.mistake != SeededBug::None {
+        return Err(format!("{name}: `seeded_bug` works only in the simulator"));
+    }
+    Ok(())
+}
+
+/// Like [`check_file_with`], for one scenario.
+pub(in crate::run::engines) fn check_scenario(
+    scenario: &Scenario,
+    runner: &str,
+    check_fault: &dyn Fn(&FaultKind) -> Result<(), &'static str>,
+) -> Result<(), String> {
     for fault in &scenario.faults {
         check_fault(&fault.kind).map_err(|advice| {
             let found =
                 fault_kinds().into_iter().find(|(_, kind)| discriminant(kind) == discriminant(&fault.kind));
             let kind = found.map_or(fault.kind.name(), |(kind, _)| kind);
-            format!("{name}: {runner} cannot inject `{kind}`; {advice}")
+            format!("{runner} cannot inject `{kind}`; {advice}")
         })?;
     }
-    let setting = if family.mistake != SeededBug::None {
-        "`seeded_bug`"
-    } else if !scenario.acl.is_empty() {
+    let setting = if !scenario.acl.is_empty() {
         "[[acl]]"
-    } else if !setup::is_possible(&scenario) {
+    } else if !setup::is_possible(scenario) {
         "`durability = \"async\"` in a cluster"
     } else if !scenario.topology.nodes.iter().zip(1..).all(|(spec, number)| spec.node.0 == number) {
         "a list in `nodes` other than 1, 2, 3 and so on"
     } else {
         return Ok(());
     };
-    Err(format!("{name}: {setting} works only in the simulator"))
+    Err(format!("{setting} works only in the simulator"))
 }

@@ -123,6 +123,14 @@ impl ProcessNodes {
         self.process_nodes.values().all(|process_node| process_node.is_ready.get())
     }
 
+    /// The process ID of each node, or `None` while the node does not serve.
+    pub(super) fn pids(&self) -> impl Iterator<Item = Option<u32>> {
+        self.process_nodes.values().map(|process_node| {
+            let state = process_node.state.borrow();
+            state.process.as_ref().filter(|_| state.serves).map(|process| process.borrow().pid())
+        })
+    }
+
     /// Takes the first failure of the system under test, such as a panic or a reconnect loop.
     pub(super) fn finding(&self) -> Option<String> {
         self.finding.take()
@@ -172,7 +180,7 @@ impl ProcessNodes {
                     return Ok(());
                 };
                 match kind {
-                    FaultKind::Kill { .. } => self.kill(process_node)?,
+                    FaultKind::Kill { .. } | FaultKind::PowerLoss { .. } => self.kill(process_node)?,
                     FaultKind::Wipe { .. } => {
                         self.kill(process_node)?;
                         process_node.state.borrow_mut().loses_data = true;
@@ -195,6 +203,7 @@ impl ProcessNodes {
             }
             Cue::End(
                 FaultKind::Kill { node }
+                | FaultKind::PowerLoss { node }
                 | FaultKind::Wipe { node }
                 | FaultKind::BitRot { node, .. }
                 | FaultKind::Stop { node },

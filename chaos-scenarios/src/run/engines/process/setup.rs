@@ -2,7 +2,7 @@
 
 use crate::run::engines::loopback::{CLIENTS_PORT, MEMBERS_PORT, host_of};
 use broker_core::ids::NodeId;
-use broker_core::{Durability, Forward, PartitionPolicy};
+use broker_core::{ClusterSetup, Durability, Federation};
 use quorate_common::config::{
     ArchitectureOption, ClusterOptions, Config, Discovery, DurabilityOption, LogFormat, LogLevel, LogOptions,
     MemberNames, MemberOption, NetOptions, StorageOptions,
@@ -18,7 +18,7 @@ const SHUTDOWN_TIMEOUT_MS: u32 = 5_000;
 /// The latency of a process wake-up, a small transfer or an fsync on a loaded host, in microseconds.
 const BUSY_HOST_LATENCY_US: Span = Span { min: 50, max: 25_000 };
 /// The relays of a node listen on their own loopback address, whose last byte is the node's number plus this.
-const RELAY_HOST_OFFSET: u8 = 100;
+pub(super) const RELAY_HOST_OFFSET: u8 = 100;
 
 /// Restricts a scenario to what real processes on one host can do: their clocks agree, disk and network
 /// latency are not controlled, and the page cache survives every crash.
@@ -27,11 +27,7 @@ pub(super) fn fit(scenario: &mut Scenario) {
     scenario.topology.peers.latency_us = BUSY_HOST_LATENCY_US;
     for spec in &mut scenario.topology.nodes {
         (spec.sync_us, spec.auth_us, spec.wall_ms) = (BUSY_HOST_LATENCY_US, BUSY_HOST_LATENCY_US, 0);
-        spec.segment_bytes = spec.segment_bytes.max(SEGMENT_BYTES_MIN);
-        spec.report_every_ms = spec.report_every_ms.map(|ms| ms.div_ceil(1_000) * 1_000);
-        let limits = &mut spec.limits;
-        let capacity = limits.queue_bytes_max.min(limits.outbox_bytes_max.into());
-        limits.packet_bytes_max = limits.packet_bytes_max.min(u32::try_from(capacity).unwrap_or(u32::MAX));
+        fit_options(spec);
     }
     for fault in &mut scenario.faults {
         match &mut fault.kind {
@@ -42,6 +38,15 @@ pub(super) fn fit(scenario: &mut Scenario) {
             _ => {}
         }
     }
+}
+
+/// Restricts the options of a node to the values that a configuration file may have.
+pub(super) fn fit_options(spec: &mut NodeSpec) {
+    spec.segment_bytes = spec.segment_bytes.max(SEGMENT_BYTES_MIN);
+    spec.report_every_ms = spec.report_every_ms.map(|ms| ms.div_ceil(1_000) * 1_000);
+    let limits = &mut spec.limits;
+    let capacity = limits.queue_bytes_max.min(limits.outbox_bytes_max.into());
+    limits.packet_bytes_max = limits.packet_bytes_max.min(u32::try_from(capacity).unwrap_or(u32::MAX));
 }
 
 /// Whether real nodes can form the scenario's cluster: members never acknowledge before the data is
@@ -81,11 +86,22 @@ fn number(node: NodeId) -> u8 {
         .expect("node numbers are below the relay offset")
 }
 
+fn federated_option(federation: Federation) -> ArchitectureOption {
+    let mut options = ArchitectureOption::ALL.into_iter().map(|(_, option)| option);
+    let found =
+        options.find(|option| option.federation(federation.forward, federation.apart) == Some(federation));
+    found.expect("every routing policy has an option")
+}
+
 /// The configuration of a node.
 pub(super) fn configuration(scenario: &Scenario, spec: &NodeSpec, net: Ipv4Addr, data: PathBuf) -> Config {
-    let cluster = match scenario.architecture {
-        Architecture::Centralized | Architecture::Federated(_) => None,
-        Architecture::Ownership { shards, replicas } => {
+    let cluster = match scenario.cluster_setup(spec) {
+        None => None,
+        Some(ClusterSetup { shards, replicas, .. }) => {
+            let federation = match scenario.architecture {
+                Architecture::Federated(federation) => Some(federation),
+                Architecture::Centralized | Architecture::Ownership { .. } => None,
+            };
             // The members learn the address of a joining node only when they are told to admit it.
             let founders = scenario.topology.nodes.iter().filter(|member| !member.joins);
             let members = founders.map(|member| MemberOption {
@@ -98,9 +114,9 @@ pub(super) fn configuration(scenario: &Scenario, spec: &NodeSpec, net: Ipv4Addr,
             Some(ClusterOptions {
                 name: "chaos".to_owned(),
                 node: spec.node.0,
-                architecture: ArchitectureOption::Ownership,
-                forward: Forward::default(),
-                during_partition: PartitionPolicy::default(),
+                architecture: federation.map_or(ArchitectureOption::Ownership, federated_option),
+                forward: federation.map(|it| it.forward).unwrap_or_default(),
+                during_partition: federation.map(|it| it.apart).unwrap_or_default(),
                 listen: members_address(net, spec.node),
                 joins: spec.joins,
                 members: members.collect(),

@@ -40,6 +40,8 @@ pub(super) struct Host {
     process: Option<Process>,
     /// Whether the node was started and has not been killed since.
     should_run: bool,
+    /// Whether the node must not be started again.
+    is_retired: bool,
     start_at: Option<Instant>,
     pub(super) serves: bool,
     /// Whether the node has ever served clients, which shows that its start command works.
@@ -76,6 +78,7 @@ impl Host {
             folder: placeholders.dir.to_owned(),
             process: None,
             should_run: false,
+            is_retired: false,
             start_at: Some(Instant::ZERO),
             serves: false,
             has_served: false,
@@ -105,7 +108,7 @@ impl Host {
 
     /// Schedules a start of the node at `at`, unless it is already started.
     pub(super) fn start_at(&mut self, at: Instant) {
-        if !self.should_run {
+        if !self.should_run && !self.is_retired {
             self.start_at = Some(at);
         }
     }
@@ -168,6 +171,12 @@ impl Host {
             run_context.node_down(self.node, NodeDown::Killed);
         }
         Ok(())
+    }
+
+    /// Kills the node, and never restarts it.
+    pub(super) fn retire(&mut self, run_context: &SharedRunContext) -> io::Result<()> {
+        self.is_retired = true;
+        self.kill(run_context)
     }
 
     fn end(&mut self) -> io::Result<()> {

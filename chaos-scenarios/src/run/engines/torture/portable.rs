@@ -15,6 +15,7 @@ use chaos_checkers::checkers::CONVERGES;
 use quorate_common::escape::plain;
 use sim::Outcome;
 use sim::history::{History, Packet, What};
+use sim::measure::Environment;
 use sim::scenario::{FaultKind, NodeSpec, Scenario};
 
 /// The keep alive for clients that have none of their own, in seconds.
@@ -30,6 +31,8 @@ pub(super) struct Capabilities {
     pub(super) kill: bool,
     pub(super) pause: bool,
     pub(super) block: bool,
+    /// Whether a node may stay down at the end of a run.
+    pub(super) retire: bool,
     /// Whether a built-in fault moves to another node if the cluster lacks its own. Otherwise it is dropped.
     pub(super) moves_faults: bool,
 }
@@ -99,6 +102,46 @@ pub(super) fn scenario(
         }
     }
     scenario.faults.retain(|fault| capabilities.check(&fault.kind).is_ok());
+    adapt_clients(recipe, &mut scenario);
+    Ok(scenario)
+}
+
+/// The scenario of an experiment, adapted to the broker. It must keep all its faults, or the prediction would
+/// be for another experiment.
+pub(super) fn experiment(
+    recipe: &Recipe,
+    capabilities: Capabilities,
+    scenario: &Scenario,
+    environment: &Environment,
+) -> Result<Scenario, String> {
+    if environment.cpu.as_ref().is_some_and(|cpu| cpu.quota.is_some()) {
+        return Err(
+            "a recipe cannot limit its nodes' CPU time; measure the capacity with --on process".to_owned()
+        );
+    }
+    let is_distance = |kind: &FaultKind| matches!(kind, FaultKind::Latency { client, extra_ms: 1.. } if environment.wan.uplinks.contains(client));
+    if scenario.faults.iter().any(|fault| is_distance(&fault.kind)) {
+        return Err(
+            "a recipe cannot delay the traffic between sites; set `apart_ms = 0`, or use --on process"
+                .to_owned(),
+        );
+    }
+    process::check_scenario(scenario, "this recipe", &|kind| match kind {
+        FaultKind::CrashAtDiskOp { .. } | FaultKind::CrashInRecovery { .. } => {
+            Err("use `kill` or `power-loss`")
+        }
+        FaultKind::PermanentFailure { .. } if capabilities.retire => Ok(()),
+        FaultKind::PermanentFailure { .. } => Err("a running cluster must be healed; use a temporary fault"),
+        _ => capabilities.check(kind),
+    })?;
+    check_file(recipe, scenario)?;
+    let mut scenario = scenario.clone();
+    adapt_clients(recipe, &mut scenario);
+    Ok(scenario)
+}
+
+/// Makes the clients use only the features that the broker has.
+fn adapt_clients(recipe: &Recipe, scenario: &mut Scenario) {
     scenario.phases.until_led = false;
     for client in &mut scenario.clients {
         // Some brokers reject clients without a keep alive.
@@ -108,8 +151,7 @@ pub(super) fn scenario(
         // MQTT allows a second PUBREL only after a reconnect.
         client.conduct.double_pubrel_percent = 0;
     }
-    recipe.missing_features().for_each(|feature| feature.remove_from(&mut scenario));
-    Ok(scenario)
+    recipe.missing_features().for_each(|feature| feature.remove_from(scenario));
 }
 
 /// Gives a built-in scenario exactly `count` nodes. Added nodes join the last group of a partition.

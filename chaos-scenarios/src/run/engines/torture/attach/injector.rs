@@ -42,7 +42,7 @@ impl Disruption {
     /// The effects of a fault. There are none if the fault concerns a client.
     pub(super) fn of(cluster: &Cluster, kind: &FaultKind) -> Vec<Disruption> {
         match *kind {
-            FaultKind::Kill { node } => vec![Disruption::Kill(node)],
+            FaultKind::Kill { node } | FaultKind::PowerLoss { node } => vec![Disruption::Kill(node)],
             FaultKind::Pause { node } => vec![Disruption::Pause(node)],
             _ => {
                 let cut = cluster.links().into_iter().filter(|(node, peer)| kind.cuts(*peer, *node));

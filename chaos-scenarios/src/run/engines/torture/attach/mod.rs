@@ -8,17 +8,20 @@ mod checks;
 mod endpoint;
 mod history;
 mod injector;
+mod measure;
 mod plan;
 mod probe;
 mod recipe;
 mod run;
 mod shell;
 
+pub(crate) use measure::MeasuredCluster;
 pub use recipe::Cluster;
 
 use super::namespace::Namespace;
 use super::{Attempt, PARTITION_FAMILY, PAUSE_FAMILY, portable};
 use crate::generate::families::{self, ScenarioFamily};
+use crate::run::engines::measurement::{Measured, Measurement};
 use broker_core::ids::NodeId;
 use checks::Checks;
 use plan::Plan;
@@ -126,20 +129,9 @@ impl<'a> Campaign<'a> {
         scenario.faults.retain(|_| faults);
         self.begun += 1;
         let namespace = self.namespace.of_run(self.begun);
-        namespace.apply(&mut scenario);
-        let checks = Checks { cluster: self.cluster, namespace: &namespace };
-        let planned = injector::schedule(self.cluster, &scenario).len() / 2;
-        let (performed, healed) = run::perform(checks, &mut scenario, stop);
-        let skipped = planned - injector::schedule(self.cluster, &scenario).len() / 2;
-        let serves = healed.and_then(|()| {
-            checks.await_service().map_err(|error| format!("the cluster does not serve again: {error}"))
-        });
-        let timeout = if serves.is_ok() { self.cluster.shell.timeout } else { Duration::ZERO };
-        let cleaned = checks.clean_up(&scenario, timeout);
-        // The commands for healing by hand come last, where the user sees them.
-        let errors =
-            [performed.as_ref().err().cloned(), cleaned.err(), serves.err()].into_iter().flatten().collect();
-        let attempt = performed.ok().flatten().map(|mut outcome| {
+        let (performed, skipped, errors) =
+            run_and_clean_up(self.cluster, &namespace, &mut scenario, None, stop);
+        let attempt = performed.map(|(mut outcome, _)| {
             let trial = portable::judge(&self.cluster.common, family, &scenario, &mut outcome);
             Attempt { scenario, outcome, trial }
         });
@@ -149,29 +141,56 @@ impl<'a> Campaign<'a> {
     fn scenario(&self, family: &ScenarioFamily, seed: u64) -> Result<Scenario, String> {
         let mut scenario =
             portable::scenario(&self.cluster.common, self.cluster.capabilities(), family, seed)?;
-        let mut workloads = scenario.clients.iter().filter_map(|client| client.workload.as_ref());
-        if workloads.any(|workload| workload.weights.misdeed > 0)
-            || scenario.steps.iter().any(|step| matches!(step.action, Action::Misdeed(_)))
-        {
-            let problem =
-                "malformed packets could reach topics outside the prefix; remove the protocol violations";
-            return Err(format!("{}: {problem}", family.name));
-        }
-        if scenario.clients.iter().any(|client| client.client_id.is_empty()) {
-            return Err(format!(
-                "{}: a session without a `client_id` cannot be cleaned up; name it",
-                family.name
-            ));
-        }
         let latency_us = &mut scenario.topology.latency_us.max;
         *latency_us = u64::try_from(self.latency.as_micros()).unwrap_or(u64::MAX).max(*latency_us);
-        // The last commands and the settling time can follow the end of the workload.
-        scenario.phases.liveness_ms +=
-            self.cluster.common.settles_ms + 1_000 * self.cluster.shell.timeout.as_secs();
         for client in scenario.clients.iter_mut().filter(|client| client.conduct.patience_ms > 0) {
             client.conduct.patience_ms = client.conduct.patience_ms.max(RESPONSE_TIMEOUT_MS_MIN);
         }
-        run::add_witnesses(&mut scenario);
+        prepare(self.cluster, &mut scenario).map_err(|problem| format!("{}: {problem}", family.name))?;
         Ok(scenario)
     }
+}
+
+/// Checks that a scenario cannot harm the cluster's other clients, and makes it last until the heal.
+fn prepare(cluster: &Cluster, scenario: &mut Scenario) -> Result<(), &'static str> {
+    let mut workloads = scenario.clients.iter().filter_map(|client| client.workload.as_ref());
+    if workloads.any(|workload| workload.weights.misdeed > 0)
+        || scenario.steps.iter().any(|step| matches!(step.action, Action::Misdeed(_)))
+    {
+        return Err(
+            "malformed packets could reach topics outside the prefix; remove the protocol violations",
+        );
+    }
+    if scenario.clients.iter().any(|client| client.client_id.is_empty()) {
+        return Err("a session without a `client_id` cannot be cleaned up; name it");
+    }
+    // The last commands and the settling time can follow the end of the workload.
+    scenario.phases.liveness_ms += cluster.common.settles_ms + 1_000 * cluster.shell.timeout.as_secs();
+    run::add_witnesses(scenario);
+    Ok(())
+}
+
+/// Runs a prepared scenario in `namespace`. Returns its result, the number of skipped faults and the errors,
+/// as in [`RunResult`].
+fn run_and_clean_up(
+    cluster: &Cluster,
+    namespace: &Namespace,
+    scenario: &mut Scenario,
+    measurement: Option<Measurement<'_>>,
+    stop: &AtomicBool,
+) -> (Option<Measured>, usize, Vec<String>) {
+    namespace.apply(scenario);
+    let checks = Checks { cluster, namespace };
+    let planned = injector::schedule(cluster, scenario).len() / 2;
+    let (performed, healed) = run::perform(checks, scenario, measurement, stop);
+    let skipped = planned - injector::schedule(cluster, scenario).len() / 2;
+    let serves = healed.and_then(|()| {
+        checks.await_service().map_err(|error| format!("the cluster does not serve again: {error}"))
+    });
+    let timeout = if serves.is_ok() { cluster.shell.timeout } else { Duration::ZERO };
+    let cleaned = checks.clean_up(scenario, timeout);
+    // The commands for healing by hand come last, where the user sees them.
+    let errors =
+        [performed.as_ref().err().cloned(), cleaned.err(), serves.err()].into_iter().flatten().collect();
+    (performed.ok().flatten(), skipped, errors)
 }

@@ -207,6 +207,7 @@ impl Cluster {
             kill: self.kill.is_some(),
             pause: self.pause.is_some(),
             block: self.block.is_some(),
+            retire: false,
             moves_faults: true,
         }
     }

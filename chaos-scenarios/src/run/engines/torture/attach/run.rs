@@ -13,12 +13,13 @@ use super::endpoint::Endpoints;
 use super::injector::Injector;
 use super::shell::POLL_INTERVAL;
 use crate::run::engines::clients::run_connection;
+use crate::run::engines::emulation::Emulation;
+use crate::run::engines::measurement::{Measured, Measurement};
 use crate::run::engines::run_context::{RunContext, SharedRunContext};
 use crate::run::engines::torture::TICK;
 use broker_core::time::Instant;
-use sim::Outcome;
 use sim::history::{ClientNo, Version};
-use sim::scenario::{ClientSpec, Scenario};
+use sim::scenario::{ClientSpec, FaultKind, Scenario};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -50,11 +51,13 @@ pub(super) fn add_witnesses(scenario: &mut Scenario) {
 pub(super) fn perform(
     checks: Checks<'_>,
     scenario: &mut Scenario,
+    measurement: Option<Measurement<'_>>,
     stop: &AtomicBool,
-) -> (Result<Option<Outcome>, String>, Result<(), String>) {
+) -> (Result<Option<Measured>, String>, Result<(), String>) {
     let (is_aborted, is_healed) = (AtomicBool::new(false), Arc::new(AtomicBool::new(false)));
     let is_stopped = || stop.load(Ordering::SeqCst) || is_aborted.load(Ordering::SeqCst);
-    let begun = std::time::Instant::now();
+    let begun =
+        std::time::Instant::now() - Measurement::start_of(measurement).saturating_since(Instant::ZERO);
     let mut injector = Injector::new(checks, begun);
     let (outcome, (injected, healed)) = std::thread::scope(|scope| {
         let faults = scope.spawn(|| {
@@ -70,16 +73,17 @@ pub(super) fn perform(
             is_healed.store(!is_stopped(), Ordering::SeqCst);
             (injected, healed)
         });
-        let outcome =
-            catch_panic(|| run_clients(&checks.cluster.endpoints, scenario, begun, &is_healed, &is_stopped));
+        let outcome = catch_panic(|| {
+            run_clients(&checks.cluster.endpoints, scenario, measurement, begun, &is_healed, &is_stopped)
+        });
         is_aborted.store(true, Ordering::SeqCst);
         (outcome, faults.join().expect("the thread catches its panics"))
     });
     let outcome = catch_panic(|| {
-        let Some(mut outcome) = injected.and(outcome)? else { return Ok(None) };
+        let Some((mut outcome, measurements)) = injected.and(outcome)? else { return Ok(None) };
         scenario.faults.retain(|fault| fault.kind.client().is_some() || injector.log.contains(fault.id));
         injector.log.merge_into(&mut outcome.history);
-        Ok(Some(outcome))
+        Ok(Some((outcome, measurements)))
     });
     (outcome, healed)
 }
@@ -88,15 +92,22 @@ pub(super) fn perform(
 fn run_clients(
     endpoints: &Arc<Endpoints>,
     scenario: &Scenario,
+    measurement: Option<Measurement<'_>>,
     begun: std::time::Instant,
     is_healed: &Arc<AtomicBool>,
     is_stopped: &dyn Fn() -> bool,
-) -> Result<Option<Outcome>, String> {
+) -> Result<Option<Measured>, String> {
     let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default());
     let runtime = runtime.map_err(|error| format!("cannot start the clients: {error}"))?;
     let mut of_clients = scenario.clone();
-    of_clients.faults.retain(|fault| fault.kind.client().is_some());
+    // Only measured runs have power losses. The injector kills the node, and its clients must not notice.
+    of_clients
+        .faults
+        .retain(|it| it.kind.client().is_some() || matches!(it.kind, FaultKind::PowerLoss { .. }));
     let run_context = RunContext::new(of_clients, false, move || Instant::ZERO + begun.elapsed());
+    if let Some(measurement) = measurement {
+        run_context.measure(measurement.environment, Emulation::default());
+    }
     let login = endpoints.clone();
     run_context.rewrite_packets(Box::new(move |packet| login.log_in(packet)));
     let first_witness = scenario.clients.len() - scenario.topology.nodes.len();
@@ -119,7 +130,7 @@ fn run_clients(
         );
     }
     drop(runtime);
-    Ok(is_over.then(|| RunContext::finish(run_context, None)))
+    Ok(is_over.then(|| RunContext::finish_measured(run_context, None)))
 }
 
 /// Opens each connection that `client` requests, but none before `gate` is set. Never returns.
@@ -172,7 +183,7 @@ mod tests {
         let mut scenario = ScenarioFile::parse("a.toml".as_ref(), text).unwrap().scenario(0);
         add_witnesses(&mut scenario);
         let checks = Checks { cluster: &cluster, namespace: &Namespace::random("a", "a").unwrap() };
-        let (outcome, healed) = perform(checks, &mut scenario, &AtomicBool::new(false));
+        let (outcome, healed) = perform(checks, &mut scenario, None, &AtomicBool::new(false));
         assert_eq!((outcome.err().as_deref(), healed), (Some("chaos panicked, which is a bug"), Ok(())));
         assert!(dir.path().join("healed1").exists() && dir.path().join("healed2").exists());
     }

@@ -1,0 +1,95 @@
+//! Measured runs on real processes. Unlike checked runs, they keep the scenario's distances and power
+//! losses, use no TLS, and can limit each node's CPU time.
+
+use super::nodes::ProcessNodes;
+use super::{ProcessOptions, files, setup};
+use crate::run::engines::emulation::Emulation;
+use crate::run::engines::loopback;
+use crate::run::engines::measurement::{Measured, Measurement};
+use broker_core::ids::NodeId;
+use broker_core::time::Instant;
+use quorate_common::config::Config;
+use quorate_process::CpuQuota;
+use sim::scenario::{BrokerOption, FaultKind, Scenario};
+use std::io;
+use std::net::Ipv4Addr;
+
+/// Checks that this host can run the scenario as it is.
+pub(crate) fn check(scenario: &Scenario, measurement: Measurement<'_>) -> Result<(), String> {
+    if scenario.topology.nodes.len() >= usize::from(setup::RELAY_HOST_OFFSET) {
+        return Err(format!("one host runs at most {} nodes", setup::RELAY_HOST_OFFSET - 1));
+    }
+    files::check_scenario(scenario, "the engine process", &|kind| match kind {
+        FaultKind::CrashAtDiskOp { .. } | FaultKind::CrashInRecovery { .. } => {
+            Err("use `kill` or `power-loss`")
+        }
+        FaultKind::Configure { option: BrokerOption::ShardKey | BrokerOption::LatencyBudget } => Ok(()),
+        _ => files::check_fault(kind),
+    })?;
+    let quotas = loopback::check_available().and_then(|()| Quotas::new(scenario, Some(measurement)));
+    quotas.map(drop).map_err(|error| error.to_string())
+}
+
+/// Runs a scenario that [`check`] has accepted.
+pub(crate) fn run(scenario: &Scenario, measurement: Measurement<'_>, options: &ProcessOptions) -> Measured {
+    let mut scenario = scenario.clone();
+    scenario.topology.nodes.iter_mut().for_each(setup::fit_options);
+    super::perform_with(&scenario, false, options, Some(measurement))
+}
+
+/// Adjusts the configuration of a node.
+pub(super) fn configure(
+    config: &mut Config,
+    scenario: &Scenario,
+    measurement: Measurement<'_>,
+    net: Ipv4Addr,
+) {
+    config.latency_budget_ms = u32::try_from(scenario.latency_budget().as_millis()).unwrap_or(u32::MAX);
+    // A quota applies only after the start, so the node would assume that it has all cores.
+    if measurement.environment.cpu.as_ref().is_some_and(|cpu| cpu.quota.is_some()) {
+        config.net.io_threads_max = 0;
+    }
+    // A relay costs time, so links that need none are direct.
+    if Emulation::of(&scenario.topology) == Emulation::default()
+        && scenario.faults.iter().all(|fault| fault.kind.client().is_some())
+    {
+        for member in config.cluster.iter_mut().flat_map(|cluster| &mut cluster.members) {
+            member.address = setup::members_address(net, NodeId(member.node));
+        }
+    }
+}
+
+/// The CPU quotas of the nodes, if the run has any. They must outlive the processes.
+pub(super) struct Quotas {
+    from: Instant,
+    /// The quota of each node, and the process that it applies to.
+    nodes: Vec<(CpuQuota, Option<u32>)>,
+}
+
+impl Quotas {
+    pub(super) fn new(scenario: &Scenario, measurement: Option<Measurement<'_>>) -> io::Result<Self> {
+        let mut quotas = Quotas { from: Instant::ZERO, nodes: Vec::new() };
+        if let Some(cpu) = measurement.and_then(|it| it.environment.cpu.as_ref())
+            && let Some((quota, period)) = cpu.quota
+        {
+            quotas.from = cpu.charged_from;
+            for _ in &scenario.topology.nodes {
+                quotas.nodes.push((CpuQuota::new(quota, period)?, None));
+            }
+        }
+        Ok(quotas)
+    }
+
+    /// Limits the processes that are not limited yet.
+    pub(super) fn apply(&mut self, now: Instant, processes: &ProcessNodes) -> io::Result<()> {
+        for ((quota, limited), pid) in self.nodes.iter_mut().zip(processes.pids()) {
+            if let Some(pid) = pid
+                && now >= self.from
+                && limited.replace(pid) != Some(pid)
+            {
+                quota.apply(pid)?;
+            }
+        }
+        Ok(())
+    }
+}
