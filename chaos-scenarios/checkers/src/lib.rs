@@ -11,6 +11,7 @@ pub mod impact;
 pub mod latency;
 pub mod losses;
 pub mod model;
+pub mod registry;
 pub mod situations;
 
 mod compat;
