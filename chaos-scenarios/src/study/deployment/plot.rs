@@ -1,19 +1,16 @@
 //! Plots the results of a deployment against its number of clients.
 
-use super::{Figures, Row};
-use crate::study::experiment::Variant;
+use super::{Comparison, Row};
 use crate::study::experiment::page::short;
-use broker_core::internal::base::collect::CollectBTree as _;
-use quorate_common::chart::{Axis, Chart, Line, Medium, svg};
-use std::collections::{BTreeMap, BTreeSet};
+use crate::study::experiment::plot::{Curve, Panel, Plot, Scale};
+use crate::study::experiment::{Estimated, Metric, Variant, estimates};
+use std::collections::BTreeSet;
 
-/// The heading of a chart, and the function that selects its value.
-type Metric = (&'static str, fn(&Figures) -> f64);
-
-const METRICS: [Metric; 3] = [
-    ("peak packets per second, busiest node", |figures| figures.packets_per_s as f64),
-    ("p99 latency, ms", |figures| figures.latency_ms.p99),
-    ("inter-node traffic, kB/s", |figures| figures.frame_bytes_per_s as f64 / 1_000.0),
+const PANELS: [(Metric, &str, Scale); 4] = [
+    (Metric::PeakPacketsPerS, "peak packets per second, busiest node", Scale::Logarithmic),
+    (Metric::P99Ms, "p99 latency, ms", Scale::Logarithmic),
+    (Metric::FrameKbPerS, "inter-node traffic, kB/s", Scale::Logarithmic),
+    (Metric::UndeliveredPercent, "undelivered, QoS 1 and 2, %", Scale::Linear),
 ];
 
 /// Renders the first deployment in `rows` as SVG, with logarithmic axes.
@@ -21,39 +18,46 @@ const METRICS: [Metric; 3] = [
 /// # Errors
 /// If that deployment was not run with at least two different client counts.
 pub fn plot(rows: &[Row]) -> Result<String, String> {
-    let mut by_architecture: BTreeMap<&str, Vec<&Row>> = BTreeMap::new();
-    for row in rows.iter().filter(|row| row.deployment == rows[0].deployment) {
-        by_architecture.entry(&row.architecture).or_default().push(row);
-    }
-    by_architecture.values_mut().for_each(|rows| rows.sort_by_key(|row| row.clients));
-    let counts: BTreeSet<u64> = by_architecture.values().flatten().map(|row| row.clients).collect_btree();
-    let ticks: Vec<_> =
-        counts.into_iter().map(|count| ((count as f64).log10(), short(count as f64))).collect();
-    let [(min, _), .., (max, _)] = ticks[..] else {
-        return Err(
-            "a plot needs one deployment with several numbers of clients: --clients 1000,10000".to_owned()
-        );
-    };
-    let x = Axis { label: "clients".to_owned(), min, max, ticks };
-    Ok(svg(&METRICS.map(|metric| chart(&by_architecture, x.clone(), metric)), Medium::File))
+    let rows: Vec<_> = rows.iter().map(|row| Estimated::new(row.clone(), &[])).collect();
+    draw(&rows.iter().collect::<Vec<_>>())
 }
 
-fn chart<'a>(by_architecture: &BTreeMap<&'a str, Vec<&Row>>, x: Axis, (label, value): Metric) -> Chart<'a> {
-    let lines = by_architecture.iter().enumerate().map(|(index, (&name, rows))| {
-        let points = rows.iter().map(|row| (row.clients as f64, value(&row.figures)));
-        let points = points.filter(|(_, y)| *y > 0.0).map(|(x, y)| (x.log10(), y.log10())).collect();
-        // Each line is narrower than the previous one, so that overlapping lines stay visible.
-        let width = 2.0 + 1.8 * (by_architecture.len() - 1 - index) as f64;
-        Line {
-            name,
-            colour: Variant::named(name).map_or("gray", Variant::colour),
-            dashes: None,
-            width,
-            points,
+impl Comparison {
+    /// Like [`plot`], with the means and confidence intervals over all seeds.
+    pub(crate) fn plot(&self) -> Result<String, String> {
+        draw(&self.0.iter().map(|entry| &entry.estimated).collect::<Vec<_>>())
+    }
+}
+
+/// The client counts on the x axis, given the name and the size of each simulated deployment.
+pub(crate) fn plotted_sizes<'a>(all: impl Iterator<Item = (&'a str, u64)>) -> Result<BTreeSet<u64>, String> {
+    let mut first = None;
+    let sizes: BTreeSet<u64> = all.filter(|it| *first.get_or_insert(it.0) == it.0).map(|it| it.1).collect();
+    if sizes.len() < 2 {
+        return Err("a plot needs one deployment with several numbers of clients: --clients 1000,10000".to_owned());
+    }
+    Ok(sizes)
+}
+
+fn draw(rows: &[&Estimated<Row>]) -> Result<String, String> {
+    let sizes = plotted_sizes(rows.iter().map(|one| (one.row.deployment.as_str(), one.row.clients)))?;
+    let panel = |(metric, label, scale): (Metric, &str, Scale)| {
+        let mut panel = None;
+        for one in rows.iter().filter(|one| one.row.deployment == rows[0].row.deployment) {
+            let (name, totals) = (one.row.architecture.clone(), estimates(&[one.row.figures.sample()]));
+            let known = if one.runs == 0 { &totals } else { &one.estimates };
+            let Some(estimate) = known.get(&metric) else { continue };
+            let colour = Variant::named(&name).map_or("gray", Variant::colour);
+            let panel = panel.get_or_insert_with(|| Panel::new(String::new(), label.to_owned(), metric, scale));
+            panel.add(Curve { name, colour, is_dashed: false }, one.row.clients as f64, *estimate);
         }
-    });
-    let lines: Vec<Line<'a>> = lines.collect();
-    let logarithms = lines.iter().flat_map(|line| &line.points).map(|point| point.1);
-    let y = Axis::decades(label, logarithms, |exponent| short(10_f64.powi(exponent)));
-    Chart { x, y, lines }
+        panel
+    };
+    let plot = Plot {
+        x_label: "clients".to_owned(),
+        x_scale: Some(Scale::Logarithmic),
+        ticks: sizes.into_iter().map(|size| (size as f64, short(size as f64))).collect(),
+        panels: PANELS.into_iter().filter_map(panel).collect(),
+    };
+    Ok(plot.svg())
 }

@@ -1,0 +1,224 @@
+//! `chaos compare FILE`: validates a sweep, and executes its runs or a part of them.
+
+use super::CompareArgs;
+use super::output::Output;
+use crate::cli::print::note;
+use crate::cli::{INTERRUPTED, interrupt};
+use crate::run::campaign::manifest::{Manifest, Part, ScenarioFile, hash_file};
+use crate::run::campaign::result_file::Provenance;
+use crate::study::experiment::Sample;
+#[cfg(not(madsim))]
+use crate::study::real::Testbed;
+use crate::study::sweep::{Axis, Plan, Point, Results, Run, Source};
+use quorate_common::duration;
+use sans_io_sim::search::in_order;
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+const DEFAULT_SEEDS: u64 = 5;
+/// The results of this many runs fit in one result file.
+const RUNS_MAX: u64 = 200_000;
+/// The interval of progress lines and checkpoints. It doubles each time, up to `INTERVAL_MAX`.
+const INTERVAL_FIRST: Duration = Duration::from_secs(5);
+const INTERVAL_MAX: Duration = Duration::from_secs(120);
+
+/// A sweep in progress.
+struct Sweep<'a> {
+    args: &'a CompareArgs,
+    plan: &'a Plan,
+    output: &'a Output<'a>,
+    /// The point and the seed of each run of this part.
+    tasks: Vec<(usize, u64)>,
+    results: Results,
+    /// `None` without `--json`, because hashing the executable takes time.
+    manifest: Option<Manifest>,
+}
+
+pub(super) fn run(args: &CompareArgs) -> Result<u8, String> {
+    let output = Output::new(&args.output, args.json.as_deref(), args.markdown.as_deref())?;
+    if let Some(file) = output.files().find(|file| inputs(args).any(|input| input == Path::new(file))) {
+        return Err(format!("{file} is an input; write the results to another file"));
+    }
+    let parse = |text: &String| Axis::parse(text).map_err(|error| format!("--vary {text}: {error}"));
+    let axes = varied(args).iter().map(parse).collect::<Result<Vec<_>, _>>()?;
+    let plan = Plan::read(&args.files, &axes, args.read_costs()?)?;
+    for warning in plan.warnings() {
+        note(&format!("chaos: warning: {warning}"));
+    }
+    let jobs = plan.points.iter().try_fold(args.jobs.count()?, |jobs, point| point.jobs_that_fit(jobs))?;
+    let tasks = tasks(args, &plan)?;
+    #[cfg(not(madsim))]
+    let testbed = args.on.as_deref().map(|on| open_testbed(on, args, &plan)).transpose()?;
+    #[cfg(madsim)]
+    if args.on.is_some() || args.quorate.is_some() {
+        return Err("this build cannot run real processes".to_owned());
+    }
+    let manifest = args.json.as_ref().map(|_| manifest(args)).transpose().map_err(|error| error.to_string())?;
+    let mut sweep = Sweep { args, plan: &plan, output: &output, tasks, results: plan.empty_results(commit()), manifest };
+    sweep.resume()?;
+    interrupt::install_handlers()?;
+    sweep.execute(Source::Simulated, jobs, &Point::simulate)?;
+    #[cfg(not(madsim))]
+    if let Some(testbed) = &testbed {
+        // Concurrent runs would disturb each other's latencies.
+        sweep.execute(Source::Real, 1, &|point, seed| point.measure(seed, |it| testbed.run(it)))?;
+    }
+    sweep.finish()
+}
+
+/// The commit of this build, or its version if it was built outside a checkout.
+fn commit() -> &'static str {
+    let version = VERSION;
+    version.split_once('(').map_or(version, |(_, commit)| commit.trim_end_matches(')'))
+}
+
+/// The values of `--vary`, including its shorthands.
+fn varied(args: &CompareArgs) -> Vec<String> {
+    let clients: Vec<String> = args.clients.iter().map(u64::to_string).collect();
+    let architectures: Vec<&str> = args.architecture.iter().map(|variant| variant.name()).collect();
+    let shorthands = [("clients", clients.join(",")), ("architecture", architectures.join(","))];
+    let shorthands = shorthands.iter().filter(|(_, list)| !list.is_empty());
+    args.vary.iter().cloned().chain(shorthands.map(|(key, list)| format!("{key}={list}"))).collect()
+}
+
+fn inputs(args: &CompareArgs) -> impl Iterator<Item = &Path> {
+    let recipe = args.on.as_deref().filter(|on| *on != "process").map(Path::new);
+    args.files.iter().chain(&args.costs).map(|path| path.as_path()).chain(recipe)
+}
+
+fn seeds(args: &CompareArgs) -> u64 {
+    args.seeds.explicit().unwrap_or(DEFAULT_SEEDS)
+}
+
+/// Deals the seeds of each point to the parts in turn, which balances their work. A part runs in the order
+/// of the seeds, so that an interrupted sweep covers all points.
+fn tasks(args: &CompareArgs, plan: &Plan) -> Result<Vec<(usize, u64)>, String> {
+    let (points, first) = (plan.points.len(), args.seed.unwrap_or(0));
+    let seeds_max = RUNS_MAX / points as u64;
+    if !(1..=seeds_max).contains(&seeds(args)) {
+        return Err(format!("--seeds must be at least 1, and give at most {RUNS_MAX} runs in all"));
+    }
+    let end = first.checked_add(seeds(args)).ok_or("--seed is too large")?;
+    let (part, parts) = args.shard.unwrap_or((1, 1));
+    let all = (0..points).flat_map(|point| (first..end).map(move |seed| (point, seed)));
+    let mut tasks: Vec<_> = all.skip(part - 1).step_by(parts).collect();
+    tasks.sort_by_key(|(_, seed)| *seed);
+    Ok(tasks)
+}
+
+#[cfg(not(madsim))]
+fn open_testbed(on: &str, args: &CompareArgs, plan: &Plan) -> Result<Testbed, String> {
+    let testbed = Testbed::open(on, args.quorate.as_deref())?;
+    for point in &plan.points {
+        let experiment = point.experiment(args.seed.unwrap_or(0));
+        testbed.check(&experiment).map_err(|error| format!("{}: {error}", point.name))?;
+    }
+    Ok(testbed)
+}
+
+/// The build, the arguments and the input files, which all parts must share.
+fn manifest(args: &CompareArgs) -> std::io::Result<Manifest> {
+    let mut manifest = Manifest::of_this_build()?;
+    manifest.sweep.extend(args.files.iter().map(|file| file.display().to_string()));
+    manifest.sweep.extend(varied(args).into_iter().flat_map(|axis| ["--vary".to_owned(), axis]));
+    let options = [
+        ("seeds", Some(seeds(args).to_string())),
+        ("seed", args.seed.filter(|seed| *seed > 0).map(|seed| seed.to_string())),
+        ("costs", args.costs.as_ref().map(|file| file.display().to_string())),
+        ("on", args.on.clone()),
+    ];
+    manifest.options.extend(options.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))));
+    let hash = inputs(args).map(hash_file).collect::<Result<Vec<_>, _>>()?.join("+");
+    manifest.scenario_file = Some(ScenarioFile { path: args.files[0].display().to_string(), hash });
+    Ok(manifest)
+}
+
+impl Sweep<'_> {
+    /// With `--batch`, adopts the runs that an earlier attempt has left in the `--json` file.
+    fn resume(&mut self) -> Result<(), String> {
+        let file = self.args.json.as_deref().filter(|file| self.args.batch && Path::new(file).is_file());
+        let Some((file, manifest)) = file.zip(self.manifest.as_ref()) else { return Ok(()) };
+        let (results, earlier) = Results::load(file)?;
+        let mut differences = earlier.manifest.parameter_differences(manifest);
+        differences.extend(earlier.manifest.build_difference(manifest));
+        if earlier.parts.iter().any(|part| (part.index, part.count) != self.args.shard.unwrap_or((1, 1))) {
+            differences.push("--shard".to_owned());
+        }
+        if !differences.is_empty() {
+            return Err(format!("cannot resume from {file}, which differs in {}; remove it", differences.join("; ")));
+        }
+        note(&format!("resumed {} of {} runs from {file}", results.runs.len(), self.planned_runs()));
+        self.results = results;
+        Ok(())
+    }
+
+    /// Executes the missing runs of `source`. A failed run is recorded, and the others continue.
+    fn execute(
+        &mut self,
+        source: Source,
+        jobs: usize,
+        measure: &(dyn Fn(&Point, u64) -> Result<Sample, String> + Sync),
+    ) -> Result<(), String> {
+        let known: BTreeSet<_> = self.results.runs.iter().map(Run::id).collect();
+        let ids = self.tasks.iter().map(|&(point, seed)| (point, seed, source));
+        let (ids, points): (Vec<_>, _) = (ids.filter(|id| !known.contains(id)).collect(), &self.plan.points);
+        let perform = |&(point, seed, _): &(usize, u64, Source)| {
+            let named = |error: String| format!("{}, seed {seed}: {error}", points[point].name);
+            Run::new((point, seed, source), measure(&points[point], seed).map_err(named))
+        };
+        let bar = super::progress(ids.len() as u64);
+        bar.tick();
+        let (mut reported, mut interval, mut saved) = (Instant::now(), INTERVAL_FIRST, Ok(()));
+        let done = |run: &Run| {
+            if let Some(error) = &run.error {
+                // A signal aborts a real run, which must then be repeated.
+                if !interrupt::goes_on() {
+                    return;
+                }
+                bar.suspend(|| note(&format!("failed: {error}")));
+            }
+            self.results.runs.push(run.clone());
+            bar.inc(1);
+            if reported.elapsed() < interval || saved.is_err() {
+                return;
+            }
+            (reported, interval) = (Instant::now(), INTERVAL_MAX.min(interval * 2));
+            if bar.is_hidden() {
+                let (count, total) = (bar.position(), ids.len() as u64);
+                let left = duration::format(bar.elapsed().as_secs() * (total - count) / count);
+                note(&format!("{count} of {total} {} runs, {left} left", source.name()));
+            }
+            if let Some(provenance) = self.provenance().filter(|_| self.args.batch) {
+                saved = self.output.save(&self.results, &provenance).inspect_err(|_| interrupt::stop());
+            }
+        };
+        in_order(&ids, jobs, perform, interrupt::goes_on, |_| false, done);
+        bar.finish_and_clear();
+        saved
+    }
+
+    fn finish(mut self) -> Result<u8, String> {
+        self.results.runs.sort_by_key(Run::id);
+        let (runs, planned) = (self.results.runs.len(), self.planned_runs());
+        let early = (runs < planned).then(|| format!("stopped early: these are {runs} of {planned} runs"));
+        let status = self.output.report(&self.results, self.provenance().as_ref(), early.as_slice())?;
+        Ok(match (early, self.args.batch) {
+            (Some(_), _) => INTERRUPTED,
+            (None, true) => 0,
+            (None, false) => status,
+        })
+    }
+
+    fn planned_runs(&self) -> usize {
+        self.tasks.len() * (1 + usize::from(self.args.on.is_some()))
+    }
+
+    fn provenance(&self) -> Option<Provenance> {
+        let (index, count) = self.args.shard.unwrap_or((1, 1));
+        let interrupted = self.results.runs.len() < self.planned_runs();
+        let resume_options = interrupted.then(|| "--batch".to_owned()).into_iter().collect();
+        let part = Part { index, count, interrupted, resume_options, unverified_runs: 0 };
+        Some(Provenance { manifest: self.manifest.clone()?, parts: vec![part] })
+    }
+}

@@ -1,0 +1,25 @@
+//! `chaos compare FILE --vary KEY=A,B`: measures a site file or a scenario file with each combination of
+//! values and each seed. `docs/guide/experiments.md` describes it.
+//!
+//! Each combination is an edited copy of the file, which the file's own parser validates. It becomes a
+//! [`Point`], which builds one [`Experiment`](crate::study::experiment::Experiment) for each seed.
+
+mod axis;
+mod csv;
+mod keys;
+mod metrics;
+mod plan;
+mod plot;
+mod point;
+mod results;
+mod scenario;
+mod settings;
+mod table;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use axis::Axis;
+pub(crate) use metrics::metric_named;
+pub(crate) use plan::Plan;
+pub(crate) use point::Point;
+pub(crate) use results::{Results, Run, Source};

@@ -1,0 +1,94 @@
+//! Expands files and axes into points, all of which are validated before the first run.
+
+use super::axis::Axis;
+use super::point::Point;
+use super::results::Results;
+use super::settings::has_key;
+use crate::input_file;
+use crate::study::experiment::{Costs, Variant};
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use toml::{Table, Value};
+
+/// The most combinations of one file.
+const POINTS_MAX: usize = 10_000;
+
+/// The points of a sweep. The last axis changes fastest.
+#[derive(Default)]
+pub(crate) struct Plan {
+    axes: Vec<String>,
+    pub(crate) points: Vec<Point>,
+}
+
+impl Plan {
+    /// Reads the files. An axis of `axes` replaces that of a file's `[vary]` table with the same key.
+    pub(crate) fn read(paths: &[PathBuf], axes: &[Axis], costs: Costs) -> Result<Self, String> {
+        let (mut plan, mut stems) = (Plan::default(), BTreeSet::new());
+        plan.axes.extend((paths.len() > 1).then(|| "file".to_owned()));
+        for path in paths {
+            if !stems.insert(path.file_stem()) {
+                return Err(format!("{} has the name of an earlier file; rename it", path.display()));
+            }
+            let text = input_file::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()))?;
+            plan.add(path, &text, axes, costs)?;
+        }
+        for Axis { key, .. } in axes {
+            if !plan.points.iter().any(|point| has_key(point.settings.variant, key)) {
+                return Err(format!("`{key}` has no effect on the chosen architectures; add `ownership`"));
+            }
+        }
+        Ok(plan)
+    }
+
+    pub(super) fn add(&mut self, path: &Path, text: &str, axes: &[Axis], costs: Costs) -> Result<(), String> {
+        let in_file = |error: String| format!("{}: {}", path.display(), error.trim_end());
+        let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+        let mut file = text.parse::<Table>().map_err(|error| in_file(error.to_string()))?;
+        let axes = all_axes(&mut file, axes).map_err(in_file)?;
+        let count = axes.iter().map(|axis| axis.values.len()).fold(1, usize::saturating_mul);
+        if count > POINTS_MAX {
+            return Err(in_file(format!("there are more than {POINTS_MAX} combinations; vary fewer values")));
+        }
+        for index in 0..count {
+            let (mut values, mut stride) = (Vec::new(), count);
+            for axis in &axes {
+                stride /= axis.values.len();
+                values.push((axis.key.as_str(), &axis.values[index / stride % axis.values.len()]));
+            }
+            self.points.push(Point::new(path, file.clone(), &values, costs)?);
+        }
+        for Axis { key, .. } in axes {
+            if !self.axes.contains(&key) {
+                self.axes.push(key);
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn warnings(&self) -> BTreeSet<&String> {
+        self.points.iter().flat_map(|point| &point.warnings).collect()
+    }
+
+    /// Results without runs.
+    pub(crate) fn empty_results(&self, commit: &str) -> Results {
+        let points = self.points.iter().map(|point| point.parameters.clone()).collect();
+        Results { commit: commit.to_owned(), axes: self.axes.clone(), points, runs: Vec::new() }
+    }
+}
+
+/// `given`, followed by the other axes of the `[vary]` table, which is removed from `file`.
+fn all_axes(file: &mut Table, given: &[Axis]) -> Result<Vec<Axis>, String> {
+    let mut keys = BTreeSet::new();
+    if let Some(axis) = given.iter().find(|axis| !keys.insert(axis.key.clone())) {
+        return Err(format!("`{}` is varied twice; list all its values in one --vary", axis.key));
+    }
+    let mut axes = given.to_vec();
+    if let Some(table) = file.remove("vary") {
+        axes.extend(Axis::of_table("", table)?.into_iter().filter(|axis| !keys.contains(&axis.key)));
+    }
+    for axis in axes.iter_mut().filter(|axis| axis.key == "architecture" && axis.values == [Value::from("all")]) {
+        let variants = Variant::all().filter(|variant| *variant != Variant::BRIDGED);
+        axis.values = variants.map(|variant| variant.name().into()).collect();
+    }
+    Ok(axes)
+}

@@ -1,0 +1,132 @@
+//! The runs of a sweep, and their result files. These have the manifest and the checksum of a campaign's.
+
+use crate::run::campaign::result_file::{self, Provenance};
+use crate::run::merge;
+use crate::run::report::Origin;
+use crate::study::experiment::{Estimates, Sample, estimates, significant};
+use quorate_common::duration::{MILLISECOND, parse_exact};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::path::Path;
+
+/// The keys and values of a point.
+pub(super) type Parameters = Vec<(String, String)>;
+
+/// Where a run took place.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Source {
+    Simulated,
+    Real,
+}
+
+impl Source {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Source::Simulated => "simulated",
+            Source::Real => "real",
+        }
+    }
+}
+
+/// One seed of one point.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Run {
+    pub(super) point: usize,
+    pub(super) seed: u64,
+    pub(super) source: Source,
+    pub(super) metrics: Sample,
+    /// Why the run has no metrics.
+    pub(crate) error: Option<String>,
+}
+
+impl Run {
+    pub(crate) fn new((point, seed, source): (usize, u64, Source), result: Result<Sample, String>) -> Self {
+        let (mut metrics, error) = result.map_or_else(|error| (Sample::new(), Some(error)), |it| (it, None));
+        // Short numbers survive JSON exactly, so merged parts give the same output as a single command.
+        metrics.retain(|_, value| value.is_finite());
+        metrics.values_mut().for_each(|value| *value = significant(*value, 7));
+        Run { point, seed, source, metrics, error }
+    }
+
+    pub(crate) fn id(&self) -> (usize, u64, Source) {
+        (self.point, self.seed, self.source)
+    }
+}
+
+/// The points of a sweep, and the runs so far.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Results {
+    pub(super) commit: String,
+    /// The varied keys.
+    pub(super) axes: Vec<String>,
+    pub(super) points: Vec<Parameters>,
+    pub(crate) runs: Vec<Run>,
+}
+
+impl Results {
+    /// Whether `file` is a valid result file of a sweep.
+    pub(crate) fn is_stored_in(file: &str) -> bool {
+        Results::load(file).is_ok()
+    }
+
+    pub(crate) fn load(file: &str) -> Result<(Self, Provenance), String> {
+        let load = || -> Result<_, String> {
+            let value = result_file::read(Path::new(file), "points", "a result of `chaos compare FILE --json`")?;
+            let results: Results = result_file::parse(value)?;
+            let provenance: Provenance = result_file::parse(&value["campaign"])?;
+            let is_valid = provenance.has_valid_parts() && results.runs.iter().all(|run| run.point < results.points.len());
+            is_valid.then_some((results, provenance)).ok_or_else(|| "is damaged".to_owned())
+        };
+        load().map_err(|cause| format!("{file} {cause}"))
+    }
+
+    pub(crate) fn to_json(&self, provenance: &Provenance) -> Result<String, String> {
+        result_file::render(self, provenance).map_err(|error| error.to_string())
+    }
+
+    /// Verifies that `files` are the parts of one sweep, and combines them. `partial` allows missing runs.
+    pub(crate) fn merge(files: &[String], partial: bool) -> Result<(Self, Origin), String> {
+        let parts = files.iter().map(|file| Results::load(file)).collect::<Result<Vec<_>, _>>()?;
+        let mut total = parts.first().ok_or("there is no file to merge")?.0.clone();
+        total.runs = parts.iter().flat_map(|(results, _)| results.runs.iter().cloned()).collect();
+        total.runs.sort_by_key(Run::id);
+        let named: Vec<_> = files.iter().zip(&parts).map(|(file, part)| (file.as_str(), &part.1)).collect();
+        let origin = merge::verify(merge::Options { partial, engine: None }, &named, total.failures())?;
+        Ok((total, origin))
+    }
+
+    pub(crate) fn failures(&self) -> usize {
+        self.runs.iter().filter(|run| run.error.is_some()).count()
+    }
+
+    /// The value of `key` at a point. It is empty if the point has no such key.
+    pub(super) fn value(&self, point: usize, key: &str) -> &str {
+        self.points[point].iter().find(|(known, _)| known == key).map_or("", |(_, value)| value)
+    }
+
+    /// The number of successful runs and their estimates, for each point and source that has any.
+    pub(super) fn estimates(&self) -> BTreeMap<(usize, Source), (usize, Estimates)> {
+        let mut samples: BTreeMap<_, Vec<Sample>> = BTreeMap::new();
+        for run in self.runs.iter().filter(|run| run.error.is_none()) {
+            samples.entry((run.point, run.source)).or_default().push(run.metrics.clone());
+        }
+        samples.into_iter().map(|(key, samples)| (key, (samples.len(), estimates(&samples)))).collect()
+    }
+}
+
+/// The milliseconds of a value such as `1.5s`.
+pub(super) fn millis(value: &str) -> Option<f64> {
+    parse_exact(value, 1).ok().map(|nanos| nanos as f64 / MILLISECOND as f64)
+}
+
+/// `items` without repetitions, in the order of their first occurrences.
+pub(super) fn distinct<T: PartialEq>(items: impl Iterator<Item = T>) -> Vec<T> {
+    let mut found = Vec::new();
+    for item in items {
+        if !found.contains(&item) {
+            found.push(item);
+        }
+    }
+    found
+}

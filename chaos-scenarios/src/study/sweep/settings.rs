@@ -1,0 +1,108 @@
+//! The keys that an experiment adds to both site files and scenario files.
+
+use super::axis::label;
+use crate::study::experiment::{Experiment, READY_MS, Variant};
+use broker_core::SHARDS_MAX;
+use broker_core::ids::NodeId;
+use broker_core::internal::raft::TICK;
+use quorate_common::duration::{MILLISECOND, parse_exact};
+use sim::scenario::{Architecture, FaultKind};
+use std::ops::RangeInclusive;
+use toml::{Table, Value};
+
+pub(super) const KEYS: [&str; 6] = ["architecture", "replicas", "shards", "delay", "loss", "election_timeout"];
+
+const TICK_MS: u64 = TICK.as_millis() as u64;
+/// It must exceed the heartbeat interval, and the first election must end before the clients start.
+const ELECTION_TIMEOUT_MS: RangeInclusive<u64> = 300..=5_000;
+
+/// The values of [`KEYS`]. Those that the architecture does not have are `None`.
+#[derive(Clone, Copy)]
+pub(super) struct Settings {
+    pub(super) variant: Variant,
+    pub(super) replicas: Option<u8>,
+    pub(super) shards: Option<u16>,
+    pub(super) delay_ms: Option<u64>,
+    pub(super) loss_percent: u8,
+    pub(super) election_timeout_ms: Option<u64>,
+}
+
+impl Settings {
+    /// Validates the keys, and removes them from `file`.
+    pub(super) fn take(file: &mut Table) -> Result<Self, String> {
+        let is_single = match file.get("nodes") {
+            Some(Value::Array(nodes)) => nodes.len() == 1,
+            nodes => nodes.is_none_or(|count| count.as_integer() == Some(1)),
+        };
+        let name = file.remove("architecture").as_ref().map(label);
+        let name = name.as_deref().unwrap_or(if is_single { "centralized" } else { "ownership" });
+        let variant = Variant::named(name).map_err(|error| {
+            format!("{error}; use one of: {}", Variant::all().map(Variant::name).collect::<Vec<_>>().join(", "))
+        })?;
+        let election_timeout_ms = take_millis(file, "election_timeout", &ELECTION_TIMEOUT_MS)?;
+        if election_timeout_ms.is_some_and(|ms| !ms.is_multiple_of(TICK_MS)) {
+            return Err(format!("`election_timeout` must be a multiple of {TICK_MS}ms"));
+        }
+        Ok(Settings {
+            variant,
+            replicas: take_number(file, "replicas", &(1..=32))?.filter(|_| has_key(variant, "replicas")),
+            shards: take_number(file, "shards", &(1..=SHARDS_MAX.into()))?.filter(|_| has_key(variant, "shards")),
+            delay_ms: take_millis(file, "delay", &(0..=10_000))?,
+            loss_percent: take_number(file, "loss", &(0..=100))?.unwrap_or(0),
+            election_timeout_ms: election_timeout_ms.filter(|_| has_key(variant, "election_timeout")),
+        })
+    }
+
+    pub(super) fn set_shape(&self, architecture: &mut Architecture) {
+        if let Architecture::Ownership { shards, replicas } = architecture {
+            (*shards, *replicas) = (self.shards.unwrap_or(*shards), self.replicas.unwrap_or(*replicas));
+        }
+    }
+
+    /// Applies all but the architecture and the delay, on which the layout of `experiment` is based.
+    pub(super) fn apply(&self, experiment: &mut Experiment) {
+        experiment.environment.election_ticks = self.election_timeout_ms.map(|ms| (ms / TICK_MS) as usize);
+        let (scenario, percent) = (&mut experiment.scenario, self.loss_percent);
+        self.set_shape(&mut scenario.architecture);
+        if percent == 0 || !scenario.nodes_have_links() {
+            return;
+        }
+        let nodes: Vec<NodeId> = scenario.topology.nodes.iter().map(|spec| spec.node).collect();
+        for &from in &nodes {
+            for &to in nodes.iter().filter(|to| **to != from) {
+                scenario.fault(READY_MS, scenario.phases.safety_ms, FaultKind::PacketLoss { from, to, percent });
+            }
+        }
+    }
+}
+
+/// Whether `key` affects the architecture.
+pub(super) fn has_key(variant: Variant, key: &str) -> bool {
+    let kind = variant.architecture().kind;
+    match key {
+        "replicas" | "election_timeout" => matches!(kind, Architecture::Ownership { .. }),
+        // `single-log` has one shard by definition.
+        "shards" => matches!(kind, Architecture::Ownership { shards: 2.., .. }),
+        "loss" => kind != Architecture::Centralized,
+        _ => true,
+    }
+}
+
+fn take_number<T: TryFrom<i64>>(
+    file: &mut Table,
+    key: &str,
+    range: &RangeInclusive<i64>,
+) -> Result<Option<T>, String> {
+    let Some(value) = file.remove(key) else { return Ok(None) };
+    let number = value.as_integer().filter(|number| range.contains(number));
+    let error = || format!("`{key}` must be a whole number from {} to {}", range.start(), range.end());
+    number.and_then(|number| T::try_from(number).ok()).map(Some).ok_or_else(error)
+}
+
+fn take_millis(file: &mut Table, key: &str, range: &RangeInclusive<u64>) -> Result<Option<u64>, String> {
+    let Some(value) = file.remove(key) else { return Ok(None) };
+    let ms = value.as_str().and_then(|text| u64::try_from(parse_exact(text, MILLISECOND).ok()?).ok());
+    ms.filter(|ms| range.contains(ms)).map(Some).ok_or_else(|| {
+        format!("`{key}` must be whole milliseconds with a unit, from {}ms to {}ms", range.start(), range.end())
+    })
+}

@@ -1,0 +1,77 @@
+//! Summarizes a sweep as a table of means with confidence intervals.
+
+use super::metrics::{self, MAIN};
+use super::results::{Results, Source};
+use crate::study::experiment::page::format_value;
+use crate::study::experiment::{Estimate, Metric};
+use quorate_common::table::{Column, Table};
+
+impl Results {
+    /// A row for each point. With real runs, a row for each point and metric, with both sources side by side.
+    /// Without `chosen` metrics, it shows the main ones that were measured.
+    pub(crate) fn table(&self, chosen: &[Metric]) -> Table {
+        let is_measured = |metric: &&Metric| self.runs.iter().any(|run| run.metrics.contains_key(*metric));
+        let main: Vec<Metric> = MAIN.iter().filter(is_measured).copied().collect();
+        let (shown, estimates) = (if chosen.is_empty() { &main[..] } else { chosen }, self.estimates());
+        let mut keys = self.axes.clone();
+        if !keys.iter().any(|key| key == "architecture") {
+            keys.insert(0, "architecture".to_owned());
+        }
+        let has_real_runs = self.has_real_runs();
+        let headings: Vec<String> = match has_real_runs {
+            true => ["metric", "simulated", "real", "error", "runs"].map(str::to_owned).to_vec(),
+            false => shown.iter().copied().map(metrics::name).chain(["runs".to_owned()]).collect(),
+        };
+        let mut rows = vec![[keys.clone(), headings].concat()];
+        for point in 0..self.points.len() {
+            let values = keys.iter().map(|key| self.value(point, key).to_owned());
+            let runs = |source| estimates.get(&(point, source)).map_or(0, |(runs, _)| *runs);
+            let estimate = |source, metric: Metric| estimates.get(&(point, source))?.1.get(&metric).copied();
+            let cell = |source, metric: Metric| format_value(estimate(source, metric), "", metric.ceiling());
+            if !has_real_runs {
+                let cells = shown.iter().map(|metric| cell(Source::Simulated, *metric));
+                rows.push(values.chain(cells).chain([runs(Source::Simulated).to_string()]).collect());
+                continue;
+            }
+            for &metric in shown {
+                let cells = [
+                    metrics::name(metric),
+                    cell(Source::Simulated, metric),
+                    cell(Source::Real, metric),
+                    relative_error(estimate(Source::Simulated, metric), estimate(Source::Real, metric)),
+                    format!("{}, {}", runs(Source::Simulated), runs(Source::Real)),
+                ];
+                rows.push(values.clone().chain(cells).collect());
+            }
+        }
+        let mut columns = vec![Column::LEFT; keys.len() + usize::from(has_real_runs)];
+        columns.push(Column::RIGHT);
+        Table::new(&columns, rows)
+    }
+
+    /// The lines below the table.
+    pub(crate) fn legend(&self) -> String {
+        let mut text = "Means over seeds; ± and ranges are 95 % confidence intervals. Latencies cover only the \
+                        messages that arrived.\n"
+            .to_owned();
+        if self.has_real_runs() {
+            text += "The error is that of the simulated mean, relative to the real one.\n";
+        }
+        if let Some(first) = self.runs.iter().find_map(|run| run.error.as_ref()) {
+            text += &format!("{} of {} runs failed, and are left out. The first: {first}\n", self.failures(), self.runs.len());
+        }
+        text
+    }
+
+    fn has_real_runs(&self) -> bool {
+        self.runs.iter().any(|run| run.source == Source::Real)
+    }
+}
+
+fn relative_error(simulated: Option<Estimate>, real: Option<Estimate>) -> String {
+    match simulated.zip(real).map(|(simulated, real)| (simulated.mean, real.mean)) {
+        Some((simulated, real)) if simulated == real => "0 %".to_owned(),
+        Some((simulated, real)) if real > 0.0 => format!("{:+.0} %", (simulated / real - 1.0) * 100.0),
+        _ => "-".to_owned(),
+    }
+}
