@@ -116,7 +116,7 @@ impl Layout {
     }
 }
 
-/// The input of one measured run. Each publisher publishes to a single topic.
+/// The input of one measured run.
 pub(crate) struct Experiment {
     pub(crate) scenario: Scenario,
     pub(crate) environment: Environment,
@@ -154,6 +154,17 @@ impl Experiment {
             experiment.delay_links(layout);
         }
         experiment
+    }
+
+    /// Measures a finished `scenario`, whose clients start after [`READY_MS`]. Each node is a site, and each
+    /// client is at the site of its first node.
+    pub(crate) fn of_scenario(scenario: Scenario, costs: Costs) -> Self {
+        let (end_ms, nodes) = (scenario.phases.safety_ms, &scenario.topology.nodes);
+        let mut experiment = Experiment::new(&Layout::new(Variant(0), 1, 0, costs), scenario.seed, end_ms, 0);
+        let site = |client: &ClientSpec| nodes.iter().position(|it| it.node == client.nodes[0]).unwrap_or(0);
+        experiment.environment.wan.node_sites = (0..nodes.len()).collect();
+        experiment.environment.wan.client_sites = scenario.clients.iter().map(site).collect();
+        Experiment { scenario, ..experiment }
     }
 
     /// Adds a client at `site`.

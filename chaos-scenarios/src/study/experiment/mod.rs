@@ -8,6 +8,8 @@ mod layout;
 mod metric;
 mod observation;
 pub(crate) mod page;
+mod placement;
+pub(crate) mod plot;
 mod table;
 mod tally;
 

@@ -20,6 +20,8 @@ pub(crate) struct Message {
     /// The time of the acknowledgement or, with QoS 0, of the transmission.
     pub(crate) accepted: Option<Instant>,
     pub(crate) qos: Qos,
+    /// The index in its publisher's `topics`, once the message is sent.
+    pub(super) topic: Option<usize>,
     pub(crate) arrivals: Vec<Arrival>,
 }
 
@@ -36,7 +38,7 @@ pub(crate) struct Arrival {
 /// The history of one client.
 #[derive(Default)]
 pub(crate) struct ClientLog {
-    pub(super) topic: Option<TopicName>,
+    pub(super) topics: Vec<TopicName>,
     /// The client's messages, indexed by their sequence number.
     pub(crate) messages: Vec<Message>,
     pub(super) filters: BTreeMap<String, (TopicFilter, Qos)>,
@@ -66,6 +68,14 @@ pub(crate) struct Observation {
 }
 
 impl ClientLog {
+    /// The index of `topic` in `topics`, to which it is added if necessary. `None` if it is invalid.
+    fn topic_index(&mut self, topic: &str) -> Option<usize> {
+        self.topics.iter().position(|known| known.as_str() == topic).or_else(|| {
+            self.topics.push(TopicName::parse(topic.into()).ok()?);
+            Some(self.topics.len() - 1)
+        })
+    }
+
     /// Whether one connection lasted from `from` to `until`.
     pub(super) fn was_connected(&self, from: Instant, until: Instant) -> bool {
         self.connections.iter().any(|(opened, closed)| *opened < from && until < *closed)
@@ -114,13 +124,15 @@ impl Experiment {
 
 impl Observation {
     fn on_reading(&mut self, Reading { client, number, at, qos, is_online }: Reading) {
-        if number.is_none() {
+        let Some(number) = number else {
             self.overflowed[usize::from(qos != Qos::AtMostOnce)] += u64::from(is_online);
             return;
-        }
-        let message =
-            Message { produced: is_online.then_some(at), accepted: None, qos, arrivals: Vec::new() };
-        self.clients[client.index()].messages.push(message);
+        };
+        let message = |produced| Message { produced, accepted: None, qos, topic: None, arrivals: Vec::new() };
+        let messages = &mut self.clients[client.index()].messages;
+        // A will takes a sequence number, but is no reading.
+        messages.resize_with(number as usize, || message(None));
+        messages.push(message(is_online.then_some(at)));
     }
 
     fn on_record(&mut self, at: Instant, what: &What, end: Instant) {
@@ -152,10 +164,9 @@ impl Observation {
         match packet {
             Packet::Publish(publish) => {
                 let Some(tag) = publish.tag() else { return };
-                log.topic.get_or_insert_with(|| {
-                    TopicName::parse(publish.topic.clone()).expect("the topic was checked")
-                });
-                let message = self.message(tag);
+                let Some(topic) = log.topic_index(&publish.topic) else { return };
+                let Some(message) = self.message(tag) else { return };
+                message.topic = Some(topic);
                 message.produced.get_or_insert(at);
                 if publish.qos == Qos::AtMostOnce {
                     message.accepted = Some(at);
@@ -179,16 +190,14 @@ impl Observation {
             Packet::Publish(publish) => {
                 let Some(tag) = publish.tag() else { return };
                 let is_qos2_resend = publish.dup && publish.qos == Qos::ExactlyOnce;
-                self.message(tag).arrivals.push(Arrival {
-                    client,
-                    at,
-                    is_retained: publish.retain,
-                    is_qos2_resend,
-                });
+                let Some(message) = self.message(tag) else { return };
+                message.arrivals.push(Arrival { client, at, is_retained: publish.retain, is_qos2_resend });
             }
             Packet::PubAck(ack) | Packet::PubRec(ack) if ack.reason < 0x80 => {
-                if let Some(tag) = self.unacknowledged.remove(&(client, ack.id)) {
-                    self.message(tag).accepted.get_or_insert(at);
+                if let Some(tag) = self.unacknowledged.remove(&(client, ack.id))
+                    && let Some(message) = self.message(tag)
+                {
+                    message.accepted.get_or_insert(at);
                 }
             }
             Packet::ConnAck(connack) if connack.reason == 0 => {
@@ -202,8 +211,9 @@ impl Observation {
         }
     }
 
-    fn message(&mut self, tag: Tag) -> &mut Message {
-        &mut self.clients[tag.publisher.index()].messages[tag.number as usize]
+    /// May be `None` for a message that is no reading, such as a will or an operator's publish.
+    fn message(&mut self, tag: Tag) -> Option<&mut Message> {
+        self.clients.get_mut(tag.publisher.index())?.messages.get_mut(tag.number as usize)
     }
 }
 

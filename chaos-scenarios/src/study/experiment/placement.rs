@@ -41,7 +41,7 @@ impl Experiment {
         }
         for fault in &mut scenario.faults {
             if let FaultKind::Admin { command, .. } = &mut fault.kind
-                && let AdminCommand::Publish { topic, .. } | AdminCommand::DeleteRetained { topic } = command
+                && let AdminCommand::Publish { topic, .. } | AdminCommand::DeleteRetained(topic) = command
             {
                 rename(topic);
             }
@@ -62,7 +62,8 @@ fn salted(topic: &str, seed: u64) -> String {
 mod tests {
     #[test]
     fn wildcards_and_reserved_levels_keep_their_meaning() {
-        let salted = ["a", "a/+/b", "/a", "+/a", "#", "$SYS/a", "$share/g/a/#"].map(|it| super::salted(it, 7));
+        let salted =
+            ["a", "a/+/b", "/a", "+/a", "#", "$SYS/a", "$share/g/a/#"].map(|it| super::salted(it, 7));
         assert_eq!(salted, ["a-7", "a-7/+/b", "-7/a", "+/a", "#", "$SYS/a", "$share/g/a-7/#"]);
     }
 }

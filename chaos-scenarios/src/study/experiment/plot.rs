@@ -141,7 +141,8 @@ impl Plot {
     }
 
     fn x_axis(&self, scale: Scale) -> Axis {
-        let mut ticks: Vec<_> = self.ticks.iter().map(|(x, label)| (scale.apply(*x), label.clone())).collect();
+        let mut ticks: Vec<_> =
+            self.ticks.iter().map(|(x, label)| (scale.apply(*x), label.clone())).collect();
         ticks.sort_by(|one, other| one.0.total_cmp(&other.0));
         let [min, max] = [ticks.first(), ticks.last()].map(|tick| tick.map_or(0.0, |tick| tick.0));
         let margin = if self.x_scale.is_some() && min < max { (max - min) / 10.0 } else { 0.5 };
@@ -150,7 +151,8 @@ impl Plot {
     }
 
     fn y_axis(&self, panel: &Panel) -> Axis {
-        let curves = self.panels.iter().filter(|other| other.metric == panel.metric).flat_map(|it| &it.curves);
+        let curves =
+            self.panels.iter().filter(|other| other.metric == panel.metric).flat_map(|it| &it.curves);
         let levels = curves.flat_map(|(_, points)| points).flat_map(|point| panel.levels(point.1));
         let levels = levels.filter(|level| level.is_finite());
         match panel.scale {
@@ -183,7 +185,8 @@ impl Plot {
         }
         for (index, (curve, points)) in panel.curves.iter().enumerate() {
             let offset = (index as f64 - (panel.curves.len() - 1) as f64 / 2.0) * DODGE;
-            let place = |point: &(f64, Estimate)| (x(x_scale.apply(point.0)) + offset, panel.levels(point.1).map(y));
+            let place =
+                |point: &(f64, Estimate)| (x(x_scale.apply(point.0)) + offset, panel.levels(point.1).map(y));
             if self.x_scale.is_some() {
                 let means: Vec<_> = points.iter().map(place).map(|(x, [_, mean, _])| (x, mean)).collect();
                 svg.polyline(&means, &curve.style());

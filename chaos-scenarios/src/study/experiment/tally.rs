@@ -83,8 +83,8 @@ impl Tally {
         let tally = Tally { acknowledged, qos0, busiest_cpu_percent, ..Tally::default() };
         let mut counter = Counter { experiment, clients: &observation.clients, tally };
         for (publisher, log) in observation.clients.iter().enumerate() {
-            let mut matching = Vec::new();
-            if let Some(topic) = &log.topic {
+            let mut matching = vec![Vec::new(); log.topics.len()];
+            for (topic, matching) in log.topics.iter().zip(&mut matching) {
                 index.for_each_match(topic, |filter, ()| matching.push(&groups[filter]));
             }
             counter.count_publisher(publisher, &matching);
@@ -137,17 +137,19 @@ impl Tally {
 }
 
 impl Counter<'_> {
-    fn count_publisher(&mut self, publisher: usize, groups: &[&Group]) {
+    /// `groups` has the subscribers of each of the publisher's topics.
+    fn count_publisher(&mut self, publisher: usize, groups: &[Vec<&Group>]) {
         let log = &self.clients[publisher];
-        // For each subscriber, the earliest arrival of a later message.
-        let mut later: BTreeMap<ClientNo, Instant> = BTreeMap::new();
+        // For each subscriber and topic, the earliest arrival of a later message.
+        let mut later: BTreeMap<(ClientNo, usize), Instant> = BTreeMap::new();
         for message in log.messages.iter().rev() {
             let Some(produced) = message.produced else { continue };
             self.tally.accepted += u64::from(message.accepted.is_some());
             let losses = self.tally.losses(message.qos);
             losses.readings += 1;
             losses.unaccepted += u64::from(message.accepted.is_none() && message.arrivals.is_empty());
-            let Some(topic) = &log.topic else { continue };
+            let Some(topic_index) = message.topic else { continue };
+            let topic = &log.topics[topic_index];
             for copies in by_client(message) {
                 self.tally.delivered += 1;
                 let Arrival { client, at, is_retained, .. } = copies[0];
@@ -162,12 +164,12 @@ impl Counter<'_> {
                     self.tally.duplicated +=
                         (surplus + 1).saturating_sub(self.copies_allowed(client, topic)) as u64;
                 }
-                let earliest = later.entry(client).or_insert(at);
+                let earliest = later.entry((client, topic_index)).or_insert(at);
                 self.tally.reordered += u64::from(*earliest < at);
                 *earliest = at.min(*earliest);
                 self.record_latency(publisher, produced, copies[0]);
             }
-            for group in groups {
+            for group in &groups[topic_index] {
                 self.count_group(group, topic, message, produced);
             }
         }
