@@ -18,14 +18,14 @@ pub use comparison::{Comparison, Request};
 pub use file::SiteModel;
 pub use file::{Clients, Deployment, Session};
 pub use plot::plot;
+pub(crate) use plot::plotted_sizes;
 
 use crate::study::experiment::{
-    Estimated, Experiment, Layout, Metric, Percentiles, READY_MS, Sample, Tally, Variant, calibrated_costs,
-    percent, round, run_seeds,
+    ClientProfile, Costs, Estimated, Experiment, Layout, Metric, Observation, Percentiles, READY_MS, Sample,
+    Tally, Variant, calibrated_costs, percent, round, run_seeds,
 };
 use chaos_checkers::architectures::{self, Architecture};
 use serde::{Deserialize, Serialize};
-use sim::measure::Operations;
 
 /// The results of a deployment on one architecture.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -94,20 +94,27 @@ pub fn compare(
 pub(crate) struct Case<'a> {
     deployment: &'a Deployment,
     name: &'static str,
-    layout: Layout,
+    pub(crate) layout: Layout,
+    profiles: &'a [ClientProfile],
 }
 
 impl<'a> Case<'a> {
-    pub(crate) fn new(deployment: &'a Deployment, variant: Variant, costs_us: Operations) -> Self {
+    pub(crate) fn new(deployment: &'a Deployment, variant: Variant, costs_us: Costs) -> Self {
         Case {
             deployment,
             name: variant.name(),
             layout: Layout::new(variant, deployment.nodes, deployment.apart_ms, costs_us),
+            profiles: &[],
         }
     }
 
+    /// Like [`Case::new`], with the client profiles of the file in place of the default one.
+    pub(crate) fn of_model(model: &'a SiteModel, variant: Variant, costs_us: Costs) -> Self {
+        Case { profiles: &model.profiles, ..Case::new(&model.deployment, variant, costs_us) }
+    }
+
     pub(crate) fn experiment(&self, seed: u64) -> Experiment {
-        scenario::build(self.deployment, &self.layout, seed)
+        scenario::build(self.deployment, self.profiles, &self.layout, seed, 0)
     }
 }
 
@@ -149,8 +156,22 @@ pub(crate) fn simulate(
 }
 
 fn measure(experiment: &Experiment) -> Result<(Figures, Sample), String> {
-    let observation = experiment.run()?;
-    let tally = Tally::of(experiment, &observation);
+    Ok(evaluate(experiment, &experiment.run()?))
+}
+
+/// The metrics of a simulated or real run of a sweep.
+pub(crate) fn sample(experiment: &Experiment, observation: &Observation) -> Sample {
+    let (figures, mut sample) = evaluate(experiment, observation);
+    let seconds = (experiment.end_ms - READY_MS).max(1) as f64 / 1_000.0;
+    sample.insert(Metric::DeliveredPerS, figures.delivered as f64 / seconds);
+    if observation.reconnect_ms.is_empty() {
+        sample.remove(&Metric::ReconnectMs);
+    }
+    sample
+}
+
+fn evaluate(experiment: &Experiment, observation: &Observation) -> (Figures, Sample) {
+    let tally = Tally::of(experiment, observation);
     let figures = Figures {
         published: tally.accepted,
         delivered: tally.delivered,
@@ -170,7 +191,7 @@ fn measure(experiment: &Experiment) -> Result<(Figures, Sample), String> {
             .chain(figures.load_metrics())
             .chain(observation.delays(experiment).into_iter().flatten()),
     );
-    Ok((figures, sample))
+    (figures, sample)
 }
 
 impl Row {

@@ -3,9 +3,8 @@
 
 use super::verdict::{Candidate, Effort, verdict};
 use super::{Case, Row, SiteModel, memory, simulate};
-use crate::study::experiment::{Estimated, FaultClass, Variant, calibrated_costs, json_lines};
+use crate::study::experiment::{Costs, Estimated, FaultClass, Variant, calibrated_costs, json_lines};
 use serde::{Deserialize, Serialize};
-use sim::measure::Operations;
 
 /// The default number of seeds, for deployments whose runs need at most `SMALL_RUN_BYTES`. Others get one.
 const DEFAULT_SEEDS: u64 = 5;
@@ -23,7 +22,7 @@ pub struct Request {
     /// The number of runs of each variant. The default depends on the size of the deployments.
     pub seeds: Option<u64>,
     /// Replaces the calibrated CPU costs.
-    pub costs_us: Option<Operations>,
+    pub costs_us: Option<Costs>,
     /// The maximum number of threads.
     pub jobs: usize,
 }
@@ -36,11 +35,14 @@ pub struct Comparison(pub(super) Vec<Entry>);
 pub(super) struct Entry {
     #[serde(flatten)]
     pub(super) estimated: Estimated<Row>,
-    /// The number of machines. Result files of released versions lack this field and the next.
+    /// The number of machines. Result files of released versions lack this field and the next two.
     #[serde(default)]
     pub(super) nodes: Option<u32>,
     #[serde(default)]
     pub(super) trouble: Option<FaultClass>,
+    /// The one-way latency between sites.
+    #[serde(default)]
+    pub(super) apart_ms: Option<u64>,
     /// The recommended architecture and size. Present only in the first row of each deployment.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) verdict: Option<String>,
@@ -57,7 +59,7 @@ impl Request {
     pub fn run(&self, progress: &mut dyn FnMut(u64, u64)) -> Result<Comparison, String> {
         let costs_us = self.costs_us.unwrap_or_else(calibrated_costs);
         let (mut cases, mut first_rows) = (Vec::new(), Vec::new());
-        for SiteModel { deployment, .. } in &self.deployments {
+        for model @ SiteModel { deployment, .. } in &self.deployments {
             if self.variants.contains(&Variant::BRIDGED) && !deployment.can_be_bridged() {
                 return Err(format!(
                     "{}: `bridged` needs 2 to 33 sites; change nodes",
@@ -74,7 +76,7 @@ impl Request {
                     .iter()
                     .copied()
                     .chain(defaults)
-                    .map(|variant| Case::new(deployment, variant, costs_us)),
+                    .map(|variant| Case::of_model(model, variant, costs_us)),
             );
         }
         let is_small =
@@ -91,6 +93,7 @@ impl Request {
             estimated,
             nodes: Some(case.layout.nodes()),
             trouble: case.deployment.trouble,
+            apart_ms: Some(case.deployment.apart_ms),
             verdict: None,
             candidates: Vec::new(),
         };

@@ -3,7 +3,7 @@
 use super::targets::Targets;
 use super::topics::Topic;
 use crate::input_file;
-use crate::study::experiment::FaultClass;
+use crate::study::experiment::{ClientProfile, FaultClass};
 use broker_core::{TopicFilter, TopicName};
 use serde::Deserialize;
 use std::collections::BTreeSet;
@@ -43,6 +43,8 @@ pub struct Deployment {
 pub struct SiteModel {
     pub(crate) deployment: Deployment,
     pub(crate) targets: Targets,
+    /// The client library of each group.
+    pub(crate) profiles: Vec<ClientProfile>,
 }
 
 /// The top-level keys of the file.
@@ -58,53 +60,106 @@ struct File {
     seconds: u64,
     #[serde(default)]
     trouble: Option<FaultClass>,
-    clients: Vec<Clients>,
+    clients: Vec<Group>,
+    #[serde(default)]
+    profile: ClientProfile,
     #[serde(default)]
     targets: Targets,
 }
 
 impl From<File> for Deployment {
     fn from(File { name, about, nodes, apart_ms, seconds, trouble, clients, .. }: File) -> Self {
+        let clients = clients.into_iter().map(Clients::from).collect();
         Deployment { name, about, nodes, apart_ms, seconds, trouble, clients }
     }
 }
 
 /// A group of clients with the same behaviour.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(from = "Group")]
 pub struct Clients {
     /// The group's name, in one word.
     pub name: String,
     /// How many there are.
     pub count: u64,
     /// The topic that each client publishes to.
-    #[serde(default)]
     pub publish: Option<String>,
     /// The pause between two messages of a client, on average, in seconds.
-    #[serde(default)]
     pub every_s: f64,
     /// The payload size, in bytes.
-    #[serde(default = "default_bytes")]
     pub bytes: u32,
     /// Whether messages are retained.
-    #[serde(default)]
     pub retain: bool,
     /// The filters that each client subscribes to.
-    #[serde(default)]
     pub subscribe: Vec<String>,
     /// The quality of service of all publishes and subscriptions.
-    #[serde(default = "default_qos")]
     pub qos: u8,
     /// Whether their sessions outlive a connection.
-    #[serde(default)]
     pub session: Session,
     /// The keep alive, in seconds.
-    #[serde(default = "default_keep_alive_s")]
     pub keep_alive_s: u16,
     /// The percentage of connected clients over time, interpolated linearly between these points. If empty,
     /// all clients are connected.
-    #[serde(default)]
     pub connected: Vec<(f64, f64)>,
+}
+
+/// The keys of a `[[clients]]` table.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Group {
+    name: String,
+    count: u64,
+    #[serde(default)]
+    publish: Option<String>,
+    #[serde(default)]
+    every_s: f64,
+    #[serde(default = "default_bytes")]
+    bytes: u32,
+    #[serde(default)]
+    retain: bool,
+    #[serde(default)]
+    subscribe: Vec<String>,
+    #[serde(default = "default_qos")]
+    qos: u8,
+    #[serde(default)]
+    session: Session,
+    #[serde(default = "default_keep_alive_s")]
+    keep_alive_s: u16,
+    #[serde(default)]
+    connected: Vec<(f64, f64)>,
+    profile: Option<ClientProfile>,
+}
+
+impl From<Group> for Clients {
+    fn from(group: Group) -> Self {
+        let Group {
+            name,
+            count,
+            publish,
+            every_s,
+            bytes,
+            retain,
+            subscribe,
+            qos,
+            session,
+            keep_alive_s,
+            connected,
+            ..
+        } = group;
+        Clients {
+            name,
+            count,
+            publish,
+            every_s,
+            bytes,
+            retain,
+            subscribe,
+            qos,
+            session,
+            keep_alive_s,
+            connected,
+        }
+    }
 }
 
 /// Whether a session outlives a connection.
@@ -161,11 +216,21 @@ impl SiteModel {
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         // Skip a byte order mark.
         let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-        let file: File = toml::from_str(text).map_err(|error| error.to_string())?;
+        SiteModel::checked(toml::from_str(text).map_err(|error| error.to_string())?)
+    }
+
+    pub(crate) fn from_table(table: toml::Table) -> Result<Self, String> {
+        SiteModel::checked(
+            File::deserialize(table).map_err(|error| error.to_string().trim_end().replace('\n', " "))?,
+        )
+    }
+
+    fn checked(file: File) -> Result<Self, String> {
+        let profiles = file.clients.iter().map(|group| group.profile.unwrap_or(file.profile)).collect();
         let (targets, deployment) = (file.targets.clone(), Deployment::from(file));
         deployment.check()?;
         targets.check(deployment.nodes).map_err(|why| format!("in [targets], {why}"))?;
-        Ok(SiteModel { deployment, targets })
+        Ok(SiteModel { deployment, targets, profiles })
     }
 
     /// See [`Deployment::with_clients`].
@@ -173,7 +238,7 @@ impl SiteModel {
     /// # Errors
     /// If the result exceeds the limits.
     pub fn with_clients(&self, clients: u64) -> Result<Self, String> {
-        Ok(SiteModel { deployment: self.deployment.with_clients(clients)?, targets: self.targets.clone() })
+        Ok(SiteModel { deployment: self.deployment.with_clients(clients)?, ..self.clone() })
     }
 }
 
@@ -225,7 +290,7 @@ impl Deployment {
     }
 
     /// Whether a cluster at each site is an option that can be simulated.
-    pub(super) fn can_be_bridged(&self) -> bool {
+    pub(crate) fn can_be_bridged(&self) -> bool {
         (2..=NODES_MAX / 3).contains(&self.nodes)
     }
 

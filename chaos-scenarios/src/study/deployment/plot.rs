@@ -34,7 +34,9 @@ pub(crate) fn plotted_sizes<'a>(all: impl Iterator<Item = (&'a str, u64)>) -> Re
     let mut first = None;
     let sizes: BTreeSet<u64> = all.filter(|it| *first.get_or_insert(it.0) == it.0).map(|it| it.1).collect();
     if sizes.len() < 2 {
-        return Err("a plot needs one deployment with several numbers of clients: --clients 1000,10000".to_owned());
+        return Err(
+            "a plot needs one deployment with several numbers of clients: --clients 1000,10000".to_owned()
+        );
     }
     Ok(sizes)
 }
@@ -48,7 +50,8 @@ fn draw(rows: &[&Estimated<Row>]) -> Result<String, String> {
             let known = if one.runs == 0 { &totals } else { &one.estimates };
             let Some(estimate) = known.get(&metric) else { continue };
             let colour = Variant::named(&name).map_or("gray", Variant::colour);
-            let panel = panel.get_or_insert_with(|| Panel::new(String::new(), label.to_owned(), metric, scale));
+            let panel =
+                panel.get_or_insert_with(|| Panel::new(String::new(), label.to_owned(), metric, scale));
             panel.add(Curve { name, colour, is_dashed: false }, one.row.clients as f64, *estimate);
         }
         panel

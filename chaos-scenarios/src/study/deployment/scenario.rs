@@ -2,16 +2,17 @@
 
 use super::file::{Clients, Deployment};
 use super::topics::Topic;
-use crate::study::experiment::{Experiment, FaultClass, Layout, READY_MS, periodic, qos};
+use crate::study::experiment::{ClientProfile, Experiment, FaultClass, Layout, READY_MS, periodic, qos};
 use broker_core::time::Instant;
 use sim::history::{Disconnect, Subscription, Version};
-use sim::scenario::{Action, Backoff, ClientSpec, Conduct, PublishSpec, Span, Workload};
+use sim::scenario::{Action, ClientSpec, PublishSpec, Span, Workload};
+use std::collections::BTreeMap;
 
 /// The period over which the initial clients connect, in milliseconds.
 const ARRIVAL_MS: f64 = 2_000.0;
 /// The time from an unanswered ping to a connection with the third node that a client tries.
 const FAILOVER_MS: u64 = 20_000;
-/// The longest wait for a client to ping a lost node.
+/// The longest wait for a client to notice a lost node.
 const DETECTION_MAX_MS: u64 = 300_000;
 
 /// The pause of a client that publishes nothing, in milliseconds.
@@ -23,13 +24,10 @@ const GOLDEN: f64 = 0.618_033_988_749_895;
 /// it thus lacks (1 - variance) / 2 messages, with a variance of 1/12.
 const MISSING_MESSAGES: f64 = 11.0 / 24.0;
 
-pub(super) fn build(deployment: &Deployment, layout: &Layout, seed: u64) -> Experiment {
-    build_rotated(deployment, layout, seed, 0)
-}
-
-/// Like [`build`], with each client moved on by `rotation` sites.
-pub(super) fn build_rotated(
+/// Each client is moved on by `rotation` sites. A group without an entry in `profiles` has the default one.
+pub(super) fn build(
     deployment: &Deployment,
+    profiles: &[ClientProfile],
     layout: &Layout,
     seed: u64,
     rotation: u32,
@@ -38,28 +36,31 @@ pub(super) fn build_rotated(
     // Bridges use the shortest keep alive of any client, so they detect a failure as quickly.
     let keep_alives = deployment.clients.iter().map(|kind| kind.keep_alive_s).filter(|seconds| *seconds > 0);
     let mut experiment = Experiment::new(layout, seed, at(100), keep_alives.min().unwrap_or(30));
+    let names = deployment.clients.iter().map(|kind| &kind.name);
+    let profiles: BTreeMap<_, _> = names.zip(profiles.iter().copied()).collect();
+    let profile = |kind: &Clients| profiles.get(&kind.name).copied().unwrap_or_default();
     for (index, (kind, number, site)) in (rotation..).zip(deployment.each_client()) {
-        add(&mut experiment, kind, (number, site), index % layout.sites);
+        add(&mut experiment, kind, profile(kind), (number, site), index % layout.sites);
     }
     if let Some(fault) = deployment.trouble {
         experiment.inject(fault, at(40), at(60));
         let has_survivor = experiment.scenario.phases.liveness_ms > 0;
         if matches!(fault, FaultClass::NodeLost | FaultClass::TwoNodesLost) && has_survivor {
-            await_failover(&mut experiment, deployment, at(40));
+            let detection_ms = |kind: &Clients| match kind.keep_alive_s {
+                0 => DETECTION_MAX_MS,
+                seconds => DETECTION_MAX_MS.min(profile(kind).detection_ms(seconds)),
+            };
+            let detected_ms = at(40) + deployment.clients.iter().map(detection_ms).max().unwrap_or(0);
+            await_failover(&mut experiment, detected_ms + FAILOVER_MS);
         }
     }
+    experiment.vary_placement();
     experiment
 }
 
-/// Extends the safety phase until each client can have left a node that was lost at `lost_ms`. The end of
+/// Extends the safety phase to `until_ms`, by when each client can have left a lost node. The end of
 /// that phase resets all dead connections, which would hide the delay of a long keep-alive.
-fn await_failover(experiment: &mut Experiment, deployment: &Deployment, lost_ms: u64) {
-    // A client pings after three quarters of its keep-alive.
-    let ping_ms = |kind: &Clients| match kind.keep_alive_s {
-        0 => DETECTION_MAX_MS,
-        seconds => DETECTION_MAX_MS.min(u64::from(seconds) * 750),
-    };
-    let until_ms = lost_ms + deployment.clients.iter().map(ping_ms).max().unwrap_or(0) + FAILOVER_MS;
+fn await_failover(experiment: &mut Experiment, until_ms: u64) {
     let scenario = &mut experiment.scenario;
     let former_end = scenario.phases.heal_at();
     scenario.phases.safety_ms = scenario.phases.safety_ms.max(until_ms);
@@ -70,7 +71,13 @@ fn await_failover(experiment: &mut Experiment, deployment: &Deployment, lost_ms:
 }
 
 /// Adds a client at `location`. Its `number` and `site` fill the placeholders of its topics.
-fn add(experiment: &mut Experiment, kind: &Clients, (number, site): (u64, u32), location: u32) {
+fn add(
+    experiment: &mut Experiment,
+    kind: &Clients,
+    profile: ClientProfile,
+    (number, site): (u64, u32),
+    location: u32,
+) {
     let (nodes, end_ms) = (experiment.assign_nodes(location), experiment.end_ms);
     let share = ((number as f64 + 0.5) * GOLDEN).fract();
     let topic = |text: &str| Topic::parse(text).expect("the file was checked").of(number, site);
@@ -83,14 +90,9 @@ fn add(experiment: &mut Experiment, kind: &Clients, (number, site): (u64, u32), 
         true => ClientSpec::durable(&client_id, Version::V5),
         false => ClientSpec::clean(&client_id, Version::V5),
     };
-    // Devices reconnect with backoff.
-    let conduct = Conduct {
-        backoff: Backoff { first_ms: 500, max_ms: 10_000 },
-        patience_ms: 5_000,
-        ..Conduct::default()
-    };
-    let spec = ClientSpec { nodes, connect_at: first, keep_alive_s: kind.keep_alive_s, conduct, ..spec };
+    let spec = ClientSpec { nodes, connect_at: first, keep_alive_s: kind.keep_alive_s, ..spec };
     let client = experiment.client(location, spec);
+    experiment.set_profile(client, profile);
     for (index, second) in changes.iter().enumerate().skip(1) {
         let leave = Action::Disconnect(Disconnect { reason: 0, session_expiry_s: None });
         let come = Action::Connect { clean_start: None, node: None };

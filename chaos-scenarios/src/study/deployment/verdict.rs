@@ -8,10 +8,9 @@ mod trial;
 pub(super) use trial::Effort;
 
 use super::file::SiteModel;
-use crate::study::experiment::{Estimates, Metric, estimates};
+use crate::study::experiment::{Costs, Estimates, Metric, estimates};
 use design::{Design, Tuning};
 use serde::{Deserialize, Serialize};
-use sim::measure::Operations;
 use trial::{Evaluator, Target, Trial};
 
 /// A design that the search has simulated.
@@ -27,7 +26,7 @@ pub(super) struct Candidate {
 }
 
 /// The text of the verdict, and the candidates in the order of the search.
-pub(super) fn verdict(model: &SiteModel, costs_us: Operations, effort: Effort) -> (String, Vec<Candidate>) {
+pub(super) fn verdict(model: &SiteModel, costs_us: Costs, effort: Effort) -> (String, Vec<Candidate>) {
     let mut trials = Vec::new();
     let text = Evaluator::new(model, effort).and_then(|evaluator| {
         search(&evaluator, costs_us, &mut trials)?;
@@ -45,7 +44,7 @@ pub(super) fn verdict(model: &SiteModel, costs_us: Operations, effort: Effort) -
 }
 
 /// Appends to `trials` until a design meets the targets, or none is left.
-fn search(evaluator: &Evaluator<'_>, costs_us: Operations, trials: &mut Vec<Trial>) -> Result<(), String> {
+fn search(evaluator: &Evaluator<'_>, costs_us: Costs, trials: &mut Vec<Trial>) -> Result<(), String> {
     let mut abandoned = Vec::new();
     for design in Design::all(evaluator.deployment, &evaluator.failures, costs_us)? {
         if abandoned.contains(&design.variant) {

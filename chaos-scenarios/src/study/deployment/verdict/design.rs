@@ -1,8 +1,7 @@
 //! The designs that a verdict can recommend: an architecture, a size, and changes to the clients.
 
 use crate::study::deployment::file::{Clients, Deployment, NODES_MAX, Session};
-use crate::study::experiment::{FaultClass, Layout, Variant};
-use sim::measure::Operations;
+use crate::study::experiment::{Costs, FaultClass, Layout, Variant};
 use sim::scenario::Architecture;
 
 /// The cluster sizes that are tried.
@@ -48,7 +47,7 @@ impl Design {
     pub(super) fn all(
         deployment: &Deployment,
         failures: &[FaultClass],
-        costs_us: Operations,
+        costs_us: Costs,
     ) -> Result<Vec<Design>, String> {
         let (down, has_cut) = (nodes_down(failures), failures.contains(&FaultClass::SiteCut));
         let has_sites = deployment.has_separate_sites() || has_cut;

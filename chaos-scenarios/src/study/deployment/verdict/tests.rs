@@ -1,5 +1,6 @@
 use super::Effort;
 use crate::study::deployment::SiteModel;
+use crate::study::experiment::Costs;
 use sim::measure::Operations;
 
 /// The recorder's index is odd and no multiple of three, so the file does not place it at the faulty node.
@@ -9,8 +10,9 @@ const LAB: &str = "about = ''\nnodes = 3\nseconds = 12\n\
 
 #[track_caller]
 fn expect(file: &str, cost_us: f64, parts: &[&str]) -> String {
-    let costs_us = Operations::from_array(Operations::default().to_array().map(|_| cost_us));
-    let model = SiteModel::parse(file).expect("the file is valid");
+    let cpu_us = Operations::from_array(Operations::default().to_array().map(|_| cost_us));
+    let costs_us = Costs { cpu_us, ..Costs::default() };
+    let model = SiteModel::parse(&format!("profile = 'generic'\n{file}")).expect("the file is valid");
     let (text, candidates) = super::verdict(&model, costs_us, Effort { first_seed: 0, seeds: 1, jobs: 1 });
     assert!(parts.iter().all(|part| text.contains(part)), "{parts:?}:\n{text}");
     let passed = candidates.iter().position(|candidate| candidate.meets_targets);

@@ -4,9 +4,10 @@ use super::design::{Design, Tuning, nodes_down};
 use crate::study::deployment::file::{Clients, Deployment, SiteModel};
 use crate::study::deployment::targets::Targets;
 use crate::study::deployment::{Figures, measure, memory, scenario};
-use crate::study::experiment::{FaultClass, Layout, Metric, READY_MS, Sample, Variant, run_seeds};
+use crate::study::experiment::{
+    ClientProfile, Costs, FaultClass, Layout, Metric, READY_MS, Sample, Variant, run_seeds,
+};
 use broker_core::ids::NodeId;
-use sim::measure::Operations;
 use sim::scenario::FaultKind;
 
 /// The load test multiplies the CPU costs by this factor, to cover the error of the model.
@@ -67,6 +68,7 @@ pub(super) struct Evaluator<'a> {
     pub(super) deployment: &'a Deployment,
     pub(super) targets: &'a Targets,
     pub(super) failures: Vec<FaultClass>,
+    profiles: &'a [ClientProfile],
     effort: Effort,
     /// The steady deliveries of one node without CPU costs.
     expected_deliveries: f64,
@@ -91,13 +93,14 @@ impl Trial {
 
 impl<'a> Evaluator<'a> {
     pub(super) fn new(
-        SiteModel { deployment, targets }: &'a SiteModel,
+        SiteModel { deployment, targets, profiles }: &'a SiteModel,
         effort: Effort,
     ) -> Result<Self, String> {
         let failures = targets.failures_with(deployment.trouble);
-        let mut evaluator = Evaluator { deployment, targets, failures, effort, expected_deliveries: 0.0 };
+        let mut evaluator =
+            Evaluator { deployment, targets, failures, profiles, effort, expected_deliveries: 0.0 };
         let variant = Variant::named("centralized")?;
-        let layout = Layout::new(variant, deployment.nodes, deployment.apart_ms, Operations::default());
+        let layout = Layout::new(variant, deployment.nodes, deployment.apart_ms, Costs::default());
         let unlimited = Design { variant, layout, tuning: Tuning::default() };
         let runs = evaluator.run_all(&unlimited, &[(Condition::Fault(FaultClass::None), 0)])?;
         evaluator.expected_deliveries = runs[0].sample[&Metric::SteadyDeliveries];
@@ -139,7 +142,7 @@ impl<'a> Evaluator<'a> {
             return Ok(true);
         }
         let mut unlimited = trial.design;
-        unlimited.layout.costs_us = Operations::default();
+        unlimited.layout.costs_us = Costs::default();
         let runs = self.run_all(&unlimited, &[(trial.last().condition, trial.last().offset)])?;
         Ok(self.check(&unlimited, &runs[0]).map(|miss| miss.target) != target)
     }
@@ -168,14 +171,14 @@ impl<'a> Evaluator<'a> {
             Condition::LoadTest => (FaultClass::None, nodes_down(&self.failures), HEADROOM),
         };
         deployment.trouble = Some(fault);
-        layout.costs_us = Operations::from_array(layout.costs_us.to_array().map(|cost| cost * cost_factor));
+        layout.costs_us = layout.costs_us.scaled(cost_factor);
         // A design must not pass because the fault spared its subscriber. So the first seed puts a subscriber
         // at the faulty site, and each further seed moves all clients on by one site.
         let sites = u64::from(layout.sites);
         let faulty_site = if fault == FaultClass::SiteCut { sites - 1 } else { 0 };
         let rotation = (faulty_site + offset + sites - self.first_subscriber() % sites) % sites;
         let seed = self.effort.first_seed.wrapping_add(offset);
-        let mut experiment = scenario::build_rotated(&deployment, &layout, seed, rotation as u32);
+        let mut experiment = scenario::build(&deployment, self.profiles, &layout, seed, rotation as u32);
         let scenario = &mut experiment.scenario;
         for node in (1..=down).map(NodeId) {
             scenario.fault(READY_MS - 3_000, scenario.phases.safety_ms, FaultKind::Kill { node });
