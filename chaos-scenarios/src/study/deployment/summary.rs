@@ -66,6 +66,14 @@ impl Summary {
         for candidate in &first.candidates {
             let value = |metric| candidate.estimates.get(&metric).copied();
             rows.push(row(&candidate.design, Some(candidate.nodes), &value, &candidate.outcome));
+            for (run, known) in &candidate.quoted_runs {
+                rows.push(row(
+                    &candidate.design,
+                    Some(candidate.nodes),
+                    &|metric| known.get(&metric).copied(),
+                    run,
+                ));
+            }
         }
         let mut legend = match first.estimated.runs {
             0 => "As described: one seed. In this older file, lost includes QoS 0.".to_owned(),
@@ -77,6 +85,7 @@ impl Summary {
         if !first.candidates.is_empty() {
             legend += "\nThe other rows are the verdict's candidates: the run that missed a target, or \
                        the worst of all runs.\n\
+                       Their faults hit a subscriber's node, so they can be worse than as described.\n\
                        In their names, \"kept\" means durable sessions, and a time is a shorter keep-alive.";
         }
         Summary { heading: first.estimated.row.case(), rows, legend, verdict: first.verdict.clone() }

@@ -228,7 +228,10 @@ fn result_files_are_compatible_with_the_released_rows() {
     assert_eq!((new.verdicts().len(), old.verdicts().len(), old.tables().len()), (1, 0, 8));
     // Nothing has QoS 0, and the older format has no node count.
     let table = new.markdown();
-    assert_eq!(table.matches("| centralized | 1 | 0 | 0 | - | 0 |").count(), 2, "{table}");
+    assert_eq!(table.matches("| centralized | 1 | 0 | 0 | - | 0 |").count(), 4, "{table}");
+    let fault_free = table.lines().find(|line| line.ends_with("| no fault |")).expect("it has a row");
+    let median = fault_free.split(" | ").nth(6).expect("the row has a median");
+    assert!(table.contains(&format!("a median latency of {median} ms")), "{table}");
     assert!(table.contains("means of 5 seeds") && table.contains("| meets all |"), "{table}");
     assert!(old.markdown().contains("| centralized | - | - | 0 | - |"), "{}", old.markdown());
     assert!(!new.html("").contains("take to reconnect"), "no client reconnected");

@@ -23,6 +23,9 @@ pub(super) struct Candidate {
     pub(super) outcome: String,
     /// The figures of the run that missed a target, or else the worst of all runs. They have no margin.
     pub(super) estimates: Estimates,
+    /// Further runs whose figures the verdict quotes, each with its description.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) quoted_runs: Vec<(String, Estimates)>,
 }
 
 /// The text of the verdict, and the candidates in the order of the search.
@@ -38,6 +41,7 @@ pub(super) fn verdict(model: &SiteModel, costs_us: Costs, effort: Effort) -> (St
         meets_targets: trial.miss.is_none(),
         outcome: text::outcome(trial),
         estimates: estimates(&[trial.figures()]),
+        quoted_runs: text::quoted_runs(trial),
     };
     // A large candidate may not fit in memory. The results up to there remain valid.
     (text.unwrap_or_else(|error| format!("No verdict: {error}.")), trials.iter().map(candidate).collect())

@@ -4,7 +4,8 @@ use super::design::{Design, nodes_down};
 use super::trial::{Condition, Evaluator, HEADROOM, Miss, Target, Trial};
 use crate::study::deployment::file::{Clients, Deployment};
 use crate::study::deployment::targets::Targets;
-use crate::study::experiment::{FaultClass, Metric, significant};
+use crate::study::experiment::page::format_value;
+use crate::study::experiment::{Estimate, Estimates, FaultClass, Metric, estimates, significant};
 use quorate_common::noun::counted;
 
 /// The verdict on `trials`, of which only the last can have met the targets.
@@ -31,7 +32,7 @@ pub(super) fn outcome(trial: &Trial) -> String {
     let Some(Miss { target, value }) = trial.miss else { return "meets all".to_owned() };
     let missed = match target {
         Target::Loss => "misses loss_percent",
-        Target::Throughput => "falls behind",
+        Target::Throughput => &format!("falls behind ({} %)", figure(value)),
         Target::SharedSubscriptions => "splits $share",
         Target::Qos0Loss => "misses qos0_loss_percent",
         Target::Delay => "misses delay_s",
@@ -43,6 +44,22 @@ pub(super) fn outcome(trial: &Trial) -> String {
         Condition::LoadTest => "load test",
     };
     format!("{condition}: {missed}")
+}
+
+/// The runs of the chosen design that the verdict quotes in addition to its worst figures.
+pub(super) fn quoted_runs(trial: &Trial) -> Vec<(String, Estimates)> {
+    let runs = trial.runs.iter().filter(|_| trial.miss.is_none());
+    let rows = runs.filter_map(|run| {
+        let name = match run.condition {
+            Condition::Fault(FaultClass::None) => "no fault".to_owned(),
+            Condition::LoadTest => {
+                format!("load test, steady p99 {} ms", cell(*run.sample.get(&Metric::SteadyP99Ms)?))
+            }
+            Condition::Fault(_) => return None,
+        };
+        Some((name, estimates(std::slice::from_ref(&run.sample))))
+    });
+    rows.collect()
 }
 
 fn targets(evaluator: &Evaluator<'_>) -> String {
@@ -72,13 +89,15 @@ fn recommend(evaluator: &Evaluator<'_>, chosen: &Trial, trials: &[Trial], lines:
         );
     }
     let mut results = Vec::new();
-    for (metric, divisor, text) in [
-        (Metric::UndeliveredPercent, 1.0, "% of the QoS 1 and 2 readings lost"),
-        (Metric::UndeliveredQos0Percent, 1.0, "% of QoS 0 lost"),
-        (Metric::LongestDelayMs, 1_000.0, "s of delay"),
+    for (metric, text) in [
+        (Metric::UnacceptedPercent, "% of the readings unaccepted"),
+        (Metric::LostPercent, "% of QoS 1 and 2 lost"),
+        (Metric::LostQos0Percent, "% of QoS 0 lost"),
     ] {
-        results.extend(worst.get(&metric).map(|value| format!("{} {text}", figure(value / divisor))));
+        results.extend(worst.get(&metric).map(|value| format!("{} {text}", cell(*value))));
     }
+    results
+        .extend(worst.get(&Metric::LongestDelayMs).map(|ms| format!("{} s of delay", figure(ms / 1_000.0))));
     lines.push(format!("The worst of {} runs: {}.", chosen.runs.len(), results.join(", ")));
     let loses_qos0 = worst.get(&Metric::UndeliveredQos0Percent).is_some_and(|percent| *percent > 0.0);
     if loses_qos0 && evaluator.targets.qos0_loss_percent == 100.0 {
@@ -86,7 +105,7 @@ fn recommend(evaluator: &Evaluator<'_>, chosen: &Trial, trials: &[Trial], lines:
     }
     let value = |condition, metric| {
         let run = chosen.runs.iter().find(|run| run.condition == condition);
-        run.and_then(|run| run.sample.get(&metric)).map_or("-".to_owned(), |value| figure(*value).to_string())
+        run.and_then(|run| run.sample.get(&metric)).map_or("-".to_owned(), |value| cell(*value))
     };
     let fault_free = Condition::Fault(FaultClass::None);
     lines.push(format!(
@@ -97,7 +116,7 @@ fn recommend(evaluator: &Evaluator<'_>, chosen: &Trial, trials: &[Trial], lines:
         value(fault_free, Metric::P50Ms),
     ));
     lines.push(format!(
-        "In the load test, with {}{HEADROOM} times the CPU costs, the p99 is {} ms.",
+        "In the load test, with {}{HEADROOM} times the CPU costs, the steady p99 is {} ms.",
         ["", "one node down and ", "two nodes down and "][nodes_down(&evaluator.failures) as usize],
         value(Condition::LoadTest, Metric::SteadyP99Ms),
     ));
@@ -160,19 +179,24 @@ fn settings(deployment: &Deployment, Design { tuning, .. }: &Design) -> Option<S
 
 fn harm(trial: &Trial, Miss { target, value }: Miss) -> String {
     let (run, shown) = (trial.last(), figure(value));
+    let losses = |lost: Metric, kind: &str| {
+        let share = |metric: Metric| run.sample.get(&metric).copied().filter(|it| *it > 0.0).map(cell);
+        let parts = [
+            share(lost).map(|share| format!("loses {share} % of the {kind} deliveries")),
+            share(Metric::UnacceptedPercent).map(|share| format!("never accepts {share} % of the readings")),
+        ];
+        parts.into_iter().flatten().collect::<Vec<_>>().join(" and ")
+    };
     let harm = match target {
-        Target::Loss if run.sample.get(&Metric::LostPercent).is_none_or(|lost| *lost == 0.0) => {
-            format!("never accepts {shown} % of the readings")
-        }
-        Target::Loss => format!("loses or never accepts {shown} % of the readings"),
+        Target::Loss => losses(Metric::LostPercent, "QoS 1 and 2"),
         Target::Throughput => format!("fails to make {shown} % of the deliveries"),
         Target::SharedSubscriptions => {
             format!("serves shared subscriptions at each site, with {shown} % duplicates")
         }
-        Target::Qos0Loss => format!("loses {shown} % of the QoS 0 readings"),
+        Target::Qos0Loss => losses(Metric::LostQos0Percent, "QoS 0"),
         Target::Delay => format!("delays a reading by {} s", figure(value / 1_000.0)),
-        Target::Latency => format!("has a p99 of {shown} ms"),
-        Target::LocalLatency => format!("has a p99 of {shown} ms within a site"),
+        Target::Latency => format!("has a steady p99 of {shown} ms"),
+        Target::LocalLatency => format!("has a steady p99 of {shown} ms within a site"),
     };
     match run.condition {
         Condition::Fault(FaultClass::None) => format!("{harm} without a fault"),
@@ -184,19 +208,20 @@ fn harm(trial: &Trial, Miss { target, value }: Miss) -> String {
 
 fn remedy(target: Target) -> &'static str {
     match target {
-        Target::Loss => {
-            "Raise `loss_percent`, or publish less often: a simulated client buffers 64 readings."
-        }
+        Target::Loss => "Raise `loss_percent`, or publish less often: a client's buffer is limited.",
         Target::Throughput => "Lower the load, or spread the busiest topic or subscriber.",
         Target::SharedSubscriptions => "Give each site a shared subscription to its own topics.",
         Target::Qos0Loss => "Raise `qos0_loss_percent`, or use `qos = 1`.",
-        Target::Delay => {
-            "Raise `delay_s`: a simulated client waits 5 s for each response from a failed node."
-        }
+        Target::Delay => "Raise `delay_s`: clients need time to notice a failed node, and to try the next.",
         Target::Latency | Target::LocalLatency => {
             "Raise `latency_ms`, keep traffic within a site, or spread the busiest topic or subscriber."
         }
     }
+}
+
+/// A value as the table shows it.
+fn cell(value: f64) -> String {
+    format_value(Some(Estimate { mean: figure(value), margin: None }), "", f64::INFINITY)
 }
 
 fn figure(value: f64) -> f64 {
