@@ -2,6 +2,7 @@
 # One part of a campaign as a Slurm array task. See docs/reference/campaigns.md.
 #
 #   sbatch --array=1-32 ci/farm/slurm.sh --cluster --seeds 1000000
+#   sbatch --array=1-32 ci/farm/slurm.sh compare lab.toml --vary nodes=3,5,9 --seeds 100
 #
 # Slurm requeues the task after a preemption or a node failure. This script requeues it before the
 # time limit, and if chaos is killed. A requeued task resumes from its checkpoints.
@@ -25,13 +26,20 @@ case " $* " in
 *" --until-"* | *" --pieces"* | *" --engine"[\ =][!d]*) checkpoints=() ;;
 esac
 
+# An experiment resumes from its result file.
+subcommand=run
+if [ "${1:-}" = compare ]; then
+    subcommand=compare checkpoints=()
+    shift
+fi
+
 # Slurm sends USR1 before the time limit, and TERM when it cancels or preempts the task.
 signal='' pid=''
 stop_chaos() { [ -z "$pid" ] || kill -TERM "$pid" 2>/dev/null || true; }
 trap 'signal=${signal:-USR1}; stop_chaos' USR1
 trap 'signal=TERM; stop_chaos' TERM
 
-target/release/chaos run --batch --jobs "$SLURM_CPUS_PER_TASK" --shard "$part/$parts" \
+target/release/chaos "$subcommand" --batch --jobs "$SLURM_CPUS_PER_TASK" --shard "$part/$parts" \
     --json "campaign/$part.json" ${checkpoints[@]+"${checkpoints[@]}"} "$@" &
 pid=$!
 [ -z "$signal" ] || stop_chaos

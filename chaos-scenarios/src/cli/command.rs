@@ -31,7 +31,7 @@ pub(crate) enum Command {
     List(list::ListArgs),
     /// Runs many seeds and checks the invariants of each run
     Run(run::RunArgs),
-    /// Verifies and combines the parts of a campaign (`chaos run --shard I/N --json FILE`)
+    /// Verifies and combines the parts of a campaign or an experiment (`--shard I/N --json FILE`)
     Merge(merge::MergeArgs),
     /// Replays one run, verifies that it is deterministic, and reports the verdict
     Replay(replay::ReplayArgs),
@@ -43,7 +43,7 @@ pub(crate) enum Command {
     Check(check::CheckArgs),
     /// Tests the checkers: edits the histories of passing runs, and counts the edits that they detect
     Mutate(mutate::MutateArgs),
-    /// Compares architectures under the same clients and faults
+    /// Compares architectures under the same clients and faults, or varies any key of a file
     Compare(compare::CompareArgs),
     /// Records a running broker's traffic as a file for `chaos compare --deployment`
     #[cfg(not(madsim))]

@@ -1,12 +1,19 @@
 //! `chaos compare` and `chaos study`.
 
+mod output;
+mod sweep;
+
+pub(crate) use output::{Output, SweepOutputArgs};
+
 use super::args::JobsArg;
-use super::parsers::{Defaulted, DefaultedParser, one_of};
+use super::parsers::{Defaulted, DefaultedParser, one_of, parse_shard};
 use super::print::{print, store};
 use crate::study::compare::{self, Estimated, Extent, Row, Table, Variant};
 use crate::study::deployment::{self, Comparison, Request, SiteModel};
 use crate::study::docs_report::{self, Part};
-use clap::{Args, value_parser};
+use crate::study::experiment::{Costs, calibrated_costs, read_costs};
+use crate::study::sweep::Results;
+use clap::{ArgGroup, Args, value_parser};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use quorate_common::text_file;
 use serde::Deserialize;
@@ -17,28 +24,55 @@ const SEEDS_MAX: u64 = 100_000;
 /// Maximum size of a result file.
 const FILE_BYTES_MAX: u64 = 256 << 20;
 
+const EXPERIMENT: &str = "Experiments";
 const DEPLOYMENT: &str = "Your deployment";
 
 #[derive(Args)]
+#[command(group = ArgGroup::new("input").args(["files", "deployment"]))]
+#[command(after_help = "Example:\n  chaos compare lab.toml --vary nodes=3,5 --vary delay=0ms,25ms \
+                        --csv runs.csv --plot p99")]
 pub(crate) struct CompareArgs {
+    /// Measure these site files or scenario files; see docs/guide/experiments.md
+    #[arg(value_name = "FILE", conflicts_with_all = ["quick", "data", "html"], help_heading = EXPERIMENT)]
+    files: Vec<PathBuf>,
+    /// Try each value of a key: architecture, nodes, replicas, shards, delay, loss, election_timeout, or any
+    /// key of the file, such as clients.sensor.qos; can be repeated
+    #[arg(long, value_name = "KEY=A,B", help_heading = EXPERIMENT)]
+    vary: Vec<String>,
+    /// Repeat each run on real processes, or on the broker of a `chaos torture` recipe
+    #[arg(long, value_name = "process|RECIPE", help_heading = EXPERIMENT)]
+    on: Option<String>,
+    /// The broker executable for --on [default: `quorate` next to `chaos`]
+    #[arg(long, value_name = "PATH", requires = "on", help_heading = EXPERIMENT)]
+    quorate: Option<PathBuf>,
+    /// Simulate the hardware in FILE, which `chaos fit` wrote
+    #[arg(long, value_name = "FILE", requires = "input", help_heading = EXPERIMENT)]
+    costs: Option<PathBuf>,
+    /// Run one of N equal parts; `chaos merge` combines their --json files
+    #[arg(long, value_name = "I/N", value_parser = parse_shard, requires = "json", help_heading = EXPERIMENT)]
+    shard: Option<(usize, usize)>,
+    /// For job schedulers: resume from the --json file, and exit with 0 even if runs failed
+    #[arg(long, requires = "json", help_heading = EXPERIMENT)]
+    batch: bool,
+
     /// Simulate the site in FILE, and find its cheapest design; can be repeated
     #[arg(long, value_name = "FILE", conflicts_with_all = ["quick", "data"], help_heading = DEPLOYMENT)]
     deployment: Vec<PathBuf>,
     /// Scale the deployment to N clients; accepts a comma-separated list
-    #[arg(long, value_name = "N", value_delimiter = ',', requires = "deployment", help_heading = DEPLOYMENT)]
+    #[arg(long, value_name = "N", value_delimiter = ',', requires = "input", help_heading = DEPLOYMENT)]
     clients: Vec<u64>,
     /// Only this architecture; can be repeated
-    #[arg(long, value_name = "NAME", requires = "deployment", help_heading = DEPLOYMENT)]
+    #[arg(long, value_name = "NAME", requires = "input", help_heading = DEPLOYMENT)]
     #[arg(value_parser = one_of(Variant::all(), Variant::name))]
     architecture: Vec<Variant>,
-    /// The random seed [default: 0]
-    #[arg(long, requires = "deployment", help_heading = DEPLOYMENT)]
+    /// The first seed [default: 0]
+    #[arg(long, requires = "input", help_heading = DEPLOYMENT)]
     seed: Option<u64>,
 
     /// Run only the main settings
     #[arg(long, help_heading = "Size")]
     quick: bool,
-    /// Runs of each combination; a deployment defaults to 5, or to 1 if it is large
+    /// Runs of each combination; a file defaults to 5, and a large deployment to 1
     #[arg(long, value_name = "N", default_value = "8", help_heading = "Size")]
     #[arg(value_parser = DefaultedParser(value_parser!(u64)))]
     seeds: Defaulted<u64>,
@@ -57,9 +91,14 @@ pub(crate) struct CompareArgs {
     /// Also write an HTML page with charts to FILE
     #[arg(long, value_name = "FILE", help_heading = "Results")]
     html: Option<String>,
-    /// Also plot the results against --clients to FILE, as SVG
-    #[arg(long, value_name = "FILE", help_heading = "Results")]
-    plot: Option<String>,
+    #[command(flatten, next_help_heading = "Results")]
+    output: SweepOutputArgs,
+}
+
+impl CompareArgs {
+    fn read_costs(&self) -> Result<Costs, String> {
+        self.costs.as_deref().map_or_else(|| Ok(calibrated_costs()), read_costs)
+    }
 }
 
 #[derive(Args)]
@@ -83,6 +122,27 @@ pub(crate) fn run(args: &CompareArgs) -> Result<u8, String> {
     if args.seeds.explicit().is_some_and(|seeds| seeds > SEEDS_MAX) {
         return Err(format!("--seeds must be at most {SEEDS_MAX}"));
     }
+    if !args.files.is_empty() {
+        return sweep::run(args);
+    }
+    if !args.vary.is_empty() || args.on.is_some() || args.shard.is_some() || args.batch {
+        return Err("--vary, --on, --shard and --batch need an experiment: `chaos compare FILE`".to_owned());
+    }
+    if args.data.as_deref().is_some_and(Results::is_stored_in) {
+        if args.html.is_some() {
+            return Err("an experiment has no HTML page; use --plot or --markdown".to_owned());
+        }
+        return Output::new(&args.output, None, args.markdown.as_deref())?.merge(args.data.as_slice(), true);
+    }
+    if args.output.needs_sweep(1) {
+        return Err("--csv, --metric, --log and a second --plot need `chaos compare FILE`".to_owned());
+    }
+    let plot = args.output.plot.first().map(String::as_str);
+    if plot.is_some() && args.data.is_none() && args.deployment.is_empty() {
+        return Err("--plot needs a FILE or a --deployment".to_owned());
+    }
+    let files = [args.json.as_deref(), args.markdown.as_deref(), args.html.as_deref(), plot];
+    files.into_iter().flatten().try_for_each(output::check_writable)?;
     let figures = match &args.data {
         Some(file) => read(file)?,
         None if !args.deployment.is_empty() => Figures::Deployments(simulate(args)?),
@@ -103,7 +163,7 @@ pub(crate) fn run(args: &CompareArgs) -> Result<u8, String> {
     store(args.json.as_deref(), || figures.to_lines())?;
     store(args.markdown.as_deref(), || Ok(markdown))?;
     store(args.html.as_deref(), || Ok(html))?;
-    store(args.plot.as_deref(), || figures.plot())?;
+    store(plot, || figures.plot())?;
     print(&text)?;
     Ok(0)
 }
@@ -129,7 +189,7 @@ impl Figures {
     fn plot(&self) -> Result<String, String> {
         match self {
             Figures::Settings(_) => Err("--plot needs figures of a --deployment".to_owned()),
-            Figures::Deployments(comparison) => deployment::plot(&comparison.rows()),
+            Figures::Deployments(comparison) => comparison.plot(),
         }
     }
 
@@ -156,7 +216,7 @@ fn simulate(args: &CompareArgs) -> Result<Comparison, String> {
     let files = args.deployment.iter();
     let described: Vec<SiteModel> = files.map(|file| SiteModel::read(file)).collect::<Result<_, _>>()?;
     let sizes = &args.clients;
-    let deployments = match sizes.is_empty() {
+    let deployments: Vec<SiteModel> = match sizes.is_empty() {
         true => described,
         false => {
             let scaled =
@@ -164,12 +224,15 @@ fn simulate(args: &CompareArgs) -> Result<Comparison, String> {
             scaled.collect::<Result<_, _>>()?
         }
     };
+    if !args.output.plot.is_empty() {
+        deployment::plotted_sizes(deployments.iter().map(|it| (&*it.deployment.name, it.deployment.size())))?;
+    }
     let request = Request {
         deployments,
         variants: args.architecture.clone(),
         first_seed: args.seed.unwrap_or(0),
         seeds: args.seeds.explicit(),
-        costs_us: None,
+        costs_us: Some(args.read_costs()?),
         jobs: args.jobs.count()?,
     };
     let bar = progress(0);
@@ -197,6 +260,7 @@ fn command_line(args: &CompareArgs) -> String {
     command.extend(args.deployment.iter().map(|file| format!(" --deployment {}", file.display())));
     command.extend(args.clients.iter().map(|clients| format!(" --clients {clients}")));
     command.extend(args.architecture.iter().map(|variant| format!(" --architecture {}", variant.name())));
+    command.extend(args.costs.iter().map(|file| format!(" --costs {}", file.display())));
     if !args.deployment.is_empty() {
         command.extend(args.seeds.explicit().map(|seeds| format!(" --seeds {seeds}")));
         return format!("{command} --seed {}", args.seed.unwrap_or(0));

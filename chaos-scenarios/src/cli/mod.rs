@@ -51,6 +51,9 @@ const NOT_DETERMINISTIC: u8 = 5;
 /// Exit status with `--batch`: the part was interrupted. This is `EX_TEMPFAIL` of sysexits.h.
 const INTERRUPTED: u8 = 75;
 
+/// The text of `--version`.
+static VERSION: std::sync::OnceLock<&str> = std::sync::OnceLock::new();
+
 /// The cargo configuration of the build for the engine madsim.
 const MADSIM: &str = "ci/madsim.toml";
 

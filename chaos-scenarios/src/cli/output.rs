@@ -14,7 +14,7 @@ pub(crate) struct OutputArgs {
     pub(crate) json: Option<String>,
     /// Also write the summary to FILE as Markdown
     #[arg(long, value_name = "FILE")]
-    markdown: Option<String>,
+    pub(crate) markdown: Option<String>,
     /// Also write the summary to FILE as JUnit XML
     #[arg(long, value_name = "FILE")]
     junit: Option<String>,
@@ -30,6 +30,11 @@ pub(crate) struct OutputArgs {
 }
 
 impl OutputArgs {
+    /// Whether an option is set that applies only to campaigns.
+    pub(crate) fn needs_campaign(&self) -> bool {
+        self.junit.is_some() || self.verbose || self.coverage || self.pairs
+    }
+
     /// Writes the requested report files and prints the summary. Returns the exit status.
     pub(crate) fn report(&self, origin: &Origin, summary: &Summary, last: &str) -> Result<u8, String> {
         let engine = origin.engine;

@@ -21,6 +21,14 @@ pub(crate) fn engine() -> impl TypedValueParser<Value = Engine> {
     one_of(Engine::ALL, Engine::name)
 }
 
+/// Parses a part number such as `2/8`.
+pub(crate) fn parse_shard(text: &str) -> Result<(usize, usize), String> {
+    let numbers =
+        text.split_once('/').and_then(|(index, count)| Some((index.parse().ok()?, count.parse().ok()?)));
+    let numbers = numbers.filter(|(index, count)| (1..=*count).contains(index));
+    numbers.ok_or_else(|| "write 1/8 to 8/8 for the eight parts of a campaign".to_owned())
+}
+
 /// The value of an option whose default applies only in some cases.
 #[derive(Clone, Copy)]
 pub(crate) struct Defaulted<T> {

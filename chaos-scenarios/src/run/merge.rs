@@ -73,7 +73,11 @@ fn load(names: &[String]) -> Result<Vec<(&str, ResultFile)>, String> {
 }
 
 /// Verifies the build, the parameters and the part numbers. `failures` counts the failed runs.
-fn verify(options: Options, files: &[Named<Provenance>], failures: usize) -> Result<Origin, String> {
+pub(crate) fn verify(
+    options: Options,
+    files: &[Named<Provenance>],
+    failures: usize,
+) -> Result<Origin, String> {
     let manifest = common_manifest(files)?;
     let parts: Vec<Named<Part>> =
         files.iter().flat_map(|(name, file)| file.parts.iter().map(|part| (*name, part))).collect();

@@ -5,8 +5,9 @@ pub mod compare;
 pub mod deployment;
 #[doc(hidden)]
 pub mod docs_report;
-mod experiment;
+pub(crate) mod experiment;
 pub mod failover;
 #[cfg(not(madsim))]
 #[doc(hidden)]
 pub mod recording;
+pub(crate) mod sweep;

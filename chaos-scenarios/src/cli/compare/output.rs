@@ -40,7 +40,11 @@ pub(crate) struct Output<'a> {
 }
 
 impl<'a> Output<'a> {
-    pub(crate) fn new(args: &'a SweepOutputArgs, json: Option<&'a str>, markdown: Option<&'a str>) -> Result<Self, String> {
+    pub(crate) fn new(
+        args: &'a SweepOutputArgs,
+        json: Option<&'a str>,
+        markdown: Option<&'a str>,
+    ) -> Result<Self, String> {
         let mut plots = Vec::new();
         for plot in &args.plot {
             let default = format!("{plot}.svg");
@@ -70,7 +74,12 @@ impl<'a> Output<'a> {
     }
 
     /// Prints the table and writes all files, even if one of them fails. Returns the exit status.
-    pub(super) fn report(&self, results: &Results, provenance: Option<&Provenance>, notes: &[String]) -> Result<u8, String> {
+    pub(super) fn report(
+        &self,
+        results: &Results,
+        provenance: Option<&Provenance>,
+        notes: &[String],
+    ) -> Result<u8, String> {
         let table = results.table(&self.args.metric);
         let legend = notes.iter().fold(results.legend(), |text, note| text + note + "\n");
         let mut outcomes = vec![
@@ -80,7 +89,9 @@ impl<'a> Output<'a> {
             print(&format!("{}\n{legend}", table.text())),
         ];
         let scale = if self.args.log { Scale::Logarithmic } else { Scale::Linear };
-        outcomes.extend(self.plots.iter().map(|(metric, file)| store(Some(file), || results.plot(*metric, scale))));
+        outcomes.extend(
+            self.plots.iter().map(|(metric, file)| store(Some(file), || results.plot(*metric, scale))),
+        );
         let errors: Vec<String> = outcomes.into_iter().filter_map(Result::err).collect();
         if !errors.is_empty() {
             return Err(errors.join("\n"));
@@ -100,7 +111,9 @@ impl<'a> Output<'a> {
         let temporary = format!("{file}.tmp");
         store(Some(&temporary), || results.to_json(provenance))?;
         let synced = std::fs::File::open(&temporary).and_then(|written| written.sync_all());
-        synced.and_then(|()| std::fs::rename(&temporary, file)).map_err(|error| format!("cannot write {file}: {error}"))
+        synced
+            .and_then(|()| std::fs::rename(&temporary, file))
+            .map_err(|error| format!("cannot write {file}: {error}"))
     }
 }
 
@@ -111,5 +124,6 @@ pub(super) fn check_writable(file: &str) -> Result<(), String> {
         return Err(format!("cannot write '{file}': it is a directory"));
     }
     let existing = path.parent().filter(|_| !path.exists()).unwrap_or(&path);
-    rustix::fs::access(existing, rustix::fs::Access::WRITE_OK).map_err(|error| format!("cannot write {file}: {error}"))
+    rustix::fs::access(existing, rustix::fs::Access::WRITE_OK)
+        .map_err(|error| format!("cannot write {file}: {error}"))
 }

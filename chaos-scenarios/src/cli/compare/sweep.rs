@@ -3,7 +3,7 @@
 use super::CompareArgs;
 use super::output::Output;
 use crate::cli::print::note;
-use crate::cli::{INTERRUPTED, interrupt};
+use crate::cli::{INTERRUPTED, VERSION, interrupt};
 use crate::run::campaign::manifest::{Manifest, Part, ScenarioFile, hash_file};
 use crate::run::campaign::result_file::Provenance;
 use crate::study::experiment::Sample;
@@ -13,7 +13,7 @@ use crate::study::sweep::{Axis, Plan, Point, Results, Run, Source};
 use quorate_common::duration;
 use sans_io_sim::search::in_order;
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 const DEFAULT_SEEDS: u64 = 5;
@@ -54,8 +54,10 @@ pub(super) fn run(args: &CompareArgs) -> Result<u8, String> {
     if args.on.is_some() || args.quorate.is_some() {
         return Err("this build cannot run real processes".to_owned());
     }
-    let manifest = args.json.as_ref().map(|_| manifest(args)).transpose().map_err(|error| error.to_string())?;
-    let mut sweep = Sweep { args, plan: &plan, output: &output, tasks, results: plan.empty_results(commit()), manifest };
+    let manifest =
+        args.json.as_ref().map(|_| manifest(args)).transpose().map_err(|error| error.to_string())?;
+    let mut sweep =
+        Sweep { args, plan: &plan, output: &output, tasks, results: plan.empty_results(commit()), manifest };
     sweep.resume()?;
     interrupt::install_handlers()?;
     sweep.execute(Source::Simulated, jobs, &Point::simulate)?;
@@ -69,7 +71,7 @@ pub(super) fn run(args: &CompareArgs) -> Result<u8, String> {
 
 /// The commit of this build, or its version if it was built outside a checkout.
 fn commit() -> &'static str {
-    let version = VERSION;
+    let version = VERSION.get().copied().unwrap_or_default();
     version.split_once('(').map_or(version, |(_, commit)| commit.trim_end_matches(')'))
 }
 
@@ -84,7 +86,7 @@ fn varied(args: &CompareArgs) -> Vec<String> {
 
 fn inputs(args: &CompareArgs) -> impl Iterator<Item = &Path> {
     let recipe = args.on.as_deref().filter(|on| *on != "process").map(Path::new);
-    args.files.iter().chain(&args.costs).map(|path| path.as_path()).chain(recipe)
+    args.files.iter().chain(&args.costs).map(PathBuf::as_path).chain(recipe)
 }
 
 fn seeds(args: &CompareArgs) -> u64 {
@@ -146,7 +148,10 @@ impl Sweep<'_> {
             differences.push("--shard".to_owned());
         }
         if !differences.is_empty() {
-            return Err(format!("cannot resume from {file}, which differs in {}; remove it", differences.join("; ")));
+            return Err(format!(
+                "cannot resume from {file}, which differs in {}; remove it",
+                differences.join("; ")
+            ));
         }
         note(&format!("resumed {} of {} runs from {file}", results.runs.len(), self.planned_runs()));
         self.results = results;

@@ -3,7 +3,7 @@
 use crate::check::architectures;
 use crate::cli::args::{EngineArgs, JobsArg, SeededBugArg};
 use crate::cli::output::OutputArgs;
-use crate::cli::parsers::{Defaulted, DefaultedParser};
+use crate::cli::parsers::{Defaulted, DefaultedParser, parse_shard};
 use clap::{Args, value_parser};
 
 #[derive(Args)]
@@ -62,12 +62,4 @@ pub(crate) struct RunArgs {
     /// interrupted
     #[arg(long, requires = "json", help_heading = "Results")]
     pub(super) batch: bool,
-}
-
-/// Parses a part number such as `2/8`.
-fn parse_shard(text: &str) -> Result<(usize, usize), String> {
-    let numbers =
-        text.split_once('/').and_then(|(index, count)| Some((index.parse().ok()?, count.parse().ok()?)));
-    let numbers = numbers.filter(|(index, count)| (1..=*count).contains(index));
-    numbers.ok_or_else(|| "write 1/8 to 8/8 for the eight parts of a campaign".to_owned())
 }

@@ -210,6 +210,7 @@ mod tests {
             broker_build: None,
             options: BTreeMap::new(),
             scenario_file: None,
+            sweep: Vec::new(),
         };
         let checkpoints =
             Checkpoints { directory, piece_runs: 3, manifest: &manifest, saves_failures: false };

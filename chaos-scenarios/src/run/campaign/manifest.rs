@@ -27,6 +27,9 @@ pub struct Manifest {
     pub options: BTreeMap<String, String>,
     /// The scenario file, if the campaign runs one.
     pub scenario_file: Option<ScenarioFile>,
+    /// The files and `--vary` options of `chaos compare`. Empty for `chaos run`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub sweep: Vec<String>,
 }
 
 /// A scenario file. Only its content is compared, because the path may differ between machines.
@@ -47,7 +50,13 @@ impl Manifest {
         // This link still leads to the running executable after a rebuild has replaced the file.
         let link = PathBuf::from("/proc/self/exe");
         let build = hash_file(&if link.exists() { link } else { std::env::current_exe()? })?;
-        Ok(Manifest { build, broker_build: None, options: BTreeMap::new(), scenario_file: None })
+        Ok(Manifest {
+            build,
+            broker_build: None,
+            options: BTreeMap::new(),
+            scenario_file: None,
+            sweep: Vec::new(),
+        })
     }
 
     /// Describes how the executables differ from those of `other`, as `OURS and THEIRS`.
@@ -62,9 +71,11 @@ impl Manifest {
     /// Describes each parameter that differs from `other`, as `NAME: OURS and THEIRS`.
     pub fn parameter_differences(&self, other: &Manifest) -> Vec<String> {
         let names: BTreeSet<&String> = self.options.keys().chain(other.options.keys()).collect_btree();
+        let sweeps = [self, other].map(|manifest| manifest.sweep.join(" "));
         let options = names
             .into_iter()
             .map(|name| (flag(name), self.option(name), other.option(name)))
+            .chain([("sweep".to_owned(), Some(&*sweeps[0]), Some(&*sweeps[1]))])
             .chain([("scenario file content".to_owned(), self.scenario_hash(), other.scenario_hash())]);
         let show = |value: Option<&str>| match value {
             None => "not set".to_owned(),
@@ -89,8 +100,14 @@ impl Manifest {
 
     /// The shell command that runs the whole campaign, followed by `extra` arguments.
     pub fn command(&self, extra: &[String]) -> String {
-        let mut words = vec!["chaos".to_owned(), "run".to_owned()];
-        words.extend(self.scenario_file.iter().map(|file| file.path.clone()));
+        let mut words = vec!["chaos".to_owned()];
+        if self.sweep.is_empty() {
+            words.push("run".to_owned());
+            words.extend(self.scenario_file.iter().map(|file| file.path.clone()));
+        } else {
+            words.push("compare".to_owned());
+            words.extend_from_slice(&self.sweep);
+        }
         for (name, value) in &self.options {
             words.push(flag(name));
             words.extend((!value.is_empty()).then(|| value.clone()));

@@ -26,6 +26,12 @@ pub struct Provenance {
     pub parts: Vec<Part>,
 }
 
+impl Provenance {
+    pub(crate) fn has_valid_parts(&self) -> bool {
+        !self.parts.is_empty() && self.parts.iter().all(|part| (1..=part.count).contains(&part.index))
+    }
+}
+
 /// A file that `chaos run --json` or `chaos merge --json` wrote.
 #[derive(Debug)]
 pub struct ResultFile {
@@ -49,8 +55,7 @@ impl ResultFile {
         let value = read(path, "stories", "a result of `chaos run --json`")?;
         let (summary, Header { campaign }) = (parse(value)?, parse(value)?);
         check_counters(&summary)?;
-        let is_valid = |part: &Part| (1..=part.count).contains(&part.index);
-        if campaign.as_ref().is_some_and(|it| it.parts.is_empty() || !it.parts.iter().all(is_valid)) {
+        if campaign.as_ref().is_some_and(|it| !it.has_valid_parts()) {
             return Err("is damaged: it has no valid part number".to_owned());
         }
         Ok(ResultFile { summary, provenance: campaign })
@@ -89,7 +94,7 @@ impl ResultFile {
 }
 
 /// Serializes the fields of `body`, followed by `campaign` and the checksum.
-pub(super) fn render(body: &impl Serialize, campaign: &impl Serialize) -> serde_json::Result<String> {
+pub(crate) fn render(body: &impl Serialize, campaign: &impl Serialize) -> serde_json::Result<String> {
     #[derive(Serialize)]
     struct Document<B, C> {
         #[serde(flatten)]
@@ -105,7 +110,7 @@ pub(super) fn render(body: &impl Serialize, campaign: &impl Serialize) -> serde_
 
 /// Reads a JSON object that has the field `marker`, and verifies its checksum. `kind` names the
 /// expected file in errors. The value is leaked, because a [`Summary`] borrows its names for `'static`.
-pub(super) fn read(path: &Path, marker: &str, kind: &str) -> Result<&'static Value, String> {
+pub(crate) fn read(path: &Path, marker: &str, kind: &str) -> Result<&'static Value, String> {
     let bytes = text_file::read_bytes(path, input_file::BYTES_MAX)
         .map_err(|error| format!("cannot be read: {error}"))?;
     let json = match &bytes[..] {
@@ -131,7 +136,7 @@ pub(super) fn read(path: &Path, marker: &str, kind: &str) -> Result<&'static Val
 }
 
 /// Deserializes the value that [`read`] returned.
-pub(super) fn parse<T: Deserialize<'static>>(value: &'static Value) -> Result<T, String> {
+pub(crate) fn parse<T: Deserialize<'static>>(value: &'static Value) -> Result<T, String> {
     T::deserialize(value)
         .map_err(|error| format!("is damaged, or comes from a newer version of chaos: {error}"))
 }

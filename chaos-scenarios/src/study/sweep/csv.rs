@@ -19,7 +19,8 @@ impl Results {
             header.push(if times.is_some() { format!("{key}_ms") } else { key.clone() });
             columns.push(times.unwrap_or_else(|| values.map(str::to_owned).collect()));
         }
-        let measured: BTreeSet<Metric> = self.runs.iter().flat_map(|run| run.metrics.keys().copied()).collect();
+        let measured: BTreeSet<Metric> =
+            self.runs.iter().flat_map(|run| run.metrics.keys().copied()).collect();
         header.extend(["seed", "source", "commit"].map(str::to_owned));
         header.extend(measured.iter().copied().map(metrics::name));
         header.push("error".to_owned());
@@ -29,7 +30,9 @@ impl Results {
         for run in &self.runs {
             let mut row: Vec<String> = columns.iter().map(|column| column[run.point].clone()).collect();
             row.extend([run.seed.to_string(), run.source.name().to_owned(), self.commit.clone()]);
-            row.extend(measured.iter().map(|metric| run.metrics.get(metric).map(f64::to_string).unwrap_or_default()));
+            row.extend(
+                measured.iter().map(|metric| run.metrics.get(metric).map(f64::to_string).unwrap_or_default()),
+            );
             row.push(run.error.clone().unwrap_or_default());
             writer.write_record(row).map_err(|error| error.to_string())?;
         }

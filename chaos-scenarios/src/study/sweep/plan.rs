@@ -29,7 +29,8 @@ impl Plan {
             if !stems.insert(path.file_stem()) {
                 return Err(format!("{} has the name of an earlier file; rename it", path.display()));
             }
-            let text = input_file::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()))?;
+            let text =
+                input_file::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()))?;
             plan.add(path, &text, axes, costs)?;
         }
         for Axis { key, .. } in axes {
@@ -86,7 +87,9 @@ fn all_axes(file: &mut Table, given: &[Axis]) -> Result<Vec<Axis>, String> {
     if let Some(table) = file.remove("vary") {
         axes.extend(Axis::of_table("", table)?.into_iter().filter(|axis| !keys.contains(&axis.key)));
     }
-    for axis in axes.iter_mut().filter(|axis| axis.key == "architecture" && axis.values == [Value::from("all")]) {
+    for axis in
+        axes.iter_mut().filter(|axis| axis.key == "architecture" && axis.values == [Value::from("all")])
+    {
         let variants = Variant::all().filter(|variant| *variant != Variant::BRIDGED);
         axis.values = variants.map(|variant| variant.name().into()).collect();
     }

@@ -16,7 +16,8 @@ impl Results {
     /// curve. All other keys select the panel.
     pub(crate) fn plot(&self, metric: Metric, scale: Scale) -> Result<String, String> {
         let values = |key: &str| distinct((0..self.points.len()).map(|point| self.value(point, key)));
-        let mut keys: Vec<&str> = self.axes.iter().map(String::as_str).filter(|key| values(key).len() > 1).collect();
+        let mut keys: Vec<&str> =
+            self.axes.iter().map(String::as_str).filter(|key| values(key).len() > 1).collect();
         let mut take = |is_preferred: fn(&&str) -> bool| {
             let index = keys.iter().position(is_preferred).unwrap_or(0);
             (index < keys.len()).then(|| keys.remove(index))
@@ -31,7 +32,10 @@ impl Results {
             let Some(estimate) = estimates.get(&metric) else { continue };
             let setting = |key: &str| format!("{key} = {}", self.value(point, key));
             let index_in = |values: &[&str], key: &str| {
-                values.iter().position(|value| *value == self.value(point, key)).expect("all values are listed")
+                values
+                    .iter()
+                    .position(|value| *value == self.value(point, key))
+                    .expect("all values are listed")
             };
             let (mut name, colour) = match curve_key {
                 None => (source.name().to_owned(), COLOURS[usize::from(source == Source::Real)]),
@@ -61,12 +65,16 @@ impl Results {
 
 /// The scale, and the position and label of each value.
 fn x_axis(values: &[&str]) -> (Option<Scale>, Vec<(f64, String)>) {
-    let number = |value: &&str| value.parse().ok().filter(|it: &f64| it.is_finite()).or_else(|| millis(value));
+    let number =
+        |value: &&str| value.parse().ok().filter(|it: &f64| it.is_finite()).or_else(|| millis(value));
     let labels = values.iter().map(|value| (*value).to_owned());
     let Some(numbers) = values.iter().map(number).collect::<Option<Vec<f64>>>() else {
         return (None, (0_u32..).map(f64::from).zip(labels).collect());
     };
     let min = numbers.iter().copied().fold(f64::INFINITY, f64::min);
     let is_wide = min > 0.0 && numbers.iter().any(|number| *number >= min * LOGARITHMIC_SPAN);
-    (Some(if is_wide { Scale::Logarithmic } else { Scale::Linear }), numbers.into_iter().zip(labels).collect())
+    (
+        Some(if is_wide { Scale::Logarithmic } else { Scale::Linear }),
+        numbers.into_iter().zip(labels).collect(),
+    )
 }

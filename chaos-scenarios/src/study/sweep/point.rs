@@ -14,8 +14,12 @@ use toml::{Table, Value};
 
 /// Top-level keys that are no parameters: descriptions, scripts, and keys that a sweep does not use.
 const UNLISTED: [&str; 7] = ["about", "name", "targets", "seed", "step", "acl", "apart_ms"];
-const LOSS_METRICS: [Metric; 4] =
-    [Metric::LostPercent, Metric::LostQos0Percent, Metric::UndeliveredPercent, Metric::UndeliveredQos0Percent];
+const LOSS_METRICS: [Metric; 4] = [
+    Metric::LostPercent,
+    Metric::LostQos0Percent,
+    Metric::UndeliveredPercent,
+    Metric::UndeliveredQos0Percent,
+];
 
 enum Model {
     Site(Box<SiteModel>),
@@ -41,7 +45,12 @@ fn is_site(file: &Table) -> bool {
 
 impl Point {
     /// Applies `values` to `file`, which was read from `path`, and validates the result.
-    pub(super) fn new(path: &Path, mut file: Table, values: &[(&str, &Value)], costs: Costs) -> Result<Self, String> {
+    pub(super) fn new(
+        path: &Path,
+        mut file: Table,
+        values: &[(&str, &Value)],
+        costs: Costs,
+    ) -> Result<Self, String> {
         let mut name = path.display().to_string();
         let stem = path.file_stem().unwrap_or_default().to_string_lossy();
         let mut parameters = vec![("file".to_owned(), stem.into_owned())];
@@ -162,7 +171,8 @@ fn parse(file: &mut Table, values: &[(&str, &Value)]) -> Result<(Model, Settings
         return Err("`delay` replaces `apart_ms`; vary `delay`".to_owned());
     }
     let model = if is_site { parse_site(file, settings, clients) } else { parse_scenario(file, settings) };
-    let explain = |error: String| match error.starts_with("unknown field") || error.starts_with("unknown key") {
+    let explain = |error: String| match error.starts_with("unknown field") || error.starts_with("unknown key")
+    {
         true => format!("{error}\nAn experiment also has the keys {}", settings::KEYS.join(", ")),
         false => error,
     };
@@ -192,7 +202,8 @@ fn parse_scenario(file: &Table, settings: Settings) -> Result<Model, String> {
     file.insert("architecture".to_owned(), settings.variant.name().into());
     file.extend(settings.shards.map(|shards| ("shards".to_owned(), Value::Integer(shards.into()))));
     file.extend(settings.replicas.map(|replicas| ("replicas".to_owned(), Value::Integer(replicas.into()))));
-    let file = ScenarioFile::parse(Path::new("compare"), &file.to_string()).map_err(|error| without_position(&error))?;
+    let file = ScenarioFile::parse(Path::new("compare"), &file.to_string())
+        .map_err(|error| without_position(&error))?;
     if file.mistake() != SeededBug::None {
         return Err("an experiment measures the unchanged broker; remove `seeded_bug`".to_owned());
     }

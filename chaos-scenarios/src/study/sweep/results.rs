@@ -72,10 +72,12 @@ impl Results {
 
     pub(crate) fn load(file: &str) -> Result<(Self, Provenance), String> {
         let load = || -> Result<_, String> {
-            let value = result_file::read(Path::new(file), "points", "a result of `chaos compare FILE --json`")?;
+            let value =
+                result_file::read(Path::new(file), "points", "a result of `chaos compare FILE --json`")?;
             let results: Results = result_file::parse(value)?;
             let provenance: Provenance = result_file::parse(&value["campaign"])?;
-            let is_valid = provenance.has_valid_parts() && results.runs.iter().all(|run| run.point < results.points.len());
+            let is_valid = provenance.has_valid_parts()
+                && results.runs.iter().all(|run| run.point < results.points.len());
             is_valid.then_some((results, provenance)).ok_or_else(|| "is damaged".to_owned())
         };
         load().map_err(|cause| format!("{file} {cause}"))

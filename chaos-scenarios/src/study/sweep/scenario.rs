@@ -68,8 +68,11 @@ pub(super) fn why_loss_is_undefined(scenario: &Scenario) -> Option<&'static str>
         let starts_clean = matches!(client.clean_start, CleanStart::Always | CleanStart::Sometimes { .. });
         let namesakes = scenario.clients.iter().filter(|other| other.client_id == client.client_id).count();
         let forgets = client.workload.as_ref().is_some_and(|workload| workload.weights.forget > 0);
-        discarders.extend((client.keeps_session() && (starts_clean || forgets || namesakes > 1)).then_some(index));
-        let Some(workload) = client.workload.as_ref().filter(|it| !it.subscriptions.is_empty()) else { continue };
+        discarders
+            .extend((client.keeps_session() && (starts_clean || forgets || namesakes > 1)).then_some(index));
+        let Some(workload) = client.workload.as_ref().filter(|it| !it.subscriptions.is_empty()) else {
+            continue;
+        };
         let has_no_local = workload.subscriptions.iter().any(|it| it.no_local);
         if workload.weights.subscribe > 0 || workload.weights.unsubscribe > 0 || has_no_local {
             return Some(CHANGING);

@@ -10,7 +10,8 @@ use sim::scenario::{Architecture, FaultKind};
 use std::ops::RangeInclusive;
 use toml::{Table, Value};
 
-pub(super) const KEYS: [&str; 6] = ["architecture", "replicas", "shards", "delay", "loss", "election_timeout"];
+pub(super) const KEYS: [&str; 6] =
+    ["architecture", "replicas", "shards", "delay", "loss", "election_timeout"];
 
 const TICK_MS: u64 = TICK.as_millis() as u64;
 /// It must exceed the heartbeat interval, and the first election must end before the clients start.
@@ -37,7 +38,10 @@ impl Settings {
         let name = file.remove("architecture").as_ref().map(label);
         let name = name.as_deref().unwrap_or(if is_single { "centralized" } else { "ownership" });
         let variant = Variant::named(name).map_err(|error| {
-            format!("{error}; use one of: {}", Variant::all().map(Variant::name).collect::<Vec<_>>().join(", "))
+            format!(
+                "{error}; use one of: {}",
+                Variant::all().map(Variant::name).collect::<Vec<_>>().join(", ")
+            )
         })?;
         let election_timeout_ms = take_millis(file, "election_timeout", &ELECTION_TIMEOUT_MS)?;
         if election_timeout_ms.is_some_and(|ms| !ms.is_multiple_of(TICK_MS)) {
@@ -46,7 +50,8 @@ impl Settings {
         Ok(Settings {
             variant,
             replicas: take_number(file, "replicas", &(1..=32))?.filter(|_| has_key(variant, "replicas")),
-            shards: take_number(file, "shards", &(1..=SHARDS_MAX.into()))?.filter(|_| has_key(variant, "shards")),
+            shards: take_number(file, "shards", &(1..=SHARDS_MAX.into()))?
+                .filter(|_| has_key(variant, "shards")),
             delay_ms: take_millis(file, "delay", &(0..=10_000))?,
             loss_percent: take_number(file, "loss", &(0..=100))?.unwrap_or(0),
             election_timeout_ms: election_timeout_ms.filter(|_| has_key(variant, "election_timeout")),
@@ -70,7 +75,11 @@ impl Settings {
         let nodes: Vec<NodeId> = scenario.topology.nodes.iter().map(|spec| spec.node).collect();
         for &from in &nodes {
             for &to in nodes.iter().filter(|to| **to != from) {
-                scenario.fault(READY_MS, scenario.phases.safety_ms, FaultKind::PacketLoss { from, to, percent });
+                scenario.fault(
+                    READY_MS,
+                    scenario.phases.safety_ms,
+                    FaultKind::PacketLoss { from, to, percent },
+                );
             }
         }
     }
@@ -103,6 +112,10 @@ fn take_millis(file: &mut Table, key: &str, range: &RangeInclusive<u64>) -> Resu
     let Some(value) = file.remove(key) else { return Ok(None) };
     let ms = value.as_str().and_then(|text| u64::try_from(parse_exact(text, MILLISECOND).ok()?).ok());
     ms.filter(|ms| range.contains(ms)).map(Some).ok_or_else(|| {
-        format!("`{key}` must be whole milliseconds with a unit, from {}ms to {}ms", range.start(), range.end())
+        format!(
+            "`{key}` must be whole milliseconds with a unit, from {}ms to {}ms",
+            range.start(),
+            range.end()
+        )
     })
 }

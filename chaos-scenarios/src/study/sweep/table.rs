@@ -51,14 +51,19 @@ impl Results {
 
     /// The lines below the table.
     pub(crate) fn legend(&self) -> String {
-        let mut text = "Means over seeds; ± and ranges are 95 % confidence intervals. Latencies cover only the \
+        let mut text =
+            "Means over seeds; ± and ranges are 95 % confidence intervals. Latencies cover only the \
                         messages that arrived.\n"
-            .to_owned();
+                .to_owned();
         if self.has_real_runs() {
             text += "The error is that of the simulated mean, relative to the real one.\n";
         }
         if let Some(first) = self.runs.iter().find_map(|run| run.error.as_ref()) {
-            text += &format!("{} of {} runs failed, and are left out. The first: {first}\n", self.failures(), self.runs.len());
+            text += &format!(
+                "{} of {} runs failed, and are left out. The first: {first}\n",
+                self.failures(),
+                self.runs.len()
+            );
         }
         text
     }

@@ -1,0 +1,122 @@
+use super::{Axis, Plan, Run, Source};
+use crate::study::experiment::plot::Scale;
+use crate::study::experiment::{Metric, Sample, calibrated_costs};
+use sim::scenario::Architecture;
+
+const SITE: &str = "nodes = 3\nseconds = 6\n\
+                    [[clients]]\nname = 'sensor'\ncount = 3\npublish = 'lab/{n}'\nevery_s = 0.2\n\
+                    [[clients]]\nname = 'logger'\ncount = 1\nsubscribe = ['lab/#']\n";
+const SCENARIO: &str = "nodes = 3\nduration = '8s'\n\
+                        [[client]]\nname = 'logger'\nsubscribe = 'lab/#'\nnodes = 2\n\
+                        [[client]]\nname = 'sensor'\npublish = ['lab/a', 'lab/b', 'lab/c', 'other']\n\
+                        nodes = 3\nwill.topic = 'lab/will'\n";
+const POWER_LOSS: &str = "[[fault]]\nkind = 'power-loss'\nnode = 1\nat = '1s'\nfor = '6s'\n";
+
+fn plan(text: &str, axes: &[&str]) -> Result<Plan, String> {
+    let axes = axes.iter().copied().map(Axis::parse).collect::<Result<Vec<_>, _>>()?;
+    let mut plan = Plan::default();
+    plan.add("lab.toml".as_ref(), text, &axes, calibrated_costs())?;
+    Ok(plan)
+}
+
+fn measured(text: &str, axes: &[&str], metric: Metric) -> Vec<f64> {
+    let points = plan(text, axes).expect("the sweep is valid").points;
+    points.iter().map(|point| point.simulate(1).expect("the run ends")[&metric]).collect()
+}
+
+#[test]
+fn the_common_keys_affect_both_kinds_of_file() {
+    for text in [SITE, SCENARIO] {
+        for axis in ["delay=0ms,25ms", "loss=0,20"] {
+            let p99 = measured(text, &[axis], Metric::P99Ms);
+            assert!(p99[0] < 50.0 && p99[1] > 50.0, "{axis}: {p99:?}");
+        }
+        let points =
+            plan(text, &["architecture=ownership,routes", "replicas=2", "shards=7"]).expect("valid").points;
+        assert_eq!(
+            points[0].experiment(0).scenario.architecture,
+            Architecture::Ownership { shards: 7, replicas: 2 }
+        );
+        assert!(!points[1].experiment(0).scenario.has_leaders());
+    }
+}
+
+#[test]
+fn the_election_timeout_bounds_a_failover() {
+    let axes =
+        ["election_timeout=500ms,4s", "shards=8", "client.sensor.count=4", "client.sensor.publish=lab/{n}"];
+    let delays = measured(&format!("{SCENARIO}{POWER_LOSS}"), &axes, Metric::LongestDelayMs);
+    assert!(delays[0] < 2_000.0 && delays[1] > 2_500.0, "{delays:?}");
+}
+
+#[test]
+fn only_subscribed_topics_can_be_lost() {
+    let lost =
+        measured(&format!("{SCENARIO}{POWER_LOSS}"), &["architecture=ownership,tree"], Metric::LostPercent);
+    assert!(lost[0] == 0.0 && lost[1] > 20.0, "{lost:?}");
+    let changing = plan(SCENARIO, &["client.logger.weights.unsubscribe=1"]).expect("valid");
+    assert!(changing.warnings().iter().any(|warning| warning.contains("loss is not measured")));
+    assert!(!changing.points[0].simulate(0).expect("the run ends").contains_key(&Metric::LostPercent));
+}
+
+#[test]
+fn seeds_vary_the_placement() {
+    let point = plan(SITE, &["delay=50ms", "clients.sensor.count=1"]).expect("valid").points.remove(0);
+    let medians: Vec<f64> =
+        (0..6).map(|seed| point.simulate(seed).expect("the run ends")[&Metric::P50Ms]).collect();
+    assert!(medians.iter().any(|median| (median - medians[0]).abs() > 40.0), "{medians:?}");
+}
+
+#[test]
+fn the_command_line_overrides_the_sweep_of_the_file() {
+    let text = format!("{SITE}[vary]\nnodes = [5, 9]\nclients.sensor.qos = [0, 2]");
+    let names: Vec<String> =
+        plan(&text, &["nodes=2"]).expect("valid").points.into_iter().map(|it| it.name).collect();
+    assert_eq!(names, [0, 2].map(|qos| format!("lab.toml, nodes=2, clients.sensor.qos={qos}")));
+}
+
+#[test]
+fn an_invalid_combination_is_refused_with_its_values() {
+    for (text, axis, why) in [
+        (SITE, "nodes", "such as nodes=3,5,9"),
+        (SITE, "nodes=", "empty"),
+        (SITE, "nodes=3,3", "twice"),
+        (SITE, "nodes=3,0", "lab.toml, nodes=0: nodes = 0 is not between"),
+        (SITE, "replica=3", "also has the keys"),
+        (SITE, "delay=25", "with a unit"),
+        (SITE, "loss=0.5", "whole number"),
+        (SITE, "election_timeout=450ms", "multiple of 100ms"),
+        (SITE, "clients.probe.qos=1", "no [[clients]] has the name"),
+        (SITE, "clients.*.profile=other", "unknown variant"),
+        (SCENARIO, "client.sensor.evry=1s", "did you mean `every`"),
+        (SCENARIO, "architecture=bridged", "needs a site file"),
+        (SCENARIO, "seed=1,2", "--seeds"),
+    ] {
+        let Err(error) = plan(text, &[axis]) else { panic!("{axis} was accepted") };
+        assert!(error.contains(why), "{axis}: {error}");
+    }
+}
+
+#[test]
+fn all_outputs_show_real_runs_beside_simulated_ones() {
+    let mut results = plan(SITE, &["delay=0ms,1.5s"]).expect("valid").empty_results("abc");
+    for (seed, source, ms) in
+        [(0, Source::Simulated, 59.0), (1, Source::Simulated, 61.0), (0, Source::Real, 50.0)]
+    {
+        results.runs.push(Run::new((1, seed, source), Ok(Sample::from([(Metric::P99Ms, ms)]))));
+    }
+    results.runs.push(Run::new((1, 1, Source::Real), Err("no, never".to_owned())));
+    let table = results.table(&[]).markdown();
+    assert!(table.contains("| 1.5s | p99_ms | 60±13 | 50 | +20 % | 2, 1 |"), "{table}");
+    assert!(results.legend().contains("1 of 4 runs failed"));
+    let csv = results.csv().expect("it is written to memory");
+    for part in
+        ["file,delay_ms,", "\nlab,1500,ownership,", ",0,real,abc,50,\n", ",1,real,abc,,\"no, never\"\n"]
+    {
+        assert!(csv.contains(part), "{part}: {csv}");
+    }
+    // The axis spans 0 to 80 ms, from y = 276 to y = 36.
+    let svg = results.plot(Metric::P99Ms, Scale::Linear).expect("it was measured");
+    assert!(svg.contains(" 135.0V57.0") && svg.contains(">real<"), "{svg}");
+    assert!(results.plot(Metric::P50Ms, Scale::Linear).is_err());
+}
