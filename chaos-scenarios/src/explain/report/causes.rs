@@ -8,10 +8,13 @@ use sim::history::{ClientNo, Packet, Tag, What};
 /// Maximum number of history records that a report lists to explain a violation.
 const CAUSES_MAX: usize = 10;
 
-/// The records that led to the most severe violation, in chronological order. Without a violation, the last
-/// records of the run.
+/// The records that led to the most severe violation, in chronological order. For a crash, the last records
+/// of the run. For a passing run, its faults and their effects on the nodes.
 pub(super) fn of(model: &Model<'_>, trial: &Trial) -> Vec<RecordIndex> {
     let records = model.history.records.len();
+    if trial.cause().is_none() {
+        return faults_and_recoveries(model);
+    }
     let Some(finding) = trial.finding() else {
         return (records.saturating_sub(CAUSES_MAX)..records).collect();
     };
@@ -32,6 +35,20 @@ pub(super) fn of(model: &Model<'_>, trial: &Trial) -> Vec<RecordIndex> {
     take(&mut chosen, meanwhile(|what| matches!(what, What::FaultStarted { .. })));
     take(&mut chosen, meanwhile(|what| matches!(what, What::NodeUp { .. } | What::ClientDown { .. })));
     take(&mut chosen, meanwhile(|what| matches!(what, What::Broker { event: Event::Leading { .. }, .. })));
+    chosen.sort_unstable();
+    chosen
+}
+
+fn faults_and_recoveries(model: &Model<'_>) -> Vec<RecordIndex> {
+    let records = &model.history.records;
+    let is_fault = |what: &What| matches!(what, What::FaultStarted { .. });
+    let first = records.iter().position(|record| is_fault(&record.what)).unwrap_or(records.len());
+    let since =
+        |wanted: fn(&What) -> bool| (first..records.len()).filter(move |place| wanted(&records[*place].what));
+    let mut chosen = Vec::new();
+    take(&mut chosen, since(is_fault));
+    take(&mut chosen, since(|what| matches!(what, What::NodeDown { .. } | What::NodeUp { .. })));
+    take(&mut chosen, since(|what| matches!(what, What::Broker { event: Event::Leading { .. }, .. })));
     chosen.sort_unstable();
     chosen
 }

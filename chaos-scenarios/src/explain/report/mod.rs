@@ -7,6 +7,7 @@ use super::account::Account;
 use super::established::established_at;
 use super::labels::label;
 use crate::check::trial::{Ending, Trial};
+use crate::generate::scenario_file::fault_parameters;
 use broker_core::time::Instant;
 use chaos_checkers::model::Model;
 use chaos_checkers::{checkers, losses};
@@ -230,7 +231,7 @@ fn schedule(scenario: &Scenario) -> String {
         };
         lines.push((
             Some(fault.from),
-            format!("fault {}, until {until}: {}", fault.id, describe_fault(&fault.kind)),
+            format!("fault {}, until {until}: {}", fault.id, describe_fault(scenario, &fault.kind)),
         ));
     }
     lines.sort_by_key(|(at, _)| (at.is_none(), *at));
@@ -276,15 +277,13 @@ fn describe_event(scenario: &Scenario, what: &What) -> String {
     let known = scenario.faults.iter().find(|known| known.id == *fault);
     known.map_or_else(
         || what.to_string(),
-        |known| format!("fault {fault} {verb}: {}", describe_fault(&known.kind)),
+        |known| format!("fault {fault} {verb}: {}", describe_fault(scenario, &known.kind)),
     )
 }
 
 /// Describes a fault by its kind and parameters.
-fn describe_fault(kind: &FaultKind) -> String {
-    let value = serde_json::to_value(kind).expect("a fault serializes");
-    let details = value.as_object().and_then(|named| named.values().next()?.as_object());
-    let details = details.into_iter().flatten().filter(|(_, value)| !value.is_null());
-    let details = details.map(|(name, value)| format!(", {} {value}", name.replace('_', " ")));
+fn describe_fault(scenario: &Scenario, kind: &FaultKind) -> String {
+    let details = fault_parameters(scenario, kind).into_iter();
+    let details = details.map(|(key, value)| format!(", {key} {}", value.trim_matches('"')));
     label(kind.name()).to_owned() + &details.collect::<String>()
 }

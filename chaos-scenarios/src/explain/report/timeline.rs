@@ -12,7 +12,7 @@ use chaos_checkers::model::{Model, RecordIndex};
 use sans_io_sim::timeline::{Annotations, Arrow, Cause, Lane, Mark, Span, Timeline};
 use sim::TraceEvent;
 use sim::history::{ClientNo, NodeDown, Record, What, group_name};
-use sim::scenario::Scenario;
+use sim::scenario::{FaultKind, Scenario};
 use std::collections::{BTreeMap, VecDeque};
 
 /// The legend for the abbreviated names of clients, messages and faults on the timeline page.
@@ -102,6 +102,22 @@ impl Lanes {
         });
         let nodes = self.nodes.iter().map(|node| Lane { name: format!("node {node}"), kind: "node" });
         clients.chain(nodes).collect()
+    }
+
+    /// The lanes that a fault shades. An empty list stands for all lanes.
+    fn of_fault(&self, kind: &FaultKind) -> Vec<usize> {
+        if let Some(client) = kind.client() {
+            return self.client(client).into_iter().collect();
+        }
+        let nodes = match *kind {
+            FaultKind::PacketLoss { from, to, .. }
+            | FaultKind::PeerLatency { from, to, .. }
+            | FaultKind::PeerBandwidth { from, to, .. }
+            | FaultKind::PeerBlock { from, to } => vec![from, to],
+            FaultKind::PeerReset { a, b } | FaultKind::Flap { a, b, .. } => vec![a, b],
+            _ => kind.node().into_iter().collect(),
+        };
+        nodes.into_iter().filter_map(|node| self.node(node)).collect()
     }
 
     fn client(&self, client: ClientNo) -> Option<usize> {
@@ -266,15 +282,13 @@ impl Drawing<'_> {
                     let known = self.report.scenario.faults.iter().find(|known| known.id == *fault);
                     let Some(kind) = known.map(|known| &known.kind) else { continue };
                     let until = if super::is_permanent(kind) { end } else { until };
-                    let node = kind.node().and_then(|node| self.lanes.node(node));
-                    let lane = kind.client().map_or(node, |client| self.lanes.client(client));
                     last(
-                        lane.into_iter().collect(),
+                        self.lanes.of_fault(kind),
                         record.at,
                         until,
                         "fault",
                         labels::label(kind.name()).to_owned(),
-                        super::describe_fault(kind),
+                        super::describe_fault(self.report.scenario, kind),
                     );
                 }
                 _ => {}

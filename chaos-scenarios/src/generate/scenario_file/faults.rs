@@ -91,6 +91,16 @@ pub fn kinds() -> Vec<(&'static str, FaultKind)> {
     FaultKind::placeholders().into_iter().map(|kind| (kind.keyword(), kind)).collect()
 }
 
+/// The keys and values of a fault as a scenario file has them. A client is named by its identifier, after its
+/// number in reports.
+pub(crate) fn parameters(scenario: &Scenario, kind: &FaultKind) -> Vec<(String, String)> {
+    let nodes: Vec<NodeId> = scenario.topology.nodes.iter().map(|spec| spec.node).collect();
+    let clients = (0..).map(ClientNo).zip(&scenario.clients);
+    let names: Vec<String> = clients.map(|(number, spec)| format!("{number} {}", spec.client_id)).collect();
+    let targets = Targets::new(NodeRef(&nodes), ClientRef(&names), scenario.shards());
+    Fields::all_entries(|fields| visit_kind(fields, &mut kind.clone(), targets))
+}
+
 /// The values of the key `option` of the fault `configure`.
 pub fn broker_options() -> Vec<&'static str> {
     BROKER_OPTIONS.iter().map(|(name, _)| *name).collect()

@@ -43,6 +43,7 @@ enum Problem {
 #[derive(Default)]
 pub(super) struct Fields<'a> {
     is_reading: bool,
+    writes_defaults: bool,
     /// The table being read; `None` if the file omits the table.
     table: Option<&'a DeTable<'a>>,
     /// The byte offset of the table.
@@ -68,6 +69,13 @@ impl<'a> Fields<'a> {
 
     pub(super) fn writer() -> Self {
         Fields::default()
+    }
+
+    /// The keys that `visit` writes, and their values, including the defaults.
+    pub(super) fn all_entries(visit: impl FnOnce(&mut Self)) -> Vec<(String, String)> {
+        let mut fields = Fields { writes_defaults: true, ..Fields::default() };
+        visit(&mut fields);
+        fields.entries
     }
 
     pub(super) fn is_reading(&self) -> bool {
@@ -107,7 +115,7 @@ impl<'a> Fields<'a> {
             *value = default;
             self.visit(key, value, false, codec);
         } else {
-            let differs = *value != default;
+            let differs = self.writes_defaults || *value != default;
             self.visit(key, value, differs, codec);
         }
     }

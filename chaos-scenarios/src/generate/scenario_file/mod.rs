@@ -33,6 +33,7 @@ mod tests;
 mod topology;
 mod values;
 
+pub(crate) use faults::parameters as fault_parameters;
 #[doc(hidden)]
 pub use faults::{broker_options, kinds as fault_kinds};
 #[doc(inline)]
