@@ -19,6 +19,7 @@ mod merge;
 mod pairs;
 mod regressions;
 mod scenario_files;
+mod sweep;
 mod turmoil;
 
 /// A scenario makes millions of small allocations, which mimalloc serves faster than the system allocator.

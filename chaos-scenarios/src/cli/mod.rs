@@ -69,6 +69,7 @@ pub fn main() -> ExitCode {
 /// Like [`main`], with the text for `--version`. The binary supplies the commit, so that a new commit does
 /// not recompile this library.
 pub fn main_with_version(version: &'static str) -> ExitCode {
+    let version = *VERSION.get_or_init(|| version);
     sim::panics::listen();
     let matches = Command::command().version(*VERSION.get_or_init(|| version)).try_get_matches();
     let command = match matches.and_then(|mut matches| Command::from_arg_matches_mut(&mut matches)) {

@@ -58,6 +58,7 @@ pages! {
     database: "database.md",
     deployment: "deployment.md",
     devices: "devices.md",
+    experiments: "experiments.md",
     install: "install.md",
     monitoring: "monitoring.md",
     mosquitto: "mosquitto.md",
