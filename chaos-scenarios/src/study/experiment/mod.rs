@@ -9,6 +9,8 @@ mod layout;
 mod metric;
 mod observation;
 pub(crate) mod page;
+mod placement;
+pub(crate) mod plot;
 mod profile;
 mod table;
 mod tally;

@@ -69,6 +69,7 @@ pages! {
     deployment: "deployment.md",
     devices: "devices.md",
     hardware: "hardware.md",
+    experiments: "experiments.md",
     install: "install.md",
     maintenance: "maintenance.md",
     monitoring: "monitoring.md",
