@@ -1,6 +1,6 @@
 //! Measures nodes under CPU quotas, to calibrate and validate the simulator's CPU model.
 
-use super::cpu_quota::{CGROUP_ROOT, CpuQuota, NODE_OPTIONS, PERIOD_US, QUOTA_US};
+use super::cpu_quota::{CpuQuota, NODE_OPTIONS, PERIOD_US, QUOTA_US};
 use super::{Testbed, durable_pairs, interrupted, security};
 use crate::experiments::brokers::temp_dir;
 use crate::experiments::{Options, cluster, failed};
@@ -62,7 +62,7 @@ pub(crate) async fn run(options: &Options) -> Result<String, Failure> {
             continue;
         }
         for _ in 0..nodes {
-            quotas.push(CpuQuota::create(Path::new(CGROUP_ROOT), quotas.len())?);
+            quotas.push(CpuQuota::create()?);
         }
         for workload in CALIBRATION.into_iter().filter(|_| index < CALIBRATED_CLUSTERS).chain([VALIDATION]) {
             cases.push((testbed.targets.len(), architecture, nodes, workload, Vec::new()));

@@ -1,6 +1,6 @@
 //! Throughput against the number of nodes. A CPU quota for each node lets one host run them all.
 
-use super::cpu_quota::{CGROUP_ROOT, CpuQuota, NODE_OPTIONS};
+use super::cpu_quota::{CpuQuota, NODE_OPTIONS};
 use super::{Testbed, durable_pairs};
 use crate::experiments::{Options, cluster};
 use quorate_common::error::Failure;
@@ -10,7 +10,6 @@ use quorate_loadgen::report::table::median;
 use quorate_loadgen::results::RunResults;
 use quorate_loadgen::round::Sessions;
 use quorate_loadgen::{Plan, Speed};
-use std::path::Path;
 use std::time::Duration;
 
 /// Each node has the same number of clients in every cluster, and thus the same opportunity to batch.
@@ -26,7 +25,7 @@ pub(crate) async fn run(options: &Options) -> Result<String, Failure> {
         // A single node does not replicate, so it is measured only on request.
         if options.selects(name) && (count > 1 || options.only.is_some()) {
             for _ in 0..count {
-                quotas.push(CpuQuota::create(Path::new(CGROUP_ROOT), quotas.len())?);
+                quotas.push(CpuQuota::create()?);
             }
             testbed.add(name, cluster::start_nodes(count, NODE_OPTIONS)?);
         }
