@@ -1,6 +1,8 @@
 //! `chaos compare` and `chaos study`.
 
 mod output;
+#[cfg(not(madsim))]
+mod real;
 mod sweep;
 
 pub(crate) use output::{Output, SweepOutputArgs};
@@ -45,6 +47,12 @@ pub(crate) struct CompareArgs {
     /// The broker executable for --on [default: `quorate` next to `chaos`]
     #[arg(long, value_name = "PATH", requires = "on", help_heading = EXPERIMENT)]
     quorate: Option<PathBuf>,
+    /// With --on, inject faults into a running cluster without asking
+    #[arg(long, requires = "on", help_heading = EXPERIMENT)]
+    yes: bool,
+    /// Also saturate each cluster, with a tenth of a core for each node
+    #[arg(long, requires = "files", conflicts_with_all = ["deployment", "quick", "data"], help_heading = EXPERIMENT)]
+    capacity: bool,
     /// Simulate the hardware in FILE, which `chaos fit` wrote
     #[arg(long, value_name = "FILE", requires = "input", help_heading = EXPERIMENT)]
     costs: Option<PathBuf>,

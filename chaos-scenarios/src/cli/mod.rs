@@ -7,6 +7,8 @@ mod client;
 mod command;
 mod compare;
 #[cfg(not(madsim))]
+mod consent;
+#[cfg(not(madsim))]
 mod demo;
 mod failover;
 mod file;

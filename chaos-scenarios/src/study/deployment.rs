@@ -164,6 +164,7 @@ pub(crate) fn sample(experiment: &Experiment, observation: &Observation) -> Samp
     let (figures, mut sample) = evaluate(experiment, observation);
     let seconds = (experiment.end_ms - READY_MS).max(1) as f64 / 1_000.0;
     sample.insert(Metric::DeliveredPerS, figures.delivered as f64 / seconds);
+    sample.extend(observation.outage(experiment));
     if observation.reconnect_ms.is_empty() {
         sample.remove(&Metric::ReconnectMs);
     }

@@ -8,6 +8,8 @@ pub mod docs_report;
 pub(crate) mod experiment;
 pub mod failover;
 #[cfg(not(madsim))]
+pub(crate) mod real;
+#[cfg(not(madsim))]
 #[doc(hidden)]
 pub mod recording;
 pub(crate) mod sweep;

@@ -2,13 +2,13 @@
 
 use super::CompareArgs;
 use super::output::Output;
+#[cfg(not(madsim))]
+use super::real::RealRuns;
 use crate::cli::print::note;
 use crate::cli::{INTERRUPTED, VERSION, interrupt};
 use crate::run::campaign::manifest::{Manifest, Part, ScenarioFile, hash_file};
 use crate::run::campaign::result_file::Provenance;
-use crate::study::experiment::Sample;
-#[cfg(not(madsim))]
-use crate::study::real::Testbed;
+use crate::study::experiment::{Metric, Sample};
 use crate::study::sweep::{Axis, Plan, Point, Results, Run, Source};
 use quorate_common::duration;
 use sans_io_sim::search::in_order;
@@ -48,10 +48,11 @@ pub(super) fn run(args: &CompareArgs) -> Result<u8, String> {
     }
     let jobs = plan.points.iter().try_fold(args.jobs.count()?, |jobs, point| point.jobs_that_fit(jobs))?;
     let tasks = tasks(args, &plan)?;
-    #[cfg(not(madsim))]
-    let testbed = args.on.as_deref().map(|on| open_testbed(on, args, &plan)).transpose()?;
+    for point in plan.points.iter().filter(|_| args.capacity) {
+        point.experiment(0).saturated().map_err(|error| format!("{}: {error}", point.name))?;
+    }
     #[cfg(madsim)]
-    if args.on.is_some() || args.quorate.is_some() {
+    if args.on.is_some() || args.quorate.is_some() || args.yes {
         return Err("this build cannot run real processes".to_owned());
     }
     let manifest =
@@ -59,13 +60,23 @@ pub(super) fn run(args: &CompareArgs) -> Result<u8, String> {
     let mut sweep =
         Sweep { args, plan: &plan, output: &output, tasks, results: plan.empty_results(commit()), manifest };
     sweep.resume()?;
-    interrupt::install_handlers()?;
-    sweep.execute(Source::Simulated, jobs, &Point::simulate)?;
+    let simulate = |point: &Point, seed: u64| {
+        let mut sample = point.simulate(seed)?;
+        if args.capacity {
+            sample.insert(Metric::CapacityPerS, point.experiment(seed).saturated()?.run()?.capacity_per_s()?);
+        }
+        Ok::<_, String>(sample)
+    };
     #[cfg(not(madsim))]
-    if let Some(testbed) = &testbed {
+    if let Some(on) = &args.on {
+        let real = RealRuns::prepare(on, args, &plan, &sweep.tasks)?;
+        sweep.execute(Source::Simulated, jobs, &simulate)?;
         // Concurrent runs would disturb each other's latencies.
-        sweep.execute(Source::Real, 1, &|point, seed| point.measure(seed, |it| testbed.run(it)))?;
+        let executed = sweep.execute(Source::Real, 1, &|point, seed| real.measure(point, seed));
+        return real.finish(executed.and_then(|()| sweep.finish()));
     }
+    interrupt::install_handlers()?;
+    sweep.execute(Source::Simulated, jobs, &simulate)?;
     sweep.finish()
 }
 
@@ -85,7 +96,8 @@ fn varied(args: &CompareArgs) -> Vec<String> {
 }
 
 fn inputs(args: &CompareArgs) -> impl Iterator<Item = &Path> {
-    let recipe = args.on.as_deref().filter(|on| *on != "process").map(Path::new);
+    // A built-in recipe is no file.
+    let recipe = args.on.as_deref().filter(|on| *on != "process").map(Path::new).filter(|it| it.is_file());
     args.files.iter().chain(&args.costs).map(PathBuf::as_path).chain(recipe)
 }
 
@@ -109,20 +121,11 @@ fn tasks(args: &CompareArgs, plan: &Plan) -> Result<Vec<(usize, u64)>, String> {
     Ok(tasks)
 }
 
-#[cfg(not(madsim))]
-fn open_testbed(on: &str, args: &CompareArgs, plan: &Plan) -> Result<Testbed, String> {
-    let testbed = Testbed::open(on, args.quorate.as_deref())?;
-    for point in &plan.points {
-        let experiment = point.experiment(args.seed.unwrap_or(0));
-        testbed.check(&experiment).map_err(|error| format!("{}: {error}", point.name))?;
-    }
-    Ok(testbed)
-}
-
 /// The build, the arguments and the input files, which all parts must share.
 fn manifest(args: &CompareArgs) -> std::io::Result<Manifest> {
     let mut manifest = Manifest::of_this_build()?;
     manifest.sweep.extend(args.files.iter().map(|file| file.display().to_string()));
+    manifest.sweep.extend(args.capacity.then(|| "--capacity".to_owned()));
     manifest.sweep.extend(varied(args).into_iter().flat_map(|axis| ["--vary".to_owned(), axis]));
     let options = [
         ("seeds", Some(seeds(args).to_string())),

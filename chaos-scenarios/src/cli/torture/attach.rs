@@ -1,26 +1,16 @@
-//! `chaos torture` for a running cluster: the confirmation, the signals and the progress.
+//! `chaos torture` for a running cluster.
 
 use super::{TortureArgs, finish};
 use crate::check::trial::Ending;
+use crate::cli::consent;
 use crate::cli::interrupt::{self, STOP_REQUESTED};
 use crate::cli::print::note;
 use crate::generate::families::ScenarioFamily;
 use crate::run::engines::torture::Attempt;
 use crate::run::engines::torture::attach::{Campaign, Cluster};
 use crate::run::engines::torture::report::{Run, Subject};
-use rustix::process::Signal;
-use std::fs::{File, TryLockError};
-use std::io::{self, BufRead as _, IsTerminal as _, Read as _, Write as _};
+use std::io::{self, Write as _};
 use std::ops::Range;
-use std::time::Duration;
-use tokio::signal::unix::SignalKind;
-
-/// The signals that would end or suspend the process, and so leave the cluster with its faults.
-const SIGNALS: [Signal; 5] = [Signal::INT, Signal::TERM, Signal::HUP, Signal::QUIT, Signal::TSTP];
-/// How often the question checks for a signal.
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// The longest answer that is read.
-const ANSWER_BYTES_MAX: u64 = 100;
 
 pub(super) fn torture(
     args: &TortureArgs,
@@ -33,21 +23,10 @@ pub(super) fn torture(
         return Err("a running cluster takes one run at a time; remove --jobs".to_owned());
     }
     let mut campaign = Campaign::new(cluster, family, seeds)?;
-    // The faults of two commands would be missing from each other's histories.
-    let lock = File::open(file).map_err(|error| format!("cannot open {file}: {error}"))?;
-    if let Err(TryLockError::WouldBlock) = lock.try_lock() {
-        return Err(format!("another `chaos torture` is using {file}; wait until it has finished"));
-    }
-    interrupt::stop_on(
-        &SIGNALS.map(|signal| SignalKind::from_raw(signal.as_raw())),
-        "\nchaos: stopping; please wait until the cluster is healed and cleaned up",
-    )?;
+    let _lock = consent::reserve(file)?;
     let version =
         campaign.preflight(&STOP_REQUESTED).map_err(|error| format!("{error}\nNo fault was injected."))?;
-    note(&campaign.plan());
-    if !args.yes {
-        confirm().map_err(|problem| format!("{problem}\nNo fault was injected."))?;
-    }
+    consent::ask(&campaign.plan(), args.yes)?;
     let (runs, mut errors) = run_all(&mut campaign);
     if is_stopped() && errors.is_empty() {
         errors.push(
@@ -102,27 +81,6 @@ fn summary(attempt: &Attempt, skipped: usize) -> String {
     let verdict =
         trial.finding().map_or("passed".to_owned(), |it| format!("VIOLATED {} {}", it.number, it.name));
     format!("{verdict} ({})", parts.join(", "))
-}
-
-/// Asks the user at the terminal.
-fn confirm() -> Result<(), &'static str> {
-    if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
-        return Err("the plan needs a confirmation; run this in a terminal, or add --yes");
-    }
-    write!(io::stderr(), "Inject these faults? [y/N] ").map_err(|_| "the terminal is closed")?;
-    // A signal does not interrupt a read, so another thread reads.
-    let reader = std::thread::spawn(|| {
-        let mut answer = String::new();
-        io::stdin().lock().take(ANSWER_BYTES_MAX).read_line(&mut answer).map(|_| answer)
-    });
-    while !reader.is_finished() {
-        if is_stopped() {
-            return Err("interrupted");
-        }
-        std::thread::sleep(POLL_INTERVAL);
-    }
-    let answer = reader.join().ok().and_then(Result::ok).unwrap_or_default().trim().to_lowercase();
-    if answer == "y" || answer == "yes" { Ok(()) } else { Err("the plan was declined") }
 }
 
 fn is_stopped() -> bool {

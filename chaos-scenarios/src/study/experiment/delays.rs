@@ -43,7 +43,7 @@ impl Observation {
 }
 
 /// For each client, the periods from a scripted disconnection to its next scripted connection.
-fn absences(experiment: &Experiment) -> Vec<Vec<Range<Instant>>> {
+pub(super) fn absences(experiment: &Experiment) -> Vec<Vec<Range<Instant>>> {
     let mut absences = vec![Vec::new(); experiment.scenario.clients.len()];
     for step in &experiment.scenario.steps {
         let When::At(at) = step.when else { continue };

@@ -77,6 +77,10 @@ pub(crate) enum Metric {
     DetectionS,
     /// The 99th percentile of the time from a fault until such a client is connected again.
     RecoveryS,
+    /// The longest time from a reading until it, or a later one of its publisher, reaches a subscriber.
+    OutageMs,
+    /// The deliveries of the saturated cluster, with a tenth of a core for each node.
+    CapacityPerS,
 }
 
 impl Metric {
@@ -106,6 +110,7 @@ impl Metric {
             | Metric::SilenceMs
             | Metric::HealthyP50Ms
             | Metric::HealthyP99Ms
+            | Metric::OutageMs
             | Metric::MissedMs => " ms",
             Metric::CpuUs => " µs",
             Metric::DetectionS | Metric::RecoveryS => " s",
@@ -114,6 +119,7 @@ impl Metric {
             | Metric::SteadyDeliveries
             | Metric::PeakPacketsPerS
             | Metric::FramesPerMessage
+            | Metric::CapacityPerS
             | Metric::OfferedPerS
             | Metric::DeliveredPerS => "",
         }

@@ -1,6 +1,7 @@
 //! The parts that all comparisons of architectures share: the layout of a run, its faults, its metrics, and
 //! their statistics over seeds.
 
+mod capacity;
 mod costs;
 mod delays;
 mod estimate;
@@ -8,6 +9,7 @@ mod fault;
 mod layout;
 mod metric;
 mod observation;
+mod outage;
 pub(crate) mod page;
 mod placement;
 pub(crate) mod plot;

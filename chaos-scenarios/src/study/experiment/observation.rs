@@ -41,6 +41,8 @@ pub(crate) struct ClientLog {
     pub(super) topics: Vec<TopicName>,
     /// The client's messages, indexed by their sequence number.
     pub(crate) messages: Vec<Message>,
+    /// The times of the readings that the client discarded although it was online.
+    pub(super) discarded: Vec<Instant>,
     pub(super) filters: BTreeMap<String, (TopicFilter, Qos)>,
     /// The time of the first SUBACK.
     pub(crate) subscribed: Option<Instant>,
@@ -100,6 +102,11 @@ impl Experiment {
     /// Like [`Experiment::simulate`], and indexes the history.
     pub(crate) fn run(&self) -> Result<Observation, String> {
         let (outcome, measurements) = self.simulate()?;
+        Ok(self.observe(outcome, measurements))
+    }
+
+    /// Indexes the history of a simulated or a real run.
+    pub(crate) fn observe(&self, outcome: Outcome, measurements: Measurements) -> Observation {
         let clients = self.scenario.clients.iter().map(|_| ClientLog::default()).collect();
         let mut observation = Observation {
             clients,
@@ -118,7 +125,7 @@ impl Experiment {
                 .iter_mut()
                 .for_each(|message| message.arrivals.sort_by_key(|arrival| arrival.client));
         }
-        Ok(observation)
+        observation
     }
 }
 
@@ -126,6 +133,7 @@ impl Observation {
     fn on_reading(&mut self, Reading { client, number, at, qos, is_online }: Reading) {
         let Some(number) = number else {
             self.overflowed[usize::from(qos != Qos::AtMostOnce)] += u64::from(is_online);
+            self.clients[client.index()].discarded.extend(is_online.then_some(at));
             return;
         };
         let message = |produced| Message { produced, accepted: None, qos, topic: None, arrivals: Vec::new() };

@@ -14,7 +14,8 @@ use toml::{Table, Value};
 
 /// Top-level keys that are no parameters: descriptions, scripts, and keys that a sweep does not use.
 const UNLISTED: [&str; 7] = ["about", "name", "targets", "seed", "step", "acl", "apart_ms"];
-const LOSS_METRICS: [Metric; 4] = [
+const LOSS_METRICS: [Metric; 5] = [
+    Metric::OutageMs,
     Metric::LostPercent,
     Metric::LostQos0Percent,
     Metric::UndeliveredPercent,

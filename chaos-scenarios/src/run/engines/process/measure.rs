@@ -23,7 +23,9 @@ pub(crate) fn check(scenario: &Scenario, measurement: Measurement<'_>) -> Result
         FaultKind::CrashAtDiskOp { .. } | FaultKind::CrashInRecovery { .. } => {
             Err("use `kill` or `power-loss`")
         }
-        FaultKind::Configure { option: BrokerOption::ShardKey | BrokerOption::LatencyBudget } => Ok(()),
+        FaultKind::Configure {
+            option: BrokerOption::ShardKey | BrokerOption::LatencyBudget | BrokerOption::Placement(_),
+        } => Ok(()),
         _ => files::check_fault(kind),
     })?;
     let quotas = loopback::check_available().and_then(|()| Quotas::new(scenario, Some(measurement)));

@@ -87,7 +87,7 @@ fn number(node: NodeId) -> u8 {
 }
 
 fn federated_option(federation: Federation) -> ArchitectureOption {
-    let mut options = ArchitectureOption::ALL.into_iter().map(|(_, option)| option);
+    let mut options = ArchitectureOption::all().map(|(_, option)| option);
     let found =
         options.find(|option| option.federation(federation.forward, federation.apart) == Some(federation));
     found.expect("every routing policy has an option")
@@ -114,7 +114,10 @@ pub(super) fn configuration(scenario: &Scenario, spec: &NodeSpec, net: Ipv4Addr,
             Some(ClusterOptions {
                 name: "chaos".to_owned(),
                 node: spec.node.0,
-                architecture: federation.map_or(ArchitectureOption::Ownership, federated_option),
+                architecture: match scenario.extension() {
+                    Some(extension) => ArchitectureOption::Custom(extension),
+                    None => federation.map_or(ArchitectureOption::Ownership, federated_option),
+                },
                 forward: federation.map(|it| it.forward).unwrap_or_default(),
                 during_partition: federation.map(|it| it.apart).unwrap_or_default(),
                 listen: members_address(net, spec.node),

@@ -1,0 +1,103 @@
+//! Measures the capacity of an experiment's cluster with a closed-loop load. Each node gets a tenth of a core,
+//! so that one host can saturate several real nodes.
+
+use super::layout::{Experiment, READY_MS};
+use super::observation::Observation;
+use broker_core::ids::NodeId;
+use broker_core::time::{Duration, Instant};
+use sans_io_sim::Rng;
+use sim::history::{Qos, Version};
+use sim::measure::Environment;
+use sim::scenario::{Action, ClientSpec, FaultKind, Phases, PublishSpec};
+
+/// The CPU time of a node, and its period.
+const QUOTA: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(20));
+/// Each pair of a publisher and a durable subscriber has one QoS 1 message under way.
+const PAIRS_PER_NODE: usize = 100;
+const PAYLOAD_BYTES: u32 = 64;
+/// Publishers start, the measurement starts, and the measurement ends.
+const BEGIN_MS: u64 = READY_MS + 1_000;
+const FROM_MS: u64 = BEGIN_MS + 1_000;
+const END_MS: u64 = FROM_MS + 3_000;
+
+impl Experiment {
+    /// The same nodes at one site, without faults, and with the saturating load in place of the clients.
+    pub(crate) fn saturated(mut self) -> Result<Self, String> {
+        let (at, scenario) = (Instant::from_millis, &mut self.scenario);
+        if scenario.bridge_count() > 0 {
+            return Err("--capacity measures one cluster; use `ownership` in place of `bridged`".to_owned());
+        }
+        scenario.clients.clear();
+        scenario.steps.clear();
+        scenario.acl.clear();
+        scenario.faults.retain(|fault| matches!(fault.kind, FaultKind::Configure { .. }));
+        scenario.phases = Phases { safety_ms: END_MS, liveness_ms: 0, until_led: false };
+        scenario.topology.nodes.retain(|spec| !spec.joins);
+        // A closed loop over a distance would measure the round trip.
+        for latency_us in [&mut scenario.topology.latency_us, &mut scenario.topology.peers.latency_us] {
+            let distance_us = latency_us.min / 1_000 * 1_000;
+            latency_us.min -= distance_us;
+            latency_us.max = (latency_us.max - distance_us).min(1_000);
+        }
+        let serving = if scenario.nodes_have_links() { usize::MAX } else { 1 };
+        let nodes: Vec<NodeId> = scenario.topology.nodes.iter().take(serving).map(|spec| spec.node).collect();
+        let mut cpu = self.environment.cpu.take().expect("an experiment has a CPU model");
+        (cpu.quota, cpu.charged_from, cpu.counted) = (Some(QUOTA), at(BEGIN_MS), at(FROM_MS)..at(END_MS));
+        (self.environment, self.end_ms) = (Environment { cpu: Some(cpu), ..Environment::default() }, END_MS);
+        let salt = Rng::from_seed(self.scenario.seed).next_u64();
+        for pair in 0..nodes.len() * PAIRS_PER_NODE {
+            self.add_pair(&nodes, pair, &format!("{salt:x}x{pair}"));
+        }
+        Ok(self)
+    }
+
+    fn add_pair(&mut self, nodes: &[NodeId], pair: usize, name: &str) {
+        let (ready, topic) = (Instant::from_millis(READY_MS), format!("capacity/{name}"));
+        let mut add = |spec: ClientSpec, index: usize| {
+            self.client(
+                0,
+                ClientSpec { nodes: vec![nodes[index % nodes.len()]], connect_at: Some(ready), ..spec },
+            )
+        };
+        // All combinations of two nodes occur equally often.
+        let publisher = add(ClientSpec::clean(&format!("p{name}"), Version::V311), pair);
+        let subscriber =
+            add(ClientSpec::durable(&format!("s{name}"), Version::V311), pair + pair / nodes.len());
+        let publish =
+            PublishSpec { payload_bytes: Some(PAYLOAD_BYTES), ..PublishSpec::new(&topic, Qos::AtLeastOnce) };
+        self.subscribe(ready, subscriber, topic, Qos::AtLeastOnce);
+        self.step(Instant::from_millis(BEGIN_MS), publisher, Action::Publish(publish.clone()));
+        self.environment.closed_loop.insert(subscriber, (publisher, publish));
+    }
+}
+
+impl Observation {
+    /// The deliveries a second of an experiment that [`Experiment::saturated`] returned.
+    pub(crate) fn capacity_per_s(&self) -> Result<f64, String> {
+        let subscribed = self.clients.iter().filter_map(|client| client.subscribed);
+        if subscribed.filter(|at| at.as_millis() < BEGIN_MS).count() * 2 < self.clients.len() {
+            return Err("the load for --capacity did not connect in time; is the host busy?".to_owned());
+        }
+        let arrivals =
+            self.clients.iter().flat_map(|client| &client.messages).filter_map(|it| it.arrivals.first());
+        let count = arrivals.filter(|it| (FROM_MS..END_MS).contains(&it.at.as_millis())).count();
+        Ok(count as f64 * 1_000.0 / (END_MS - FROM_MS) as f64)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::study::experiment::{Experiment, FaultClass, Layout, READY_MS, Variant};
+    use sim::measure::Operations;
+
+    /// Only packets cost time. A QoS 1 message takes four, so the quota allows 1,000 messages a second.
+    #[test]
+    fn capacity_ignores_distances_and_faults() {
+        let costs = Operations { packets: 25.0, ..Operations::default() }.into();
+        let layout = Layout::new(Variant::named("centralized").unwrap(), 3, 500, costs);
+        let mut experiment = Experiment::new(&layout, 0, READY_MS + 9_000, 0);
+        experiment.inject(FaultClass::NodeLost, READY_MS, READY_MS + 9_000);
+        let capacity = experiment.saturated().unwrap().run().unwrap().capacity_per_s().unwrap();
+        assert!((950.0..1_050.0).contains(&capacity), "{capacity}");
+    }
+}

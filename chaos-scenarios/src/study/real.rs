@@ -1,0 +1,108 @@
+//! Runs experiments on real nodes. The clients, the schedule of faults and the evaluation are those of the
+//! simulation, so any difference in a metric comes from the nodes, their disks or their network.
+
+use super::deployment;
+use super::experiment::{Experiment, Metric, Observation, READY_MS, Sample};
+use crate::run::engines::measurement::Measurement;
+use crate::run::engines::process::{self, AbortOn, ProcessOptions};
+use crate::run::engines::torture::Recipe;
+use crate::run::engines::torture::attach::{Cluster, MeasuredCluster};
+use broker_core::time::Instant;
+use quorate_node::os::limits::raise_open_files;
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// The time between the moment at which the nodes are ready, and the first client.
+const LEAD_IN_MS: u64 = 1_000;
+/// The open files of a run beside its sockets.
+const OTHER_FILES: usize = 64;
+/// The metrics that only the simulator can count.
+const SIMULATED_ONLY: [Metric; 3] =
+    [Metric::BusiestCpuPercent, Metric::FramesPerMessage, Metric::FrameKbPerS];
+
+/// The real nodes that `--on` names.
+pub(crate) enum Testbed {
+    /// Processes of `quorate serve` on this machine, configured as each experiment says.
+    Processes(ProcessOptions),
+    /// A broker that its recipe starts for each run.
+    Started(Box<Recipe>),
+    /// A cluster that is already running, and that other clients may use.
+    Running(Box<MeasuredCluster>),
+}
+
+impl Testbed {
+    /// `on` is "process" or a recipe. Starts and contacts nothing.
+    pub(crate) fn open(on: &str, quorate: Option<&Path>) -> Result<Self, String> {
+        if on == "process" {
+            return ProcessOptions::find(quorate, AbortOn::Signals).map(Testbed::Processes);
+        }
+        if quorate.is_some() {
+            return Err("a recipe names its own broker; remove --quorate".to_owned());
+        }
+        Ok(match Cluster::load(Path::new(on))? {
+            Some(cluster) => Testbed::Running(Box::new(MeasuredCluster::new(cluster)?)),
+            None => Testbed::Started(Box::new(Recipe::load(Path::new(on))?)),
+        })
+    }
+
+    /// Announces a run. Fails unless the nodes can run the experiment as it is simulated.
+    pub(crate) fn plan(&mut self, experiment: &Experiment) -> Result<(), String> {
+        let (scenario, measurement) = (&experiment.scenario, measurement(experiment));
+        if scenario.bridge_count() > 0 {
+            return Err("`bridged` works only in the simulator".to_owned());
+        }
+        if experiment.environment.election_ticks.is_some() {
+            return Err("`election_timeout` works only in the simulator".to_owned());
+        }
+        // A failover can leave a client's old socket open, and each pair of nodes has relays.
+        let files = 2 * scenario.clients.len() + 4 * scenario.topology.nodes.len().pow(2) + OTHER_FILES;
+        let limit =
+            raise_open_files().map_err(|error| format!("cannot raise the limit of open files: {error}"))?;
+        if let Some(limit) = limit.filter(|limit| *limit < files as u64) {
+            return Err(format!(
+                "a run needs {files} open files, and `ulimit -Hn` is {limit}; use fewer clients"
+            ));
+        }
+        match self {
+            Testbed::Processes(_) => process::measure::check(scenario, measurement),
+            Testbed::Started(recipe) => recipe.adapt(scenario, measurement).map(drop),
+            Testbed::Running(cluster) => cluster.plan(scenario, measurement),
+        }
+    }
+
+    /// Runs a planned experiment in real time, like [`Experiment::run`]. `stop` is set by a signal.
+    pub(crate) fn run(&mut self, experiment: &Experiment, stop: &AtomicBool) -> Result<Observation, String> {
+        let (scenario, measurement) = (&experiment.scenario, measurement(experiment));
+        let (mut outcome, measurements) = match self {
+            _ if stop.load(Ordering::SeqCst) => return Err("interrupted".to_owned()),
+            Testbed::Processes(options) => process::measure::run(scenario, measurement, options),
+            Testbed::Started(recipe) => recipe.measure(scenario, measurement)?,
+            Testbed::Running(cluster) => cluster.measure(scenario, measurement, stop)?,
+        };
+        match outcome.crash.take() {
+            Some(message) => Err(message),
+            None => Ok(experiment.observe(outcome, measurements)),
+        }
+    }
+
+    /// Runs a planned experiment, and returns the metrics that its clients can observe.
+    pub(crate) fn sample(&mut self, experiment: &Experiment, stop: &AtomicBool) -> Result<Sample, String> {
+        let observation = self.run(experiment, stop)?;
+        if observation.clients.iter().all(|client| client.connections.is_empty()) {
+            return Err(
+                "the broker accepted no client; a recipe may need `any-login` or `mqtt-5` in `without`"
+                    .to_owned(),
+            );
+        }
+        let mut sample = deployment::sample(experiment, &observation);
+        sample.retain(|metric, _| !SIMULATED_ONLY.contains(metric));
+        Ok(sample)
+    }
+}
+
+fn measurement(experiment: &Experiment) -> Measurement<'_> {
+    Measurement {
+        environment: &experiment.environment,
+        starts_at: Instant::from_millis(READY_MS - LEAD_IN_MS),
+    }
+}
