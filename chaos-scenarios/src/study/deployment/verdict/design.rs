@@ -1,8 +1,7 @@
 //! The designs that a verdict can recommend: an architecture, a size, and changes to the clients.
 
 use crate::study::deployment::file::{Clients, Deployment, NODES_MAX, Session};
-use crate::study::experiment::{FaultClass, Layout, Variant};
-use crate::study::experiment::Costs;
+use crate::study::experiment::{Costs, FaultClass, Layout, Variant};
 use sim::scenario::Architecture;
 
 /// The cluster sizes that are tried.
