@@ -3,8 +3,9 @@
 //! The simulator counts the operations per message of each workload, and the real nodes give the CPU time per
 //! message. The counts depend on batching, which depends on the costs, so the fit is iterated.
 
-use super::pairs::{Pairs, RealCase, RealNodes};
+use super::pairs::{Pairs, RealCase, RealNodes, Speed};
 use crate::study::experiment::{Costs, run_seeds, significant};
+use quorate_common::table::{Column, Table};
 use serde::Serialize;
 use sim::measure::Operations;
 
@@ -19,7 +20,7 @@ const INITIAL_COSTS: Operations = Operations {
     queues: 10.0,
     forwards: 1.0,
 };
-const ITERATIONS: u64 = 8;
+const ITERATIONS: u64 = 2;
 const SOLVER_SWEEPS: usize = 20_000;
 
 /// The measured and the modelled CPU time per message of a workload, on all nodes together.
@@ -42,8 +43,8 @@ pub(super) fn fit(
     let mut residuals = |costs_us, seed| {
         let run = |case: &&RealCase, seed| {
             let (_, operations) = case.pairs.simulate(&real.host, costs_us, seed)?;
-            let real_us = case.cpu_percent.iter().sum::<f64>() * 1e4 / case.per_second.iter().sum::<f64>();
-            let [real_us, model_us] = [real_us, operations.cost_us(costs_us)].map(|us| significant(us, 3));
+            let [real_us, model_us] =
+                [median_us(case), operations.cost_us(costs_us)].map(|us| significant(us, 3));
             Ok(Residual {
                 pairs: case.pairs.clone(),
                 real_us,
@@ -58,12 +59,35 @@ pub(super) fn fit(
     for seed in 0..ITERATIONS {
         // Dividing each equation by its measurement minimizes relative errors.
         let relative = |one: &Residual| one.operations.to_array().map(|count| count / one.real_us);
-        let fitted =
-            non_negative_least_squares(&residuals(costs_us, seed)?.iter().map(relative).collect::<Vec<_>>());
-        // Move only halfway to the new costs, to damp the feedback between costs and operation counts.
-        costs_us = rounded(std::array::from_fn(|kind| fitted[kind].midpoint(costs_us.to_array()[kind])));
+        let equations: Vec<_> = residuals(costs_us, seed)?.iter().map(relative).collect();
+        costs_us = rounded(non_negative_least_squares(&equations));
     }
     Ok((real.host.costs(costs_us), residuals(costs_us, ITERATIONS)?))
+}
+
+/// A table of the measured and the modelled CPU time of each workload.
+pub(super) fn table(residuals: &[Residual]) -> String {
+    let row = |Residual { pairs, real_us, model_us, .. }: &Residual| {
+        let sessions = if pairs.is_durable { "durable" } else { "clean" };
+        let speed = match pairs.speed {
+            Speed::Window(window) => format!("{window} in flight"),
+            Speed::Rate(rate) => format!("{rate} a second"),
+        };
+        let workload = format!("{}, {sessions}, {speed}", pairs.architecture);
+        let error = format!("{:+} %", (model_us * 100.0 / real_us).round() - 100.0);
+        [workload, real_us.to_string(), model_us.to_string(), error]
+    };
+    let header = ["CPU time of a message, µs", "real", "model", "error"].map(str::to_owned);
+    Table::new(&[Column::LEFT, Column::RIGHT], std::iter::once(header).chain(residuals.iter().map(row)))
+        .text()
+}
+
+/// The median CPU time of a message. A ratio of totals would give the fastest round the most weight.
+fn median_us(case: &RealCase) -> f64 {
+    let rounds = case.cpu_percent.iter().zip(&case.per_second);
+    let mut times_us: Vec<f64> = rounds.map(|(percent, rate)| percent * 1e4 / rate).collect();
+    times_us.sort_by(f64::total_cmp);
+    times_us[(times_us.len() - 1) / 2].midpoint(times_us[times_us.len() / 2])
 }
 
 fn rounded(values: [f64; Operations::KINDS]) -> Operations {
@@ -86,7 +110,17 @@ fn non_negative_least_squares<const N: usize>(rows: &[[f64; N]]) -> [f64; N] {
 
 #[cfg(test)]
 mod tests {
-    use super::{non_negative_least_squares, significant};
+    use super::{median_us, non_negative_least_squares, significant};
+
+    #[test]
+    fn one_fast_round_does_not_lower_the_cost() {
+        let case = serde_json::json!({
+            "architecture": "centralized", "nodes": 1, "pairs_per_node": 1, "is_durable": true,
+            "speed": { "window": 1 }, "is_validation": false,
+            "per_second": [2_000, 9_000, 2_000], "cpu_percent": [10, 10, 10],
+        });
+        assert_eq!(median_us(&serde_json::from_value(case).expect("it is valid")), 50.0);
+    }
 
     #[test]
     fn the_solver_finds_exact_costs_and_no_negative_ones() {

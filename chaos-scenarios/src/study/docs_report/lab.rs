@@ -1,7 +1,7 @@
 //! Simulates the first logins and the `kill -9` of `bench --lab`, and compares the model with the real run.
 //!
-//! No cost is fitted to the lab. Of the real run, the simulation uses only the workload and the length of each
-//! period. It omits the few devices that are powered off.
+//! No cost is fitted to the lab. Of the real run, the simulation uses only the workload, the length of each
+//! period, and the CPU time of the load generator. It omits the few devices that are powered off.
 
 use super::pairs::Host;
 use crate::study::experiment::{Experiment, Layout, READY_MS, Variant, significant};
@@ -19,8 +19,8 @@ const KILLED: NodeId = NodeId(1);
 const QOS: Qos = Qos::AtLeastOnce;
 /// The subscribers have logged in by then, and the devices begin.
 const LOGINS_FROM_MS: u64 = READY_MS + 5_000;
-/// With its jitter, this backoff averages the 250 ms of the real clients.
-const BACKOFF: Backoff = Backoff { first_ms: 333, max_ms: 333 };
+/// Long enough that the scripted reconnect after the kill comes first.
+const BACKOFF: Backoff = Backoff { first_ms: 10_000, max_ms: 10_000 };
 const KEEP_ALIVE_S: u16 = 60;
 const CONNECT_TIMEOUT_MS: u64 = 30_000;
 const PAYLOAD_BYTES: u32 = 12;
@@ -35,6 +35,9 @@ pub(super) struct RealLab {
     logins: Period,
     steady: Period,
     failover: Period,
+    /// The CPU time of all reconnects in the load generator. Its single thread runs the handshakes one after
+    /// the other, and reads the first CONNACK only after the last of them.
+    client_cpu_ms: u64,
     outage_p50_ms: u64,
     outage_max_ms: u64,
 }
@@ -85,6 +88,7 @@ impl RealLab {
             json!({
                 "quantity": quantity,
                 "devices": self.devices,
+                "client_cpu_ms": self.client_cpu_ms,
                 "real": significant(real, 3),
                 "model": significant(model, 3),
                 "error_percent": (model * 100.0 / real).round() - 100.0,
@@ -107,7 +111,8 @@ impl RealLab {
         experiment.scenario.phases = Phases { safety_ms: end_ms, liveness_ms: 0, until_led: false };
         experiment.scenario.fault(kill_ms, end_ms, FaultKind::Kill { node: KILLED });
         let mut subscriber = |role: &str, number: u32, is_durable: bool, filters: &[&str]| {
-            let client = add_client(&mut experiment, client_spec(role, number, is_durable), kill_ms);
+            let client =
+                add_client(&mut experiment, client_spec(role, number, is_durable), reconnect_ms(kill_ms));
             for filter in filters {
                 experiment.subscribe(Instant::from_millis(READY_MS), client, (*filter).to_owned(), QOS);
             }
@@ -146,19 +151,21 @@ impl RealLab {
             ..client_spec("device", number, number.is_multiple_of(2))
         };
         let moves = spec.nodes[0] == KILLED;
-        let client = add_client(experiment, spec, kill_ms);
+        let client = add_client(experiment, spec, reconnect_ms(kill_ms) + spread(self.client_cpu_ms));
         let mut publish = |at_ms, name| {
             let spec =
                 PublishSpec { payload_bytes: Some(PAYLOAD_BYTES), ..PublishSpec::new(&topic(name), QOS) };
             experiment.step(Instant::from_millis(at_ms), client, Action::Publish(spec.retained()));
         };
         // The client queues these until its CONNACK.
-        for at_ms in std::iter::once(login_ms).chain(moves.then_some(reconnect_ms(kill_ms) + 1)) {
+        let resumed_ms = reconnect_ms(kill_ms) + self.client_cpu_ms + 1;
+        for at_ms in std::iter::once(login_ms).chain(moves.then_some(resumed_ms)) {
             publish(at_ms, "presence");
             publish(at_ms, "reading");
         }
         let schedule = (spread(self.interval_ms)..end_ms).step_by(self.interval_ms as usize);
-        schedule.filter(|at_ms| *at_ms > login_ms).for_each(|at_ms| publish(at_ms, "reading"));
+        let is_away = |at_ms: u64| at_ms <= login_ms || moves && (kill_ms..resumed_ms).contains(&at_ms);
+        schedule.filter(|at_ms| !is_away(*at_ms)).for_each(|at_ms| publish(at_ms, "reading"));
         moves.then_some(client)
     }
 }
@@ -174,12 +181,12 @@ fn client_spec(role: &str, number: u32, is_durable: bool) -> ClientSpec {
     ClientSpec { connect_at, roams: Roams::Next, keep_alive_s: KEEP_ALIVE_S, ..spec }
 }
 
-fn add_client(experiment: &mut Experiment, spec: ClientSpec, kill_ms: u64) -> ClientNo {
+fn add_client(experiment: &mut Experiment, spec: ClientSpec, reconnect_ms: u64) -> ClientNo {
     let node = spec.nodes[0];
     let client = experiment.client(node.0 - 1, spec);
     if node == KILLED {
         let connect = Action::Connect { clean_start: None, node: None };
-        experiment.step(Instant::from_millis(reconnect_ms(kill_ms)), client, connect);
+        experiment.step(Instant::from_millis(reconnect_ms), client, connect);
     }
     client
 }

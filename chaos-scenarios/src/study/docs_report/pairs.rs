@@ -14,7 +14,7 @@ use sim::scenario::{Action, ClientSpec, Phases, PublishSpec};
 /// Publishers start, the measurement starts, and the measurement ends.
 const BEGIN_MS: u64 = READY_MS + 500;
 const FROM_MS: u64 = BEGIN_MS + 500;
-const END_MS: u64 = FROM_MS + 2_000;
+const END_MS: u64 = FROM_MS + 1_500;
 const PAYLOAD_BYTES: u32 = 64;
 
 /// The output of `bench --calibrate`.
@@ -198,6 +198,8 @@ impl Pairs {
 mod tests {
     use super::{Host, Metric, Operations, Pairs, Sample, Skew, Speed};
 
+    const HOST: Host = Host { sync_us: [200, 400], network_us: 30, quota_us: [2_000, 20_000] };
+
     /// Only packets cost time. A QoS 1 message takes four, so the quota allows 500 messages a second.
     fn one_node(speed: Speed) -> Sample {
         let pairs = Pairs {
@@ -208,9 +210,8 @@ mod tests {
             speed,
             skew: Skew::Even,
         };
-        let host = Host { sync_us: [200, 400], network_us: 30, quota_us: [2_000, 20_000] };
         pairs
-            .simulate(&host, Operations { packets: 50.0, ..Operations::default() }, 0)
+            .simulate(&HOST, Operations { packets: 50.0, ..Operations::default() }, 0)
             .expect("the run ends")
             .0
     }
@@ -219,6 +220,21 @@ mod tests {
     fn capacity_is_the_quota_divided_by_the_cost_of_a_message() {
         let sample = one_node(Speed::Window(1));
         assert!((485.0..515.0).contains(&sample[&Metric::DeliveredPerS]), "{sample:?}");
+    }
+
+    #[test]
+    fn queues_count_for_durable_sessions_and_forwards_for_federated_nodes() {
+        let counts = |architecture: &str, is_durable| {
+            let (architecture, speed) = (architecture.to_owned(), Speed::Rate(12));
+            let pairs =
+                Pairs { architecture, nodes: 3, pairs_per_node: 4, is_durable, speed, skew: Skew::Even };
+            let (_, counts) = pairs.simulate(&HOST, Operations::default(), 0).expect("the run ends");
+            [counts.queues, counts.forwards].map(f64::round)
+        };
+        assert_eq!(counts("ownership", false), [0.0, 0.0]);
+        assert_eq!(counts("ownership", true), [3.0, 0.0]);
+        // A PUBLISH and a PUBACK for each other node, at both ends.
+        assert_eq!(counts("flooding", false)[1], 8.0);
     }
 
     #[test]

@@ -144,6 +144,7 @@ impl Lab {
             history: RefCell::new(History::new(roster)),
             interval: Duration::from_secs_f64((roster.devices as f64 / READINGS_PER_SECOND_MAX).max(1.0)),
             ping_timeout: deadline.min(CATCH_UP_TIMEOUT / 4),
+            reconnect_cpu: Cell::default(),
             returns_home: Cell::new(false),
             started: Instant::now(),
             started_wall: SystemTime::now(),

@@ -59,6 +59,7 @@ impl Usage {
             "logins": period(&self.logins),
             "steady": period(&self.steady),
             "failover": period(&self.failover),
+            "client_cpu_ms": context.reconnect_cpu.get().as_millis(),
             "outage_p50_ms": outages_ms.get(outages_ms.len() / 2),
             "outage_max_ms": outages_ms.last(),
         })

@@ -1,6 +1,7 @@
 //! Measures nodes under CPU quotas, to calibrate and validate the simulator's CPU model.
 
 use super::cpu_quota::{CpuQuota, NODE_OPTIONS, PERIOD_US, QUOTA_US};
+use super::host_latency::{loopback_us, sync_quartiles_us};
 use super::{Testbed, durable_pairs, interrupted, security};
 use crate::experiments::brokers::temp_dir;
 use crate::experiments::{Options, cluster, failed};
@@ -9,43 +10,41 @@ use quorate_loadgen::proc_stats::host_description;
 use quorate_loadgen::round::Sessions;
 use quorate_loadgen::{Plan, Speed};
 use serde_json::json;
-use std::fs::File;
-use std::io;
-use std::os::unix::fs::FileExt as _;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-/// The clusters, as architecture and size.
-const CLUSTERS: [(&str, u32); 8] = [
-    ("centralized", 1),
-    ("ownership", 3),
-    ("ownership", 9),
-    ("single-log", 3),
-    ("single-log", 9),
-    ("routes", 3),
-    ("routes", 9),
-    ("flooding", 9),
+/// The clusters, as architecture, size, and the number of leading `CALIBRATION` workloads that they run.
+const CLUSTERS: [(&str, u32, usize); 10] = [
+    ("centralized", 1, CALIBRATION.len()),
+    ("ownership", 3, CALIBRATION.len()),
+    ("ownership", 9, 0),
+    ("single-log", 3, 0),
+    ("single-log", 9, 0),
+    ("routes", 3, 0),
+    ("routes", 9, 0),
+    ("flooding", 3, 2),
+    ("flooding", 9, 0),
+    ("tree", 9, 0),
 ];
-/// The simulator's CPU costs are fitted to the first this many entries of `CLUSTERS`.
-const CALIBRATED_CLUSTERS: usize = 2;
 /// The workloads to which the simulator's CPU costs are fitted, as whether sessions are durable, the
 /// publisher-subscriber pairs per node, and the speed.
-const CALIBRATION: [(bool, u32, Speed); 5] = [
+const CALIBRATION: [(bool, u32, Speed); 6] = [
+    (true, 20, Speed::Window(16)),
+    (true, 50, Speed::Window(1)),
     (false, 100, Speed::Window(1)),
     (false, 20, Speed::Window(16)),
-    (true, 20, Speed::Window(16)),
     (false, 10, Speed::Rate(500)),
     (true, 10, Speed::Rate(200)),
 ];
 /// The workload that validates the CPU model by measuring capacity. It is not used for fitting.
 const VALIDATION: (bool, u32, Speed) = (true, 100, Speed::Window(1));
 const MEASURED_TIME: Duration = Duration::from_secs(2);
-const SYNC_SAMPLES: usize = 400;
 
 /// Returns JSON with the rate and the CPU usage of each workload in each round, and with the costs of TLS and
 /// logins.
 pub(crate) async fn run(options: &Options) -> Result<String, Failure> {
     let sync_us = sync_quartiles_us(temp_dir()?.path()).map_err(|error| failed("time a sync", error))?;
+    let network_us = loopback_us().map_err(|error| failed("time the loopback interface", error))?;
     // Declared first, so that the cgroups are removed after their processes have been killed.
     let mut quotas = Vec::new();
     let mut testbed = Testbed::new()?;
@@ -56,15 +55,15 @@ pub(crate) async fn run(options: &Options) -> Result<String, Failure> {
         security.push(costs.ok_or_else(interrupted)??.to_string());
     }
     let mut cases = Vec::new();
-    for (index, (architecture, nodes)) in CLUSTERS.into_iter().enumerate() {
-        let name = format!("{architecture}, {nodes} nodes");
+    for (architecture, nodes, fitted) in CLUSTERS {
+        let name = format!("{architecture}, {nodes} nodes{}", if fitted > 0 { ", fitted" } else { "" });
         if !options.selects(&name) {
             continue;
         }
         for _ in 0..nodes {
             quotas.push(CpuQuota::create()?);
         }
-        for workload in CALIBRATION.into_iter().filter(|_| index < CALIBRATED_CLUSTERS).chain([VALIDATION]) {
+        for workload in CALIBRATION.into_iter().take(fitted).chain([VALIDATION]) {
             cases.push((testbed.targets.len(), architecture, nodes, workload, Vec::new()));
         }
         testbed.add(name, cluster::start_with("quorate", architecture, nodes as usize, NODE_OPTIONS)?);
@@ -101,22 +100,12 @@ pub(crate) async fn run(options: &Options) -> Result<String, Failure> {
         })
         .to_string()
     });
-    let host =
-        json!({ "description": host_description(), "sync_us": sync_us, "quota_us": [QUOTA_US, PERIOD_US] });
+    let host = json!({
+        "description": host_description(),
+        "sync_us": sync_us,
+        "network_us": network_us,
+        "quota_us": [QUOTA_US, PERIOD_US],
+    });
     let [security, cases] = [security, lines.collect()].map(|lines| lines.join(",\n"));
     Ok(format!("{{\"host\":{host},\"security\":[\n{security}\n],\"cases\":[\n{cases}\n]}}"))
-}
-
-/// The lower and upper quartile of the time that an overwrite and its sync take.
-fn sync_quartiles_us(dir: &Path) -> io::Result<[u128; 2]> {
-    let file = File::create(dir.join("sync"))?;
-    let mut times = Vec::new();
-    for _ in 0..SYNC_SAMPLES {
-        let started = Instant::now();
-        file.write_all_at(&[1; 4_096], 0)?;
-        file.sync_data()?;
-        times.push(started.elapsed().as_micros());
-    }
-    times.sort_unstable();
-    Ok([times[SYNC_SAMPLES / 4], times[SYNC_SAMPLES * 3 / 4]])
 }

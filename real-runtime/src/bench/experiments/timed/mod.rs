@@ -3,6 +3,7 @@
 pub(super) mod calibration;
 mod cpu_quota;
 pub(super) mod durable;
+mod host_latency;
 mod nats;
 mod peers;
 mod rabbitmq;

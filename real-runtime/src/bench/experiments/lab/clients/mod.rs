@@ -15,10 +15,13 @@ use broker_core::codec::{Packet, QoS, Version};
 use broker_core::ids::PacketId;
 use quorate_loadgen::client::Refusal;
 use quorate_loadgen::{BenchClient, Endpoint};
+use rustix::time::{ClockId, clock_gettime};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
+use std::future::poll_fn;
 use std::hash::{BuildHasher as _, RandomState};
 use std::io;
+use std::pin::pin;
 use std::rc::Rc;
 use std::time::{Duration, SystemTime};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -45,6 +48,8 @@ pub(super) struct Context {
     pub(super) ping_timeout: Duration,
     /// Whether the clients that have failed over disconnect, and return to their home nodes.
     pub(super) returns_home: Cell<bool>,
+    /// The CPU time that all reconnects have taken on the thread of the clients, mostly for TLS.
+    pub(super) reconnect_cpu: Cell<Duration>,
     pub(super) started: Instant,
     /// The system time at `started`.
     pub(super) started_wall: SystemTime,
@@ -105,7 +110,12 @@ pub(super) async fn run(context: Rc<Context>, client: Client, password: Password
     let mut abandoned = None;
     loop {
         state.wait_for_home().await;
-        match state.connect(password.clone()).await {
+        let is_reconnect = state.has_connected;
+        let (attempt, cpu) = with_cpu_time(state.connect(password.clone())).await;
+        if is_reconnect {
+            context.reconnect_cpu.set(context.reconnect_cpu.get() + cpu);
+        }
+        match attempt {
             Ok(mut connection) => {
                 drop(abandoned.take());
                 match state.serve(&mut connection).await {
@@ -139,6 +149,18 @@ pub(super) async fn run(context: Rc<Context>, client: Client, password: Password
             state.node = (state.node + step) % NODES;
         }
     }
+}
+
+/// Awaits `future`, and also returns the CPU time of its polls.
+async fn with_cpu_time<T>(future: impl Future<Output = T>) -> (T, Duration) {
+    let now = || Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).expect("it is not negative");
+    let (mut future, mut cpu) = (pin!(future), Duration::ZERO);
+    let timed = poll_fn(|context| {
+        let (before, poll) = (now(), future.as_mut().poll(context));
+        cpu += now() - before;
+        poll
+    });
+    (timed.await, cpu)
 }
 
 /// The reason for which a client leaves a working connection.
