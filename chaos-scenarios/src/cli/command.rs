@@ -1,7 +1,7 @@
 //! The subcommands of `chaos`. The documentation comment of a subcommand or argument is its help text.
 
 use super::print::print;
-use super::{check, compare, failover, list, merge, mutate, replay, run, shrink, why, worker};
+use super::{check, compare, failover, fit, list, merge, mutate, replay, run, shrink, why, worker};
 #[cfg(not(madsim))]
 use super::{client, demo, record, torture};
 use crate::run::engines::{Engine, subprocess};
@@ -51,6 +51,8 @@ pub(crate) enum Command {
     /// Tests your own MQTT client, a program or a device, behind a fault proxy
     #[cfg(not(madsim))]
     Client(client::ClientArgs),
+    /// Fits the cost model of `chaos compare` to this host; needs root for CPU quotas
+    Fit(fit::FitArgs),
     /// Regenerates the data, charts and slides in docs/report; run it in the repository
     Study(compare::StudyArgs),
     /// Kills shard leaders and measures the failover time, in simulated time
@@ -88,6 +90,7 @@ impl Command {
             Command::Record(args) => record::record(args),
             #[cfg(not(madsim))]
             Command::Client(args) => client::client(args),
+            Command::Fit(args) => fit::fit(args),
             Command::Study(args) => compare::study(args),
             Command::Failover(args) => failover::failover(args),
             #[cfg(not(madsim))]

@@ -12,6 +12,7 @@ mod consent;
 mod demo;
 mod failover;
 mod file;
+mod fit;
 mod inspect;
 mod interrupt;
 mod list;

@@ -6,11 +6,12 @@ use serde::Serialize;
 use sim::measure::Operations;
 
 const ARCHITECTURES: [&str; 5] = ["flooding", "routes", "tree", "single-log", "ownership"];
-const SIZES: [u32; 3] = [3, 9, 27];
+const SIZES: [u32; 4] = [3, 6, 9, 15];
 /// The offered loads of a latency curve, relative to the capacity.
 const LOADS_PERCENT: [u32; 5] = [10, 40, 70, 100, 130];
-/// The report shows no latency curves of larger clusters, which take long to simulate.
-const CURVE_NODES_MAX: u32 = 9;
+/// The sizes and architectures whose latency curves the report shows.
+const CURVE_SIZES: [u32; 3] = [1, 3, 9];
+const CURVE_ARCHITECTURES: [&str; 4] = ["centralized", "routes", "single-log", "ownership"];
 
 #[derive(Clone, Copy, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -68,7 +69,8 @@ pub(super) fn measure(
     for model in &mut predicted {
         let real = measured.iter().find(|real| real.row.pairs == model.row.pairs);
         model.row.error_percent = real.map(|real| (capacity(model) * 100.0 / capacity(real)).round() - 100.0);
-        if model.row.pairs.nodes > CURVE_NODES_MAX {
+        let Pairs { architecture, nodes, .. } = &model.row.pairs;
+        if !CURVE_SIZES.contains(nodes) || !CURVE_ARCHITECTURES.contains(&architecture.as_str()) {
             continue;
         }
         let speeds = LOADS_PERCENT.map(|percent| Speed::Rate(capacity(model) as u32 * percent / 100));

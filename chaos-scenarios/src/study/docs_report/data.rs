@@ -1,47 +1,74 @@
 //! Reads the study's data files, and selects their rows.
 //!
-//! A query such as `comparison routes trouble=node-lost` names a file, an architecture, and other fields.
+//! A query such as `routing routes nodes=9` names a file, an architecture, and other fields.
 
+use super::runs;
 use crate::input_file;
-use crate::study::experiment::{Estimate, Metric};
+use crate::study::experiment::Estimate;
 use broker_core::internal::base::collect::CollectBTree as _;
 use serde::Deserialize as _;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 pub(super) const REPORT: &str = "docs/report";
-const FILES: [&str; 8] =
-    ["comparison", "capacity", "deployments", "campus", "security", "lab", "balance", "restore"];
-/// The fields of a row of `comparison`, unless the query gives others.
-const BASELINE: &str = "nodes=3 near_percent=0 delay_ms=0 qos=1 choice=nearest trouble=none";
+/// The files in `experiments`, each of which has its results in a CSV file of the same name.
+pub(super) const EXPERIMENTS: [&str; 8] = [
+    "routing",
+    "node-lost",
+    "two-nodes-lost",
+    "within-sites",
+    "between-sites",
+    "site-cut",
+    "sessions",
+    "profiles",
+];
+const REAL_CSV_FILES: [&str; 4] = ["validation", "real-profiles", "real-balancing", "real-central"];
+const JSON_FILES: [&str; 7] = ["capacity", "campus", "security", "lab", "balance", "restore", "timeline"];
 
-pub(super) struct Data(BTreeMap<&'static str, Vec<Value>>);
+/// The rows of each file.
+pub(super) struct Data(pub(super) BTreeMap<&'static str, Vec<Value>>);
 
 impl Data {
     pub(super) fn read(root: &Path) -> Result<Self, String> {
-        FILES
-            .into_iter()
-            .map(|name| Ok((name, read_json(&path(root, name))?)))
-            .collect::<Result<_, _>>()
-            .map(Data)
+        let mut files = BTreeMap::new();
+        for name in JSON_FILES {
+            files.insert(name, read_json(&path(root, name))?);
+        }
+        for name in EXPERIMENTS.into_iter().chain(REAL_CSV_FILES) {
+            let text = read(&path(root, name).with_extension("csv"))?;
+            files.insert(name, runs::parse(&text).map_err(|error| format!("{name}.csv: {error}"))?);
+        }
+        files.insert("misuse", misuse(&read(&root.join("docs/reference/performance.md"))?));
+        Ok(Data(files))
     }
 
-    /// Whether `text` begins with the name of a data file and has more words.
-    pub(super) fn is_query(text: &str) -> bool {
-        text.split_once(' ').is_some_and(|(file, _)| FILES.contains(&file))
+    /// Whether `text` begins with the name of a data file.
+    pub(super) fn is_query(&self, text: &str) -> bool {
+        text.split(' ').next().is_some_and(|file| self.0.contains_key(file))
+    }
+
+    /// A `field` of the only matching row. Over several rows, it is `min FIELD`, `max FIELD` or `rows`.
+    pub(super) fn number(&self, query: &str, field: &str) -> Result<f64, String> {
+        let (field, extreme): (_, fn(f64, f64) -> f64) = match field.split_once(' ') {
+            Some(("min", field)) => (field, f64::min),
+            Some(("max", field)) => (field, f64::max),
+            _ if field == "rows" => return Ok(self.rows(query)?.len() as f64),
+            _ => return Ok(estimate(self.row(query)?, field)?.mean),
+        };
+        let values = self.rows(query)?.into_iter().filter_map(|row| Some(lookup(row, field)?.mean));
+        values.reduce(extreme).ok_or_else(|| format!("no row of '{query}' has {field}"))
     }
 
     /// The matching rows. If a field is given twice, its last value counts.
     pub(super) fn rows(&self, query: &str) -> Result<Vec<&Value>, String> {
         let (file, words) = query.split_once(' ').unwrap_or((query, ""));
-        let words = BASELINE.split(' ').filter(|_| file == "comparison").chain(words.split_whitespace());
+        let words = words.split_whitespace();
         let wanted: BTreeMap<_, _> =
             words.map(|word| word.split_once('=').unwrap_or(("architecture", word))).collect_btree();
         let matches = |row: &&Value| {
-            let fields = row.get("setting").unwrap_or(row);
-            wanted.iter().all(|(name, value)| fields[name].to_string().trim_matches('"') == *value)
+            wanted.iter().all(|(name, value)| row[name].to_string().trim_matches('"') == *value)
         };
         let rows: Vec<&Value> = self.0.get(file).into_iter().flatten().filter(matches).collect();
         if rows.is_empty() { Err(format!("no row matches '{query}'")) } else { Ok(rows) }
@@ -63,15 +90,30 @@ impl Data {
     }
 }
 
-/// The estimate of `metric` in `row`. It must have an interval.
-pub(super) fn estimate(row: &Value, metric: Metric) -> Result<Estimate, String> {
-    let estimates =
-        BTreeMap::<Metric, Estimate>::deserialize(&row["estimates"]).map_err(|error| error.to_string())?;
-    estimates
-        .get(&metric)
-        .copied()
-        .filter(|estimate| estimate.margin.is_some())
-        .ok_or_else(|| format!("no interval of {metric:?} in {row}"))
+/// The rows of the table of `ci/misuse` in `page`. The words of a `kind` are joined with hyphens.
+fn misuse(page: &str) -> Vec<Value> {
+    let table = page.lines().skip_while(|line| !line.starts_with("| misuse |")).skip(2);
+    let row = |line: &str| {
+        let (kind, cells) = line.strip_prefix("| ")?.split_once(" |")?;
+        let numbers: Vec<f64> = cells.split(['|', ',']).map_while(|cell| cell.trim().parse().ok()).collect();
+        let [count, _, p99_ms, memory_mib] = numbers[..] else { return None };
+        let kind = kind.replace(',', "").replace(' ', "-");
+        Some(json!({ "kind": kind, "count": count, "p99_ms": p99_ms, "memory_mib": memory_mib }))
+    };
+    table.map_while(row).collect()
+}
+
+/// The metric or the numeric field `name` of `row`. A name in `_s` also finds one in `_ms`.
+pub(super) fn estimate(row: &Value, name: &str) -> Result<Estimate, String> {
+    lookup(row, name).ok_or_else(|| format!("there is no {name} in {row}"))
+}
+
+fn lookup(row: &Value, name: &str) -> Option<Estimate> {
+    let field = row[name].as_f64().map(|mean| Estimate { mean, margin: None });
+    field.or_else(|| Estimate::deserialize(&row["estimates"][name]).ok()).or_else(|| {
+        let ms = lookup(row, &format!("{}_ms", name.strip_suffix("_s")?))?;
+        Some(Estimate { mean: ms.mean / 1e3, margin: ms.margin.map(|margin| margin / 1e3) })
+    })
 }
 
 /// Formats a number for running text: two significant digits, or three from 100 on.
@@ -114,6 +156,8 @@ mod tests {
         let rows = [3, 9].map(|nodes| serde_json::json!({ "architecture": "tree", "nodes": nodes }));
         let data = super::Data([("capacity", rows.to_vec())].into());
         assert_eq!(data.row("capacity tree#2"), Ok(&rows[1]));
+        let numbers = ["min nodes", "max nodes", "rows"].map(|field| data.number("capacity", field));
+        assert_eq!(numbers, [Ok(3.0), Ok(9.0), Ok(2.0)]);
         for query in ["capacity tree", "capacity tree#0", "capacity tree#3", "capacity tree#x"] {
             assert!(data.row(query).is_err(), "{query}");
         }

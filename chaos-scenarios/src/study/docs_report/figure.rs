@@ -1,8 +1,8 @@
 //! The definitions in `docs/report/figures.toml`, and the check of their claims.
 
 use super::data::{Data, estimate};
-use super::svg::{self, Bar, BarPanel, Curve};
-use crate::study::experiment::{Estimate, Metric, Variant};
+use super::svg::{self, Bar, BarPanel, Curve, CurvePanel, CurveStyle};
+use crate::study::experiment::{Estimate, Variant};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -13,9 +13,8 @@ pub(super) struct Figure {
     /// The label of each series, and the words that it appends to a panel's data query.
     series: Vec<(String, String)>,
     panels: Vec<Panel>,
-    /// Whether the metric is plotted against the offered load. Otherwise each series is one bar.
-    #[serde(default)]
-    curves: bool,
+    /// Makes each series a curve over its rows. Otherwise it is one bar.
+    curves: Option<CurveStyle>,
 }
 
 #[derive(Deserialize)]
@@ -24,9 +23,13 @@ struct Panel {
     title: String,
     /// The data query that selects the panel's rows. Each series appends its own words.
     query: String,
-    metric: Metric,
+    metric: String,
+    /// The unit after a bar's value.
+    #[serde(default)]
+    unit: String,
     /// Claims about the series, by label, that the data must support: `a < b` if their confidence intervals
-    /// are disjoint, `a ~ b` if they overlap, and `a = 0`.
+    /// are disjoint, `a ~ b` if they overlap, `a <= b` if either holds, and `a = 0`. For curves, they concern
+    /// the last point.
     #[serde(default)]
     claims: Vec<String>,
 }
@@ -34,52 +37,46 @@ struct Panel {
 impl Figure {
     /// Renders the figure as SVG, and appends the claims that the data does not support to `refuted`.
     pub(super) fn render(&self, data: &Data, refuted: &mut Vec<String>) -> Result<String, String> {
-        if self.curves {
-            let panels =
-                self.panels.iter().map(|panel| Ok((panel.title.as_str(), self.curves(data, panel)?)));
-            return Ok(svg::curves(&panels.collect::<Result<Vec<_>, String>>()?));
-        }
-        let mut panels = Vec::new();
+        let (mut bar_panels, mut curve_panels) = (Vec::new(), Vec::new());
         for panel in &self.panels {
-            let mut bars = Vec::new();
-            for (label, query) in &self.series {
-                let row = data.row(&format!("{} {query}", panel.query))?;
-                let is_measured = row["source"] == "real";
-                bars.push(Bar {
-                    label,
-                    colour: colour(row)?,
-                    is_measured,
-                    estimate: estimate(row, panel.metric)?,
-                });
+            let (mut bars, mut curves) = (Vec::new(), Vec::new());
+            for (index, (label, words)) in self.series.iter().enumerate() {
+                let query = format!("{} {words}", panel.query);
+                let rows = if self.curves.is_some() { data.rows(&query)? } else { vec![data.row(&query)?] };
+                let (last, colour) = (rows[rows.len() - 1], colour(rows[0], index)?);
+                let is_measured = last["source"] == "real";
+                bars.push(Bar { label, colour, is_measured, estimate: estimate(last, &panel.metric)? });
+                if let Some(CurveStyle { x, .. }) = &self.curves {
+                    let point = |row: &Value| Ok((estimate(row, x)?.mean, estimate(row, &panel.metric)?));
+                    let points = rows.into_iter().map(point).collect::<Result<_, String>>()?;
+                    curves.push(Curve { label, colour, points });
+                }
             }
-            let of = |label: &str| bars.iter().find(|bar| bar.label == label).map(|bar| bar.estimate);
+            let of = |label: &str| {
+                bars.iter()
+                    .find(|bar| bar.label == label && bar.estimate.margin.is_some())
+                    .map(|bar| bar.estimate)
+            };
             for claim in panel.claims.iter().filter(|claim| holds(claim, of) != Some(true)) {
                 refuted.push(format!("{}: {claim}", panel.title.replace('\n', " ")));
             }
-            panels.push(BarPanel { title: &panel.title, unit: panel.metric.unit(), bars });
+            bar_panels.push(BarPanel { title: &panel.title, unit: &panel.unit, bars });
+            curve_panels.push(CurvePanel { title: &panel.title, metric: &panel.metric, curves });
         }
-        Ok(svg::bars(&panels))
-    }
-
-    fn curves(&self, data: &Data, panel: &Panel) -> Result<Vec<Curve<'_>>, String> {
-        let mut curves = Vec::new();
-        for (label, query) in &self.series {
-            let rows = data.rows(&format!("{} {query}", panel.query))?;
-            let point =
-                |row: &&Value| Ok((estimate(row, Metric::OfferedPerS)?.mean, estimate(row, panel.metric)?));
-            curves.push(Curve {
-                label,
-                colour: colour(rows[0])?,
-                points: rows.iter().map(point).collect::<Result<_, String>>()?,
-            });
-        }
-        Ok(curves)
+        Ok(self
+            .curves
+            .as_ref()
+            .map_or_else(|| svg::bars(&bar_panels), |style| svg::curves(&curve_panels, style)))
     }
 }
 
-fn colour(row: &Value) -> Result<&'static str, String> {
-    Variant::named(row.get("setting").unwrap_or(row)["architecture"].as_str().unwrap_or_default())
-        .map(Variant::colour)
+/// The colour of the row's architecture, or else that of the series with this index.
+fn colour(row: &Value, index: usize) -> Result<&'static str, String> {
+    const OTHERS: [&str; 3] = ["#0a6bc4", "#d97706", "#2f9e6e"];
+    match row["architecture"].as_str() {
+        Some(name) => Variant::named(name).map(Variant::colour),
+        None => Ok(OTHERS[index % OTHERS.len()]),
+    }
 }
 
 /// `None` if the claim is malformed or has an unknown label.
@@ -87,6 +84,9 @@ fn holds(claim: &str, of: impl Fn(&str) -> Option<Estimate>) -> Option<bool> {
     let is_below = |lower: &str, higher: &str| Some(of(lower)?.high() < of(higher)?.low());
     if let Some((lower, higher)) = claim.split_once(" < ") {
         return is_below(lower, higher);
+    }
+    if let Some((lower, higher)) = claim.split_once(" <= ") {
+        return Some(!is_below(higher, lower)?);
     }
     if let Some((one, other)) = claim.split_once(" ~ ") {
         return Some(!is_below(one, other)? && !is_below(other, one)?);
@@ -106,5 +106,6 @@ mod tests {
         assert_eq!(judge(["10 < 13", "10 ~ 12", "0 = 0"]), [Some(true); 3]);
         assert_eq!(judge(["10 < 12", "13 ~ 10", "0.001 = 0"]), [Some(false); 3]);
         assert_eq!(judge(["10 < typo", "13 > 10", "1 = 1"]), [None; 3]);
+        assert_eq!(judge(["10 <= 13", "12 <= 10", "13 <= 10"]), [true, true, false].map(Some));
     }
 }

@@ -1,7 +1,6 @@
 //! `chaos study`: regenerates the data in `docs/report`, and the charts, tables and numbers that show it.
 //!
-//! Its inputs from real machines are `real-nodes.json` of `bench --calibrate`, and `real-lab.json` of
-//! `bench --lab`.
+//! Its inputs from real machines are `validation.csv` and the files `real-*`, which `ci/study` measures.
 
 mod balance;
 mod calibration;
@@ -12,22 +11,27 @@ mod figure;
 mod lab;
 mod pages;
 mod pairs;
+mod runs;
 mod security;
 mod svg;
+mod timeline;
+mod validation;
 
 pub use pages::render;
 
 use crate::study::compare;
-use crate::study::deployment::{Deployment, Request, SiteModel};
+use crate::study::deployment::{Request, SiteModel};
 use crate::study::experiment::{Costs, json_lines, read_costs};
-use data::{REPORT, read_json, write};
+use data::{EXPERIMENTS, REPORT, read_json, write};
 use sim::measure::{Operations, Security};
 use std::path::Path;
+use std::process::{Command, Stdio};
 
 const COSTS: &str = "chaos-scenarios/cpu-costs.json";
 const DEPLOYMENTS: &str = "chaos-scenarios/deployments";
-/// A comparison has only six client pairs, so its results vary widely with their shards and need many seeds.
-const COMPARISON_SEEDS: u64 = 20;
+/// The defaults of `chaos compare`, without and with a file.
+const COMPARISON_SEEDS: u64 = 8;
+const EXPERIMENT_SEEDS: u64 = 5;
 /// About a third of these seeds restore the surviving disk.
 const RESTORE_SEEDS: u64 = 30;
 /// A run with thousands of clients already averages over shard placements, so it needs few seeds.
@@ -46,12 +50,14 @@ pub struct Part {
 
 impl Part {
     /// All parts, in order.
-    pub const ALL: [Part; 10] = [
+    pub const ALL: [Part; 12] = [
         Part { name: "calibration", run: |study| study.calibration() },
         Part { name: "capacity", run: |study| study.capacity() },
         Part { name: "balance", run: |study| study.balance() },
         Part { name: "security", run: |study| study.security() },
         Part { name: "lab", run: |study| study.lab() },
+        Part { name: "experiments", run: |study| study.experiments() },
+        Part { name: "timeline", run: |study| study.timeline() },
         Part { name: "comparison", run: |study| study.comparison() },
         Part { name: "restore", run: |study| study.restore() },
         Part { name: "deployments", run: |study| study.deployments() },
@@ -71,6 +77,14 @@ pub fn run(part: &Part, root: &Path, jobs: usize, done: &mut dyn FnMut()) -> Res
         ));
     }
     (part.run)(&mut Study { root, jobs, done })
+}
+
+/// Fits the cost model to the output of `bench --calibrate`. Also returns a table of the residuals.
+pub(crate) fn fit(measurements: &str, jobs: usize) -> Result<(Costs, String), String> {
+    let real: pairs::RealNodes = serde_json::from_str(measurements)
+        .map_err(|error| format!("the measurements are not those of `bench --calibrate`: {error}"))?;
+    let (costs, residuals) = calibration::fit(&real.validated()?, jobs, &mut || {})?;
+    Ok((costs, calibration::table(&residuals)))
 }
 
 struct Study<'a> {
@@ -110,6 +124,39 @@ impl Study<'_> {
         self.store("lab", &json_lines(&rows)?)
     }
 
+    /// Runs the command that the report gives its readers, with the costs that were just fitted.
+    fn experiments(&mut self) -> Result<(), String> {
+        let chaos =
+            std::env::current_exe().map_err(|error| format!("cannot find this executable: {error}"))?;
+        for name in EXPERIMENTS {
+            let (file, csv) = (format!("{REPORT}/experiments/{name}.toml"), format!("{REPORT}/{name}.csv"));
+            let mut command = Command::new(&chaos);
+            command.args([
+                "compare",
+                &file,
+                "--csv",
+                &csv,
+                "--costs",
+                COSTS,
+                "--jobs",
+                &self.jobs.to_string(),
+            ]);
+            let status = command.current_dir(self.root).stdout(Stdio::null()).status();
+            let status = status.map_err(|error| format!("cannot run {}: {error}", chaos.display()))?;
+            if !status.success() {
+                return Err(format!("`chaos compare {file}` failed ({status})"));
+            }
+            (self.done)();
+        }
+        Ok(())
+    }
+
+    fn timeline(&mut self) -> Result<(), String> {
+        let file = self.root.join(REPORT).join("experiments/failover.toml");
+        let rows = timeline::measure(&file, self.costs_us()?.into(), EXPERIMENT_SEEDS, self.jobs, self.done)?;
+        self.store("timeline", &json_lines(&rows)?)
+    }
+
     fn comparison(&mut self) -> Result<(), String> {
         let (large, small): (Vec<_>, Vec<_>) =
             compare::tabulated_settings().into_iter().partition(|setting| setting.nodes > 5);
@@ -134,7 +181,7 @@ impl Study<'_> {
 
     fn deployments(&mut self) -> Result<(), String> {
         let scaled = |name| {
-            let model = SiteModel::read(&self.root.join(DEPLOYMENTS).join(format!("{name}.toml")))?;
+            let model = self.deployment(name)?;
             model.with_clients(model.deployment.size().min(EXAMPLE_CLIENTS_MAX))
         };
         let request = Request {
@@ -178,8 +225,8 @@ impl Study<'_> {
         Ok((self.costs_us()?, security::costs(&self.real_nodes()?.security)?))
     }
 
-    fn deployment(&self, name: &str) -> Result<Deployment, String> {
-        Deployment::read(&self.root.join(DEPLOYMENTS).join(format!("{name}.toml")))
+    fn deployment(&self, name: &str) -> Result<SiteModel, String> {
+        SiteModel::read(&self.root.join(DEPLOYMENTS).join(format!("{name}.toml")))
     }
 
     fn store(&self, name: &str, json: &str) -> Result<(), String> {

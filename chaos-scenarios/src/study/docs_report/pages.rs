@@ -1,14 +1,15 @@
 //! Fills the pages of the report from its data.
 //!
 //! Text between `<!-- NAME: begin -->` and `<!-- NAME: end -->` is a figure or a set of tables. A number in
-//! running text is followed by a query, and by a metric or the path of a field:
+//! running text is followed by a query, and by a metric or a field:
 //!
 //! ```text
-//! loses 8.8<!-- comparison flooding trouble=crash: lost_percent --> %
+//! loses 8.8<!-- node-lost flooding: lost_percent --> %
 //! ```
 
 use super::data::{self, Data, REPORT, format_number, read, read_json};
 use super::figure::Figure;
+use super::validation;
 use crate::study::compare;
 use crate::study::deployment::Comparison;
 use crate::study::experiment::Table;
@@ -29,10 +30,12 @@ const FAULT_TABLES: [usize; 2] = [6, 11];
 /// # Errors
 /// If a file is missing or malformed, or a query has no result.
 pub fn render(root: &Path) -> Result<(BTreeMap<PathBuf, String>, Vec<String>), String> {
-    let (dir, data) = (root.join(REPORT), Data::read(root)?);
+    let (dir, mut data) = (root.join(REPORT), Data::read(root)?);
+    data.0.insert("errors", validation::errors(&data)?);
     let figures: BTreeMap<String, Figure> = toml::from_str(&read(&dir.join("figures.toml"))?)
         .map_err(|error| format!("figures.toml: {error}"))?;
     let (mut files, mut refuted, mut sections) = (BTreeMap::new(), Vec::new(), tables(root)?);
+    sections.push(("validation".to_owned(), validation::table(&data)?));
     for (name, figure) in figures {
         let svg = figure.render(&data, &mut refuted).map_err(|error| format!("figure {name}: {error}"))?;
         files.insert(dir.join(format!("figures/{name}.svg")), svg.clone());
@@ -89,15 +92,11 @@ fn fill_numbers(text: &str, data: &Data) -> Result<String, String> {
     let mut filled = pieces.next().unwrap_or_default().to_owned();
     for piece in pieces {
         let (comment, _) = piece.split_once(" -->").ok_or("a comment does not end")?;
-        if let Some((query, field)) = comment.split_once(": ").filter(|(query, _)| Data::is_query(query)) {
-            let row = data.row(query)?;
-            let value = row["estimates"][field]["mean"]
-                .as_f64()
-                .or_else(|| row.pointer(&format!("/{field}"))?.as_f64());
+        if let Some((query, field)) = comment.split_once(": ").filter(|(query, _)| data.is_query(query)) {
             filled.truncate(
                 filled.trim_end_matches(|last: char| last.is_ascii_digit() || ".,-".contains(last)).len(),
             );
-            filled += &format_number(value.ok_or_else(|| format!("'{query}' has no {field}"))?);
+            filled += &format_number(data.number(query, field)?);
         }
         filled += &format!("<!-- {piece}");
     }

@@ -2,9 +2,10 @@
 
 use super::data::format_number;
 use crate::study::experiment::Estimate;
-use crate::study::experiment::page::{axis, short};
+use crate::study::experiment::page::short;
 use quorate_common::chart::Axis;
 use quorate_common::svg::{Svg, TEXT_COLOUR, rounded, stroke};
+use serde::Deserialize;
 
 /// The layout, in SVG units. A chart has the proportions of a slide without its heading and caption.
 const WIDTH: f64 = 1_000.0;
@@ -12,13 +13,14 @@ const HEIGHT: f64 = 440.0;
 const FONT_SIZE: u32 = 16;
 const CHAR_WIDTH: f64 = 9.0;
 const VALUE_WIDTH: f64 = 92.0;
+const LEGEND_WIDTH: f64 = 160.0;
 const TOP: f64 = 58.0;
 const BARS_BOTTOM: f64 = HEIGHT - 28.0;
 const CURVES_BOTTOM: f64 = HEIGHT - 80.0;
 const GRID_COLOUR: &str = "#e3e6ea";
 const TICK: &str = "font-size=\"13\" fill=\"#59616b\"";
 /// The dash patterns of successive curves, which distinguish them without colour.
-const DASHES: [&str; 4] = ["3 4", "none", "12 5", "12 4 3 4"];
+const DASHES: [&str; 6] = ["3 4", "none", "12 5", "12 4 3 4", "6 3", "20 4"];
 
 pub(super) struct Bar<'a> {
     pub(super) label: &'a str,
@@ -31,15 +33,37 @@ pub(super) struct Bar<'a> {
 pub(super) struct BarPanel<'a> {
     /// The panel's title, of at most two lines.
     pub(super) title: &'a str,
-    pub(super) unit: &'static str,
+    pub(super) unit: &'a str,
     pub(super) bars: Vec<Bar<'a>>,
 }
 
 pub(super) struct Curve<'a> {
     pub(super) label: &'a str,
     pub(super) colour: &'static str,
-    /// The offered load and the latency.
     pub(super) points: Vec<(f64, Estimate)>,
+}
+
+pub(super) struct CurvePanel<'a> {
+    pub(super) title: &'a str,
+    pub(super) metric: &'a str,
+    pub(super) curves: Vec<Curve<'a>>,
+}
+
+/// The axes and annotations of a figure of curves.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct CurveStyle {
+    /// The field or metric on the horizontal axis.
+    pub(super) x: String,
+    /// The label of that axis.
+    label: String,
+    /// Whether the vertical axis is logarithmic.
+    #[serde(default)]
+    logarithmic: bool,
+    /// The position and the label of a vertical line.
+    event: Option<(f64, String)>,
+    /// The point of each curve that gets a square, counted from 1.
+    marked_point: Option<usize>,
 }
 
 /// Draws panels side by side. They have the same labels, and those with the same unit share a scale.
@@ -54,7 +78,7 @@ pub(super) fn bars(panels: &[BarPanel<'_>]) -> String {
     let width = (WIDTH - left) / panels.len() as f64;
     for (index, panel) in panels.iter().enumerate() {
         let bars = panels.iter().filter(|other| other.unit == panel.unit).flat_map(|other| &other.bars);
-        let axis = axis(panel.unit, bars.map(|bar| bar.estimate));
+        let axis = linear_axis(bars.map(|bar| bar.estimate));
         panel.draw(&mut svg, &axis, left + width * index as f64, width - VALUE_WIDTH);
     }
     svg.finish()
@@ -77,46 +101,65 @@ impl BarPanel<'_> {
     }
 }
 
-/// Draws titled panels of curves above one legend. They share a logarithmic latency axis. The load axes are
-/// linear, which keeps the points of saturation apart.
-pub(super) fn curves(panels: &[(&str, Vec<Curve<'_>>)]) -> String {
-    let points = panels.iter().flat_map(|(_, curves)| curves).flat_map(|curve| &curve.points);
-    let tick = |exponent| format_number(10_f64.powi(exponent));
-    let latencies = Axis::decades("", points.map(|(_, latency)| latency.mean.log10()), tick);
+/// Draws panels of curves above one legend. Panels with the same metric share a vertical scale.
+pub(super) fn curves(panels: &[CurvePanel<'_>], style: &CurveStyle) -> String {
     let (mut svg, width) = (Svg::file(WIDTH, HEIGHT, FONT_SIZE), WIDTH / panels.len() as f64);
-    for (index, (title, curves)) in panels.iter().enumerate() {
-        let left = 60.0 + width * index as f64;
-        heading(&mut svg, left, title);
-        curve_panel(&mut svg, curves, &latencies, left, width - 85.0);
+    for (index, panel) in panels.iter().enumerate() {
+        let curves =
+            panels.iter().filter(|other| other.metric == panel.metric).flat_map(|other| &other.curves);
+        let values = curves.flat_map(|curve| &curve.points).map(|(_, value)| *value);
+        let tick = |exponent| format_number(10_f64.powi(exponent));
+        let axis = match style.logarithmic {
+            true => Axis::decades("", values.map(|value| value.mean.log10()), tick),
+            false => linear_axis(values),
+        };
+        panel.draw(&mut svg, style, &axis, 60.0 + width * index as f64, width - 85.0);
     }
-    for (index, curve) in panels.iter().take(1).flat_map(|(_, curves)| curves).enumerate() {
-        let (x, y) = (170.0 + 180.0 * index as f64, HEIGHT - 14.0);
+    let legend = panels.first().map_or(&[][..], |panel| &panel.curves[..]);
+    for (index, curve) in legend.iter().enumerate() {
+        let (x, y) = (WIDTH / 2.0 + LEGEND_WIDTH * (index as f64 - legend.len() as f64 / 2.0), HEIGHT - 14.0);
         svg.path(&format!("M{x} {y}h46"), &curve_style(index, curve));
         text(&mut svg, x + 54.0, y + 5.0, "font-weight=\"600\"", curve.label);
     }
     svg.finish()
 }
 
-fn curve_panel(svg: &mut Svg, curves: &[Curve<'_>], latencies: &Axis, left: f64, width: f64) {
-    let load_max = curves.iter().flat_map(|curve| &curve.points).map(|(load, _)| *load).fold(0.0, f64::max);
-    let loads = Axis::from_zero("offered messages a second", load_max, short);
-    let y = |logarithm| CURVES_BOTTOM - latencies.position(logarithm) * (CURVES_BOTTOM - TOP);
-    vertical_grid(svg, &loads, left, width, CURVES_BOTTOM);
-    text(svg, left + width / 2.0, CURVES_BOTTOM + 40.0, "text-anchor=\"middle\"", &loads.label);
-    for (logarithm, label) in &latencies.ticks {
-        svg.path(&format!("M{left:.1} {:.1}h{width:.1}", y(*logarithm)), &stroke(GRID_COLOUR));
-        text(svg, left - 6.0, y(*logarithm) + 4.0, &format!("text-anchor=\"end\" {TICK}"), label);
-    }
-    for (index, curve) in curves.iter().enumerate() {
-        let mut corners = Vec::new();
-        for (load, latency) in &curve.points {
-            let x = left + loads.position(*load) * width;
-            let [low, mean, high] = [latency.low(), latency.mean, latency.high()].map(|ms| y(ms.log10()));
-            corners.push((x, mean));
-            svg.point(x, mean, (low, high), curve.colour);
+impl CurvePanel<'_> {
+    fn draw(&self, svg: &mut Svg, style: &CurveStyle, axis: &Axis, left: f64, width: f64) {
+        let x_max = self.curves.iter().flat_map(|curve| &curve.points).map(|(x, _)| *x).fold(0.0, f64::max);
+        let x_axis = Axis::from_zero(&style.label, x_max, short);
+        let y = |value| CURVES_BOTTOM - axis.position(value) * (CURVES_BOTTOM - TOP);
+        heading(svg, left, self.title);
+        vertical_grid(svg, &x_axis, left, width, CURVES_BOTTOM);
+        text(svg, left + width / 2.0, CURVES_BOTTOM + 40.0, "text-anchor=\"middle\"", &x_axis.label);
+        for (value, label) in &axis.ticks {
+            svg.path(&format!("M{left:.1} {:.1}h{width:.1}", y(*value)), &stroke(GRID_COLOUR));
+            text(svg, left - 6.0, y(*value) + 4.0, &format!("text-anchor=\"end\" {TICK}"), label);
         }
-        svg.polyline(&corners, &curve_style(index, curve));
+        if let Some((value, label)) = &style.event {
+            let x = left + x_axis.position(*value) * width;
+            svg.path(&format!("M{x:.1} {TOP}V{CURVES_BOTTOM}"), &stroke(TEXT_COLOUR));
+            text(svg, x + 5.0, TOP + 14.0, TICK, label);
+        }
+        let scaled = |value: f64| y(if style.logarithmic { value.log10() } else { value });
+        for (index, curve) in self.curves.iter().enumerate() {
+            let mut corners = Vec::new();
+            for (x, value) in &curve.points {
+                let (x, mean) = (left + x_axis.position(*x) * width, scaled(value.mean));
+                corners.push((x, mean));
+                svg.point(x, mean, (scaled(value.low()), scaled(value.high())), curve.colour);
+                if style.marked_point == Some(corners.len()) {
+                    let outline = format!("fill=\"none\" stroke=\"{}\" stroke-width=\"2\"", curve.colour);
+                    svg.rect(x - 8.0, mean - 8.0, 16.0, 16.0, &outline);
+                }
+            }
+            svg.polyline(&corners, &curve_style(index, curve));
+        }
     }
+}
+
+fn linear_axis(values: impl Iterator<Item = Estimate>) -> Axis {
+    Axis::from_zero("", values.map(Estimate::high).fold(0.0, f64::max), short)
 }
 
 fn curve_style(index: usize, curve: &Curve<'_>) -> String {

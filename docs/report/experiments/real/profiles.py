@@ -62,9 +62,10 @@ async def main(quorate: str) -> None:
             assert sensor.stdin and sensor.stdout
             await sensor.stdout.readuntil(b"loaded")
             inputs.append(sensor.stdin)
-        for sensor_input in inputs:
+        # Paho for Python connects last, because the times of its pings count from then.
+        for sensor_input, proxy in zip(reversed(inputs), reversed(proxies), strict=True):
             sensor_input.write(b"connect\n")
-        await until(lambda: all(proxy.connections for proxy in proxies))
+            await until(lambda proxy=proxy: proxy.connections)
         asyncio.get_running_loop().call_later(FAULT_S, os.kill, nodes.pids[0], signal.SIGSTOP)
         stack.callback(os.kill, nodes.pids[0], signal.SIGCONT)
         start, readings = time.monotonic(), int(END_S / EVERY_S)
@@ -80,6 +81,7 @@ async def main(quorate: str) -> None:
                 "profile": profile,
                 "session": session,
                 "keep_alive_s": keep_alive_s,
+                "round": 1,
                 "undelivered_percent": round(100 - 100 * len(arrived) / readings, 1),
                 "longest_delay_ms": round(max(arrived)),
             })
