@@ -109,3 +109,29 @@ fn the_state_of_a_node_and_its_events_are_printed_in_words() {
     }
     assert!(!text.contains("Some(") && !text.contains("(\n"), "{text}");
 }
+
+#[test]
+fn fit_reproduces_measurements_and_refuses_incomplete_ones() {
+    let folder = tempfile::tempdir().expect("a temporary directory can be created");
+    let [input, out] = ["in.json", "out.json"].map(|name| folder.path().join(name).display().to_string());
+    let fit = |count: usize| {
+        let case = |index: usize| {
+            serde_json::json!({
+                "architecture": "centralized", "nodes": 1, "pairs_per_node": 1, "is_durable": false,
+                "speed": { "rate": 100 }, "is_validation": index == 0,
+                "per_second": [100], "cpu_percent": [2],
+            })
+        };
+        let measurements = serde_json::json!({
+            "host": { "sync_us": [700, 900], "network_us": 50, "quota_us": [2_000, 20_000] },
+            "security": [], "cases": Vec::from_iter((0..count).map(case)),
+        });
+        std::fs::write(&input, measurements.to_string()).expect("the file is writable");
+        end(start(&["fit", "--measurements", &input, "--out", &out]))
+    };
+    let (status, _, error) = fit(2);
+    assert!(status == Some(2) && error.contains("incomplete"), "{error}");
+    let (status, table, error) = fit(9);
+    assert!(status == Some(0) && table.contains("+0 %"), "{table}{error}");
+    assert!(std::fs::read_to_string(&out).expect("it was written").contains("\"network_us\": 50"));
+}

@@ -15,6 +15,9 @@ The run of the secured lab also updates its table in docs/reference/performance.
 With --simulated, keeps the stored measurements; the result is then the same on every host.";
 
 const PERFORMANCE: &str = "docs/reference/performance.md";
+/// Runs the held-out experiments both simulated and on real processes. `$0` is `chaos`.
+const VALIDATION: &str = "\"$0\" compare docs/report/experiments/validation/*.toml --on process --capacity \
+                          --seeds 1 --costs docs/report/costs.json --csv docs/report/validation.csv";
 
 pub(super) fn run(args: &[String]) -> Result<()> {
     if let Some(unexpected) = args.iter().find(|arg| *arg != "--simulated") {
@@ -38,6 +41,8 @@ pub(super) fn run(args: &[String]) -> Result<()> {
         let page = files::read(PERFORMANCE)?;
         let (old, new) = (lab_table(&page, PERFORMANCE)?, lab_table(&lab, "bench --lab")?);
         files::write(PERFORMANCE, page.replacen(old, new, 1))?;
+        Command::new(&chaos).args(["study", "--only", "calibration"]).run()?;
+        Command::new("sh").args(["-c", VALIDATION]).arg(&chaos).run()?;
     }
     Command::new(chaos).arg("study").run()
 }
