@@ -69,6 +69,7 @@ impl Point {
             }
         }
         let warnings = warnings.iter().map(|warning| format!("{}: {warning}", path.display())).collect();
+        let costs = scenario::costs_for(&file, costs);
         let mut point = Point { name, parameters, settings, warnings, model, costs, measures_loss };
         point.jobs_that_fit(1)?;
         for (key, value) in point.all_parameters(&file) {

@@ -2,12 +2,13 @@
 
 use crate::study::experiment::{Costs, Experiment, READY_MS};
 use broker_core::time::{Duration, Instant};
-use sim::scenario::{Action, CleanStart, Scenario, Topology, When};
+use sim::scenario::{Action, CleanStart, Scenario, When};
 use std::collections::BTreeSet;
+use toml::{Table, Value};
 
 pub(super) fn build(mut scenario: Scenario, delay_ms: u64, costs: Costs) -> Experiment {
     add_warm_up(&mut scenario);
-    apply_costs(&mut scenario.topology, costs);
+    costs.configure(&mut scenario.topology);
     let latency_us = &mut scenario.topology.peers.latency_us;
     latency_us.min += delay_ms * 1_000;
     latency_us.max += delay_ms * 1_000;
@@ -39,20 +40,12 @@ fn add_warm_up(scenario: &mut Scenario) {
     scenario.acl.iter_mut().for_each(|list| postpone(&mut list.from));
 }
 
-/// Takes the disk and network times from `costs`, except those that the file has changed.
-fn apply_costs(topology: &mut Topology, costs: Costs) {
-    let default = Scenario::single_node("", 0).topology;
-    let mut fitted = default.clone();
-    costs.configure(&mut fitted);
-    if topology.latency_us == default.latency_us {
-        topology.latency_us = fitted.latency_us;
-    }
-    if topology.peers.latency_us == default.peers.latency_us {
-        topology.peers.latency_us = fitted.peers.latency_us;
-    }
-    for node in topology.nodes.iter_mut().filter(|node| node.sync_us == default.nodes[0].sync_us) {
-        node.sync_us = fitted.nodes[0].sync_us;
-    }
+/// `costs` without the disk or the network, if `file` describes its own.
+pub(super) fn costs_for(file: &Table, costs: Costs) -> Costs {
+    let mut keys = file.get("node").and_then(Value::as_table).into_iter().flatten();
+    let has_disk = keys.any(|(key, value)| key == "sync_time" || value.get("sync_time").is_some());
+    let network_us = costs.network_us.filter(|_| !file.contains_key("network"));
+    Costs { sync_us: costs.sync_us.filter(|_| !has_disk), network_us, ..costs }
 }
 
 /// Why a missing delivery need not be a loss in `scenario`. The loss metrics assume that a client is owed
