@@ -59,7 +59,7 @@ fn three_rendezvous_nodes_serve_mosquitto_sub() {
     let line = format!("-h {} -p {} -t lab/# -F %t -C {}", address.ip(), address.port(), topics.len());
     let subscriber = Process::start(&mut dir.program("mosquitto_sub", &line));
     let messages = topics.iter().map(|topic| {
-        let mut message = qos1(topic, "21.5".to_owned());
+        let mut message = qos1(topic, "21.5");
         message.retain = true;
         message
     });

@@ -54,9 +54,6 @@ const NOT_DETERMINISTIC: u8 = 5;
 /// Exit status with `--batch`: the part was interrupted. This is `EX_TEMPFAIL` of sysexits.h.
 const INTERRUPTED: u8 = 75;
 
-/// The text of `--version`.
-static VERSION: std::sync::OnceLock<&str> = std::sync::OnceLock::new();
-
 /// The cargo configuration of the build for the engine madsim.
 const MADSIM: &str = "ci/madsim.toml";
 
@@ -72,7 +69,6 @@ pub fn main() -> ExitCode {
 /// Like [`main`], with the text for `--version`. The binary supplies the commit, so that a new commit does
 /// not recompile this library.
 pub fn main_with_version(version: &'static str) -> ExitCode {
-    let version = *VERSION.get_or_init(|| version);
     sim::panics::listen();
     let matches = Command::command().version(*VERSION.get_or_init(|| version)).try_get_matches();
     let command = match matches.and_then(|mut matches| Command::from_arg_matches_mut(&mut matches)) {
