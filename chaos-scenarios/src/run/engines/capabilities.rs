@@ -3,7 +3,7 @@
 use super::Engine;
 #[cfg(not(madsim))]
 use super::process::{faketime, volume};
-use sim::scenario::FaultKind;
+use sim::scenario::{BrokerOption, FaultKind};
 
 /// The engines that can inject the fault, besides the simulator, which supports every fault.
 const fn engines(kind: &FaultKind) -> &'static [Engine] {
@@ -35,6 +35,7 @@ const fn engines(kind: &FaultKind) -> &'static [Engine] {
         | FaultKind::Bridge { .. }
         | FaultKind::MajoritiesRing { .. }
         | FaultKind::Flap { .. }
+        | FaultKind::Configure { option: BrokerOption::Placement(_) }
         | FaultKind::Clog { .. } => &[Turmoil, Madsim, Process],
         FaultKind::SlowSync { .. } | FaultKind::FailSync { .. } | FaultKind::FailWrite { .. } => {
             &[Turmoil, Madsim]
