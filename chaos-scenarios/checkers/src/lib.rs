@@ -7,9 +7,11 @@
 pub mod architectures;
 pub mod checkers;
 pub mod coverage;
+pub mod impact;
 pub mod latency;
 pub mod losses;
 pub mod model;
+pub mod registry;
 pub mod situations;
 
 mod compat;

@@ -4,6 +4,7 @@ use super::fields::{Choice, Fields};
 use super::limits::{FAULTS_MAX, LIST_MAX, NODES_MAX};
 use super::numbers::{BYTES, COUNT, MILLIS, NANOS, PERCENT, POSITIVE, Range};
 use super::values::{ClientRef, Flag, List, NodeRef, Optional, Pair, Text, are_distinct};
+use broker_core::extension;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::Instant;
 use broker_core::{FeatureLevel, SHARDS_MAX};
@@ -88,6 +89,16 @@ impl<'a> Targets<'a> {
 /// Every kind of fault with its keyword. The fields are placeholders.
 pub fn kinds() -> Vec<(&'static str, FaultKind)> {
     FaultKind::placeholders().into_iter().map(|kind| (kind.keyword(), kind)).collect()
+}
+
+/// The keys and values of a fault as a scenario file has them. A client is named by its identifier, after its
+/// number in reports.
+pub(crate) fn parameters(scenario: &Scenario, kind: &FaultKind) -> Vec<(String, String)> {
+    let nodes: Vec<NodeId> = scenario.topology.nodes.iter().map(|spec| spec.node).collect();
+    let clients = (0..).map(ClientNo).zip(&scenario.clients);
+    let names: Vec<String> = clients.map(|(number, spec)| format!("{number} {}", spec.client_id)).collect();
+    let targets = Targets::new(NodeRef(&nodes), ClientRef(&names), scenario.shards());
+    Fields::all_entries(|fields| visit_kind(fields, &mut kind.clone(), targets))
 }
 
 /// The values of the key `option` of the fault `configure`.
@@ -354,7 +365,14 @@ pub(super) fn visit_kind(fields: &mut Fields<'_>, kind: &mut FaultKind, targets:
             fields.optional("one_in", one_in, 1, &POSITIVE);
         }
         FaultKind::AnnotateMessages { defaults } => fields.optional("defaults", defaults, false, &Flag),
-        FaultKind::Configure { option } => fields.required("option", option, &Choice(&BROKER_OPTIONS)),
+        FaultKind::Configure { option } => {
+            let policies = extension::all().iter().filter(|it| it.placement_policy().is_some());
+            let mut options = BROKER_OPTIONS.to_vec();
+            options.extend(policies.map(|it| (it.name(), BrokerOption::Placement(*it))));
+            // `Choice` writes the first name of a variant, and all placement policies share one variant.
+            options.sort_by_key(|(_, known)| *known != *option);
+            fields.required("option", option, &Choice(&options));
+        }
         FaultKind::LowThreshold { threshold, value } => {
             let names: Vec<_> = Threshold::ALL.iter().map(|known| (known.name(), *known)).collect();
             fields.required("threshold", threshold, &Choice(&names));

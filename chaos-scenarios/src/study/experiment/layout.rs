@@ -1,10 +1,11 @@
 //! Places nodes and clients at sites, with the settings of a production node.
 
+use super::costs::Costs;
 use broker_core::ids::NodeId;
 use broker_core::time::Instant;
 use chaos_checkers::architectures::{self, Architecture};
 use sim::history::{ClientNo, Qos, Subscription, Version};
-use sim::measure::{CpuModel, Environment, Operations};
+use sim::measure::{CpuModel, Environment};
 use sim::scenario::{
     self, Action, Backoff, ClientSpec, FaultKind, Phases, Scenario, Span, Step, StepId, Weights, When,
     Workload,
@@ -14,11 +15,9 @@ use sim::scenario::{
 pub(crate) const READY_MS: u64 = 15_000;
 /// The time after the workload in which clients may receive their queues.
 const LIVENESS_MS: u64 = 300_000;
-
-/// The CPU time of each operation in microseconds, as `ci/study` fitted it to real nodes.
-pub(crate) fn calibrated_costs() -> Operations {
-    serde_json::from_str(include_str!("../../../cpu-costs.json")).expect("`chaos study` wrote the file")
-}
+/// The defaults of `storage.sync_delay_max_ms`, without and with replication.
+const SYNC_DELAY_MS: u64 = 200;
+const REPLICATED_SYNC_DELAY_MS: u64 = 500;
 
 /// A compared option: one of the architectures, or `bridged`, which is an `ownership` cluster at each site
 /// with bridges to the first site.
@@ -28,9 +27,9 @@ pub struct Variant(pub(crate) usize);
 impl Variant {
     pub(crate) const BRIDGED: Variant = Variant(architectures::ALL.len());
 
-    /// The architectures in the order of [`architectures::ALL`], and then `bridged`.
+    /// The architectures in the order of [`architectures::ALL`], then `bridged`, then the registered ones.
     pub fn all() -> impl Iterator<Item = Variant> + Clone {
-        (0..=Variant::BRIDGED.0).map(Variant)
+        (0..=architectures::all().len()).map(Variant)
     }
 
     /// The variant with this name.
@@ -45,7 +44,8 @@ impl Variant {
 
     /// The name on the command line and in results.
     pub fn name(self) -> &'static str {
-        if self == Variant::BRIDGED { "bridged" } else { architectures::ALL[self.0].name }
+        let index = self.0 - usize::from(self > Variant::BRIDGED);
+        if self == Variant::BRIDGED { "bridged" } else { architectures::all()[index].name }
     }
 
     pub(crate) fn architecture(self) -> &'static Architecture {
@@ -63,6 +63,7 @@ impl Variant {
             "single-log" => "#7a4510",
             "tree" => "#9b59c9",
             "bridged" => "#d6457a",
+            _ if self > Variant::BRIDGED => ["#c0262d", "#0e9aa7", "#6b7a00", "#3f3d99"][self.0 % 4],
             _ => "#7a828c",
         }
     }
@@ -71,6 +72,7 @@ impl Variant {
 /// The nodes of a run and their sites.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Layout {
+    pub(crate) variant: Variant,
     pub(crate) architecture: scenario::Architecture,
     pub(crate) is_bridged: bool,
     /// The size of each cluster. A single cluster is spread over the sites.
@@ -78,15 +80,16 @@ pub(crate) struct Layout {
     pub(crate) sites: u32,
     /// The one-way latency between any two sites.
     pub(crate) apart_ms: u64,
-    pub(crate) costs_us: Operations,
+    pub(crate) costs_us: Costs,
 }
 
 impl Layout {
     /// A layout with one node at each site, or with three for the `bridged` variant.
-    pub(crate) fn new(variant: Variant, sites: u32, apart_ms: u64, costs_us: Operations) -> Self {
+    pub(crate) fn new(variant: Variant, sites: u32, apart_ms: u64, costs_us: Costs) -> Self {
         let is_bridged = variant == Variant::BRIDGED;
         let cluster_nodes = if is_bridged { 3 } else { sites };
         Layout {
+            variant,
             architecture: variant.architecture().kind,
             is_bridged,
             cluster_nodes,
@@ -112,7 +115,7 @@ impl Layout {
     }
 }
 
-/// The input of one measured run. Each publisher publishes to a single topic.
+/// The input of one measured run.
 pub(crate) struct Experiment {
     pub(crate) scenario: Scenario,
     pub(crate) environment: Environment,
@@ -128,8 +131,12 @@ impl Experiment {
     pub(crate) fn new(layout: &Layout, seed: u64, end_ms: u64, bridge_keep_alive_s: u16) -> Self {
         let mut scenario = Scenario::cluster("compare", seed, layout.nodes(), 1, 3);
         scenario.architecture = layout.architecture;
+        layout.variant.architecture().set_placement(&mut scenario);
         scenario.phases = Phases { safety_ms: end_ms + 1_000, liveness_ms: LIVENESS_MS, until_led: false };
+        layout.costs_us.configure(&mut scenario.topology);
+        let is_replicated = matches!(layout.architecture, scenario::Architecture::Ownership { .. });
         for node in &mut scenario.topology.nodes {
+            node.lazy_sync_ms = if is_replicated { REPLICATED_SYNC_DELAY_MS } else { SYNC_DELAY_MS };
             let limits = &mut node.limits;
             (limits.connections_max, limits.sessions_max, limits.subscriptions_max) =
                 (1 << 20, 1 << 20, u32::MAX);
@@ -138,7 +145,8 @@ impl Experiment {
             (node.segment_bytes, node.snapshot_log_bytes) = (16 << 20, 64 << 20);
         }
         let counted = Instant::from_millis(READY_MS)..Instant::from_millis(end_ms);
-        let cpu = CpuModel { costs_us: layout.costs_us, quota: None, charged_from: counted.start, counted };
+        let cpu =
+            CpuModel { costs_us: layout.costs_us.cpu_us, quota: None, charged_from: counted.start, counted };
         let mut environment = Environment { cpu: Some(cpu), ..Environment::default() };
         environment.wan.node_sites = (0..layout.nodes()).map(|index| layout.site_of(index)).collect();
         let assigned = vec![0; layout.sites as usize];
@@ -149,6 +157,17 @@ impl Experiment {
             experiment.delay_links(layout);
         }
         experiment
+    }
+
+    /// Measures a finished `scenario`, whose clients start after [`READY_MS`]. Each node is a site, and each
+    /// client is at the site of its first node.
+    pub(crate) fn of_scenario(scenario: Scenario, costs: Costs) -> Self {
+        let (end_ms, nodes) = (scenario.phases.safety_ms, &scenario.topology.nodes);
+        let mut experiment = Experiment::new(&Layout::new(Variant(0), 1, 0, costs), scenario.seed, end_ms, 0);
+        let site = |client: &ClientSpec| nodes.iter().position(|it| it.node == client.nodes[0]).unwrap_or(0);
+        experiment.environment.wan.node_sites = (0..nodes.len()).collect();
+        experiment.environment.wan.client_sites = scenario.clients.iter().map(site).collect();
+        Experiment { scenario, ..experiment }
     }
 
     /// Adds a client at `site`.
