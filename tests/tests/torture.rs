@@ -2,6 +2,7 @@
 //! that exit or do not start.
 
 mod attach;
+mod experiments;
 
 use chaos_scenarios::check::trial::Trial;
 use chaos_scenarios::generate::families;

@@ -126,6 +126,37 @@ fn mosquitto_passes_twice_and_keeps_only_the_state_of_its_other_clients() {
 }
 
 #[test]
+fn an_experiment_needs_a_confirmation_cleans_up_and_stops_at_the_first_error() {
+    let Some(broker) = Mosquitto::start() else { return };
+    let compare = |options: &str| {
+        let line = format!("compare scenario.toml --on recipe.toml --csv runs.csv {options}");
+        let mut command = broker.dir.program(chaos_binary(), &line);
+        Process::start(command.env("PASSWORD", PASSWORD)).with_timeout(Duration::from_secs(180)).finish()
+    };
+    broker.write_fault("4s", "{ kind = 'pause', at = '1s', for = '1s' }");
+    broker.write_recipe("pause = 'echo >>paused; kill -STOP PID'\nresume = 'kill -CONT PID'");
+    assert_error(&compare("--seeds 1"), "the plan needs a confirmation");
+    compare("--seeds 1 --yes").assert_success();
+    assert!(broker.dir.read("runs.csv").contains(",real,"));
+    broker.write_recipe("pause = 'echo >>paused; echo denied; exit 7'\nresume = 'true'");
+    let failed = compare("--seeds 3 --yes");
+    assert!(failed.status.code() == Some(2) && failed.stderr.contains("| denied"), "{failed:?}");
+    assert_eq!(broker.dir.read("paused"), "\n\n");
+    broker.assert_clean();
+}
+
+#[test]
+fn arrival_times_are_no_alteration() {
+    let (dir, address) = (Workdir::new(), free_address());
+    dir.write("q.toml", format!("listen = ['{address}']\n[messages]\narrival_property = true"));
+    let mut node = dir.start("serve --config q.toml");
+    node.address();
+    dir.write("recipe.toml", format!("name = 'a'\nhosts = ['127.0.0.1']\naddress = '{address}'"));
+    dir.write("scenario.toml", SCENARIO);
+    torture(&dir, ONE_SEED).assert_success();
+}
+
+#[test]
 fn nothing_is_injected_without_a_confirmation_a_login_or_the_topics() {
     let Some(broker) = Mosquitto::start() else { return };
     let commands = "kill = 'touch killed {node}'\nstart = 'true'";
@@ -156,7 +187,10 @@ fn a_signal_heals_and_cleans_up_and_further_signals_do_not_end_the_healing_comma
         let mut chaos = Process::start(command(&broker.dir, ONE_SEED).process_group(0));
         let group = Pid::from_raw(chaos.pid().cast_signed()).expect("the process id is not 0");
         eventually(|| broker.dir.path("paused").exists());
-        assert_error(&torture(&broker.dir, ONE_SEED), "another `chaos torture` is using recipe.toml");
+        assert_error(
+            &torture(&broker.dir, ONE_SEED),
+            "another `chaos torture` or `chaos compare` is using recipe.toml",
+        );
         for file in ["paused", "healing"] {
             eventually(|| broker.dir.path(file).exists());
             // A terminal signals the whole process group.
@@ -222,6 +256,7 @@ fn a_broker_that_loses_its_state_fails_unless_the_recipe_excludes_persistence() 
         let finished = torture(&broker.dir, ONE_SEED);
         tests::send_signal(broker.dir.read("pid").trim().parse().expect("a process id"), Signal::TERM);
         assert!(finished.status.code() == Some(status) && finished.stdout.contains("1 kill"), "{finished:?}");
+        assert!(finished.stdout.contains("longest outage  lost messages\nkill, node 1 "), "{finished:?}");
         assert_eq!(finished.stdout.contains("| 19 Resume | 1 of 1 | 0 |"), status == 1, "{finished:?}");
     };
     std::thread::scope(|scope| {

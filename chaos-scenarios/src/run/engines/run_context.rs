@@ -437,3 +437,40 @@ impl Connection {
         self.waker.wake_by_ref();
     }
 }
+
+#[cfg(all(test, not(madsim)))]
+mod tests {
+    use super::{
+        ConnId, ConnectionState, Context, Emulation, FaultKind, Instant, NodeId, Rc, RunContext, Scenario,
+        Waker,
+    };
+    use sim::history::Version;
+    use sim::measure::Environment;
+    use sim::scenario::ClientSpec;
+    use std::cell::Cell;
+
+    #[test]
+    fn a_node_without_power_is_silent_in_a_measured_run() {
+        let mut scenario = Scenario::cluster("power", 0, 2, 1, 1);
+        scenario.client(ClientSpec::clean("sensor", Version::V5));
+        scenario.fault(100, 200, FaultKind::PowerLoss { node: NodeId(1) });
+        let now_ms = Rc::new(Cell::new(0));
+        let clock = now_ms.clone();
+        let run = RunContext::new(scenario, false, move || Instant::from_millis(clock.get()));
+        run.measure(&Environment::default(), Emulation::default());
+        let states = [50, 150, 250].map(|ms| {
+            now_ms.set(ms);
+            run.advance();
+            let connection = run.watch(ConnId(1), None, &Context::from_waker(Waker::noop()));
+            (connection.state, run.peer_weather(NodeId(1), NodeId(2)).blocked)
+        });
+        assert_eq!(
+            states,
+            [
+                (ConnectionState::Open, false),
+                (ConnectionState::HalfOpen, true),
+                (ConnectionState::Broken, false)
+            ]
+        );
+    }
+}

@@ -121,10 +121,8 @@ pub(super) fn experiment(
     }
     let is_distance = |kind: &FaultKind| matches!(kind, FaultKind::Latency { client, extra_ms: 1.. } if environment.wan.uplinks.contains(client));
     if scenario.faults.iter().any(|fault| is_distance(&fault.kind)) {
-        return Err(
-            "a recipe cannot delay the traffic between sites; set `apart_ms = 0`, or use --on process"
-                .to_owned(),
-        );
+        return Err("a recipe cannot delay the traffic between sites; remove the delay, or use --on process"
+            .to_owned());
     }
     process::check_scenario(scenario, "this recipe", &|kind| match kind {
         FaultKind::CrashAtDiskOp { .. } | FaultKind::CrashInRecovery { .. } => {

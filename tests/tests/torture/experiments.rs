@@ -1,0 +1,84 @@
+//! `chaos compare FILE --on`. A busy host only lengthens times, so the tests assert lower bounds.
+
+use super::{SERVE, save};
+use serde_json::Value;
+use std::time::Duration;
+use tests::installed::has_loopback_network;
+use tests::{Finished, Process, Workdir, chaos_binary, quorate_binary};
+
+/// The logger is at the first site, and the sensors are at the other two. A fault lasts two seconds.
+const SITE: &str = "nodes = 3\nseconds = 10\nshards = 2\nclients = [\
+                    { name = 'logger', count = 1, subscribe = ['lab/#'] },\
+                    { name = 'sensor', count = 2, publish = 'lab/{n}', every_s = 0.2 }]";
+
+fn compare(dir: &Workdir, keys: &str, on: &str) -> Finished {
+    dir.write("lab.toml", format!("{keys}\n{SITE}"));
+    let mut command =
+        dir.program(chaos_binary(), &format!("compare lab.toml --seeds 1 --json runs.json --on {on}"));
+    if on == "process" {
+        command.arg("--quorate").arg(quorate_binary());
+    }
+    Process::start(&mut command).with_timeout(Duration::from_secs(180)).finish()
+}
+
+fn real_metrics(keys: &str, on: &str) -> Value {
+    let dir = Workdir::new();
+    compare(&dir, keys, on).assert_success();
+    let results: Value = serde_json::from_str(&dir.read("runs.json")).expect("the file is JSON");
+    assert_eq!(results["runs"][1]["source"], "real");
+    results["runs"][1]["metrics"].clone()
+}
+
+#[test]
+fn every_architecture_runs_with_its_delay_and_its_fault() {
+    if !has_loopback_network() {
+        return;
+    }
+    std::thread::scope(|scope| {
+        for (architecture, fault) in [
+            ("centralized", "site-cut"),
+            ("flooding", "partition"),
+            ("routes", "crash"),
+            ("tree", "partition"),
+            ("single-log", "leader-crash"),
+            ("ownership", "crash"),
+        ] {
+            scope.spawn(move || {
+                let keys = format!("architecture = '{architecture}'\ntrouble = '{fault}'\ndelay = '40ms'");
+                let metrics = real_metrics(&keys, "process");
+                let is_plausible = metrics["p50_ms"].as_f64() >= Some(40.0)
+                    && metrics["outage_ms"].as_f64() >= Some(1_000.0)
+                    && metrics["frames_per_message"].is_null();
+                assert!(is_plausible, "{architecture}: {metrics}");
+            });
+        }
+    });
+}
+
+#[test]
+fn a_lost_node_of_a_recipe_stays_down() {
+    if !has_loopback_network() {
+        return;
+    }
+    let recipe = save(&format!("name = 'ours'\nstart = '{SERVE}'"));
+    let metrics = real_metrics(
+        "architecture = 'centralized'\ntrouble = 'node-lost'",
+        &recipe.path().display().to_string(),
+    );
+    assert!(metrics["undelivered_percent"].as_f64() >= Some(40.0), "{metrics}");
+}
+
+#[test]
+fn an_experiment_that_real_nodes_would_change_is_refused() {
+    for (keys, on, expected) in [
+        ("architecture = 'bridged'", "process", "`bridged` works only in the simulator"),
+        ("election_timeout = '2s'", "process", "`election_timeout` works only in the simulator"),
+        ("", "mosquitto", "set `nodes = 1`"),
+        ("", "quorate-cluster --capacity", "measure the capacity with --on process"),
+        ("delay = '5ms'", "quorate-cluster", "cannot delay the traffic between sites"),
+        ("loss = 1", "quorate-cluster", "cannot inject `packet-loss`"),
+    ] {
+        let finished = compare(&Workdir::new(), keys, on);
+        assert!(finished.status.code() == Some(2) && finished.stderr.contains(expected), "{finished:?}");
+    }
+}
