@@ -7,9 +7,12 @@ mod client;
 mod command;
 mod compare;
 #[cfg(not(madsim))]
+mod consent;
+#[cfg(not(madsim))]
 mod demo;
 mod failover;
 mod file;
+mod fit;
 mod inspect;
 mod interrupt;
 mod list;

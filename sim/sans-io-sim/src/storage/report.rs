@@ -1,6 +1,8 @@
 //! The result of a crash test, and its text.
 
+use super::process::Interruption;
 use super::replay::Image;
+use crate::disk::CrashModel;
 use std::fmt;
 
 /// A test stops when it has found this number of causes.
@@ -25,6 +27,8 @@ pub struct Report {
     pub sampled_points: u64,
     /// The number of runs of the recovery, without those that reduced a failure.
     pub recoveries: u64,
+    /// The outcomes that a power loss could have.
+    pub crash_model: CrashModel,
 }
 
 /// A sequence of crashes after which the recovery fails.
@@ -63,6 +67,29 @@ impl Failure {
     pub(super) fn new(message: String) -> Self {
         Failure { message, crashes: Vec::new(), count: 1, images: Vec::new(), replay: None }
     }
+
+    /// Describes `crashes`, after the last of which the recovery fails with `message`.
+    pub(super) fn after(mut crashes: Vec<Interruption>, message: String) -> Failure {
+        let mut failure = Failure::new(message);
+        // A last power loss that loses nothing leaves the same contents as a kill.
+        if let Some(last) = crashes.last_mut() {
+            last.losses.take_if(|losses| losses.is_empty());
+        }
+        for crash in crashes {
+            let (disk, acknowledged) = crash.run.state_after(crash.calls);
+            let (lost, survived) = disk.describe(crash.losses.as_deref().unwrap_or_default());
+            crash.apply(&disk);
+            failure.crashes.push(Crash {
+                power_loss: crash.losses.is_some(),
+                calls: crash.run.calls[..crash.calls].iter().map(ToString::to_string).collect(),
+                acknowledged: acknowledged.clone(),
+                lost,
+                survived,
+            });
+            failure.images.push(Image { files: disk.contents(), acknowledged });
+        }
+        failure
+    }
 }
 
 impl fmt::Display for Report {
@@ -85,11 +112,12 @@ impl fmt::Display for Report {
             self.recoveries
         )?;
         let varied = workload_points + recovery_points - exhaustive_points - sampled_points;
-        write!(
+        writeln!(
             f,
             "unsynced changes: all combinations at {exhaustive_points} points, each change at {varied}, a \
              sample of the changes at {sampled_points}"
-        )
+        )?;
+        f.write_str(&self.crash_model.summary())
     }
 }
 
