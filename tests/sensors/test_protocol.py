@@ -14,7 +14,8 @@ from pathlib import Path
 
 from harness import EXAMPLES, HERE, INTERPRETERS
 
-SETTINGS = {"name": "sensor", "password": "any", "interval_s": 0.5, "timeout_s": 2}
+# The timeout must cover a TLS handshake while all copies start at once.
+SETTINGS = {"name": "sensor", "password": "any", "interval_s": 0.5, "timeout_s": 6}
 SEEDS = f"--seeds={os.environ.get('SENSOR_SEEDS', '8')}"
 LOGGER = [sys.executable, HERE.parents[1] / "chaos-scenarios/clients/logger.py", "{dir}/rows"]
 

@@ -223,7 +223,8 @@ impl<'a> Campaign<'a> {
     fn later_run(&self, plan: &Plan) -> Option<Arc<Run>> {
         let baseline = plan.target.is_none_or(Check::is_outcome).then(|| self.reference().baseline.clone());
         let run = self.confirmed_run(&Plan { baseline, ..plan.clone() }).and_then(|run| {
-            let has_connected = run.history.iter().any(|record| matches!(record.event, Event::Opened { .. }));
+            // A run in which every TLS handshake fails must not pass.
+            let has_connected = run.results.cases.contains_key(&Check::WellFormed);
             match has_connected || !self.observer.goes_on() {
                 true => Ok(Arc::new(run)),
                 false => Err(self.explain_missing_connection(&run)),
