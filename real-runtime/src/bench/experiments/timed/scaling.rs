@@ -23,8 +23,7 @@ pub(crate) async fn run(options: &Options) -> Result<String, Failure> {
     let mut quotas = Vec::new();
     let mut testbed = Testbed::new()?;
     for (count, name) in [(1, "one node"), (3, "three nodes"), (9, "nine nodes")] {
-        // A single node does not replicate, so it is measured only on request.
-        if options.selects(name) && (count > 1 || options.only.is_some()) {
+        if options.selects(name) {
             for _ in 0..count {
                 quotas.push(CpuQuota::create(Path::new(CGROUP_ROOT), quotas.len())?);
             }
