@@ -70,7 +70,7 @@ struct Args {
     /// Instead count the system calls of an unbatched durable message (needs strace)
     #[arg(long)]
     syscalls: bool,
-    /// Instead compare 9 nodes with 3 under CPU quotas (needs root; 3 rounds by default)
+    /// Instead compare 1, 3 and 9 nodes under CPU quotas (needs root; 3 rounds by default)
     #[arg(long)]
     scaling: bool,
     /// Instead print the measurements for the simulator's CPU model as JSON (needs root)
