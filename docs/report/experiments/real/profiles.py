@@ -77,14 +77,16 @@ async def main(quorate: str) -> None:
         rows: list[dict[str, object]] = []
         for number, (profile, session, keep_alive_s) in enumerate(cases):
             arrived = [delay for (topic, _), delay in delays.copy().items() if topic == f"lab/{number}"]
-            rows.append({
-                "profile": profile,
-                "session": session,
-                "keep_alive_s": keep_alive_s,
-                "round": 1,
-                "undelivered_percent": round(100 - 100 * len(arrived) / readings, 1),
-                "longest_delay_ms": round(max(arrived)),
-            })
+            rows.append(
+                {
+                    "profile": profile,
+                    "session": session,
+                    "keep_alive_s": keep_alive_s,
+                    "round": 1,
+                    "undelivered_percent": round(100 - 100 * len(arrived) / readings, 1),
+                    "longest_delay_ms": round(max(arrived)),
+                }
+            )
         print_csv(rows)
 
 

@@ -1,3 +1,4 @@
+#!/usr/bin/env node
 // Connects at the first input line, and publishes the others. Arguments: TOPIC PORT KEEP_ALIVE SESSION.
 import { createRequire } from "node:module";
 import process from "node:process";
