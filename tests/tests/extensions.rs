@@ -11,7 +11,8 @@ fn chaos() -> Workdir {
 
 fn cluster(architecture: &str) -> Cluster {
     let options = format!("architecture = '{architecture}'");
-    let mut cluster = Cluster::builder(3).shards(2).cluster_options(&options).build();
+    let mut cluster =
+        Cluster::builder(3).shards(2).config("[log]\nlevel = 'debug'\n").cluster_options(&options).build();
     cluster.install(Path::new(env!("CARGO_BIN_EXE_rendezvous-broker")));
     cluster.start_all();
     cluster
@@ -58,7 +59,7 @@ fn three_rendezvous_nodes_serve_mosquitto_sub() {
     let line = format!("-h {} -p {} -t lab/# -F %t -C {}", address.ip(), address.port(), topics.len());
     let subscriber = Process::start(&mut dir.program("mosquitto_sub", &line));
     let messages = topics.iter().map(|topic| {
-        let mut message = qos1(topic, "21.5".to_owned());
+        let mut message = qos1(topic, "21.5");
         message.retain = true;
         message
     });

@@ -2,8 +2,11 @@
 //! errors.
 //!
 //! Every write goes to a page cache, as in an operating system. [`Disk::process_crash`] preserves
-//! the cache, and [`Disk::power_loss`] loses a part of it. The disk has one directory, in which a `/` is an
-//! ordinary character of a name. [`File`] offers the I/O traits of the standard library.
+//! the cache, and [`Disk::power_loss`] loses a part of it. [`File`] offers the I/O traits of the standard
+//! library, and [`fs`](crate::fs) the interface of `std::fs`.
+//!
+//! The disk has one list of names, which may contain `/`. Only a name that ends with `/` is special: it
+//! stands for a subdirectory, and its rename also moves the names that begin with it.
 //!
 //! # The crash model
 //!
@@ -62,6 +65,8 @@ pub use error::{DiskError, DiskErrorKind};
 pub use handle::File;
 pub use loss::DataLoss;
 pub use model::CrashModel;
+#[cfg(feature = "turmoil")]
+pub(crate) use observer::ON_CRASH;
 pub(crate) use observer::{Observer, Operation};
 pub(crate) use recording::Call;
 pub use state::DiskCounters;
@@ -136,8 +141,9 @@ impl Disk {
         Disk { state: Arc::new(Mutex::new(state)), generation: 0 }
     }
 
-    /// Selects the outcomes of later crashes. A [`Machine`](crate::Machine) calls this first in `open`. A
-    /// crash test has [`CrashTest::crash_model`](crate::storage::CrashTest::crash_model) instead.
+    /// Selects the outcomes of later crashes. In a [`Machine`](crate::Machine), this overrides
+    /// [`Campaign::crash_model`](crate::Campaign::crash_model) and `SIM_CRASH_MODEL`. A crash test must use
+    /// [`CrashTest::crash_model`](crate::storage::CrashTest::crash_model) instead.
     pub fn set_crash_model(&self, model: CrashModel) {
         self.lock().model = model;
     }

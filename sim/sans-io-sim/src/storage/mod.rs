@@ -5,25 +5,25 @@
 //! From the recording it builds the disks that a crash could have left, and runs the recovery on each. No
 //! call fails and no code is interrupted, so the engine may use threads, `BufWriter`s and destructors.
 //!
+//! The engine imports [`fs`](crate::fs) in place of `std::fs`, or is given [`Process::disk`].
 //! This store replaces its file by a rename, but does not sync the new file first:
 //!
 //! ```
-//! use sans_io_sim::disk::File;
+//! use sans_io_sim::fs;
 //! use sans_io_sim::storage::{CrashTest, Process};
-//! use std::io::Write;
 //!
 //! let workload = |process: &Process| {
-//!     for version in 1..=2 {
-//!         write!(File::create(process.disk(), "new")?, "{version}")?;
-//!         process.disk().rename("new", "state")?;
-//!         process.disk().sync_dir()?;
+//!     for version in 1..=2_u64 {
+//!         fs::write("new", version.to_string())?;
+//!         fs::rename("new", "state")?;
+//!         fs::File::open(".")?.sync_all()?;
 //!         process.acknowledge(version);
 //!     }
 //!     Ok(())
 //! };
 //! let recover = |process: &Process| {
 //!     let Some(acknowledged) = process.acknowledged().pop() else { return Ok(()) };
-//!     let version: u64 = std::io::read_to_string(File::open(process.disk(), "state")?)?.parse()?;
+//!     let version: u64 = fs::read_to_string("state")?.parse()?;
 //!     assert!(version >= acknowledged, "version {acknowledged} is lost");
 //!     Ok(())
 //! };
@@ -61,10 +61,10 @@
 //! on [`Process::acknowledged`], or else a skipped disk can hide a bug.
 //!
 //! A recovery fails as endless after 100,000 disk calls, plus two for each byte of its files. A deadlock, or
-//! a loop without disk calls, hangs the test.
+//! a loop without disk calls, is reported after the [`recovery_timeout`](CrashTest::recovery_timeout).
 //!
-//! There are no subdirectories: `wal/1` is a name, and [`Disk::sync_dir`] makes all names durable. A sync of
-//! the wrong directory therefore goes unnoticed. I/O errors and bit rot are not injected, and [`Disk::rot`]
+//! A sync of any directory makes all names durable, so a sync of the wrong directory goes unnoticed.
+//! I/O errors and bit rot are not injected, and [`Disk::rot`]
 //! and [`Disk::wipe`] are not recorded: use a [`Campaign`](crate::Campaign) for those faults.
 
 mod equivalence;
@@ -76,6 +76,7 @@ mod replay;
 mod report;
 #[cfg(test)]
 mod tests;
+mod watchdog;
 
 pub use process::Process;
 pub use report::{Crash, Failure, Report};
@@ -86,9 +87,12 @@ use crate::panics;
 use crate::rng::Rng;
 use explore::{Explorer, Options};
 use process::{Code, Recording};
+use std::time::Duration;
+use watchdog::Recovery;
 
 /// The maximum number of calls with which a workload may change the disk.
 const CALLS_MAX: usize = 10_000;
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A crash-consistency test of a storage engine. See the [module documentation](self).
 #[must_use]
@@ -97,6 +101,7 @@ pub struct CrashTest<'a> {
     workload: Box<Code<'a>>,
     recover: Box<Code<'a>>,
     options: Options,
+    recovery_timeout: Duration,
 }
 
 impl<'a> CrashTest<'a> {
@@ -113,7 +118,8 @@ impl<'a> CrashTest<'a> {
             setup: Box::new(|_| Ok(())),
             workload: Box::new(workload),
             recover: Box::new(recover),
-            options: Options { model: CrashModel::default(), crashes: 2, samples: 8 },
+            options: Options { model: CrashModel::from_env().unwrap_or_default(), crashes: 2, samples: 8 },
+            recovery_timeout: RECOVERY_TIMEOUT,
         }
     }
 
@@ -123,9 +129,9 @@ impl<'a> CrashTest<'a> {
         self
     }
 
-    /// Allows harsher outcomes than those of common file systems.
+    /// Allows harsher outcomes than those of common file systems. `SIM_CRASH_MODEL` overrides this choice.
     pub fn crash_model(mut self, model: CrashModel) -> Self {
-        self.options.model = model;
+        self.options.model = CrashModel::from_env().unwrap_or(model);
         self
     }
 
@@ -143,6 +149,19 @@ impl<'a> CrashTest<'a> {
     /// is 8.
     pub fn samples(mut self, samples: usize) -> Self {
         self.options.samples = samples;
+        self
+    }
+
+    /// The real time that one recovery may take. The default is 20 s. [`Duration::MAX`] removes the limit.
+    ///
+    /// A blocked thread cannot be stopped. After the timeout, the test prints its failures and the crashes
+    /// before this recovery, and **the test process exits** with status 101, even in [`CrashTest::try_run`].
+    ///
+    /// # Panics
+    /// If `timeout` is zero.
+    pub fn recovery_timeout(mut self, timeout: Duration) -> Self {
+        assert!(!timeout.is_zero(), "the recovery timeout is zero; for no limit, pass `Duration::MAX`");
+        self.recovery_timeout = timeout;
         self
     }
 
@@ -173,16 +192,24 @@ impl<'a> CrashTest<'a> {
         panics::listen();
         let workload = match self.record_workload() {
             Ok(workload) => workload,
-            Err(message) => return Report { failures: vec![Failure::new(message)], ..Report::default() },
+            Err(message) => {
+                return Report {
+                    failures: vec![Failure::new(message)],
+                    crash_model: self.options.model,
+                    ..Report::default()
+                };
+            }
         };
         let calls = workload.calls.len();
-        assert!(calls > 0, "the workload did not change the disk; give the engine `process.disk()`");
+        assert!(calls > 0, "the workload did not change the disk; use `sans_io_sim::fs` or `process.disk()`");
         assert!(
             calls <= CALLS_MAX,
             "the workload changed the disk in {calls} calls, but the limit is {CALLS_MAX}; shorten it, or \
              move a part to `CrashTest::setup`"
         );
-        Explorer::new(&self.recover, self.options).run(workload)
+        Recovery::watched(&self.recover, self.recovery_timeout, |recover| {
+            Explorer::new(recover, self.options).run(workload)
+        })
     }
 
     /// Runs the recovery on each disk that the crashes of `failure` left, without running the workload.
@@ -194,9 +221,11 @@ impl<'a> CrashTest<'a> {
         if failure.images.is_empty() {
             return self.record_workload().map(drop);
         }
-        failure.images.iter().try_for_each(|image| {
-            let disk = image.disk().expect("a recorded disk can be rebuilt");
-            Recording::of_recovery(&self.recover, disk, image.acknowledged.clone()).map(drop)
+        Recovery::watched(&self.recover, self.recovery_timeout, |recover| {
+            failure.images.iter().try_for_each(|image| {
+                let disk = image.disk().expect("a recorded disk can be rebuilt");
+                recover.run(&[], disk, image.acknowledged.clone()).map(drop)
+            })
         })
     }
 

@@ -1,6 +1,6 @@
 //! Throughput against the number of nodes. A CPU quota for each node lets one host run them all.
 
-use super::cpu_quota::{CGROUP_ROOT, CpuQuota, NODE_OPTIONS};
+use super::cpu_quota::{CpuQuota, NODE_OPTIONS};
 use super::{Testbed, durable_pairs};
 use crate::experiments::{Options, cluster};
 use quorate_common::error::Failure;
@@ -10,7 +10,6 @@ use quorate_loadgen::report::table::median;
 use quorate_loadgen::results::RunResults;
 use quorate_loadgen::round::Sessions;
 use quorate_loadgen::{Plan, Speed};
-use std::path::Path;
 use std::time::Duration;
 
 /// Each node has the same number of clients in every cluster, and thus the same opportunity to batch.
@@ -25,7 +24,7 @@ pub(crate) async fn run(options: &Options) -> Result<String, Failure> {
     for (count, name) in [(1, "one node"), (3, "three nodes"), (9, "nine nodes")] {
         if options.selects(name) {
             for _ in 0..count {
-                quotas.push(CpuQuota::create(Path::new(CGROUP_ROOT), quotas.len())?);
+                quotas.push(CpuQuota::create()?);
             }
             testbed.add(name, cluster::start_nodes(count, NODE_OPTIONS)?);
         }
