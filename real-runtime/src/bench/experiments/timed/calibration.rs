@@ -10,7 +10,6 @@ use quorate_loadgen::proc_stats::host_description;
 use quorate_loadgen::round::Sessions;
 use quorate_loadgen::{Plan, Speed};
 use serde_json::json;
-use std::path::Path;
 use std::time::Duration;
 
 /// The clusters, as architecture, size, and the number of leading `CALIBRATION` workloads that they run.
