@@ -16,7 +16,7 @@ const QUOTA: (Duration, Duration) = (Duration::from_millis(2), Duration::from_mi
 const PAIRS_PER_NODE: usize = 100;
 const PAYLOAD_BYTES: u32 = 64;
 /// Publishers start, the measurement starts, and the measurement ends.
-const BEGIN_MS: u64 = READY_MS + 1_000;
+const BEGIN_MS: u64 = READY_MS + 2_000;
 const FROM_MS: u64 = BEGIN_MS + 1_000;
 const END_MS: u64 = FROM_MS + 3_000;
 
@@ -74,9 +74,11 @@ impl Experiment {
 impl Observation {
     /// The deliveries a second of an experiment that [`Experiment::saturated`] returned.
     pub(crate) fn capacity_per_s(&self) -> Result<f64, String> {
+        // A pair whose first message precedes its subscription stays idle.
         let subscribed = self.clients.iter().filter_map(|client| client.subscribed);
-        if subscribed.filter(|at| at.as_millis() < BEGIN_MS).count() * 2 < self.clients.len() {
-            return Err("the load for --capacity did not connect in time; is the host busy?".to_owned());
+        let is_late = subscribed.filter(|at| at.as_millis() < BEGIN_MS).count() * 2 < self.clients.len();
+        if is_late && self.clients.iter().any(|client| client.messages.len() == 1) {
+            return Err("a part of the load for --capacity never started; is the host busy?".to_owned());
         }
         let arrivals =
             self.clients.iter().flat_map(|client| &client.messages).filter_map(|it| it.arrivals.first());
