@@ -74,6 +74,11 @@ impl Profile {
                 }
             }
         }
+        // Several subscriptions at the start do not recur, so a fault that waited for more would never begin.
+        let connections = profile.counts.get(&Step::CONNECT).copied().unwrap_or(1);
+        for step in [Step(Side::Client, PacketType::Subscribe), Step(Side::Broker, PacketType::SubAck)] {
+            profile.counts.entry(step).and_modify(|count| *count = connections.min(*count));
+        }
         profile
     }
 

@@ -4,6 +4,7 @@ use super::readings::sequence_number;
 use super::storage;
 use crate::checks::{CATALOGUE, Check, Results};
 use crate::connection::encode;
+use crate::generate::Profile;
 use crate::history::{Conn, Event, Timing};
 use crate::monitor::Monitor;
 use crate::payload::Payload;
@@ -246,4 +247,11 @@ fn a_logger_owes_the_acknowledged_and_the_skipped_messages() {
     assert_eq!(judge(&[1, 1, 3, 4]), None);
     assert!(judge(&[1]).unwrap().contains("2 of 3 messages are not stored (1 acknowledged, 1 not queued"));
     assert!(judge(&[]).unwrap().contains("printed none"));
+}
+
+#[test]
+fn no_fault_waits_for_the_subscriptions_of_the_start_to_recur() {
+    let profile = Profile::of(&Script::new(None).start().subscribe().work(500, 9).proxy.history);
+    let faults = (0..50).flat_map(|seed| profile.schedule(seed, true));
+    assert_eq!(faults.filter(|it| it.at.1 == PacketType::Subscribe).map(|it| it.nth).max(), Some(1));
 }
