@@ -175,7 +175,7 @@ function judge({ counts, is_settled, lacks_quorum }, { phase, waiting_max }) {
   // Each sensor has a few readings in flight even in a healthy cluster.
   const unsent = unacknowledged > 12 ? ` Sensors hold ${number(unacknowledged)} unacknowledged.` : "";
   if (phase !== "running") return ["open", "Starting…"];
-  if (lacks_quorum) return ["stopped", `No quorum: publishing has stopped.${unsent}`];
+  if (lacks_quorum) return ["stopped", `Stopped: no quorum.${unsent}`];
   if (lost) return ["bad", `✕ ${readings(lost)} lost.${unsent}`];
   if (waiting >= waiting_max) return ["open", `The sensors pause while ${readings(waiting)} waiting.`];
   if (is_settled) return ["good", `✓ No acknowledged reading is lost.${unsent}`];

@@ -52,7 +52,7 @@ export function updateChart(chart, { history }, { sides, events, now_ms, history
     text(LEFT, BOTTOM + 11, "start", `${history_s} s ago`),
     text(RIGHT, BOTTOM + 11, "end", "now"),
     ...bands
-      .filter(([from, to]) => to - from > OUTAGE.length * CHARACTER_WIDTH)
+      .filter(([from, to]) => to - from > (OUTAGE.length + 2) * CHARACTER_WIDTH)
       .map(([from]) => text(from + 4, TOP + 10, "start", OUTAGE, "outage")),
     text(RIGHT + 6, heldY, "start", "unacknowledged", "unacknowledged"),
     text(RIGHT + 6, waitingY, "start", "waiting", "waiting"),
