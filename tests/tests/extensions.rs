@@ -78,3 +78,9 @@ fn the_placement_policy_chooses_the_leaders_of_real_nodes() {
     poll_until(leaders, |leaders| leaders.iter().all(|leader| *leader == 1));
     cluster.stop_all();
 }
+
+/// In this run, a session ends that has subscribed to both `#` and `$share/g/#`.
+#[test]
+fn retained_messages_are_forwarded_after_a_peer_withdraws_the_wildcard_twice() {
+    chaos().succeed("replay reference/rendezvous 94");
+}

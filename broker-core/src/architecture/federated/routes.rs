@@ -131,7 +131,7 @@ impl Federated {
             ended = known.filter(|filter| !begun.contains(filter)).collect();
         }
         // Keep `#` as a retained-only subscription, because retained messages go to all peers.
-        if ended.extract_if(.., |filter| filter == ALL_TOPICS).next().is_some() {
+        if ended.extract_if(.., |filter| filter == ALL_TOPICS).count() > 0 {
             self.subscribe_default(peer, conn, RetainHandling::Never, gateway);
         }
         for filters in begun.chunks(FILTERS_PER_PACKET_MAX) {
