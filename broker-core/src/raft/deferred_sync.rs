@@ -7,8 +7,8 @@
 //!           └──── a chosen follower is late or lost, or periodically ◄──┘
 //! ```
 //!
-//! This module changes only when a sync starts. Responses and commits still wait for their syncs, so a wrong
-//! decision costs time, and never data. See `docs/internals/syncs.md`.
+//! This module changes only when a sync starts. Append responses and commits still wait for their syncs, so a
+//! wrong decision costs time, and never data. See `docs/internals/syncs.md`.
 
 use super::convert::raft_id;
 use super::group::RaftGroup;
@@ -19,7 +19,7 @@ use super::wire::is_append;
 use crate::base::ids::NodeId;
 use crate::base::time::{Duration, Instant};
 use crate::replication::node_log::NodeLog;
-use raft::eraftpb::MessageType;
+use raft::eraftpb::{Message, MessageType};
 use raft::{Progress, ProgressState};
 
 /// How long a commit waits for the chosen followers before the standbys sync too.
@@ -126,6 +126,14 @@ impl RaftGroup {
         if self.recorded > log.durable() && (is_requested || !self.may_defer_own_sync(log)) {
             log.request_sync(self.recorded);
         }
+    }
+
+    /// Takes the latest heartbeat responses, if they wait only for deferred writes. They claim nothing but the
+    /// term. Otherwise a deferral and one slow sync together could fail the leader's quorum check.
+    pub(super) fn take_heartbeat_responses(&mut self, log: &NodeLog) -> Vec<Message> {
+        let is_deferring = log.deferred_since().is_some() && self.vote_record <= log.durable();
+        let Some(step) = self.unsynced.back_mut().filter(|_| is_deferring) else { return Vec::new() };
+        step.messages.extract_if(.., |it| it.get_msg_type() == MessageType::MsgHeartbeatResponse).collect()
     }
 
     fn may_defer_own_sync(&self, log: &NodeLog) -> bool {

@@ -381,6 +381,9 @@ impl RaftGroup {
         }
         self.discard_stale_snapshot();
         self.request_own_sync(log);
+        for response in self.take_heartbeat_responses(log) {
+            self.send(response, out);
+        }
     }
 
     /// Whether there is nothing to advance or apply until the next input or fsync.

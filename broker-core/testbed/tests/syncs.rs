@@ -179,3 +179,23 @@ fn a_repeated_subscription_gets_the_retained_message_and_may_change() {
         }
     }
 }
+
+#[test]
+fn a_slow_sync_after_a_deferral_costs_no_leader() {
+    let mut bed = cluster(1, FeatureLevel::NEWEST);
+    let leaders = bed.leaders(1);
+    // A round takes 23 ticks, so the rounds meet every phase of the quorum check.
+    for _ in 0..10 {
+        let visitor = bed.connect_at(1, clean("visitor"));
+        bed.write_latency.extend((1..=3).map(|node| (node, HUNG)));
+        bed.send(visitor, disconnect());
+        for tick in 0..23 {
+            // The deferral of 500 ms, and a sync of 800 ms.
+            if tick == 13 {
+                bed.write_latency.clear();
+            }
+            bed.advance(TICK);
+            assert_eq!(bed.leaders(leaders[0]), leaders);
+        }
+    }
+}

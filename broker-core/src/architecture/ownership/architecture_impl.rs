@@ -165,7 +165,7 @@ impl Ownership {
     /// Emits the pending WAL write, starts or continues a snapshot, and sets the next timer deadline.
     fn finish_turn(&mut self, now: Instant, turn: &mut Turn) {
         self.share_disk_status(turn);
-        // A deferral and a slow sync together could delay a response beyond the leader's quorum check.
+        // Only urgent writes measure the disk's latency, which decides whether a slow node may lead.
         if self.disk_stalls.was_last_write_slow() {
             self.log.request_sync(self.log.last());
         }

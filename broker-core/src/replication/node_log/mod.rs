@@ -27,8 +27,8 @@ use snapshot::NodeRecord;
 pub use snapshot::NodeSnapshot;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// The age at which a deferred write becomes urgent, whatever delay the driver allows. A follower's responses
-/// wait behind the write, and its leader needs one every second.
+/// The age at which a deferred write becomes urgent, whatever delay the driver allows. This bounds the
+/// lag of a standby, and the time for which a hung disk goes unnoticed.
 const DEFERRAL_MAX: Duration = Duration::from_millis(600);
 
 /// A node's WAL. Tracks which records are buffered, in flight and synced.
