@@ -85,9 +85,6 @@ impl Panel {
 impl Curve {
     fn draw_marker(&self, svg: &mut Svg, x: f64, [low, mean, high]: [f64; 3]) {
         svg.point(x, mean, (low, high), self.colour);
-        if low != high {
-            svg.path(&format!("M{0:.1} {low:.1}h6M{0:.1} {high:.1}h6", x - 3.0), &stroke(self.colour));
-        }
         if self.is_dashed {
             svg.rect(x - 3.5, mean - 3.5, 7.0, 7.0, &format!("fill=\"#fff\" {}", stroke(self.colour)));
         }
@@ -183,8 +180,11 @@ impl Plot {
                 labelled_until = x + half + 2.0;
             }
         }
+        // Categories have no exact position, so their markers can be further apart.
+        let spread = width / (self.ticks.len() * (panel.curves.len() + 2)) as f64;
+        let dodge = if self.x_scale.is_some() { DODGE } else { spread.min(3.0 * DODGE) };
         for (index, (curve, points)) in panel.curves.iter().enumerate() {
-            let offset = (index as f64 - (panel.curves.len() - 1) as f64 / 2.0) * DODGE;
+            let offset = (index as f64 - (panel.curves.len() - 1) as f64 / 2.0) * dodge;
             let place =
                 |point: &(f64, Estimate)| (x(x_scale.apply(point.0)) + offset, panel.levels(point.1).map(y));
             if self.x_scale.is_some() {

@@ -59,7 +59,8 @@ impl Results {
         if panels.is_empty() {
             return Err(format!("no run has measured {}, so there is no plot of it", metrics::name(metric)));
         }
-        Ok(Plot { x_label: x_key.to_owned(), x_scale, ticks, panels }.svg())
+        let x_label = if x_key == "loss" { "packet loss, %" } else { x_key }.to_owned();
+        Ok(Plot { x_label, x_scale, ticks, panels }.svg())
     }
 }
 

@@ -43,8 +43,12 @@ fn the_common_keys_affect_both_kinds_of_file() {
 
 #[test]
 fn the_election_timeout_bounds_a_failover() {
-    let axes =
-        ["election_timeout=500ms,4s", "shards=8", "client.sensor.count=4", "client.sensor.publish=lab/{n}"];
+    let axes = [
+        "election_timeout=500ms,4s",
+        "client.sensor.count=16",
+        "client.sensor.every=500ms",
+        "client.sensor.publish=lab/{n}",
+    ];
     let delays = measured(&format!("{SCENARIO}{POWER_LOSS}"), &axes, Metric::LongestDelayMs);
     assert!(delays[0] < 2_000.0 && delays[1] > 2_500.0, "{delays:?}");
 }
