@@ -68,6 +68,7 @@ pages! {
     database: "database.md",
     deployment: "deployment.md",
     devices: "devices.md",
+    extending: "extending.md",
     hardware: "hardware.md",
     experiments: "experiments.md",
     install: "install.md",

@@ -9,6 +9,7 @@
 //! | `keeps running` | The commands of the next block run in the background until the session ends. |
 //! | `check FILE` | The next block is appended to FILE, which `quorate check` must accept. |
 //! | `save FILE` | The next block is saved as FILE. A later command of the session must name FILE. |
+//! | `excerpt of FILE` | The lines of the next block must appear in this file of the repository, in order. |
 //! | `run by JOB` | The next block is run by a CI job or by another test. |
 //! | `setup COMMAND` | Runs a command that the reader does not see. |
 //! | `await COMMAND` | Repeats such a command until it succeeds. |
@@ -127,6 +128,11 @@ fn action(marker: Option<&str>, language: &str, body: &[&str], selector: &str) -
         }
         ("toml", ["check", file]) => Action::Check { file: (*file).to_owned(), text },
         (_, ["save", file]) if language != "console" => Action::Save { file: (*file).to_owned(), text },
+        ("rust", ["excerpt", "of", file]) => {
+            let output = body.iter().map(|line| (*line).to_owned()).collect();
+            let command = format!("cat \"$REPOSITORY/{file}\"");
+            Action::Run { examples: vec![Example { command, output }], status: 0 }
+        }
         _ => return Err(format!("no test runs this `{language}` block; see the markers in {}", file!())),
     })
 }
