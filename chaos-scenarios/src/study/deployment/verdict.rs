@@ -1,5 +1,5 @@
 //! Searches for the cheapest design that meets a deployment's targets in simulation.
-//! `docs/guide/site-model.md` describes the search.
+//! `docs/reference/verdicts.md` describes the search.
 
 mod design;
 mod text;

@@ -19,7 +19,7 @@ use std::iter::once;
 use std::path::{Path, PathBuf};
 
 const PAGES: [&str; 5] =
-    ["README.md", "method.md", "architectures.md", "slides.html", "../guide/site-model.md"];
+    ["README.md", "method.md", "architectures.md", "slides.html", "../reference/verdicts.md"];
 /// The figures that show no data. Their files are the source, which the slides embed.
 const DIAGRAMS: [&str; 2] = ["unreplicated", "replicated"];
 /// The indices of the tables of lost messages and unaccepted readings. `chaos compare` prints all tables.
