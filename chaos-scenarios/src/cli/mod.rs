@@ -54,6 +54,9 @@ const NOT_DETERMINISTIC: u8 = 5;
 /// Exit status with `--batch`: the part was interrupted. This is `EX_TEMPFAIL` of sysexits.h.
 const INTERRUPTED: u8 = 75;
 
+/// The seed count of a campaign that ends by a time limit or a coverage plateau instead.
+const UNBOUNDED_SEEDS: u64 = 10_000_000;
+
 /// The cargo configuration of the build for the engine madsim.
 const MADSIM: &str = "ci/madsim.toml";
 

@@ -1,10 +1,10 @@
 //! `chaos mutate`: tests the checkers with mutated histories.
 
+use super::UNBOUNDED_SEEDS;
 use super::args::{JobsArg, family};
 use super::file;
 use super::print::{note, print};
 use super::progress::bar;
-use super::run::UNBOUNDED_SEEDS;
 use crate::run::engines::Engine;
 use crate::run::{campaign, mutation};
 use clap::{Args, value_parser};

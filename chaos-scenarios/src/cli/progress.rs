@@ -1,9 +1,9 @@
 //! Shows a campaign's progress on standard error: a bar on a terminal, periodic lines otherwise. Failures are
 //! printed as soon as they are found.
 
+use super::UNBOUNDED_SEEDS;
 use super::interrupt;
 use super::print::note;
-use super::run::UNBOUNDED_SEEDS;
 use crate::check::coverage::Coverage;
 use crate::check::trial::{Ending, Trial};
 use crate::explain::labels::label;

@@ -7,7 +7,7 @@ pub(crate) use args::RunArgs;
 
 use super::args::family;
 use super::progress::{Progress, bar, timed_bar};
-use super::{file, interrupt};
+use super::{UNBOUNDED_SEEDS, file, interrupt};
 use crate::check::architectures::{self, Architecture};
 use crate::check::trial::{Ending, Trial};
 use crate::explain::account;
@@ -30,8 +30,6 @@ const PROCESS_MINUTES: u64 = 5;
 const PROCESS_RUN_MS_MIN: u64 = 4_000;
 /// The shortest time that a run of another engine takes, in milliseconds.
 const RUN_MS_MIN: u64 = 50;
-/// The seed count of a campaign that ends by a time limit or a coverage plateau instead.
-pub(crate) const UNBOUNDED_SEEDS: u64 = 10_000_000;
 /// With `--until-failure`, the number of runs between two checks of the latency distributions.
 const LATENCY_CHECK_RUNS: u64 = 200;
 
