@@ -35,7 +35,7 @@ pub fn render(root: &Path) -> Result<(BTreeMap<PathBuf, String>, Vec<String>), S
     let figures: BTreeMap<String, Figure> = toml::from_str(&read(&dir.join("figures.toml"))?)
         .map_err(|error| format!("figures.toml: {error}"))?;
     let (mut files, mut refuted, mut sections) = (BTreeMap::new(), Vec::new(), tables(root)?);
-    sections.push(("validation".to_owned(), validation::table(&data)?));
+    sections.push(("held-out".to_owned(), validation::table(&data)?));
     for (name, figure) in figures {
         let svg = figure.render(&data, &mut refuted).map_err(|error| format!("figure {name}: {error}"))?;
         files.insert(dir.join(format!("figures/{name}.svg")), svg.clone());

@@ -158,8 +158,9 @@ impl CurvePanel<'_> {
     }
 }
 
+/// An interval of few runs can be so wide that it would flatten the chart. The end of the axis clips it.
 fn linear_axis(values: impl Iterator<Item = Estimate>) -> Axis {
-    Axis::from_zero("", values.map(Estimate::high).fold(0.0, f64::max), short)
+    Axis::from_zero("", values.map(|value| value.high().min(value.mean * 1.5)).fold(0.0, f64::max), short)
 }
 
 fn curve_style(index: usize, curve: &Curve<'_>) -> String {
