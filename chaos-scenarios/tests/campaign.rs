@@ -143,8 +143,12 @@ fn assert_pairs(summary: &Summary) {
 fn run(name: &str, tasks: &[Task]) -> Summary {
     let mut done = 0;
     let perform = |task: &Task| account::run(task.story, task.seed, None);
-    let summary = deadline::run(name, tasks, jobs(), perform, |_| {
+    let summary = deadline::run(name, tasks, jobs(), perform, |trial| {
         done += 1;
+        if trial.ending() != Ending::Holds {
+            writeln!(io::stderr(), "failed: chaos replay {} {}", trial.story, trial.seed)
+                .expect("stderr is open");
+        }
         if done % 100 == 0 || done == tasks.len() {
             // The test harness captures `eprintln!`, but not direct writes.
             writeln!(io::stderr(), "campaign {name}: {done} of {} runs", tasks.len())
