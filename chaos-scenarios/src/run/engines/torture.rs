@@ -227,13 +227,13 @@ async fn drive(
         while let Some(cue) = run_context.next_cue() {
             match cue {
                 Cue::Begin(FaultKind::Kill { node } | FaultKind::PowerLoss { node }) => {
-                    hosts[node.0 as usize - 1].kill(run_context)?
+                    hosts[node.0 as usize - 1].kill(run_context)?;
                 }
                 Cue::End(FaultKind::Kill { node } | FaultKind::PowerLoss { node }) => {
-                    hosts[node.0 as usize - 1].start_at(run_context.now())
+                    hosts[node.0 as usize - 1].start_at(run_context.now());
                 }
                 Cue::Begin(FaultKind::PermanentFailure { node }) => {
-                    hosts[node.0 as usize - 1].retire(run_context)?
+                    hosts[node.0 as usize - 1].retire(run_context)?;
                 }
                 Cue::Heal => hosts.iter_mut().for_each(|host| host.start_at(run_context.now())),
                 _ => {}
