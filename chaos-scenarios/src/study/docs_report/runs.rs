@@ -5,12 +5,13 @@
 use crate::study::experiment::Estimate;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
+use std::io::Read as _;
 
 /// The values of each metric in the runs of one combination of parameters.
 type Values = BTreeMap<String, Vec<f64>>;
 
 pub(super) fn parse(text: &str) -> Result<Vec<Value>, String> {
-    let mut reader = csv::Reader::from_reader(text.as_bytes());
+    let mut reader = csv::Reader::from_reader(text.as_bytes().take(text.len() as u64));
     let header = reader.headers().map_err(|error| error.to_string())?.clone();
     let seed =
         header.iter().position(|name| matches!(name, "seed" | "round")).ok_or("no column is `seed`")?;
