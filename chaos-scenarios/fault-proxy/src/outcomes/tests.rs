@@ -12,10 +12,10 @@ use crate::plan::Plan;
 use crate::proxy::Proxy;
 use crate::schedule::Side::{self, Broker, Client};
 use crate::schedule::{Fault, Kind, Step};
+use broker_core::TopicName;
 use broker_core::codec::packet::{Ack, ConnAck, Connect, Publish, Subscribe, SubscribeFilter, Will};
 use broker_core::codec::{Packet, PacketType, QoS, ReasonCode, Version};
 use broker_core::ids::PacketId;
-use broker_core::topic::TopicName;
 use std::time::Duration;
 
 const TIMING: Timing = Timing::new(Duration::from_secs(5), None);
