@@ -17,6 +17,7 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::os::fd::AsFd as _;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, Receiver, Sender, TryRecvError};
 use std::thread::JoinHandle;
 
@@ -30,6 +31,7 @@ const PUBLISHER: ConnId = ConnId(1);
 pub(crate) struct BuiltInBroker {
     pub(crate) address: SocketAddr,
     topics: Sender<String>,
+    clock_us: Arc<AtomicU64>,
     thread: JoinHandle<io::Result<()>>,
 }
 
@@ -38,9 +40,18 @@ impl BuiltInBroker {
     pub(crate) fn start(payload: Option<Payload>) -> Result<Self, String> {
         let (listener, address) = sockets::listen((Ipv4Addr::LOCALHOST, 0).into())?;
         let (topics, receiver) = mpsc::channel();
-        let thread = std::thread::Builder::new().spawn(move || serve(&listener, &receiver, payload.as_ref()));
+        let clock_us = Arc::new(AtomicU64::new(0));
+        let clock = clock_us.clone();
+        let thread =
+            std::thread::Builder::new().spawn(move || serve(&listener, &receiver, &clock, payload.as_ref()));
         let thread = thread.map_err(|error| format!("cannot start the built-in broker: {error}"))?;
-        Ok(BuiltInBroker { address, topics, thread })
+        Ok(BuiltInBroker { address, topics, clock_us, thread })
+    }
+
+    /// Advances the broker's clock with that of the run. In real time on a busy host, the broker would close a
+    /// silent connection before the proxy can judge it.
+    pub(crate) fn advance(&self, step: Duration) {
+        self.clock_us.fetch_add(step.as_micros() as u64, Ordering::Relaxed);
     }
 
     pub(crate) fn is_running(&self) -> bool {
@@ -64,7 +75,12 @@ struct Driver {
     now: Instant,
 }
 
-fn serve(listener: &TcpListener, new_topics: &Receiver<String>, payload: Option<&Payload>) -> io::Result<()> {
+fn serve(
+    listener: &TcpListener,
+    new_topics: &Receiver<String>,
+    clock_us: &AtomicU64,
+    payload: Option<&Payload>,
+) -> io::Result<()> {
     let setup = Setup {
         node: NodeId(1),
         seed: 0,
@@ -80,11 +96,11 @@ fn serve(listener: &TcpListener, new_topics: &Receiver<String>, payload: Option<
     let mut driver = Driver { node: Box::new(node), sockets: Sockets::default(), now: Instant::ZERO };
     driver.input(Input::ClientOpened { conn: PUBLISHER, peer: String::new() });
     driver.send(&Packet::Connect(Box::new(Connect::new(Version::V3, "chaos-client-publisher"))));
-    let (started, mut last_conn) = (std::time::Instant::now(), PUBLISHER.0);
+    let mut last_conn = PUBLISHER.0;
     let (mut topics, mut next_delivery) = (HashMap::new(), Instant::ZERO);
     loop {
         let ready = driver.sockets.wait(&[listener.as_fd()])?;
-        driver.now = Instant::ZERO + started.elapsed();
+        driver.now = Instant::ZERO + Duration::from_micros(clock_us.load(Ordering::Relaxed));
         for (key, bytes) in ready.input {
             let conn = ConnId(key);
             driver.input(match bytes.is_empty() {

@@ -131,7 +131,11 @@ impl Endpoint {
         while observer.goes_on() && !driver.is_full() {
             // Sample the exit first, so that this turn still reads the program's last packets and output.
             let status = driver.supervisor.exit_status();
-            now += TURN_MAX.min(std::mem::replace(&mut last_turn, Instant::now()).elapsed());
+            let step = TURN_MAX.min(std::mem::replace(&mut last_turn, Instant::now()).elapsed());
+            now += step;
+            if let Some(broker) = &driver.endpoint.broker {
+                broker.advance(step);
+            }
             let is_idle = driver.turn(now)?;
             if let Some(status) = status.filter(|_| is_idle) {
                 if setup.restart && !driver.proxy.history.is_empty() {
