@@ -342,6 +342,10 @@ impl<'a> Judge<'a> {
         }
         self.results.pass(Check::AnswerEveryPacket);
         self.connection.unanswered.remove(position);
+        // A client works through a backlog in order, so the wait for an answer begins at the previous answer.
+        if let Some(next) = self.connection.unanswered.front_mut().filter(|_| position == 0) {
+            next.activity = self.connection.activity;
+        }
         // One answer suffices for a packet that the broker repeated on this connection.
         if self.publish(sent).is_none() {
             self.connection.unanswered.retain(|request| request.answer != answer);

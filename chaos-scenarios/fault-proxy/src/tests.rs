@@ -205,6 +205,15 @@ fn deliveries_must_be_answered_in_order() {
 }
 
 #[test]
+fn a_backlog_may_take_longer_than_the_patience() {
+    let mut script = Script::connected(&[]);
+    (1..=9).for_each(|id| _ = script.send(Broker, &Packet::Publish(message(id, 1))));
+    (1..=8).for_each(|id| _ = script.wait_ms(1_000).send(Client, &Packet::PubAck(ack(id))));
+    assert_eq!(script.findings(), []);
+    assert_eq!(script.stay_active(5).findings(), [Check::AnswerEveryPacket]);
+}
+
+#[test]
 fn limits_apply_once_the_client_has_had_time_to_read_connack() {
     let mut script = Script::connected(&[Fault::new(Kind::ReceiveMaximum, Step::CONNACK)]);
     assert_eq!(script.publish(1, 1).publish(2, 1).findings(), []);
