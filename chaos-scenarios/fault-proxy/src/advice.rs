@@ -24,6 +24,12 @@ pub(crate) struct Advice {
     delays: Vec<Duration>,
     /// The index of the last connection loss, if that connection was never accepted.
     failed_attempt: Option<usize>,
+    /// The time at which an accepted connection ended, until the next attempt.
+    disconnected_at: Option<Duration>,
+    /// The delay before that attempt.
+    first_delay: Duration,
+    /// The topic filters from before the program's last restart, by session.
+    filters_before_restart: HashMap<String, HashSet<String>>,
     /// The index of a redirect that no new connection has followed.
     redirect: Option<usize>,
     /// The listener of the last connection.
@@ -112,6 +118,7 @@ impl Advice {
                     results.fail(Check::Reconnect, &[loss, index], message);
                 }
             }
+            Event::Restarted => self.filters_before_restart.clone_from(&self.filters),
             Event::End => self.on_end(history, timing, results),
             _ => {}
         }
@@ -149,15 +156,25 @@ impl Advice {
             }
             None => {}
         }
+        if let Some(at) = self.disconnected_at.take() {
+            self.first_delay = history[index].at - at;
+        }
         // A client may follow a redirect at once.
         let Some(failure) = self.failed_attempt.take().filter(|_| !is_redirected) else { return };
         self.delays.push(history[index].at - history[failure].at);
         let [a, b, c] = self.delays[..] else { return };
         let (shortest, longest) = (a.min(b).min(c), a.max(b).max(c));
-        if longest < DELAY_MIN || longest < DELAY_LONG && longest < shortest * 11 / 10 {
+        // The delay may have reached its limit with the first failed attempt.
+        let has_grown = self.first_delay >= DELAY_MIN && shortest >= self.first_delay * 3 / 2;
+        if longest < DELAY_MIN || !has_grown && longest < DELAY_LONG && longest < shortest * 11 / 10 {
             let [a, b, c] = [a, b, c].map(|delay| delay.as_millis());
             let message = format!("the delays after three failed attempts were {a}, {b} and {c} ms");
-            results.fail(Check::BackOff, &[failure, index], message);
+            let change = if longest < DELAY_MIN {
+                "this is a busy loop: wait before each attempt, and double the delay up to a limit"
+            } else {
+                "a constant delay suits a few clients; for many, double it up to a limit, with jitter"
+            };
+            results.fail_with(Check::BackOff, &[failure, index], message, change);
         } else {
             results.pass(Check::BackOff);
         }
@@ -192,6 +209,16 @@ impl Advice {
                 }
                 for item in subscribe.filters.iter().filter(|item| filters.insert(item.filter.to_string())) {
                     self.subscriptions.count(index, item.options.qos, connection.is_resumable);
+                    let earlier = &self.filters_before_restart;
+                    if connection.is_resumable
+                        && !earlier.contains_key(&connection.session)
+                        && earlier.values().any(|it| it.contains(&item.filter.to_string()))
+                    {
+                        let message =
+                            "after a restart, the client subscribed under another identifier".to_owned();
+                        let change = "use a fixed client identifier, so that the session is resumed";
+                        results.fail_with(Check::ProtectMessages, &[index], message, change);
+                    }
                 }
                 connection.has_subscribed = true;
             }
@@ -225,6 +252,9 @@ impl Advice {
     fn on_close(&mut self, history: &[Record], by: Closer, timing: Timing, results: &mut Results) {
         let index = history.len() - 1;
         let Some(connection) = self.connections.remove(&history[index].conn) else { return };
+        if connection.is_accepted {
+            self.disconnected_at = Some(history[index].at);
+        }
         if let Some(fault) = connection.silenced.filter(|_| connection.is_accepted) {
             let seconds = connection.keep_alive.as_secs();
             let detection_time = timing.detection_time(connection.keep_alive);

@@ -80,7 +80,7 @@ pub(crate) const CATALOGUE: [Entry; 25] = [
         check: Check::StoreEveryMessage,
         clauses: ["", ""],
         needs: "--stored",
-        change: "commit before acknowledging; use QoS 1, a fixed identifier and a persistent session",
+        change: "use a fixed identifier, a persistent session and QoS 1; commit before acknowledging",
     },
     Entry {
         check: Check::WellFormed,
@@ -217,6 +217,8 @@ impl Check {
 #[derive(Clone, Debug)]
 pub(crate) struct Finding {
     pub(crate) message: String,
+    /// The remedy.
+    pub(crate) change: &'static str,
     /// The history indexes of the records that prove the finding. The last one shows it.
     pub(crate) evidence: Vec<usize>,
 }
@@ -240,8 +242,23 @@ impl Results {
     }
 
     pub(crate) fn fail(&mut self, check: Check, evidence: &[usize], message: String) {
+        self.fail_with(check, evidence, message, check.entry().change);
+    }
+
+    /// Fails with a more specific remedy than the catalogue's.
+    pub(crate) fn fail_with(
+        &mut self,
+        check: Check,
+        evidence: &[usize],
+        message: String,
+        change: &'static str,
+    ) {
         self.pass(check);
-        self.findings.entry(check).or_insert_with(|| Finding { message, evidence: evidence.to_vec() });
+        self.findings.entry(check).or_insert_with(|| Finding {
+            message,
+            change,
+            evidence: evidence.to_vec(),
+        });
     }
 
     /// Counts a case, which fails if there is a message.

@@ -20,6 +20,9 @@ use broker_core::ids::PacketId;
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::time::Duration;
 
+const EARLY_PACKET_REMEDY: &str = "send CONNECT first. The library may be at fault: Paho for Python lets another \
+    thread's PUBLISH precede CONNECT. Queue readings while disconnected, or publish from the network loop's thread";
+
 const GAP_MAX: Duration = Duration::from_secs(1);
 /// A client may send packets before it reads CONNACK. Its limits apply after this much activity, unless an
 /// answer proves earlier that the client has read it.
@@ -120,7 +123,9 @@ impl Invariants {
             // MQTT lets a client keep its session state in memory.
             Event::Restarted => self.sessions.values_mut().for_each(|it| it.in_flight.clear()),
             Event::Malformed(why) => {
-                results.fail(Check::WellFormed, &[index], format!("invalid packet: {why}"));
+                let is_early = why.ends_with("is not CONNECT");
+                let change = if is_early { EARLY_PACKET_REMEDY } else { Check::WellFormed.entry().change };
+                results.fail_with(Check::WellFormed, &[index], format!("invalid packet: {why}"), change);
             }
             Event::Sent { by: Side::Client, packet, level, .. } => {
                 results.pass(Check::WellFormed);

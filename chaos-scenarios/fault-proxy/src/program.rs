@@ -129,3 +129,9 @@ pub(crate) fn excerpt(output: &str) -> String {
     }
     text
 }
+
+/// The last line of a program's output that is not blank. It often names an error.
+pub(crate) fn last_line(output: &str) -> Option<String> {
+    let line = output.trim_end().lines().next_back()?;
+    Some(console::truncate_str(&escape::plain(line), OUTPUT_COLUMNS, "...").into_owned())
+}

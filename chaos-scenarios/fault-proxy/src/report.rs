@@ -2,7 +2,7 @@
 
 use crate::checks::{CATALOGUE, Check, Entry};
 use crate::summary::{Example, Summary, Tally};
-use crate::{schedule, timeline};
+use crate::{program, schedule, timeline};
 use console::{measure_text_width, style};
 use quorate_common::escape::shell_argument;
 use serde_json::{Value, json};
@@ -31,24 +31,24 @@ enum Detail {
 /// Writes the schedule, the timeline and the program's output of each finding to `folder`.
 pub(crate) fn store(summary: &Summary, folder: &Path) -> Result<Value, String> {
     let (mut invariants, mut advice) = (Vec::new(), Vec::new());
-    for Entry { check, clauses, needs, change } in &CATALOGUE {
+    for Entry { check, clauses, needs, .. } in &CATALOGUE {
         let Tally { cases, failed_runs, example, .. } =
             summary.checks.get(check).cloned().unwrap_or_default();
+        let unmet = unmet_precondition(summary, *check).filter(|_| cases > 0 && example.is_none());
         let result = match (&example, check.is_invariant()) {
             (Some(_), true) => "violated",
             (Some(_), false) => "advised",
-            (None, _) if cases > 0 => "passed",
+            (None, _) if cases > 0 && unmet.is_none() => "passed",
             (None, _) => "not exercised",
         };
         let mut entry = json!({
             "name": format!("{check:?}"), "result": result, "cases": cases, "failed_runs": failed_runs,
-            "needs": needs,
+            "needs": unmet.unwrap_or(needs),
         });
         if let Some(example) = example {
             let stored = store_example(*check, &example, folder);
             entry["finding"] =
                 stored.map_err(|error| format!("cannot write to {}: {error}", folder.display()))?;
-            entry["finding"]["change"] = json!(change);
         }
         if check.is_invariant() {
             let clause = clauses[usize::from(summary.level == 5 || clauses[0].is_empty())];
@@ -79,6 +79,18 @@ pub(crate) fn store(summary: &Summary, folder: &Path) -> Result<Value, String> {
     }))
 }
 
+/// The precondition of `check` that another finding disproves, so that its passed cases show nothing.
+fn unmet_precondition(summary: &Summary, check: Check) -> Option<&'static str> {
+    let (other, needs) = match check {
+        // The client recovered only because the proxy closed the connection.
+        Check::KeepWorking => (Check::NoticeDeadConnection, "a client that notices a dead connection"),
+        // Only a later reading reveals a gap.
+        Check::PublishEveryReading => (Check::KeepWorking, "a client that keeps working"),
+        _ => return None,
+    };
+    summary.checks.get(&other)?.example.as_ref().map(|_| needs)
+}
+
 fn store_example(check: Check, example: &Example, folder: &Path) -> std::io::Result<Value> {
     let [schedule, timeline, output] =
         ["toml", "html", "log"].map(|it| folder.join(format!("{check:?}.{it}")));
@@ -89,6 +101,8 @@ fn store_example(check: Check, example: &Example, folder: &Path) -> std::io::Res
     fs::write(&output, &example.run.output)?;
     Ok(json!({
         "message": example.finding.message,
+        "change": example.finding.change,
+        "last_output": program::last_line(&example.run.output),
         "faults": example.schedule.iter().map(ToString::to_string).collect::<Vec<_>>(),
         "depends_on_timing": example.is_rare,
         "schedule": schedule.to_string_lossy(),
@@ -135,7 +149,7 @@ fn render(report: &Value, folder: &Path, detail: Detail) -> String {
         text += &format!("longest outage {:.1} s, including the faults\n", millis / 1000.0);
     }
     text += &wrap(&style("passed         ").green().to_string(), &names("passed"));
-    if detail >= Detail::Brief {
+    if detail >= Detail::Brief || with_result("violated").next().is_some() {
         text += &wrap("not exercised  ", &names("not exercised"));
     } else {
         for entry in with_result("not exercised") {
@@ -185,6 +199,13 @@ fn finding(entry: &Value, runs: &Value, detail: Detail) -> String {
     }
     if detail < Detail::Names {
         text += &wrap("  change    ", string(&finding["change"]));
+    }
+    if let Some(line) = finding["last_output"].as_str()
+        && entry["name"] == "KeepWorking"
+        && detail < Detail::Minimal
+    {
+        text += &wrap("  last line ", line);
+        text += &format!("  output    {}\n", string(&finding["output"]));
     }
     if detail == Detail::Full {
         text += &format!("  timeline  {}\n", string(&finding["timeline"]));

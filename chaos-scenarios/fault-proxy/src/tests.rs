@@ -439,3 +439,15 @@ fn the_estimate_learns_from_finished_runs() {
     progress.on_end(0, Duration::from_secs(10));
     assert_eq!(progress.describe(Duration::from_secs(10)), "10 s: 1 of 5 schedules, about 40 s left");
 }
+
+#[test]
+fn a_delay_that_has_grown_to_its_limit_is_a_backoff() {
+    let refusal = Fault::new(Kind::Refuse, Step::CONNECT);
+    for (first_ms, expected) in [(1_000, &[][..]), (2_000, &[Check::BackOff]), (0, &[Check::BackOff])] {
+        let mut script =
+            Script::connected(&[fault(Kind::CutBefore, "client PINGREQ"), refusal, refusal, refusal]);
+        script.send(Client, &Packet::PingReq).wait_ms(first_ms);
+        (0..3).for_each(|_| _ = script.attempt().wait_ms(2_000));
+        assert_eq!(script.connect(true).findings(), expected);
+    }
+}

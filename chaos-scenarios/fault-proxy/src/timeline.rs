@@ -37,7 +37,7 @@ pub(crate) fn page(check: Check, example: &Example, replay: String) -> String {
         ..Timeline::default()
     };
     timeline.lanes.push(Lane { name: "broker".to_owned(), kind: "node" });
-    timeline.annotations.explanation.push(format!("Change: {}.", check.entry().change));
+    timeline.annotations.explanation.push(format!("Change: {}.", example.finding.change));
     let note = "Times are taken at the proxy. The receiver may not have read a packet that arrived just \
                 before a cut.";
     timeline.annotations.notes.push(note.to_owned());

@@ -8,6 +8,7 @@ mod baseline;
 mod comparison;
 mod readings;
 mod recovery;
+mod status;
 pub(crate) mod storage;
 #[cfg(test)]
 mod tests;
@@ -166,10 +167,11 @@ impl Outcomes {
             results.pass(Check::KeepWorking);
         } else if self.activity.started_at.is_some() {
             let when = if self.has_faults { "after" } else { "even without" };
-            results.fail(
+            results.fail_with(
                 Check::KeepWorking,
                 &evidence,
                 format!("the program ended with {status} {when} a fault"),
+                "handle the error that ended the program, and retry; with a supervisor, pass --restart",
             );
         }
     }
@@ -182,6 +184,7 @@ impl Outcomes {
         let has_failed = matches!(self.activity.exit, Some((_, false)));
         if let Some(recovery) = self.recovery.as_ref().filter(|_| !has_failed) {
             recovery.judge(history, &self.activity, results);
+            status::judge(history, results);
         }
         let is_final = self.activity.exit.is_some()
             || self.gap_since.is_some_and(|since| history[end].at >= since + self.timeout);

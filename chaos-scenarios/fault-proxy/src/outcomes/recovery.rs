@@ -122,7 +122,8 @@ impl Recovery {
             let waited = seconds(now - pending.ended_at);
             let message =
                 format!("the program still ran {waited} after the last fault, but exits without one");
-            return results.fail(Check::KeepWorking, &evidence, message);
+            let change = "give each wait a timeout, and then retry or exit with an error";
+            return results.fail_with(Check::KeepWorking, &evidence, message, change);
         }
         let resumed_at = pending.attempted_at.unwrap_or(pending.ended_at);
         results.assumed_duration = Some(resumed_at.saturating_sub(started_at));
@@ -140,7 +141,7 @@ impl Recovery {
                     format!("the client did not subscribe to {filters} again"),
                 );
             }
-            return results.fail(Check::KeepWorking, &evidence, message);
+            return results.fail_with(Check::KeepWorking, &evidence, message, remedy(&lately));
         }
         self.pass(activity, results);
         let comparison = Comparison { since: pending.ended_at, ..lately };
@@ -181,4 +182,15 @@ fn describe_failure(comparison: &Comparison<'_>, attempts: u64) -> Option<String
     ];
     let parts: Vec<String> = parts.into_iter().flatten().collect();
     (!parts.is_empty()).then(|| format!("the client {}", parts.join(", and ")))
+}
+
+/// The remedy for the first step of the recovery that is missing.
+fn remedy(comparison: &Comparison<'_>) -> &'static str {
+    if comparison.lacks_connection(SPAN_MIN) {
+        "reconnect until it succeeds, and let no error in a callback end the network loop"
+    } else if comparison.missing_filters().is_some() {
+        "subscribe after every CONNACK, for example in the connect callback"
+    } else {
+        "keep the publishing and receiving loops running after an error, and limit each wait"
+    }
 }

@@ -10,12 +10,16 @@ use crate::monitor::Monitor;
 use crate::payload::Payload;
 use crate::plan::Plan;
 use crate::proxy::Proxy;
+use crate::report;
+use crate::run::Run;
 use crate::schedule::Side::{self, Broker, Client};
 use crate::schedule::{Fault, Kind, Step};
+use crate::summary::Summary;
 use broker_core::TopicName;
 use broker_core::codec::packet::{Ack, ConnAck, Connect, Publish, Subscribe, SubscribeFilter, Will};
 use broker_core::codec::{Packet, PacketType, QoS, ReasonCode, Version};
 use broker_core::ids::PacketId;
+use std::sync::Arc;
 use std::time::Duration;
 
 const TIMING: Timing = Timing::new(Duration::from_secs(5), None);
@@ -64,11 +68,16 @@ impl Script {
     }
 
     fn connect(&mut self) -> &mut Self {
+        self.connect_with(|_| {})
+    }
+
+    fn connect_with(&mut self, edit: fn(&mut Connect)) -> &mut Self {
         self.conn = self.proxy.on_open(0, String::new());
         let (topic, payload) = (TopicName::parse("status".into()).unwrap(), "offline".into());
         let will =
             Will { qos: QoS::AtMostOnce, retain: true, topic, payload, properties: Default::default() };
-        let connect = Connect { will: Some(will), keep_alive_s: 0, ..Connect::new(Version::V3, self.id) };
+        let mut connect = Connect { will: Some(will), keep_alive_s: 0, ..Connect::new(Version::V3, self.id) };
+        edit(&mut connect);
         self.send(Client, &Packet::Connect(Box::new(connect)));
         self.send(Broker, &Packet::ConnAck(ConnAck::new(false, ReasonCode::Success)))
     }
@@ -115,6 +124,22 @@ impl Script {
         let line =
             |check| Some(format!("{check:?}: {}\n", self.monitor.results.findings.get(&check)?.message));
         CATALOGUE.iter().map(|it| it.check).filter(|it| it.is_outcome()).filter_map(line).collect()
+    }
+
+    /// The text of the report, for a program that has printed `output`.
+    fn report(mut self, output: &str) -> String {
+        self.failures();
+        let run = Run {
+            work: self.monitor.outcomes.baseline(self.now),
+            history: self.proxy.history,
+            results: self.monitor.results,
+            has_numbers: true,
+            output: output.to_owned(),
+            is_truncated: false,
+        };
+        let (mut summary, folder) = (Summary::default(), tempfile::tempdir().unwrap());
+        summary.add(&[], &Arc::new(run));
+        report::text(&report::store(&summary, folder.path()).unwrap(), folder.path())
     }
 
     #[track_caller]
@@ -254,4 +279,51 @@ fn no_fault_waits_for_the_subscriptions_of_the_start_to_recur() {
     let profile = Profile::of(&Script::new(None).start().subscribe().work(500, 9).proxy.history);
     let faults = (0..50).flat_map(|seed| profile.schedule(seed, true));
     assert_eq!(faults.filter(|it| it.at.1 == PacketType::Subscribe).map(|it| it.nth).max(), Some(1));
+}
+
+#[test]
+fn a_retained_status_needs_a_retained_will() {
+    let edits: [fn(&mut Connect); 2] = [|it| it.will = None, |it| it.will.as_mut().unwrap().retain = false];
+    for edit in edits {
+        cut().connect_with(edit).subscribe().announce().work(500, 9).fails("without a retained will");
+    }
+}
+
+#[test]
+fn a_restarted_subscriber_needs_its_identifier() {
+    for id in ["a", "b"] {
+        let mut script = Script::new(None);
+        script.connect_with(|it| it.clean_start = false).subscribe().proxy.record(0, Event::Restarted);
+        script.id = id;
+        script.connect_with(|it| it.clean_start = false).id = "a";
+        script.subscribe();
+        assert_eq!(script.report("").contains("another identifier"), id == "b");
+    }
+}
+
+#[test]
+fn the_report_explains_lost_work() {
+    let mut script = cut();
+    script.wait_ms(30_000);
+    let text = script.report("Traceback\nOSError\n\n");
+    for part in ["reconnect until", "last line OSError", "KeepWorking.log"] {
+        assert!(text.contains(part), "{text}");
+    }
+    let parts: Vec<&str> = text.split("not exercised").collect();
+    assert!(parts.len() == 2 && parts[1].contains("PublishEveryReading"), "{text}");
+}
+
+#[test]
+fn a_recovery_does_not_pass_if_the_proxy_had_to_close_a_dead_connection() {
+    let mut script = cut();
+    script.start().work(500, 9).monitor.results.fail(Check::NoticeDeadConnection, &[0], String::new());
+    assert!(script.report("").contains("KeepWorking needs a client that notices"));
+}
+
+#[test]
+fn a_packet_before_connect_may_be_the_fault_of_the_library() {
+    let mut script = Script::new(None);
+    script.conn = script.proxy.on_open(0, String::new());
+    script.announce();
+    assert!(script.report("").contains("The library may be at fault"));
 }
