@@ -81,14 +81,14 @@ pub(crate) fn store(summary: &Summary, folder: &Path) -> Result<Value, String> {
 
 /// The precondition of `check` that another finding disproves, so that its passed cases show nothing.
 fn unmet_precondition(summary: &Summary, check: Check) -> Option<&'static str> {
-    let (other, needs) = match check {
-        // The client recovered only because the proxy closed the connection.
-        Check::KeepWorking => (Check::NoticeDeadConnection, "a client that notices a dead connection"),
+    let (other, runs_min, needs) = match check {
+        // The client recovered only because the proxy closed the connection. A paused host may explain one run.
+        Check::KeepWorking => (Check::NoticeDeadConnection, 2, "a client that notices a dead connection"),
         // Only a later reading reveals a gap.
-        Check::PublishEveryReading => (Check::KeepWorking, "a client that keeps working"),
+        Check::PublishEveryReading => (Check::KeepWorking, 1, "a client that keeps working"),
         _ => return None,
     };
-    summary.checks.get(&other)?.example.as_ref().map(|_| needs)
+    (summary.checks.get(&other)?.failed_runs >= runs_min).then_some(needs)
 }
 
 fn store_example(check: Check, example: &Example, folder: &Path) -> std::io::Result<Value> {

@@ -126,7 +126,7 @@ impl Script {
         CATALOGUE.iter().map(|it| it.check).filter(|it| it.is_outcome()).filter_map(line).collect()
     }
 
-    /// The text of the report, for a program that has printed `output`.
+    /// The text of the report on two such runs of a program that has printed `output`.
     fn report(mut self, output: &str) -> String {
         self.failures();
         let run = Run {
@@ -138,7 +138,8 @@ impl Script {
             is_truncated: false,
         };
         let (mut summary, folder) = (Summary::default(), tempfile::tempdir().unwrap());
-        summary.add(&[], &Arc::new(run));
+        let run = Arc::new(run);
+        (0..2).for_each(|_| _ = summary.add(&[], &run));
         report::text(&report::store(&summary, folder.path()).unwrap(), folder.path())
     }
 
