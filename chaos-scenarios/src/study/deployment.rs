@@ -165,6 +165,15 @@ pub(crate) fn sample(experiment: &Experiment, observation: &Observation) -> Samp
     let seconds = (experiment.end_ms - READY_MS).max(1) as f64 / 1_000.0;
     sample.insert(Metric::DeliveredPerS, figures.delivered as f64 / seconds);
     sample.extend(observation.outage(experiment));
+    // If no delivery was expected, a loss of 0 % would wrongly suggest that everything arrived.
+    for (lost, undelivered) in [
+        (Metric::LostPercent, Metric::UndeliveredPercent),
+        (Metric::LostQos0Percent, Metric::UndeliveredQos0Percent),
+    ] {
+        if !sample.contains_key(&lost) && sample.get(&undelivered) == Some(&0.0) {
+            sample.remove(&undelivered);
+        }
+    }
     if observation.reconnect_ms.is_empty() {
         sample.remove(&Metric::ReconnectMs);
     }

@@ -58,7 +58,7 @@ pub(super) fn run(args: &CompareArgs) -> Result<u8, String> {
     let manifest =
         args.json.as_ref().map(|_| manifest(args)).transpose().map_err(|error| error.to_string())?;
     let mut sweep =
-        Sweep { args, plan: &plan, output: &output, tasks, results: plan.empty_results(commit()), manifest };
+        Sweep { args, plan: &plan, output: &output, tasks, results: plan.empty_results(&commit()), manifest };
     sweep.resume()?;
     let simulate = |point: &Point, seed: u64| {
         let mut sample = point.simulate(seed)?;
@@ -80,10 +80,13 @@ pub(super) fn run(args: &CompareArgs) -> Result<u8, String> {
     sweep.finish()
 }
 
-/// The commit of this build, or its version if it was built outside a checkout.
-fn commit() -> &'static str {
+/// The commit of this build, or its version if it was built outside a checkout. As in `git describe`, a `g`
+/// precedes the hash, so that no CSV reader takes it for a number.
+fn commit() -> String {
     let version = VERSION.get().copied().unwrap_or_default();
-    version.split_once('(').map_or(version, |(_, commit)| commit.trim_end_matches(')'))
+    version
+        .split_once('(')
+        .map_or_else(|| version.to_owned(), |(_, commit)| format!("g{}", commit.trim_end_matches(')')))
 }
 
 /// The values of `--vary`, including its shorthands.

@@ -79,6 +79,8 @@ pub(crate) enum Metric {
     RecoveryS,
     /// The longest time from a reading until it, or a later one of its publisher, reaches a subscriber.
     OutageMs,
+    /// The longest outage that never ended, counted until publishing ends.
+    OngoingOutageMs,
     /// The deliveries of the saturated cluster, with a tenth of a core for each node.
     CapacityPerS,
 }
@@ -111,6 +113,7 @@ impl Metric {
             | Metric::HealthyP50Ms
             | Metric::HealthyP99Ms
             | Metric::OutageMs
+            | Metric::OngoingOutageMs
             | Metric::MissedMs => " ms",
             Metric::CpuUs => " µs",
             Metric::DetectionS | Metric::RecoveryS => " s",

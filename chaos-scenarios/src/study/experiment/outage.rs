@@ -5,7 +5,7 @@
 
 use super::delays::absences;
 use super::layout::Experiment;
-use super::metric::Metric;
+use super::metric::{Metric, Sample};
 use super::observation::{ClientLog, Observation};
 use broker_core::internal::topic::SubscriptionTrie;
 use broker_core::time::Instant;
@@ -13,8 +13,9 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 impl Observation {
-    /// A wait is left out if one of its clients was offline on schedule meanwhile.
-    pub(crate) fn outage(&self, experiment: &Experiment) -> Option<(Metric, f64)> {
+    /// A wait is left out if one of its clients was offline on schedule meanwhile, or if it precedes the
+    /// subscription. If the subscription was not granted before publishing ended, all of its waits count.
+    pub(crate) fn outage(&self, experiment: &Experiment) -> Sample {
         // A receiver is one subscriber, or all members of a shared subscription.
         let mut receivers: BTreeMap<(&str, Option<usize>), Vec<usize>> = BTreeMap::new();
         let mut index = SubscriptionTrie::new();
@@ -26,7 +27,7 @@ impl Observation {
             }
         }
         let (absences, end) = (absences(experiment), Instant::from_millis(experiment.end_ms));
-        let mut longest = None;
+        let (mut longest, mut ongoing) = (None, None);
         for (publisher, log) in self.clients.iter().enumerate() {
             for (topic, name) in log.topics.iter().enumerate() {
                 index.for_each_match(name, |key, ()| {
@@ -35,16 +36,24 @@ impl Observation {
                     for wait in waits(readings(log, topic, members), end) {
                         let mut offline =
                             members.iter().flat_map(|it| &absences[*it]).chain(&absences[publisher]);
-                        if subscribed.is_some_and(|at| at < wait.start)
+                        if subscribed.is_none_or(|at| at < wait.start || at >= end)
                             && !offline.any(|time| time.start < wait.end && wait.start < time.end)
                         {
-                            longest = longest.max(Some(wait.end.saturating_since(wait.start)));
+                            let time = Some(wait.end.saturating_since(wait.start));
+                            longest = longest.max(time);
+                            if wait.end == end {
+                                ongoing = ongoing.max(time);
+                            }
                         }
                     }
                 });
             }
         }
-        Metric::OutageMs.with(longest.map(|time| time.as_secs_f64() * 1_000.0))
+        let Some(longest) = longest else { return Sample::new() };
+        Sample::from([
+            (Metric::OutageMs, longest.as_secs_f64() * 1_000.0),
+            (Metric::OngoingOutageMs, ongoing.map_or(0.0, |time| time.as_secs_f64() * 1_000.0)),
+        ])
     }
 }
 

@@ -148,13 +148,18 @@ impl Plot {
     }
 
     fn y_axis(&self, panel: &Panel) -> Axis {
+        // Milliseconds already have a prefix, so they get no second one.
+        let label: fn(f64) -> String = match panel.metric.unit() {
+            " ms" => |value| super::significant(value, 3).to_string(),
+            _ => short,
+        };
         let curves =
             self.panels.iter().filter(|other| other.metric == panel.metric).flat_map(|it| &it.curves);
         let levels = curves.flat_map(|(_, points)| points).flat_map(|point| panel.levels(point.1));
         let levels = levels.filter(|level| level.is_finite());
         match panel.scale {
-            Scale::Linear => Axis::from_zero(&panel.y_label, levels.fold(0.0, f64::max), short),
-            Scale::Logarithmic => Axis::decades(&panel.y_label, levels, |power| short(10_f64.powi(power))),
+            Scale::Linear => Axis::from_zero(&panel.y_label, levels.fold(0.0, f64::max), label),
+            Scale::Logarithmic => Axis::decades(&panel.y_label, levels, |power| label(10_f64.powi(power))),
         }
     }
 

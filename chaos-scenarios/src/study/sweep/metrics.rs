@@ -20,6 +20,7 @@ const MEASURED: &[Metric] = &[
     Metric::SteadyDeliveries,
     Metric::LongestDelayMs,
     Metric::OutageMs,
+    Metric::OngoingOutageMs,
     Metric::ReconnectMs,
     Metric::DeliveredPerS,
     Metric::CapacityPerS,

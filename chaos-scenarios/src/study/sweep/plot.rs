@@ -30,7 +30,10 @@ impl Results {
         let mut panels: Vec<Panel> = Vec::new();
         for ((point, source), (_, estimates)) in self.estimates() {
             let Some(estimate) = estimates.get(&metric) else { continue };
-            let setting = |key: &str| format!("{key} = {}", self.value(point, key));
+            let setting = |key: &str| {
+                let unit = if key == "loss" { " %" } else { "" };
+                format!("{key} = {}{unit}", self.value(point, key))
+            };
             let index_in = |values: &[&str], key: &str| {
                 values
                     .iter()

@@ -14,8 +14,9 @@ use toml::{Table, Value};
 
 /// Top-level keys that are no parameters: descriptions, scripts, and keys that a sweep does not use.
 const UNLISTED: [&str; 7] = ["about", "name", "targets", "seed", "step", "acl", "apart_ms"];
-const LOSS_METRICS: [Metric; 5] = [
+const LOSS_METRICS: [Metric; 6] = [
     Metric::OutageMs,
+    Metric::OngoingOutageMs,
     Metric::LostPercent,
     Metric::LostQos0Percent,
     Metric::UndeliveredPercent,

@@ -1,9 +1,9 @@
 //! Summarizes a sweep as a table of means with confidence intervals.
 
 use super::metrics::{self, MAIN};
-use super::results::{Results, Source};
+use super::results::{Results, Source, distinct};
 use crate::study::experiment::page::format_value;
-use crate::study::experiment::{Estimate, Metric};
+use crate::study::experiment::{Estimate, Metric, Sample};
 use quorate_common::table::{Column, Table};
 
 impl Results {
@@ -64,6 +64,32 @@ impl Results {
                 self.failures(),
                 self.runs.len()
             );
+        }
+        text += &self.warning(
+            "no message arrived. Check that the filters match the topics, and that clients can subscribe",
+            |run| run.get(&Metric::DeliveredPerS) == Some(&0.0),
+        );
+        text += &self.warning(
+            "an outage never ended. It counts only until publishing ends, so outage_ms is a lower bound",
+            |run| run.get(&Metric::OngoingOutageMs).is_some_and(|ms| *ms > 0.0),
+        );
+        text
+    }
+
+    /// States `problem`, and lists the points of the affected runs. It is empty if there are none.
+    fn warning(&self, problem: &str, is_affected: fn(&Sample) -> bool) -> String {
+        let points: Vec<usize> =
+            self.runs.iter().filter(|run| is_affected(&run.metrics)).map(|run| run.point).collect();
+        if points.is_empty() {
+            return String::new();
+        }
+        let mut text = format!("Warning: in {} of {} runs, {problem}.\n", points.len(), self.runs.len());
+        if self.points.len() > 1 {
+            for point in distinct(points.into_iter()) {
+                let settings: Vec<String> =
+                    self.axes.iter().map(|key| format!("{key}={}", self.value(point, key))).collect();
+                text += &format!("  {}\n", settings.join(", "));
+            }
         }
         text
     }

@@ -64,6 +64,22 @@ fn only_subscribed_topics_can_be_lost() {
 }
 
 #[test]
+fn misleading_figures_come_with_a_warning() {
+    let run = |text: &str, axis: &str| {
+        let plan = plan(text, &[axis]).expect("valid");
+        let mut results = plan.empty_results("");
+        results.runs.push(Run::new((0, 1, Source::Simulated), plan.points[0].simulate(1)));
+        (results.legend(), results.runs.remove(0).metrics)
+    };
+    assert!(!run(SITE, "loss=0").0.contains("Warning"));
+    let (legend, metrics) = run(&SITE.replace("lab/#", "Lab/#"), "loss=0");
+    assert!(legend.contains("no message arrived"), "{legend}");
+    assert!(!metrics.contains_key(&Metric::UndeliveredPercent), "{metrics:?}");
+    let (_, metrics) = run(SITE, "loss=100");
+    assert!(metrics[&Metric::OutageMs] > 5_000.0, "{metrics:?}");
+}
+
+#[test]
 fn seeds_vary_the_placement() {
     let point = plan(SITE, &["delay=50ms", "clients.sensor.count=1"]).expect("valid").points.remove(0);
     let medians: Vec<f64> =
