@@ -12,7 +12,7 @@ use quorate_common::admin_types::v1::access::SettingSource;
 use quorate_common::config::definitions::DestinationOptions;
 use quorate_common::escape::plain;
 use quorate_node::access::definitions::Effective;
-use quorate_node::observability::alert_routing::MemberAlerts;
+use quorate_node::observability::alert_routing::{DeliveryQueue, MemberAlerts};
 use quorate_node::util::tasks::spawn_blocking;
 use sha2::{Digest as _, Sha256};
 use std::rc::Rc;
@@ -29,6 +29,12 @@ struct Entry {
     /// The destination's delivery queue. `None` if the destination is unusable.
     notifier: Option<Rc<Notifier>>,
     relay: Relay,
+}
+
+impl DeliveryQueue for Notifier {
+    fn contains(&self, alert: &Alert) -> bool {
+        self.is_queued(alert)
+    }
 }
 
 impl Notifiers {
@@ -86,6 +92,11 @@ impl Notifiers {
             .iter()
             .filter(|entry| entry.notifier.is_some())
             .map(|entry| entry.destination.name.clone())
+    }
+
+    pub(super) fn queues(&self) -> Vec<Rc<dyn DeliveryQueue>> {
+        let notifiers = self.entries.iter().filter_map(|entry| entry.notifier.clone());
+        notifiers.map(|notifier| -> Rc<dyn DeliveryQueue> { notifier }).collect()
     }
 
     pub(super) fn notify(&mut self, alert: &Alert) {

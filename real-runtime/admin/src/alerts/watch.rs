@@ -74,6 +74,7 @@ pub fn watch<H: AlertHost>(
             let mut node = node.borrow_mut();
             let routing = node.alert_routing();
             routing.in_use = notifiers.names().collect_btree();
+            routing.queues = notifiers.queues();
             notifiers.relay(own, &routing.members);
             let now = node.now();
             // Observe the host first, because its problems are part of the node's health.
@@ -193,10 +194,11 @@ fn keep_moved_alerts(node: &mut dyn AlertHost, health: &Health) {
 /// Returns the active alerts that this node must send, because no other member has.
 fn adopt_unsent_alerts(node: &mut dyn AlertHost, own: NodeId) -> Vec<Alert> {
     let others = node.alert_routing().members.iter().filter(|(member, _)| *member != own);
-    let reported = Vec::from_iter(
-        others.filter_map(|(_, alerts)| alerts.as_ref()).flat_map(|alerts| alerts.reported.clone()),
-    );
+    let others = others.filter_map(|(_, alerts)| alerts.as_ref());
+    let reported = Vec::from_iter(others.clone().flat_map(|alerts| alerts.reported.clone()));
+    let undelivered = Vec::from_iter(others.flat_map(|alerts| alerts.undelivered.clone()));
     let now = node.now();
+    node.alert_tracker().on_reported(&reported, &undelivered, own);
     node.alert_tracker().adopt_unsent(&reported, own, now)
 }
 

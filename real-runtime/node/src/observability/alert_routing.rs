@@ -5,7 +5,20 @@ use quorate_common::admin_types::node::Alert;
 use quorate_common::config::definitions::DestinationOptions;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
+use std::fmt;
+use std::rc::Rc;
 use std::time::Duration;
+
+/// The undelivered notifications of one destination.
+pub trait DeliveryQueue {
+    fn contains(&self, alert: &Alert) -> bool;
+}
+
+impl fmt::Debug for dyn DeliveryQueue {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("DeliveryQueue")
+    }
+}
 
 #[derive(Debug, Default)]
 pub struct AlertRouting {
@@ -13,6 +26,8 @@ pub struct AlertRouting {
     pub file: Vec<DestinationOptions>,
     /// The names of the destinations that this node notifies.
     pub in_use: BTreeSet<String>,
+    /// The queues of those destinations.
+    pub queues: Vec<Rc<dyn DeliveryQueue>>,
     /// Each member's alert state at the latest poll, ordered by node ID. `None` if it did not respond.
     pub members: Vec<(NodeId, Option<MemberAlerts>)>,
     /// The bridges and alert destinations in which the members' configuration files differ.
@@ -24,12 +39,23 @@ pub struct AlertRouting {
     pub silence_known_ms: Option<u64>,
 }
 
+impl AlertRouting {
+    /// See [`MemberAlerts::undelivered`].
+    pub fn undelivered(&self, reported: &[Alert]) -> Vec<(String, String)> {
+        let queued = reported.iter().filter(|alert| self.queues.iter().any(|queue| queue.contains(alert)));
+        queued.map(|alert| (alert.alert.clone(), alert.about.clone())).collect()
+    }
+}
+
 /// The destinations that a member notifies, and the active alerts that it reports.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct MemberAlerts {
     pub destinations: BTreeSet<String>,
     pub reported: Vec<Alert>,
+    /// The name and the subject of each reported alert that a destination has not accepted yet.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub undelivered: Vec<(String, String)>,
     /// See [`AlertTracker::stages`](super::alert_tracker::AlertTracker::stages).
     pub stages: Vec<(String, String, u64)>,
     /// See [`AlertTracker::holding`](super::alert_tracker::AlertTracker::holding).

@@ -157,6 +157,8 @@ struct Entry {
     remind_from: Instant,
     /// Set while this node relies on another process's notification, in place of its own.
     relies_on: Option<Prior>,
+    /// Whether another member still had the notification in a queue when it last reported the alert.
+    is_queued_elsewhere: bool,
 }
 
 impl AlertTracker {
@@ -223,11 +225,28 @@ impl AlertTracker {
         }
     }
 
+    /// Takes the alerts that another member has `reported`, and the names and subjects of the `undelivered`
+    /// ones. Call this before [`AlertTracker::adopt_unsent`].
+    pub fn on_reported(&mut self, reported: &[Alert], undelivered: &[(String, String)], own: NodeId) {
+        for ((name, about), entry) in &mut self.entries {
+            let is_following = entry.reporter.is_some_and(|reporter| reporter != own);
+            if is_following && reported.iter().any(|alert| entry.is_for(alert)) {
+                entry.is_queued_elsewhere = undelivered.iter().any(|it| it.0 == *name && it.1 == *about);
+            }
+        }
+    }
+
     /// Returns the active alerts that node `own` must send, because their reporter has failed before it sent
     /// them, or cannot see their condition. `reported` has the other members' active alerts. Call this after
     /// [`AlertTracker::update`].
     pub fn adopt_unsent(&mut self, reported: &[Alert], own: NodeId, now: Instant) -> Vec<Alert> {
         self.entries.values_mut().for_each(|entry| entry.follow_reporter(reported, own));
+        // A queue is lost with its process.
+        for entry in self.entries.values_mut().filter(|entry| entry.reporter == Some(own)) {
+            if std::mem::take(&mut entry.is_queued_elsewhere) {
+                entry.sent_at = None;
+            }
+        }
         let mut adopted = Vec::new();
         for entry in
             self.entries.values_mut().filter(|entry| entry.reporter.is_some() && entry.sent_at.is_none())
@@ -313,6 +332,7 @@ impl AlertTracker {
                 notified_stage: 0,
                 remind_from: now,
                 relies_on: None,
+                is_queued_elsewhere: false,
             });
             (entry.condition, entry.cleared_at) = (condition, None);
             let Condition { delay, scope, stage, .. } = entry.condition;
@@ -444,6 +464,21 @@ mod tests {
             assert!(tracker.holding().is_empty(), "two members must not keep each other's alerts active");
         }
         assert_eq!(evaluate(&mut tracker, 115, None), [AlertState::Resolved]);
+    }
+
+    #[test]
+    fn an_alert_that_its_lost_reporter_had_only_queued_is_adopted() {
+        for undelivered in [vec![], vec![("node_down".to_owned(), "node 3".to_owned())]] {
+            let (mut tracker, own) = (AlertTracker::default(), NodeId(2));
+            let adopted = [(0, 1), (10, 1), (15, 2), (20, 2)].map(|(seconds, lowest)| {
+                let now = Instant::from_millis(seconds * 1_000);
+                tracker.update(vec![down(3)], own, &[NodeId(lowest), own].into(), (now, 0));
+                let reported = Vec::from_iter(tracker.active().filter(|_| lowest == 1));
+                tracker.on_reported(&reported, &undelivered, own);
+                tracker.adopt_unsent(&reported, own, now).len()
+            });
+            assert_eq!(adopted, [0, 0, undelivered.len(), 0]);
+        }
     }
 
     #[test]

@@ -74,9 +74,11 @@ fn list(server: &Server) -> FileTables {
         };
         (options.kind().option().to_owned(), digest(value))
     });
+    let undelivered = routing.undelivered(&reported);
     let alerts = MemberAlerts {
         destinations: routing.in_use.clone(),
         reported,
+        undelivered,
         stages,
         holding,
         resolutions,
