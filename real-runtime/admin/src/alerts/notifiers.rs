@@ -20,7 +20,7 @@ use std::rc::Rc;
 pub(super) struct Notifiers {
     origin: Origin,
     entries: Vec<Entry>,
-    /// The active silence alerts that this node has sent. Another member can resolve them.
+    /// The active silence alerts that this node has sent or taken over. Another member can resolve them.
     silent: Vec<Alert>,
 }
 
@@ -50,6 +50,11 @@ impl Notifiers {
         destinations: Vec<Effective<DestinationOptions>>,
         active: &[Alert],
     ) {
+        for alert in active.iter().filter(|alert| alert.alert == "topic_silent") {
+            if !self.silent.iter().any(|other| other.is_same(alert)) {
+                self.silent.push(alert.clone());
+            }
+        }
         let mut former = std::mem::take(&mut self.entries);
         for destination in destinations {
             let Effective { name, options, .. } = &destination;
