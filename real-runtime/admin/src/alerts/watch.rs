@@ -202,7 +202,8 @@ fn adopt_unsent_alerts(node: &mut dyn AlertHost, own: NodeId) -> Vec<Alert> {
     node.alert_tracker().adopt_unsent(&reported, own, now)
 }
 
-/// Whether this node or another member has the condition of `alert`, or a shard has no leader to tell.
+/// Whether this node or another member has the condition of `alert`, or nobody can tell: a shard has no
+/// leader, or the alert is about an unreachable member.
 fn may_hold(node: &mut dyn AlertHost, health: &Health, alert: &Alert) -> bool {
     if alert.alert == "topic_silent" && silence::may_hold(node, &alert.about) {
         return true;
@@ -210,6 +211,7 @@ fn may_hold(node: &mut dyn AlertHost, health: &Health, alert: &Alert) -> bool {
     let (is_tracked, key) = (node.alert_tracker().tracks(alert), (alert.alert.clone(), alert.about.clone()));
     let mut members = node.alert_routing().members.iter().filter_map(|(_, alerts)| alerts.as_ref());
     is_tracked
+        || health.unreachable().any(|member| alert.about == format!("node {member}"))
         || health.shards_without_leader() > 0
         || members.any(|member| {
             member.holding.contains(&key) || member.reported.iter().any(|other| other.is_same(alert))
