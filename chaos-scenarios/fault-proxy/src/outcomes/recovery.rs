@@ -62,6 +62,10 @@ impl Recovery {
                 // The proxy does not see the attempts during an outage.
                 let duration = if fault.kind == Kind::Outage { OUTAGE } else { Duration::ZERO };
                 self.backoff = self.backoff.max(duration / 2);
+                // A killed program gets another timeout to start, as it did at the beginning of the run.
+                if fault.kind == Kind::Kill {
+                    self.backoff = self.backoff.max(self.timeout / 2);
+                }
                 record.at + duration
             }
             Event::Closed(by)
