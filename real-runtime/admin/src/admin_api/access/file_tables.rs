@@ -60,7 +60,7 @@ fn list(server: &Server) -> FileTables {
         (table.name.clone(), digest(to_json(&compared)))
     });
     let bridges = bridges.collect_btree();
-    let reported = node.alert_tracker().reported_by(server.cluster.own_id()).collect();
+    let reported = Vec::from_iter(node.alert_tracker().reported_by(server.cluster.own_id()));
     let stages = node.alert_tracker().stages();
     let now = node.now();
     let resolutions = node.alert_tracker().resolutions(now);
