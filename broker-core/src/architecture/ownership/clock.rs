@@ -5,7 +5,7 @@ use super::Ownership;
 use crate::architecture::startup_clock::StartupClock;
 use crate::base::collect::CollectBTree as _;
 use crate::base::feature_level::FeatureLevel;
-use crate::base::time::{ClockOffset, Instant, WallTime};
+use crate::base::time::{ClockOffset, Duration, Instant, WallTime};
 use crate::gateway::outbound::queue_cache::Pushed;
 use crate::message::Message;
 use crate::raft::TICK;
@@ -62,6 +62,8 @@ pub(super) struct AgreedTime {
     pub(super) time: WallTime,
     /// This node's monotonic time at `time`.
     pub(super) at: Instant,
+    /// Whether `time` is that of a synchronized replica.
+    pub(super) is_measured: bool,
     /// Whether all of these replicas were down, so that `time` depends on wall clocks.
     pub(super) ends_outage: bool,
 }
@@ -114,10 +116,13 @@ impl ShardClock {
     /// Discards an estimate from this node's wall clock if the other replicas contradict it. A new leader
     /// calls this before it stamps an entry, because shard time never goes back.
     pub(super) fn adopt_agreed_time(&mut self, applied: WallTime, now: Instant, wall: WallTime) {
-        if let Some(AgreedTime { time, at, .. }) = self.agreed.filter(|_| !self.is_synchronized)
-            && !self.time(applied, now, wall).agrees_with(time + now.saturating_since(at))
-        {
-            self.known = Some((time, at));
+        /// The resolution of the recorded clock offset.
+        const LEAD_MAX: Duration = Duration::from_millis(100);
+        let Some(agreed) = self.agreed.filter(|_| !self.is_synchronized) else { return };
+        let (own, others) = (self.time(applied, now, wall), agreed.time + now.saturating_since(agreed.at));
+        // Shard time can have fallen behind at a failover that this replica missed.
+        if !own.agrees_with(others) || (agreed.is_measured && own > others + LEAD_MAX) {
+            self.known = Some((agreed.time, agreed.at));
         }
     }
 

@@ -78,6 +78,7 @@ impl Ownership {
             replica.clock.agreed = Some(AgreedTime {
                 time: measured.or_else(by_majority).unwrap_or(replica.state.time()),
                 at: now,
+                is_measured: measured.is_some(),
                 ends_outage: measured.is_none() && self.log.boot_epoch() > 1,
             });
         }
