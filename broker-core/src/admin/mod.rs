@@ -12,7 +12,7 @@ pub use crate::membership::settings::{
 pub use crate::message::Message;
 pub use error::AdminError;
 
-use crate::base::ids::{ConnId, NodeId};
+use crate::base::ids::{ConnId, Index, NodeId, ShardId};
 use crate::base::time::Instant;
 use crate::message::dead_letters::DeadLetter;
 use crate::shard::stuck::QueuedId;
@@ -21,6 +21,10 @@ use bytestring::ByteString;
 /// Correlates a [`Command`] with its outcome. Unique since the process started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RequestId(pub(crate) u64);
+
+/// The log entries that a node must apply before a read of the shards that it leads.
+#[derive(Debug, Default)]
+pub struct ReadBarrier(pub(crate) Vec<(ShardId, Index)>);
 
 /// An administrator's request.
 #[derive(Clone, Debug, PartialEq)]
@@ -105,6 +109,11 @@ pub trait Admin {
     fn is_level_raise_pending(&self) -> bool;
     /// The nodes whose introduction this node has stored. Its state depends on the messages of no other node.
     fn introduced_members(&self) -> Vec<NodeId>;
+    /// Ends the deferral of the entries that this node has proposed as a leader, so that a read can include
+    /// their effects. Returns `None` if no entry is deferred. Otherwise the driver must run an event-loop turn.
+    fn start_read_barrier(&mut self) -> Option<ReadBarrier>;
+    /// Whether this node has applied the entries of `barrier`, in the shards that it still leads.
+    fn has_reached(&self, barrier: &ReadBarrier) -> bool;
     /// Starts a command. The driver must run an event-loop turn afterwards.
     fn submit(&mut self, now: Instant, command: Command) -> RequestId;
     /// Takes the outcomes of the commands that have finished since the last call.

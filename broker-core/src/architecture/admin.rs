@@ -1,7 +1,7 @@
 //! The primitives from which a node builds its administrative commands.
 
 use crate::admin::backup::{Chunk, ExportRequest};
-use crate::admin::{AdminError, Settings, SettingsChange};
+use crate::admin::{AdminError, ReadBarrier, Settings, SettingsChange};
 use crate::base::ids::{NodeId, ShardId};
 use crate::base::time::WallTime;
 use crate::gateway::Gateway;
@@ -55,6 +55,14 @@ pub trait AdminBackend {
     /// See [`Admin::is_level_raise_pending`](crate::admin::Admin::is_level_raise_pending).
     fn is_level_raise_pending(&self) -> bool {
         false
+    }
+    /// See [`Admin::start_read_barrier`](crate::admin::Admin::start_read_barrier).
+    fn start_read_barrier(&mut self) -> ReadBarrier {
+        ReadBarrier::default()
+    }
+    /// See [`Admin::has_reached`](crate::admin::Admin::has_reached).
+    fn has_reached(&self, _barrier: &ReadBarrier) -> bool {
+        true
     }
     /// The current time on the clock of `shard`.
     fn shard_time(&self, _shard: ShardId, gateway: &Gateway) -> WallTime {

@@ -3,7 +3,9 @@
 
 use super::Node;
 use crate::admin::backup::{BackupRequest, BackupResponse, Topology};
-use crate::admin::{Admin, AdminError, Command, Outcome, RequestId, SETTINGS_BYTES_MAX, Settings};
+use crate::admin::{
+    Admin, AdminError, Command, Outcome, ReadBarrier, RequestId, SETTINGS_BYTES_MAX, Settings,
+};
 use crate::api::Broker;
 use crate::architecture::admin::{AdminBackend, Request, Response};
 use crate::base::ids::{ConnId, NodeId};
@@ -58,6 +60,14 @@ impl Admin for Node {
 
     fn is_level_raise_pending(&self) -> bool {
         self.routing.admin().expect(HAS_BACKEND).is_level_raise_pending()
+    }
+
+    fn start_read_barrier(&mut self) -> Option<ReadBarrier> {
+        Some(self.routing.admin_mut().expect(HAS_BACKEND).start_read_barrier()).filter(|it| !it.0.is_empty())
+    }
+
+    fn has_reached(&self, barrier: &ReadBarrier) -> bool {
+        self.routing.admin().expect(HAS_BACKEND).has_reached(barrier)
     }
 
     fn submit(&mut self, now: Instant, command: Command) -> RequestId {

@@ -16,7 +16,7 @@ use super::members::CAUGHT_UP_ENTRIES;
 use super::setup::Role;
 use super::sync_state::LeaderSyncs;
 use super::wire::is_append;
-use crate::base::ids::NodeId;
+use crate::base::ids::{Index, NodeId};
 use crate::base::time::{Duration, Instant};
 use crate::replication::node_log::NodeLog;
 use raft::eraftpb::{Message, MessageType};
@@ -52,6 +52,11 @@ impl RaftGroup {
     /// Records that somebody now waits for all entries that this leader has proposed.
     pub(crate) fn expedite(&mut self) {
         self.syncs.leader.unawaited.0 = self.syncs.leader.unawaited.1;
+    }
+
+    /// The last entry whose sync this leader has deferred, unless that entry is applied.
+    pub(crate) fn last_deferred(&self) -> Option<Index> {
+        Some(Index(self.syncs.leader.unawaited.1)).filter(|index| *index > self.applied())
     }
 
     /// Whether the last applied entry may have waited for a later sync at this leader.

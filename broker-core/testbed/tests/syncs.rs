@@ -1,6 +1,8 @@
 //! The syncs of a cluster with sparse traffic. No client may wait for a deferred one.
 
 use broker_core::FeatureLevel;
+use broker_core::internal::admin::Admin as _;
+use broker_core::view::{ListQuery, View};
 use quorate_testbed::prelude::*;
 use quorate_testbed::{Schedule, Storage};
 
@@ -159,6 +161,34 @@ fn a_backlog_and_a_takeover_do_not_wait_for_deferred_progress() {
         bed.send(sensor, disconnect());
         bed.connect_at(3, clean("sensor"));
     });
+}
+
+#[test]
+fn a_read_barrier_applies_deferred_progress_and_disconnects() {
+    let listed = |bed: &Testbed| {
+        let all = ListQuery { search: String::new(), limit: 10 };
+        let sessions = bed.nodes().flat_map(|(_, node)| View::sessions(node, &all).first);
+        sessions.filter(|session| session.client == "sensor" || session.messages > 0).count()
+    };
+    let (mut bed, logger) = with_logger(100);
+    let sensor = bed.connect_at(2, clean("sensor"));
+    bed.publish(sensor, message("lab/heat", "21.5"));
+    receive(&mut bed, logger);
+    // The gateway collects acknowledgements for one tick.
+    bed.advance(TICK);
+    bed.send(sensor, disconnect());
+    assert!(listed(&bed) > 0, "the entries are deferred");
+    for node in 1..=3 {
+        let Some(barrier) = bed.node_mut(node).start_read_barrier() else { continue };
+        assert!(!bed.node(node).has_reached(&barrier));
+        without_delay(&mut bed, |bed| {
+            bed.wake(node);
+            bed.settle();
+        });
+        assert!(bed.node(node).has_reached(&barrier));
+    }
+    assert_eq!(listed(&bed), 0);
+    assert!((1..=3).all(|node| bed.node_mut(node).start_read_barrier().is_none()));
 }
 
 #[test]

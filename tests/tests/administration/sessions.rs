@@ -55,6 +55,20 @@ fn a_group_is_listed_with_its_queue_whose_drop_is_announced_and_raises_an_alert(
 }
 
 #[test]
+fn a_clean_session_is_not_listed_after_its_disconnect() {
+    let nodes = Cluster::builder(3).shards(3).start();
+    let listed_after_disconnect = || {
+        Client::when_available(nodes.address(2), &v3("sensor")).disconnect();
+        ask(&nodes, "list")["total"].clone()
+    };
+    // A leader change can delay the end of the session, so a series may need another attempt.
+    poll_until(
+        || [(); 5].map(|()| listed_after_disconnect()),
+        |totals| totals.iter().all(|total| total == 0),
+    );
+}
+
+#[test]
 fn selected_offline_sessions_are_deleted_in_bulk() {
     let nodes = Cluster::builder(3).shards(3).start();
     let connect = |id: &str| Client::when_available(nodes.address(1), &v3(id).durable());

@@ -13,9 +13,9 @@ use quorate_common::admin_types::v1::members::MemberAddress;
 use quorate_common::admin_types::{cluster as types, to_json};
 use quorate_common::config::ClusterOptions;
 use quorate_common::secret::Secret;
-use quorate_node::node::SharedNode;
 use quorate_node::node::inspect::request::{ApiRequest, RequestError};
 use quorate_node::node::member_calls::MemberCall;
+use quorate_node::node::{Node, SharedNode};
 use quorate_node::peer::admin_protocol::{AdminRequest, AdminResponse};
 use quorate_node::transport::Net;
 use quorate_node::util::clock;
@@ -316,7 +316,7 @@ impl<N: Net + Clone + 'static> Cluster<N> {
         &self,
         path: impl Fn(NodeId) -> String,
     ) -> Result<Responses<T>, QueryError> {
-        let own = self.node.borrow_mut().inspect(&ApiRequest::parse(&path(self.own))?)?;
+        let own = Node::inspect_after_barrier(&self.node, &ApiRequest::parse(&path(self.own))?).await?;
         let mut responses = Responses::new();
         // Decode this node's response from JSON text too, so that only one deserializer is compiled per `T`.
         responses.insert(self.own, serde_json::from_slice(own.to_string().as_bytes())?);

@@ -1,6 +1,7 @@
 //! Registers the handlers with which a node answers the calls of other members.
 
 use broker_core::internal::admin::browse::Browser;
+use quorate_node::node::Node;
 use quorate_node::node::member_calls::{MemberCall, ShardRead};
 use quorate_node::production::ProductionNode;
 use std::rc::Rc;
@@ -29,5 +30,10 @@ pub(super) fn register_shard_read<R: ShardRead>(
     node: &ProductionNode,
     read: impl Fn(R, &Browser<'_>) -> Result<R::Output, String> + 'static,
 ) {
-    register_read(node, move |call: R, browser| Ok((browser.led_shards().collect(), read(call, browser)?)));
+    register(node, async move |call: R, node| {
+        Node::await_read_barrier(&node).await;
+        let node = node.borrow();
+        let browser = node.browse().map_err(|error| error.to_string())?;
+        Ok((browser.led_shards().collect(), read(call, &browser)?))
+    });
 }

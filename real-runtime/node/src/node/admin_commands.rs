@@ -2,7 +2,7 @@
 
 use super::{Node, SharedNode};
 use crate::transport::Stream;
-use broker_core::internal::admin::{self, AdminError, Command, Outcome, RequestId, Settings};
+use broker_core::internal::admin::{self, Admin, AdminError, Command, Outcome, RequestId, Settings};
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::task::{Poll, Waker};
@@ -14,6 +14,8 @@ use tokio::time::timeout;
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for a pending raise of the feature level, which needs an election and one commit.
 const LEVEL_RAISE_TIMEOUT: Duration = Duration::from_secs(8);
+/// Timeout for a read barrier, which needs one commit. It is below the timeouts of the requests that read.
+const READ_BARRIER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The commands whose outcomes are awaited.
 #[derive(Debug, Default)]
@@ -25,6 +27,8 @@ pub(super) struct Commands {
     revision: Option<u64>,
     /// The tasks that wait for the cluster to raise its feature level.
     level_wakers: Vec<Waker>,
+    /// The tasks that wait for a read barrier. Each turn wakes them.
+    barrier_wakers: Vec<Waker>,
 }
 
 #[derive(Debug)]
@@ -119,6 +123,25 @@ impl<S: Stream> Node<S> {
         }
     }
 
+    /// Waits until the shards that this node leads have applied the entries whose sync is deferred, so that a
+    /// read shows the last acknowledgements and disconnects.
+    #[doc(hidden)]
+    pub async fn await_read_barrier(shared: &SharedNode<S>) {
+        let barrier = admin::of_mut(&mut *shared.borrow_mut().broker).and_then(Admin::start_read_barrier);
+        let Some(barrier) = barrier else { return };
+        shared.borrow_mut().schedule_turn();
+        let reached = poll_fn(|context| {
+            let node = &mut *shared.borrow_mut();
+            if admin::of(&*node.broker).is_none_or(|admin| admin.has_reached(&barrier)) {
+                return Poll::Ready(());
+            }
+            node.commands.barrier_wakers.push(context.waker().clone());
+            Poll::Pending
+        });
+        // Without a quorum or with a stalled disk, the operator still needs the applied state.
+        let _ = timeout(READ_BARRIER_TIMEOUT, reached).await;
+    }
+
     fn submit(&mut self, command: Command) -> Result<RequestId, AdminError> {
         if self.stopping {
             return Err(AdminError::Unavailable);
@@ -139,6 +162,7 @@ impl<S: Stream> Node<S> {
         if !self.commands.level_wakers.is_empty() && !admin.is_level_raise_pending() {
             self.commands.level_wakers.drain(..).for_each(Waker::wake);
         }
+        self.commands.barrier_wakers.drain(..).for_each(Waker::wake);
         if self.commands.is_used {
             for (request, outcome) in admin.take_outcomes() {
                 if let Some(pending) = self.commands.pending.get_mut(&request) {

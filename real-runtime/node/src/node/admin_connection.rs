@@ -183,7 +183,7 @@ async fn handle_request<S: Stream>(
         }
         AdminRequest::Look(path) => {
             let response =
-                ApiRequest::parse(&path).and_then(|api_request| shared.borrow_mut().inspect(&api_request));
+                async { Node::inspect_after_barrier(shared, &ApiRequest::parse(&path)?).await }.await;
             AdminResponse::Seen(response.map(|json| json.to_string()).map_err(|error| error.to_string()))
         }
         AdminRequest::Call { name, json } => {

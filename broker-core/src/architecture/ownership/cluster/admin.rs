@@ -2,7 +2,7 @@
 //! leader, and shard operations through the gateway's request streams.
 
 use crate::admin::backup::ExportRequest;
-use crate::admin::{AdminError, Settings, SettingsChange};
+use crate::admin::{AdminError, ReadBarrier, Settings, SettingsChange};
 use crate::architecture::admin::{AdminBackend, Request, Response, Responses};
 use crate::architecture::exports::Exports;
 use crate::architecture::ownership::peer::admin_frame::AdminFrame;
@@ -14,6 +14,7 @@ use crate::base::time::{Duration, Instant, WallTime};
 use crate::gateway::Gateway;
 use crate::membership::settings::ChangeId;
 use crate::membership::{META, Placement};
+use crate::raft::RaftGroup;
 use std::collections::BTreeMap;
 
 /// The interval at which an unanswered change of the settings is resent.
@@ -55,6 +56,20 @@ impl AdminBackend for Ownership {
 
     fn is_level_raise_pending(&self) -> bool {
         self.peers.common_level(&self.directory).is_some_and(|common| common > self.directory.level())
+    }
+
+    fn start_read_barrier(&mut self) -> ReadBarrier {
+        let last_deferred = |shard| Some((shard, self.replicas.led_group(shard)?.last_deferred()?));
+        let deferred: Vec<_> = self.placement.all().filter_map(last_deferred).collect();
+        for (shard, _) in &deferred {
+            self.replicas.group_mut(*shard).into_iter().for_each(RaftGroup::expedite);
+        }
+        ReadBarrier(deferred)
+    }
+
+    fn has_reached(&self, barrier: &ReadBarrier) -> bool {
+        let mut entries = barrier.0.iter();
+        entries.all(|(shard, index)| self.replicas.led_group(*shard).is_none_or(|it| it.applied() >= *index))
     }
 
     fn shard_time(&self, shard: ShardId, gateway: &Gateway) -> WallTime {

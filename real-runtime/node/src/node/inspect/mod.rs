@@ -4,7 +4,7 @@
 pub mod request;
 mod trace_buffers;
 
-use super::Node;
+use super::{Node, SharedNode};
 use crate::access::definitions::{self, Effective};
 use crate::access::monitoring;
 use crate::observability::alert_history::AlertHistory;
@@ -138,6 +138,21 @@ impl<S: Stream> Node<S> {
         let mut health = self.broker.view().and_then(View::health).unwrap_or_default();
         health.problems.extend_from_slice(&self.inspect_state.host.problems);
         health
+    }
+
+    /// Like [`Self::inspect`], after a read barrier if the request lists sessions or subscriptions.
+    ///
+    /// # Errors
+    /// See [`Self::inspect`].
+    #[doc(hidden)]
+    pub async fn inspect_after_barrier(
+        shared: &SharedNode<S>,
+        request: &ApiRequest,
+    ) -> Result<Value, RequestError> {
+        if matches!(request, ApiRequest::Sessions(_) | ApiRequest::Topics(_)) {
+            Self::await_read_barrier(shared).await;
+        }
+        shared.borrow_mut().inspect(request)
     }
 
     /// Answers an admin API request.
