@@ -5,7 +5,6 @@ use broker_core::TopicName;
 use broker_core::auth::Password;
 use broker_core::codec::QoS;
 use bytestring::ByteString;
-use clap::builder::RangedU64ValueParser;
 use clap::{ArgAction, Args};
 use quorate_common::address::Address;
 use quorate_common::error::Failure;
@@ -133,8 +132,11 @@ pub(crate) struct Options {
     html: Option<PathBuf>,
 }
 
-fn number(range: RangeInclusive<u64>) -> RangedU64ValueParser<u32> {
-    RangedU64ValueParser::new().range(range)
+fn number(range: RangeInclusive<u64>) -> impl Fn(&str) -> Result<u32, ValueError> + Clone {
+    move |text| {
+        let number = text.parse::<u32>().ok().filter(|number| range.contains(&u64::from(*number)));
+        number.ok_or_else(|| ValueError::Number(range.clone()))
+    }
 }
 
 /// Runs the subcommand with its parsed arguments.
@@ -234,6 +236,7 @@ fn brokers(options: &Options) -> Result<Vec<BrokerSpec>, Failure> {
 enum ValueError {
     MissingName,
     Address(<Address as FromStr>::Err),
+    Number(RangeInclusive<u64>),
     Pid,
     Prefix,
     Scale,
@@ -244,6 +247,9 @@ impl fmt::Display for ValueError {
         match self {
             ValueError::MissingName => f.write_str("expected NAME=ADDRESS, such as mosquitto=localhost:1884"),
             ValueError::Address(error) => write!(f, "{error}"),
+            ValueError::Number(range) => {
+                write!(f, "expected a whole number from {} to {}", range.start(), range.end())
+            }
             ValueError::Pid => f.write_str("expected a process ID, such as 1234 or mosquitto=1234"),
             ValueError::Scale => write!(f, "expected a factor above 0 and up to {SCALE_MAX}, such as 0.1"),
             ValueError::Prefix => {
@@ -368,6 +374,8 @@ mod tests {
             let line = format!("quorate bench {invalid}");
             assert!(Cli::try_parse_from(line.split_whitespace()).is_err(), "{line}");
         }
+        let fraction = Cli::try_parse_from(["quorate", "bench", "a:1", "--rate", "0.5"]).err();
+        assert!(fraction.is_some_and(|error| error.to_string().contains("a whole number from 1 to")));
         assert!(error_message("quorate bench a:1 --workload persistent --qos 0").contains("--qos 1 or 2"));
     }
 }
