@@ -24,8 +24,8 @@ use serde::{Deserialize, Serialize};
 pub const LINK_TIMEOUT: Duration = Duration::from_secs(3);
 /// The initial and the maximum backoff between connection attempts.
 const BACKOFF_MS: (u64, u64) = (20, 1_000);
-/// The time after which a pending connection attempt is retried.
-const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
+/// The least time after which a pending connection attempt is retried.
+const DIAL_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
 /// The network between nodes. The values apply to each direction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -165,7 +165,9 @@ impl<T: Payload> Link<T> {
         let there = self.delay(Side::High) + self.delay(Side::High);
         let back = self.delay(Side::Low);
         queue.after(there + back, LinkEvent::Join(self.pair, self.attempt));
-        self.schedule_dial(queue, DIAL_TIMEOUT);
+        // A handshake crosses the link four times. On a long link, an earlier retry would abort every attempt.
+        let handshake = Duration::from_micros(self.config.latency_us.max.saturating_mul(5));
+        self.schedule_dial(queue, handshake.clamp(DIAL_TIMEOUT_MIN, LINK_TIMEOUT));
     }
 
     /// Completes a connection attempt between the processes with these boot epochs. Returns the
