@@ -171,6 +171,8 @@ fn a_setup_that_would_judge_nothing_is_an_error() {
         ("--stored false", "the command of --stored failed"),
         ("--cert /dev/null --key /dev/null", "/dev/null"),
     ];
+    let (status, _, log) = Chaos::start("--seeds 1", None, &[python, "{ca}"]).end();
+    assert!(status == Some(2) && log.contains("add --tls"), "{log}");
     let running = cases.map(|(options, _)| Chaos::start(options, None, &[python, "-S", SAMPLE, "3.1.1"]));
     for ((_, expected), (status, _, log)) in cases.into_iter().zip(running.map(Chaos::end)) {
         assert!(status == Some(2) && log.contains(expected), "{log}");

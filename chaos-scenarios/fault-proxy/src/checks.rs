@@ -73,7 +73,7 @@ pub(crate) const CATALOGUE: [Entry; 25] = [
     Entry {
         check: Check::PublishEveryReading,
         clauses: ["", ""],
-        needs: "--sequence",
+        needs: "--sequence, and two readings; for a one-shot program, --restart",
         change: "use one counter and QoS 1, and keep each reading until it is acknowledged",
     },
     Entry {

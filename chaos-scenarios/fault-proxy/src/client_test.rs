@@ -87,6 +87,10 @@ impl ClientTest {
         if setup.stored.is_some() && !setup.payload.as_ref().is_some_and(Payload::is_numbered) {
             return Err("--stored needs {seq} in the payload of --deliver".to_owned());
         }
+        let has_ca_file = setup.tls.as_ref().is_some_and(|tls| tls.ca_file.is_some());
+        if !has_ca_file && setup.command.iter().any(|argument| argument.to_string_lossy().contains("{ca}")) {
+            return Err("{ca} is the temporary CA of --tls; add --tls, or name your own CA file".to_owned());
+        }
         let out = &options.out;
         std::fs::create_dir_all(out)
             .map_err(|error| format!("cannot create {}: {error}; choose another --out", out.display()))?;

@@ -137,15 +137,19 @@ fn render(report: &Value, folder: &Path, detail: Detail) -> String {
     let separator = if detail == Detail::Full { "\n" } else { "" };
     let findings: Vec<&Value> = entries().filter(|entry| entry.get("finding").is_some()).collect();
     text += &wrap("without faults ", string(&report["baseline"]));
-    let (outcomes, others): (Vec<&Value>, Vec<&Value>) =
-        findings.iter().partition(|it| it["clause"] == OUTCOME);
-    for entry in &outcomes {
+    // A client that keeps a dead connection stops working too, until something else closes that connection.
+    let (leading, others): (Vec<&Value>, Vec<&Value>) =
+        findings.iter().partition(|it| it["clause"] == OUTCOME || it["name"] == "NoticeDeadConnection");
+    for entry in &leading {
         text += separator;
         text += &finding(entry, &report["runs"], detail);
     }
-    if !outcomes.is_empty() {
+    if !leading.is_empty() {
         text += separator;
-    } else if let Some(millis) = report["longest_outage_ms"].as_f64() {
+    }
+    if let Some(millis) = report["longest_outage_ms"].as_f64()
+        && leading.iter().all(|it| it["clause"] != OUTCOME)
+    {
         text += &format!("longest outage {:.1} s, including the faults\n", millis / 1000.0);
     }
     text += &wrap(&style("passed         ").green().to_string(), &names("passed"));
@@ -159,13 +163,16 @@ fn render(report: &Value, folder: &Path, detail: Detail) -> String {
             );
         }
     }
-    for entry in others {
+    for entry in &others {
         text += separator;
         text += &finding(entry, &report["runs"], detail);
     }
     if !findings.is_empty() {
         let file = |name| shell_argument(&folder.join(name));
         text += separator;
+        if detail < Detail::Names && others.iter().any(|it| it["result"] == "violated") {
+            text += "A protocol violation can be a defect of the MQTT library; see docs/reference/client-checks.md\n";
+        }
         if detail > Detail::Full {
             text += &format!("Timelines: {}\n", file("NAME.html"));
         }

@@ -189,7 +189,8 @@ impl Outcomes {
         let is_final = self.activity.exit.is_some()
             || self.gap_since.is_some_and(|since| history[end].at >= since + self.timeout);
         let gaps = self.readings.gaps();
-        if self.readings.has_numbers() && (is_final || gaps.is_none()) {
+        let is_decided = if gaps.is_some() { is_final } else { self.readings.has_series() };
+        if is_decided {
             results.judge(Check::PublishEveryReading, &[end], gaps.or_else(|| self.readings.reset.clone()));
         }
     }

@@ -44,6 +44,11 @@ impl Readings {
         !self.topics.is_empty()
     }
 
+    /// Whether enough readings have arrived for a gap to show.
+    pub(super) fn has_series(&self) -> bool {
+        self.topics.values().map(|it| it.arrived.len()).sum::<usize>() > 1
+    }
+
     /// The history index of a message that is the last of its topic, and has no acknowledgement.
     pub(super) fn unacknowledged(&self) -> Option<usize> {
         self.unacknowledged.values().map(|(_, index)| *index).min()

@@ -24,6 +24,21 @@ enum State {
     SentWithQos0,
 }
 
+/// For each state of a missing message, its description and the remedy. `None` stands for an unsent message.
+const CAUSES: [(Option<State>, &str, &str); 3] = [
+    (
+        Some(State::Acknowledged),
+        "acknowledged",
+        "commit or flush each message before acknowledging it, and do not truncate the file at a start",
+    ),
+    (Some(State::SentWithQos0), "sent with QoS 0", "subscribe with QoS 1, in a persistent session"),
+    (
+        None,
+        "not queued while the client was offline",
+        "use a fixed identifier, QoS 1 and a persistent session, with MQTT 5 a Session Expiry Interval",
+    ),
+];
+
 /// Whether the logger should have stored any message of a finished run. If not, its file may not exist.
 pub(crate) fn is_exercised(history: &[Record], payload: &Payload) -> bool {
     deliveries(history, payload).iter().flat_map(BTreeMap::values).any(|it| it.state != State::InFlight)
@@ -52,23 +67,18 @@ pub(crate) fn judge(history: &[Record], payload: &Payload, listing: &[u8], resul
         return;
     }
     let missing: Vec<_> = owed.iter().filter(|(number, _)| !stored.contains(number)).collect();
-    let causes = [
-        (Some(State::Acknowledged), "acknowledged"),
-        (Some(State::SentWithQos0), "sent with QoS 0"),
-        (None, "not queued while the client was offline"),
-    ];
-    let causes = causes.into_iter().filter_map(|(state, cause)| {
-        let count = missing.iter().filter(|(_, it)| it.map(|it| it.state) == state).count();
-        (count > 0).then(|| format!("{count} {cause}"))
-    });
-    let violation = list(causes).map(|causes| {
-        let hint = if has_stored { "" } else { ". The command of --stored printed none of the numbers" };
-        let (count, all, first) = (missing.len(), owed.len(), missing[0].0);
-        format!("{count} of {all} messages are not stored ({causes}); the first is {first}{hint}")
-    });
+    let count = |state| missing.iter().filter(|(_, it)| it.map(|it| it.state) == state).count();
+    let found = CAUSES.into_iter().filter(|(state, ..)| count(*state) > 0);
+    let causes = list(found.clone().map(|(state, cause, _)| format!("{} {cause}", count(state))));
+    let Some((causes, (.., change))) = causes.zip(found.max_by_key(|(state, ..)| count(*state))) else {
+        return results.pass(Check::StoreEveryMessage);
+    };
+    let hint = if has_stored { "" } else { ". The command of --stored printed none of the numbers" };
+    let (count, all, first) = (missing.len(), owed.len(), missing[0].0);
+    let message = format!("{count} of {all} messages are not stored ({causes}); the first is {first}{hint}");
     let first = missing.iter().find_map(|(_, it)| it.map(|it| it.index));
     let evidence: Vec<usize> = first.into_iter().chain([history.len() - 1]).collect();
-    results.judge(Check::StoreEveryMessage, &evidence, violation);
+    results.fail_with(Check::StoreEveryMessage, &evidence, message, change);
 }
 
 /// The deliveries of each topic, by their numbers.

@@ -239,6 +239,15 @@ fn a_gap_counts_unless_a_backlog_fills_it() {
 }
 
 #[test]
+fn a_single_reading_cannot_show_a_gap() {
+    for (readings, is_judged) in [(1, false), (2, true)] {
+        let mut script = Script::new(None);
+        assert_eq!(script.connect().work(1, readings).exit(true).failures(), "");
+        assert_eq!(script.monitor.results.cases.contains_key(&Check::PublishEveryReading), is_judged);
+    }
+}
+
+#[test]
 fn sequence_numbers_are_found_in_common_formats() {
     let json = r#"{"m": {"n": 7}, "text": "7"}"#;
     for (field, payload) in
@@ -268,10 +277,12 @@ fn a_logger_owes_the_acknowledged_and_the_skipped_messages() {
         let listing: String = offsets.iter().map(|offset| format!("a,{}\n", first + offset)).collect();
         let mut results = Results::default();
         storage::judge(&script.proxy.history, &payload, listing.as_bytes(), &mut results);
-        results.findings.remove(&Check::StoreEveryMessage).map(|it| it.message)
+        results.findings.remove(&Check::StoreEveryMessage).map(|it| format!("{}; {}", it.message, it.change))
     };
     assert_eq!(judge(&[1, 1, 3, 4]), None);
     assert!(judge(&[1]).unwrap().contains("2 of 3 messages are not stored (1 acknowledged, 1 not queued"));
+    assert!(judge(&[1, 3]).unwrap().contains("before acknowledging"));
+    assert!(judge(&[1, 4]).unwrap().contains("Session Expiry Interval"));
     assert!(judge(&[]).unwrap().contains("printed none"));
 }
 
@@ -318,7 +329,9 @@ fn the_report_explains_lost_work() {
 fn a_recovery_does_not_pass_if_the_proxy_had_to_close_a_dead_connection() {
     let mut script = cut();
     script.start().work(500, 9).monitor.results.fail(Check::NoticeDeadConnection, &[0], String::new());
-    assert!(script.report("").contains("KeepWorking needs a client that notices"));
+    let text = script.report("");
+    let (_, rest) = text.split_once("advice NoticeDeadConnection").expect("the advice is given");
+    assert!(rest.contains("KeepWorking needs a client that notices"), "{text}");
 }
 
 #[test]
