@@ -39,6 +39,8 @@ fn wrong_options_are_refused_before_any_run() {
     let sandbox = sandbox();
     for (options, why) in [
         ("--plot p98", "there is no metric 'p98'"),
+        ("--plot p99=a.png", "must end in .svg"),
+        ("--plot capacity", "add --capacity"),
         ("--plot p99=missing/a.svg", "cannot write missing/a.svg"),
         ("--markdown lab.toml", "is an input"),
         ("--markdown runs.csv", "two options write"),

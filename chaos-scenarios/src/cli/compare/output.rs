@@ -50,6 +50,9 @@ impl<'a> Output<'a> {
             let default = format!("{plot}.svg");
             let (metric, file) = plot.split_once('=').unwrap_or((plot, &default));
             let metric = metric_named(metric).map_err(|error| format!("--plot METRIC[=FILE]: {error}"))?;
+            if Path::new(file).extension().is_some_and(|extension| !extension.eq_ignore_ascii_case("svg")) {
+                return Err(format!("--plot writes SVG, so {file} must end in .svg"));
+            }
             plots.push((metric, file.to_owned()));
         }
         let output = Output { args, json, markdown, plots };
@@ -60,6 +63,11 @@ impl<'a> Output<'a> {
             }
         }
         Ok(output)
+    }
+
+    /// Whether the table or a plot is asked to show `metric`.
+    pub(super) fn shows(&self, metric: Metric) -> bool {
+        self.args.metric.contains(&metric) || self.plots.iter().any(|(plotted, _)| *plotted == metric)
     }
 
     pub(super) fn files(&self) -> impl Iterator<Item = &str> {
@@ -81,7 +89,7 @@ impl<'a> Output<'a> {
         notes: &[String],
     ) -> Result<u8, String> {
         let table = results.table(&self.args.metric);
-        let legend = notes.iter().fold(results.legend(), |text, note| text + note + "\n");
+        let legend = notes.iter().fold(results.legend(&self.args.metric), |text, note| text + note + "\n");
         let mut outcomes = vec![
             provenance.map_or(Ok(()), |provenance| self.save(results, provenance)),
             store(self.args.csv.as_deref(), || results.csv()),

@@ -40,6 +40,9 @@ pub(super) fn run(args: &CompareArgs) -> Result<u8, String> {
     if let Some(file) = output.files().find(|file| inputs(args).any(|input| input == Path::new(file))) {
         return Err(format!("{file} is an input; write the results to another file"));
     }
+    if output.shows(Metric::CapacityPerS) && !args.capacity {
+        return Err("capacity_per_s needs a saturated cluster; add --capacity".to_owned());
+    }
     let parse = |text: &String| Axis::parse(text).map_err(|error| format!("--vary {text}: {error}"));
     let axes = varied(args).iter().map(parse).collect::<Result<Vec<_>, _>>()?;
     let plan = Plan::read(&args.files, &axes, args.read_costs()?)?;

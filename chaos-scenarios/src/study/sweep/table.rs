@@ -1,18 +1,16 @@
 //! Summarizes a sweep as a table of means with confidence intervals.
 
 use super::metrics::{self, MAIN};
-use super::results::{Results, Source, distinct};
+use super::results::{Results, Run, Source, distinct};
 use crate::study::experiment::page::format_value;
-use crate::study::experiment::{Estimate, Metric, Sample};
+use crate::study::experiment::{Estimate, Metric};
 use quorate_common::table::{Column, Table};
 
 impl Results {
     /// A row for each point. With real runs, a row for each point and metric, with both sources side by side.
     /// Without `chosen` metrics, it shows the main ones that were measured.
     pub(crate) fn table(&self, chosen: &[Metric]) -> Table {
-        let is_measured = |metric: &&Metric| self.runs.iter().any(|run| run.metrics.contains_key(*metric));
-        let main: Vec<Metric> = MAIN.iter().filter(is_measured).copied().collect();
-        let (shown, estimates) = (if chosen.is_empty() { &main[..] } else { chosen }, self.estimates());
+        let (shown, estimates) = (self.shown_metrics(chosen), self.estimates());
         let mut keys = self.axes.clone();
         if !keys.iter().any(|key| key == "architecture") {
             keys.insert(0, "architecture".to_owned());
@@ -33,7 +31,7 @@ impl Results {
                 rows.push(values.chain(cells).chain([runs(Source::Simulated).to_string()]).collect());
                 continue;
             }
-            for &metric in shown {
+            for &metric in &shown {
                 let cells = [
                     metrics::name(metric),
                     cell(Source::Simulated, metric),
@@ -49,8 +47,8 @@ impl Results {
         Table::new(&columns, rows)
     }
 
-    /// The lines below the table.
-    pub(crate) fn legend(&self) -> String {
+    /// The lines below the [table](Self::table) of the `chosen` metrics.
+    pub(crate) fn legend(&self, chosen: &[Metric]) -> String {
         let mut text =
             "Means over seeds; ± and ranges are 95 % confidence intervals. Latencies cover only the \
                         messages that arrived.\n"
@@ -67,19 +65,35 @@ impl Results {
         }
         text += &self.warning(
             "no message arrived. Check that the filters match the topics, and that clients can subscribe",
-            |run| run.get(&Metric::DeliveredPerS) == Some(&0.0),
+            |run| run.metrics.get(&Metric::DeliveredPerS) == Some(&0.0),
         );
         text += &self.warning(
             "an outage never ended. It counts only until publishing ends, so outage_ms is a lower bound",
-            |run| run.get(&Metric::OngoingOutageMs).is_some_and(|ms| *ms > 0.0),
+            |run| run.metrics.get(&Metric::OngoingOutageMs).is_some_and(|ms| *ms > 0.0),
         );
+        let estimates = self.estimates();
+        for metric in self.shown_metrics(chosen) {
+            let has_mean = |run: &Run| estimates[&(run.point, run.source)].1.contains_key(&metric);
+            text += &self.warning(
+                &format!(
+                    "{} could not be measured, so its mean covers only the other runs",
+                    metrics::name(metric)
+                ),
+                |run| run.error.is_none() && !run.metrics.contains_key(&metric) && has_mean(run),
+            );
+        }
         text
     }
 
+    fn shown_metrics(&self, chosen: &[Metric]) -> Vec<Metric> {
+        let is_measured = |metric: &&Metric| self.runs.iter().any(|run| run.metrics.contains_key(*metric));
+        if chosen.is_empty() { MAIN.iter().filter(is_measured).copied().collect() } else { chosen.to_vec() }
+    }
+
     /// States `problem`, and lists the points of the affected runs. It is empty if there are none.
-    fn warning(&self, problem: &str, is_affected: fn(&Sample) -> bool) -> String {
+    fn warning(&self, problem: &str, is_affected: impl Fn(&Run) -> bool) -> String {
         let points: Vec<usize> =
-            self.runs.iter().filter(|run| is_affected(&run.metrics)).map(|run| run.point).collect();
+            self.runs.iter().filter(|run| is_affected(run)).map(|run| run.point).collect();
         if points.is_empty() {
             return String::new();
         }

@@ -69,7 +69,7 @@ fn misleading_figures_come_with_a_warning() {
         let plan = plan(text, &[axis]).expect("valid");
         let mut results = plan.empty_results("");
         results.runs.push(Run::new((0, 1, Source::Simulated), plan.points[0].simulate(1)));
-        (results.legend(), results.runs.remove(0).metrics)
+        (results.legend(&[]), results.runs.remove(0).metrics)
     };
     assert!(!run(SITE, "loss=0").0.contains("Warning"));
     let (legend, metrics) = run(&SITE.replace("lab/#", "Lab/#"), "loss=0");
@@ -77,6 +77,24 @@ fn misleading_figures_come_with_a_warning() {
     assert!(!metrics.contains_key(&Metric::UndeliveredPercent), "{metrics:?}");
     let (_, metrics) = run(SITE, "loss=100");
     assert!(metrics[&Metric::OutageMs] > 5_000.0, "{metrics:?}");
+}
+
+#[test]
+fn a_mean_of_only_some_runs_comes_with_a_warning() {
+    let mut results = plan(SITE, &["loss=0,40"]).expect("valid").empty_results("");
+    let (with, without) = (Sample::from([(Metric::LostPercent, 0.0)]), Sample::new());
+    for (point, seed, sample) in [(0, 0, &without), (1, 0, &with), (1, 1, &without)] {
+        results.runs.push(Run::new((point, seed, Source::Simulated), Ok(sample.clone())));
+    }
+    let legend = results.legend(&[Metric::LostPercent]);
+    assert!(legend.contains("in 1 of 3 runs, lost_percent could not be measured"), "{legend}");
+    assert!(legend.contains("loss=40") && !legend.contains("loss=0"), "{legend}");
+}
+
+#[test]
+fn links_come_up_at_the_delay_of_a_satellite() {
+    let axes = ["architecture=flooding,ownership", "delay=300ms"];
+    assert_eq!(measured(SITE, &axes, Metric::UndeliveredPercent), [0.0, 0.0]);
 }
 
 #[test]
@@ -128,7 +146,7 @@ fn all_outputs_show_real_runs_beside_simulated_ones() {
     results.runs.push(Run::new((1, 1, Source::Real), Err("no, never".to_owned())));
     let table = results.table(&[]).markdown();
     assert!(table.contains("| 1.5s | p99_ms | 60±13 | 50 | +20 % | 2, 1 |"), "{table}");
-    assert!(results.legend().contains("1 of 4 runs failed"));
+    assert!(results.legend(&[]).contains("1 of 4 runs failed"));
     let csv = results.csv().expect("it is written to memory");
     for part in
         ["file,delay_ms,", "\nlab,1500,ownership,", ",0,real,abc,50,\n", ",1,real,abc,,\"no, never\"\n"]
