@@ -31,6 +31,7 @@ mod compat;
 pub mod explain;
 pub mod generate;
 mod input_file;
+mod program;
 pub mod run;
 pub mod study;
 

@@ -33,6 +33,10 @@ fn the_registered_invariant_finds_the_seeded_bug_and_its_shrunk_files_replay() {
     let dir = chaos();
     assert_echo(&dir.run("shrink rendezvous-echo/resubscribe 1 --out echo"));
     assert_echo(&dir.run("replay echo/run.json"));
+    let campaign = dir.run("run --architecture rendezvous-echo --until-failure").stdout;
+    for command in ["replay", "shrink"] {
+        assert!(campaign.contains(&format!("rendezvous-chaos {command} rendezvous-echo/")), "{campaign}");
+    }
     assert_echo(&dir.run("replay echo/run.toml"));
     dir.replace("echo/run.toml", "\"rendezvous-echo\"", "\"rendezvous\"");
     dir.succeed("replay echo/run.toml");

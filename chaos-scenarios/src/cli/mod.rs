@@ -66,6 +66,7 @@ static VERSION: OnceLock<&str> = OnceLock::new();
 /// Runs the `chaos` command with the arguments of this process, and returns its exit status.
 /// A [`Registry`](crate::check::Registry) that was installed earlier adds architectures and invariants.
 pub fn main() -> ExitCode {
+    crate::program::use_invoked_name();
     main_with_version(env!("CARGO_PKG_VERSION"))
 }
 

@@ -156,7 +156,7 @@ fn lines_of(events: Option<&[TraceEvent]>) -> Vec<String> {
 
 /// The command line that repeats this replay.
 fn command(args: &ReplayArgs, engine: Engine, case: &Case) -> String {
-    let mut command = String::from("chaos replay");
+    let mut command = format!("{} replay", crate::program::name());
     if engine != Engine::Des {
         command.push_str(&format!(" --engine {}", engine.name()));
     }

@@ -91,7 +91,7 @@ fn write(shrunk: &Shrunk, reduced: &str, folder: &Path) -> Result<(String, Endin
         (outcome, trial) = perform(RunOptions::default().events_max);
     }
     let account = Account::attach(&mut trial, &case.scenario, &outcome, &case.mistake);
-    let (replay, commit) = (format!("chaos replay {}", shell_argument(&file)), commit());
+    let (replay, commit) = (format!("{} replay {}", crate::program::name(), shell_argument(&file)), commit());
     let report = Report {
         scenario: &case.scenario,
         outcome: &outcome,

@@ -316,8 +316,10 @@ fn failures(engine: Engine, summary: &Summary, bug_option: &str) -> String {
     if let (Engine::Des, Some(trial)) = (engine, simplest) {
         let _ = writeln!(
             text,
-            "to minimize and explain the simplest failure: chaos shrink {} {}{bug_option}",
-            trial.story, trial.seed
+            "to minimize and explain the simplest failure: {} shrink {} {}{bug_option}",
+            crate::program::name(),
+            trial.story,
+            trial.seed
         );
     }
     text

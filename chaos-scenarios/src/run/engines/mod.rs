@@ -85,7 +85,7 @@ impl Engine {
     /// The command that replays a run.
     pub fn replay(self, trial: &Trial) -> String {
         let option = if self == Engine::Des { String::new() } else { format!("--engine {} ", self.name()) };
-        format!("chaos replay {option}{} {}", trial.story, trial.seed)
+        format!("{} replay {option}{} {}", crate::program::name(), trial.story, trial.seed)
     }
 
     /// Whether this engine supports the scenario that `family` generates for `seed`.
