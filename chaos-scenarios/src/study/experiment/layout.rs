@@ -63,7 +63,9 @@ impl Variant {
             "single-log" => "#7a4510",
             "tree" => "#9b59c9",
             "bridged" => "#d6457a",
-            _ if self > Variant::BRIDGED => ["#c0262d", "#0e9aa7", "#6b7a00", "#3f3d99"][self.0 % 4],
+            _ if self > Variant::BRIDGED => {
+                ["#c0262d", "#3f3d99", "#6b7a00", "#0e9aa7"][(self.0 - Variant::BRIDGED.0 - 1) % 4]
+            }
             _ => "#7a828c",
         }
     }
