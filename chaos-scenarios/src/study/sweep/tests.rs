@@ -93,7 +93,7 @@ fn a_mean_of_only_some_runs_comes_with_a_warning() {
 
 #[test]
 fn links_come_up_at_the_delay_of_a_satellite() {
-    let axes = ["architecture=flooding,ownership", "delay=300ms"];
+    let axes = ["architecture=flooding,tree", "delay=300ms"];
     assert_eq!(measured(SITE, &axes, Metric::UndeliveredPercent), [0.0, 0.0]);
 }
 
