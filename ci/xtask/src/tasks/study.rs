@@ -23,7 +23,7 @@ pub(super) fn run(args: &[String]) -> Result<()> {
     if let Some(unexpected) = args.iter().find(|arg| *arg != "--simulated") {
         return Err(args::unexpected(unexpected));
     }
-    eprintln!("building the release binaries; the first build takes about ten minutes on two cores");
+    eprintln!("building the release binaries; the first build takes up to half an hour on two cores");
     let chaos = cargo::release_binaries().run()?;
     if args.is_empty() {
         let bench = || Command::new(chaos.with_file_name("bench"));
